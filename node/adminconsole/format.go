@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"html/template"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/yamltext"
@@ -19,6 +21,51 @@ func moment(t time.Time) string {
 		return "never"
 	}
 	return t.UTC().Format(time.DateTime)
+}
+
+// relative returns the distance of t from now, such as "5 minutes ago" or "in 3 days".
+func relative(t time.Time) string {
+	const day = 24 * time.Hour
+	ahead := time.Until(t)
+	distance := ahead.Abs()
+	if distance < time.Minute {
+		if ahead > 2*time.Second { // another node's clock may be slightly ahead
+			return "in under a minute"
+		}
+		return "just now"
+	}
+	unit, word := 365*day, "year"
+	switch {
+	case distance.Round(time.Minute) < time.Hour:
+		unit, word = time.Minute, "minute"
+	case distance.Round(time.Hour) < day:
+		unit, word = time.Hour, "hour"
+	case distance < 2*unit:
+		unit, word = day, "day"
+	}
+	count := distance.Round(unit) / unit
+	if count != 1 {
+		word += "s"
+	}
+	if ahead > 0 {
+		return fmt.Sprintf("in %d %s", count, word)
+	}
+	return fmt.Sprintf("%d %s ago", count, word)
+}
+
+// breakable escapes a name, and lets a long one wrap after separators and between the words of CamelCase.
+func breakable(name string) template.HTML {
+	const fitsOnALine = 18
+	var out strings.Builder
+	var previous rune
+	for _, c := range name {
+		if len(name) > fitsOnALine && (strings.ContainsRune("/_.#@:", previous) || unicode.IsLower(previous) && unicode.IsUpper(c)) {
+			out.WriteString("<wbr>")
+		}
+		out.WriteString(template.HTMLEscapeString(string(c)))
+		previous = c
+	}
+	return template.HTML(out.String())
 }
 
 func number(n uint64) string {

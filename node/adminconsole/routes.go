@@ -105,37 +105,3 @@ func (q *request) Why(key string) string {
 	}
 	return ""
 }
-
-type menuItem struct {
-	Heading, Label, Path string
-	Current              bool
-}
-
-// Menu returns all menu entries, including those that the user's role may not open.
-func (q *request) Menu() []menuItem {
-	items := []menuItem{
-		{Label: "Overview"},
-		{Label: "Audit", Path: "audit"},
-		{Label: "Credentials", Path: "credentials"},
-		{Heading: "Access", Label: "Agents", Path: "agents"},
-		{Label: "Users", Path: "users"},
-		{Label: "Policies", Path: "policies"},
-		{Label: "Redactions", Path: "resources/redactions"},
-		{Label: "Access review", Path: "review"},
-		{Heading: "MCP", Label: "Upstreams", Path: "upstreams"},
-		{Label: "Tools", Path: "tools"},
-		{Label: "Tool sets", Path: "resources/toolsets"},
-		{Label: "Try a call", Path: "try"},
-		{Heading: "Operation", Label: "Nodes", Path: "nodes"},
-		{Label: "Keys and backup", Path: "keys"},
-		{Label: "Settings", Path: "settings"},
-	}
-	section := func(path string) string {
-		first, _, _ := strings.Cut(strings.TrimPrefix(path, "resources/"), "/")
-		return first
-	}
-	for i, item := range items {
-		items[i].Current = section(item.Path) == section(strings.TrimPrefix(q.r.URL.Path, Path))
-	}
-	return items
-}

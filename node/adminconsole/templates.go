@@ -21,7 +21,10 @@ func parseTemplates() map[string]*template.Template {
 		"choose":   func(options []string, f field) field { f.Options = options; return f },
 		"suggest":  func(options []string, f field) field { f.Suggestions = options; return f },
 		"preset":   func(value string, f field) field { f.Value = cmp.Or(f.Value, value); return f },
-		"confirm":  func(question string, a action) action { a.Question = question; return a },
+		"relative": relative, "breakable": breakable,
+		// confirm marks an action as destructive. ask is for other actions that need a confirmation.
+		"confirm": func(question string, a action) action { a.Question, a.Destructive = question, true; return a },
+		"ask":     func(question string, a action) action { a.Question = question; return a },
 	}).ParseFS(files, "pages/shared/*.html"))
 	names, _ := fs.Glob(files, "pages/*.html") // the pattern is well-formed
 	pages := map[string]*template.Template{}
@@ -50,6 +53,7 @@ type action struct {
 	Path, Label, CSRF, Back string
 	// Why is the reason that the button is disabled, if it is. Question, if set, is shown for confirmation first.
 	Why, Question string
+	Destructive   bool
 	Fields        map[string]string
 }
 
@@ -81,3 +85,6 @@ func (q *request) Pager(next string) (p pager) {
 
 // ReadOnly reports whether the console refuses all changes.
 func (q *request) ReadOnly() bool { return q.console.ReadOnly }
+
+// Version returns the program's version. Asset URLs contain it, so that browsers do not use cached assets after an upgrade.
+func (q *request) Version() string { return q.console.Version }

@@ -1,11 +1,17 @@
-// Live regions, copy buttons and the search shortcut. Every page works without this script.
+// Live regions, copy buttons, labels of table cells and the search shortcut. Every page works without this script.
 const every = 3000;
 const toggle = document.getElementById('live');
 const status = document.getElementById('live-status');
 let paused = false;
 
-function reveal() {
-  for (const button of document.querySelectorAll('[data-copy]')) button.hidden = !navigator.clipboard;
+// enhance shows the copy buttons, and labels cells for phones, where a table has no header row. An empty label hides an empty cell.
+function enhance(page) {
+  for (const button of page.querySelectorAll('[data-copy]')) button.hidden = !navigator.clipboard;
+  for (const cell of page.querySelectorAll('.cards td:not([colspan])')) {
+    const heading = cell.closest('table').tHead.rows[0].cells[cell.cellIndex]?.textContent.trim();
+    if (!cell.textContent.trim() && !cell.querySelector('svg, input, meter')) cell.dataset.label = '';
+    else if (heading && heading !== 'Actions') cell.dataset.label = heading;
+  }
 }
 
 // Replacing a region would lose the keyboard focus, a text selection or an open confirmation in it.
@@ -19,6 +25,7 @@ async function refresh() {
   if (response.redirected) return location.assign(response.url); // the session has ended
   if (!response.ok) throw new Error(`status ${response.status}`);
   const next = new DOMParser().parseFromString(await response.text(), 'text/html');
+  enhance(next);
   for (const region of document.querySelectorAll('[data-live]')) {
     const fresh = next.getElementById(region.id);
     if (paused || !fresh || fresh.isEqualNode(region) || inUse(region)) continue;
@@ -26,7 +33,6 @@ async function refresh() {
     region.replaceWith(fresh);
     fresh.querySelectorAll('.scroll').forEach((table, i) => { table.scrollLeft = offsets[i] ?? 0; });
   }
-  reveal();
 }
 
 async function poll() {
@@ -58,4 +64,4 @@ document.addEventListener('keydown', (event) => {
   document.getElementById('find')?.focus();
 });
 
-reveal();
+enhance(document);
