@@ -174,7 +174,7 @@ func usesNinthLevel(c Command) bool {
 	case *AdmitNode:
 		return c.Node.JoinToken != "" || c.Node.Pod != ""
 	case *PutSettings:
-		return len(c.Settings.PodRegions) > 0 || c.Settings.MCPURL != "" || c.Settings.StaleMillis != 0
+		return len(c.Settings.PodRegions) > 0 || c.Settings.MCPURL != "" || c.Settings.StaleMillis != 0 || c.Settings.WebhookGeneration != 0
 	case *PutIdentityProvider:
 		return c.Provider.Reuse != "" || c.Provider.MissingGroupsAreEmpty
 	case *CompleteRefresh:

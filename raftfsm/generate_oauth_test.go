@@ -84,7 +84,12 @@ func (g *generator) someCredential() string {
 }
 
 func (g *generator) putSettings() Command {
-	return &PutSettings{Time: g.time, Settings: Settings{Name: SettingsName, PublicURL: g.pick("url", 2)}, Expect: g.expect(0)}
+	c := &PutSettings{Time: g.time, Settings: Settings{Name: SettingsName, PublicURL: g.pick("url", 2)}, Expect: g.expect(0)}
+	if old, ok := g.view.Settings(); ok {
+		c.Settings.WebhookGeneration = old.WebhookGeneration
+	}
+	c.Settings.WebhookGeneration, c.Webhook = g.secretOf(c.Settings.WebhookGeneration)
+	return c
 }
 
 func (g *generator) deleteSettings() Command { return &DeleteSettings{Name: SettingsName} }

@@ -24,6 +24,7 @@ func TestLevelOf(t *testing.T) {
 		"node with its join token":      {&AdmitNode{Node: Node{JoinToken: "j"}}, 9},
 		"node with its pod":             {&AdmitNode{Node: Node{Pod: "p"}}, 9},
 		"settings, URL for MCP":         {&PutSettings{Settings: Settings{MCPURL: "https://mcp.example"}}, 9},
+		"settings, webhook":             {&PutSettings{Settings: Settings{WebhookGeneration: 1}}, 9},
 		"settings, allowance":           {&PutSettings{Settings: Settings{StaleMillis: 1000}}, 9},
 		"settings, regions of pods":     {&PutSettings{Settings: Settings{PodRegions: []string{"us"}}}, 9},
 		"rejected user credential":      {&NoteFailures{User: "corp#alice"}, 9},

@@ -29,6 +29,9 @@ func (h *history) checkSecrets(v View) {
 			own(IdentityProviderSecret(p.Name), p.SecretGeneration, true)
 		}
 	}
+	if s, ok := v.Settings(); ok && s.WebhookGeneration > 0 {
+		own(ApprovalWebhookSecret, s.WebhookGeneration, true)
+	}
 	for r := range v.Registrations() {
 		if r.SecretGeneration > 0 {
 			own(RegistrationSecret(r.Issuer), r.SecretGeneration, true)

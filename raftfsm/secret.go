@@ -18,6 +18,9 @@ type Secret struct {
 // SecretKind is the record kind to which every sealed Secret is bound.
 const SecretKind = "secret"
 
+// ApprovalWebhookSecret is the id of the URL to which requests for approval are announced.
+const ApprovalWebhookSecret = "webhook/approvals"
+
 // IdentityProviderSecret is the id of the client secret of an identity provider.
 func IdentityProviderSecret(name string) string { return "idp/" + name }
 

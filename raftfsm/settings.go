@@ -37,6 +37,9 @@ type Settings struct {
 	MCPURL string `cbor:"16,keyasint,omitempty"`
 	// StaleMillis is the cluster-wide allowance (onStale): how long a node that is cut off from the leader keeps serving. 0 means none.
 	StaleMillis int64 `cbor:"20,keyasint,omitempty"`
+	// WebhookGeneration is the generation of the URL to which requests for approval are announced. The URL is stored as the Secret
+	// ApprovalWebhookSecret. 0 means that there is no webhook.
+	WebhookGeneration uint64 `cbor:"30,keyasint,omitempty"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
 }
@@ -47,11 +50,12 @@ const AnyLabel = "*"
 // SettingsName is the name of the only Settings record.
 const SettingsName = "default"
 
-// PutSettings creates or replaces the settings.
+// PutSettings creates or replaces the settings. Webhook is the sealed URL, and is set only for a new WebhookGeneration.
 type PutSettings struct {
 	Time     int64    `cbor:"1,keyasint"`
 	Settings Settings `cbor:"2,keyasint"`
 	Expect   Expect   `cbor:"3,keyasint,omitempty"`
+	Webhook  []byte   `cbor:"4,keyasint,omitempty"`
 }
 
 // DeleteSettings removes the settings.
@@ -63,11 +67,21 @@ func (c *PutSettings) apply(tx *txn) (any, error) {
 	if c.Settings.Name != SettingsName {
 		return nil, ErrInvalid
 	}
+	var generation uint64
+	if old, ok := get[Settings](tx.Txn, tableSettings, "id", SettingsName); ok {
+		generation = old.WebhookGeneration
+	}
+	if err := updateSecret(tx, ApprovalWebhookSecret, generation, c.Settings.WebhookGeneration, c.Webhook); err != nil {
+		return nil, err
+	}
 	return nil, replace(tx, tableSettings, SettingsName, &c.Settings, func(s *Settings) *Meta { return &s.Meta }, c.Time, c.Expect)
 }
 
 func (c *DeleteSettings) apply(tx *txn) (any, error) {
-	return nil, removeNamed[Settings](tx, tableSettings, c.Name)
+	if err := removeNamed[Settings](tx, tableSettings, c.Name); err != nil {
+		return nil, err
+	}
+	return nil, deleteSecret(tx, ApprovalWebhookSecret)
 }
 
 // Settings returns the cluster-wide settings, if any have been stored.
@@ -91,6 +105,12 @@ func (v View) MCPHost() string {
 	return strings.ToLower(u.Hostname())
 }
 
+// settings restores the settings even if the webhook's URL cannot be unsealed. It keeps WebhookGeneration, so that the loss is noticed.
 func (m *merge) settings() error {
+	if s, ok := m.archive.Settings(); ok {
+		if _, err := m.secret(ApprovalWebhookSecret, s.WebhookGeneration); err != nil {
+			return err
+		}
+	}
 	return restoreAll(m, tableSettings, all[Settings](m.archive.txn, tableSettings), func(s *Settings) *Meta { return &s.Meta })
 }

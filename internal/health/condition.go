@@ -46,6 +46,7 @@ type Kind string
 // The kinds. docs/monitoring.md describes each with its subjects.
 const (
 	ACME             Kind = "acme"
+	ApprovalWebhook  Kind = "approval_webhook"
 	AuditExport      Kind = "audit_export"
 	AuditLog         Kind = "audit_log"
 	AuditRetention   Kind = "audit_retention"

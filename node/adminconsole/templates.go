@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/textfile"
 )
 
 // parseTemplates parses each page together with the shared templates in pages/shared.
@@ -14,7 +16,7 @@ func parseTemplates() map[string]*template.Template {
 	shared := template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "join": strings.Join, "moment": moment, "number": number, "sum": sum, "millis": millis, "sparkline": sparkline,
 		"json": indented, "sh": shellWord, "list": func(items ...string) []string { return items },
-		"recordLink": recordLink, "userOf": userOf, "connectPath": connectPath, "visible": visible,
+		"recordLink": recordLink, "userOf": userOf, "connectPath": connectPath, "visible": textfile.Visible,
 		"required": func(f field) field { f.Required = true; return f },
 		"secret":   func(f field) field { f.Secret, f.Value = true, ""; return f },
 		"rows":     func(n int, f field) field { f.Rows = n; return f },

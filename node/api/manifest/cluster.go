@@ -51,6 +51,8 @@ type ClusterSpec struct {
 	PodRegions []string `json:"podRegions,omitempty" maxItems:"64" nullable:"false"`
 	// SecretPaths are the Vault paths, by upstream, at and below which that upstream may refer to secrets. Only owners change them.
 	SecretPaths map[string][]string `json:"secretPaths,omitempty" maxProperties:"4096" maxItemsEach:"16"`
+	// ApprovalWebhook is the URL to which new requests for approval are posted, such as an incoming webhook of Slack. It is a secret.
+	ApprovalWebhook Secret `json:"approvalWebhook,omitzero"`
 }
 
 const (
@@ -59,7 +61,9 @@ const (
 	minAccessTokenLifetime, maxAccessTokenLifetime = Duration(time.Minute), Duration(24 * time.Hour)
 )
 
-func (*Cluster) secrets() map[string]value { return nil }
+func (c *Cluster) secrets() map[string]value {
+	return map[string]value{"/spec/approvalWebhook": &c.Spec.ApprovalWebhook}
+}
 
 // Validate implements Resource.
 func (c *Cluster) Validate() Problems {
@@ -71,6 +75,7 @@ func (c *Cluster) Validate() Problems {
 	c.Spec.validateMethods(&p)
 	c.Spec.OnStale.validate(&p)
 	c.Spec.validateSecretPaths(&p)
+	c.Spec.validateApprovalWebhook(&p)
 	if c.Spec.PublicURL != "" {
 		checkPublicURL("/spec/publicURL", c.Spec.PublicURL, &p)
 	}
@@ -95,6 +100,19 @@ func (c *Cluster) Validate() Problems {
 		p.add("/spec/accessTokenLifetime", "%s is not between 1m and 24h", time.Duration(life))
 	}
 	return p
+}
+
+// validateApprovalWebhook never quotes a part of the URL, which is a secret.
+func (s ClusterSpec) validateApprovalWebhook(p *Problems) {
+	const at = "/spec/approvalWebhook"
+	switch address := s.ApprovalWebhook.Value(); {
+	case s.ApprovalWebhook.Ref() != nil:
+		p.add(at, vaultOnlyForUpstreams)
+	case s.ApprovalWebhook.Given() && s.PublicURL == "":
+		p.add(at, "needs publicURL, the address of the page on which users approve")
+	case !address.Empty() && !checkSecureURL(at, address.ExposeString(), new(Problems)):
+		p.add(at, "is not an https URL without a user name or fragment, such as https://hooks.slack.com/services/T0/B0/X")
+	}
 }
 
 var certifiableHost = regexp.MustCompile(`^([a-z0-9][a-z0-9.-]{0,251})?[a-z0-9]$`)
@@ -164,8 +182,9 @@ var (
 )
 
 // Warnings names the forwarded extension methods that may start something at the upstream, such as a subscription, which a revocation
-// cannot end.
+// cannot end, and secrets that are probably mistakes.
 func (c *Cluster) Warnings() (warnings []string) {
+	warnings = variableWarnings(c)
 	for _, upstream := range slices.Sorted(maps.Keys(c.Spec.Methods)) {
 		for _, method := range c.Spec.Methods[upstream] {
 			if subscribingMethod.MatchString(method) && !harmlessMethod.MatchString(method) {
@@ -222,7 +241,7 @@ func networkProblem(text string) string {
 	return ""
 }
 
-// Record converts the document to its stored form, without timestamps.
+// Record converts the document to its stored form, without timestamps and without the webhook.
 func (c *Cluster) Record() raftfsm.Settings {
 	return raftfsm.Settings{
 		Name: c.Metadata.Name, Labels: c.Metadata.Labels, Description: c.Metadata.Description,
@@ -253,6 +272,9 @@ func ClusterOf(r *raftfsm.Settings) *Cluster {
 			Methods: r.Methods, PodVoters: r.PodVoters, SecretPaths: r.SecretPaths, PodRegions: r.PodRegions, MCPURL: r.MCPURL,
 			OnStale: OnStale{Serve: Duration(time.Duration(r.StaleMillis) * time.Millisecond)},
 		},
+	}
+	if r.WebhookGeneration != 0 {
+		c.Spec.ApprovalWebhook = StoredSecret()
 	}
 	if r.NoClientDocuments {
 		c.Spec.ClientDocuments = new(bool)

@@ -117,7 +117,7 @@ func (i *IdentityProvider) Validate() Problems {
 	i.validate(KindIdentityProvider, i.Spec, &p)
 	for at, v := range i.secrets() {
 		if secret, ok := v.(*Secret); ok && secret.Ref() != nil {
-			p.add(at, "valueFrom.vault is only for upstreams: give the secret itself, or by env or file")
+			p.add(at, vaultOnlyForUpstreams)
 		}
 	}
 	if s.Issuer == "" {
