@@ -105,6 +105,10 @@ sallyport demo
 # only the tour
 sallyport demo --exit`,
 
+		"sample-server": `
+sallyport sample-server
+sallyport sample-server --listen 127.0.0.1:3001`,
+
 		"describe": `
 # with its tokens
 sallyport describe agent FinanceAgent

@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/manual"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/node/demo/mcpserver"
 )
 
 var (
@@ -88,10 +89,11 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 	login.Config.Handler = oauthtest.New("http://"+login.Listener.Addr().String(), oauthtest.OpenID)
 	login.Start()
 	t.Cleanup(login.Close)
-	tools, a := manualUpstream(t), w.machines["a"]
+	sample, a := httptest.NewServer(mcpserver.Sample()), w.machines["a"]
+	t.Cleanup(sample.Close)
 	w.loopback = strings.NewReplacer(append(pairs,
 		"127.0.0.1:8443", a.Public, "https://gateway.example", a.URL(), "https://login.example", login.URL,
-		"http://127.0.0.1:3000", tools, "https://crm.example", tools,
+		"http://127.0.0.1:3000", sample.URL, "https://crm.example", manualUpstream(t),
 	)...)
 	return w
 }

@@ -109,7 +109,7 @@ func waitFlag(c *cobra.Command, wait *bool) {
 // serve runs a node until it stops. The command's context ends at the first SIGTERM or SIGINT.
 func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(context.Context, *slog.Logger) (*server.Node, error)) error {
 	defer paceCollector()()
-	log := newLogger(c.ErrOrStderr(), cfg.LogLevel)
+	log := nodeLogger(c.ErrOrStderr(), cfg, isTerminal(c.ErrOrStderr()))
 	unsetMalformedOTel(log)
 	routeOTelLog(log)
 	defer followMemoryLimit(os.DirFS("/"), log)()
@@ -149,6 +149,9 @@ func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(con
 			note(c, "the node has left its cluster; its data directory cannot be used again")
 			return drain(node, 0, log)
 		case <-c.Context().Done():
+			if isTerminal(c.ErrOrStderr()) {
+				note(c, "stopping after the running calls; a second Ctrl-C stops at once")
+			}
 			return drain(node, cfg.ShutdownDelay, log)
 		}
 	}
@@ -157,6 +160,9 @@ func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(con
 // announce tells the operator and the service manager that the node is serving.
 func announce(c *cobra.Command, cfg config.Node, node *server.Node, log *slog.Logger) {
 	note(c, "serving at %s", node.URL())
+	if console := node.ConsoleURL(); console != "" {
+		note(c, "the console is at %s", console)
+	}
 	if cfg.TLSCert == "" {
 		note(c, "clients have to trust %s (SALLYPORT_CACERT)", node.CACertPath())
 	}
@@ -203,8 +209,4 @@ func drain(node *server.Node, delay time.Duration, log *slog.Logger) error {
 		return fmt.Errorf("stop the node: %v", err) // %v, because a wrapped cancellation would be printed as just "interrupted"
 	}
 	return nil
-}
-
-func newLogger(w io.Writer, level slog.Level) *slog.Logger {
-	return slog.New(slog.NewJSONHandler(visibleJSON{w}, &slog.HandlerOptions{Level: level}))
 }

@@ -18,10 +18,10 @@ type screen struct {
 }
 
 func screenOf(out io.Writer) screen {
-	file, ok := out.(*os.File)
-	if !ok || !term.IsTerminal(int(file.Fd())) {
+	if !isTerminal(out) {
 		return screen{}
 	}
+	file := out.(*os.File)
 	wide, _, err := term.GetSize(int(file.Fd()))
 	if err != nil {
 		wide = 0

@@ -66,6 +66,10 @@ type Node struct {
 	// Bootstrap creates a cluster in an empty data directory. It has no effect on a directory that is already initialized.
 	Bootstrap bool
 	LogLevel  slog.Level
+	// HasLogLevel reports whether the operator has set LogLevel.
+	HasLogLevel bool
+	// LogFormat is auto, json or text.
+	LogFormat string
 	// Preset selects the timeouts for the distance between nodes: one-region or many-regions.
 	Preset string
 	// MaxStaleness is how long the node keeps serving after it last confirmed that its state is current. 0 uses the preset's value.
@@ -110,6 +114,13 @@ const (
 	ConsoleOff      = "off"
 )
 
+// The values of LogFormat.
+const (
+	LogAuto = "auto"
+	LogJSON = "json"
+	LogText = "text"
+)
+
 // The values of AltSvc.
 const (
 	AltSvcOn  = "on"
@@ -127,6 +138,7 @@ func Default() Node {
 		PodVoters:     3,
 		Region:        "default",
 		LogLevel:      slog.LevelInfo,
+		LogFormat:     LogAuto,
 		Preset:        "one-region",
 		AuditFsync:    FsyncEverySecond,
 		ProxyHeader:   "X-Forwarded-For",
@@ -198,7 +210,11 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.Key, "key", d.Key, "key-encryption key: a file, or the URL of a KMS key that wraps it (default: DATA_DIR/node.key)")
 	flags.BoolVar(&d.Bootstrap, "bootstrap", d.Bootstrap,
 		"create a cluster in an empty data directory; with --join, only if listed first and no other node has one")
-	flags.TextVar(&d.LogLevel, "log-level", d.LogLevel, "minimum log `level`: debug, info, warn or error")
+	flags.Func("log-level", "minimum log `level`: debug, info, warn or error (default: info; in a terminal, warn)", func(text string) error {
+		d.HasLogLevel = true
+		return d.LogLevel.UnmarshalText([]byte(text))
+	})
+	flags.StringVar(&d.LogFormat, "log-format", d.LogFormat, "json, text, or auto for text in a terminal and json elsewhere")
 	flags.StringVar(&d.Preset, "preset", d.Preset, "timing preset, the same on all nodes: one-region or many-regions")
 	timetext.DurationFlag(
 		flags, &d.MaxStaleness, "max-staleness", d.MaxStaleness,

@@ -41,6 +41,7 @@ func TestLaterSourcesReplaceEarlierOnes(t *testing.T) {
 			file: "data-dir: d\nlisten: 127.0.0.1:1\nmax-staleness: 30s\nbootstrap: true\nlog-level: debug\n",
 			want: func(n *Node) {
 				n.Listen, n.MaxStaleness, n.Bootstrap, n.LogLevel = "127.0.0.1:1", 30*time.Second, true, slog.LevelDebug
+				n.HasLogLevel = true
 			},
 		},
 		"as people write it": {
@@ -125,6 +126,7 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		"bad duration": {
 			environ: []string{"SALLYPORT_MAX_STALENESS=soon"}, want: `environment: SALLYPORT_MAX_STALENESS: "soon" is not a duration`,
 		},
+		"bad format":        {args: []string{"--data-dir", "d", "--log-format", "xml"}, want: "is not auto, json or text"},
 		"bad level":         {args: []string{"--data-dir", "d", "--log-level", "loud"}, want: `"loud" for "--log-level"`},
 		"no data directory": {want: "data-dir is not set"},
 		"missing file": {

@@ -189,6 +189,9 @@ func (n Node) validateLimits() error {
 	if n.LogLevel < slog.LevelDebug || n.LogLevel > slog.LevelError {
 		found = append(found, fmt.Errorf("log-level %s: is not debug, info, warn or error", n.LogLevel))
 	}
+	if n.LogFormat != LogAuto && n.LogFormat != LogJSON && n.LogFormat != LogText {
+		found = append(found, fmt.Errorf("log-format %q: is not %s, %s or %s", n.LogFormat, LogAuto, LogJSON, LogText))
+	}
 	if n.IdleTimeout < time.Second {
 		found = append(found, fmt.Errorf("idle-timeout %s: must be at least 1s, such as 620s", n.IdleTimeout))
 	}

@@ -44,6 +44,7 @@ func (s *environment) present(ctx context.Context, cfg Config) error {
 	case ctx.Err() != nil:
 		return fmt.Errorf("the tour was interrupted: %w", context.Cause(ctx))
 	case cfg.Exit:
+		nextSteps(screen)
 		return errors.Join(failed, screen.writeError())
 	}
 	if err := errors.Join(s.printExamples(ctx, screen, cfg.Executable), screen.writeError()); err != nil {

@@ -56,7 +56,7 @@ func TestEveryCheckPassesOnRealNodes(t *testing.T) {
 		"error 1001: FinanceAgent is not allowed to call the tool", "tools: query_ledger\n",
 		"by policy finance, with credential accounting:gateway",
 		"The agent Assistant asks to", "by policy assistants, people, with credential calendar:user/corp#ada",
-		"the provider saw 1 refresh token, and none twice",
+		"the provider saw 1 refresh token, and none twice", "steps passed.\n\nWhere to go next\n",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the demo does not say %q:\n%s", want, text)

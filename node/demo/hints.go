@@ -103,8 +103,21 @@ npx -y @modelcontextprotocol/inspector --cli --method tools/list \
 	s.verbatim(clients)
 	s.heading("VS Code (.vscode/mcp.json)")
 	s.verbatim(vscode)
-	s.gap()
+	nextSteps(s)
+	s.paragraph("The console of this demo is at " + p.gateway + "/console/ until you press Ctrl-C.")
 	return nil
+}
+
+// nextSteps prints the last section of the demo.
+func nextSteps(s *screen) {
+	s.heading("Where to go next")
+	s.verbatim(`Run a node of your own             README.md, "Your first upstream"
+Add a key, a policy and a client   docs/quickstart.md
+Take over a client's servers       sallyport import --help
+Let users sign in                  docs/identity-providers.md
+Run three nodes in production      docs/cluster.md
+`)
+	s.gap()
 }
 
 // clientEntry is an entry in the configuration of an MCP client.

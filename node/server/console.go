@@ -34,6 +34,17 @@ func (n *Node) routeConsole() {
 	}
 }
 
+// ConsoleURL returns the address of the admin console, or "" if the console is off.
+func (n *Node) ConsoleURL() string {
+	switch {
+	case n.cfg.Console == config.ConsoleOff:
+		return ""
+	case n.admin != nil:
+		return n.adminURL + adminconsole.Path
+	}
+	return n.url + adminconsole.Path
+}
+
 // publicConsolePath returns the path of the admin console on the public listener, or "" if it is not served there.
 func publicConsolePath(cfg config.Node) string {
 	if cfg.AdminListen != "" || cfg.Console == config.ConsoleOff {

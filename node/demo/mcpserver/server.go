@@ -81,7 +81,7 @@ func start(ctx context.Context, name, issuer, scope string, register func(*mcp.S
 		ResourceName:           name,
 	})
 	mux := http.NewServeMux()
-	mux.Handle(endpointPath, guard(s.bothEras()))
+	mux.Handle(endpointPath, guard(bothEras(s.mcp)))
 	mux.Handle(metadataPath, metadata)
 	mux.Handle(metadataPath+endpointPath, metadata)
 	s.http = &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
@@ -95,8 +95,8 @@ func start(ctx context.Context, name, issuer, scope string, register func(*mcp.S
 }
 
 // bothEras serves MCP with and without sessions. It routes by the version header, because one SDK handler cannot serve both.
-func (s *Server) bothEras() http.Handler {
-	server := func(*http.Request) *mcp.Server { return s.mcp }
+func bothEras(s *mcp.Server) http.Handler {
+	server := func(*http.Request) *mcp.Server { return s }
 	modern := mcp.NewStreamableHTTPHandler(server, &mcp.StreamableHTTPOptions{
 		Stateless: true, PropagateRequestCancellation: true,
 	})
