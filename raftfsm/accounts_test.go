@@ -24,6 +24,7 @@ func provisioned() []Command {
 	return []Command{
 		loginFlow("signing-ann", "corp"), take("signing-ann", "c9"), in,
 		&PutRole{Role: Role{Name: "support", Groups: []string{"corp#the staff"}}},
+		&PutCheck{Check: Check{Name: "scan", URL: "https://scan.example"}},
 		&PutToolset{Toolset: Toolset{Name: "desk", Include: []ToolsetChoice{{Upstream: "ledger"}}}},
 		&PutRedaction{Redaction: Redaction{
 			Name: "pii", Agents: []string{"FinanceAgent"}, Classes: []string{"email"}, Action: RedactionHash, HashKey: sealed(sessionKey, "pii"),
@@ -47,6 +48,8 @@ func everyAccessCommand() []Command {
 			Name: "pii", Fields: []string{"$.a"}, Patterns: []RedactionPattern{{Name: "x", Expression: "y"}}, Action: RedactionRefuse,
 		}},
 		&PutToolset{Toolset: Toolset{Name: "desk", Items: []ToolsetItem{{Tool: "ledger/query", Name: "ask"}}}},
+		&PutCheck{Check: Check{Name: "scan", URL: "https://scan.example", Results: true}},
+		&DeleteCheck{Name: "scan"},
 		&DeleteToolset{Name: "desk"},
 		&DeleteRedaction{Name: "pii"},
 		&PutAuditHead{Head: AuditHead{Node: "node-a", Chain: make([]byte, 32), Time: 70}},

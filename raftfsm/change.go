@@ -183,6 +183,8 @@ func resourceOf(c Command) (_ resourceWrite, ok bool) {
 		return resourceWrite{tablePolicies, c.Policy.Name, c.Policy.Description}, true
 	case *PutRedaction:
 		return resourceWrite{tableRedactions, c.Redaction.Name, c.Redaction.Description}, true
+	case *PutCheck:
+		return resourceWrite{tableChecks, c.Check.Name, c.Check.Description}, true
 	case *PutToolset:
 		return resourceWrite{tableToolsets, c.Toolset.Name, c.Toolset.Description}, true
 	case *DeleteSettings:
@@ -199,6 +201,8 @@ func resourceOf(c Command) (_ resourceWrite, ok bool) {
 		return resourceWrite{table: tablePolicies, name: c.Name}, true
 	case *DeleteRedaction:
 		return resourceWrite{table: tableRedactions, name: c.Name}, true
+	case *DeleteCheck:
+		return resourceWrite{table: tableChecks, name: c.Name}, true
 	case *DeleteToolset:
 		return resourceWrite{table: tableToolsets, name: c.Name}, true
 	}

@@ -94,6 +94,8 @@ var commands = []struct {
 	74: {"BarPod", empty[BarPod], 9},
 	75: {"StageChange", empty[StageChange], 9},
 	76: {"CommitChange", empty[CommitChange], 9},
+	77: {"PutCheck", empty[PutCheck], 9},
+	78: {"DeleteCheck", empty[DeleteCheck], 9},
 }
 
 type commandType uint16

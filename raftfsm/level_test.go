@@ -12,6 +12,8 @@ func TestLevelOf(t *testing.T) {
 		want    uint16
 	}{
 		"command of before":             {&PutAgent{}, 4},
+		"rule with an approval":         {&PutPolicy{Policy: Policy{Rules: []PolicyRule{{Approval: &PolicyApproval{}}}}}, 9},
+		"check":                         {&PutCheck{}, 9},
 		"role with a description":       {&PutRole{Role: Role{Description: "d"}}, 9},
 		"agent that stays blocked":      {&PutAgent{Block: true}, 9},
 		"provider with reuse":           {&PutIdentityProvider{Provider: IdentityProvider{Reuse: "overlapping"}}, 9},

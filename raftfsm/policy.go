@@ -30,6 +30,13 @@ type PolicyRule struct {
 	Prompts   []string         `cbor:"6,keyasint,omitempty"`
 	Resources []string         `cbor:"7,keyasint,omitempty"`
 	Arguments []PolicyArgument `cbor:"8,keyasint,omitempty"`
+	Approval  *PolicyApproval  `cbor:"9,keyasint,omitempty"`
+}
+
+// PolicyApproval makes the tool calls that a rule permits wait for an approval, unless their arguments are within all limits in Unless.
+type PolicyApproval struct {
+	By     string           `cbor:"1,keyasint"` // a role, or "user" for the caller's own user
+	Unless []PolicyArgument `cbor:"2,keyasint,omitempty"`
 }
 
 // PolicyArgument constrains one argument of the rule's tools.
@@ -47,10 +54,10 @@ type PolicyArgument struct {
 	MaxEmpty bool `cbor:"9,keyasint,omitempty"`
 }
 
-// usesNinthLevel reports whether the rule has a decimal or empty bound, or a pattern in place of an upstream.
+// usesNinthLevel reports whether the rule has an approval, a decimal or empty bound, or a pattern in place of an upstream.
 func (r PolicyRule) usesNinthLevel() bool {
 	hasNewBound := func(a PolicyArgument) bool { return a.MinDecimal+a.MaxDecimal != "" || a.MinEmpty || a.MaxEmpty }
-	return slices.ContainsFunc(r.Arguments, hasNewBound) ||
+	return r.Approval != nil || slices.ContainsFunc(r.Arguments, hasNewBound) ||
 		slices.ContainsFunc(slices.Concat(r.Tools, r.Prompts, r.Resources), func(id string) bool {
 			upstream, _, _ := strings.Cut(id, "/")
 			return strings.Contains(upstream, "*")

@@ -38,6 +38,7 @@ const (
 	tableSigningKeys             = "signing_keys"
 	tableToolsets                = "toolsets"
 	tableRedactions              = "redactions"
+	tableChecks                  = "checks"
 	tableAuditHeads              = "audit_heads"
 	tableTools                   = "tools"
 	tableStops                   = "stops"
@@ -232,6 +233,7 @@ func newDB() (*memdb.MemDB, error) {
 		table(tableSigningKeys, unique("id", func(k *SigningKey) []byte { return []byte(k.ID) })),
 		table(tableToolsets, unique("id", func(r *Toolset) []byte { return []byte(r.Name) })),
 		table(tableRedactions, unique("id", func(r *Redaction) []byte { return []byte(r.Name) })),
+		table(tableChecks, unique("id", func(c *Check) []byte { return []byte(c.Name) })),
 		table(tableAuditHeads, unique("id", func(h *AuditHead) []byte { return []byte(h.Node) })),
 		table(tableTools,
 			unique("id", func(t *Tool) []byte { return []byte(ToolID(t.Upstream, t.Name)) }),

@@ -78,6 +78,7 @@ func sections() []section {
 		{36, tableStagedParts, func() any { return new(StagedPart) }},
 		{37, tableRevisions, func() any { return new(Revision) }},
 		{38, tableEdits, func() any { return new(Edit) }},
+		{39, tableChecks, func() any { return new(Check) }},
 	}
 }
 

@@ -15,7 +15,7 @@ type Preview struct {
 	Ends TokenCounts
 	// Keepable counts the tokens in Ends that KeepTokens would keep valid.
 	Keepable TokenCounts
-	// Rules names the policies and redactions that differ between the cluster and the archive, if the archive is from this cluster.
+	// Rules names the policies, redactions and checks that differ between the cluster and the archive, if the archive is from this cluster.
 	Rules []string
 }
 
@@ -98,7 +98,7 @@ func (t tokenSet) count() (out TokenCounts) {
 	return out
 }
 
-// rulesOf returns the effective content of each policy and redaction, without metadata, by kind and name.
+// rulesOf returns the effective content of each policy, redaction and check, without metadata, by kind and name.
 func rulesOf(v raftfsm.View) map[string]any {
 	rules := map[string]any{}
 	for p := range v.Policies() {
@@ -108,6 +108,11 @@ func rulesOf(v raftfsm.View) map[string]any {
 		said := *r
 		said.Meta, said.Labels, said.HashKey = raftfsm.Meta{}, nil, nil
 		rules["redaction "+r.Name] = said
+	}
+	for c := range raftfsm.Checks(v) {
+		said := *c
+		said.Meta, said.Labels = raftfsm.Meta{}, nil
+		rules["check "+c.Name] = said
 	}
 	return rules
 }

@@ -52,6 +52,7 @@ func (e editor) open(q *request) (err error) {
 func (e editor) example() string {
 	spec := map[manifest.Kind]string{
 		manifest.KindAgent:            "roles: []",
+		manifest.KindCheck:            "url: https://scanner.example/check\n  of: arguments\n  upstreams: [crm]\n  shadow: true # only reports",
 		manifest.KindCluster:          "publicURL: https://gateway.example",
 		manifest.KindIdentityProvider: "issuer: https://login.example\n  clientID: sallyport\n  clientSecret: SECRET",
 		manifest.KindPolicy:           "allow:\n  - agents: [AGENT]\n    tools: [upstream/tool]\n  shadow: false # true only reports",

@@ -23,6 +23,7 @@ func (q *request) Menu() []menuGroup {
 			{"Users", "users"},
 			{"Policies", "policies"},
 			{"Redactions", "resources/redactions"},
+			{"Checks", "resources/checks"},
 			{"Access review", "review"},
 		}},
 		{"MCP", []menuItem{

@@ -47,7 +47,8 @@ type PolicyRequest struct {
 
 // PolicyDecision is the decision on a PolicyRequest, with its explanation.
 type PolicyDecision struct {
-	Allowed bool `json:"allowed"`
+	Allowed   bool     `json:"allowed"`
+	Approvers []string `json:"approvers,omitempty" nullable:"false" doc:"Roles, or user, that must all approve the call. Allowed is false."`
 	// Policies names the policies that determined the decision.
 	Policies []string `json:"policies,omitempty" nullable:"false"`
 	// Errors holds the errors of policies that could not be evaluated.
@@ -80,7 +81,7 @@ func (a *api) registerPolicyCheck(routes huma.API) {
 			_, d := policy.CheckAllForms(a.Policies.Check, question)
 			return &checkOutput{Body: PolicyDecision{
 				Allowed: d.Allowed, Policies: d.Policies, Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet, Shadow: d.Shadow,
-				Causes: d.Causes,
+				Causes: d.Causes, Approvers: d.Approvers,
 			}}, nil
 		})
 	type schemaOutput struct{ Body PolicySchema }

@@ -24,7 +24,7 @@ type CallChange struct {
 	Method   string `json:"method"`
 	Item     string `json:"item"`
 	Times    int    `json:"times"`
-	Now      string `json:"now" doc:"allowed, denied, or what the decision depends on that is not recorded."`
+	Now      string `json:"now" doc:"allowed, denied, the approvals that it needs, or what it depends on that is not recorded."`
 	Then     string `json:"then"`
 }
 

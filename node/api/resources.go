@@ -95,6 +95,7 @@ func (a *api) registerResources(routes huma.API) {
 	register(a, routes, a.agents())
 	register(a, routes, a.roles())
 	register(a, routes, a.redactions())
+	register(a, routes, checkResource(a.now))
 	register(a, routes, a.toolsets())
 	register(a, routes, a.policies())
 	register(a, routes, a.upstreams())

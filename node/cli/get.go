@@ -147,6 +147,8 @@ func resourceTable(t *table, k manifest.Kind, resources []manifest.Resource) {
 		t.row("NAME", "PATH", "LABELS", "AGE")
 	case manifest.KindRedaction:
 		t.row("NAME", "AGENTS", "UPSTREAMS", "HIDES", "ACTION", "LABELS", "AGE")
+	case manifest.KindCheck:
+		t.row("NAME", "OF", "URL", "ON ERROR", "SHADOW", "LABELS", "AGE")
 	case manifest.KindIdentityProvider:
 		t.row("NAME", "ISSUER", "CLIENT", "LABELS", "AGE")
 	case manifest.KindCluster:
@@ -178,6 +180,8 @@ func resourceTable(t *table, k manifest.Kind, resources []manifest.Resource) {
 				m.Name, strings.Join(s.Agents, ","), strings.Join(s.Upstreams, ","), strings.Join(hides, ","), string(s.Action), labels(m.Labels),
 				age(m.Created),
 			)
+		case *manifest.Check:
+			t.row(m.Name, string(d.Spec.Of), d.Spec.URL, d.Spec.OnError, fmt.Sprint(d.Spec.Shadow), labels(m.Labels), age(m.Created))
 		case *manifest.IdentityProvider:
 			t.row(m.Name, d.Spec.Issuer, d.Spec.ClientID, labels(m.Labels), age(m.Created))
 		case *manifest.Cluster:

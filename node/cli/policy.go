@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/yamltext"
 )
 
@@ -82,7 +83,7 @@ A pattern, such as accounting/query_*, checks each listed tool that it matches.`
 	c.Flags().StringVar(&agent, "agent", "", "agent that calls the tool")
 	c.Flags().StringVar(&user, "user", "", "user for whom the agent acts, as IDP#SUB")
 	c.Flags().StringVar(&tool, "tool", "", "tool that is called, as UPSTREAM/TOOL")
-	exitCodeFlag(c, &exitCode, "a request is denied")
+	exitCodeFlag(c, &exitCode, "a request is denied or needs an approval")
 	c.PreRunE = func(_ *cobra.Command, given []string) error {
 		switch typed := agent != "" || user != "" || tool != "" || len(given) > 0; {
 		case path == "" && !typed:
@@ -142,6 +143,8 @@ func decisionLines(t *table, d api.PolicyDecision, about string) {
 	answer := "denied"
 	if d.Allowed {
 		answer = "allowed"
+	} else if len(d.Approvers) > 0 {
+		answer = policy.Needs + policy.DescribeApprovers(d.Approvers)
 	}
 	t.line(answer + about)
 	for _, p := range d.Policies {

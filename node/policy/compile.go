@@ -56,6 +56,8 @@ type statement struct {
 	forbid bool
 	reads  reads
 	wants  argumentUse
+	// approver is set for a forbid that an approval lifts: a role, or ApproverUser.
+	approver string
 	// principal and resource come from the scope: an entity, a type (empty ID), or the zero value if unconstrained.
 	principal, resource types.EntityUID
 	// allEntities lists every entity that the statement mentions. conditionEntities lists only those outside the principal and resource scope.
@@ -126,7 +128,7 @@ func statements(p *raftfsm.Policy) (all []*statement, err error) {
 		conditions.Principal, conditions.Resource = ast.ScopeTypeAll{}, ast.ScopeTypeAll{}
 		s := &statement{
 			id: p.Name, policy: one, tree: tree, forbid: one.Effect() == cedar.Forbid, reads: readsOf(tree), wants: argumentUseOf(tree),
-			principal: scopeOf(tree.Principal), resource: scopeOf(tree.Resource),
+			principal: scopeOf(tree.Principal), resource: scopeOf(tree.Resource), approver: approverOf(one),
 			allEntities: entitiesIn(tree), conditionEntities: entitiesIn(&conditions),
 		}
 		// A policy that names the headers entity reads the request's headers, as with context.headers.

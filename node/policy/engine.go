@@ -68,7 +68,10 @@ type Request struct {
 // Decision is the result of a Request, with its explanation.
 type Decision struct {
 	Allowed bool
-	// Policies names the policies that determined the result.
+	// Approvers is set if the call may proceed once each of these roles, or ApproverUser, has approved it. It is sorted. Allowed is false
+	// then, so that code which does not handle approvals denies the call.
+	Approvers []string
+	// Policies names the policies that determined the result. If Approvers is set, they are those that ask for the approval.
 	Policies []string
 	// Errors describes the evaluation errors that caused a denial.
 	Errors []string
@@ -87,7 +90,7 @@ type Decision struct {
 	Shadow string
 }
 
-// Reason explains a denial in a form that may be shown to the caller.
+// Reason explains a denial, or the need for an approval, in a form that may be shown to the caller.
 func (d Decision) Reason() string {
 	unmet, causes := "", ""
 	if len(d.Causes) > 0 {
@@ -102,6 +105,8 @@ func (d Decision) Reason() string {
 	switch {
 	case len(d.Errors) > 0:
 		return "a policy that forbids could not be evaluated: " + strings.Join(d.Errors, "; ") + causes
+	case d.NeedsApproval():
+		return "policy " + strings.Join(d.Policies, ", ") + " requires " + DescribeApprovers(d.Approvers)
 	case len(d.Policies) > 0:
 		return "forbidden by policy " + strings.Join(d.Policies, ", ")
 	case d.GroupsUnknown != "":
@@ -198,18 +203,25 @@ func (c *compiled) decide(r Request) (d Decision, read reads) {
 	}
 	judged := func(shadow bool) Decision {
 		d := Decision{Allowed: true}
+		var asking, approvers []string
 		for i, p := range who {
-			one := c.evaluate(r, p, concerned[i], arguments, shadow)
-			if !one.Allowed && !(p.needsNoPermit && len(one.Policies)+len(one.Errors) == 0) {
+			switch one := c.evaluate(r, p, concerned[i], arguments, shadow); {
+			case one.NeedsApproval():
+				asking, approvers = append(asking, one.Policies...), append(approvers, one.Approvers...)
+			case p.isAllowedBy(one):
+				d.Policies = append(d.Policies, one.Policies...)
+			default:
 				return one
 			}
-			d.Policies = append(d.Policies, one.Policies...)
+		}
+		if approvers != nil {
+			return Decision{Approvers: sortedSet(approvers), Policies: sortedSet(asking)}
 		}
 		return d
 	}
 	d = judged(false)
 	if c.hasShadow {
-		if then := judged(true); then.Allowed != d.Allowed {
+		if then := judged(true); then.Allowed != d.Allowed || !slices.Equal(then.Approvers, d.Approvers) {
 			d.Shadow = then.describeShadow()
 		}
 	}
@@ -230,6 +242,9 @@ func (s sources) enforced(shadow bool) (out sources) {
 func (d Decision) describeShadow() string {
 	if d.Allowed {
 		return "would be allowed by " + strings.Join(d.Policies, ", ")
+	}
+	if d.NeedsApproval() {
+		return "would need " + DescribeApprovers(d.Approvers) + ": policy " + strings.Join(d.Policies, ", ")
 	}
 	return "would be denied: " + d.Reason()
 }
@@ -265,6 +280,15 @@ func (c *compiled) evaluate(r Request, who principal, concerned sources, argumen
 		for _, id := range forbids {
 			d.Allowed = false
 			d.Errors = append(d.Errors, fmt.Sprintf("%s: the groups of user %s are not known: %s", id, r.User, r.GroupsUnknown))
+		}
+	}
+	if !d.Allowed && len(d.Errors) == 0 {
+		// An approval lifts only the forbids that ask for one, so the other policies must allow the call.
+		if approvers, rest := concerned.splitApprovals(r.Action, d.Policies); approvers != nil {
+			if without := c.evaluate(r, who, rest, arguments, shadow); !who.isAllowedBy(without) {
+				return without
+			}
+			d.Approvers = approvers
 		}
 	}
 	if !d.Allowed && len(d.Errors) == 0 && len(d.Policies) == 0 {
@@ -308,7 +332,7 @@ func (s sources) forbids(id string) bool {
 }
 
 // MayList reports whether an item appears in the caller's lists. It does if, with the arguments unknown, some permit may apply and no
-// forbid is certain to apply or to fail.
+// forbid is certain to deny it. A tool that needs an approval is listed.
 func (e *Engine) MayList(r Request) bool {
 	if r.Action == "resources/read" && resourceuri.CheckSize(r.Item) != nil {
 		return false
@@ -322,12 +346,13 @@ func (c *compiled) mayList(r Request) bool {
 	}
 	if q, cacheable := c.cacheKeyOf(&r); cacheable {
 		if d, ok := c.decisions.get(q, &r); ok {
-			return d.Allowed
+			return d.Allowed || d.NeedsApproval()
 		}
 	}
 	who := principals(r)
 	if !slices.ContainsFunc(who, func(p principal) bool { _, read := c.candidates(r, p.uid); return read[attrArguments] }) {
-		return c.check(&r).Allowed // use the full check, whose result is cached, unlike the partial evaluation below
+		d := c.check(&r) // use the full check, whose result is cached, unlike the partial evaluation below
+		return d.Allowed || d.NeedsApproval()
 	}
 	for _, p := range who {
 		permitted, forbidden := c.lists(r, p)
@@ -348,7 +373,7 @@ func (c *compiled) lists(r Request, who principal) (permitted, forbidden bool) {
 	env := c.env(r, who.uid, r.Action, resourceUID(r))
 	for _, p := range concerned.enforced(false) {
 		can := outcomeOf(env, p.tree)
-		if p.forbid && !can.canBeFalse {
+		if p.alwaysDenies(r.Action, can) {
 			return false, true
 		}
 		permitted = permitted || !p.forbid && can.canBeTrue

@@ -51,7 +51,7 @@ func (c *compiled) effectOfGroups(r Request, who principal, action string) (mayP
 				continue
 			}
 			switch can := item.within(p.resource).and(outcomeWith(env, p.tree, item.resolve)); {
-			case p.forbid && !can.canBeFalse:
+			case p.alwaysDenies(action, can):
 				return false, false
 			case !p.forbid && can.canBeTrue:
 				sometimes, always = true, always || !can.canBeFalse

@@ -10,11 +10,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The descriptions of a decision in a Preview. A decision that cannot be replayed is described by a text that begins with Depends.
+// The descriptions of a decision in a Preview. A decision that cannot be replayed is described by a text that begins with Depends, and
+// one that asks for an approval by a text that begins with Needs.
 const (
 	Allowed = "allowed"
 	Denied  = "denied"
 	Depends = "depends on "
+	Needs   = "needs "
 )
 
 // Preview compares the decisions in two states.
@@ -36,7 +38,7 @@ func (p *Preview) Compare(before, after Request, argumentsKnown bool) (now, then
 	return now, then
 }
 
-// describe describes the decision on a request: allowed, denied, or the unknown input that it depends on.
+// describe describes the decision on a request: allowed, denied, the approvals that it needs, or the unknown input that it depends on.
 func (c *compiled) describe(r Request, argumentsKnown bool) string {
 	read := reads{}
 	for _, who := range principals(r) {
@@ -56,10 +58,14 @@ func (c *compiled) describe(r Request, argumentsKnown bool) string {
 		return Denied
 	case read[attrArguments] && !argumentsKnown:
 		return Depends + "the arguments"
-	case !c.check(&r).Allowed:
-		return Denied
 	}
-	return Allowed
+	switch d := c.check(&r); {
+	case d.Allowed:
+		return Allowed
+	case d.NeedsApproval():
+		return Needs + DescribeApprovers(d.Approvers)
+	}
+	return Denied
 }
 
 // basis lists everything in the configuration that can affect the decision on r, in a comparable form.

@@ -20,6 +20,11 @@ type principal struct {
 	needsNoPermit bool
 }
 
+// isAllowedBy reports whether the result of evaluating the policies for this principal lets the request pass.
+func (p principal) isAllowedBy(d Decision) bool {
+	return d.Allowed || p.needsNoPermit && len(d.Policies)+len(d.Errors) == 0
+}
+
 // principals returns the request's agent, followed by its user if it has one.
 func principals(r Request) []principal {
 	agent := principal{uid: types.NewEntityUID(typeAgent, types.String(r.Agent)), name: "agent " + r.Agent}

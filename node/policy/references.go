@@ -13,7 +13,7 @@ import (
 
 // Reference is a name in Cedar text.
 type Reference struct {
-	// Type is an entity type, such as Agent or Tool, or TypeToolPattern.
+	// Type is an entity type, such as Agent or Tool, TypeToolPattern or TypeApprover.
 	Type, ID     string
 	Line, Column int
 }
@@ -21,7 +21,10 @@ type Reference struct {
 // TypeToolPattern is the type of a Reference that compares resource.name with a string or pattern. Its ID has the form UPSTREAM/TOOL.
 const TypeToolPattern = "ToolPattern"
 
-// References returns the entities and tool names that Cedar text refers to.
+// TypeApprover is the type of a Reference to the role that an @approval annotation names.
+const TypeApprover = "Approver"
+
+// References returns the entities, approvers and tool names that Cedar text refers to.
 func References(name, text string) (found []Reference, err error) {
 	list, err := parse(name, text)
 	for _, one := range list {
@@ -32,6 +35,9 @@ func References(name, text string) (found []Reference, err error) {
 		}
 		for _, uid := range unique(entitiesIn(tree)) {
 			add(string(uid.Type), string(uid.ID), `"`+string(uid.ID)+`"`)
+		}
+		if role := approverOf(one); role != "" && role != ApproverUser {
+			add(TypeApprover, role, `"`+role+`"`)
 		}
 		if scopeOf(tree.Action) != types.NewEntityUID(typeAction, "tools/call") && scopeOf(tree.Resource).Type != typeTool {
 			continue // the name may be that of a prompt or resource, which the gateway does not record

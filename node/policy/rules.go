@@ -2,6 +2,8 @@ package policy
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/cedar-policy/cedar-go/types"
@@ -10,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// RulesToCedar translates allow rules to Cedar. It emits one permit per rule, principal and item type (tool, prompt or resource).
+// RulesToCedar translates allow rules to Cedar. It emits one permit per rule, principal and item type (tool, prompt or resource),
+// and beside each permit that needs an approval a forbid with @approval.
 // It stops as soon as the text is too long for Validate, because rules multiply: a small document could otherwise fill the memory.
 func RulesToCedar(rules []raftfsm.PolicyRule) string {
 	var out strings.Builder
@@ -24,21 +27,34 @@ func RulesToCedar(rules []raftfsm.PolicyRule) string {
 				continue
 			}
 			scope, conditions := writeItems(things.kind, things.names)
+			permitted := conditions
 			if things.kind == typeTool {
-				conditions = append(conditions, writeArguments(r.Arguments)...)
+				permitted = slices.Concat(conditions, writeArguments(r.Arguments, false))
 			}
 			for _, who := range principalScopes(r) {
-				fmt.Fprintf(&out, "permit (principal %s, action == %s, %s)", who, cedarUID(typeAction, things.action), scope)
-				if len(conditions) > 0 {
-					fmt.Fprintf(&out, "\n  when { %s }", strings.Join(conditions, " && "))
+				head := fmt.Sprintf("(principal %s, action == %s, %s)", who, cedarUID(typeAction, things.action), scope)
+				fmt.Fprintf(&out, "permit %s%s;\n", head, writeClause("when", permitted))
+				if a := r.Approval; a != nil {
+					fmt.Fprintf(
+						&out, "@%s(%s)\nforbid %s%s%s;\n", approvalAnnotation, types.String(a.By).MarshalCedar(), head,
+						writeClause("when", slices.Concat(conditions, writeArguments(r.Arguments, true))),
+						writeClause("unless", writeArguments(a.Unless, true)),
+					)
 				}
-				if out.WriteString(";\n"); out.Len() > MaxBytes {
+				if out.Len() > MaxBytes {
 					return out.String()
 				}
 			}
 		}
 	}
 	return out.String()
+}
+
+func writeClause(keyword string, conditions []string) string {
+	if len(conditions) == 0 {
+		return ""
+	}
+	return "\n  " + keyword + " { " + strings.Join(conditions, " && ") + " }"
 }
 
 func principalScopes(r raftfsm.PolicyRule) (scopes []string) {
@@ -91,12 +107,18 @@ func pattern(text string) string {
 	return `"` + strings.Join(parts, "*") + `"`
 }
 
-func writeArguments(arguments []raftfsm.PolicyArgument) (conditions []string) {
+// writeArguments translates the limits on arguments. With forApproval, bounds compare fractions too and are false for other types, because
+// a forbid whose evaluation fails would deny the call instead of asking.
+func writeArguments(arguments []raftfsm.PolicyArgument, forApproval bool) (conditions []string) {
 	for _, a := range arguments {
 		name := string(types.String(a.Name).MarshalCedar())
 		value := "context.arguments[" + name + "]"
 		conditions = append(conditions, "context.arguments has "+name)
-		conditions = append(conditions, writeBounds(a, name)...)
+		asDecimal := a.MinDecimal+a.MaxDecimal != "" || forApproval && (a.Min != nil || a.Max != nil) && fitsDecimal(a.Min) && fitsDecimal(a.Max)
+		if asDecimal && forApproval {
+			conditions = append(conditions, "context.decimals has "+name)
+		}
+		conditions = append(conditions, writeBounds(a, name, asDecimal)...)
 		if len(a.OneOf) > 0 {
 			texts := make([]string, len(a.OneOf))
 			for i, text := range a.OneOf {
@@ -111,8 +133,13 @@ func writeArguments(arguments []raftfsm.PolicyArgument) (conditions []string) {
 	return conditions
 }
 
-// writeBounds translates min and max. If neither has a decimal point, they compare integers, and so a fraction fails the comparison.
-func writeBounds(a raftfsm.PolicyArgument, quotedName string) (conditions []string) {
+func fitsDecimal(bound *int64) bool {
+	const limit = math.MaxInt64 / decimalUnits
+	return bound == nil || -limit < *bound && *bound < limit
+}
+
+// writeBounds translates min and max. Without asDecimal they compare integers, and so a fraction fails the comparison.
+func writeBounds(a raftfsm.PolicyArgument, quotedName string, asDecimal bool) (conditions []string) {
 	for _, bound := range []struct {
 		whole                     *int64
 		decimal, operator, method string
@@ -122,7 +149,7 @@ func writeBounds(a raftfsm.PolicyArgument, quotedName string) (conditions []stri
 		}
 		switch {
 		case bound.decimal == "":
-		case a.MinDecimal == "" && a.MaxDecimal == "":
+		case !asDecimal:
 			conditions = append(conditions, fmt.Sprintf("context.arguments[%s] %s %d", quotedName, bound.operator, *bound.whole))
 		default:
 			conditions = append(conditions, fmt.Sprintf("context.decimals[%s].%s(decimal(%q))", quotedName, bound.method, bound.decimal))

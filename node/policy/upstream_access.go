@@ -39,7 +39,7 @@ func (c *compiled) reaches(r Request, who principal, action string) bool {
 			if can.canBeTrue {
 				can = can.and(outcomeWith(env, p.tree, item.resolve))
 			}
-			if p.forbid && !can.canBeFalse {
+			if p.alwaysDenies(action, can) {
 				return false
 			}
 			permitted = permitted || !p.forbid && can.canBeTrue

@@ -48,6 +48,9 @@ func IsUnchecked(warning string) bool { return strings.HasPrefix(warning, unchec
 
 func validateOne(v raftfsm.View, name, text string, one *cedar.Policy) (warnings []string, err error) {
 	tree := (*ast.Policy)(one.AST())
+	if err := checkApproval(one, string(scopeOf(tree.Action).ID)); err != nil {
+		return nil, located(name, text, one, err)
+	}
 	for _, uid := range entitiesIn(tree) {
 		if uid.Type == typeAction && isExtensionMethod(string(uid.ID)) && !isListed(v, string(uid.ID)) {
 			return nil, located(name, text, one, errNoAction(uid.ID))

@@ -29,7 +29,7 @@ const (
 )
 
 func phaseOf(item api.ChangedResource) int {
-	permits, restricts := false, item.Kind == manifest.KindRedaction
+	permits, restricts := false, item.Kind == manifest.KindRedaction || item.Kind == manifest.KindCheck
 	if item.Kind == manifest.KindPolicy {
 		document := item.After
 		if item.Outcome == api.Deleted {

@@ -10,7 +10,7 @@ import (
 type Admins struct {
 	// Owner lists the users and groups that may do everything.
 	Owner []string `json:"owner,omitempty" maxItems:"1024" nullable:"false"`
-	// Security lists those that, in addition to the operator's rights, manage policies, roles and redactions and read the audit log.
+	// Security lists those that, in addition to the operator's rights, manage policies, roles, redactions and checks, and read the audit log.
 	Security []string `json:"security,omitempty" maxItems:"1024" nullable:"false"`
 	// Operator lists the users and groups that manage agents, upstreams and gateway tokens.
 	Operator []string `json:"operator,omitempty" maxItems:"1024" nullable:"false"`

@@ -81,6 +81,8 @@ func normalize(r Resource) {
 		addresses = []*string{&d.Spec.Issuer, &d.Spec.Events.Issuer}
 	case *Cluster:
 		addresses = []*string{&d.Spec.PublicURL}
+	case *Check:
+		addresses = []*string{&d.Spec.URL}
 	case *Agent:
 		canonicalize(d.Spec.PinnedTools)
 	case *Policy:

@@ -21,6 +21,7 @@ type Kind string
 // The supported resource kinds.
 const (
 	KindAgent            Kind = "Agent"
+	KindCheck            Kind = "Check"
 	KindCluster          Kind = "Cluster"
 	KindIdentityProvider Kind = "IdentityProvider"
 	KindPolicy           Kind = "Policy"
@@ -32,7 +33,7 @@ const (
 
 // Kinds returns all kinds in the order in which they are applied: a kind comes before the kinds that refer to it.
 func Kinds() []Kind {
-	return []Kind{KindCluster, KindIdentityProvider, KindUpstream, KindAgent, KindRole, KindPolicy, KindRedaction, KindToolset}
+	return []Kind{KindCluster, KindIdentityProvider, KindUpstream, KindAgent, KindRole, KindPolicy, KindRedaction, KindCheck, KindToolset}
 }
 
 // Plural returns the lower-case plural of the kind, as used in URL paths and listings.
@@ -77,7 +78,7 @@ type Resource interface {
 // Envelope holds the fields that all kinds share.
 type Envelope struct {
 	APIVersion string   `json:"apiVersion" enum:"sallyport/v1"`
-	Kind       Kind     `json:"kind" enum:"Agent,Cluster,IdentityProvider,Policy,Redaction,Role,Toolset,Upstream"`
+	Kind       Kind     `json:"kind" enum:"Agent,Check,Cluster,IdentityProvider,Policy,Redaction,Role,Toolset,Upstream"`
 	Metadata   Metadata `json:"metadata"`
 }
 
@@ -160,6 +161,8 @@ func New(k Kind) (Resource, error) {
 	switch k {
 	case KindAgent:
 		return &Agent{}, nil
+	case KindCheck:
+		return &Check{}, nil
 	case KindCluster:
 		return &Cluster{}, nil
 	case KindIdentityProvider:

@@ -43,6 +43,16 @@ type Rule struct {
 	Resources []string `json:"resources,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Arguments constrains tool arguments by name. Each named argument must be present.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
+	// Approval makes the tool calls that the rule permits wait for a person.
+	Approval *Approval `json:"approval,omitempty" nullable:"false"`
+}
+
+// Approval says who must approve the calls of a rule, and which calls are exempt.
+type Approval struct {
+	// By is the role of which another member must approve, or `user` for a confirmation by the user for whom the agent acts.
+	By string `json:"by"`
+	// Unless exempts the calls whose arguments are all present and within these limits. Fractions are compared too.
+	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
 }
 
 // Argument constrains the value of one tool argument.
@@ -102,13 +112,36 @@ func (r Rule) validate(at string, p *Problems) {
 	if len(r.Arguments) > 0 && len(r.Tools) == 0 {
 		p.add(at+"/arguments", "apply only to tools: give tools, or remove arguments")
 	}
-	for _, name := range slices.Sorted(maps.Keys(r.Arguments)) {
-		a := r.Arguments[name]
+	validateArguments(at+"/arguments", r.Arguments, p)
+	if r.Approval == nil {
+		return
+	}
+	if len(r.Prompts)+len(r.Resources) > 0 {
+		p.add(at+"/approval", "applies only to tools: move prompts and resources to another rule")
+	}
+	validateApprover(at+"/approval/by", r.Approval.By, p)
+	validateArguments(at+"/approval/unless", r.Approval.Unless, p)
+	for _, name := range slices.Sorted(maps.Keys(r.Approval.Unless)) {
+		if a := r.Approval.Unless[name]; a.Min.empty || a.Max.empty {
+			p.add(at+"/approval/unless/"+name, "has an empty bound, which would exempt too many calls: give a value, or remove the field")
+		}
+	}
+}
+
+func validateApprover(at, name string, p *Problems) {
+	if !agentName.MatchString(name) {
+		p.add(at, "%q names no approver: give the name of a role, or user for a confirmation by the user", name)
+	}
+}
+
+func validateArguments(at string, arguments map[string]Argument, p *Problems) {
+	for _, name := range slices.Sorted(maps.Keys(arguments)) {
+		a := arguments[name]
 		if name == "" || a.Min.text+a.Max.text+a.Like == "" && len(a.In) == 0 {
-			p.add(at+"/arguments/"+name, "has no constraint: give min, max, in or like")
+			p.add(at+"/"+name, "has no constraint: give min, max, in or like")
 		}
 		if (a.Min.isDecimal() || a.Max.isDecimal()) && !(a.Min.fitsDecimal() && a.Max.fitsDecimal()) {
-			p.add(at+"/arguments/"+name, "has a bound with more than %d digits, which cannot be compared with fractions", maxDecimalDigits)
+			p.add(at+"/"+name, "has a bound with more than %d digits, which cannot be compared with fractions", maxDecimalDigits)
 		}
 	}
 }
@@ -121,17 +154,37 @@ func (c *Policy) Record() raftfsm.Policy {
 	for _, r := range c.Spec.Allow {
 		rule := raftfsm.PolicyRule{
 			Agents: r.Agents, Roles: r.Roles, Groups: r.Groups, Users: r.Users, Tools: r.Tools, Prompts: r.Prompts, Resources: r.Resources,
+			Arguments: argumentRecords(r.Arguments),
 		}
-		for _, name := range slices.Sorted(maps.Keys(r.Arguments)) {
-			a := r.Arguments[name]
-			stored := raftfsm.PolicyArgument{Name: name, OneOf: a.In, Like: a.Like, MinEmpty: a.Min.empty, MaxEmpty: a.Max.empty}
-			stored.Min, stored.MinDecimal = a.Min.record()
-			stored.Max, stored.MaxDecimal = a.Max.record()
-			rule.Arguments = append(rule.Arguments, stored)
+		if a := r.Approval; a != nil {
+			rule.Approval = &raftfsm.PolicyApproval{By: a.By, Unless: argumentRecords(a.Unless)}
 		}
 		out.Rules = append(out.Rules, rule)
 	}
 	return out
+}
+
+func argumentRecords(arguments map[string]Argument) (records []raftfsm.PolicyArgument) {
+	for _, name := range slices.Sorted(maps.Keys(arguments)) {
+		a := arguments[name]
+		stored := raftfsm.PolicyArgument{Name: name, OneOf: a.In, Like: a.Like, MinEmpty: a.Min.empty, MaxEmpty: a.Max.empty}
+		stored.Min, stored.MinDecimal = a.Min.record()
+		stored.Max, stored.MaxDecimal = a.Max.record()
+		records = append(records, stored)
+	}
+	return records
+}
+
+func argumentsOf(records []raftfsm.PolicyArgument) (arguments map[string]Argument) {
+	for _, a := range records {
+		if arguments == nil {
+			arguments = map[string]Argument{}
+		}
+		arguments[a.Name] = Argument{
+			Min: boundOf(a.Min, a.MinDecimal, a.MinEmpty), Max: boundOf(a.Max, a.MaxDecimal, a.MaxEmpty), In: a.OneOf, Like: a.Like,
+		}
+	}
+	return arguments
 }
 
 // PolicyOf converts a stored policy to a document.
@@ -140,15 +193,10 @@ func PolicyOf(r *raftfsm.Policy) *Policy {
 	for _, rule := range r.Rules {
 		allow := Rule{
 			Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, Tools: rule.Tools, Prompts: rule.Prompts,
-			Resources: rule.Resources,
+			Resources: rule.Resources, Arguments: argumentsOf(rule.Arguments),
 		}
-		for _, a := range rule.Arguments {
-			if allow.Arguments == nil {
-				allow.Arguments = map[string]Argument{}
-			}
-			allow.Arguments[a.Name] = Argument{
-				Min: boundOf(a.Min, a.MinDecimal, a.MinEmpty), Max: boundOf(a.Max, a.MaxDecimal, a.MaxEmpty), In: a.OneOf, Like: a.Like,
-			}
+		if a := rule.Approval; a != nil {
+			allow.Approval = &Approval{By: a.By, Unless: argumentsOf(a.Unless)}
 		}
 		spec.Allow = append(spec.Allow, allow)
 	}

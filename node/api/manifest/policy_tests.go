@@ -57,8 +57,9 @@ type TestCase struct {
 	Time time.Time `json:"time,omitzero"`
 	// Era is the client's generation of MCP.
 	Era string `json:"era,omitempty" enum:"modern,legacy" default:"modern"`
-	// Expect is the expected outcome. `withheld` means that the call is allowed, but a redaction refuses its arguments or its result.
-	Expect string `json:"expect" enum:"allowed,denied,withheld"`
+	// Expect is the expected outcome. `asked` means that the call needs an approval. `withheld` means that it
+	// is allowed, but a redaction refuses its arguments or its result.
+	Expect string `json:"expect" enum:"allowed,asked,denied,withheld"`
 	// Reason is text that the explanation of the outcome must contain, such as the name of a policy.
 	Reason string `json:"reason,omitempty"`
 	// Result is a sample of the upstream's result: structured content, or a string for text.
@@ -72,6 +73,7 @@ type TestCase struct {
 // The values of TestCase.Expect.
 const (
 	ExpectAllowed  = "allowed"
+	ExpectAsked    = "asked"
 	ExpectDenied   = "denied"
 	ExpectWithheld = "withheld"
 )
@@ -136,8 +138,8 @@ func (c *TestCase) validate(at string, p *Problems) {
 	}
 	switch hasRedacted := len(c.RedactedResult)+len(c.RedactedArguments) > 0; {
 	case c.Expect == "":
-		p.add(at+"/expect", "is missing: use allowed, denied or withheld")
-	case c.Expect != ExpectAllowed && hasRedacted:
+		p.add(at+"/expect", "is missing: use allowed, asked, denied or withheld")
+	case c.Expect != ExpectAllowed && c.Expect != ExpectAsked && hasRedacted:
 		p.add(at+"/expect", "is %s, so redactedResult and redactedArguments would not be checked: remove them", c.Expect)
 	case len(c.RedactedResult) > 0 && len(c.Result) == 0:
 		p.add(at+"/result", "is missing: give the sample from which redactedResult follows")

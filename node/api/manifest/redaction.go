@@ -44,10 +44,10 @@ type RedactionPattern struct {
 	Expression string `json:"expression" maxLength:"512"`
 }
 
-// RedactionTarget is the part of a call that a redaction examines.
+// RedactionTarget is the part of a call that a redaction or a check examines.
 type RedactionTarget string
 
-// The values of RedactionSpec.Of.
+// The values of RedactionSpec.Of and CheckSpec.Of.
 const (
 	TargetResults   RedactionTarget = "results"
 	TargetArguments RedactionTarget = "arguments"
@@ -60,20 +60,7 @@ func (r *Redaction) Validate() Problems {
 	var p Problems
 	r.validate(KindRedaction, r.Spec, &p)
 	s := &r.Spec
-	checkNames("/spec/agents", s.Agents, &p, agentNameProblem)
-	checkNames("/spec/groups", s.Groups, &p, qualifiedNameProblem)
-	checkNames("/spec/upstreams", s.Upstreams, &p, func(name string) string {
-		if !upstreamName.MatchString(name) {
-			return "is not a valid upstream name"
-		}
-		return ""
-	})
-	checkNames("/spec/tools", s.Tools, &p, func(name string) string {
-		if name == "" {
-			return "is not a valid tool name"
-		}
-		return ""
-	})
+	validateSelection(s.Agents, s.Groups, s.Upstreams, s.Tools, &p)
 	if len(s.Fields)+len(s.Classes)+len(s.Patterns) == 0 {
 		p.add("/spec", "hides nothing: give fields such as $.customer.ssn, classes such as email, or patterns")
 	}
@@ -86,6 +73,24 @@ func (r *Redaction) Validate() Problems {
 		}
 	}
 	return p
+}
+
+// validateSelection validates the fields by which redactions and checks select calls.
+func validateSelection(agents, groups, upstreams, tools []string, p *Problems) {
+	checkNames("/spec/agents", agents, p, agentNameProblem)
+	checkNames("/spec/groups", groups, p, qualifiedNameProblem)
+	checkNames("/spec/upstreams", upstreams, p, func(name string) string {
+		if !upstreamName.MatchString(name) {
+			return "is not a valid upstream name"
+		}
+		return ""
+	})
+	checkNames("/spec/tools", tools, p, func(name string) string {
+		if name == "" {
+			return "is not a valid tool name"
+		}
+		return ""
+	})
 }
 
 // Record converts the document to its stored form, without timestamps.

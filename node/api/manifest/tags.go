@@ -12,6 +12,8 @@ import (
 // maxLength (in bytes), maximum and enum. The optional "advice" tag is appended to the error as the remedy.
 func checkTags(at string, v reflect.Value, p *Problems) {
 	switch v.Kind() {
+	case reflect.Pointer:
+		checkTags(at, v.Elem(), p)
 	case reflect.Slice:
 		for i := range v.Len() {
 			checkTags(fmt.Sprint(at, "/", i), v.Index(i), p)

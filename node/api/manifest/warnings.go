@@ -20,7 +20,8 @@ var (
 	variable = regexp.MustCompile(`\$\{[A-Za-z_][^}]*\}`)
 	// boundPointer matches the fields that restrict something, and that do not if they are null.
 	boundPointer = regexp.MustCompile(
-		`^/spec/(allow/\d+/arguments(/[^/]*/(min|max|in|like))?|(limits|userLimits|toolLimits/[^/]*)/(perMinute|atOnce))$`,
+		`^/spec/(allow/\d+/(approval|(arguments|approval/unless)(/[^/]*/(min|max|in|like))?)|` +
+			`(limits|userLimits|toolLimits/[^/]*)/(perMinute|atOnce))$`,
 	)
 )
 

@@ -64,7 +64,7 @@ func (c *Configuration) try(test *manifest.TestCase, now time.Time) (failure str
 		return fmt.Sprintf("got %s, want %s: %s", got.verdict, test.Expect, got.reason)
 	case !strings.Contains(got.reason, test.Reason):
 		return fmt.Sprintf("got the reason %q, want one with %q", got.reason, test.Reason)
-	case got.verdict != manifest.ExpectAllowed:
+	case got.verdict != manifest.ExpectAllowed && got.verdict != manifest.ExpectAsked:
 	case len(test.RedactedArguments) > 0 && !bytes.Equal(canonical(got.arguments), canonical(test.RedactedArguments)):
 		return fmt.Sprintf("the upstream gets the arguments %s, want %s", canonical(got.arguments), canonical(test.RedactedArguments))
 	case !bytes.Equal(canonical(got.result), canonical(wantResult)):
@@ -119,10 +119,13 @@ func (c *Configuration) call(r policy.Request, u *raftfsm.Upstream, sample jsont
 		return outcome{verdict: manifest.ExpectDenied, reason: "upstream " + u.Name + " has actAsUser, but the call has no user"}
 	}
 	_, decision := policy.CheckAllForms(c.policies.Check, r)
-	if !decision.Allowed {
+	if !decision.Allowed && !decision.NeedsApproval() {
 		return outcome{verdict: manifest.ExpectDenied, reason: decision.Reason()}
 	}
 	got := outcome{manifest.ExpectAllowed, "permitted by policy " + strings.Join(decision.Policies, ", "), r.Arguments, sample}
+	if decision.NeedsApproval() {
+		got.verdict, got.reason = manifest.ExpectAsked, decision.Reason()
+	}
 	call := redaction.Call{Agent: r.Agent, User: r.User, Groups: r.Groups, Upstream: r.Upstream, Arguments: true}
 	if r.Action == "tools/call" {
 		call.Tool = r.Item

@@ -94,6 +94,8 @@ func (c *Configuration) add(d *manifest.Document, tools []api.Tool) error {
 			return problems
 		}
 		return c.state.Apply(&raftfsm.PutRedaction{Redaction: record})
+	case *manifest.Check:
+		return c.state.Apply(&raftfsm.PutCheck{Check: r.Record()})
 	case *manifest.Toolset:
 		return c.state.Apply(&raftfsm.PutToolset{Toolset: r.Record()})
 	}

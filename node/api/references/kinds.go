@@ -36,7 +36,12 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 	case *manifest.Policy:
 		c.checkPolicy(&r.Spec)
 	case *manifest.Redaction:
-		c.checkRedaction(&r.Spec)
+		c.checkSelection(r.Spec.Agents, r.Spec.Groups, r.Spec.Upstreams, r.Spec.Tools)
+	case *manifest.Check:
+		c.checkSelection(r.Spec.Agents, r.Spec.Groups, r.Spec.Upstreams, r.Spec.Tools)
+		if r.Spec.Approver != "" {
+			c.report("/spec/approver", c.approver(r.Spec.Approver))
+		}
 	case *manifest.Toolset:
 		c.checkToolset(&r.Spec)
 	}
@@ -83,6 +88,12 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		for _, name := range slices.Sorted(maps.Keys(rule.Arguments)) {
 			c.checkBounds(pointerTo(at+"/arguments", name), rule.Arguments[name])
 		}
+		if a := rule.Approval; a != nil {
+			c.report(at+"/approval/by", c.approver(a.By))
+			for _, name := range slices.Sorted(maps.Keys(a.Unless)) {
+				c.checkBounds(pointerTo(at+"/approval/unless", name), a.Unless[name])
+			}
+		}
 	}
 }
 
@@ -119,6 +130,8 @@ func (c *checker) entity(r policy.Reference) string {
 		return c.agent(r.ID)
 	case "Role":
 		return c.role(r.ID)
+	case policy.TypeApprover:
+		return c.approver(r.ID)
 	case "User", "Group":
 		return c.userOrGroup(r.ID)
 	case "Upstream":
@@ -152,14 +165,15 @@ func (c *checker) namedEntity(r policy.Reference) string {
 	return c.item(r.ID)
 }
 
-func (c *checker) checkRedaction(s *manifest.RedactionSpec) {
-	c.reportEach("/spec/agents", s.Agents, c.agent)
-	c.reportEach("/spec/groups", s.Groups, c.userOrGroup)
-	c.reportEach("/spec/upstreams", s.Upstreams, c.upstream)
-	if len(s.Tools) > 0 {
-		scope := c.upstreamsWhere(func(u *raftfsm.Upstream) bool { return len(s.Upstreams) == 0 || slices.Contains(s.Upstreams, u.Name) })
-		c.reportEach("/spec/tools", s.Tools, func(name string) string {
-			if len(s.Upstreams) == 0 && len(scope) == 0 {
+// checkSelection checks the fields by which redactions and checks select calls.
+func (c *checker) checkSelection(agents, groups, upstreams, tools []string) {
+	c.reportEach("/spec/agents", agents, c.agent)
+	c.reportEach("/spec/groups", groups, c.userOrGroup)
+	c.reportEach("/spec/upstreams", upstreams, c.upstream)
+	if len(tools) > 0 {
+		scope := c.upstreamsWhere(func(u *raftfsm.Upstream) bool { return len(upstreams) == 0 || slices.Contains(upstreams, u.Name) })
+		c.reportEach("/spec/tools", tools, func(name string) string {
+			if len(upstreams) == 0 && len(scope) == 0 {
 				return cmp.Or(c.guardedTool(scope, name), "there is no upstream that could have the tool "+name)
 			}
 			return c.guardedTool(scope, name)

@@ -92,6 +92,20 @@ func (c *checker) role(name string) string {
 	return missing("role", name)
 }
 
+// approver checks the name of those who approve calls.
+func (c *checker) approver(name string) string {
+	switch role, exists := c.view.Role(name); {
+	case name == policy.ApproverUser:
+	case !exists:
+		return missing("role", name)
+	case len(role.Users)+len(role.Groups) == 0:
+		return "role " + name + " has no users or groups, so no call can be approved"
+	case !role.Protected:
+		return "role " + name + " approves calls but is not protected, so an operator can act as its members: set spec.protected in the role"
+	}
+	return ""
+}
+
 // userOrGroup checks only the identity provider of IDP#NAME, because users and groups are not declared.
 func (c *checker) userOrGroup(id string) string {
 	provider, _, isQualified := strings.Cut(id, "#")

@@ -74,9 +74,9 @@ func IsUnchecked(text string) bool { return strings.HasPrefix(text, uncheckedToo
 // isGuard reports whether a wrong tool name in r may go unnoticed. In a permit or a tool set it does not, because the tool is then missing.
 func isGuard(r manifest.Resource) bool {
 	if p, ok := r.(*manifest.Policy); ok {
-		return len(p.Spec.Allow) == 0 && strings.Contains(p.Spec.Cedar, "forbid")
+		return strings.Contains(p.Spec.Cedar, "forbid") && (len(p.Spec.Allow) == 0 || strings.Contains(p.Spec.Cedar, "@approval"))
 	}
-	return r.Head().Kind == manifest.KindRedaction || r.Head().Kind == manifest.KindUpstream
+	return slices.Contains([]manifest.Kind{manifest.KindRedaction, manifest.KindCheck, manifest.KindUpstream}, r.Head().Kind)
 }
 
 // resources yields the documents of all resources in v that can refer to others.
@@ -88,7 +88,7 @@ func resources(v raftfsm.View) iter.Seq[manifest.Resource] {
 		upstreamOf := func(u *raftfsm.Upstream) *manifest.Upstream { return manifest.UpstreamOf(u, false) }
 		_ = each(v.Upstreams(), upstreamOf, yield) && each(v.Agents(), manifest.AgentOf, yield) && each(v.Roles(), manifest.RoleOf, yield) &&
 			each(v.Policies(), manifest.PolicyOf, yield) && each(v.Redactions(), manifest.RedactionOf, yield) &&
-			each(v.Toolsets(), manifest.ToolsetOf, yield)
+			each(raftfsm.Checks(v), manifest.CheckOf, yield) && each(v.Toolsets(), manifest.ToolsetOf, yield)
 	}
 }
 

@@ -1,0 +1,28 @@
+package api
+
+import (
+	"context"
+	"iter"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// checkResource describes the kind Check. now returns the time in Unix milliseconds.
+func checkResource(now func() int64) resource[manifest.Check] {
+	return resource[manifest.Check]{
+		kind:    manifest.KindCheck,
+		writers: security,
+		all:     func(v raftfsm.View) iter.Seq[*manifest.Check] { return mapped(raftfsm.Checks(v), manifest.CheckOf) },
+		find:    finder(raftfsm.FindCheck, manifest.CheckOf),
+		plan: func(_ context.Context, v raftfsm.View, d *manifest.Check) (plan[manifest.Check], error) {
+			next := d.Record()
+			old, exists := raftfsm.FindCheck(v, next.Name)
+			return planned(old, exists, &next, manifest.CheckOf, func(expect *uint64) raftfsm.Command {
+				return &raftfsm.PutCheck{Time: now(), Check: next, Expect: expect}
+			})
+		},
+		put:    (*raftfsm.PutCheck)(nil),
+		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteCheck{Name: name} },
+	}
+}
