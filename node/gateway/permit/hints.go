@@ -1,6 +1,8 @@
 package permit
 
 import (
+	"strings"
+
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 )
@@ -30,17 +32,25 @@ func (p *Policies) NeedsHints(req *pipeline.Request) (isNeeded, isListed bool) {
 	if !req.Is("tools/call") && !req.IsTaskRequest() || req.IsConnectTool() || !p.Decider.ReadsHints(policy.Request{}) {
 		return false, false
 	}
-	query, allows := queryFor(req, req.Upstream, "tools/call", req.Message.Name), p.Decider.MayList
+	type verdict struct {
+		isAllowed bool
+		approvers string
+	}
+	query := queryFor(req, req.Upstream, "tools/call", req.Message.Name)
+	decide := func(q policy.Request) verdict { return verdict{isAllowed: p.Decider.MayList(q)} }
 	if req.IsTaskRequest() {
 		query.Item = req.Tasks[0].Tool
 	} else {
-		query.Arguments, allows = req.Message.Arguments, func(q policy.Request) bool { return p.Decider.Check(q).Allowed }
+		query.Arguments, decide = req.Message.Arguments, func(q policy.Request) verdict {
+			d := p.Decider.Check(q)
+			return verdict{d.Allowed, strings.Join(d.Approvers, ",")}
+		}
 	}
 	_, isListed = p.hints(req, query)
-	verdicts := map[bool]bool{}
+	verdicts := map[verdict]bool{}
 	for combination := range 4 {
 		query.Hints = policy.Hints{IsSet: true, ReadOnly: combination&1 != 0, Destructive: combination&2 != 0}
-		verdicts[allows(query)] = true
+		verdicts[decide(query)] = true
 	}
 	return len(verdicts) > 1 && p.MayUse(req, req.Upstream), isListed
 }
