@@ -37,7 +37,7 @@ var parts = []string{"node/identity", "node/policy", "node/audit", "node/upstrea
 // a rule is a violation, so that adding a folder requires a deliberate entry here.
 var allowed = func() map[string][]string {
 	below := slices.Concat(leaves, base, []string{"cluster"})
-	meeting := slices.Concat(parts, below)
+	meeting := slices.Concat(parts, below, []string{"node/approval"})
 	front := slices.Concat([]string{"node/server", "node/api"}, leaves,
 		[]string{"crypto", "transport", "internal/pemfile", "internal/durable"})
 	rules := map[string][]string{
@@ -60,6 +60,7 @@ var allowed = func() map[string][]string {
 		"node/nodekey":     {"crypto", "internal/format", "internal/durable", "node/kms"},
 		"node/gateway":     slices.Concat(meeting, []string{"node/access"}),
 		"node/access":      {"raftfsm"},
+		"node/approval":    slices.Concat(below, []string{"node/identity", "node/audit", "node/policy"}),
 		"node/forward":     slices.Concat(below, []string{"node/api", "node/authserver", "node/userpages", "node/identity/scim"}),
 		"node/api":         slices.Concat(meeting, []string{"node/vault", "node/access"}),
 		"node/server":      slices.Concat(meeting, []string{"node/gateway", "node/api", "node/nodekey", "node/vault"}),

@@ -96,6 +96,7 @@ var commands = []struct {
 	76: {"CommitChange", empty[CommitChange], 9},
 	77: {"PutCheck", empty[PutCheck], 9},
 	78: {"DeleteCheck", empty[DeleteCheck], 9},
+	79: {"PutApproval", empty[PutApproval], 9},
 }
 
 type commandType uint16

@@ -48,8 +48,12 @@ func (c *Purge) apply(tx *txn) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	approvals, err := purgeApprovals(tx, c.Time)
+	if err != nil {
+		return nil, err
+	}
 	access, err := c.purgeOAuthRecords(tx)
-	return len(gone) + people + parts + access, err
+	return len(gone) + people + parts + approvals + access, err
 }
 
 // purgeOAuthRecords deletes expired signing keys, authorization codes, single-use values, authorizations and client registrations.

@@ -47,6 +47,7 @@ const (
 	tableStagedParts             = "staged_parts"
 	tableRevisions               = "revisions"
 	tableEdits                   = "edits"
+	tableApprovals               = "approvals"
 )
 
 // index is a memdb indexer that avoids reflection. key returns the indexed bytes of a record.
@@ -242,6 +243,9 @@ func newDB() (*memdb.MemDB, error) {
 		table(tableACMEAccounts, unique("id", func(a *ACMEAccount) []byte { return []byte(a.Directory) })),
 		table(tableACMEOrders, unique("id", func(o *ACMEOrder) []byte { return []byte(o.Node) })),
 		table(tableStagedParts, unique("id", func(p *StagedPart) []byte { return positionKey(p.Revision, p.Number) })),
+		table(tableApprovals,
+			unique("id", func(a *Approval) []byte { return []byte(a.ID) }),
+			nonUnique("agent", func(a *Approval) []byte { return []byte(a.Agent) })),
 		table(tableRevisions,
 			unique("id", func(r *Revision) []byte { return []byte(r.ID) }),
 			unique("order", func(r *Revision) []byte { return indexKey(r.Start) })),

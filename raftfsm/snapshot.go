@@ -79,6 +79,7 @@ func sections() []section {
 		{37, tableRevisions, func() any { return new(Revision) }},
 		{38, tableEdits, func() any { return new(Edit) }},
 		{39, tableChecks, func() any { return new(Check) }},
+		{40, tableApprovals, func() any { return new(Approval) }},
 	}
 }
 

@@ -34,12 +34,16 @@ const (
 	KindKey Kind = "key"
 	// KindRevocation records a revocation from any source.
 	KindRevocation Kind = "revocation"
+	// KindApproval records that a user approved or denied a call.
+	KindApproval Kind = "approval"
 )
 
-// The values of Record.Decision: whether a call was allowed.
+// The values of Record.Decision: whether a call was allowed. Asked means that it waits for approval. If it then gets one, a second record
+// allows it.
 const (
 	Allowed = "allowed"
 	Denied  = "denied"
+	Asked   = "asked"
 )
 
 // Record is one line of the audit log. It holds no secret and no body.
@@ -72,7 +76,7 @@ type Record struct {
 	// Era is the client's protocol generation: "modern" for MCP 2026-07-28, or "legacy" for earlier revisions.
 	Era string `json:"era,omitempty"`
 
-	// Decision is either allowed or denied.
+	// Decision is allowed, denied, or asked if the call needs approval.
 	Decision string `json:"decision,omitempty"`
 	// Reason is the reason for a denial or a change.
 	Reason string `json:"reason,omitempty"`
@@ -80,6 +84,8 @@ type Record struct {
 	Policies []string `json:"policies,omitempty"`
 	// Shadow is what the decision would be if the policies in trial mode (shadow policies) were enforced. It is set only if that differs.
 	Shadow string `json:"shadow,omitempty"`
+	// Approval is the id that links a request for approval, the decisions on it, and the call that used it.
+	Approval string `json:"approval,omitempty"`
 
 	// Credential is the id of the credential used.
 	Credential string `json:"credential,omitempty"`
@@ -114,7 +120,8 @@ type Record struct {
 	Subject string `json:"subject,omitempty"`
 	// Change is the action that was taken on the subject, such as put, delete or revoke.
 	Change string `json:"change,omitempty"`
-	// By is who made a change: the holder named in the admin token, or the user of a node's local socket.
+	// By is who made a change: the holder named in the admin token, or the user of a node's local socket. For an approval and for the
+	// call that used it, it names the approvers.
 	By string `json:"by,omitempty"`
 	// Revision is the revision of the configuration that a change belongs to.
 	Revision string `json:"revision,omitempty"`

@@ -69,6 +69,7 @@ type Config struct {
 	Authenticator Authenticator
 	Policies      permit.Decider
 	Redactions    permit.Redactor
+	Approvals     permit.Approvals
 	Budget        limit.Peers
 	Credentials   permit.Credentials
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
@@ -123,7 +124,7 @@ func New(cfg Config) *Gateway {
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.tools}
 	authority := permit.New(permit.Config{
 		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions,
-		Tools: g.tools, IsToolPending: cfg.Tools.IsPending,
+		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals,
 		Credentials: cfg.Credentials, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
 	})
 	filters := &filter.Config{

@@ -23,7 +23,7 @@ func purgeExpired(ctx context.Context, c *cluster.Node) {
 		case now := <-tick.C:
 			command = &raftfsm.Purge{ExpiredBefore: now.Add(-keepExpired).UnixMilli(), RecordedBefore: now.Add(-keepEvents).UnixMilli()}
 		case now := <-flows.C:
-			if !hasShortLivedRecords(c.Read()) {
+			if !hasShortLivedRecords(c.Read(), now) {
 				continue
 			}
 			command = &raftfsm.Purge{Time: now.UnixMilli()}
@@ -36,7 +36,12 @@ func purgeExpired(ctx context.Context, c *cluster.Node) {
 }
 
 // hasShortLivedRecords reports whether the state holds a record that expires within minutes.
-func hasShortLivedRecords(v raftfsm.View) bool {
+func hasShortLivedRecords(v raftfsm.View, now time.Time) bool {
+	for a := range raftfsm.Approvals(v) {
+		if a.CanBePurged(now.UnixMilli()) {
+			return true
+		}
+	}
 	for range v.Flows() {
 		return true
 	}

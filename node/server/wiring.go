@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
@@ -111,6 +112,9 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.auth, authServer = newAuthentication(c, providers, policies, uses, n.ender, log)
 	signIn = newSignIn(id, c, n.creds, onProviderError, n.providerHealth, log)
 	userAccess := useraccess.Access{Cluster: c, Audit: n.audit, Records: records, Revoker: n.ender, Policies: policies, Logger: log}
+	callApprovals := approval.New(approval.Config{
+		Store: c, Control: keys.Named(raftfsm.KeyringControl), Authenticate: n.auth.Authenticate, Audit: n.audit.Append, Logger: log,
+	}, c)
 
 	// The MCP gateway.
 	tools := toolreport.New(toolreport.Config{
@@ -122,7 +126,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Budget: n.budget,
 		Credentials: n.creds, ConnectURL: userAccess.ConnectURL, Transport: n.creds, Keyring: sessionKeys, Tools: tools,
 		Audit: n.audit, Denials: denials, RecordArguments: n.cfg.AuditArguments, Observer: n.telemetry, Logger: log,
-		Calls: n.upstreamHealth.ObserveCall,
+		Calls: n.upstreamHealth.ObserveCall, Approvals: callApprovals,
 	})
 	for _, path := range mcpPaths() {
 		c.Handle(path, peers.Receive(n.gateway.ServeForwarded))

@@ -51,6 +51,7 @@ type Config struct {
 	Tools       *catalog.Tools
 	Credentials Credentials
 	Auditor     *Auditor
+	Approvals   Approvals
 	// IsToolPending reports whether a definition that this node has seen has yet to reach the replicated state.
 	IsToolPending func(upstream, tool string) bool
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.

@@ -1,0 +1,121 @@
+package raftfsm
+
+import (
+	"iter"
+)
+
+// ApprovalState is how far a request for approval has come.
+type ApprovalState string
+
+// The stored states of an approval. Expiry and revocations are not stored in it: package approval derives them.
+const (
+	ApprovalPending  ApprovalState = "pending"
+	ApprovalApproved ApprovalState = "approved"
+	ApprovalDenied   ApprovalState = "denied"
+	ApprovalUsed     ApprovalState = "used"
+)
+
+// Approval is a request that people allow one tool call. The call's arguments are in the secret ApprovalSecret(ID). A restore drops all
+// approvals, because they may have been used since the backup.
+type Approval struct {
+	Meta `cbor:"1,keyasint"`
+	ID   string `cbor:"2,keyasint"`
+	// Digest covers everything that must be equal in the call that uses the approval.
+	Digest [32]byte `cbor:"3,keyasint"`
+
+	Agent string `cbor:"4,keyasint"`
+	User  string `cbor:"5,keyasint,omitempty"`
+	// Token is the id of the gateway token or authorization that made the request. It is empty for a token that has no record.
+	Token string `cbor:"6,keyasint,omitempty"`
+	// UpstreamIndex is the ModifyIndex of the upstream at the time of the request.
+	Upstream      string `cbor:"7,keyasint"`
+	UpstreamIndex uint64 `cbor:"8,keyasint"`
+	Credential    string `cbor:"9,keyasint,omitempty"`
+	Tool          string `cbor:"10,keyasint"`
+	// Policies are the policies that asked. Approvers are the roles of which a member must approve, or "user" for the call's own user.
+	Policies  []string `cbor:"11,keyasint,omitempty"`
+	Approvers []string `cbor:"12,keyasint"`
+
+	State     ApprovalState      `cbor:"13,keyasint"`
+	Decisions []ApprovalDecision `cbor:"14,keyasint,omitempty"`
+	// ExpireTime is when the present State lapses, in Unix milliseconds.
+	ExpireTime int64 `cbor:"15,keyasint"`
+	// Rounds counts the requests that the call has made: the first, and each retry that answers the upstream's request for input. Attempt
+	// identifies the last of them, so that a repeated write is recognized.
+	Rounds  uint32 `cbor:"16,keyasint,omitempty"`
+	Attempt string `cbor:"17,keyasint,omitempty"`
+	// Announced is true once the webhook has accepted the request.
+	Announced bool `cbor:"18,keyasint,omitempty"`
+}
+
+// ApprovalDecision is one user's answer to a request for approval.
+type ApprovalDecision struct {
+	User string `cbor:"1,keyasint"`
+	Time int64  `cbor:"2,keyasint"` // Unix milliseconds
+	// For lists the entries of Approval.Approvers that the user has approved for. It is empty in a denial.
+	For    []string `cbor:"3,keyasint,omitempty"`
+	Reason string   `cbor:"4,keyasint,omitempty"`
+}
+
+// ApprovalSecret is the id of the secret that holds the arguments of an approval's call.
+func ApprovalSecret(id string) string { return "approval/" + id }
+
+// PutApproval creates or replaces an approval. It is always a compare-and-set: of several writes that read the same version, such as two
+// uses, only one succeeds.
+type PutApproval struct {
+	Time     int64    `cbor:"1,keyasint"`
+	Approval Approval `cbor:"2,keyasint"`
+	// Expect is the ModifyIndex of the stored record, or 0 for a new one.
+	Expect uint64 `cbor:"3,keyasint,omitempty"`
+	// Arguments are the sealed arguments. They are stored only with a new record.
+	Arguments []byte `cbor:"4,keyasint,omitempty"`
+}
+
+func (c *PutApproval) apply(tx *txn) (any, error) {
+	a := &c.Approval
+	if !isValidName(a.Agent) || a.ExpireTime <= 0 {
+		return nil, ErrInvalid
+	}
+	if err := replace(tx, tableApprovals, a.ID, a, func(a *Approval) *Meta { return &a.Meta }, c.Time, &c.Expect); err != nil {
+		return nil, err
+	}
+	if c.Expect != 0 {
+		return nil, nil
+	}
+	return nil, putSecret(tx, ApprovalSecret(a.ID), 1, c.Arguments)
+}
+
+// approvalGrace is how long an expired approval is kept, so that its link still says what happened and it counts towards hourly limits.
+const approvalGrace = 60 * 60_000 // milliseconds
+
+// CanBePurged reports whether Purge deletes the approval at the time now, in Unix milliseconds.
+func (a *Approval) CanBePurged(now int64) bool { return a.ExpireTime < now-approvalGrace }
+
+func purgeApprovals(tx *txn, now int64) (int, error) {
+	old := matching(tx, tableApprovals, func(a *Approval) bool { return a.CanBePurged(now) })
+	for _, a := range old {
+		if err := deleteSecret(tx, ApprovalSecret(a.ID)); err != nil {
+			return 0, err
+		}
+		if err := remove(tx, tableApprovals, a); err != nil {
+			return 0, err
+		}
+	}
+	return len(old), nil
+}
+
+// FindApproval finds an approval by id.
+func FindApproval(v View, id string) (*Approval, bool) {
+	return get[Approval](v.txn, tableApprovals, "id", id)
+}
+
+// Approvals lists all approvals by id.
+func Approvals(v View) iter.Seq[*Approval] { return all[Approval](v.txn, tableApprovals) }
+
+// ApprovalsOfAgent lists the approvals that an agent has requested.
+func ApprovalsOfAgent(v View, agent string) iter.Seq[*Approval] {
+	return lookup[Approval](v.txn, tableApprovals, "agent", agent)
+}
+
+// WatchApprovals fires when any approval changes.
+func WatchApprovals(v View) Watch { return v.watchTable(tableApprovals) }
