@@ -50,10 +50,15 @@ func Of(ctx context.Context, v raftfsm.View, r manifest.Resource) []Warning {
 // causes in other resources, as a rename or a deletion does. It also says if the tools of a written guard could not be checked.
 func OfChange(ctx context.Context, before, after raftfsm.View, written func(manifest.Kind, string) bool) (warnings []Warning) {
 	old, next := newIndex(before), newIndex(after)
+	mayAffectOthers := !next.keepsNamesOf(before)
 	for r := range resources(after) {
+		isWritten := written(r.Head().Kind, r.Head().Metadata.Name)
+		if !isWritten && !mayAffectOthers {
+			continue // checking would parse every stored policy
+		}
 		c := next.check(ctx, r)
-		switch head := r.Head(); {
-		case written(head.Kind, head.Metadata.Name):
+		switch {
+		case isWritten:
 			if c.unlisted != "" && isGuard(r) {
 				c.report("", uncheckedTools+c.unlisted+" has not listed its tools yet: run sallyport tool list "+c.unlisted)
 			}
@@ -64,6 +69,27 @@ func OfChange(ctx context.Context, before, after raftfsm.View, written func(mani
 		warnings = append(warnings, c.warnings...)
 	}
 	return warnings
+}
+
+// keepsNamesOf reports whether every name that matches something in before still does. Tools change only together with their upstream.
+func (x *index) keepsNamesOf(before raftfsm.View) bool {
+	c := checker{index: x}
+	for a := range before.Agents() {
+		if c.agent(a.Name) != "" || slices.ContainsFunc(a.Roles, func(role string) bool { return c.role(role) != "" }) {
+			return false
+		}
+	}
+	for r := range before.Roles() {
+		if c.role(r.Name) != "" {
+			return false
+		}
+	}
+	for p := range before.IdentityProviders() {
+		if _, ok := x.view.IdentityProvider(p.Name); !ok {
+			return false
+		}
+	}
+	return slices.Equal(slices.Collect(before.Upstreams()), x.upstreams()) // records are immutable, so a change replaces the pointer
 }
 
 const uncheckedTools = "the names of tools are not checked, because "

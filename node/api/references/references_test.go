@@ -106,6 +106,33 @@ func TestAChangeGetsTheWarningsThatItCauses(t *testing.T) {
 	}
 }
 
+func TestOtherResourcesAreCheckedOnlyIfANameIsLost(t *testing.T) {
+	const cedar = `permit (principal, action, resource in Label::"tier=1")
+		when { principal in [Agent::"a", Role::"support", Role::"empty", Group::"corp#x"] };`
+	for name, c := range map[string]struct {
+		change raftfsm.Command
+		want   string
+	}{
+		"new policy":       {&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "new", Cedar: cedar}}, ""},
+		"new agent":        {&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "b"}}, ""},
+		"deleted agent":    {&raftfsm.DeleteAgent{Name: "a", RevocationID: "r"}, "there is no agent a"},
+		"agent's role":     {&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "a"}}, "there is no role support"},
+		"deleted role":     {&raftfsm.DeleteRole{Name: "empty"}, "there is no role empty"},
+		"deleted provider": {&raftfsm.DeleteIdentityProvider{Name: "corp"}, "there is no identity provider corp"},
+		"upstream's label": {&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "crm", Grant: raftfsm.GrantNone}}, "has the label tier=1"},
+	} {
+		state := newState(t)
+		before := apply(t, state,
+			&raftfsm.PutRole{Role: raftfsm.Role{Name: "empty"}}, &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: cedar}})
+		after := apply(t, state, c.change)
+		got := OfChange(t.Context(), before, after, func(manifest.Kind, string) bool { return false })
+		isSkipped := newIndex(after).keepsNamesOf(before)
+		if isSkipped != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
+			t.Errorf("%s: got the warnings %v (check skipped: %t), want %q", name, got, isSkipped, c.want)
+		}
+	}
+}
+
 func TestARedactionThatLosesItsUpstreamGetsAWarning(t *testing.T) {
 	for tool, deleted := range map[string][]string{"crm/lookup": {"crm"}, "crm__lookup": {"crm"}, "lookup": {"crm", "mail"}} {
 		state := newState(t)
