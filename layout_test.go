@@ -90,6 +90,10 @@ var allowed = func() map[string][]string {
 		rules[part] = below
 	}
 	rules["node/acme"] = below
+	rules["node/clientassertion"] = base
+	for _, client := range []string{"node/identity", "node/upstream"} {
+		rules[client] = slices.Concat(rules[client], []string{"node/clientassertion"})
+	}
 	rules["node/server"] = append(rules["node/server"], "node/acme", "node/access", "node/forward")
 	// The user pages are the front end of these parts.
 	rules["node/userpages"] = slices.Concat([]string{"node/upstream", "node/authserver", "node/audit", "node/policy/toolset"}, below)

@@ -179,11 +179,12 @@ func usesNinthLevel(c Command) bool {
 	case *PutSettings:
 		return len(c.Settings.PodRegions) > 0 || c.Settings.MCPURL != "" || c.Settings.StaleMillis != 0 || c.Settings.WebhookGeneration != 0
 	case *PutIdentityProvider:
-		return c.Provider.Reuse != "" || c.Provider.MissingGroupsAreEmpty
+		return c.Provider.Reuse != "" || c.Provider.MissingGroupsAreEmpty || c.Provider.ClientAuth == PrivateKeyJWT ||
+			c.Provider.ClientKey != nil
 	case *CompleteRefresh:
 		return c.Overdue || c.Reusable
 	case *PutUpstream:
-		return c.Upstream.Registration != "" || c.Upstream.LastError != nil
+		return c.Upstream.Registration != "" || c.Upstream.LastError != nil || c.usesNinthLevelAuth()
 	case *PutPolicy:
 		return slices.ContainsFunc(c.Policy.Rules, PolicyRule.usesNinthLevel)
 	case *ApproveTools:

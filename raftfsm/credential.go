@@ -31,7 +31,7 @@ type Credential struct {
 	Meta       `cbor:"1,keyasint"`
 	ID         string          `cbor:"2,keyasint"` // CredentialID(Upstream, Subject)
 	Upstream   string          `cbor:"3,keyasint"`
-	Subject    string          `cbor:"4,keyasint"` // SubjectGateway, SubjectURL or UserSubject
+	Subject    string          `cbor:"4,keyasint"` // one of the Subject constants, or UserSubject
 	Grant      Grant           `cbor:"5,keyasint"`
 	State      CredentialState `cbor:"6,keyasint"`
 	Generation uint64          `cbor:"7,keyasint"`
@@ -86,15 +86,18 @@ type Credential struct {
 	RejectTime int64 `cbor:"37,keyasint,omitempty"`
 }
 
-// SubjectGateway is the subject of the credential that all callers of an upstream share. SubjectURL is the subject of the credential that
-// holds the query of the upstream's URL.
+// The subjects of the credentials that all callers of an upstream share.
 const (
-	SubjectGateway = "gateway"
-	SubjectURL     = "url"
+	SubjectGateway = "gateway" // the result of the upstream's grant
+	SubjectURL     = "url"     // the query of the upstream's URL
+	SubjectHeaders = "headers" // the values of Upstream.FixedHeaders
+	SubjectTLS     = "tls"     // the key of Upstream.ClientCert
 )
 
 // Shared reports whether the credential belongs to the gateway rather than to a user.
-func (r *Credential) Shared() bool { return r.Subject == SubjectGateway || r.Subject == SubjectURL }
+func (r *Credential) Shared() bool {
+	return r.Subject == SubjectGateway || r.Subject == SubjectURL || r.Subject == SubjectHeaders || r.Subject == SubjectTLS
+}
 
 // UserSubject is the subject of credentials that one user connected.
 func UserSubject(user string) string { return "user/" + user }

@@ -54,8 +54,19 @@ type IdentityProvider struct {
 	Reuse string `cbor:"32,keyasint,omitempty"`
 	// LastError is set by PutLastError.
 	LastError *LastError `cbor:"29,keyasint,omitempty"`
+	// ClientKey describes the private key of private_key_jwt, which is stored in place of the client secret. It is nil for other methods.
+	ClientKey *ClientKey `cbor:"40,keyasint,omitempty"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
+}
+
+// ClientKey holds the settings of the assertions with which the gateway authenticates to an identity provider (RFC 7523 section 2.2).
+type ClientKey struct {
+	ID          string `cbor:"1,keyasint,omitempty"` // the kid header
+	Algorithm   string `cbor:"2,keyasint,omitempty"` // empty: by key type
+	Certificate []byte `cbor:"3,keyasint,omitempty"` // PEM
+	// ForIssuer makes the issuer the audience, instead of the endpoint that receives the assertion.
+	ForIssuer bool `cbor:"4,keyasint,omitempty"`
 }
 
 // NamedClient returns the entry in Agent.Clients for a client of one identity provider. Provider names cannot contain "#".

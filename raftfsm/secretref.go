@@ -8,7 +8,7 @@ import (
 // SecretRef marks an upstream's secret as a copy of a value in Vault. The copy is sealed in the same place as an inline secret, so calls,
 // key rotation and restore need not distinguish them.
 type SecretRef struct {
-	// Field is clientSecret, privateKey, header, headers/NAME or query/NAME.
+	// Field is clientSecret, privateKey, clientKey, header, headers/NAME or query/NAME.
 	Field string `cbor:"1,keyasint"`
 	Path  string `cbor:"2,keyasint"`
 	Key   string `cbor:"3,keyasint"`
@@ -27,8 +27,8 @@ func (s *Settings) SecretPathListed(upstream, path string) bool {
 	return s != nil && slices.ContainsFunc(s.SecretPaths[upstream], covers)
 }
 
-// keepsRevoked reports whether this is an automatic renewal and the shared credential is revoked, in which case it must stay revoked.
-func (c *PutUpstream) keepsRevoked(tx *txn) bool {
-	shared, ok := get[Credential](tx.Txn, tableCredentials, "id", CredentialID(c.Upstream.Name, SubjectGateway))
+// keepsRevoked reports whether this is an automatic renewal and a shared credential is revoked, in which case it must stay revoked.
+func (c *PutUpstream) keepsRevoked(tx *txn, subject string) bool {
+	shared, ok := get[Credential](tx.Txn, tableCredentials, "id", CredentialID(c.Upstream.Name, subject))
 	return c.Renewal && ok && shared.State == CredentialRevoked
 }

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
 )
 
@@ -111,6 +113,19 @@ type Upstream struct {
 	Registration string `cbor:"43,keyasint,omitempty"`
 	// LastError is set by PutLastError.
 	LastError *LastError `cbor:"44,keyasint,omitempty"`
+	// ClientCert is the PEM certificate chain for mutual TLS. Its key is sealed in the SubjectTLS credential.
+	ClientCert []byte `cbor:"80,keyasint,omitempty"`
+	// FixedHeaders names the headers that are sent beside the grant's credential. Their values are sealed in the SubjectHeaders credential.
+	FixedHeaders []string `cbor:"81,keyasint,omitempty"`
+	// TokenHeader and TokenScheme replace "Authorization" and "Bearer" for access tokens, if TokenHeader is set.
+	TokenHeader string `cbor:"82,keyasint,omitempty"`
+	TokenScheme string `cbor:"83,keyasint,omitempty"`
+	// AuthorizeURL is set, with TokenURL and optionally RevocationURL, for an authorization server that publishes no metadata.
+	AuthorizeURL  string `cbor:"84,keyasint,omitempty"`
+	RevocationURL string `cbor:"85,keyasint,omitempty"`
+	// SubjectTokenType overrides the subject_token_type of a token exchange. TokenParams are its extra parameters.
+	SubjectTokenType string            `cbor:"86,keyasint,omitempty"`
+	TokenParams      map[string]string `cbor:"87,keyasint,omitempty"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
 }
@@ -124,7 +139,9 @@ func (u *Upstream) sameBinding(o *Upstream) bool {
 		u.Issuer == o.Issuer && u.TokenURL == o.TokenURL && u.ClientID == o.ClientID &&
 		u.Resource == o.Resource && u.OmitResource == o.OmitResource && u.Audience == o.Audience && u.SubjectToken == o.SubjectToken &&
 		u.Actor == o.Actor &&
-		u.EachUser == o.EachUser && u.Header == o.Header
+		u.EachUser == o.EachUser && u.Header == o.Header && (!u.EachUser || slices.Equal(u.Headers, o.Headers)) &&
+		u.TokenHeader == o.TokenHeader && u.TokenScheme == o.TokenScheme && u.AuthorizeURL == o.AuthorizeURL &&
+		u.RevocationURL == o.RevocationURL && maps.Equal(u.TokenParams, o.TokenParams)
 }
 
 // HasSameURL reports whether u has the same URL as o, whose query may not have been sealed yet.
@@ -145,6 +162,9 @@ type PutUpstream struct {
 	Rebind bool `cbor:"6,keyasint,omitempty"`
 	// Renewal means that only secrets read from Vault have changed. No operator requested the update, so a revoked credential stays revoked.
 	Renewal bool `cbor:"7,keyasint,omitempty"`
+	// Headers and TLS are the SubjectHeaders and SubjectTLS credentials. If one is nil and the upstream needs it, the stored one is kept.
+	Headers *Credential `cbor:"20,keyasint,omitempty"`
+	TLS     *Credential `cbor:"21,keyasint,omitempty"`
 }
 
 // DeleteUpstream removes an upstream with its credentials.
@@ -178,7 +198,13 @@ func (c *PutUpstream) apply(tx *txn) (any, error) {
 	if err := put(tx, tableUpstreams, &c.Upstream); err != nil {
 		return nil, err
 	}
-	if c.keepsRevoked(tx) {
+	if err := c.putOriginCredential(tx, SubjectHeaders, c.Headers, len(c.Upstream.FixedHeaders) > 0); err != nil {
+		return nil, err
+	}
+	if err := c.putOriginCredential(tx, SubjectTLS, c.TLS, len(c.Upstream.ClientCert) > 0); err != nil {
+		return nil, err
+	}
+	if c.keepsRevoked(tx, SubjectGateway) {
 		return nil, nil
 	}
 	if err := replaceShared(tx, &c.Upstream, SubjectGateway, c.Credential, c.Time); err != nil {

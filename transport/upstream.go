@@ -23,6 +23,8 @@ type UpstreamLimits struct {
 	IdleConnsPerHost int
 	// RootCAs are the CAs to trust. nil means the system roots.
 	RootCAs *x509.CertPool
+	// ClientCertificate, if it is not nil, is called in each handshake in which the upstream asks for a certificate.
+	ClientCertificate func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
 }
 
 func (l *UpstreamLimits) setDefaults() {
@@ -61,5 +63,5 @@ func NewUpstreamTransport(limits UpstreamLimits) *http.Transport {
 }
 
 func upstreamTLS(limits UpstreamLimits) *tls.Config {
-	return &tls.Config{RootCAs: limits.RootCAs, MinVersion: tls.VersionTLS12}
+	return &tls.Config{RootCAs: limits.RootCAs, GetClientCertificate: limits.ClientCertificate, MinVersion: tls.VersionTLS12}
 }

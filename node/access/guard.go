@@ -75,6 +75,8 @@ type Terms struct {
 type CredentialUse struct {
 	// Grant is the id of the credential that the upstream's grant yields, and URL the id of the secrets in its URL. Either may be empty.
 	Grant, URL string
+	// Headers and TLS are the ids of the upstream's fixed headers and client key, if it has them.
+	Headers, TLS string
 	// Since is the first log index at which a revocation affects this use. Earlier ones revoked a predecessor with the same id.
 	Since uint64
 }
@@ -86,7 +88,9 @@ func (u CredentialUse) IsRevoked(view raftfsm.View) bool {
 		since = raftfsm.Now // nothing has been applied since, so only pending revocations need a lookup
 	}
 	return u.Grant != "" && view.Revoked(raftfsm.RevokeCredential, u.Grant, since) ||
-		u.URL != "" && view.Revoked(raftfsm.RevokeCredential, u.URL, since)
+		u.URL != "" && view.Revoked(raftfsm.RevokeCredential, u.URL, since) ||
+		u.Headers != "" && view.Revoked(raftfsm.RevokeCredential, u.Headers, since) ||
+		u.TLS != "" && view.Revoked(raftfsm.RevokeCredential, u.TLS, since)
 }
 
 // Guard watches one piece of work, from authentication to its last byte. It is safe for concurrent use.

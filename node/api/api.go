@@ -147,6 +147,7 @@ func New(cfg Config) http.Handler {
 	a.registerUsers(routes)
 	a.registerCredentials(routes)
 	a.registerRefresh(routes)
+	registerPersonalKeys(a, routes)
 	a.registerTools(routes)
 	a.registerAgentAdmission(routes)
 	a.registerAdmissions(routes)

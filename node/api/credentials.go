@@ -20,7 +20,7 @@ import (
 type Credential struct {
 	ID         string                  `json:"id"`
 	Upstream   string                  `json:"upstream"`
-	Subject    string                  `json:"subject" doc:"gateway (shared), url (the query of the upstream's URL) or user/IDP#SUB."`
+	Subject    string                  `json:"subject" doc:"gateway, url (the URL's query), headers (fixed), tls (clientKey) or user/IDP#SUB."`
 	Grant      raftfsm.Grant           `json:"grant"`
 	State      raftfsm.CredentialState `json:"state" enum:"active,uncertain,ended,revoked,empty"`
 	Generation uint64                  `json:"generation" doc:"Increases with every new token."`

@@ -88,6 +88,8 @@ func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 		if old, ok := v.GatewayToken(c.Old); ok {
 			return cmp.Or(protectedAgent(v, agentNamed(v, old.Agent)), protectedUser(v, old.User))
 		}
+	case *raftfsm.PutCredential: // the key decides in whose account the user's agents work
+		return protectedUser(v, strings.TrimPrefix(c.Credential.Subject, raftfsm.UserSubject("")))
 	case *raftfsm.PutUpstream:
 		return protectedUpstream(v, c)
 	case *raftfsm.DeleteUpstream:
@@ -188,6 +190,7 @@ func freeUpstreamFields() []string {
 		"Grant", "Header", "Headers", "EachUser", "Issuer", "TokenURL", "ClientID", "ClientAuth", "ClientSecret", "KeyID", "PrivateKeyAlg",
 		"Certificate", "Scopes", "Resource", "OmitResource", "Reuse", "Registration", "AllowSilentPKCE", "AuthorizeParams", "Audience",
 		"SubjectToken", "Actor",
+		"ClientCert", "FixedHeaders", "TokenHeader", "TokenScheme", "AuthorizeURL", "RevocationURL", "SubjectTokenType", "TokenParams",
 	}
 }
 

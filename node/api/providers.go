@@ -44,7 +44,7 @@ func (a *api) identityProviders() resource[manifest.IdentityProvider] {
 // with the stored ones, so these callers cannot test guesses.
 func previewProvider(v raftfsm.View, d *manifest.IdentityProvider) (p plan[manifest.IdentityProvider], err error) {
 	next := d.Record()
-	if d.Spec.ClientSecret.Given() {
+	if d.Spec.ClientSecret.Given() || d.Spec.PrivateKey.Given() {
 		next.SecretGeneration = 1
 	}
 	if d.Spec.Provisioning.Token.Given() {
@@ -77,7 +77,7 @@ func (a *api) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	old, exists := v.IdentityProvider(next.Name)
 	p := plan[manifest.IdentityProvider]{}
 	command := &raftfsm.PutIdentityProvider{Time: a.now(), Expect: &p.current}
-	if d.Spec.ClientSecret.Given() {
+	if d.Spec.ClientSecret.Given() || d.Spec.PrivateKey.Given() {
 		var err error
 		if command.Secret, p.secretChanged, err = a.sealProviderSecret(v, d, &next, old); err != nil {
 			return plan[manifest.IdentityProvider]{}, err
@@ -150,19 +150,21 @@ func setProvisioningHash(d *manifest.IdentityProvider, next, old *raftfsm.Identi
 	return nil
 }
 
-// sealProviderSecret sets next.SecretGeneration. If the client secret is new, it also returns the secret sealed.
+// sealProviderSecret sets next.SecretGeneration. If the client secret or private key is new, it also returns it sealed.
 func (a *api) sealProviderSecret(
 	v raftfsm.View, d *manifest.IdentityProvider, next, old *raftfsm.IdentityProvider,
 ) (sealed []byte, changed bool, err error) {
-	const pointer = "/spec/clientSecret"
-	secret, id := d.Spec.ClientSecret.Value(), raftfsm.IdentityProviderSecret(next.Name)
+	pointer, secret, id := "/spec/clientSecret", d.Spec.ClientSecret.Value(), raftfsm.IdentityProviderSecret(next.Name)
+	if next.ClientKey != nil {
+		pointer, secret = "/spec/privateKey", d.Spec.PrivateKey.Value()
+	}
 	generation := uint64(0)
 	if old != nil {
 		generation = old.SecretGeneration
 	}
 	if secret.Empty() {
 		switch {
-		case generation == 0:
+		case generation == 0, (old.ClientKey == nil) != (next.ClientKey == nil): // a key must never be sent as a secret
 			return nil, false, secretNeeded(pointer, "none is stored")
 		case old.Issuer != next.Issuer:
 			return nil, false, secretNeeded(pointer, "issuer has changed, and the stored secret is for another identity provider")

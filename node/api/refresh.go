@@ -100,6 +100,8 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 // notRefreshable explains why c cannot be refreshed and what to do instead, or returns "" if it can be refreshed.
 func notRefreshable(v raftfsm.View, c *raftfsm.Credential) string {
 	switch {
+	case c.Shared() && c.Subject != raftfsm.SubjectGateway:
+		return fmt.Sprintf("it is a fixed value; to replace it, apply upstream %s with the new one", c.Upstream)
 	case c.Grant == raftfsm.GrantStatic && c.State == raftfsm.CredentialActive:
 		return fmt.Sprintf("it is a fixed value; to replace it, apply upstream %s with the new one in credential.header.value", c.Upstream)
 	case c.State != raftfsm.CredentialActive:

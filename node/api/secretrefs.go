@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -122,10 +123,18 @@ func reroutesRefs(old, next *raftfsm.Upstream, valuesChanged bool) bool {
 	if old == nil || len(old.SecretRefs) == 0 || len(next.SecretRefs) == 0 {
 		return false
 	}
-	fields := len(next.Headers) + len(next.Parameters)
-	if next.Header != "" {
-		fields++
+	inline := len(next.FixedHeaders) // the number of header and parameter values that are not from Vault
+	if !next.EachUser {
+		inline += len(next.Headers) + len(next.Parameters)
+		if next.Header != "" {
+			inline++
+		}
+	}
+	for _, ref := range next.SecretRefs {
+		if strings.HasPrefix(ref.Field, "header") || strings.HasPrefix(ref.Field, "query/") {
+			inline--
+		}
 	}
 	return old.Header != next.Header || !slices.Equal(old.Headers, next.Headers) || !slices.Equal(old.Parameters, next.Parameters) ||
-		valuesChanged && fields > len(next.SecretRefs)
+		!slices.Equal(old.FixedHeaders, next.FixedHeaders) || old.TokenHeader != next.TokenHeader || valuesChanged && inline > 0
 }

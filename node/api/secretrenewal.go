@@ -104,9 +104,9 @@ func (a *api) renewSecrets(ctx context.Context) map[string]error {
 }
 
 // renewUpstream rewrites the upstream if one of its Vault secrets has changed, disappeared or reappeared.
-func (a *api) renewUpstream(ctx context.Context, old *raftfsm.Upstream) (err error) {
-	v, d := a.Store.Read(), manifest.UpstreamOf(old, true)
-	if old.Grant == raftfsm.GrantStatic && credentialRevoked(v, old.Name) {
+func (a *api) renewUpstream(ctx context.Context, old *raftfsm.Upstream) error {
+	v, d := a.Store.Read(), manifest.UpstreamOf(old, !old.EachUser)
+	if old.Grant == raftfsm.GrantStatic && !old.HasOriginSecrets() && credentialRevoked(v, old.Name) {
 		return nil // a revoked credential has no stored copy, and only apply may create a new one
 	}
 	command := &raftfsm.PutUpstream{Time: a.now(), Upstream: *old, Expect: new(old.ModifyIndex), Renewal: true}
@@ -114,12 +114,7 @@ func (a *api) renewUpstream(ctx context.Context, old *raftfsm.Upstream) (err err
 	next.SecretRefs = slices.Clone(old.SecretRefs)
 	withdrawn, unread := a.reread(ctx, v, d, next.SecretRefs)
 
-	var changed bool
-	if old.Grant == raftfsm.GrantStatic {
-		command.Credential, changed, err = a.sealValues(v, d, next, old)
-	} else {
-		changed, err = a.sealClientSecret(d, next, old)
-	}
+	changed, err := upstreamWrite{a, v, d, next, old, command}.sealSecrets()
 	if err != nil || !changed && slices.Equal(old.SecretRefs, next.SecretRefs) {
 		return cmp.Or(err, unread)
 	}

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"net/http"
+	"maps"
 	"net/url"
 	"reflect"
 	"slices"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -33,6 +34,7 @@ func (a *api) upstreams() resource[manifest.Upstream] {
 			}
 			d := upstreamDocument(v, r)
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
+			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
 			return d, r.ModifyIndex, true
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
@@ -116,8 +118,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 			"changing spec.passHeaders needs a token of the role " + roleList(may),
 		)
 	}
-	if next.Grant.OnBehalf() && caller(ctx).role != RoleOwner &&
-		(!exists || old.Grant != next.Grant || old.Audience != next.Audience || destinationChange(old, &next) != "") {
+	if next.Grant.OnBehalf() && caller(ctx).role != RoleOwner && (!exists || redirectsSignIns(old, &next)) {
 		return plan[manifest.Upstream]{}, huma.Error403Forbidden(
 			"upstream " + next.Name + " uses the sign-in tokens of users: choosing their destination needs a token of the role owner",
 		)
@@ -127,19 +128,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	if command.Query, queryChanged, err = a.sealQuery(v, &next, old); err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
-	switch next.Grant {
-	case raftfsm.GrantStatic:
-		if next.EachUser {
-			break
-		}
-		command.Credential, p.secretChanged, err = a.sealValues(v, d, &next, old)
-	case raftfsm.GrantClientCredentials, raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG:
-		p.secretChanged, err = a.sealClientSecret(d, &next, old)
-	case raftfsm.GrantAuthorizationCode:
-		if d.Spec.Credential.ClientSecret.Given() {
-			p.secretChanged, err = a.sealClientSecret(d, &next, old)
-		}
-	}
+	p.secretChanged, err = upstreamWrite{a, v, d, &next, old, command}.sealSecrets()
 	if err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
@@ -162,6 +151,12 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	command.Upstream = next
 	p.command = command
 	return p, nil
+}
+
+// redirectsSignIns reports whether a change may send users' sign-in tokens elsewhere, or exchange them for tokens to another service.
+func redirectsSignIns(old, next *raftfsm.Upstream) bool {
+	return old.Grant != next.Grant || old.Audience != next.Audience || !maps.Equal(old.TokenParams, next.TokenParams) ||
+		!slices.Equal(old.FixedHeaders, next.FixedHeaders) || destinationChange(old, next) != ""
 }
 
 // needsRebind reports whether users must connect their accounts again because a new CA could certify a different server.
@@ -198,40 +193,22 @@ func (a *api) sealValues(v raftfsm.View, d *manifest.Upstream, next, old *raftfs
 // staticValues merges the document's static secrets with the stored ones, which fill each field written as {set: true}. kept is the path of
 // the first such field.
 func staticValues(c *manifest.CredentialSpec, stored credentialparts.Values) (values credentialparts.Values, kept string, err error) {
-	var missing manifest.Problems
-	value := func(at string, given manifest.Secret, stored string) string {
-		at += "/value"
-		switch {
-		case !given.Value().Empty():
-			return given.Value().ExposeString()
-		case stored == "":
-			missing = append(missing, secretNeeded(at, "no value is stored")...)
-		case kept == "":
-			kept = at
-		}
-		return stored
-	}
+	var m secretMerger
 	if c.Header.Name != "" {
-		values.Main = value("/spec/credential/header", c.Header.Value, stored.Main)
+		values.Main = m.merge("/spec/credential/header/value", c.Header.Value, stored.Main)
 	}
-	for i, h := range c.Headers {
-		if values.Headers == nil {
-			values.Headers = map[string]string{}
-		}
-		name := http.CanonicalHeaderKey(h.Name)
-		values.Headers[name] = value(fmt.Sprintf("/spec/credential/headers/%d", i), h.Value, stored.Headers[name])
-	}
+	values.Headers = m.mergeHeaders(c.Headers, stored.Headers)
 	query, _ := url.ParseQuery(stored.Query) // cannot fail: this function encoded it
 	var parameters []string
 	for i, q := range c.Query {
-		text := value(fmt.Sprintf("/spec/credential/query/%d", i), q.Value, query.Get(q.Name))
+		text := m.merge(fmt.Sprintf("/spec/credential/query/%d/value", i), q.Value, query.Get(q.Name))
 		parameters = append(parameters, url.QueryEscape(q.Name)+"="+url.QueryEscape(text))
 	}
 	values.Query = strings.Join(parameters, "&")
-	if len(missing) > 0 {
-		return credentialparts.Values{}, "", missing
+	if len(m.missing) > 0 {
+		return credentialparts.Values{}, "", m.missing
 	}
-	return values, kept, nil
+	return values, m.kept, nil
 }
 
 // sealQuery moves the URL's query out of next into an encrypted credential, after replacing each [hidden] placeholder with the stored
@@ -332,6 +309,8 @@ func destinationChange(old, next *raftfsm.Upstream) string {
 	switch {
 	case old.Issuer != next.Issuer || old.TokenURL != next.TokenURL:
 		return "issuer or tokenURL has changed, and the stored secret is for another authorization server"
+	case old.AuthorizeURL != next.AuthorizeURL || old.RevocationURL != next.RevocationURL:
+		return "authorizeURL or revocationURL has changed, and the stored secret is for another authorization server"
 	case old.ClientID != next.ClientID:
 		return "clientID has changed, and the stored secret is for another client"
 	}

@@ -69,7 +69,11 @@ func (a *api) storedSecrets(v raftfsm.View, u *raftfsm.Upstream) map[string]cryp
 	if len(u.ClientSecret) > 0 {
 		secrets[at+"clientSecret"], _ = a.Control.Open(u.ClientSecret, crypto.ClientSecretBinding(u.Name, u.SecretGeneration))
 	}
-	if c, ok := storedValue(v, u); ok {
+	for _, subject := range []string{raftfsm.SubjectHeaders, raftfsm.SubjectGateway} {
+		c, ok := v.Credential(raftfsm.CredentialID(u.Name, subject))
+		if !ok || c.Grant != raftfsm.GrantStatic || c.State != raftfsm.CredentialActive {
+			continue
+		}
 		values, _ := a.open(c)
 		parameters, _ := url.QueryUnescape(values.Query)
 		secrets[at+"header/value"], secrets[at+"query"] = crypto.SecretString(values.Main), crypto.SecretString(parameters)

@@ -87,6 +87,7 @@ func argumentCompleters() map[string][]completer {
 		"call":               {toolToCall, oneOf()},
 		"connect":            {endpointToServe},
 		"credential delete":  {nameOf("credential")},
+		"credential set":     {nameOf("credential")},
 		"credential refresh": {nameOf("credential")},
 		"delete":             {oneOf(kinds...), nameOfGivenKind},
 		"describe":           {oneOf(shown...), nameOfGivenKind},

@@ -13,8 +13,8 @@ import (
 
 func (a *app) credential() *cobra.Command {
 	return a.group(
-		"credential", "List, refresh and revoke the credentials for upstreams", a.credentialList(), a.credentialRefresh(),
-		a.credentialDelete(),
+		"credential", "List, set, refresh and revoke the credentials for upstreams", a.credentialList(), a.credentialRefresh(),
+		credentialSet(a), a.credentialDelete(),
 	)
 }
 

@@ -96,6 +96,9 @@ sallyport credential list --upstream accounting`,
 		"credential refresh": `
 sallyport credential refresh 'notes:user/corp#248289761001'`,
 
+		"credential set": `
+sallyport credential set 'notes:user/corp#248289761001' -f keys.txt`,
+
 		"delete": `
 sallyport delete agent FinanceAgent
 sallyport delete -f finance.yaml`,

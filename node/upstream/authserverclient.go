@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // authServerClient sends discovery and token requests to authorization servers, with one set of trusted CAs and allowed networks.
@@ -47,12 +48,15 @@ func (o *authServerClient) ask(ctx context.Context, issuer string, r tokenclient
 // authServerClients caches one authServerClient per combination of CA and allowed networks.
 type authServerClients struct {
 	userAgent string
+	origin    originSecrets // set by New
 	cache     *lru.Cache[authServerClientKey, *authServerClient]
 }
 
 type authServerClientKey struct {
 	ca    [sha256.Size]byte
 	allow string
+	// upstream is the ModifyIndex and name of an upstream whose origin needs secrets, or empty.
+	upstream string
 }
 
 const maxAuthServerClients = 256
@@ -66,12 +70,15 @@ func newAuthServerClients(version string) *authServerClients {
 // of returns the client for an upstream's authorization server. An issuer that the operator configured may be on any network. One that the
 // upstream names must be public, in the Cluster's spec.networks, or on loopback if the upstream is too.
 func (o *authServerClients) of(view raftfsm.View, u *raftfsm.Upstream) (*authServerClient, error) {
-	return o.get(u.CACert, allowedNetworks(view, u))
+	if !u.HasOriginSecrets() {
+		return o.get(u.CACert, allowedNetworks(view, u))
+	}
+	return o.getWithAccess(u.CACert, allowedNetworks(view, u), fmt.Sprint(u.ModifyIndex, " ", u.Name), o.origin.access(u))
 }
 
 func allowedNetworks(view raftfsm.View, u *raftfsm.Upstream) []string {
-	// The authorization code grant ignores tokenURL and discovers its server, so tokenURL must not lift the restriction there.
-	if u.Issuer != "" || u.TokenURL != "" && u.Grant != raftfsm.GrantAuthorizationCode {
+	// Without authorizeURL, the authorization code grant ignores tokenURL and discovers its server, so tokenURL must not lift the restriction.
+	if u.Issuer != "" || u.AuthorizeURL != "" || u.TokenURL != "" && u.Grant != raftfsm.GrantAuthorizationCode {
 		return anywhere()
 	}
 	var networks []string
@@ -90,7 +97,13 @@ func onLoopback(address string) bool {
 }
 
 func (o *authServerClients) get(ca []byte, networks []string) (*authServerClient, error) {
-	key := authServerClientKey{ca: sha256.Sum256(ca), allow: strings.Join(networks, " ")}
+	return o.getWithAccess(ca, networks, "", nil)
+}
+
+func (o *authServerClients) getWithAccess(
+	ca []byte, networks []string, upstream string, access transport.AccessFunc,
+) (*authServerClient, error) {
+	key := authServerClientKey{ca: sha256.Sum256(ca), allow: strings.Join(networks, " "), upstream: upstream}
 	if cached, ok := o.cache.Get(key); ok {
 		return cached, nil
 	}
@@ -98,7 +111,7 @@ func (o *authServerClients) get(ca []byte, networks []string) (*authServerClient
 	if err != nil {
 		return nil, err
 	}
-	conf := discovery.Config{RootCAs: roots, ByProxy: slices.Equal(networks, anywhere())}
+	conf := discovery.Config{RootCAs: roots, ByProxy: slices.Equal(networks, anywhere()), Access: access}
 	for _, text := range networks {
 		prefix, err := netip.ParsePrefix(text)
 		if err != nil {
@@ -107,7 +120,9 @@ func (o *authServerClients) get(ca []byte, networks []string) (*authServerClient
 		conf.Allow = append(conf.Allow, prefix)
 	}
 	out := &authServerClient{Client: discovery.New(conf)}
-	out.tokens = tokenclient.New(tokenclient.Config{Dial: out.Dial, DialPlain: out.DialPlain, RootCAs: roots, UserAgent: o.userAgent})
+	out.tokens = tokenclient.New(tokenclient.Config{
+		Dial: out.Dial, DialPlain: out.DialPlain, RootCAs: roots, UserAgent: o.userAgent, Access: access,
+	})
 	return o.cache.GetOrPut(key, func() *authServerClient { return out }), nil
 }
 

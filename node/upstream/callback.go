@@ -43,7 +43,7 @@ func (m *Manager) Finish(ctx context.Context, f *raftfsm.Flow, query url.Values)
 	}
 	view := m.store.Read()
 	u, ok := view.Upstream(f.Upstream)
-	if err := checkCallback(f, query); err != nil {
+	if err := checkCallback(f, u, query); err != nil {
 		if ok {
 			err = advised(u, err)
 		}
@@ -82,9 +82,15 @@ func (m *Manager) Finish(ctx context.Context, f *raftfsm.Flow, query url.Values)
 	}
 }
 
-// checkCallback verifies the issuer of an authorization response (RFC 9207, MCP 2026-07-28), and that it has exactly one code.
-func checkCallback(f *raftfsm.Flow, query url.Values) error {
+// checkCallback verifies the issuer of an authorization response (RFC 9207, MCP 2026-07-28), and that it has exactly one code. u may be
+// nil.
+func checkCallback(f *raftfsm.Flow, u *raftfsm.Upstream, query url.Values) error {
 	server := discovery.ServerMetadata{Issuer: f.Issuer, AuthorizationResponseIssParamSupported: f.IssuerSent}
+	if u != nil && u.AuthorizeURL != "" && u.BindingIndex == f.UpstreamIndex {
+		if server.Issuer = u.Issuer; u.Issuer == "" && query.Has("iss") {
+			return fmt.Errorf("%w: the response has an iss parameter: set spec.credential.issuer to the value that it must have", ErrIssuer)
+		}
+	}
 	if err := server.CheckResponseIssuer(query.Get("iss"), query.Has("iss")); err != nil {
 		return fmt.Errorf("%w: %w", ErrIssuer, err)
 	}
@@ -185,9 +191,10 @@ func (m *Manager) revokeUnusedToken(ctx context.Context, f *raftfsm.Flow, refres
 func (m *Manager) connectCommand(f *raftfsm.Flow, u *raftfsm.Upstream, got tokenclient.Response) (*raftfsm.ConnectCredential, error) {
 	c := raftfsm.Credential{
 		ID: raftfsm.CredentialID(u.Name, raftfsm.UserSubject(f.User)), Upstream: u.Name, Subject: raftfsm.UserSubject(f.User), Grant: u.Grant,
-		State: raftfsm.CredentialActive, Header: "Authorization", Scheme: "Bearer", Scope: strings.Join(f.Scopes, " "),
+		State: raftfsm.CredentialActive, Scope: strings.Join(f.Scopes, " "),
 		Issuer: f.Issuer, TokenURL: f.TokenURL, RevocationURL: f.RevocationURL, ClientID: f.ClientID, Account: accountIn(got.IDToken),
 	}
+	c.Header, c.Scheme = u.AccessTokenHeader()
 	if got.ScopeGiven {
 		c.Scope = strings.Join(got.Scopes, " ")
 		old, _ := m.store.Read().Credential(c.ID)

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -69,7 +70,7 @@ func publicURL(view raftfsm.View) (string, error) {
 // clientAuth returns the credentials of one of the gateway's clients at an issuer. The client is configured in the upstream, described by
 // the metadata document, or dynamically registered.
 func (m *Manager) clientAuth(view raftfsm.View, u *raftfsm.Upstream, issuer, clientID string) (tokenclient.ClientAuth, error) {
-	if clientID == u.ClientID && (u.Issuer == "" || issuer == u.Issuer) { // never send the secret to a previous issuer
+	if own := configuredServer(u); clientID == u.ClientID && (own == "" || issuer == own) { // never send the secret to a previous issuer
 		return m.configuredClient(u, issuer)
 	}
 	if base, err := publicURL(view); err == nil &&
@@ -101,6 +102,9 @@ func (m *Manager) configuredClient(u *raftfsm.Upstream, issuer string) (tokencli
 	}
 	auth := tokenclient.ClientAuth{
 		Method: u.ClientAuth, ClientID: u.ClientID, KeyID: u.KeyID, Certificate: u.Certificate, Algorithm: u.PrivateKeyAlg, Audience: issuer,
+	}
+	if u.AuthorizeURL != "" { // there is no metadata to look up
+		auth.Method, auth.Audience = cmp.Or(auth.Method, profileOf(u, issuer, u.TokenURL).SecretAuth(nil)), u.Issuer
 	}
 	if len(u.ClientSecret) == 0 {
 		auth.Method = raftfsm.ClientAuthNone

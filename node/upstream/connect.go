@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -80,7 +81,7 @@ func (m *Manager) Describe(ctx context.Context, user, upstream string) (_ Connec
 		return Connection{}, err
 	}
 	c, _ := view.Credential(raftfsm.CredentialID(upstream, raftfsm.UserSubject(user)))
-	return Connection{Upstream: t.upstream, Issuer: t.server.Issuer, Scopes: t.scopes, Credential: c}, nil
+	return Connection{Upstream: t.upstream, Issuer: cmp.Or(t.upstream.AuthorizeURL, t.server.Issuer), Scopes: t.scopes, Credential: c}, nil
 }
 
 // target discovers an upstream's authorization server, and checks that it supports the authorization code grant with PKCE.
@@ -94,7 +95,7 @@ func (m *Manager) target(ctx context.Context, view raftfsm.View, name string) (*
 		return nil, fmt.Errorf("%w: %w", ErrServer, err)
 	}
 	t := &target{authServerClient: o, upstream: u}
-	if u.Issuer == "" && u.ClientID != "" {
+	if configuredServer(u) == "" && u.ClientID != "" {
 		// A configured client belongs to one server. The upstream must not be able to choose where its secret is sent.
 		return nil, fmt.Errorf("%w: spec.credential.clientID needs spec.credential.issuer", ErrServer)
 	}
@@ -114,7 +115,7 @@ func (m *Manager) target(ctx context.Context, view raftfsm.View, name string) (*
 	if !profile.OmitResource && (!found.legacy || u.Resource != "") {
 		t.resource = resourceOf(u, found.resource.Resource)
 	}
-	if u.Issuer != "" && len(u.Scopes) == 0 {
+	if configuredServer(u) != "" && len(u.Scopes) == 0 {
 		found.challenge, found.resource = t.publishedScopes(ctx, m)
 	}
 	t.scopes = discovery.ChooseScopes(u.Scopes, found.challenge, found.resource, t.server)
@@ -146,9 +147,25 @@ type foundServer struct {
 	legacy    bool // the upstream follows MCP 2025-03-26, which has no resource parameter
 }
 
+// configuredServer returns the issuer that credentials record for an upstream's configured authorization server, or "". No metadata ties
+// endpoints that are given by hand to an issuer, so their token endpoint stands for it: that is where the secrets go.
+func configuredServer(u *raftfsm.Upstream) string {
+	if u.AuthorizeURL != "" {
+		return u.TokenURL
+	}
+	return u.Issuer
+}
+
 // findServer returns the configured authorization server, else the one in the upstream's metadata, else the upstream itself.
 func (m *Manager) findServer(ctx context.Context, o *authServerClient, u *raftfsm.Upstream) (found foundServer, err error) {
-	issuer := u.Issuer
+	issuer := configuredServer(u)
+	if u.AuthorizeURL != "" {
+		found.server = discovery.ServerMetadata{
+			Issuer: issuer, AuthorizationEndpoint: u.AuthorizeURL, TokenEndpoint: u.TokenURL, RevocationEndpoint: u.RevocationURL,
+			CodeChallengeMethodsSupported: []string{"S256"},
+		}
+		return found, nil
+	}
 	if issuer == "" {
 		found.challenge = m.challenge(ctx, u)
 		found.resource, err = m.protectedResource(ctx, o, u, found.challenge)
@@ -185,13 +202,17 @@ func (m *Manager) challenge(ctx context.Context, u *raftfsm.Upstream) discovery.
 }
 
 func (m *Manager) probeWithoutToken(ctx context.Context, u *raftfsm.Upstream) (status int, header http.Header, err error) {
-	return m.pool.probe(ctx, u, queryOnly{m, ctx, u})
+	return m.pool.probe(ctx, u, withoutToken{m, ctx, u})
 }
 
 // probe asks an upstream for its tools, and returns the head of the response. secrets may be nil.
 func (p *Pool) probe(ctx context.Context, u *raftfsm.Upstream, secrets transport.Authorizer) (status int, header http.Header, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
+	_, key := OriginCredentialIDs(u)
+	if err := p.origin.recordUse(ctx, u, key); err != nil {
+		return 0, nil, err
+	}
 	resp, err := p.Do(ctx, u, &transport.Call{Method: http.MethodPost, URL: u.URL, Body: []byte(probe), Header: http.Header{
 		"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"},
 		mcp.HeaderVersion: {mcp.Version20260728}, mcp.HeaderMethod: {"tools/list"},

@@ -13,6 +13,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/clientassertion"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
@@ -147,6 +148,10 @@ func anywhere() []string { return []string{"0.0.0.0/0", "::/0"} }
 // providerAuth returns the gateway's client authentication at an identity provider.
 func (m *Manager) providerAuth(view raftfsm.View, p *raftfsm.IdentityProvider) (tokenclient.ClientAuth, error) {
 	auth := tokenclient.ClientAuth{Method: p.ClientAuth, ClientID: p.ClientID, Audience: p.Issuer}
+	if p.ClientKey != nil {
+		s := clientassertion.ForProvider(p, crypto.Secret{})
+		auth.KeyID, auth.Certificate, auth.Algorithm, auth.Audience = s.KeyID, s.Certificate, s.Algorithm, s.Audience
+	}
 	if p.SecretGeneration == 0 {
 		auth.Method = raftfsm.ClientAuthNone
 		return auth, nil

@@ -113,6 +113,7 @@ func New(c Config) *Manager {
 		}
 		return nil
 	}
+	m.pool.origin, m.authServerClients.origin = originSecrets{m}, originSecrets{m}
 	m.leader, m.rejections = c.Leader(m), newUserRejections(m)
 	m.renewals = newOnBehalfRenewals(m)
 	m.LastErrors = newLastErrors(c.Store, m.leader, c.Logger)
@@ -171,6 +172,9 @@ func (m *Manager) Credential(ctx context.Context, u *raftfsm.Upstream, user stri
 // LocalCredential is like Credential, but trusts this node's state if that has no account for the user.
 func (m *Manager) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (Credential, error) {
 	c, err := m.credentialFromGrant(ctx, u, user)
+	if err == nil && u.HasOriginSecrets() {
+		c, err = originSecrets{m}.addTo(c, u)
+	}
 	if err != nil || u.Query == "" {
 		return c, err
 	}

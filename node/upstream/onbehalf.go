@@ -21,7 +21,8 @@ import (
 const (
 	grantTokenExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
 	grantJWTBearer     = "urn:ietf:params:oauth:grant-type:jwt-bearer"
-	typeIDToken        = "urn:ietf:params:oauth:token-type:id_token"
+	typePrefix         = "urn:ietf:params:oauth:token-type:"
+	typeIDToken        = typePrefix + "id_token"
 )
 
 // errSignIn means that there are no valid sign-in tokens to exchange.
@@ -145,6 +146,16 @@ func (b *onBehalfRequest) exchange(ctx context.Context, subject IdentityTokens) 
 			return tokenclient.Response{}, errSignIn
 		}
 		form["subject_token"], form["subject_token_type"] = []string{subject.ID.ExposeString()}, []string{typeIDToken}
+	}
+	if kind := u.SubjectTokenType; strings.Contains(kind, ":") {
+		form.Set("subject_token_type", kind)
+	} else if kind != "" {
+		form.Set("subject_token_type", typePrefix+kind)
+	}
+	for name, value := range u.TokenParams {
+		if form.Set(name, value); value == "" {
+			form.Del(name)
+		}
 	}
 	if u.Audience != "" {
 		form.Set("audience", u.Audience)

@@ -3,8 +3,10 @@ package upstream
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
@@ -12,14 +14,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// Pool holds the connections to upstreams. Upstreams with the same CAs and timeout share a transport.
+// Pool holds the connections to upstreams. Upstreams with the same CAs and timeout share a transport, unless they have a client
+// certificate.
 type Pool struct {
 	transports *lru.Cache[poolKey, *transport.CallTransport]
+	origin     originSecrets // set by New
 }
 
 type poolKey struct {
 	ca      [sha256.Size]byte
 	timeout time.Duration
+	// client identifies the upstream, its URL and its certificate. It is zero without a client certificate.
+	client [sha256.Size]byte
 }
 
 // maxTransports limits the pool. Evicting a transport closes its idle connections, and lets its calls finish.
@@ -27,7 +33,7 @@ const maxTransports = 256
 
 // NewPool returns an empty pool.
 func NewPool() *Pool {
-	return &Pool{lru.NewWithRelease[poolKey](lru.Limits{Entries: maxTransports}, (*transport.CallTransport).CloseIdleConnections)}
+	return &Pool{transports: lru.NewWithRelease[poolKey](lru.Limits{Entries: maxTransports}, (*transport.CallTransport).CloseIdleConnections)}
 }
 
 // Do sends a call to an upstream.
@@ -44,6 +50,9 @@ func (p *Pool) transport(u *raftfsm.Upstream) (*transport.CallTransport, error) 
 	if len(u.CACert) > 0 {
 		key.ca = sha256.Sum256(u.CACert)
 	}
+	if len(u.ClientCert) > 0 {
+		key.client = sha256.Sum256(slices.Concat([]byte(u.Name+" "+u.URL+" "), u.ClientCert))
+	}
 	if t, ok := p.transports.Get(key); ok {
 		return t, nil
 	}
@@ -52,6 +61,9 @@ func (p *Pool) transport(u *raftfsm.Upstream) (*transport.CallTransport, error) 
 		return nil, fmt.Errorf("upstream %s: spec.%w", u.Name, err)
 	}
 	limits := transport.UpstreamLimits{ResponseHeaderTimeout: key.timeout, RootCAs: roots}
+	if len(u.ClientCert) > 0 {
+		limits.ClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return p.origin.certificate(u) }
+	}
 	return p.transports.GetOrPut(key, func() *transport.CallTransport { return transport.NewCallTransport(limits) }), nil
 }
 

@@ -31,7 +31,8 @@ func (h *Health) RunProbes(ctx context.Context) {
 	}
 }
 
-// ProbeUpstreams probes the upstreams whose calls fail. The probe carries no secret, not even the query of the upstream's URL.
+// ProbeUpstreams probes the upstreams whose calls fail. The probe carries no secret, not even the query of the upstream's URL. Only
+// a client certificate is used, because the handshake would fail without it.
 func (h *Health) ProbeUpstreams(ctx context.Context) {
 	h.calls.Recheck(ctx, h.m.store.Read(), func(ctx context.Context, u *raftfsm.Upstream) (int, error) {
 		status, _, err := h.m.pool.probe(ctx, u, nil)

@@ -171,8 +171,9 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 	}
 	next := raftfsm.Credential{
 		ID: id, Upstream: u.Name, Subject: subject, Grant: u.Grant, State: raftfsm.CredentialActive, Generation: after + 1,
-		Header: "Authorization", Scheme: "Bearer", Scope: strings.Join(u.Scopes, " "), UpstreamIndex: u.ModifyIndex, Issuer: issuer,
+		Scope: strings.Join(u.Scopes, " "), UpstreamIndex: u.ModifyIndex, Issuer: issuer,
 	}
+	next.Header, next.Scheme = u.AccessTokenHeader()
 	if issuer != "" {
 		next.Resource = u.URL // the upstream URL at which this issuer was discovered
 	}

@@ -41,23 +41,37 @@ func (m *Manager) queryOf(u *raftfsm.Upstream) (Credential, error) {
 	return own, err
 }
 
-// queryOnly is a transport.Authorizer that adds only the sealed query of the upstream's URL, and no token.
-type queryOnly struct {
+// withoutToken is a transport.Authorizer that adds the sealed query of the upstream's URL and its fixed headers, but no token.
+type withoutToken struct {
 	*Manager
 	ctx      context.Context
 	upstream *raftfsm.Upstream
 }
 
 // Authorize implements transport.Authorizer.
-func (q queryOnly) Authorize() (transport.Authorization, error) {
-	if q.upstream.Query == "" {
-		return transport.Authorization{}, nil
+func (w withoutToken) Authorize() (transport.Authorization, error) {
+	u, origin := w.upstream, originSecrets{w.Manager}
+	c, err := w.query()
+	if err == nil {
+		c, err = origin.addTo(c, u)
 	}
-	c, err := q.queryOf(q.upstream)
 	if err != nil {
 		return transport.Authorization{}, err
 	}
-	return c.Authorization(), q.mayUse(q.ctx, q.upstream.Name, c.ID)
+	headers, _ := OriginCredentialIDs(u)
+	return c.Authorization(), origin.recordUse(w.ctx, u, headers)
+}
+
+// query unseals the query of the upstream's URL, if it has one, and audits its use.
+func (w withoutToken) query() (Credential, error) {
+	if w.upstream.Query == "" {
+		return Credential{}, nil
+	}
+	c, err := w.queryOf(w.upstream)
+	if err != nil {
+		return Credential{}, err
+	}
+	return c, w.mayUse(w.ctx, w.upstream.Name, c.ID)
 }
 
 // protectedResource fetches an upstream's protected resource metadata. The upstream may echo its URL as the resource, which is later sent
@@ -68,11 +82,11 @@ func (m *Manager) protectedResource(
 	if u.Query == "" {
 		return o.ProtectedResource(ctx, u.URL, challenge)
 	}
-	own, err := queryOnly{m, ctx, u}.Authorize()
+	own, err := withoutToken{m, ctx, u}.query()
 	if err != nil {
 		return found, err
 	}
-	found, err = o.ProtectedResource(ctx, u.URL+"?"+own.Query, challenge)
+	found, err = o.ProtectedResource(ctx, u.URL+"?"+own.URL.ExposeString(), challenge)
 	found.Resource, _, _ = strings.Cut(found.Resource, "?")
 	return found, err
 }

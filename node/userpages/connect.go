@@ -147,6 +147,21 @@ type connectPage struct {
 	Path                 string // the form's action
 	Token, Scope, Claims string // hidden fields of the form
 	FormToken            string
+	Keys                 []keyField // the inputs of enter.html
+}
+
+// keyField is the input for one of a user's keys.
+type keyField struct{ Name, Label string }
+
+func keyFields(u *raftfsm.Upstream) (fields []keyField) {
+	headers := u.UserHeaders()
+	if len(headers) == 1 {
+		return []keyField{{"value", "Your key or token for " + u.Name}}
+	}
+	for _, header := range headers {
+		fields = append(fields, keyField{"value:" + header, "Your value for " + header})
+	}
+	return fields
 }
 
 // connect shows the consent page for connecting an account.
@@ -170,7 +185,7 @@ func (c *Handler) connect(w http.ResponseWriter, r *http.Request) {
 		c.show(w, r, http.StatusOK, "enter", "Connect "+l.upstream, connectPage{
 			Agent: a.agent, Upstream: l.upstream, Address: a.upstream.Address(), Host: hostOf(a.upstream.URL),
 			State: c.stateOf(v, a.upstream).Text,
-			Path:  PathConnect + "/" + l.upstream, Token: l.token, FormToken: v.FormToken,
+			Path:  PathConnect + "/" + l.upstream, Token: l.token, FormToken: v.FormToken, Keys: keyFields(a.upstream),
 		})
 		return
 	}
@@ -241,13 +256,18 @@ func (c *Handler) startConnect(w http.ResponseWriter, r *http.Request, l link, v
 	c.redirectExternal(w, r, address, "Next, you will be asked to allow the gateway to use "+l.upstream+" for you.")
 }
 
-// enter stores the signed-in user's personal API key for the upstream.
+// enter stores the signed-in user's personal API keys for the upstream.
 func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewer) {
-	if _, err := c.authorizeLink(l, v); err != nil {
+	a, err := c.authorizeLink(l, v)
+	if err != nil {
 		c.fail(w, r, err, l.path())
 		return
 	}
-	if err := c.connections.Enter(r.Context(), v.user.ID, l.upstream, crypto.SecretString(r.PostForm.Get("value"))); err != nil {
+	var values []crypto.Secret
+	for _, field := range keyFields(a.upstream) {
+		values = append(values, crypto.SecretString(r.PostForm.Get(field.Name)))
+	}
+	if err := c.connections.Enter(r.Context(), v.user.ID, l.upstream, values...); err != nil {
 		c.fail(w, r, err, l.path())
 		return
 	}

@@ -180,10 +180,12 @@ func (c *connections) Finish(ctx context.Context, flow *raftfsm.Flow, answer url
 }
 
 // Enter implements Connections.
-func (c *connections) Enter(_ context.Context, user, name string, value crypto.Secret) error {
+func (c *connections) Enter(_ context.Context, user, name string, values ...crypto.Secret) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.entered = append(c.entered, user+" "+name+" "+value.ExposeString())
+	for _, value := range values {
+		c.entered = append(c.entered, user+" "+name+" "+value.ExposeString())
+	}
 	return c.err
 }
 

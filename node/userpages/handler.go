@@ -52,7 +52,7 @@ type Connections interface {
 	// browser and issuer.
 	Finish(context.Context, *raftfsm.Flow, url.Values) error
 	// Enter stores a user's personal API key for an upstream.
-	Enter(ctx context.Context, user, name string, value crypto.Secret) error
+	Enter(ctx context.Context, user, name string, values ...crypto.Secret) error
 }
 
 // Config holds the dependencies of a Console.

@@ -118,6 +118,11 @@ func (c *Client) RefreshCredential(ctx context.Context, id string) (api.RefreshA
 	return answer, err
 }
 
+// SetPersonalKeys stores a user's keys as the credential with this id.
+func SetPersonalKeys(ctx context.Context, c *Client, id string, keys api.PersonalKeys) (api.Credential, error) {
+	return post[api.Credential](ctx, c, "/v1/credentials/"+url.PathEscape(id)+"/keys", keys)
+}
+
 // Status returns the node's state and health.
 func (c *Client) Status(ctx context.Context) (api.Status, error) {
 	return get[api.Status](ctx, c, "/v1/status", nil)

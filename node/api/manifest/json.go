@@ -75,10 +75,12 @@ func normalize(r Resource) {
 	switch d := r.(type) {
 	case *Upstream:
 		c := &d.Spec.Credential
-		addresses = []*string{&d.Spec.URL, &c.Issuer, &c.TokenURL, &c.Resource}
-		c.normalizePEM()
+		addresses = []*string{&d.Spec.URL, &c.Issuer, &c.TokenURL, &c.AuthorizeURL, &c.RevocationURL, &c.Resource}
+		normalizePEM(&c.PrivateKey, &c.Certificate)
+		normalizePEM(&d.Spec.ClientKey, &d.Spec.ClientCert)
 	case *IdentityProvider:
 		addresses = []*string{&d.Spec.Issuer, &d.Spec.Events.Issuer}
+		normalizePEM(&d.Spec.PrivateKey, &d.Spec.Certificate)
 	case *Cluster:
 		addresses = []*string{&d.Spec.PublicURL}
 	case *Check:

@@ -35,7 +35,7 @@ func canonicalHeaders(names []string) (canonical []string) {
 
 func (u *Upstream) validatePassHeaders(p *Problems) {
 	c := &u.Spec.Credential
-	own := append(canonicalHeaders(namesOf(c.Headers)), http.CanonicalHeaderKey(c.Header.Name))
+	own := append(canonicalHeaders(namesOf(c.Headers)), http.CanonicalHeaderKey(c.Header.Name), http.CanonicalHeaderKey(c.TokenHeader.Name))
 	for i, name := range canonicalHeaders(u.Spec.PassHeaders) {
 		at := fmt.Sprintf("/spec/passHeaders/%d", i)
 		switch {

@@ -38,12 +38,12 @@ func expiredSince(text string) (since time.Time) {
 }
 
 // checkCertificateOf checks that the certificate in text matches key. It skips the match if key is empty because the stored key is kept.
-func checkCertificateOf(key crypto.Secret, text string) error {
+func checkCertificateOf(keyField string, key crypto.Secret, text string) error {
 	if err := checkCertificates(text); err != nil || key.Empty() {
 		return err
 	}
 	if _, err := pemfile.Pair([]byte(text), key.Expose()); err != nil {
-		return errors.New("does not match privateKey")
+		return errors.New("does not match " + keyField)
 	}
 	return nil
 }
@@ -85,14 +85,14 @@ func checkPrivateKey(key crypto.Secret, algorithm string) error {
 	return fmt.Errorf("cannot sign with algorithm %s: use %s", algorithm, strings.Join(fits, ", "))
 }
 
-// normalizePEM handles files that combine a key and certificates: PrivateKey keeps only the key, and Certificate is put in chain order.
-func (c *CredentialSpec) normalizePEM() {
-	key := c.PrivateKey.Value().Expose()
+// normalizePEM handles files that combine a key and certificates: private keeps only the key, and certificate is put in chain order.
+func normalizePEM(private *Secret, certificate *Text) {
+	key := private.Value().Expose()
 	if len(key) == 0 {
 		return
 	}
-	if text := c.Certificate.String(); text != "" {
-		c.Certificate = NewText(string(pemfile.Ordered([]byte(text), key)))
+	if text := certificate.String(); text != "" {
+		*certificate = NewText(string(pemfile.Ordered([]byte(text), key)))
 	}
-	c.PrivateKey = NewSecret(crypto.NewSecret(pemfile.OnlyKey(key)))
+	*private = NewSecret(crypto.NewSecret(pemfile.OnlyKey(key)))
 }

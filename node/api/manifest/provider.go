@@ -36,7 +36,17 @@ type IdentityProviderSpec struct {
 	// ClientSecret is the client's secret. Omit it for a public client.
 	ClientSecret Secret `json:"clientSecret,omitzero"`
 	// ClientAuth is how the client authenticates. By default it follows the provider's metadata.
-	ClientAuth raftfsm.ClientAuth `json:"clientAuth,omitempty" enum:"none,client_secret_basic,client_secret_post"`
+	ClientAuth raftfsm.ClientAuth `json:"clientAuth,omitempty" enum:"none,client_secret_basic,client_secret_post,private_key_jwt"`
+	// PrivateKey is the key for private_key_jwt, in PEM. It replaces `clientSecret`.
+	PrivateKey Secret `json:"privateKey,omitzero"`
+	// Certificate is the key's PEM certificate, for providers that identify keys by certificate.
+	Certificate Text `json:"certificate,omitzero"`
+	// KeyID is the key id in client assertions.
+	KeyID string `json:"keyID,omitempty" maxLength:"256"`
+	// Algorithm is the signature algorithm of client assertions. By default it follows from the key.
+	Algorithm string `json:"algorithm,omitempty" enum:"RS256,RS384,RS512,PS256,PS384,PS512,ES256,ES384,ES512,EdDSA"`
+	// AssertionAudience is the audience of client assertions: the endpoint that receives them (the default), or the issuer.
+	AssertionAudience string `json:"assertionAudience,omitempty" enum:"endpoint,issuer"`
 	// Audiences are the audiences accepted in the provider's access tokens, besides the gateway's URLs.
 	Audiences []string `json:"audiences,omitempty" maxItems:"64" nullable:"false"`
 	// Scopes are the scopes requested at sign-in, besides openid.
@@ -101,12 +111,13 @@ const (
 	maxClaimName       = 256
 	scopeOpenID        = "openid"
 	missingGroupsEmpty = "empty"
+	audienceIssuer     = "issuer"
 )
 
 func (i *IdentityProvider) secrets() map[string]value {
 	return map[string]value{
 		"/spec/clientSecret": &i.Spec.ClientSecret, "/spec/caCert": &i.Spec.CACert, "/spec/jwks": &i.Spec.JWKS,
-		"/spec/provisioning/token": &i.Spec.Provisioning.Token,
+		"/spec/provisioning/token": &i.Spec.Provisioning.Token, "/spec/privateKey": &i.Spec.PrivateKey, "/spec/certificate": &i.Spec.Certificate,
 	}
 }
 
@@ -199,20 +210,29 @@ func (s *IdentityProviderSpec) validateDeprovisioning(p *Problems) {
 const logoutUser = "user"
 
 func (s *IdentityProviderSpec) validateClientAuth(p *Problems) {
-	switch s.ClientAuth {
-	case raftfsm.ClientAuthNone:
-		if s.ClientSecret.Given() {
-			p.add("/spec/clientSecret", "has no effect with clientAuth: none")
-		}
-	case raftfsm.ClientSecretBasic, raftfsm.ClientSecretPost:
-		if !s.ClientSecret.Given() {
-			p.add(
-				"/spec/clientSecret", "is missing: give the secret, {set: true} to keep the stored one, or clientAuth: none for a public client",
-			)
-		}
+	auth := s.clientAuth()
+	if (auth == raftfsm.ClientSecretBasic || auth == raftfsm.ClientSecretPost) && !s.ClientSecret.Given() {
+		p.add("/spec/clientSecret", "is missing: give the secret, {set: true} to keep the stored one, or clientAuth: none for a public client")
 	}
-	if len(s.ClientSecret.Value().Expose()) > maxValueBytes {
-		p.add("/spec/clientSecret", "is larger than 64 KiB")
+	if s.AssertionAudience != "" && auth != raftfsm.PrivateKeyJWT {
+		p.add("/spec/assertionAudience", "belongs to clientAuth: private_key_jwt")
+	}
+	clientFields{auth, s.ClientSecret, s.PrivateKey, s.Certificate, s.KeyID, s.Algorithm}.validate("/spec", p)
+}
+
+func (s *IdentityProviderSpec) clientAuth() raftfsm.ClientAuth {
+	if s.ClientAuth == "" && s.PrivateKey.Given() {
+		return raftfsm.PrivateKeyJWT
+	}
+	return s.ClientAuth
+}
+
+func (s *IdentityProviderSpec) clientKey() *raftfsm.ClientKey {
+	if s.clientAuth() != raftfsm.PrivateKeyJWT {
+		return nil
+	}
+	return &raftfsm.ClientKey{
+		ID: s.KeyID, Algorithm: s.Algorithm, Certificate: []byte(s.Certificate.String()), ForIssuer: s.AssertionAudience == audienceIssuer,
 	}
 }
 
@@ -233,7 +253,8 @@ func (i *IdentityProvider) Record() raftfsm.IdentityProvider {
 		Description: i.Metadata.Description,
 		Issuer:      s.Issuer,
 		ClientID:    s.ClientID,
-		ClientAuth:  s.ClientAuth,
+		ClientAuth:  s.clientAuth(),
+		ClientKey:   s.clientKey(),
 		Audiences:   s.Audiences,
 		Scopes:      scopes,
 		GroupsClaim: s.Claims.Groups,
@@ -277,7 +298,13 @@ func IdentityProviderOf(r *raftfsm.IdentityProvider) *IdentityProvider {
 			AuthorizeParams: r.AuthorizeParams,
 		},
 	}
-	if r.SecretGeneration != 0 {
+	if key := r.ClientKey; key != nil {
+		s := &i.Spec
+		s.PrivateKey, s.Certificate, s.KeyID, s.Algorithm = StoredSecret(), NewText(string(key.Certificate)), key.ID, key.Algorithm
+		if key.ForIssuer {
+			s.AssertionAudience = audienceIssuer
+		}
+	} else if r.SecretGeneration != 0 {
 		i.Spec.ClientSecret = StoredSecret()
 	}
 	if r.Provisions() {

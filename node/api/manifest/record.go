@@ -48,6 +48,9 @@ func (u *Upstream) Record() raftfsm.Upstream {
 		PassHeaders:   canonicalHeaders(s.PassHeaders),
 		TimeoutMillis: time.Duration(s.Timeout).Milliseconds(),
 		CACert:        []byte(s.CACert.String()),
+		ClientCert:    []byte(s.ClientCert.String()),
+		TokenHeader:   c.TokenHeader.Name,
+		TokenScheme:   c.TokenHeader.Scheme,
 		StaleMillis:   s.OnStale.millis(),
 		Grant:         c.Grant,
 		Regions:       s.Regions,
@@ -59,22 +62,24 @@ func (u *Upstream) Record() raftfsm.Upstream {
 		}
 		r.ToolLimits[tool] = raftfsm.Limits(limits)
 	}
+	r.Headers, r.FixedHeaders = c.headerNames()
 	switch c.Grant {
 	case "":
 		r.Grant = raftfsm.GrantNone
 	case raftfsm.GrantStatic:
-		r.Header, r.EachUser = c.Header.Name, c.EachUser
-		r.Headers, r.Parameters = namesOf(c.Headers), namesOf(c.Query)
+		r.Header, r.EachUser, r.Parameters = c.Header.Name, c.EachUser, namesOf(c.Query)
 	case raftfsm.GrantClientCredentials, raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG:
 		r.Issuer, r.TokenURL, r.ClientID, r.ClientAuth = c.Issuer, c.TokenURL, c.ClientID, c.clientAuth()
 		r.Scopes, r.Resource, r.OmitResource = c.Scopes, c.Resource, c.OmitResource
 		r.KeyID, r.PrivateKeyAlg, r.Certificate = c.KeyID, c.Algorithm, []byte(c.Certificate.String())
 		r.Audience, r.SubjectToken, r.Actor = c.Audience, c.SubjectToken, c.Actor
+		r.SubjectTokenType, r.TokenParams = c.SubjectTokenType, c.TokenParams
 	case raftfsm.GrantAuthorizationCode:
 		r.Issuer, r.TokenURL, r.ClientID, r.ClientAuth = c.Issuer, c.TokenURL, c.ClientID, c.clientAuth()
 		r.Scopes, r.Resource, r.OmitResource = c.Scopes, c.Resource, c.OmitResource
 		r.Reuse, r.AllowSilentPKCE, r.AuthorizeParams = c.Reuse.canonical(), c.AllowSilentPKCE, c.AuthorizeParams
-		r.Registration = c.Registration
+		r.Registration, r.AuthorizeURL, r.RevocationURL = c.Registration, c.AuthorizeURL, c.RevocationURL
+		r.KeyID, r.PrivateKeyAlg, r.Certificate = c.KeyID, c.Algorithm, []byte(c.Certificate.String())
 	}
 	return r
 }
@@ -95,6 +100,7 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 			PassHeaders:  r.PassHeaders,
 			Timeout:      Duration(time.Duration(r.TimeoutMillis) * time.Millisecond),
 			CACert:       NewText(string(r.CACert)),
+			ClientCert:   NewText(string(r.ClientCert)),
 			Regions:      r.Regions,
 			OnStale:      OnStale{Serve: Duration(time.Duration(r.StaleMillis) * time.Millisecond)},
 			Credential: CredentialSpec{
@@ -110,13 +116,19 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 				Resource:     r.Resource,
 				OmitResource: r.OmitResource,
 				Header:       StaticHeader{Name: r.Header},
-				Headers:      storedHeaders(r.Headers, hasValue),
+				Headers:      append(storedHeaders(r.Headers, hasValue && !r.EachUser), storedHeaders(r.FixedHeaders, true)...),
+				TokenHeader:  TokenHeader{r.TokenHeader, r.TokenScheme},
 				Query:        storedHeaders(r.Parameters, hasValue),
 
 				Reuse:           Reuse(r.Reuse),
 				Registration:    r.Registration,
 				AllowSilentPKCE: r.AllowSilentPKCE,
 				AuthorizeParams: r.AuthorizeParams,
+				AuthorizeURL:    r.AuthorizeURL,
+				RevocationURL:   r.RevocationURL,
+
+				SubjectTokenType: r.SubjectTokenType,
+				TokenParams:      r.TokenParams,
 
 				Audience:     r.Audience,
 				SubjectToken: r.SubjectToken,
@@ -142,6 +154,9 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 		c.PrivateKey = StoredSecret()
 	default:
 		c.ClientSecret = StoredSecret()
+	}
+	if len(r.ClientCert) > 0 {
+		u.Spec.ClientKey = StoredSecret()
 	}
 	u.showSecretRefs(r.SecretRefs)
 	return u

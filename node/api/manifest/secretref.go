@@ -49,6 +49,7 @@ func (u *Upstream) SecretFields() []SecretField {
 		{"clientSecret", at + "clientSecret", &c.ClientSecret},
 		{"privateKey", at + "privateKey", &c.PrivateKey},
 		{"header", at + "header/value", &c.Header.Value},
+		{"clientKey", "/spec/clientKey", &u.Spec.ClientKey},
 	}
 	for i, h := range c.Headers {
 		name := "headers/" + http.CanonicalHeaderKey(h.Name)

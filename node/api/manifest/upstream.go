@@ -22,6 +22,8 @@ type Upstream struct {
 type UpstreamStatus struct {
 	// LastError is the latest error in connecting an account or exchanging a user's token.
 	LastError LastError `json:"lastError,omitzero"`
+	// ClientCertExpires is when clientCert expires.
+	ClientCertExpires time.Time `json:"clientCertExpires,omitzero"`
 }
 
 // UpstreamSpec holds the upstream's URL, its limits and the way that the gateway authenticates to it.
@@ -48,6 +50,10 @@ type UpstreamSpec struct {
 	Timeout Duration `json:"timeout,omitzero"`
 	// CACert is a PEM certificate to trust besides the system's roots.
 	CACert Text `json:"caCert,omitzero"`
+	// ClientCert is the gateway's PEM certificate for mutual TLS, with its intermediates. Only the URL's origin receives it.
+	ClientCert Text `json:"clientCert,omitzero"`
+	// ClientKey is the PEM key of `clientCert`.
+	ClientKey Secret `json:"clientKey,omitzero"`
 	// Regions are the regions that may decrypt the upstream's credentials: all by default. Nodes elsewhere forward calls to one of them.
 	Regions []string `json:"regions,omitempty" maxItems:"256" nullable:"false"`
 	// OnStale is a node's behaviour while it is cut off from the leader: `refuse`, or for example `{serve: 10m}`. The default is the
@@ -65,6 +71,10 @@ type CredentialSpec struct {
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
 	// TokenURL is the token endpoint, as an alternative to `issuer`.
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
+	// AuthorizeURL is the authorization endpoint of a server that publishes no metadata. It needs `tokenURL` and `clientID`.
+	AuthorizeURL string `json:"authorizeURL,omitempty" maxLength:"2048"`
+	// RevocationURL is the revocation endpoint (RFC 7009) that goes with `authorizeURL`.
+	RevocationURL string `json:"revocationURL,omitempty" maxLength:"2048"`
 	// ClientID is the id of a client that you registered. With authorization_code, omit it to have the gateway register itself.
 	ClientID string `json:"clientID,omitempty" maxLength:"1024"`
 	// ClientSecret is the client's secret. Omit it for a public client.
@@ -99,19 +109,33 @@ type CredentialSpec struct {
 	Audience string `json:"audience,omitempty" maxLength:"2048"`
 	// SubjectToken is the user's token that a token exchange starts from: the access token by default.
 	SubjectToken string `json:"subjectToken,omitempty" enum:"access_token,id_token"`
+	// SubjectTokenType is the type to declare for that token: a URI, or a name from RFC 8693 such as `jwt`.
+	SubjectTokenType string `json:"subjectTokenType,omitempty" maxLength:"256"`
+	// TokenParams are extra parameters of a token exchange. An empty `requested_token_type` omits that parameter.
+	TokenParams map[string]string `json:"tokenParams,omitempty" maxProperties:"16"`
+	// TokenHeader is the header for access tokens, instead of `Authorization: Bearer`.
+	TokenHeader TokenHeader `json:"tokenHeader,omitzero"`
 	// Actor names the gateway's client as the actor in a token exchange (RFC 8693, section 4.1).
 	Actor bool `json:"actor,omitempty"`
 	// EachUser makes each user enter their own value for the static grant, on the connect page.
 	EachUser bool `json:"eachUser,omitempty"`
 	// Header is the header of the static grant.
 	Header StaticHeader `json:"header,omitzero"`
-	// Headers are further headers of the static grant.
+	// Headers are further headers, with any grant except none. With `eachUser`, users enter those that have no value.
 	Headers []StaticHeader `json:"headers,omitempty" maxItems:"16" nullable:"false"`
 	// Query are URL parameters of the static grant.
 	Query []StaticHeader `json:"query,omitempty" maxItems:"16" nullable:"false"`
 }
 
-// StaticHeader is a header or query parameter that the static grant adds to each request.
+// TokenHeader is the header that carries access tokens.
+type TokenHeader struct {
+	// Name is the name of the header.
+	Name string `json:"name"`
+	// Scheme precedes the token, such as Bearer. By default the token is sent alone.
+	Scheme string `json:"scheme,omitempty" maxLength:"64"`
+}
+
+// StaticHeader is a header or query parameter that the gateway adds to each request.
 type StaticHeader struct {
 	// Name is the name of the header or parameter.
 	Name string `json:"name"`
@@ -120,7 +144,9 @@ type StaticHeader struct {
 }
 
 func (u *Upstream) secrets() map[string]value {
-	secrets := map[string]value{"/spec/caCert": &u.Spec.CACert, "/spec/credential/certificate": &u.Spec.Credential.Certificate}
+	secrets := map[string]value{
+		"/spec/caCert": &u.Spec.CACert, "/spec/clientCert": &u.Spec.ClientCert, "/spec/credential/certificate": &u.Spec.Credential.Certificate,
+	}
 	for _, f := range u.SecretFields() {
 		secrets[f.Pointer] = f.Secret
 	}

@@ -21,10 +21,15 @@ const maxAuthorizeValue = 1024
 func (c *CredentialSpec) validateCode(insecure bool, p *Problems) {
 	const at = "/spec/credential"
 	c.validateServer(insecure, p)
-	if c.TokenURL != "" && c.Issuer == "" {
-		p.add(at+"/tokenURL", "does not tell users where to sign in: give issuer instead, or omit both to use discovery")
+	switch {
+	case c.AuthorizeURL != "":
+		c.validateEndpoints(insecure, p)
+	case c.RevocationURL != "":
+		p.add(at+"/revocationURL", "needs authorizeURL: otherwise the authorization server's metadata names the endpoint")
+	case c.TokenURL != "" && c.Issuer == "":
+		p.add(at+"/tokenURL", "does not tell users where to sign in: add authorizeURL, give issuer instead, or omit both to use discovery")
 	}
-	if c.ClientID != "" && c.Issuer == "" {
+	if c.ClientID != "" && c.Issuer == "" && c.AuthorizeURL == "" {
 		p.add(at+"/issuer", "is missing: clientID needs it, so that the upstream cannot choose which authorization server receives the client")
 	}
 	if c.ClientID != "" {
@@ -40,7 +45,7 @@ func (c *CredentialSpec) validateCode(insecure bool, p *Problems) {
 
 func checkAuthorizeParams(at string, params map[string]string, p *Problems) {
 	for _, name := range slices.Sorted(maps.Keys(params)) {
-		if problem := authorizeProblem(name, params[name]); problem != "" {
+		if problem := parameterProblem(name, params[name], fixedParameter); problem != "" {
 			p.add(at, "%q %s", name, problem)
 		}
 	}
@@ -55,25 +60,37 @@ func (c *CredentialSpec) validateCodeClient(p *Problems) {
 		p.add(at+"/clientSecret", "needs clientID: give both, or omit both to let the gateway register itself")
 	case c.ClientID == "" && c.ClientAuth != "":
 		p.add(at+"/clientAuth", "needs clientID: give both, or omit both to let the gateway register itself")
-	case auth == "", auth == raftfsm.ClientAuthNone && !secret:
-	case auth == raftfsm.ClientAuthNone:
-		p.add(at+"/clientSecret", "has no effect with clientAuth: none")
-	case auth == raftfsm.PrivateKeyJWT:
-		p.add(at+"/clientAuth", "%q is not supported with grant: authorization_code: use none, client_secret_basic or client_secret_post", auth)
-	case !secret:
+	case c.ClientID == "" && c.PrivateKey.Given():
+		p.add(at+"/privateKey", "needs clientID: give both, or omit both to let the gateway register itself")
+	case !secret && (auth == raftfsm.ClientSecretBasic || auth == raftfsm.ClientSecretPost):
 		p.add(at+"/clientSecret", "is missing: give the secret, {set: true} to keep the stored one, or clientAuth: none for a public client")
-	}
-	if len(c.ClientSecret.Value().Expose()) > maxValueBytes {
-		p.add(at+"/clientSecret", "is larger than 64 KiB")
+	default:
+		c.clientFields().validate(at, p)
 	}
 }
 
-// authorizeProblem explains why a parameter cannot be added to an authorization request, or returns "" if it can.
-func authorizeProblem(name, value string) string {
+// validateEndpoints checks the URLs of an authorization server that publishes no metadata.
+func (c *CredentialSpec) validateEndpoints(insecure bool, p *Problems) {
+	const at = "/spec/credential"
+	checkURL(at+"/authorizeURL", c.AuthorizeURL, insecure, p)
+	if c.TokenURL == "" {
+		p.add(at+"/tokenURL", "is missing: authorizeURL needs it")
+	}
+	if c.ClientID == "" {
+		p.add(at+"/clientID", "is missing: the gateway cannot register itself at an authorization server without metadata")
+	}
+	if c.RevocationURL != "" && checkURL(at+"/revocationURL", c.RevocationURL, insecure, p) &&
+		raftfsm.Origin(c.RevocationURL) != raftfsm.Origin(c.TokenURL) {
+		p.add(at+"/revocationURL", "must have the scheme, host and port of tokenURL, because it receives the same secrets")
+	}
+}
+
+// parameterProblem explains why a parameter cannot be added to an OAuth request, or returns "" if it can.
+func parameterProblem(name, value string, isFixed func(name string) bool) string {
 	switch {
 	case !authorizeParam.MatchString(name):
 		return "is not a valid parameter name: use at most 64 letters, digits, '.', '_' and hyphens"
-	case fixedParameter(name):
+	case isFixed(name):
 		return "is set by the gateway itself: remove it"
 	case len(value) > maxAuthorizeValue || !printable(value):
 		return fmt.Sprintf("must be at most %d printable characters", maxAuthorizeValue)

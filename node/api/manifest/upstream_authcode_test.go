@@ -62,9 +62,9 @@ func TestInvalidAuthorizationCodeSpecsAreRefused(t *testing.T) {
 			c.ClientSecret, c.ClientAuth = Secret{}, raftfsm.ClientSecretBasic
 		}, "spec.credential.clientSecret: is missing"},
 		"key by name": {
-			func(u *Upstream) { registered(u).ClientAuth = raftfsm.PrivateKeyJWT }, "is not supported with grant: authorization_code",
+			func(u *Upstream) { registered(u).ClientAuth = raftfsm.PrivateKeyJWT }, "spec.credential.privateKey: is missing",
 		},
-		"key id":            {func(u *Upstream) { code(u).KeyID = "k" }, "spec.credential.keyID: belongs to grant: client_credentials"},
+		"key id":            {func(u *Upstream) { code(u).KeyID = "k" }, "belong to clientAuth: private_key_jwt"},
 		"client id":         {func(u *Upstream) { registered(u).ClientID = "a\nb" }, "spec.credential.clientID: must consist of printable"},
 		"large secret":      {func(u *Upstream) { registered(u).ClientSecret = secret(strings.Repeat("x", 65<<10)) }, "larger than 64 KiB"},
 		"issuer over http":  {func(u *Upstream) { code(u).Issuer = "http://login.example" }, "spec.credential.issuer: is plain http"},

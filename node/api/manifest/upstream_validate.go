@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"regexp"
@@ -44,6 +43,7 @@ func (u *Upstream) Validate() Problems {
 	s.OnStale.validate(&p)
 	checkRegions("/spec/regions", s.Regions, &p)
 	checkCACert(s.CACert, &p)
+	s.validateClientCert(&p)
 	u.validateCredential(&p)
 	return p
 }
@@ -60,6 +60,7 @@ func (u *Upstream) validateCredential(p *Problems) {
 	case raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG:
 		c.validateOnBehalf(u.Spec.Insecure, p)
 	}
+	c.validateHeaders(p)
 	c.validateMisplaced(p)
 	if service := c.Grant == raftfsm.GrantStatic && !c.EachUser || c.Grant == raftfsm.GrantClientCredentials; service && u.Spec.UserData &&
 		!u.Spec.AllowService {
@@ -73,20 +74,14 @@ func (c *CredentialSpec) validateStatic(p *Problems) {
 	if c.Header.Name != "" || c.Header.Value.Given() || len(c.Headers)+len(c.Query) == 0 {
 		c.Header.validate(at+"/header", c.EachUser, p)
 	}
-	if c.EachUser && len(c.Headers)+len(c.Query) > 0 {
-		p.add(at+"/eachUser", "works only with header: remove headers and query")
+	if c.EachUser && len(c.Query) > 0 {
+		p.add(at+"/eachUser", "works only with headers: remove query")
 		return
 	}
-	seen := map[string]bool{http.CanonicalHeaderKey(c.Header.Name): true}
-	for i, h := range c.Headers {
-		at, name := fmt.Sprintf("%s/headers/%d", at, i), http.CanonicalHeaderKey(h.Name)
-		h.validate(at, false, p)
-		if seen[name] && name != "" {
-			p.add(at+"/name", "%s is listed twice", h.Name)
-		}
-		seen[name] = true
+	if c.EachUser && c.Header.Name == "" && len(c.Headers) > 0 && !slices.ContainsFunc(c.Headers, c.isEnteredByUser) {
+		p.add(at+"/eachUser", "leaves nothing for users to enter: add a header without a value")
 	}
-	clear(seen)
+	seen := map[string]bool{}
 	for i, q := range c.Query {
 		at := fmt.Sprintf("%s/query/%d", at, i)
 		q.validateParameter(at, p)
@@ -105,7 +100,9 @@ func (u *Upstream) Warnings() (warnings []string) {
 			warnings = append(warnings, "the value of Authorization has no scheme: most upstreams expect one, such as \"Bearer TOKEN\"")
 		}
 	}
-	for name, text := range map[string]string{"caCert": u.Spec.CACert.String(), "certificate": c.Certificate.String()} {
+	for name, text := range map[string]string{
+		"caCert": u.Spec.CACert.String(), "clientCert": u.Spec.ClientCert.String(), "certificate": c.Certificate.String(),
+	} {
 		if since := expiredSince(text); !since.IsZero() {
 			warnings = append(warnings, name+" expired on "+since.UTC().Format(time.DateOnly))
 		}
@@ -115,14 +112,7 @@ func (u *Upstream) Warnings() (warnings []string) {
 
 // validate checks one header of the static grant. If eachUser is set, users enter the value, so the document must not contain one.
 func (h *StaticHeader) validate(at string, eachUser bool, p *Problems) {
-	switch name := h.Name; {
-	case name == "":
-		p.add(at+"/name", "is missing: name the header that carries the value, such as Authorization")
-	case !httpguts.ValidHeaderFieldName(name):
-		p.add(at+"/name", "%q is not a valid header name", name)
-	case reservedHeader(name):
-		p.add(at+"/name", "%s is set by the gateway itself", name)
-	}
+	checkHeaderName(at+"/name", h.Name, p)
 	if eachUser {
 		if h.Value.Given() {
 			p.add(at+"/value", "has no effect with eachUser: true, because each user enters their own value")
@@ -135,6 +125,17 @@ func (h *StaticHeader) validate(at string, eachUser bool, p *Problems) {
 	case text == "":
 	case !httpguts.ValidHeaderFieldValue(text) || strings.TrimSpace(text) != text:
 		p.add(at+"/value", "contains line breaks, control characters or surrounding whitespace, which a header cannot carry")
+	}
+}
+
+func checkHeaderName(at, name string, p *Problems) {
+	switch {
+	case name == "":
+		p.add(at, "is missing: name the header that carries the value, such as Authorization")
+	case !httpguts.ValidHeaderFieldName(name):
+		p.add(at, "%q is not a valid header name", name)
+	case reservedHeader(name):
+		p.add(at, "%s is set by the gateway itself", name)
 	}
 }
 
@@ -176,7 +177,7 @@ func (c *CredentialSpec) validateClient(insecure bool, p *Problems) {
 // validateServer checks the fields that select the authorization server, and the scopes and resource to request from it.
 func (c *CredentialSpec) validateServer(insecure bool, p *Problems) {
 	const at = "/spec/credential"
-	if c.Issuer != "" && c.TokenURL != "" {
+	if c.Issuer != "" && c.TokenURL != "" && c.AuthorizeURL == "" {
 		p.add(at+"/tokenURL", "cannot be combined with issuer: give only one of them")
 	}
 	if c.Issuer != "" && checkURL(at+"/issuer", c.Issuer, insecure, p) && strings.Contains(c.Issuer, "?") {
@@ -227,42 +228,12 @@ func checkCACert(text Text, p *Problems) {
 
 func (c *CredentialSpec) validateClientAuth(p *Problems) {
 	const at = "/spec/credential"
-	auth := c.clientAuth()
-	switch auth {
-	case "", raftfsm.ClientSecretBasic, raftfsm.ClientSecretPost:
-		if !c.ClientSecret.Given() {
-			p.add(at+"/clientSecret", "is missing: give the secret, a privateKey, or {set: true} to keep the stored secret")
-		}
-		if c.PrivateKey.Given() {
-			p.add(at+"/privateKey", "has no effect with clientAuth: %s", auth)
-		}
-		if c.KeyID != "" || c.Algorithm != "" || !c.Certificate.IsZero() {
-			p.add(at, "keyID, algorithm and certificate belong to clientAuth: private_key_jwt")
-		}
-	case raftfsm.PrivateKeyJWT:
-		if !c.PrivateKey.Given() {
-			p.add(at+"/privateKey", "is missing: give the key in PEM, or {set: true} to keep the stored one")
-		}
-		if c.ClientSecret.Given() {
-			p.add(at+"/clientSecret", "has no effect with clientAuth: %s", auth)
-		}
-		if key := c.PrivateKey.Value(); !key.Empty() {
-			if err := checkPrivateKey(key, c.Algorithm); err != nil {
-				p.add(at+"/privateKey", "%s", err)
-			}
-		}
-		if text := c.Certificate.String(); text != "" {
-			if err := checkCertificateOf(c.PrivateKey.Value(), text); err != nil {
-				p.add(at+"/certificate", "%s", err)
-			}
-		}
-	case raftfsm.ClientAuthNone:
+	if auth := c.clientAuth(); auth == raftfsm.ClientAuthNone {
 		p.add(at+"/clientAuth", "none is not supported with grant: %s: use client_secret_basic, client_secret_post or private_key_jwt", c.Grant)
+	} else if auth != raftfsm.PrivateKeyJWT && !c.ClientSecret.Given() {
+		p.add(at+"/clientSecret", "is missing: give the secret, a privateKey, or {set: true} to keep the stored secret")
 	}
-	if len(c.ClientSecret.Value().Expose()) > maxValueBytes {
-		p.add(at+"/clientSecret", "is larger than 64 KiB")
-	}
-	checkPrintable(at+"/keyID", c.KeyID, p)
+	c.clientFields().validate(at, p)
 }
 
 // clientAuth returns the declared client authentication method, or infers it from the other fields. An empty result means that the gateway
@@ -273,16 +244,21 @@ func (c *CredentialSpec) clientAuth() raftfsm.ClientAuth {
 		return c.ClientAuth
 	case c.PrivateKey.Given():
 		return raftfsm.PrivateKeyJWT
-	case c.Grant == raftfsm.GrantAuthorizationCode && c.ClientID != "" && !c.ClientSecret.Given():
+	case c.Grant == raftfsm.GrantAuthorizationCode && c.ClientID != "" && !c.ClientSecret.Given(),
+		c.Grant == raftfsm.GrantTokenExchange && c.ClientID == "" && !c.ClientSecret.Given():
 		return raftfsm.ClientAuthNone
 	default:
 		return ""
 	}
 }
 
-// validateOnBehalf checks the grants that exchange a user's sign-in token. They need a manually registered client.
+// validateOnBehalf checks the grants that exchange a user's sign-in token. Only token_exchange works without a confidential client.
 func (c *CredentialSpec) validateOnBehalf(insecure bool, p *Problems) {
 	const at = "/spec/credential"
+	if c.Grant == raftfsm.GrantTokenExchange {
+		c.validateExchange(insecure, p)
+		return
+	}
 	c.validateClient(insecure, p)
 	if c.Grant == raftfsm.GrantIDJAG && c.TokenURL != "" && c.Issuer == "" && c.Audience == "" {
 		p.add(at+"/audience", "is missing: an identity assertion must name the issuer that redeems it: set audience or issuer")
@@ -295,7 +271,6 @@ func (c *CredentialSpec) validateMisplaced(p *Problems) {
 	connected, exchanged := c.Grant == raftfsm.GrantAuthorizationCode, c.Grant == raftfsm.GrantTokenExchange
 	registered := c.Grant == raftfsm.GrantClientCredentials || c.Grant.OnBehalf()
 	const oauth = "client_credentials, authorization_code, token_exchange, jwt_bearer_obo or id_jag"
-	const clients = "client_credentials, token_exchange, jwt_bearer_obo or id_jag"
 	for _, field := range []struct {
 		name   string
 		given  bool
@@ -310,20 +285,25 @@ func (c *CredentialSpec) validateMisplaced(p *Problems) {
 		{"scopes", len(c.Scopes) > 0, registered || connected, oauth},
 		{"resource", c.Resource != "", registered || connected, oauth},
 		{"omitResource", c.OmitResource, registered || connected, oauth},
-		{"privateKey", c.PrivateKey.Given(), registered, clients},
-		{"certificate", !c.Certificate.IsZero(), registered, clients},
-		{"keyID", c.KeyID != "", registered, clients},
-		{"algorithm", c.Algorithm != "", registered, clients},
+		{"privateKey", c.PrivateKey.Given(), registered || connected, oauth},
+		{"certificate", !c.Certificate.IsZero(), registered || connected, oauth},
+		{"keyID", c.KeyID != "", registered || connected, oauth},
+		{"algorithm", c.Algorithm != "", registered || connected, oauth},
+		{"tokenHeader", c.TokenHeader != TokenHeader{}, registered || connected, oauth},
+		{"authorizeURL", c.AuthorizeURL != "", connected, "authorization_code"},
+		{"revocationURL", c.RevocationURL != "", connected, "authorization_code"},
 		{"reuse", c.Reuse != "", connected, "authorization_code"},
 		{"registration", c.Registration != "", connected, "authorization_code"},
 		{"allowSilentPKCE", c.AllowSilentPKCE, connected, "authorization_code"},
 		{"authorizeParams", len(c.AuthorizeParams) > 0, connected, "authorization_code"},
 		{"eachUser", c.EachUser, c.Grant == raftfsm.GrantStatic, "static"},
 		{"header", c.Header.Name != "" || c.Header.Value.Given(), c.Grant == raftfsm.GrantStatic, "static"},
-		{"headers", len(c.Headers) > 0, c.Grant == raftfsm.GrantStatic, "static"},
+		{"headers", len(c.Headers) > 0, c.Grant != "" && c.Grant != raftfsm.GrantNone, "static"},
 		{"query", len(c.Query) > 0, c.Grant == raftfsm.GrantStatic, "static"},
 		{"audience", c.Audience != "", registered && c.Grant != raftfsm.GrantJWTBearerOBO, "client_credentials, token_exchange or id_jag"},
 		{"subjectToken", c.SubjectToken != "", exchanged, "token_exchange"},
+		{"subjectTokenType", c.SubjectTokenType != "", exchanged, "token_exchange"},
+		{"tokenParams", len(c.TokenParams) > 0, exchanged, "token_exchange"},
 		{"actor", c.Actor, exchanged, "token_exchange"},
 	} {
 		if field.given && !field.fits {

@@ -131,6 +131,7 @@ func (d *Admission) Close() {
 // state must be fresh enough, and neither the caller nor the credential may be revoked.
 func (a *Authority) CheckStored(guard *access.Guard, req *pipeline.Request, u *raftfsm.Upstream) error {
 	use := access.CredentialUse{Grant: req.AccountCredentialID(u), Since: raftfsm.Now}
+	use.Headers, use.TLS = upstream.OriginCredentialIDs(u)
 	own := guard.Fork(&Holder{a.cfg.Policies, req}, access.Terms{Upstream: u, Credentials: use})
 	defer own.Close()
 	_, err := own.Check()

@@ -58,6 +58,7 @@ func (d *Admission) Permit(ctx context.Context) (*Permit, error) {
 	if use.Grant = credential.ID; req.Upstream.Query != "" {
 		use.URL = raftfsm.CredentialID(req.Upstream.Name, raftfsm.SubjectURL)
 	}
+	use.Headers, use.TLS = upstream.OriginCredentialIDs(req.Upstream)
 	terms := d.out.Guard.Terms()
 	terms.Credentials = use
 	d.out.Guard.SetTerms(terms)
@@ -96,6 +97,13 @@ func (p *Permit) Identity() pipeline.Identity {
 	if c, ok := view.Credential(p.use.URL); ok { // the URL has a secret query; when that is replaced, treat the upstream as a different server
 		id.CredentialIndex = max(id.CredentialIndex, c.RevokedIndex)
 		id.Upstream.URL += "?" + strconv.FormatUint(c.Generation, 10)
+	}
+	if p.req.Upstream.HasOriginSecrets() {
+		for _, used := range []string{p.use.Headers, p.use.TLS} {
+			if c, ok := view.Credential(used); ok {
+				id.CredentialIndex = max(id.CredentialIndex, c.RevokedIndex)
+			}
+		}
 	}
 	return id
 }

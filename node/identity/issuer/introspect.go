@@ -8,9 +8,11 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/node/clientassertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -33,14 +35,22 @@ func (i *Issuers) Introspect(
 	if err != nil {
 		return false, err
 	}
-	r, err := newIntrospectionRequest(ctx, p, metadata, clientSecret, raw)
+	proof := clientSecret
+	if p.ClientKey != nil {
+		assertion, err := clientassertion.ForProvider(p, clientSecret).Sign(metadata.introspection, time.Now())
+		if err != nil {
+			return false, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		}
+		proof = crypto.SecretString(assertion)
+	}
+	r, err := newIntrospectionRequest(ctx, p, metadata, proof, raw)
 	if err != nil {
 		return false, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	var answer struct {
 		Active bool `json:"active"`
 	}
-	secrets := []string{raw, clientSecret.ExposeString(), r.Header.Get("Authorization")}
+	secrets := []string{raw, proof.ExposeString(), r.Header.Get("Authorization")}
 	if err = (oauthmeta.Reader{Client: s.client}).Do(r, &answer, secrets...); err != nil && ctx.Err() != nil {
 		return false, context.Cause(ctx)
 	}
@@ -53,7 +63,8 @@ func (i *Issuers) Introspect(
 	return answer.Active, nil
 }
 
-// newIntrospectionRequest builds the request of RFC 7662 section 2.1, with the client authentication of RFC 6749 section 2.3.1.
+// newIntrospectionRequest builds the request of RFC 7662 section 2.1, with the client authentication of RFC 6749 section 2.3.1. For
+// private_key_jwt, secret is the signed assertion.
 func newIntrospectionRequest(
 	ctx context.Context, p *raftfsm.IdentityProvider, metadata *issuerMetadata, secret crypto.Secret, raw string,
 ) (*http.Request, error) {
@@ -69,6 +80,10 @@ func newIntrospectionRequest(
 	switch {
 	case secret.Empty() || auth == raftfsm.ClientAuthNone:
 		form.Set("client_id", p.ClientID)
+	case auth == raftfsm.PrivateKeyJWT:
+		form.Set("client_id", p.ClientID)
+		form.Set("client_assertion_type", clientassertion.Type)
+		form.Set("client_assertion", secret.ExposeString())
 	case auth == raftfsm.ClientSecretPost:
 		form.Set("client_id", p.ClientID)
 		form.Set("client_secret", secret.ExposeString())

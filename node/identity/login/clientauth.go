@@ -2,10 +2,12 @@ package login
 
 import (
 	"fmt"
+	"time"
 
 	"golang.org/x/oauth2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/clientassertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,7 +20,7 @@ func (l *Login) clientConfig(record *raftfsm.IdentityProvider, p *provider) (*oa
 	if record.SecretGeneration == 0 {
 		method = raftfsm.ClientAuthNone
 	}
-	if method == raftfsm.ClientAuthNone {
+	if method == raftfsm.ClientAuthNone || method == raftfsm.PrivateKeyJWT { // see clientAssertion
 		return conf, nil
 	}
 	if method == "" {
@@ -39,9 +41,24 @@ func (l *Login) clientConfig(record *raftfsm.IdentityProvider, p *provider) (*oa
 	return conf, nil
 }
 
+// clientAssertion returns the JWT for one request to the token endpoint, or "" if the gateway has no private key for the provider.
+func (l *Login) clientAssertion(record *raftfsm.IdentityProvider, tokenURL string) (string, error) {
+	if record.ClientKey == nil {
+		return "", nil
+	}
+	key, err := l.clientSecret(record)
+	if err != nil {
+		return "", err
+	}
+	return clientassertion.ForProvider(record, key).Sign(tokenURL, time.Now())
+}
+
 func (l *Login) clientSecret(record *raftfsm.IdentityProvider) (crypto.Secret, error) {
-	id := raftfsm.IdentityProviderSecret(record.Name)
-	sealed, ok := l.store.Read().Secret(id)
+	id, view := raftfsm.IdentityProviderSecret(record.Name), l.store.Read()
+	if now, ok := view.IdentityProvider(record.Name); ok && (now.ClientKey == nil) != (record.ClientKey == nil) {
+		return crypto.Secret{}, failed(OutcomeChanged, "the identity provider was changed during the sign-in") // a key must not be sent
+	}
+	sealed, ok := view.Secret(id)
 	if !ok {
 		return crypto.Secret{}, failed(OutcomeServer, "the client secret is not stored: apply the identity provider again with spec.clientSecret")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/node/clientassertion"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -138,10 +139,19 @@ func (l *Login) exchange(ctx context.Context, record *raftfsm.IdentityProvider, 
 		return Granted{}, err
 	}
 	conf.RedirectURL = t.RedirectURI
-	got, err := conf.Exchange(oidc.ClientContext(ctx, p.client), code, oauth2.VerifierOption(t.Verifier))
+	options := []oauth2.AuthCodeOption{oauth2.VerifierOption(t.Verifier)}
+	assertion, err := l.clientAssertion(record, conf.Endpoint.TokenURL)
+	if err != nil {
+		return Granted{}, err
+	}
+	if assertion != "" {
+		options = append(options,
+			oauth2.SetAuthURLParam("client_assertion_type", clientassertion.Type), oauth2.SetAuthURLParam("client_assertion", assertion))
+	}
+	got, err := conf.Exchange(oidc.ClientContext(ctx, p.client), code, options...)
 	if err != nil {
 		basic := base64.StdEncoding.EncodeToString([]byte(url.QueryEscape(conf.ClientID) + ":" + url.QueryEscape(conf.ClientSecret)))
-		err = describe(err, code, t.Verifier, conf.ClientSecret, basic)
+		err = describe(err, code, t.Verifier, conf.ClientSecret, basic, assertion)
 	}
 	if ctx.Err() == nil {
 		l.ReportClient(record, issuer.ClientFailure(err))

@@ -25,26 +25,30 @@ type Sealer interface {
 	SealFor(regions []string, secret crypto.Secret, b crypto.Binding) (map[string][]byte, error)
 }
 
-// Seal encrypts v and builds the next generation (version) of an upstream's shared credential. A single header is stored without the JSON
-// wrapper, so that older nodes (before Raft command level 5) can read it.
+// Seal encrypts v and builds the next generation (version) of an upstream's shared credential.
 func Seal(keys Sealer, view raftfsm.View, u *raftfsm.Upstream, subject string, v Values) (*raftfsm.Credential, error) {
 	c := &raftfsm.Credential{
 		ID: raftfsm.CredentialID(u.Name, subject), Upstream: u.Name, Subject: subject, Grant: raftfsm.GrantStatic,
-		State: raftfsm.CredentialActive, Parts: len(v.Headers) > 0 || v.Query != "",
+		State: raftfsm.CredentialActive,
 	}
 	c.Generation = view.NextGeneration(c.ID)
 	if subject == raftfsm.SubjectGateway {
 		c.Header = u.Header
 	}
+	return c, SealInto(c, keys, u.Regions, v)
+}
+
+// SealInto encrypts v for the id and generation of c. A single header is stored without the JSON wrapper, so that older nodes (before Raft
+// command level 5) can read it.
+func SealInto(c *raftfsm.Credential, keys Sealer, regions []string, v Values) (err error) {
 	text := []byte(v.Main)
-	var err error
-	if c.Parts {
+	if c.Parts = len(v.Headers) > 0 || v.Query != ""; c.Parts {
 		if text, err = json.Marshal(v); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	c.Sealed, err = keys.SealFor(u.Regions, crypto.NewSecret(text), crypto.CredentialBinding(c.ID, c.Generation))
-	return c, err
+	c.Sealed, err = keys.SealFor(regions, crypto.NewSecret(text), crypto.CredentialBinding(c.ID, c.Generation))
+	return err
 }
 
 // Read decodes the unsealed value of a credential.

@@ -46,6 +46,8 @@ type Config struct {
 	ByProxy bool
 	// RootCAs are the trusted CAs. If it is nil, the system's CAs are used.
 	RootCAs *x509.CertPool
+	// Access supplies the client certificate and headers that some URLs need. It may be nil.
+	Access transport.AccessFunc
 	// Timeout limits each method call, including all of its requests. The default is 20 s.
 	Timeout time.Duration
 }
@@ -72,6 +74,7 @@ func New(conf Config) *Client {
 	guard := &guardedTransport{
 		secure: newTransport(checkTLSAddress(allow), conf.RootCAs),
 		plain:  newTransport(checkPlainAddress(allow), nil),
+		access: conf.Access,
 	}
 	if conf.ByProxy {
 		guard.secure.Proxy, guard.secure.OnProxyConnectResponse = transport.ProxyOf, transport.CheckProxyResponse
@@ -104,15 +107,31 @@ func newTransport(check control, roots *x509.CertPool) *http.Transport {
 }
 
 // guardedTransport selects a transport by URL scheme, because plain http has stricter address rules than https.
-type guardedTransport struct{ secure, plain *http.Transport }
+type guardedTransport struct {
+	secure, plain *http.Transport
+	access        transport.AccessFunc
+}
 
 // RoundTrip implements http.RoundTripper.
 func (g *guardedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	access, err := g.access.For(req.Context(), req.URL)
+	if err != nil {
+		return refuse(req, err)
+	}
+	secure := g.secure
+	if access.Certificate != nil {
+		secure = secure.Clone()
+		access.ConfigureTLS(secure.TLSClientConfig)
+	}
+	if len(access.Header) > 0 {
+		req = req.Clone(req.Context())
+		req.Header = access.AddHeaders(req.Header)
+	}
 	switch {
 	case req.URL.User != nil:
 		return refuse(req, errors.New("the URL contains a user name or password"))
 	case req.URL.Scheme == "https":
-		return g.secure.RoundTrip(req)
+		return secure.RoundTrip(req)
 	case req.URL.Scheme == "http":
 		return g.plain.RoundTrip(req)
 	}

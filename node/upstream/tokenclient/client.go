@@ -14,6 +14,8 @@ import (
 	"net"
 	"net/url"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // DefaultTimeout bounds one request, from connecting to the last byte of the response.
@@ -40,6 +42,8 @@ type Config struct {
 	DialPlain Dial
 	// RootCAs are the CAs to trust. The default is the system's.
 	RootCAs *x509.CertPool
+	// Access supplies the client certificate and headers that some endpoints need. It may be nil.
+	Access transport.AccessFunc
 	// Timeout bounds one request. The default is DefaultTimeout.
 	Timeout time.Duration
 	// UserAgent is sent if it is not empty.
@@ -75,11 +79,18 @@ func (c *Client) Do(ctx context.Context, r Request) (Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.conf.Timeout)
 	defer cancel()
 	started := time.Now()
+	var access transport.Access
+	if to, err := url.Parse(r.Endpoint); err == nil { // message reports an invalid URL
+		if access, err = c.conf.Access.For(ctx, to); err != nil {
+			return Response{}, notSent(err)
+		}
+		r.Header = access.AddHeaders(r.Header)
+	}
 	endpoint, message, err := r.message(started, c.conf.UserAgent)
 	if err != nil {
 		return Response{}, notSent(err)
 	}
-	conn, err := c.connect(ctx, endpoint)
+	conn, err := c.connect(ctx, endpoint, access)
 	if err != nil {
 		return Response{}, notSent(fmt.Errorf("connect to %s: %w", endpoint.Host, causeOf(ctx, err)))
 	}
@@ -106,7 +117,7 @@ func (c *Client) Do(ctx context.Context, r Request) (Response, error) {
 }
 
 // connect opens the connection for one request.
-func (c *Client) connect(ctx context.Context, endpoint *url.URL) (net.Conn, error) {
+func (c *Client) connect(ctx context.Context, endpoint *url.URL, access transport.Access) (net.Conn, error) {
 	if endpoint.Scheme == "http" {
 		if c.conf.DialPlain == nil {
 			return nil, errors.New("plain http is not allowed")
@@ -119,6 +130,7 @@ func (c *Client) connect(ctx context.Context, endpoint *url.URL) (net.Conn, erro
 	}
 	conf := c.tls.Clone()
 	conf.ServerName = endpoint.Hostname()
+	access.ConfigureTLS(conf)
 	secured := tls.Client(conn, conf)
 	if err := secured.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()

@@ -27,6 +27,9 @@ var publicParams = []string{
 	"actor_token_type", "client_assertion_type", "token_type_hint",
 }
 
+// publicHeaders lists the request headers that hold no secret.
+var publicHeaders = []string{"Accept", "Accept-Encoding", "Connection", "Content-Length", "Content-Type", "User-Agent"}
+
 // description returns the error_description (RFC 6749 section 5.2) with the secrets of the request message masked.
 // It starts with the error code if knownCode is empty, because the Error does not carry unknown codes.
 func (m members) description(message []byte, knownCode string) string {
@@ -65,6 +68,11 @@ func secretsIn(message []byte) ([]string, error) {
 	if _, password, ok := r.BasicAuth(); ok {
 		plain, _ := url.QueryUnescape(password)
 		secrets = append(secrets, password, plain, strings.TrimPrefix(r.Header.Get("Authorization"), "Basic "))
+	}
+	for name, values := range r.Header {
+		if name != "Authorization" && !slices.Contains(publicHeaders, name) {
+			secrets = append(secrets, values...)
+		}
 	}
 	form := map[string]string{}
 	if json.Unmarshal(body, &form) != nil {

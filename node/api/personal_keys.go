@@ -1,0 +1,65 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// PersonalKeys are the values that a user would enter on the connect page.
+type PersonalKeys struct {
+	Headers map[string]string `json:"headers" doc:"The value for each header that the upstream's users enter, by name." writeOnly:"true"`
+}
+
+func registerPersonalKeys(a *api, routes huma.API) {
+	type setKeysInput struct {
+		ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
+		Body PersonalKeys
+	}
+	type setKeysOutput struct{ Body *Credential }
+	op := operation(authz{roles: operators}, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
+		"Store a user's keys for an upstream with eachUser")
+	huma.Register(routes, op, func(ctx context.Context, in *setKeysInput) (*setKeysOutput, error) {
+		c, err := setPersonalKeys(ctx, a, in.ID, in.Body)
+		return &setKeysOutput{c}, a.problem(ctx, err)
+	})
+}
+
+func setPersonalKeys(ctx context.Context, a *api, id string, keys PersonalKeys) (*Credential, error) {
+	v := a.Store.Read()
+	name, user, _ := strings.Cut(id, ":"+raftfsm.UserSubject(""))
+	u, ok := v.Upstream(name)
+	if !ok || !u.EachUser {
+		return nil, huma.Error404NotFound(id + " is not UPSTREAM:user/IDP#SUB for an upstream with credential.eachUser")
+	}
+	if known, ok := v.User(user); !ok || known.Disabled {
+		return nil, huma.Error404NotFound("user " + user + " is unknown or blocked: `sallyport get users` lists the users")
+	}
+	given := http.Header{}
+	for header, value := range keys.Headers {
+		given.Set(header, value)
+	}
+	var values []crypto.Secret
+	for _, header := range u.UserHeaders() {
+		values = append(values, crypto.SecretString(given.Get(header)))
+	}
+	command, err := upstream.SealPersonalKeys(a.Data, v, u, user, values, a.now())
+	if errors.Is(err, upstream.ErrValue) || len(keys.Headers) != len(values) {
+		wanted := fmt.Sprintf("must have exactly these headers, each with one line of at most 8 KiB: %s", strings.Join(u.UserHeaders(), ", "))
+		return nil, manifest.Problems{{Pointer: "/headers", Message: wanted}}
+	}
+	if err != nil {
+		return nil, err
+	}
+	_, err = a.commit(ctx, change{method: "connect", kind: "credential", name: id, user: user}, command)
+	return newCredential(&command.Credential), err
+}
