@@ -13,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -28,9 +29,6 @@ const (
 	continueWithin = time.Hour        // from a request of the call to the retry that brings input
 	maxRounds      = 32
 )
-
-// approverUser is policy.ApproverUser: the entry of Approval.Approvers that only the call's own user can satisfy.
-const approverUser = "user"
 
 // Errors of a Service.
 var (
@@ -125,7 +123,7 @@ func qualifies(view raftfsm.View, a *raftfsm.Approval, user, approver string, no
 	if u, ok := view.User(user); !ok || u.Disabled || view.Revoked(raftfsm.RevokeUser, user, raftfsm.Now) {
 		return false
 	}
-	if approver == approverUser {
+	if approver == policy.ApproverUser {
 		return user == a.User
 	}
 	role, ok := view.Role(approver)

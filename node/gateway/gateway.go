@@ -124,7 +124,7 @@ func New(cfg Config) *Gateway {
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.tools}
 	authority := permit.New(permit.Config{
 		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions,
-		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals,
+		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals, Sealer: g.sealer, CatchUp: cfg.CatchUp,
 		Credentials: cfg.Credentials, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
 	})
 	filters := &filter.Config{

@@ -26,6 +26,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -45,6 +46,8 @@ type rig struct {
 	state   *raftfsm.State
 	config  Config
 	servers sync.Map // *server by the name of its upstream
+	// approvals is filled in by withApprovals.
+	approvals struct{ permit.Approvals }
 
 	stale, auditFails atomic.Bool
 	generation        atomic.Uint64 // of every credential
@@ -121,7 +124,7 @@ func testConfig(t testing.TB, r *rig) Config {
 	return Config{
 		Node: "n", State: r, Monitor: r.monitor, Hosts: r, Peers: r, CatchUp: func(context.Context) error { return nil },
 		Authenticator: identity.New(identity.Config{State: r}), Policies: policy.New(r), Redactions: redaction.New(r, nil),
-		Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
+		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
 	}
 }
@@ -344,12 +347,18 @@ type caller struct {
 // agent declares an agent of the role r, and returns its client at an upstream, or at /mcp if that is empty.
 func (r *rig) agent(name, upstream string) caller {
 	r.t.Helper()
+	r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: []string{"r"}}})
+	return r.agentToken(name, upstream)
+}
+
+// agentToken returns a client of an existing agent, with a new token.
+func (r *rig) agentToken(name, upstream string) caller {
+	r.t.Helper()
 	token, hash, err := crypto.NewToken(crypto.GatewayToken)
 	if err != nil {
 		r.t.Fatal(err)
 	}
 	c := caller{rig: r, token: token.ExposeString(), tokenID: rand.Text(), upstream: upstream, capabilities: `{"elicitation":{},"roots":{}}`}
-	r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: []string{"r"}}})
 	expires := time.Now().Add(tokenLifetime).UnixMilli()
 	r.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: c.tokenID, Agent: name, Hash: hash, ExpireTime: expires}})
 	return c

@@ -167,7 +167,7 @@ func (g *Gateway) authenticate(in *inbound, r *http.Request, audience string) er
 		}
 		return failure
 	}
-	in.request.Caller = caller
+	in.request.Caller, in.request.Client.Audience = caller, audience
 	in.holder = permit.Holder{Policies: g.policies, Request: &in.request}
 	in.response.Guard = g.cfg.Monitor.Guard(r.Context(), &in.holder, access.Terms{})
 	in.writer.StopWith(in.response.Guard.Context())
@@ -251,6 +251,11 @@ func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipe
 			return pipeline.Invalid(mcp.CodeInvalidRequest, "header "+name+" has more than 1024 bytes")
 		}
 	}
+	received := req // another node opens the approval itself
+	req, err := g.sealer.WithApproval(req)
+	if err != nil {
+		return err
+	}
 	node, err := g.servingNode(req)
 	if err != nil {
 		return err
@@ -261,7 +266,7 @@ func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipe
 		if req.WantsResponse() && req.Session.IsLocal() {
 			return g.sessions.Call(ctx, req, out, remote{g.cfg.Peers, node})
 		}
-		return remote{g.cfg.Peers, node}.Handle(ctx, req, out)
+		return remote{g.cfg.Peers, node}.Handle(ctx, received, out)
 	}
 	if req, err = g.sealer.WithTasks(req); err != nil {
 		return err

@@ -84,9 +84,11 @@ func (a *Auditor) recordUse(ctx context.Context, r audit.Record) error {
 
 // recordDenial audits a refusal. The refusal stands even if the record cannot be written.
 func (d *Admission) recordDenial(reason string) {
-	a := d.authority.cfg.Auditor
-	r := a.newRecord(d.req, d.out.Outcome.Trace, audit.Denied, d.decision)
-	if a.appendDenial(audit.DeniedCaller{Kind: audit.KindUse, Agent: r.Agent}, r, reason) {
+	d.appendDenial(d.authority.cfg.Auditor.newRecord(d.req, d.out.Outcome.Trace, audit.Denied, d.decision), reason)
+}
+
+func (d *Admission) appendDenial(r audit.Record, reason string) {
+	if d.authority.cfg.Auditor.appendDenial(audit.DeniedCaller{Kind: audit.KindUse, Agent: r.Agent}, r, reason) {
 		d.out.Outcome.RecordID = r.ID
 		d.req.AnnounceRecord(r.ID)
 	}

@@ -1,7 +1,7 @@
 // Package permit decides whether a request may go to its upstream. It is the gateway's only source of credentials:
 //
 //	Authority.Admit   limits, policies and the redaction of arguments
-//	Admission.Permit  the credential and the audit record
+//	Admission.Permit  the credential, external checks, approvals and the audit record
 //	Attempt.Authorize a last check for revocation and stale state, right before the first byte is sent
 //
 // Each step returns the only value that offers the next, so a request cannot be sent without passing all three.
@@ -52,6 +52,9 @@ type Config struct {
 	Credentials Credentials
 	Auditor     *Auditor
 	Approvals   Approvals
+	Sealer      pipeline.Sealer
+	// CatchUp blocks until the local state includes every write committed before the call.
+	CatchUp func(context.Context) error
 	// IsToolPending reports whether a definition that this node has seen has yet to reach the replicated state.
 	IsToolPending func(upstream, tool string) bool
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
@@ -64,6 +67,7 @@ type Authority struct {
 	cfg        Config
 	upstreams  raftfsm.LookupCache[raftfsm.Upstream]
 	concealers *lru.Cache[string, concealer]
+	waits      waits
 }
 
 // New returns an Authority.
@@ -75,10 +79,12 @@ func New(cfg Config) *Authority {
 // Only the goroutine that serves the request may use it.
 type Admission struct {
 	authority *Authority
+	received  *pipeline.Request // as it was passed to Admit
 	req       *pipeline.Request
 	bound     pipeline.Request // the storage for the copy that bindVersion makes
 	out       *pipeline.Response
 	decision  policy.Decision
+	approvers []string // who must approve the call, according to policies and checks
 	releases  []func()
 	permit    Permit
 }
@@ -86,7 +92,10 @@ type Admission struct {
 // Admit checks a request against limits and policies, and redacts its arguments. It also tells the request's guard which later changes,
 // such as an emergency stop of the upstream, must end the request. The caller must close the Admission.
 func (a *Authority) Admit(req *pipeline.Request, out *pipeline.Response) (*Admission, error) {
-	admission := &Admission{authority: a, req: req, out: out}
+	admission := &Admission{authority: a, received: req, req: req, out: out}
+	if req.Is("notifications/cancelled") {
+		a.waits.cancel(req)
+	}
 	if err := admission.admit(); err != nil {
 		admission.Close()
 		return nil, err
@@ -123,7 +132,7 @@ func (d *Admission) Close() {
 	for _, release := range d.releases {
 		release()
 	}
-	d.out.Outcome.StalenessMillis = d.permit.own.stalenessMillis.Load()
+	d.out.Outcome.StalenessMillis = max(d.out.Outcome.StalenessMillis, d.permit.own.stalenessMillis.Load())
 	d.out.Outcome.Stale = d.out.Outcome.IsUse && d.out.Guard.HasUsedAllowance()
 }
 

@@ -45,9 +45,10 @@ func (d *Admission) authorize(view raftfsm.View) error {
 	hasItems := false
 	for query := range policies.queries(req) {
 		hasItems = true
-		if query, d.decision = policy.CheckAllForms(policies.Decider.Check, query); !d.decision.Allowed {
+		if query, d.decision = policy.CheckAllForms(policies.Decider.Check, query); !d.decision.Allowed && !d.decision.NeedsApproval() {
 			return d.denyByPolicy(query)
 		}
+		d.approvers = append(d.approvers, d.decision.Approvers...)
 	}
 	if !hasItems {
 		return d.authorizeUpstream()

@@ -65,6 +65,9 @@ func (d *Admission) Permit(ctx context.Context) (*Permit, error) {
 
 	p.record = a.cfg.Auditor.newRecord(req, d.out.Outcome.Trace, audit.Allowed, d.decision)
 	p.record.Credential, p.record.Generation = credential.ID, credential.Generation
+	if err := d.spendApproval(ctx, credential.ID, &p.record); err != nil {
+		return nil, err
+	}
 	_, _ = d.out.Guard.Check() // only to learn whether the call relies on an allowance: Attempt.Authorize refuses it
 	p.record.Stale = d.out.Guard.HasUsedAllowance()
 	if err := a.cfg.Auditor.recordUse(ctx, p.record); err != nil {

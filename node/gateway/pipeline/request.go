@@ -70,6 +70,8 @@ type Client struct {
 	// RemoteAddr is the address of the connection, which policies may trust. AuditAddr is for the audit log: in a forwarded request it is the
 	// client's address as the other node reports it.
 	RemoteAddr, AuditAddr string
+	// Audience is the path for which the caller's token was checked.
+	Audience string
 	// Capabilities are the MCP capabilities as the client declared them. They are nil if it declared none.
 	Capabilities jsontext.Value
 	// SessionName names the client's session on this node. It is empty for clients without a session.
@@ -132,6 +134,8 @@ type Request struct {
 	SessionState SessionState // non-nil only in a session that the gateway keeps itself, once it has been looked up
 	Tasks        []Task       // the tasks that Message refers to
 	TaskHandle   string       // the task id that the client sent to /mcp, before routing replaced it with the id for one upstream
+	// Approval is set if the call has waited for an approval, or continues a call that has spent one.
+	Approval ApprovalRound
 
 	Prefixed         bool // the request came to /mcp, so names in its response need the upstream's prefix
 	ArgumentsChanged bool // the client's Mcp-Param headers no longer match the arguments

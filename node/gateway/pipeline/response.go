@@ -18,20 +18,21 @@ type Status string
 
 // The statuses.
 const (
-	OK            Status = "ok"
-	RPCError      Status = "error" // the upstream returned a JSON-RPC error
-	ToolError     Status = "tool_error"
-	InputRequired Status = "input_required"
-	Refused       Status = "refused"
-	Denied        Status = "denied"
-	Limited       Status = "limited"
-	Revoked       Status = "revoked"
-	Redacted      Status = "redacted"
-	Stale         Status = "stale"
-	NeedsConnect  Status = "connect"
-	Cancelled     Status = "cancelled"
-	Forwarded     Status = "forwarded"
-	UpstreamError Status = "upstream_error"
+	OK             Status = "ok"
+	RPCError       Status = "error" // the upstream returned a JSON-RPC error
+	ToolError      Status = "tool_error"
+	InputRequired  Status = "input_required"
+	Refused        Status = "refused"
+	Denied         Status = "denied"
+	Limited        Status = "limited"
+	Revoked        Status = "revoked"
+	Redacted       Status = "redacted"
+	Stale          Status = "stale"
+	NeedsConnect   Status = "connect"
+	AwaitsApproval Status = "approval"
+	Cancelled      Status = "cancelled"
+	Forwarded      Status = "forwarded"
+	UpstreamError  Status = "upstream_error"
 )
 
 // Outcome collects what the audit log records about a request. Only the goroutine that serves the request touches it.
@@ -87,6 +88,8 @@ type Response struct {
 
 	// Outline is set while the handler works on the outline of a reply, whose payload ReplyEvent then puts back.
 	Outline *mcp.Outline
+	// RewriteReply, if set, gets the whole reply and returns the one to send.
+	RewriteReply func([]byte) ([]byte, error)
 
 	sink    Sink
 	failure *Error
@@ -127,6 +130,12 @@ func (r *Response) SendMessage(body []byte) error {
 func (r *Response) ReplyEvent(httpStatus int, e mcp.Event) error {
 	if r.Outline != nil {
 		e.Data = r.Outline.Fill(e.Data)
+	}
+	if r.RewriteReply != nil {
+		var err error
+		if e.Data, err = r.RewriteReply(e.Data); err != nil {
+			return err
+		}
 	}
 	if r.replied = true; len(e.Data) > BodyChunk {
 		if inParts, err := r.beginBody(httpStatus); err != nil || inParts {
@@ -235,7 +244,7 @@ func (w *BodyWriter) Write(p []byte) (n int, err error) {
 	if w.held = append(w.held, p...); len(w.held) > MaxMessage {
 		return 0, ErrMessageTooLarge
 	}
-	if len(w.held) > heldBack && !w.asked {
+	if len(w.held) > heldBack && !w.asked && w.out.RewriteReply == nil {
 		w.asked = true
 		if w.inParts, err = w.out.beginBody(w.httpStatus); w.inParts {
 			err = w.out.writeBody(w.held)

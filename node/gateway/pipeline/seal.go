@@ -161,8 +161,9 @@ type StateKind string
 // The kinds of state.
 const (
 	Cursor        StateKind = "cursor"
-	RequestState  StateKind = "state"   // an upstream's own requestState
-	SuspendedCall StateKind = "waiting" // the gateway's own requestState, which locates a call that waits for the client's input
+	RequestState  StateKind = "state"    // an upstream's own requestState
+	SuspendedCall StateKind = "waiting"  // the gateway's own requestState, which locates a call that waits for the client's input
+	ApprovedCall  StateKind = "approved" // the requestState of a call that has spent an approval
 )
 
 // stateDetail returns the method, and the tool, prompt or resource, to which an encrypted cursor or request state is bound.
@@ -196,9 +197,16 @@ func (s Sealer) sealExpiring(req *Request, kind StateKind, value expiring) (stri
 
 // OpenState decrypts the request's cursor or request state. Its error can be sent to the client as it is.
 func (s Sealer) OpenState(req *Request, kind StateKind) (string, error) {
-	text, name, remedy := req.Message.RequestState, "requestState", "call again without it"
 	if kind == Cursor {
-		text, name, remedy = req.Message.Cursor, "the cursor", "list from the start"
+		return s.openState(req, kind, req.Message.Cursor)
+	}
+	return s.openState(req, kind, req.Message.RequestState)
+}
+
+func (s Sealer) openState(req *Request, kind StateKind, text string) (string, error) {
+	name, remedy := "requestState", "call again without it"
+	if kind == Cursor {
+		name, remedy = "the cursor", "list from the start"
 	}
 	value, err := open[expiring](s, req.Identity(req.Upstream), string(kind), stateDetail(req, kind), text)
 	if err == nil && time.Now().Unix() >= value.Expires {

@@ -76,6 +76,9 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	} else {
 		granted, err = admission.Permit(ctx)
 	}
+	if approved, ok := errors.AsType[*permit.ApprovedError](err); ok {
+		return p.Handle(ctx, approved.Request, out)
+	}
 	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Connect != nil {
 		return unconnectedUpstream{p, admission, e}.serve(ctx, req, out)
 	}
