@@ -1,0 +1,230 @@
+//go:build faults
+
+package faults
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+const approvedPerRound = 12
+
+// In each round a user approves some calls, denies one and ignores one. Every call is then retried at all three nodes at once. The leader
+// is killed or paused as soon as the first calls have reached the upstream, while the others are spending their approvals.
+func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
+	s := settings(t)
+	c, err := NewCluster(s.Dir, s.Program, 3, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &approvalRun{t: t, cluster: c, arrivals: map[string]int{}, arrived: make(chan struct{}, 1000)}
+	defer func() { r.must(c.Close()) }()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	r.must(c.Form(ctx))
+	h, err := startHub(c.Network.Host(), time.Hour, clock{time.Now()})
+	r.must(err)
+	defer func() { r.must(h.close()) }()
+	r.users, err = newPeople(c, h, 1)
+	r.must(err)
+	defer r.users.close()
+	const rounds = 4
+	r.must(errors.Join(
+		h.configure(ctx, c),
+		c.put(ctx, "upstreams", "Upstream", "bank", object{"url": r.startUpstream(), "insecure": true}),
+		c.put(ctx, "roles", "Role", "leads", object{"users": []string{idpName + "#u0"}}),
+		c.put(ctx, "policies", "Policy", "all", object{"cedar": `permit (principal, action, resource);`}),
+		c.put(ctx, "policies", "Policy", "ask", object{"cedar": `@approval("leads") forbid (principal, action, resource == Tool::"bank/pay");`}),
+	))
+	for round := range rounds {
+		r.runRound(ctx, round)
+	}
+	ran := 0
+	for call, times := range r.arrivals {
+		if ran++; times > 1 || !strings.HasPrefix(call, "approved") {
+			t.Errorf("the call %s reached the upstream %d times", call, times)
+		}
+	}
+	// The others spent their approvals at a node that died, or whose client gave up, before they were sent.
+	t.Logf("%d of %d approved calls reached the upstream, %d of them after a fault", ran, rounds*approvedPerRound, r.afterFault)
+	if r.afterFault == 0 {
+		t.Error("no approved call ran after a fault, so the faults raced with nothing")
+	}
+	if lines := c.Findings.Lines(); len(lines) > 0 {
+		t.Errorf("the logs are in %s:\n%s", s.Dir, strings.Join(lines, "\n"))
+	}
+}
+
+type approvalRun struct {
+	t          *testing.T
+	cluster    *Cluster
+	users      *people
+	arrived    chan struct{} // gets a value for each arrival
+	afterFault int
+
+	mu       sync.Mutex // protects arrivals
+	arrivals map[string]int
+}
+
+func (r *approvalRun) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *approvalRun) startUpstream() (address string) {
+	l, err := net.Listen("tcp", net.JoinHostPort(r.cluster.Network.Host(), "0"))
+	r.must(err)
+	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, in *http.Request) {
+		var m message
+		if json.NewDecoder(in.Body).Decode(&m) != nil {
+			return // the node was killed while it sent the request
+		}
+		if m.Method == "tools/call" {
+			r.mu.Lock()
+			r.arrivals[m.Params.Arguments.Call]++
+			r.mu.Unlock()
+			r.arrived <- struct{}{}
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":{"resultType":"complete","supportedVersions":["2026-07-28"],`+
+			`"capabilities":{"tools":{}},"tools":[],"content":[{"type":"text","text":"paid"}]}}`, m.ID)
+	})}
+	go func() { _ = server.Serve(l) }()
+	r.t.Cleanup(func() { _ = server.Close() })
+	return "http://" + l.Addr().String() + "/mcp"
+}
+
+func (r *approvalRun) runRound(ctx context.Context, round int) {
+	c, agent := r.cluster, fmt.Sprint("payer-", round) // the requests that losing retries file count against an agent's limit
+	r.must(c.await(ctx, "the agent", func(ctx context.Context) error { return c.put(ctx, "agents", "Agent", agent, object{}) }))
+	issued, err := c.CLI(ctx, 0, "token", "issue", "--agent", agent)
+	r.must(err)
+	token, links := strings.TrimSpace(issued.stdout), map[string]string{}
+	for i := range approvedPerRound + 2 {
+		call, decision := fmt.Sprintf("approved-%d-%d", round, i), "approve"
+		switch i {
+		case 0:
+			call, decision = fmt.Sprint("denied-", round), "deny"
+		case 1:
+			call, decision = fmt.Sprint("ignored-", round), ""
+		}
+		r.must(c.await(ctx, "a request for approval", func(ctx context.Context) error {
+			response := r.call(ctx, i%len(c.Nodes), token, call)
+			if links[call] = approvalLink.FindString(response); links[call] == "" {
+				return errors.New(response)
+			}
+			return nil
+		}))
+		if decision != "" {
+			r.must(c.await(ctx, "the decision", func(ctx context.Context) error { return r.decide(ctx, i%len(c.Nodes), links[call], decision) }))
+		}
+	}
+
+	leader := r.leader(ctx, -1)
+	var retries sync.WaitGroup
+	for call, link := range links {
+		for node := range c.Nodes {
+			retries.Go(func() { r.retry(ctx, node, token, call, link) })
+		}
+	}
+	for range 1 + round {
+		select {
+		case <-r.arrived:
+		case <-ctx.Done():
+			r.t.Fatal("no approved call reached the upstream")
+		}
+	}
+	fault, repair := c.Nodes[leader].kill, c.Nodes[leader].start
+	if round == 1 { // a paused leader wakes up believing that it still leads
+		fault, repair = c.Nodes[leader].pause, c.Nodes[leader].resume
+	}
+	r.must(fault())
+	r.leader(ctx, leader)
+	r.must(repair())
+	retries.Wait()
+	for ; len(r.arrived) > 0; <-r.arrived {
+		r.afterFault++
+	}
+	r.must(c.await(ctx, "the former leader to be ready", func(ctx context.Context) error { return c.ready(ctx, leader) }))
+}
+
+// leader waits until a node other than except leads.
+func (r *approvalRun) leader(ctx context.Context, except int) (leader int) {
+	r.must(r.cluster.await(ctx, "a leader", func(ctx context.Context) error {
+		for leader = range r.cluster.Nodes {
+			if leader == except {
+				continue
+			}
+			if s, err := r.cluster.status(ctx, leader); err == nil && s.State == "leader" {
+				return nil
+			}
+		}
+		return errors.New("no node leads")
+	}))
+	return leader
+}
+
+// retry repeats a call until the node asks for a new approval or, for a call that was not approved, until it gives any verdict.
+func (r *approvalRun) retry(ctx context.Context, node int, token, call, link string) {
+	for ; ctx.Err() == nil; wait(ctx, 50*time.Millisecond) {
+		response := r.call(ctx, node, token, call)
+		pending := approvalLink.FindString(response)
+		if strings.Contains(response, "too many requests") || strings.Contains(response, "an approver denied") ||
+			pending != "" && (pending != link || !strings.HasPrefix(call, "approved")) {
+			return
+		}
+	}
+	r.t.Errorf("node %d gave no verdict on the call %s", node, call)
+}
+
+var approvalLink = regexp.MustCompile(publicURL + `/approvals/\w+`)
+
+// call returns the first message of the response. For a call that waits, that is the progress notification with the link.
+func (r *approvalRun) call(ctx context.Context, node int, token, call string) string {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	body := fmt.Appendf(nil, `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"pay","arguments":{"call":%q},"_meta":{`+
+		`"progressToken":1,"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`, call)
+	resp, err := r.cluster.do(ctx, node, http.MethodPost, "/mcp/bank", token, http.Header{
+		"Accept": {"application/json, text/event-stream"}, "Mcp-Protocol-Version": {"2026-07-28"}, "Mcp-Method": {"tools/call"},
+		"Mcp-Name": {"pay"},
+	}, body)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+		if strings.Contains(lines.Text(), "{") {
+			return lines.Text()
+		}
+	}
+	return "the response ended without a message"
+}
+
+// decide signs in at a node, and presses a button on a request's page.
+func (r *approvalRun) decide(ctx context.Context, node int, link, decision string) error {
+	browser := &http.Client{Jar: r.users.jars["u0"], Transport: person{r.users, "u0", node}, Timeout: browserTime}
+	page, err := read(browser, ctx, http.MethodGet, link, nil)
+	if err != nil {
+		return err
+	}
+	token := formToken.FindStringSubmatch(page.body)
+	if token == nil {
+		return errors.New("the request's page has no form")
+	}
+	_, err = read(browser, ctx, http.MethodPost, link, url.Values{"form": {token[1]}, "do": {decision}})
+	return err
+}
