@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -47,5 +49,24 @@ func TestPingsAreAnsweredAfterTheCall(t *testing.T) {
 		if got := s.responses(); !strings.Contains(got, `"id":"p","result"`) {
 			t.Errorf("the upstream received %q, want a result for its ping", got)
 		}
+	})
+}
+
+// A question that the upstream sends before its GET stream is open would be lost.
+func TestACallWaitsForAStreamThatAListIsOpening(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "u")
+		s.intercept = func(_ http.ResponseWriter, request *http.Request, _ serverMessage) bool {
+			if request.Method == http.MethodGet {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return false
+		}
+		c.ask("tools/list", "")
+		call := c.call("t")
+		if got := s.count("tools/call"); got != 0 {
+			t.Errorf("the upstream received %d calls before its stream was open, want 0", got)
+		}
+		call.wants(`"result"`)
 	})
 }

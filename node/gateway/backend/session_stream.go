@@ -32,8 +32,10 @@ var (
 type sessionStream struct {
 	session *Session
 
-	mu        sync.Mutex // protects the following
-	reading   bool
+	mu      sync.Mutex // protects the following
+	reading bool
+	// opening ends when the upstream has opened or refused the stream, or after streamOpenTimeout. It is nil before the first listener.
+	opening   context.Context
 	listeners map[*listener]struct{}
 	watcher   *listener
 	isClosed  bool
@@ -47,7 +49,6 @@ type listener struct {
 	ctx          context.Context
 	cancel       context.CancelCauseFunc
 	subscription *subscription // nil for the listener that only waits for the upstream's requests
-	opened       chan struct{} // receives a value when the upstream has opened or refused the stream; may be nil
 }
 
 func (s *sessionStream) init(session *Session) {
@@ -60,17 +61,29 @@ func (s *sessionStream) watchForRequests(ctx context.Context, p *permit.Permit) 
 	s.mu.Lock()
 	isWatched := s.isWatchedFor(p)
 	s.mu.Unlock()
-	if isWatched {
-		return
+	if !isWatched {
+		s.addWatcher(p)
 	}
+	s.mu.Lock()
+	opening := s.opening
+	s.mu.Unlock()
+	if opening != nil && opening.Err() == nil { // another request, such as a list, may have begun to open the stream
+		select {
+		case <-opening.Done():
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s *sessionStream) addWatcher(p *permit.Permit) {
 	own, err := p.Background(http.MethodGet)
 	if err != nil {
 		return // the caller's access has ended or auditing failed, which the call itself will report
 	}
-	l := &listener{permit: &own.Permit, opened: make(chan struct{}, 1)}
+	l := &listener{permit: &own.Permit}
 	l.ctx, l.cancel = context.WithCancelCause(own.Context())
 	s.mu.Lock()
-	isFirst, wasReading := !s.isWatchedFor(p), s.reading
+	isFirst := !s.isWatchedFor(p)
 	if isFirst {
 		if s.watcher != nil {
 			s.watcher.cancel(nil)
@@ -83,15 +96,8 @@ func (s *sessionStream) watchForRequests(ctx context.Context, p *permit.Permit) 
 		s.leave(l)
 		own.Close()
 	})
-	switch {
-	case !isFirst:
+	if !isFirst {
 		l.cancel(nil)
-	case !wasReading:
-		select {
-		case <-l.opened:
-		case <-time.After(streamOpenTimeout):
-		case <-ctx.Done():
-		}
 	}
 }
 
@@ -136,7 +142,9 @@ func (s *sessionStream) joinLocked(l *listener) (added []string) {
 	}
 	if !s.reading {
 		s.reading = true
-		go s.read()
+		var opened context.CancelFunc
+		s.opening, opened = context.WithTimeout(context.Background(), streamOpenTimeout)
+		go s.read(opened)
 	}
 	return added
 }
@@ -157,11 +165,12 @@ func (s *sessionStream) leave(l *listener) (removed []string) {
 
 // read keeps the GET stream open while there are listeners. It uses one listener's permit, and reopens the stream with another's when that
 // listener ends.
-func (s *sessionStream) read() {
+func (s *sessionStream) read(opened func()) {
+	defer opened()
 	backoff := retry.Backoff{Min: minReopenDelay, Max: maxReopenDelay}
 	for l := s.nextReader(); l != nil; l = s.nextReader() {
 		began := time.Now()
-		if hasStream := s.readOnce(l); !hasStream {
+		if hasStream := s.readOnce(l, opened); !hasStream {
 			<-l.ctx.Done()
 		}
 		if time.Since(began) >= maxReopenDelay {
@@ -187,14 +196,10 @@ func (s *sessionStream) nextReader() *listener {
 }
 
 // readOnce reads the stream until it breaks. It returns false if the upstream has no such stream.
-func (s *sessionStream) readOnce(l *listener) (hasStream bool) {
+func (s *sessionStream) readOnce(l *listener, opened func()) (hasStream bool) {
 	out := Request{HTTPMethod: http.MethodGet, Method: "GET", Header: s.session.SetHeader(http.Header{"Accept": {"text/event-stream"}})}
 	resp, err := s.session.client.send(l.ctx, l.permit, l.permit.Attempt(), out)
-	select {
-	case l.opened <- struct{}{}:
-	default:
-	}
-	if err != nil {
+	if opened(); err != nil {
 		return true
 	}
 	defer resp.Body.Close()
