@@ -23,6 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -92,6 +93,8 @@ type Config struct {
 	Approvals *admins.Approvals
 	// Activity collects the last hour's call statistics and the conditions from every reachable node.
 	Activity func(context.Context, activity.Query) map[string]*activity.Report
+	// Usage collects the totals of calls from every node.
+	Usage usage.Collect
 	// NodeFiles returns the files that describe this process in a bug report.
 	NodeFiles func() (map[string][]byte, error)
 	// Discover probes an MCP server that has not been applied as an upstream yet.
@@ -139,6 +142,7 @@ func New(cfg Config) http.Handler {
 	a.registerSelf(routes)
 	a.registerOverview(routes)
 	a.registerHealth(routes)
+	registerUsage(routes, &a.Config)
 	a.registerBundle(routes)
 	a.registerDiscovery(routes)
 	a.registerReview(routes)

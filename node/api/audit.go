@@ -40,6 +40,9 @@ type AuditList struct {
 	Older string `json:"older,omitempty"`
 }
 
+// MergeCalls returns one record for each request, with the fields of its outcome.
+func (l AuditList) MergeCalls() []AuditRecord { return audit.MergeCalls(l.Records) }
+
 // AuditHead is the checkpoint of one node's audit hash chain that is stored in the replicated state.
 type AuditHead struct {
 	Node string `json:"node"`
@@ -101,9 +104,12 @@ type auditInput struct {
 	Trace    string    `query:"trace" maxLength:"32"`
 	Upstream string    `query:"upstream" maxLength:"63"`
 	Item     string    `query:"item" maxLength:"2048" doc:"A tool, prompt or URI, or UPSTREAM/TOOL. * matches any string."`
-	Kind     string    `query:"kind" enum:"use,outcome,admin,login,node,key,revocation"`
-	Decision string    `query:"decision" enum:"allowed,denied"`
+	Kind     string    `query:"kind" enum:"use,outcome,admin,login,node,key,revocation,approval"`
+	Decision string    `query:"decision" enum:"allowed,denied,asked"`
 	ID       string    `query:"id" maxLength:"64"`
+	Approval string    `query:"approval" maxLength:"64" doc:"An approval's id: its request, the decisions and the call that used it."`
+	Only     string    `query:"only" enum:"calls,failures" doc:"Only the records that /v1/usage counts as calls, or as failed."`
+	Merge    bool      `query:"merge" doc:"One record for each request: its use record with the fields of its outcome. Not with follow."`
 	Since    time.Time `query:"since"`
 	Until    time.Time `query:"until"`
 	Before   string    `query:"before" maxLength:"256" doc:"The value of older in the previous response, to get the next page."`
@@ -115,7 +121,7 @@ type auditInput struct {
 func (in *auditInput) filter(v raftfsm.View) (f audit.Filter, err error) {
 	f = audit.Filter{
 		Node: in.Node, Agent: in.Agent, Trace: in.Trace, Upstream: in.Upstream, Item: in.Item, Kind: in.Kind, Decision: in.Decision, ID: in.ID,
-		Since: in.Since, Until: in.Until, Limit: in.Limit,
+		Since: in.Since, Until: in.Until, Limit: in.Limit, Approval: in.Approval, Only: in.Only, Merge: in.Merge && !in.Follow,
 	}
 	if err := resolveItem(v, &f); err != nil {
 		return f, err
@@ -241,6 +247,9 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list AuditList, 
 	if len(list.Records) == f.Limit {
 		list.Records = list.Records[1:]
 		list.Older = list.Records[0].Cursor().String()
+	}
+	if f.Merge { // for repeated requests, and for older nodes
+		list.Records = audit.MergeCalls(list.Records)
 	}
 	return list, err
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Overview summarizes the cluster's last hour. A node that restarted has counts only since its start.
+// Overview summarizes the cluster's last hour.
 type Overview struct {
 	Calls    []uint64                 `json:"calls" nullable:"false" doc:"Calls per minute, ending with the current minute."`
 	Denied   []uint64                 `json:"denied" nullable:"false"`
@@ -35,7 +35,7 @@ type Overview struct {
 // NodeActivity is one node's part of the Overview.
 type NodeActivity struct {
 	Calls     uint64            `json:"calls"`
-	Since     time.Time         `json:"since" doc:"When the node began counting."`
+	Since     time.Time         `json:"since" doc:"When the node started."`
 	Problems  []string          `json:"problems,omitempty" nullable:"false" doc:"Why the node does not serve calls."`
 	Staleness manifest.Duration `json:"staleness,omitzero"`
 }

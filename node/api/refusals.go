@@ -26,7 +26,8 @@ func (a *api) auditRefusal(ctx context.Context, operation, subject, problem stri
 	clip := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxRefusalText)], "") }
 	who, now := caller(ctx), a.Clock()
 	problem, _, _ = strings.Cut(problem, ": ") // drop the advice after the colon
-	reason, ok := a.Denials.Count(audit.DeniedCaller{Kind: audit.KindAdmin, Token: who.tokenID}, clip(problem), now)
+	denied := audit.DeniedCaller{Kind: audit.KindAdmin, Token: who.tokenID}
+	reason, ok := a.Denials.Count(denied, &audit.Record{Time: now, Reason: clip(problem)})
 	if !ok {
 		return
 	}

@@ -1,12 +1,18 @@
 package audit
 
 import (
+	"bytes"
+	"context"
 	"crypto/rand"
-	"fmt"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
 // Denials rate-limits the records of denied calls, so that a caller who keeps retrying cannot fill the audit log. Each caller gets a burst
@@ -28,20 +34,29 @@ type denialLimit struct {
 	rate    *rate.Limiter
 	skipped int // denials since the last recorded one
 	last    time.Time
+	// shared holds the fields in which all the skipped denials agree, for their summary.
+	shared deniedRequest
 }
+
+type deniedRequest struct{ agent, user, upstream, method, item string }
 
 const (
 	denialBurst      = 200
 	denialsPerSecond = 1
 	// After this long without denials, a caller has its full burst of records again.
 	denialIdleTime = denialBurst / denialsPerSecond * time.Second
+	// After this long without denials, a caller's skipped denials get a summary record. Until then the next recorded denial counts them.
+	summaryDelay = 2 * time.Second
+
+	notRecordedSuffix = " more refused calls are not recorded one by one"
 )
 
 // NewDenials returns an empty Denials.
 func NewDenials() *Denials { return &Denials{m: map[DeniedCaller]*denialLimit{}} }
 
 // Count reports whether to record a denial. It returns the reason to record, which includes the number of denials skipped before it.
-func (d *Denials) Count(who DeniedCaller, reason string, now time.Time) (recordedReason string, ok bool) {
+func (d *Denials) Count(who DeniedCaller, r *Record) (recordedReason string, ok bool) {
+	reason, now := r.Reason, r.Time
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	one, known := d.m[who]
@@ -51,8 +66,15 @@ func (d *Denials) Count(who DeniedCaller, reason string, now time.Time) (recorde
 	}
 	one.last = now
 	if !one.rate.AllowN(now, 1) {
-		one.skipped++
+		request := deniedRequest{r.Agent, r.User, r.Upstream, r.Method, r.Item}
+		if one.skipped++; one.skipped > 1 && one.shared != request {
+			request = deniedRequest{agent: who.Agent}
+		}
+		one.shared = request
 		return "", false
+	}
+	if strings.HasSuffix(reason, notRecordedSuffix) { // a reason can contain the caller's text, which CountDenials must not take for a count
+		reason += "."
 	}
 	if one.skipped > 0 {
 		reason += "; " + notRecorded(one.skipped)
@@ -61,24 +83,55 @@ func (d *Denials) Count(who DeniedCaller, reason string, now time.Time) (recorde
 	return reason, true
 }
 
-// Sweep evicts idle callers, and returns records that summarize their skipped denials.
+// Run writes the summaries of skipped denials to a log, and the remaining ones when ctx ends.
+func (d *Denials) Run(ctx context.Context, l *Log) {
+	summarize := func(now time.Time) {
+		for _, r := range d.Sweep(now) {
+			l.Note(r)
+		}
+	}
+	health.ReportJob(ctx, nil)
+	for range retry.Ticks(ctx, summaryDelay/2) {
+		summarize(time.Now())
+	}
+	summarize(time.Now().Add(summaryDelay))
+}
+
+// Sweep returns records that summarize the skipped denials of callers who have paused, and evicts idle callers.
 func (d *Denials) Sweep(now time.Time) (summaries []Record) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for who, one := range d.m {
-		if now.Sub(one.last) < denialIdleTime {
-			continue
-		}
-		if one.skipped > 0 {
+		if one.skipped > 0 && now.Sub(one.last) >= summaryDelay {
+			s := one.shared
 			summaries = append(summaries, Record{
-				Time: now, ID: rand.Text(), Kind: who.Kind, Agent: who.Agent, Token: who.Token, Decision: Denied, Reason: notRecorded(one.skipped),
+				Time: one.last, ID: rand.Text(), Kind: who.Kind, Agent: s.agent, User: s.user, Token: who.Token,
+				Upstream: s.upstream, Method: s.method, Item: s.item, Decision: Denied, Reason: notRecorded(one.skipped),
 			})
+			one.skipped = 0
 		}
-		delete(d.m, who)
+		if now.Sub(one.last) >= denialIdleTime {
+			delete(d.m, who)
+		}
 	}
 	return summaries
 }
 
-func notRecorded(skipped int) string {
-	return fmt.Sprintf("%d more refused calls are not recorded one by one", skipped)
+func notRecorded(skipped int) string { return strconv.Itoa(skipped) + notRecordedSuffix }
+
+// CountDenials returns how many denials a denied record with this reason stands for.
+func CountDenials(reason []byte) uint64 {
+	text, isSummary := bytes.CutSuffix(reason, []byte(notRecordedSuffix))
+	if !isSummary {
+		return 1
+	}
+	start := bytes.LastIndexByte(text, ' ') + 1
+	skipped, err := strconv.ParseUint(string(text[start:]), 10, 32)
+	switch {
+	case err != nil:
+		return 1
+	case start == 0: // the record is only a summary
+		return skipped
+	}
+	return skipped + 1
 }

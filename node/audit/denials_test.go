@@ -18,7 +18,7 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 	a := DeniedCaller{Kind: KindUse, Agent: "A"}
 	for range 10_000 { // a hundred a second
 		now = now.Add(10 * time.Millisecond)
-		if reason, ok := d.Count(a, "no", now); ok {
+		if reason, ok := d.Count(a, &Record{Time: now, Agent: "A", Reason: "no"}); ok {
 			recorded++
 			told += more(reason)
 		}
@@ -26,7 +26,7 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 	if recorded < denialBurst || recorded > denialBurst+101 {
 		t.Errorf("%d of 10,000 denials in 100 s are recorded, want the burst plus about one a second", recorded)
 	}
-	if _, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "B"}, "no", now); !ok {
+	if _, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "B"}, &Record{Time: now, Agent: "B", Reason: "no"}); !ok {
 		t.Error("another agent's denial is not recorded")
 	}
 	if untold := d.Sweep(now); len(untold) != 0 {

@@ -41,6 +41,8 @@ type block struct {
 	Until int64       `cbor:"until"`
 	Terms bloomFilter `cbor:"terms"` // the field values that occur in the block; empty if unknown
 	Rows  rows        `cbor:"rows"`
+	// MarksFailures is set if Terms and Rows have failedDecision for each failed outcome. Older versions did not index failures.
+	MarksFailures bool `cbor:"marksFailures"`
 }
 
 // bloomFilter is a Bloom filter of terms. A term is the hash of a field's name and value.
@@ -76,7 +78,7 @@ func (f bloomFilter) bit(term, i uint64) uint64 {
 }
 
 // indexed lists the searchable fields of a record. The leading entries must stay in the order of the columns of the type row.
-var indexed = []string{"token", "agent", "user", "upstream", "item", "trace", "kind", "decision", "subject", "id"}
+var indexed = []string{"token", "agent", "user", "upstream", "item", "trace", "kind", "decision", "subject", "id", "approval"}
 
 func termOf(member, value string) uint64 { return xxhash.Sum64String(member + "\x00" + value) }
 
@@ -129,6 +131,10 @@ func (x *indexer) add(line []byte) {
 	if ambiguous {
 		terms, subject = decodeRow(line)
 	}
+	if terms[decisionColumn] == 0 && IsFailure(firstText(line, `"status":"`)) {
+		terms[decisionColumn] = termOf("decision", failedDecision)
+		x.terms[terms[decisionColumn]] = struct{}{}
+	}
 	x.rows.add(terms, subject)
 }
 
@@ -146,7 +152,7 @@ func textAt(line []byte) string {
 // end finishes the current block, and starts another at the file offset next.
 func (x *indexer) end(next int64) {
 	if x.last.Bytes > 0 {
-		x.last.Terms, x.last.Rows = newFilter(x.terms), x.rows.pack(x.last.Since)
+		x.last.Terms, x.last.Rows, x.last.MarksFailures = newFilter(x.terms), x.rows.pack(x.last.Since), true
 		x.Blocks = append(x.Blocks, x.last)
 	}
 	x.last, x.terms, x.rows = block{At: next}, nil, rowSet{}

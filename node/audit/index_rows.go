@@ -14,9 +14,10 @@ import (
 // the pair would read all blocks. The index therefore also has rows, which store the values that occur together in one record.
 
 const (
-	columns     = 8
-	tokenColumn = 0
-	rowBytes    = 20
+	columns        = 8
+	tokenColumn    = 0
+	decisionColumn = 7
+	rowBytes       = 20
 )
 
 // columnAt is the offset of each field's hash in a packed row, which describes one record. Three bytes distinguish the few thousand values
@@ -97,8 +98,9 @@ type rows struct {
 
 // mayHaveTogether reports whether a single record in the block may match all fields of the filter at once.
 func (f *Filter) mayHaveTogether(s segment, b block) bool {
+	kind, decision := f.indexTerms(b)
 	terms := rowOf(Record{
-		Agent: f.Agent, User: f.User, Upstream: f.Upstream, Item: f.Item, Trace: f.Trace, Kind: Kind(f.Kind), Decision: f.Decision,
+		Agent: f.Agent, User: f.User, Upstream: f.Upstream, Item: f.Item, Trace: f.Trace, Kind: Kind(kind), Decision: decision,
 	})
 	var asked []int
 	for i, term := range terms {

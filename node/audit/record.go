@@ -155,12 +155,20 @@ type Filter struct {
 	Until    time.Time `json:"Until"`
 	// Pattern selects records by UPSTREAM/ITEM, where * matches any string. Older nodes ignore it.
 	Pattern string `json:"Pattern,omitempty"`
+	// Approval selects the records of one approval. Only is OnlyCalls or OnlyFailures. Older nodes ignore both.
+	Approval string `json:"Approval,omitempty"`
+	Only     string `json:"Only,omitempty"`
+	// Merge copies each outcome into its use record, and omits the outcome record unless Kind or Only asks for it. It requires Limit. Older
+	// nodes ignore it.
+	Merge bool `json:"Merge,omitempty"`
 	// Tokens selects calls made with any of these token ids, and changes to those tokens.
 	Tokens []string `json:"Tokens"`
 	// Before selects the records before a cursor. It requires Limit.
 	Before Cursor `json:"Before"`
 	// Limit is the maximum number of records. The newest are returned. Zero means no limit.
 	Limit int `json:"Limit"`
+
+	ids map[string]bool // if not nil, selects the records with these ids
 }
 
 // Digest is a SHA-256 hash, written in hex in records.
@@ -203,10 +211,14 @@ func (f Filter) Match(r Record) bool {
 		{f.Kind, string(r.Kind)},
 		{f.Decision, r.Decision},
 		{f.ID, r.ID},
+		{f.Approval, r.Approval},
 	} {
 		if c[0] != "" && c[0] != c[1] {
 			return false
 		}
+	}
+	if !f.matchesCalls(r) {
+		return false
 	}
 	if f.Pattern != "" && (r.Item == "" || !toolname.Selects(f.Pattern, r.Upstream, r.Item)) {
 		return false

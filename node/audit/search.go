@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -76,7 +77,7 @@ func (l *Log) blocks(s *segment) (blocks []block, file *os.File, err error) {
 // encoder may have escaped are omitted.
 func (f *Filter) literals() (texts [][]byte) {
 	escaped := func(c rune) bool { return c < ' ' || c > '~' || strings.ContainsRune(`"\<>&`, c) }
-	for _, value := range []string{f.ID, f.Trace, f.Agent, f.User, f.Item, f.Upstream, f.Decision, f.Kind} {
+	for _, value := range []string{f.ID, f.Trace, f.Agent, f.User, f.Item, f.Upstream, f.Decision, f.Kind, f.Approval} {
 		if value != "" && !strings.ContainsFunc(value, escaped) {
 			texts = append(texts, []byte(value+`"`))
 		}
@@ -92,19 +93,24 @@ func (f *Filter) mayHave(b block) bool {
 	if len(b.Terms) == 0 {
 		return true
 	}
+	kind, decision := f.indexTerms(b)
 	for _, c := range [][2]string{
 		{"id", f.ID},
-		{"kind", f.Kind},
+		{"kind", kind},
 		{"agent", f.Agent},
 		{"user", f.User},
 		{"upstream", f.Upstream},
 		{"item", f.Item},
-		{"decision", f.Decision},
+		{"decision", decision},
+		{"approval", f.Approval},
 		{"trace", f.Trace},
 	} {
 		if c[1] != "" && !b.Terms.has(termOf(c[0], c[1])) {
 			return false
 		}
+	}
+	if f.ids != nil {
+		return slices.ContainsFunc(slices.Collect(maps.Keys(f.ids)), func(id string) bool { return b.Terms.has(termOf("id", id)) })
 	}
 	return len(f.Tokens) == 0 || slices.ContainsFunc(f.Tokens, func(id string) bool {
 		return b.Terms.has(termOf("token", id)) || b.Terms.has(termOf("subject", "token/"+id)) || b.Terms.has(termOf("subject", id))
@@ -124,6 +130,9 @@ func (l *Log) Search(ctx context.Context, f Filter, yield func(Record) bool) err
 	}
 	if f.Limit > 0 {
 		found, err := l.newest(ctx, f, segments)
+		if err == nil && f.Merge {
+			err = l.addOutcomes(ctx, found)
+		}
 		for _, r := range found {
 			if err != nil || !yield(r) {
 				break

@@ -148,7 +148,7 @@ func scanLines(ctx context.Context, r io.Reader, f Filter, yield func(Record) bo
 		if err != nil {
 			return false, read, err
 		}
-		if slices.ContainsFunc(needed, func(text []byte) bool { return !bytes.Contains(line, text) }) {
+		if slices.ContainsFunc(needed, func(text []byte) bool { return !bytes.Contains(line, text) }) || f.skips(line) {
 			continue
 		}
 		var rec Record

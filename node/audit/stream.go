@@ -3,6 +3,8 @@ package audit
 import (
 	"bufio"
 	"bytes"
+	"compress/flate"
+	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,12 +13,40 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Position is an offset in one node's log, between two records.
 type Position struct {
 	Segment string `json:"segment"` // the log file's name without its suffix; empty for the oldest file
 	Offset  int64  `json:"offset"`  // in uncompressed bytes
+}
+
+// Before reports whether p is earlier in the log than other.
+func (p Position) Before(other Position) bool {
+	return p.Segment < other.Segment || p.Segment == other.Segment && p.Offset < other.Offset
+}
+
+// NextSegment returns the start of the log file that follows the file of p.
+func (p Position) NextSegment() Position {
+	return Position{Segment: p.Segment + "~"} // "~" makes the name sort after this file and before the next
+}
+
+// PositionBefore returns a position that precedes all records since a time. It is the start of the log if the files cannot be listed.
+func (l *Log) PositionBefore(since time.Time) Position {
+	segments, _ := segmentsIn(l.Dir)
+	for i, s := range segments {
+		if !s.endsBefore(segments[i+1:], since) {
+			return Position{Segment: s.name()}
+		}
+	}
+	return Position{}
+}
+
+// IsCorrupt reports whether ReadLines failed because a compressed log file is corrupt, so that a retry cannot succeed.
+func IsCorrupt(err error) bool {
+	_, isFlate := errors.AsType[flate.CorruptInputError](err)
+	return isFlate || errors.Is(err, gzip.ErrChecksum) || errors.Is(err, gzip.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // End returns the position after the last written record.
@@ -50,7 +80,7 @@ func (l *Log) Stream(ctx context.Context, from Position, yield func(line []byte,
 }
 
 // ReadLines yields each line after from, with the position that follows the line, and returns the position at which the log ends. It also
-// yields lines that crashes truncated. It works on a closed log too.
+// yields lines that crashes truncated. It works on a closed log too. A line is valid only until yield returns.
 func (l *Log) ReadLines(ctx context.Context, from Position, yield func(line []byte, next Position) error) (Position, error) {
 	for {
 		current := l.End().Segment
@@ -67,7 +97,7 @@ func (l *Log) ReadLines(ctx context.Context, from Position, yield func(line []by
 		if from, err = s.lines(ctx, from, yield); err != nil || s.name() >= current {
 			return from, err
 		}
-		from = Position{Segment: s.name() + "~"} // "~" makes the name sort after this file and before the next
+		from = from.NextSegment()
 	}
 }
 
@@ -99,7 +129,13 @@ func (s segment) lines(ctx context.Context, from Position, yield func([]byte, Po
 	}
 	in := bufio.NewReaderSize(text, maxLine)
 	for ctx.Err() == nil {
-		line, err := in.ReadBytes('\n')
+		line, err := in.ReadSlice('\n')
+		if errors.Is(err, bufio.ErrBufferFull) { // only a corrupt line is this long
+			var rest []byte
+			line = bytes.Clone(line)
+			rest, err = in.ReadBytes('\n')
+			line = append(line, rest...)
+		}
 		if errors.Is(err, io.EOF) {
 			return from, nil
 		}

@@ -33,9 +33,11 @@ func auditFlags(c *cobra.Command, q *client.AuditQuery) {
 	c.Flags().StringVar(&q.Token, "token", "", "only records about this token: its id, its name, or the token itself, which is not sent")
 	c.Flags().StringVar(&q.Node, "node", "", "only records written by this node")
 	c.Flags().StringVar(&q.Trace, "trace", "", "only the records of this trace")
-	choiceFlag(c, &q.Kind, "kind", "only records of this kind", "use", "outcome", "admin", "login", "node", "key", "revocation")
-	choiceFlag(c, &q.Decision, "decision", "only records with this decision", "allowed", "denied")
+	choiceFlag(c, &q.Kind, "kind", "only records of this kind", "use", "outcome", "admin", "login", "node", "key", "revocation", "approval")
+	choiceFlag(c, &q.Decision, "decision", "only records with this decision", "allowed", "denied", "asked")
 	c.Flags().StringVar(&q.ID, "id", "", "only the records of this request or change")
+	c.Flags().StringVar(&q.Approval, "approval", "", "only the records of this approval: the request, the decisions and the call")
+	choiceFlag(c, &q.Only, "only", "only the records that usage totals count as this", "calls", "failures")
 }
 
 // toolFilter is a flag value that sets the item of an audit query, and its upstream if the name has one.

@@ -44,6 +44,7 @@ func NewAdmin(p *Peers, adminAPI http.Handler, listNodes http.HandlerFunc) *Admi
 	a.stopping, a.endStreams = context.WithCancel(context.Background())
 	p.cluster.Handle("/v1/", http.HandlerFunc(a.serveForwarded))
 	p.cluster.Handle("GET "+api.PathAudit, http.HandlerFunc(a.serve))
+	p.cluster.Handle("GET "+api.PathUsage, http.HandlerFunc(a.serve))
 	p.cluster.Handle("GET "+api.PathRevocationProgress, http.HandlerFunc(a.serve))
 	return a
 }
@@ -54,6 +55,7 @@ func (a *Admin) Route(mux *http.ServeMux) {
 	mux.HandleFunc(api.PathRestore, a.serveRestore)
 	mux.HandleFunc("GET "+api.PathRevocationProgress, a.serveRevocationProgress)
 	mux.HandleFunc("GET "+api.PathAudit, a.untilStopping(a.serveAudit))
+	mux.HandleFunc("GET "+api.PathUsage, a.serveAudit)
 	mux.HandleFunc("GET "+api.PathNodes, a.listNodes)
 }
 
@@ -277,7 +279,7 @@ func (a *Admin) serveRestore(w http.ResponseWriter, r *http.Request) {
 	a.Proxy(leader, problem).ServeHTTP(w, r)
 }
 
-// serveAudit serves audit queries on a voter. An edge may not read other nodes' audit logs, so it forwards the query.
+// serveAudit serves audit and usage queries on a voter. An edge may not read other nodes' audit logs, so it forwards the query.
 func (a *Admin) serveAudit(w http.ResponseWriter, r *http.Request) {
 	if a.IsVoter() {
 		a.serve(w, r)

@@ -155,7 +155,6 @@ func (g *Gateway) Run(ctx context.Context) {
 			g.limiter.Sweep(now)
 			g.listings.Sweep(now)
 			g.lists.Sweep()
-			g.auditor.Sweep(now)
 		case <-ctx.Done():
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -16,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
+	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/forward"
@@ -61,7 +63,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	records, denials := clusterlog.New(n.audit, c, id, log), audit.NewDenials()
+	records, denials, totals := clusterlog.New(n.audit, c, id, log), audit.NewDenials(), usage.New(n.audit, log)
 	n.ender = &revoker.Revoker{Cluster: c, Audit: n.audit, MaxStaleness: c.Freshness().Bound(), Logger: log}
 	n.monitor = access.NewMonitor(c, c.Freshness())
 
@@ -146,7 +148,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	admin := api.Config{
 		Store: c, Control: keys.Named(raftfsm.KeyringControl), Data: keys, Session: sessionKeys, Policies: policies,
 		Audit: records, Denials: denials, Monitor: n.monitor, Rewrap: n.key.Rewrap, Approvals: approvals,
-		Activity: activity.Share(c, &n.telemetry.Activity, n.health, diskForecast(n)), Discover: n.creds.Preview,
+		Activity: activity.Share(c, &n.telemetry.Activity, countCalls(totals), n.health, diskForecast(n)), Discover: n.creds.Preview,
+		Usage:     usage.Share(c, totals),
 		NodeFiles: func() (map[string][]byte, error) { return bundleFiles(n) },
 		Cluster:   n.clusterAPI, Ask: listTools(n.gateway), Log: log, Version: n.version, Vault: secrets,
 	}
@@ -168,6 +171,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		"report token use":     uses.Run,
 		"end revoked calls":    func(ctx context.Context) { n.monitor.Run(ctx, c.Pending()) },
 		"audit retention":      func(ctx context.Context) { records.RunRetention(ctx, n.cfg.AuditRetention, n.exports.ReportDeletion) },
+		"count usage":          totals.Run,
+		"summarize denials":    func(ctx context.Context) { denials.Run(ctx, n.audit) },
 		"audit events":         func(ctx context.Context) { n.events.Record(ctx, n.audit) },
 		"probe the KMS key":    func(ctx context.Context) { n.key.Watch(ctx, n.health) },
 		"keep the Vault token": func(ctx context.Context) { secrets.KeepToken(ctx, n.health, needsVault) },
@@ -202,6 +207,17 @@ func permitSecretUse(c *cluster.Node, auditLog *audit.Log) func(ctx context.Cont
 func listForHealthCheck(g *gateway.Gateway) upstream.ListTools {
 	return func(ctx context.Context, name string) {
 		_, _ = g.ListTools(ctx, name, "health-check") // the gateway records the outcome
+	}
+}
+
+// countCalls returns a function that fills in the last hour's calls from the usage totals.
+func countCalls(totals *usage.Totals) func(context.Context, *activity.Report) error {
+	return func(ctx context.Context, into *activity.Report) error {
+		hour, err := totals.Report(ctx, usage.Query{Period: "1h", Now: time.Now()})
+		for i, f := range hour.Series {
+			into.Calls[i], into.Denied[i] = f.Calls(), f.Denied
+		}
+		return err
 	}
 }
 

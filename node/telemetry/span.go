@@ -98,11 +98,7 @@ func (s *Span) Parent() string {
 // End finishes the span and records its duration. failure is an error type from a fixed set, or "" on success. code is the JSON-RPC error
 // code, if any.
 func (s *Span) End(failure, code string) {
-	elapsed := time.Since(s.op.Began)
-	if !s.client && s.op.isCall() {
-		s.of.Activity.Count(s.op.Began.Add(elapsed), failure == "denied")
-	}
-	took := elapsed.Seconds()
+	took := time.Since(s.op.Began).Seconds()
 	set := s.of.set(s.op, failure)
 	if s.client {
 		s.of.called.Float64Histogram.Record(s.ctx, took, set...)

@@ -51,7 +51,7 @@ type Config struct {
 
 // Telemetry holds a node's meters and tracer.
 type Telemetry struct {
-	// Activity counts the calls of the last hour, for the console.
+	// Activity samples the latency that the gateway adds, for the console.
 	Activity activity.Recorder
 
 	meters *sdkmetric.MeterProvider

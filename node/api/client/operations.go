@@ -224,6 +224,9 @@ type AuditQuery struct {
 	Node, Agent, User, Upstream, Item, Kind, Decision, ID, Trace string
 	Token                                                        string // a token's id, name or hash, as api.TokenReference returns it
 	Before                                                       string // the pagination cursor: the Older field of the previous page
+	Approval                                                     string
+	Only                                                         string // calls or failures
+	Merge                                                        bool   // one record for each request, with its outcome
 	Since, Until                                                 time.Time
 	Limit                                                        int // the maximum number of records; 0 for the node's default
 }
@@ -231,8 +234,11 @@ type AuditQuery struct {
 func (q AuditQuery) values() url.Values {
 	values := queryOf(map[string]string{
 		"agent": q.Agent, "upstream": q.Upstream, "item": q.Item, "kind": q.Kind, "decision": q.Decision, "id": q.ID,
-		"node": q.Node, "user": q.User, "trace": q.Trace, "token": q.Token, "before": q.Before,
+		"node": q.Node, "user": q.User, "trace": q.Trace, "token": q.Token, "before": q.Before, "approval": q.Approval, "only": q.Only,
 	})
+	if q.Merge {
+		values.Set("merge", "true")
+	}
 	for name, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !t.IsZero() {
 			values.Set(name, t.Format(time.RFC3339Nano))

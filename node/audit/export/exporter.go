@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -135,7 +136,8 @@ func (e *exporter) sendNew(ctx context.Context) error {
 		if !json.Valid(line) {
 			return nil // skip a line that a crash truncated
 		}
-		if lines, ends, size = append(lines, line), append(ends, next), size+len(line); len(lines) < maxBatchLines && size < maxBatchBytes {
+		lines, ends, size = append(lines, slices.Clone(line)), append(ends, next), size+len(line)
+		if len(lines) < maxBatchLines && size < maxBatchBytes {
 			return nil
 		}
 		err := e.send(ctx, lines, ends)

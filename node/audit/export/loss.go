@@ -49,9 +49,9 @@ func (e *exporter) reportDeletion(ctx context.Context, deletes func(audit.Positi
 		}
 		if json.Valid(line) {
 			if count++; count == 1 {
-				first = line
+				first = append(first, line...)
 			}
-			last = line
+			last = append(last[:0], line...)
 		}
 		return nil
 	})

@@ -108,7 +108,8 @@ func (a *Auditor) RecordInvalidToken(req *pipeline.Request, upstream string, cau
 }
 
 func (a *Auditor) appendDenial(who audit.DeniedCaller, r audit.Record, reason string) (recorded bool) {
-	if r.Reason, recorded = a.Denials.Count(who, pipeline.Truncate(reason, maxRecordedText), r.Time); !recorded {
+	r.Reason = pipeline.Truncate(reason, maxRecordedText)
+	if r.Reason, recorded = a.Denials.Count(who, &r); !recorded {
 		return false
 	}
 	if err := a.Log.Append(context.Background(), r); err != nil {
@@ -134,13 +135,6 @@ func (a *Auditor) RecordOutcome(req *pipeline.Request, outcome *pipeline.Outcome
 		r.Item = pipeline.Truncate(req.Message.Item(), maxRecordedText)
 	}
 	a.Log.Note(r)
-}
-
-// Sweep writes summary records for the repeated denials that were only counted.
-func (a *Auditor) Sweep(now time.Time) {
-	for _, r := range a.Denials.Sweep(now) {
-		a.Log.Note(r)
-	}
 }
 
 // compactArguments returns arguments on one line, or nil if they are too long for a record.

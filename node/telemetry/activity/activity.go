@@ -1,4 +1,4 @@
-// Package activity counts the calls of the last hour, so that the console has figures without a metrics system.
+// Package activity collects each node's conditions and last hour for the overview, and samples the latency that the gateway adds.
 package activity
 
 import (
@@ -50,7 +50,7 @@ type Report struct {
 	Added Latencies `json:"added"`
 	// Down lists the upstreams whose condition is failing. Older versions send and read it instead of Conditions.
 	Down []string `json:"down,omitempty"`
-	// Since is when the node started counting.
+	// Since is when the node started.
 	Since time.Time `json:"since"`
 	// Problems lists why the node refuses calls, and Staleness is how far at most its state is behind the leader's. They are included because
 	// otherwise only the leader knows them for all nodes.
@@ -82,12 +82,11 @@ func (r *Report) Add(other *Report) {
 }
 
 type minute struct {
-	number        int64 // minutes since the Unix epoch
-	calls, denied uint64
-	added         Latencies
+	number int64 // minutes since the Unix epoch
+	added  Latencies
 }
 
-// Recorder counts one node's calls. The zero value is ready for use.
+// Recorder samples the latency that one node adds. The zero value is ready for use.
 type Recorder struct {
 	sampled atomic.Int64 // the last interval in which a call was sampled
 
@@ -102,17 +101,6 @@ func (r *Recorder) at(now time.Time) *minute {
 		*m = minute{number: number}
 	}
 	return m
-}
-
-// Count records a finished call.
-func (r *Recorder) Count(now time.Time, denied bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	m := r.at(now)
-	m.calls++
-	if denied {
-		m.denied++
-	}
 }
 
 type sampleKey struct{}
@@ -144,14 +132,13 @@ func (r *Recorder) Forwarded(ctx context.Context, at time.Time) {
 	r.at(at).added[min(bucket, len(Latencies{})-1)]++
 }
 
-// Report returns the figures for the hour that ends at now.
+// Report returns the added latency of the hour that ends at now.
 func (r *Recorder) Report(now time.Time) (out Report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.minutes {
 		m := &r.minutes[i]
 		if age := now.Unix()/60 - m.number; 0 <= age && age < Minutes {
-			out.Calls[Minutes-1-age], out.Denied[Minutes-1-age] = m.calls, m.denied
 			out.Added.add(&m.added)
 		}
 	}

@@ -5,18 +5,6 @@ import (
 	"time"
 )
 
-func TestReportCoversTheLastHour(t *testing.T) {
-	var r Recorder
-	now := time.Now()
-	for _, ago := range []time.Duration{70, 60, 59, 0, 0} {
-		r.Count(now.Add(-ago*time.Minute), ago == 59)
-	}
-	got := r.Report(now)
-	if got.Calls != [Minutes]uint64{0: 1, 59: 2} || got.Denied != [Minutes]uint64{0: 1} {
-		t.Errorf("calls %v, denied %v, want 1 and 2 calls in the first and last minute, and 1 denial in the first", got.Calls, got.Denied)
-	}
-}
-
 func TestAddedLatencyQuantilesExcludeRetries(t *testing.T) {
 	var r Recorder
 	now := time.Now()

@@ -16,11 +16,15 @@ const collectTimeout, forecastTimeout = time.Second, 5 * time.Second
 // Share serves this node's report to other nodes, and returns a function that collects the reports of all reachable nodes, by node id. Call
 // it before the cluster starts. Non-voting nodes may read reports too, because a report identifies no caller.
 func Share(
-	c *cluster.Node, own *Recorder, conditions *health.Registry, forecast func() (*Forecast, error),
+	c *cluster.Node, own *Recorder, countCalls func(context.Context, *Report) error, conditions *health.Registry,
+	forecast func() (*Forecast, error),
 ) func(context.Context, Query) map[string]*Report {
 	since := time.Now().UTC()
-	ask := cluster.AskNode(c, "/activity", func(_ context.Context, _ cluster.Peer, q Query) (Report, error) {
+	ask := cluster.AskNode(c, "/activity", func(ctx context.Context, _ cluster.Peer, q Query) (Report, error) {
 		r := own.Report(time.Now())
+		if err := countCalls(ctx, &r); err != nil {
+			return r, err
+		}
 		r.Conditions, r.Since, r.Problems = conditions.Conditions(), since, c.Problems()
 		for _, condition := range r.Conditions {
 			if condition.Kind == health.Upstream && condition.State == health.Failing {

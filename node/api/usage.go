@@ -1,0 +1,103 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/audit/usage"
+)
+
+// PathUsage is the path of the cluster's usage totals.
+const PathUsage = "/v1/usage"
+
+// Usage holds the totals of all nodes' audit logs for one period.
+type Usage struct {
+	Since      time.Time         `json:"since" doc:"The start of the first interval."`
+	Step       manifest.Duration `json:"step" doc:"The length of an interval."`
+	Total      UsageFigures      `json:"total"`
+	Series     []UsageFigures    `json:"series" nullable:"false" doc:"One element for each interval, ending with the current one."`
+	Groups     []UsageGroup      `json:"groups" nullable:"false" doc:"The groups that the parameter by asks for, with the most calls first."`
+	Omitted    int               `json:"omitted,omitempty" doc:"The number of groups beyond the limit."`
+	Missing    map[string]string `json:"missing,omitempty" doc:"The nodes whose figures are absent or too low, each with the reason."`
+	Incomplete bool              `json:"incomplete,omitempty" doc:"There were too many names, so groups and filtered figures may lack calls."`
+}
+
+// UsageFigures counts calls.
+type UsageFigures struct {
+	Calls   uint64            `json:"calls" doc:"The sum of allowed and denied."`
+	Allowed uint64            `json:"allowed" doc:"Calls of tools, prompts and resources."`
+	Denied  uint64            `json:"denied" doc:"Denied requests of any method."`
+	Asked   uint64            `json:"asked" doc:"Requests for approval. An approved call also counts as allowed."`
+	Failed  uint64            `json:"failed" doc:"Allowed calls that failed."`
+	P50     manifest.Duration `json:"p50,omitzero" doc:"The median duration of allowed calls, within 13%."`
+	P95     manifest.Duration `json:"p95,omitzero"`
+}
+
+// UsageGroup counts the calls of one agent, upstream or tool, or of a combination.
+type UsageGroup struct {
+	Agent    string `json:"agent,omitempty"`
+	Upstream string `json:"upstream,omitempty"`
+	Tool     string `json:"tool,omitempty"`
+	UsageFigures
+}
+
+// UsagePeriods returns the names of the periods for which there are totals, the shortest first.
+func UsagePeriods() (names []string) {
+	for _, p := range usage.Periods() {
+		names = append(names, p.Name)
+	}
+	return names
+}
+
+func registerUsage(routes huma.API, c *Config) {
+	type usageInput struct {
+		Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
+		Agent    string `query:"agent" maxLength:"63"`
+		Upstream string `query:"upstream" maxLength:"63"`
+		Tool     string `query:"tool" maxLength:"128" doc:"A tool's name at its upstream."`
+		By       string `query:"by" pattern:"^(agent|upstream|tool)(,(agent|upstream|tool))*$" doc:"Group by agent, upstream or tool, or a list."`
+		Limit    int    `query:"limit" minimum:"0" doc:"The maximum number of groups; 0 for all."`
+	}
+	type usageOutput struct{ Body Usage }
+	get := operation(authz{roles: everyone, stale: true}, http.MethodGet, PathUsage, "getUsage", "Calls, denials, failures and latency")
+	huma.Register(routes, get, func(ctx context.Context, in *usageInput) (*usageOutput, error) {
+		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool}
+		u, err := ReadUsage(ctx, c, usage.Query{Period: in.Period, Filter: filter, By: in.By})
+		if in.Limit > 0 && len(u.Groups) > in.Limit {
+			u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
+		}
+		return &usageOutput{u}, err
+	})
+}
+
+// ReadUsage collects the totals of all nodes for the period that ends now.
+func ReadUsage(ctx context.Context, c *Config, q usage.Query) (Usage, error) {
+	q.Now = c.Clock()
+	m, err := c.Usage(ctx, q)
+	if err != nil {
+		return Usage{}, huma.Error422UnprocessableEntity(err.Error())
+	}
+	u := Usage{
+		Since: m.Period.Start(q.Now), Step: manifest.Duration(m.Period.Step), Groups: []UsageGroup{},
+		Missing: m.Missing, Incomplete: m.Incomplete,
+	}
+	var total usage.Figures
+	for _, f := range m.Series {
+		total.Add(&f)
+		u.Series = append(u.Series, usageFigures(&f))
+	}
+	for _, g := range m.Groups {
+		u.Groups = append(u.Groups, UsageGroup{g.Agent, g.Upstream, g.Tool, usageFigures(&g.Figures)})
+	}
+	u.Total = usageFigures(&total)
+	return u, nil
+}
+
+func usageFigures(f *usage.Figures) UsageFigures {
+	p50, p95 := manifest.Duration(f.Quantile(.5)), manifest.Duration(f.Quantile(.95))
+	return UsageFigures{f.Calls(), f.Allowed, f.Denied, f.Asked, f.Failed, p50, p95}
+}

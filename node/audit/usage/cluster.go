@@ -1,0 +1,107 @@
+package usage
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+)
+
+const (
+	pathUsage = "/audit/usage"
+	// usageLevel is the first command level whose nodes keep totals.
+	usageLevel = 9
+	// collectTimeout limits how long a page waits for other nodes.
+	collectTimeout = 2 * time.Second
+)
+
+// Merged holds the figures of the whole cluster.
+type Merged struct {
+	Report
+	Period Period
+	// Missing maps each node whose figures are absent or too low to the reason.
+	Missing map[string]string
+}
+
+// Collect answers a query for the whole cluster.
+type Collect func(context.Context, Query) (Merged, error)
+
+// Share serves this node's totals to the voters, and returns the function that collects those of all nodes. Call it before the cluster
+// starts.
+func Share(c *cluster.Node, own *Totals) Collect {
+	ask := cluster.AskNode(c, pathUsage, func(ctx context.Context, from cluster.Peer, q Query) (Report, error) {
+		if !from.IsVoter() {
+			return Report{}, fmt.Errorf("%w: only voters may read usage totals", cluster.ErrRefused)
+		}
+		r, err := own.Report(ctx, q)
+		r.limitGroups(rpc.MaxMessage * 3 / 4)
+		return r, err
+	})
+	return func(ctx context.Context, q Query) (Merged, error) {
+		m, err := collect(ctx, c.Members(), ask, q)
+		for node := range c.Read().Nodes() {
+			if err == nil && node.Removed() && time.UnixMilli(node.ModifyTime).After(m.Period.Start(q.Now)) {
+				m.Missing[node.ID] = "the node was removed from the cluster"
+			}
+		}
+		return m, err
+	}
+}
+
+// limitGroups drops the smallest groups until the rest takes at most maxBytes in JSON.
+func (r *Report) limitGroups(maxBytes int) {
+	for i, g := range r.Groups {
+		text, _ := json.Marshal(g) // strings and integers always encode
+		if maxBytes -= len(text) + len(","); maxBytes < 0 {
+			r.Groups, r.Incomplete = r.Groups[:i], true
+			return
+		}
+	}
+}
+
+func collect(
+	ctx context.Context, members []cluster.Member, ask func(context.Context, string, Query) (Report, error), q Query,
+) (Merged, error) {
+	p, _, err := PeriodNamed(q.Period)
+	if err != nil {
+		return Merged{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
+	defer cancel()
+	reports := make([]Report, len(members))
+	var asking sync.WaitGroup
+	for i, m := range members {
+		switch {
+		case m.Health == "dead" || m.Health == "left":
+			reports[i].Problem = "the node is down"
+		case m.Record.Level < usageLevel:
+			reports[i].Problem = fmt.Sprintf("the node runs version %s, which keeps no totals: upgrade it", m.Record.Version)
+		default:
+			asking.Go(func() {
+				var err error
+				if reports[i], err = ask(ctx, m.Record.ID, q); err != nil {
+					reports[i] = Report{Problem: "the node did not answer: " + err.Error()}
+				}
+			})
+		}
+	}
+	asking.Wait()
+	all, groups := Merged{Report{Series: make([]Figures, p.Intervals)}, p, map[string]string{}}, groupSet{}
+	for i, r := range reports {
+		if all.Incomplete = all.Incomplete || r.Incomplete; r.Problem != "" {
+			all.Missing[members[i].Record.ID] = r.Problem
+		}
+		for at := range min(len(r.Series), p.Intervals) {
+			all.Series[at].Add(&r.Series[at])
+		}
+		for _, g := range r.Groups {
+			groups.add(g.Names, &g.Figures)
+		}
+	}
+	all.Groups = groups.sorted()
+	return all, nil
+}

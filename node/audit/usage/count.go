@@ -1,0 +1,141 @@
+package usage
+
+import (
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+)
+
+// Period is a span of time that ends with the current interval. Intervals begin at multiples of Step, in UTC.
+type Period struct {
+	Name      string
+	Step      time.Duration
+	Intervals int
+	maxKeys   int // the number of combinations of agent, upstream and tool that an interval counts apart
+}
+
+// Periods returns the periods for which totals are kept, the shortest first.
+func Periods() [3]Period {
+	return [3]Period{{"1h", time.Minute, 60, 500}, {"24h", time.Hour, 24, 2000}, {"30d", 24 * time.Hour, 30, 6000}}
+}
+
+// number returns the number of the interval that contains t, counted from the Unix epoch.
+func (p Period) number(t time.Time) int64 { return t.Unix() / int64(p.Step/time.Second) }
+
+// Start returns the beginning of the period that ends with the interval of now.
+func (p Period) Start(now time.Time) time.Time {
+	return now.UTC().Truncate(p.Step).Add(-time.Duration(p.Intervals-1) * p.Step)
+}
+
+const (
+	// A key is an agent, an upstream and a tool with their JSON escapes, so no name contains separator or equals other.
+	separator = "\n"
+	other     = "\t" // replaces a name for which the interval has no room
+	// maxName limits the bytes of a name in a key. MCP recommends at most 128 characters for a tool.
+	maxName = 128
+	// An agent's tools can take only this fraction of an interval's keys, because a caller can invent names.
+	agentShare = 5
+	// maxOpen limits the calls that are remembered until their outcome.
+	maxOpen = 1 << 16
+)
+
+// state is the content of the file.
+type state struct {
+	Position audit.Position `cbor:"position"` // all records before it are counted
+	// Rings holds the intervals of each period, at their number modulo the length. One more than the period has is for a clock that is ahead.
+	Rings [3][]interval `cbor:"rings"`
+	// Open has the hashed ids of allowed calls that have no outcome yet, so that a call that the gateway repeats counts once.
+	Open map[uint64]bool `cbor:"open"`
+	// Gap says which part of the log could not be read, and GapTime when that was noticed.
+	Gap     string `cbor:"gap"`
+	GapTime int64  `cbor:"gapTime"`
+
+	key []byte // a buffer for lookups
+}
+
+type interval struct {
+	Number  int64               `cbor:"number"`
+	Cells   map[string]*Figures `cbor:"cells"`
+	ByAgent map[string]int      `cbor:"byAgent"` // the number of keys of each agent
+}
+
+func newState(from audit.Position) *state {
+	s := &state{Position: from, Open: map[uint64]bool{}}
+	for i, p := range Periods() {
+		s.Rings[i] = make([]interval, p.Intervals+1)
+	}
+	return s
+}
+
+// count adds one record. Calls count when they are decided, and failures and durations when they end, like the records that
+// audit.OnlyCalls and audit.OnlyFailures select.
+func (s *state) count(e *entry, now time.Time) {
+	var add Figures
+	isUse, isCall := string(e.kind) == string(audit.KindUse), audit.IsCall(string(e.method))
+	ended := isCall && string(e.kind) == string(audit.KindOutcome)
+	switch {
+	case isUse && string(e.decision) == audit.Denied:
+		add.Denied = audit.CountDenials(e.reason)
+	case isUse && string(e.decision) == audit.Asked:
+		add.Asked = 1
+	case isUse && isCall && !s.Open[xxhash.Sum64(e.id)]:
+		if len(s.Open) >= maxOpen { // crashes leave calls without an outcome
+			clear(s.Open)
+		}
+		add.Allowed, s.Open[xxhash.Sum64(e.id)] = 1, true
+	case ended:
+		if delete(s.Open, xxhash.Sum64(e.id)); audit.IsFailure(string(e.status)) {
+			add.Failed = 1
+		}
+	default:
+		return
+	}
+	if string(e.method) != "tools/call" {
+		e.item = nil // every role can read the totals, but a resource's URI is only for readers of the audit log
+	}
+	for i, p := range Periods() {
+		number := p.number(e.time)
+		if age := p.number(now) - number; age < -1 || age >= int64(p.Intervals) || number < 0 {
+			continue
+		}
+		in := &s.Rings[i][number%int64(len(s.Rings[i]))]
+		if in.Number != number || in.Cells == nil {
+			*in = interval{number, map[string]*Figures{}, map[string]int{}}
+		}
+		cell := s.cell(in, p.maxKeys, e)
+		if cell.Add(&add); ended {
+			cell.addDuration(e.micros)
+		}
+	}
+}
+
+// cell returns the figures for a record. As the interval fills up, new keys lose the tool, then the agent, and last the upstream.
+func (s *state) cell(in *interval, maxKeys int, e *entry) *Figures {
+	agent, upstream, tool, folded := e.agent, e.upstream, e.item, []byte(other)
+	for step := 0; ; step++ {
+		s.key = append(append(append(s.key[:0], agent...), separator...), upstream...)
+		s.key = append(append(s.key, separator...), tool...)
+		if cell := in.Cells[string(s.key)]; cell != nil {
+			return cell
+		}
+		hasRoom := max(len(agent), len(upstream), len(tool)) <= maxName && len(in.Cells) < maxKeys+step*maxKeys/4 &&
+			(step > 0 || in.ByAgent[string(agent)] < maxKeys/agentShare)
+		switch {
+		case hasRoom || step == 3:
+			cell := &Figures{}
+			in.Cells[string(s.key)] = cell
+			in.ByAgent[string(agent)]++
+			return cell
+		case len(agent) == 0: // a caller without a valid token can invent the upstream too
+			upstream, tool, step = folded, nil, 2
+		case step == 0:
+			tool = folded
+		case step == 1:
+			agent = folded
+		default:
+			upstream = folded
+		}
+	}
+}
