@@ -94,6 +94,9 @@ var allowed = func() map[string][]string {
 	for _, client := range []string{"node/identity", "node/upstream"} {
 		rules[client] = slices.Concat(rules[client], []string{"node/clientassertion"})
 	}
+	rules["node/assertion"] = slices.Concat([]string{"node/identity", "node/policy/toolset"}, below)
+	rules["node/gateway"] = append(rules["node/gateway"], "node/assertion")
+	rules["node/server"] = append(rules["node/server"], "node/assertion")
 	rules["node/server"] = append(rules["node/server"], "node/acme", "node/access", "node/forward")
 	// The user pages are the front end of these parts.
 	rules["node/userpages"] = slices.Concat([]string{"node/upstream", "node/authserver", "node/audit", "node/policy/toolset"}, below)

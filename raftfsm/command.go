@@ -183,8 +183,11 @@ func usesNinthLevel(c Command) bool {
 			c.Provider.ClientKey != nil
 	case *CompleteRefresh:
 		return c.Overdue || c.Reusable
+	case *PutSigningKey:
+		return c.Key.ForAssertions
 	case *PutUpstream:
-		return c.Upstream.Registration != "" || c.Upstream.LastError != nil || c.usesNinthLevelAuth()
+		return c.Upstream.Registration != "" || c.Upstream.LastError != nil || c.usesNinthLevelAuth() ||
+			c.Upstream.Assertion.Enabled || c.Upstream.Grant.IsCloud()
 	case *PutPolicy:
 		return slices.ContainsFunc(c.Policy.Rules, PolicyRule.usesNinthLevel)
 	case *ApproveTools:

@@ -4,7 +4,8 @@ import (
 	"iter"
 )
 
-// SigningKey signs the access tokens that this gateway issues. The private key is the Secret SigningSecret(ID).
+// SigningKey signs the access tokens or the identity assertions that this gateway issues. The private key is the Secret
+// SigningSecret(ID).
 type SigningKey struct {
 	Meta   `cbor:"1,keyasint"`
 	ID     string `cbor:"2,keyasint"` // the kid
@@ -13,6 +14,8 @@ type SigningKey struct {
 	// with it expires. Both are in Unix milliseconds.
 	SignTime   int64 `cbor:"4,keyasint"`
 	ExpireTime int64 `cbor:"5,keyasint"`
+	// ForAssertions marks a key that signs identity assertions, and never access tokens.
+	ForAssertions bool `cbor:"6,keyasint,omitempty"`
 }
 
 // SigningSecret is the id of the Secret that holds a signing key's private key.
@@ -42,14 +45,25 @@ func (c *PutSigningKey) apply(tx *txn) (any, error) {
 	return nil, put(tx, tableSigningKeys, k)
 }
 
-// SigningKeys lists all signing keys by id.
-func (v View) SigningKeys() iter.Seq[*SigningKey] {
-	return all[SigningKey](v.txn, tableSigningKeys)
+// SigningKeys lists the keys for access tokens by id.
+func (v View) SigningKeys() iter.Seq[*SigningKey] { return signingKeysFor(v, false) }
+
+// AssertionKeys lists the keys for identity assertions by id.
+func (v View) AssertionKeys() iter.Seq[*SigningKey] { return signingKeysFor(v, true) }
+
+func signingKeysFor(v View, assertions bool) iter.Seq[*SigningKey] {
+	return func(yield func(*SigningKey) bool) {
+		for k := range all[SigningKey](v.txn, tableSigningKeys) {
+			if k.ForAssertions == assertions && !yield(k) {
+				return
+			}
+		}
+	}
 }
 
 // signingKeys keeps only the current keys, so that access tokens signed with keys from the archive are refused.
 func (m *merge) signingKeys() error {
-	for k := range m.current.SigningKeys() {
+	for k := range all[SigningKey](m.current.txn, tableSigningKeys) {
 		if s, ok := m.current.Secret(SigningSecret(k.ID)); ok {
 			if err := put(m.tx, tableSecrets, s); err != nil {
 				return err

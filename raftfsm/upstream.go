@@ -128,6 +128,9 @@ type Upstream struct {
 	TokenParams      map[string]string `cbor:"87,keyasint,omitempty"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
+	// Assertion is enabled for GrantAssertion, and may be beside any other grant.
+	Assertion Assertion `cbor:"90,keyasint,omitzero"`
+	Cloud     Cloud     `cbor:"91,keyasint,omitzero"`
 }
 
 // PerUser reports whether the credentials of the upstream belong to users.

@@ -206,6 +206,7 @@ func (a *api) humaConfig() huma.Config {
 	schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Text](), reflect.TypeFor[string]())
 	schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Bound](), reflect.TypeFor[float64]())
 	schemas.RegisterTypeAlias(reflect.TypeFor[manifest.OnStale](), reflect.TypeFor[onStaleSchema]())
+	schemas.RegisterTypeAlias(reflect.TypeFor[raftfsm.Grant](), reflect.TypeFor[grantSchema]())
 	schemas.RegisterTypeAlias(reflect.TypeFor[manifest.Reuse](), reflect.TypeFor[reuseSchema]())
 	return cfg
 }
@@ -253,6 +254,17 @@ func (reuseSchema) Schema(huma.Registry) *huma.Schema {
 			{Type: huma.TypeObject, Properties: map[string]*huma.Schema{"grace": {Type: huma.TypeString, Description: "duration, such as 30s"}}},
 		},
 	}
+}
+
+type grantSchema struct{}
+
+// Schema implements huma.SchemaProvider.
+func (grantSchema) Schema(huma.Registry) *huma.Schema {
+	s := &huma.Schema{Type: huma.TypeString}
+	for _, grant := range manifest.Enum(reflect.TypeFor[raftfsm.Grant](), "") {
+		s.Enum = append(s.Enum, grant)
+	}
+	return s
 }
 
 // readJSON decodes strictly. It rejects duplicate member names, which two parsers could interpret differently.

@@ -128,6 +128,9 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	if command.Query, queryChanged, err = a.sealQuery(v, &next, old); err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
+	if err := checkAssertionChange(caller(ctx).role, old, &next, queryChanged); err != nil {
+		return plan[manifest.Upstream]{}, err
+	}
 	p.secretChanged, err = upstreamWrite{a, v, d, &next, old, command}.sealSecrets()
 	if err != nil {
 		return plan[manifest.Upstream]{}, err
@@ -138,7 +141,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 			"only owners change the headers and parameters that go with secrets from Vault: use a token of the role owner",
 		)
 	}
-	p.secretChanged = p.secretChanged || queryChanged
+	p.secretChanged, p.warnings = p.secretChanged || queryChanged, append(p.warnings, assertionWarnings(v, &next)...)
 	p.result = manifest.UpstreamOf(&next, !next.EachUser)
 	// Rewrite an unchanged upstream if its credential was revoked, because applying it again is how an operator requests a new one.
 	if exists && !p.secretChanged && !credentialRevoked(v, next.Name) {

@@ -144,8 +144,8 @@ func fieldRows(t *testing.T, comments map[string]string, of reflect.Type, prefix
 			continue
 		}
 		meaning := strings.ToUpper(comment[1]) + comment[2]
-		if values := field.Tag.Get("enum"); values != "" {
-			meaning += " Values: `" + strings.ReplaceAll(values, ",", "`, `") + "`."
+		if values := manifest.Enum(field.Type, field.Tag); values != nil {
+			meaning += " Values: `" + strings.Join(values, "`, `") + "`."
 		}
 		if value := field.Tag.Get("default"); value != "" {
 			meaning += " Default: `" + value + "`."

@@ -130,10 +130,10 @@ func schemaOfFields(comments map[string]string, of reflect.Type) (properties sch
 		if value, ok := field.Tag.Lookup("default"); ok {
 			s["default"] = value
 		}
-		if values, ok := field.Tag.Lookup("enum"); ok && field.Type.Kind() == reflect.Slice {
-			s["items"] = schemaObject{"enum": strings.Split(values, ",")}
-		} else if ok {
-			s["enum"] = strings.Split(values, ",")
+		if values := manifest.Enum(field.Type, field.Tag); values != nil && field.Type.Kind() == reflect.Slice {
+			s["items"] = schemaObject{"enum": values}
+		} else if values != nil {
+			s["enum"] = values
 		}
 		if properties[name] = s; options == "" && name != "clientID" { // an identity provider for workloads has no client
 			required = append(required, name)

@@ -27,6 +27,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
@@ -72,6 +73,7 @@ type Config struct {
 	Approvals     permit.Approvals
 	Budget        limit.Peers
 	Credentials   permit.Credentials
+	Assertions    *assertion.Cache
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
 	ConnectURL func(upstream string, caller identity.Caller, ask upstream.Question) string
 	Transport  backend.Transport
@@ -125,7 +127,7 @@ func New(cfg Config) *Gateway {
 	authority := permit.New(permit.Config{
 		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions,
 		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals, Sealer: g.sealer, CatchUp: cfg.CatchUp,
-		Credentials: cfg.Credentials, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
+		Credentials: cfg.Credentials, Assertions: cfg.Assertions, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
 	})
 	filters := &filter.Config{
 		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Tools: g.tools, Lists: g.lists, Reporter: cfg.Tools,

@@ -125,6 +125,9 @@ func (a *Authenticator) verifyProviderJWT(
 
 // providerByIssuer returns nil if no identity provider has that issuer. An exact match wins over another name of an Entra tenant.
 func providerByIssuer(view raftfsm.View, iss string) (found *raftfsm.IdentityProvider) {
+	if iss == view.AssertionIssuer() { // or an upstream could call the gateway as its caller
+		return nil
+	}
 	for p := range view.IdentityProviders() {
 		if p.Issuer == iss {
 			return p

@@ -36,6 +36,7 @@ func (n *Node) routePublic() {
 	}
 	mux.HandleFunc("GET "+upstream.PathClientMetadata+"/{issuer}", clientMetadata(n.creds))
 	mux.HandleFunc("GET "+upstream.PathClientMetadata+".json", clientMetadata(n.creds))
+	n.assertionKeys.Route(mux)
 	routeHealth(mux, n.cluster)
 	if n.admin != nil { // otherwise the admin API registers this route on the same mux
 		mux.HandleFunc("GET "+api.PathNodes, n.clusterAPI.ServeNodes)

@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
@@ -91,6 +92,7 @@ type Node struct {
 	ender          *revoker.Revoker
 	pool           *upstream.Pool
 	creds          *upstream.Manager
+	assertionKeys  *assertion.Keys
 	upstreamHealth *upstream.Health
 	providerHealth *issuers.Health
 	certs          atomic.Pointer[webcert.Source] // atomic because TLS handshakes read it

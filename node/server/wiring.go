@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/approval"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
@@ -69,6 +70,9 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 
 	// Credentials for upstreams.
 	var signIn *login.Login
+	n.assertionKeys = &assertion.Keys{
+		Store: c, Control: keys.Named(raftfsm.KeyringControl), CatchUp: func(ctx context.Context) error { return n.clusterAPI.CatchUp(ctx) },
+	}
 	n.pool = upstream.NewPool()
 	n.creds = upstream.New(upstream.Config{
 		Store: c, Keys: keys, Leader: upstream.LeaderOf(c), Pool: n.pool, Node: id, Process: rand.Text(), Outbox: n.outbox,
@@ -122,13 +126,14 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	tools := toolreport.New(toolreport.Config{
 		Cluster: c, IsVoter: peers.IsVoter, Peer: func(node string) http.Handler { return peers.Proxy(node, "") }, Logger: log,
 	})
+	assertions := newAssertions(c, n.assertionKeys, n.auth, policies)
 	n.gateway = gateway.New(gateway.Config{
 		Node: id, Version: n.version, State: c, CatchUp: n.clusterAPI.CatchUp, Monitor: n.monitor, Peers: peers,
 		Hosts:         addresses.Hosts{Own: addresses.OwnHosts(n.cfg), Read: c.Read},
 		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Budget: n.budget,
 		Credentials: n.creds, ConnectURL: userAccess.ConnectURL, Transport: n.creds, Keyring: sessionKeys, Tools: tools,
 		Audit: n.audit, Denials: denials, RecordArguments: n.cfg.AuditArguments, Observer: n.telemetry, Logger: log,
-		Calls: n.upstreamHealth.ObserveCall, Approvals: callApprovals,
+		Calls: n.upstreamHealth.ObserveCall, Approvals: callApprovals, Assertions: assertions,
 	})
 	for _, path := range mcpPaths() {
 		c.Handle(path, peers.Receive(n.gateway.ServeForwarded))
@@ -163,6 +168,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		"watch the audit log":  func(ctx context.Context) { n.audit.WatchWrites(ctx, n.health.Check(health.AuditLog, "")) },
 		"watch conditions":     n.health.Run,
 		"expire sessions":      n.gateway.Run,
+		"renew assertions":     assertions.Run,
 		"write the CA file":    certs.KeepCA,
 		"request certificates": certs.RunACME,
 		"deliver the outbox":   n.creds.Settle,
@@ -184,6 +190,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		cluster.LeaderTask{Name: "purge", Run: func(ctx context.Context) { purgeExpired(ctx, c) }},
 		cluster.LeaderTask{Name: "keep signing keys", Run: authServer.Run}, cluster.LeaderTask{Name: "seal queries", Run: n.creds.SealQueries},
 		cluster.LeaderTask{Name: "update groups", Run: login.RefreshFollower{Login: signIn, SignIns: upstream.SignIns{Manager: n.creds}}.Run},
+		cluster.LeaderTask{Name: "keep assertion keys", Run: n.assertionKeys.Run},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},
 		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { api.KeepApprovedTools(ctx, c) }},
 		cluster.LeaderTask{Name: "renew secrets from Vault", Run: func(ctx context.Context) { api.RenewSecrets(ctx, admin, n.health) }},

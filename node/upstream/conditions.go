@@ -95,7 +95,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 		failed = health.TokenEndpoint
 	}
 	switch {
-	case u.Grant == raftfsm.GrantNone:
+	case u.Grant == raftfsm.GrantNone, u.Grant == raftfsm.GrantAssertion && reason == "":
 		return nil
 	case u.SecretWithdrawn():
 		add(failed, u.Name, health.Failing, problem, "Restore the secret in Vault and its entry in spec.secretPaths of the Cluster.")

@@ -196,7 +196,7 @@ func (m *Manager) retryAfterCatchUp(ctx context.Context, search func() (Credenti
 
 // credentialFromGrant returns the credential from the upstream's grant, without the query of its URL.
 func (m *Manager) credentialFromGrant(ctx context.Context, u *raftfsm.Upstream, user string) (Credential, error) {
-	if u.Grant == raftfsm.GrantNone {
+	if u.Grant == raftfsm.GrantNone || u.Grant == raftfsm.GrantAssertion { // an assertion is not stored
 		return Credential{}, nil
 	}
 	if err := checkWithdrawn(u); err != nil {

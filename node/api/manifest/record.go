@@ -63,7 +63,10 @@ func (u *Upstream) Record() raftfsm.Upstream {
 		r.ToolLimits[tool] = raftfsm.Limits(limits)
 	}
 	r.Headers, r.FixedHeaders = c.headerNames()
+	r.Assertion = c.Assertion.record()
 	switch c.Grant {
+	case raftfsm.GrantAssertion:
+		r.Assertion.Enabled = true
 	case "":
 		r.Grant = raftfsm.GrantNone
 	case raftfsm.GrantStatic:
@@ -144,6 +147,7 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 		u.Spec.ToolLimits[tool] = Limits(limits)
 	}
 	c := &u.Spec.Credential
+	c.Assertion = assertionOf(r.Assertion, r.Grant == raftfsm.GrantAssertion)
 	switch {
 	case r.Grant == raftfsm.GrantStatic && hasValue:
 		if r.Header != "" {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // checkTags enforces the limits in v's struct tags, which the OpenAPI description and the manual also publish: maxItems, maxProperties,
@@ -48,13 +50,25 @@ func violation(tag reflect.StructTag, v reflect.Value) string {
 	case reflect.Uint32:
 		return exceeds(tag, "maximum", int(v.Uint()), "is %d")
 	case reflect.String:
-		enum, closed := tag.Lookup("enum")
-		if values := strings.Split(enum, ","); closed && v.Len() > 0 && !slices.Contains(values, v.String()) {
+		if values := Enum(v.Type(), tag); values != nil && v.Len() > 0 && !slices.Contains(values, v.String()) {
 			return fmt.Sprintf("%q does not exist: use %s", v.String(), oneOf(values))
 		}
 		return exceeds(tag, "maxLength", v.Len(), "has %d bytes")
 	}
 	return ""
+}
+
+// Enum returns the values that a field may have, or nil if it may have any. The grants are too many for a tag.
+func Enum(t reflect.Type, tag reflect.StructTag) []string {
+	if t == reflect.TypeFor[raftfsm.Grant]() {
+		return []string{
+			"none", "static", "client_credentials", "authorization_code", "token_exchange", "jwt_bearer_obo", "id_jag", "assertion",
+		}
+	}
+	if values, ok := tag.Lookup("enum"); ok {
+		return strings.Split(values, ",")
+	}
+	return nil
 }
 
 func exceeds(tag reflect.StructTag, key string, n int, format string) string {

@@ -66,7 +66,10 @@ type UpstreamSpec struct {
 // CredentialSpec configures how the gateway obtains the credential for an upstream.
 type CredentialSpec struct {
 	// Grant is how the credential is obtained: none by default.
-	Grant raftfsm.Grant `json:"grant,omitempty" enum:"none,static,client_credentials,authorization_code,token_exchange,jwt_bearer_obo,id_jag"`
+	Grant raftfsm.Grant `json:"grant,omitempty"`
+	// Assertion sends an identity assertion beside another grant, in the header Sallyport-Assertion. Write `{}` for one without optional
+	// claims. Setting it, or `grant: assertion`, needs the role security.
+	Assertion *AssertionSpec `json:"assertion,omitzero"`
 	// Issuer is the authorization server. Without it and `tokenURL`, it is discovered from the upstream (RFC 9728).
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
 	// TokenURL is the token endpoint, as an alternative to `issuer`.

@@ -62,6 +62,7 @@ func (u *Upstream) validateCredential(p *Problems) {
 	}
 	c.validateHeaders(p)
 	c.validateMisplaced(p)
+	c.Assertion.validate("/spec/credential/assertion", p)
 	if service := c.Grant == raftfsm.GrantStatic && !c.EachUser || c.Grant == raftfsm.GrantClientCredentials; service && u.Spec.UserData &&
 		!u.Spec.AllowService {
 		p.add("/spec/credential/grant", "%s gives all callers the same access, which userData: true forbids: "+
@@ -164,6 +165,7 @@ func reservedHeader(name string) bool {
 	return strings.HasPrefix(name, "mcp-") || strings.HasPrefix(name, "sec-") || slices.Contains([]string{
 		"accept", "accept-encoding", "connection", "content-encoding", "content-length", "content-type", "cookie2", "date", "expect",
 		"host", "keep-alive", "last-event-id", "origin", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade", "via",
+		"sallyport-assertion",
 	}, name)
 }
 

@@ -111,7 +111,7 @@ func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.R
 	var claims error
 	for renewed := false; ; renewed = true {
 		attempt := p.Attempt()
-		resp, err := c.send(ctx, p, attempt, out)
+		resp, err := c.send(ctx, p, &attempt, out)
 		if err != nil {
 			return nil, err
 		}
@@ -140,13 +140,16 @@ func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.R
 }
 
 // send makes one HTTP request, without a retry. Every request to an upstream goes through it.
-func (c *Client) send(ctx context.Context, p *permit.Permit, attempt permit.Attempt, out Request) (*http.Response, error) {
+func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Attempt, out Request) (*http.Response, error) {
 	req := p.Request()
 	revision := pipeline.RevisionOf(req.Upstream)
 	if err := c.breaker.allow(revision, time.Now()); err != nil {
 		return nil, err
 	}
-	t := &roundTrip{permit: p, attempt: attempt, isCall: out.IsCall}
+	if err := attempt.AddAssertion(ctx); err != nil {
+		return nil, err
+	}
+	t := &roundTrip{permit: p, attempt: *attempt, isCall: out.IsCall}
 	ctx, t.span = c.startSpan(ctx, req, &out)
 	out.Header["User-Agent"], out.Header["Accept-Encoding"] = c.userAgent, noEncoding
 	for name, value := range req.ForwardedHeaders(req.Upstream) {

@@ -74,7 +74,7 @@ func isUnauthorized(err error) bool {
 func (c *Client) acceptsInitialize(ctx context.Context, p *permit.Permit) bool {
 	s := &Session{client: c, key: p.Identity(), version: mcp.LatestLegacy}
 	id := s.newID()
-	resp, err := c.send(ctx, p, p.Attempt(), s.initializeRequest(id, p, s.version))
+	resp, err := c.send(ctx, p, new(p.Attempt()), s.initializeRequest(id, p, s.version))
 	if err != nil {
 		return false
 	}
@@ -96,7 +96,7 @@ func (c *Client) ExplainRefusal(ctx context.Context, p *permit.Permit, err error
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	out := Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}}
-	resp, failure := c.send(ctx, p, p.Attempt(), out)
+	resp, failure := c.send(ctx, p, new(p.Attempt()), out)
 	if failure != nil {
 		return err
 	}

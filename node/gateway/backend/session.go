@@ -247,7 +247,7 @@ func (s *Session) request(id jsontext.Value, method string, params jsontext.Valu
 
 // post sends a message whose response does not matter, apart from its HTTP status.
 func (s *Session) post(ctx context.Context, p *permit.Permit, out Request) error {
-	resp, err := s.client.send(ctx, p, p.Attempt(), out)
+	resp, err := s.client.send(ctx, p, new(p.Attempt()), out)
 	if err != nil {
 		return err
 	}

@@ -198,7 +198,7 @@ func (s *sessionStream) nextReader() *listener {
 // readOnce reads the stream until it breaks. It returns false if the upstream has no such stream.
 func (s *sessionStream) readOnce(l *listener, opened func()) (hasStream bool) {
 	out := Request{HTTPMethod: http.MethodGet, Method: "GET", Header: s.session.SetHeader(http.Header{"Accept": {"text/event-stream"}})}
-	resp, err := s.session.client.send(l.ctx, l.permit, l.permit.Attempt(), out)
+	resp, err := s.session.client.send(l.ctx, l.permit, new(l.permit.Attempt()), out)
 	if opened(); err != nil {
 		return true
 	}
@@ -234,7 +234,7 @@ func (s *sessionStream) endIfGone(l *listener) (hasStream bool) {
 	if session.IsStateless() {
 		return true
 	}
-	resp, err := session.client.send(l.ctx, l.permit, l.permit.Attempt(), session.request(session.newID(), "ping", nil))
+	resp, err := session.client.send(l.ctx, l.permit, new(l.permit.Attempt()), session.request(session.newID(), "ping", nil))
 	if err != nil {
 		return true
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -50,6 +51,7 @@ type Config struct {
 	Redactions  Redactor
 	Tools       *catalog.Tools
 	Credentials Credentials
+	Assertions  *assertion.Cache
 	Auditor     *Auditor
 	Approvals   Approvals
 	Sealer      pipeline.Sealer

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
@@ -243,13 +244,14 @@ func (o *Owned) Close() {
 type Attempt struct {
 	permit     *Permit
 	credential upstream.Credential
+	assertion  *assertion.Token // see AddAssertion
 }
 
 // Attempt begins an HTTP request.
 func (p *Permit) Attempt() Attempt {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return Attempt{p, p.credential}
+	return Attempt{permit: p, credential: p.credential}
 }
 
 // Authorize checks one last time that the caller is not revoked and the node's state is fresh, and returns the credential. The transport
@@ -263,7 +265,7 @@ func (t *Attempt) Authorize(httpMethod string) (transport.Authorization, error) 
 		return transport.Authorization{}, err
 	}
 	t.permit.progress.stalenessMillis.Store(staleness.Milliseconds())
-	return t.credential.Authorization(), nil
+	return t.sentCredential().Authorization(), nil
 }
 
 const maxConcealers = 10_000
@@ -272,16 +274,24 @@ const maxConcealers = 10_000
 // that number restarts when an upstream is recreated.
 type concealer struct {
 	credential upstream.Credential
+	assertion  *assertion.Token
 	secrets    *conceal.Secrets
 }
 
 // Secrets returns the matcher that masks this attempt's credential if the upstream echoes it in a response.
 func (t *Attempt) Secrets() *conceal.Secrets {
-	cache := t.permit.authority.concealers
-	c, ok := cache.Get(t.credential.ID)
-	if !ok || !c.credential.Equal(t.credential) {
-		c = concealer{t.credential, conceal.New(t.credential.Secrets()...)}
-		cache.Put(t.credential.ID, c)
+	cache, key := t.permit.authority.concealers, t.credential.ID
+	if t.assertion != nil {
+		key = t.assertion.Key
+	}
+	c, ok := cache.Get(key)
+	if !ok || !c.credential.Equal(t.credential) || c.assertion != t.assertion {
+		secrets := t.credential.Secrets()
+		if t.assertion != nil {
+			secrets = append(secrets, t.assertion.JWT, t.assertion.Previous)
+		}
+		c = concealer{t.credential, t.assertion, conceal.New(secrets...)}
+		cache.Put(key, c)
 	}
 	return c.secrets
 }

@@ -26,7 +26,8 @@ type Identity struct {
 	// Revision is the log index of the upstream's last edit.
 	Revision uint64
 
-	// Account is the user whose credential the upstream sees. It is empty if all callers share one credential.
+	// Account is the user whose credential the upstream sees, or the Caller if it receives identity assertions. It is empty if all callers
+	// look the same.
 	Account string
 	// CredentialIndex is the Raft log index of the credential's last revocation, and Generation counts its refreshes. Only
 	// permit.Permit.Identity sets them, because the credential is not known earlier.
@@ -86,14 +87,18 @@ type Audience struct {
 // Audience returns the request's Audience at an upstream.
 func (r *Request) Audience(u *raftfsm.Upstream) Audience {
 	a := Audience{Headers: digestHeaders(r.ForwardedHeaders(u))}
-	if u.PerUser() {
+	if u.Assertion.Enabled {
+		a.Account = r.Caller.Principal()
+	} else if u.PerUser() {
 		a.Account = r.Caller.UserID()
 	}
 	return a
 }
 
 // HasManyAudiences reports whether an upstream can tell callers apart. The tools in the replicated state may then be another caller's.
-func HasManyAudiences(u *raftfsm.Upstream) bool { return u.PerUser() || len(u.PassHeaders) > 0 }
+func HasManyAudiences(u *raftfsm.Upstream) bool {
+	return u.PerUser() || len(u.PassHeaders) > 0 || u.Assertion.Enabled
+}
 
 func digestHeaders(headers map[string]string) (digest [sha256.Size]byte) {
 	if len(headers) == 0 {

@@ -1,0 +1,35 @@
+package api
+
+import (
+	"bytes"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// checkAssertionChange refuses to let an operator choose who receives identity assertions. Operators can issue gateway tokens for any user,
+// so they could otherwise obtain any user's assertion for any server. old is nil for a new upstream.
+func checkAssertionChange(role Role, old, next *raftfsm.Upstream, queryChanged bool) error {
+	may := authz{roles: security}
+	if !next.Assertion.Enabled || may.permits(role) {
+		return nil
+	}
+	if old != nil && old.Assertion == next.Assertion && isSameServer(old, next) && !queryChanged {
+		return nil
+	}
+	return huma.Error403Forbidden("upstream " + next.Name + " receives identity assertions: enabling them, or changing their claims or " +
+		"its url, caCert or insecure, needs a token of the role " + roleList(may))
+}
+
+func isSameServer(old, next *raftfsm.Upstream) bool {
+	return old.URL == next.URL && old.Query == next.Query && bytes.Equal(old.CACert, next.CACert) && old.Insecure == next.Insecure
+}
+
+// assertionWarnings warns of an upstream whose assertions cannot be issued.
+func assertionWarnings(v raftfsm.View, u *raftfsm.Upstream) []string {
+	if u.NeedsAssertions() && v.AssertionIssuer() == "" {
+		return []string{"calls fail until spec.publicURL of the Cluster resource is set, because identity assertions name it as their issuer"}
+	}
+	return nil
+}

@@ -1,0 +1,213 @@
+// Package assertion issues identity assertions: short, signed JWTs with which the gateway tells an upstream who is calling.
+//
+// Only voters can sign. The node that serves a call asks its Cache, which asks a voter's Issuer and renews the result while the caller is
+// active. The Issuer believes nothing that an edge says about the caller's identity: it verifies the caller's own token.
+package assertion
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const (
+	// Header carries the assertion if it is not the bearer token.
+	Header = "Sallyport-Assertion"
+	// PathIssue is the path of a Request between nodes.
+	PathIssue = "/assertions/issue"
+
+	lifetime = 5 * time.Minute
+
+	// These subjects cannot be mistaken for callers: an agent's name has no colon, and a user's id has a number sign.
+	adminSubject    = "sallyport:admin"
+	upstreamSubject = "sallyport:upstream:"
+)
+
+// ErrNoIssuer means that assertions cannot be issued because their issuer has no URL.
+var ErrNoIssuer = errors.New("identity assertions need spec.publicURL of the Cluster resource: an operator must set it")
+
+// Recipient is the server for which an assertion is made.
+type Recipient struct {
+	Audience string
+	Claims   raftfsm.Assertion
+}
+
+// RecipientOf returns an upstream as a Recipient. Its audience is always an http or https URL.
+func RecipientOf(u *raftfsm.Upstream) Recipient {
+	audience, _, _ := strings.Cut(u.URL, "?")
+	return Recipient{audience, u.Assertion}
+}
+
+// findRecipient returns the server with that audience, if it may learn who calls u. The answer comes from the replicated state alone, so
+// that no edge can choose an audience or claims.
+func findRecipient(u *raftfsm.Upstream, audience string) (Recipient, bool) {
+	r := RecipientOf(u)
+	return r, r.Claims.Enabled && r.Audience == audience
+}
+
+// Call describes a caller's request to an upstream, so that a voter can authenticate and authorize it again.
+type Call struct {
+	Upstream string `json:"upstream"`
+	Toolset  string `json:"toolset,omitempty"`
+	// Header has the caller's Authorization header, and the headers that policies can read.
+	Header     http.Header `json:"header,omitempty"`
+	Era        string      `json:"era,omitempty"`
+	RemoteAddr string      `json:"remoteAddr,omitempty"`
+	// Admin is set if an administrator or a health check lists the upstream's tools.
+	Admin bool `json:"admin,omitempty"`
+}
+
+// Request asks a voter for an assertion.
+type Request struct {
+	Call     Call   `json:"call"`
+	Audience string `json:"audience"`
+	// Index is the Raft index of the asking node's state.
+	Index uint64 `json:"index"`
+}
+
+// Response carries an assertion from a voter.
+type Response struct {
+	JWT string `json:"jwt"`
+}
+
+// Issuer signs assertions on a voter.
+type Issuer struct {
+	Keys *Keys
+	// CheckFresh fails unless the node's state is within --max-staleness. No allowance applies.
+	CheckFresh   func() error
+	Authenticate func(ctx context.Context, h http.Header, path string) (identity.Caller, error)
+	// MayUse reports whether the token, the policies and emergency stops let the caller use anything of the upstream.
+	MayUse func(identity.Caller, *raftfsm.Upstream, Call) bool
+}
+
+// claims are the claims of an assertion.
+type claims struct {
+	jwt.Claims
+	Actor  *actor   `json:"act,omitempty"`
+	Email  string   `json:"email,omitempty"`
+	Groups []string `json:"groups,omitzero"` // absent if they are unknown, and empty if the user has none
+}
+
+// actor is the act claim (RFC 8693 section 4.1). A nested actor has delegated to the outer one.
+type actor struct {
+	Subject string `json:"sub"`
+	Actor   *actor `json:"act,omitempty"`
+}
+
+func claimsOf(caller identity.Caller, wanted raftfsm.Assertion) claims {
+	c := claims{Claims: jwt.Claims{Subject: caller.Agent.Name}}
+	for _, name := range slices.Backward(caller.Act) {
+		c.Actor = &actor{name, c.Actor}
+	}
+	if c.Actor == nil {
+		c.Actor = &actor{Subject: caller.Agent.Name}
+	}
+	if caller.User == nil {
+		return c
+	}
+	c.Subject = caller.User.ID
+	if wanted.Email {
+		c.Email = caller.User.Email
+	}
+	if wanted.Groups && caller.GroupsUnknown == "" {
+		c.Groups = append([]string{}, caller.Groups...)
+	}
+	return c
+}
+
+// Issue answers a Request of the node from. A refusal wraps cluster.ErrRefused.
+func (i *Issuer) Issue(ctx context.Context, from cluster.Peer, r Request) (Response, error) {
+	if i.Keys.Store.Read().Index() < r.Index { // the token, or the policy that permits the call, may be new
+		if err := i.Keys.CatchUp(ctx); err != nil {
+			return Response{}, fmt.Errorf("%w: %w", cluster.ErrStale, err)
+		}
+	}
+	if err := i.CheckFresh(); err != nil {
+		return Response{}, err
+	}
+	c, err := i.authorize(ctx, from, r)
+	if errors.Is(err, identity.ErrUnavailable) {
+		return Response{}, err
+	} else if err != nil {
+		return Response{}, fmt.Errorf("%w: %w", cluster.ErrRefused, err)
+	}
+	token, err := i.Keys.sign(ctx, r.Audience, c)
+	return Response{token.ExposeString()}, err
+}
+
+func (i *Issuer) authorize(ctx context.Context, from cluster.Peer, r Request) (claims, error) {
+	view, call := i.Keys.Store.Read(), r.Call
+	u, ok := view.Upstream(call.Upstream)
+	if !ok {
+		return claims{}, fmt.Errorf("upstream %s no longer exists", call.Upstream)
+	}
+	recipient, ok := findRecipient(u, r.Audience)
+	if !ok {
+		return claims{}, fmt.Errorf("the configuration of upstream %s has no assertion for this audience", u.Name)
+	}
+	if _, isStopped := view.Stopped(u.Name); isStopped {
+		return claims{}, fmt.Errorf("an operator has stopped the use of upstream %s", u.Name)
+	}
+	if node, ok := view.Node(from.ID); !from.IsVoter() && (!ok || call.Admin || !keyrings.MayOpen(u.Regions, node.Region)) {
+		return claims{}, fmt.Errorf("edge %s may not make this request to upstream %s", from.ID, u.Name)
+	}
+	if call.Admin {
+		return claims{Claims: jwt.Claims{Subject: adminSubject}}, nil
+	}
+	path := "/mcp/" + u.Name
+	if set, ok := view.Toolset(call.Toolset); ok && toolset.Covers(set, u) {
+		path = "/mcp/sets/" + set.Name
+	}
+	caller, err := i.Authenticate(ctx, call.Header, path)
+	if err != nil {
+		return claims{}, err
+	}
+	if caller.Paused || !i.MayUse(caller, u, call) {
+		return claims{}, fmt.Errorf("%s may not use upstream %s", caller.Agent.Name, u.Name)
+	}
+	return claimsOf(caller, recipient.Claims), nil
+}
+
+// sign completes the claims and signs them.
+func (k *Keys) sign(ctx context.Context, audience string, c claims) (crypto.Secret, error) {
+	if c.Issuer = k.Store.Read().AssertionIssuer(); c.Issuer == "" {
+		return crypto.Secret{}, ErrNoIssuer
+	}
+	signer, err := k.signer(ctx)
+	if err != nil {
+		return crypto.Secret{}, err
+	}
+	now := time.Now()
+	c.Audience, c.ID = jwt.Audience{audience}, rand.Text()
+	c.IssuedAt, c.Expiry = jwt.NewNumericDate(now), jwt.NewNumericDate(now.Add(lifetime))
+	payload, err := json.Marshal(c)
+	if err != nil {
+		return crypto.Secret{}, err
+	}
+	signed, err := signer.Sign(payload)
+	if err != nil {
+		return crypto.Secret{}, fmt.Errorf("sign an assertion: %w", err)
+	}
+	text, err := signed.CompactSerialize()
+	return crypto.SecretString(text), err
+}
+
+// AssertUpstream returns an assertion whose subject is an upstream instead of a caller. The leader presents it to a cloud's token service.
+func (k *Keys) AssertUpstream(ctx context.Context, upstream, audience string) (crypto.Secret, error) {
+	return k.sign(ctx, audience, claims{Claims: jwt.Claims{Subject: upstreamSubject + upstream}})
+}

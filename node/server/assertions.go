@@ -1,0 +1,18 @@
+package server
+
+import (
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
+	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+)
+
+// newAssertions lets other nodes ask this one for identity assertions, and returns the cache through which this node asks a voter.
+func newAssertions(c *cluster.Node, keys *assertion.Keys, auth *identity.Authenticator, policies *policy.Engine) *assertion.Cache {
+	issuer := &assertion.Issuer{
+		Keys: keys, CheckFresh: c.Freshness().Check, Authenticate: auth.Authenticate,
+		MayUse: (&permit.Policies{State: c, Decider: policies}).MayUseInCall,
+	}
+	return assertion.NewCache(c, cluster.AskVoter(c, assertion.PathIssue, issuer.Issue))
+}
