@@ -191,6 +191,25 @@ func TestOnBehalfGrantsExchangeTheUsersSignInTokens(t *testing.T) {
 				},
 			},
 		},
+		"Databricks, without a client": {
+			raftfsm.GrantTokenExchange, func(u *raftfsm.Upstream) {
+				u.ClientID, u.ClientAuth, u.SubjectTokenType, u.OmitResource, u.Scopes = "", raftfsm.ClientAuthNone, "jwt", true, []string{"all-apis"}
+				u.TokenParams = map[string]string{"requested_token_type": ""}
+			},
+			[]string{"/as "},
+			[]map[string]string{{"grant_type": exchange, "subject_token": "ann's", "subject_token_type": urn + "jwt", "scope": "all-apis"}},
+		},
+		"Dex, with a public client": {
+			raftfsm.GrantTokenExchange, func(u *raftfsm.Upstream) {
+				u.ClientAuth, u.SubjectToken, u.SubjectTokenType, u.OmitResource = raftfsm.ClientAuthNone, "id_token", idType, true
+				u.TokenParams = map[string]string{"connector_id": "corp", "requested_token_type": idType}
+			},
+			[]string{"/as "},
+			[]map[string]string{{
+				"grant_type": exchange, "subject_token": id.ExposeString(), "subject_token_type": idType, "requested_token_type": idType,
+				"scope": "read write", "connector_id": "corp", "client_id": "at as",
+			}},
+		},
 		"Entra": {
 			raftfsm.GrantJWTBearerOBO, nil,
 			[]string{"/as at+as"},

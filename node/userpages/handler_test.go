@@ -119,6 +119,20 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	}
 }
 
+func TestUserEntersSeveralKeys(t *testing.T) {
+	f := newFixture(t)
+	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
+		Name: "keys", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Key", Headers: []string{"X-App"}, EachUser: true,
+	}})
+	page := f.browser.get(f.gateway.URL + "/connect/keys")
+	page.wants(t, http.StatusOK, "Your value for X-Key", "Your value for X-App")
+	done := f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value:X-App": {"app"}, "value:X-Key": {"key"}})
+	done.wants(t, http.StatusOK, "keys is connected")
+	if want := []string{"corp#alice keys key", "corp#alice keys app"}; !slices.Equal(f.connections.entered, want) {
+		t.Errorf("entered %q, want %q", f.connections.entered, want)
+	}
+}
+
 func TestInvalidConnectLinksAreRefused(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Ended"}})

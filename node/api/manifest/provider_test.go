@@ -62,7 +62,7 @@ func TestInvalidIdentityProvidersAreRefused(t *testing.T) {
 			func(s *IdentityProviderSpec) { s.ClientSecret, s.ClientAuth = Secret{}, raftfsm.ClientSecretPost }, "spec.clientSecret: is missing",
 		},
 		"key": {
-			func(s *IdentityProviderSpec) { s.ClientAuth = raftfsm.PrivateKeyJWT }, `spec.privateKey: is missing`,
+			func(s *IdentityProviderSpec) { s.ClientAuth, s.ClientSecret = raftfsm.PrivateKeyJWT, Secret{} }, `spec.privateKey: is missing`,
 		},
 		"large secret":       {func(s *IdentityProviderSpec) { s.ClientSecret = secret(strings.Repeat("x", 65<<10)) }, "larger than 64 KiB"},
 		"empty audience":     {func(s *IdentityProviderSpec) { s.Audiences = []string{"a", ""} }, "spec.audiences.1: "},

@@ -62,7 +62,8 @@ func TestInvalidAuthorizationCodeSpecsAreRefused(t *testing.T) {
 			c.ClientSecret, c.ClientAuth = Secret{}, raftfsm.ClientSecretBasic
 		}, "spec.credential.clientSecret: is missing"},
 		"key by name": {
-			func(u *Upstream) { registered(u).ClientAuth = raftfsm.PrivateKeyJWT }, "spec.credential.privateKey: is missing",
+			func(u *Upstream) { c := registered(u); c.ClientAuth, c.ClientSecret = raftfsm.PrivateKeyJWT, Secret{} },
+			"spec.credential.privateKey: is missing",
 		},
 		"key id":            {func(u *Upstream) { code(u).KeyID = "k" }, "belong to clientAuth: private_key_jwt"},
 		"client id":         {func(u *Upstream) { registered(u).ClientID = "a\nb" }, "spec.credential.clientID: must consist of printable"},

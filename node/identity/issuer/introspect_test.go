@@ -1,15 +1,39 @@
 package issuer
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
 	"testing"
 
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+func TestIntrospectWithAPrivateKey(t *testing.T) {
+	f, key := newFixture(t), oauthtest.NewKey()
+	der, _ := x509.MarshalPKCS8PrivateKey(key) // cannot fail for a P-256 key
+	private := crypto.NewSecret(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	for audience, forIssuer := range map[string]bool{f.provider.Issuer(): true, f.provider.Issuer() + "/introspect": false} {
+		f.provider.Put("/introspect", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var claims jwt.Claims
+			token, err := jwt.ParseSigned(r.PostFormValue("client_assertion"), []jose.SignatureAlgorithm{jose.ES256})
+			valid := err == nil && token.Headers[0].KeyID == "k" && token.Claims(key.Public(), &claims) == nil &&
+				claims.Validate(jwt.Expected{Subject: oauthtest.ClientID, AnyAudience: jwt.Audience{audience}}) == nil
+			_, _ = fmt.Fprintf(w, `{"active":%t}`, valid && !r.PostForm.Has("client_secret") && r.Header.Get("Authorization") == "")
+		}))
+		f.record.ClientAuth, f.record.ClientKey = raftfsm.PrivateKeyJWT, &raftfsm.ClientKey{ID: "k", ForIssuer: forIssuer}
+		if active, err := f.Introspect(t.Context(), f.record, private, "token"); !active {
+			t.Errorf("got an inactive token (err %v), want the provider to accept an assertion for %s", err, audience)
+		}
+	}
+}
 
 func TestIntrospectAuthenticatesAndReadsActive(t *testing.T) {
 	const secret = "a secret / that has to be escaped"

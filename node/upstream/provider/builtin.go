@@ -317,8 +317,11 @@ func services() []entry {
 			ClientAuth:           []raftfsm.ClientAuth{basic, post},
 		}},
 		{urlPattern{hosts: []string{".snowflakecomputing.com"}}, Profile{
-			Name:                 "snowflake",
-			Sources:              []string{"https://docs.snowflake.com/en/user-guide/single-use-refresh-tokens"},
+			Name: "snowflake",
+			Sources: []string{
+				"https://docs.snowflake.com/en/user-guide/single-use-refresh-tokens", "https://docs.snowflake.com/en/user-guide/oauth-custom",
+			},
+			PlainBasic:           true,
 			Reuse:                Reuse{Rule: Strict},
 			ReuseSetting:         "OAUTH_SINGLE_USE_REFRESH_TOKENS_REQUIRED of the integration: non-rotating if it is off (the default)",
 			KeepsOldRefreshToken: true,

@@ -39,6 +39,8 @@ type Profile struct {
 	ClientAuth []raftfsm.ClientAuth
 	// SecretAsUser is set if HTTP Basic authentication carries the client secret as the user name, with an empty password.
 	SecretAsUser bool
+	// PlainBasic is set if HTTP Basic authentication carries the client id and secret without the form encoding of RFC 6749 section 2.3.1.
+	PlainBasic bool
 	// EndpointAudience is set if the audience of client assertions must be the token endpoint instead of the issuer.
 	EndpointAudience bool
 	// JSONRequest is set if the token endpoint expects a JSON body instead of a form.

@@ -80,6 +80,9 @@ func setIfAny(form url.Values, name, value string) {
 // basic encodes the credentials for HTTP Basic authentication. Both parts are form-encoded first (RFC 6749 section 2.3.1).
 func (r Request) basic() string {
 	user, password := url.QueryEscape(r.Auth.ClientID), url.QueryEscape(r.Auth.Secret.ExposeString())
+	if r.Profile.PlainBasic {
+		user, password = r.Auth.ClientID, r.Auth.Secret.ExposeString()
+	}
 	if r.Profile.SecretAsUser {
 		user, password = password, ""
 	}

@@ -1,0 +1,179 @@
+//go:build interop
+
+package interop
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/sallyport-gateway/sallyport/internal/testnode"
+)
+
+// nginxMutualTLS takes the address, the certificate and key, the clients' CA, and the MCP server, which gets the client's name as its key.
+const nginxMutualTLS = `
+server {
+    listen %s ssl;
+    ssl_certificate %s; ssl_certificate_key %s;
+    ssl_client_certificate %s; ssl_verify_client on;
+    location / { proxy_pass %s; proxy_set_header X-Api-Key $ssl_client_s_dn; proxy_buffering off; }
+}`
+
+// withClientCert takes a name, the address, and the files of the CA, the certificate and the key.
+const withClientCert = `
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: %s}
+spec:
+  url: https://%s/mcp
+  caCert: {valueFrom: {file: %s}}
+  clientCert: {valueFrom: {file: %s}}
+  clientKey: {valueFrom: {file: %s}}
+---
+apiVersion: sallyport/v1
+kind: Policy
+metadata: {name: all}
+spec: {cedar: "permit (principal, action, resource);"}
+`
+
+func TestClientCertificatesAtNginx(t *testing.T) {
+	t.Parallel()
+	echo, address, ca := startEcho(t), testnode.FreeAddr(), newCertificate(t, "ca", nil)
+	own := newCertificate(t, "localhost", ca)
+	server := fmt.Sprintf(nginxMutualTLS, address, own.certFile, own.keyFile, ca.certFile, echo)
+	startService(t, "nginx", address, "-e", "stderr", "-c", writeTemp(t, "nginx.conf", fmt.Sprintf(nginxFrame, t.TempDir(), server)))
+	n := startNode(t, echo)
+	apply := func(upstream string, c *certificate) {
+		n.apply(t, fmt.Sprintf(withClientCert, upstream, address, ca.certFile, c.certFile, c.keyFile))
+	}
+	wantClient := func(upstream, name string) {
+		t.Helper()
+		if got, err := n.ask(t.Context(), modern, upstream, n.token, "key"); got != digest("CN="+name) {
+			t.Fatalf("a call to %s got %q, %v; want nginx to see the certificate of %s", upstream, got, err, name)
+		}
+	}
+	wantRefusal := func(upstream, text string) {
+		t.Helper()
+		if _, err := n.ask(t.Context(), modern, upstream, n.token, "key"); err == nil || !strings.Contains(err.Error(), text) {
+			t.Errorf("a call to %s got %v, want an error with %q", upstream, err, text)
+		}
+	}
+	sales := newCertificate(t, "sales", ca)
+	apply("crm", sales)
+	apply("hr", newCertificate(t, "personnel", ca))
+	apply("stranger", newCertificate(t, "stranger", nil))
+	wantClient("crm", "sales")
+	wantClient("hr", "personnel")
+	wantRefusal("stranger", "400")
+	if got := n.sallyport(t, "describe", "upstream", "crm"); !strings.Contains(got, sales.NotAfter.UTC().Format(time.RFC3339)) {
+		t.Errorf("describe printed %s, want the certificate's expiry", got)
+	}
+	if got := n.sallyport(t, "audit", "search", "--item", "key", "-o", "json"); !strings.Contains(got, "crm:tls") {
+		t.Errorf("the audit log has %s, want the credential crm:tls", got)
+	}
+
+	// The key survives an export, a rotation of the sealing keys and a restore. A new certificate gets new connections, which need the key.
+	exported := n.sallyport(t, "get", "upstream", "crm", "-o", "yaml")
+	n.apply(t, exported)
+	if shown := exported + n.sallyport(t, "history", "-o", "json"); strings.Contains(shown, "PRIVATE KEY") {
+		t.Errorf("the key is revealed: %s", shown)
+	}
+	apply("crm", newCertificate(t, "renewed", ca))
+	n.sallyport(t, "keys", "rotate", "data/default")
+	n.await(t, "the end of the rotation", func() error {
+		var status struct{ Items []struct{ Keys []struct{} } }
+		err := json.Unmarshal([]byte(n.sallyport(t, "keys", "status", "-o", "json")), &status)
+		for _, keyring := range status.Items {
+			if len(keyring.Keys) > 1 {
+				return errors.New("a keyring still has its old key")
+			}
+		}
+		return err
+	})
+	archive := filepath.Join(t.TempDir(), "backup")
+	n.sallyport(t, "backup", "save", archive)
+	n.sallyport(t, "delete", "upstream", "crm")
+	n.sallyport(t, "backup", "restore", archive, "--yes", "--keep-tokens")
+	wantClient("crm", "renewed")
+
+	n.sallyport(t, "revoke", "credential", "crm:tls")
+	wantRefusal("crm", "crm:tls was revoked")
+	wantClient("hr", "personnel")
+}
+
+// byHand takes the upstream's URL, the issuer and the key's file.
+const byHand = `
+---
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: files}
+spec:
+  url: %q
+  credential:
+    grant: authorization_code
+    issuer: %[2]s
+    authorizeURL: %[2]s/auth
+    tokenURL: %[2]s/token
+    revocationURL: %[2]s/token/revocation
+    clientID: files
+    privateKey: {valueFrom: {file: %[3]s}}
+    scopes: [files.read]
+---
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: exchanged}
+spec:
+  url: %[1]q
+  credential: {grant: token_exchange, issuer: %[2]q, clientID: sallyport, privateKey: {valueFrom: {file: %[3]q}}, scopes: [files.read]}
+`
+
+// oidc-provider accepts the gateway's assertions for a sign-in and a connected account, and for the refresh and revocation of their tokens.
+func TestPrivateKeyJWTAtAnIdentityProviderAndForCodes(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
+	defer cancel()
+	n, address, key := startNode(t, startEcho(t)), testnode.FreeAddr(), newCertificate(t, "client", nil)
+	files := startResourceServer(t, "http://"+address, "files.read")
+	client := func(id string) map[string]any {
+		return map[string]any{
+			"client_id": id, "token_endpoint_auth_method": "private_key_jwt", "redirect_uris": []string{n.url + "/callback"},
+			"grant_types": []string{"authorization_code", "refresh_token", "urn:ietf:params:oauth:grant-type:token-exchange"},
+			"jwks":        jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.key.Public()}}},
+		}
+	}
+	idp := startProvider(t, address, nil, provided{
+		Clients:   []map[string]any{client("sallyport"), client("files")},
+		Resources: map[string]map[string]any{files.url: {"scope": "files.read", "audience": files.url, "accessTokenFormat": "jwt"}},
+	})
+	documents := fmt.Sprintf(people, n.url, idp.issuer, "") + fmt.Sprintf(byHand, files.url, idp.issuer, key.keyFile)
+	n.apply(t, strings.Replace(documents, `clientSecret: ""`, "privateKey: {valueFrom: {file: "+key.keyFile+"}}", 1))
+	token := strings.TrimSpace(n.sallyport(t, "token", "issue", "--agent", "Assistant", "--user", "corp#alice"))
+
+	b := newBrowser(t, n, n.url)
+	page, err := b.login(ctx, n.wantsUser(ctx, t, "files", token), "alice")
+	if err == nil {
+		page, err = b.consent(ctx, page)
+	}
+	if err == nil {
+		page, err = b.agree(ctx, page, "alice")
+	}
+	if err != nil || page.connected() != nil {
+		t.Fatalf("connecting got %v, %v; want an account. The provider refused %+v", page, err, idp.events("refused"))
+	}
+	n.sallyport(t, "credential", "refresh", "files:user/corp#alice")
+	n.sallyport(t, "credential", "refresh", "@corp:user/corp#alice")
+	for _, upstream := range []string{"files", "exchanged"} {
+		if got, err := n.ask(ctx, modern, upstream, token, "whoami"); got != "alice" {
+			t.Errorf("a call to %s got %q, %v; want alice", upstream, got, err)
+		}
+	}
+	n.sallyport(t, "credential", "delete", "files:user/corp#alice", "--now")
+	idp.tells(t, "revoked", 1, func(e event) bool { return e.Client == "files" })
+}
