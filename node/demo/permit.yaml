@@ -4,6 +4,6 @@ kind: Policy
 metadata: {name: finance-writes}
 spec:
   cedar: |
-    permit (principal in Role::"finance",
+    permit (principal == Agent::"FinanceAgent",
             action == Action::"tools/call",
             resource == Tool::"accounting/write_transaction");

@@ -407,15 +407,11 @@ func (c *compiled) unmet(r Request, who principal, concerned sources) (ids, dema
 	return ids, demands
 }
 
-// suggest returns the Cedar text of a narrow permit that would allow the request.
+// suggest returns the Cedar text of the narrowest permit for the request: one principal, one action and one item. A role would permit its
+// other members too.
 func suggest(r Request, who principal) string {
-	scope := "== " + string(who.uid.MarshalCedar())
-	if who.uid.Type == typeAgent && len(r.Roles) > 0 {
-		scope = "in " + cedarUID(typeRole, r.Roles[0])
-	}
-	return fmt.Sprintf(
-		"permit (principal %s, action == %s, resource == %s);", scope, cedarUID(typeAction, r.Action), resourceUID(r).MarshalCedar(),
-	)
+	return fmt.Sprintf("permit (principal == %s, action == %s, resource == %s);",
+		who.uid.MarshalCedar(), cedarUID(typeAction, r.Action), resourceUID(r).MarshalCedar())
 }
 
 func cedarUID(t types.EntityType, id string) string {

@@ -209,7 +209,7 @@ func TestPolicyChangesApplyToTheNextCall(t *testing.T) {
 	}
 	f.apply(&raftfsm.DeletePolicy{Name: "all"})
 	resp, body := f.do(rt, f.modern("u", "1", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1001, `permit (principal in Role::"r", action == Action::"tools/call", resource == Tool::"u/t");`)
+	want(t, resp, body, http.StatusOK, 1001, `permit (principal == Agent::"A", action == Action::"tools/call", resource == Tool::"u/t");`)
 }
 
 // Servers built on the official SDKs resolve "u://x/a/../b" to "u://x/b".
