@@ -32,6 +32,9 @@ func (a *api) registerAgentAdmission(routes huma.API) {
 func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
 	agent := manifest.AgentOf(r)
 	agent.Status.OwnerLeft = at(v.OwnerLeft(r))
+	if r.IsBlocked() {
+		agent.Status.Revoked = at(r.RevokedTime)
+	}
 	return agent
 }
 

@@ -2,35 +2,95 @@ package upstream
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"net/url"
+	"strings"
 
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// Preview is what an upstream reveals to a caller without a credential.
+// Preview is what an upstream reveals before it is applied.
 type Preview struct {
-	// Status is the HTTP status of its response to tools/list.
+	// Status is the HTTP status of its response to tools/list without a credential.
 	Status int
 	// Issuer is its authorization server. If it requires a credential and discovery failed, Problem has the error.
 	Issuer, Problem string
 	Scopes          []string
 	// Registers is set if the authorization server offers dynamic registration.
 	Registers bool
+	// Name is the name that the upstream reports for itself, if any.
+	Name string
+	// Tools is the first page of its tools, and MoreTools is set if there are others. ToolsProblem says why they could not be listed.
+	Tools        []PreviewedTool
+	MoreTools    bool
+	ToolsProblem string
 }
 
-// Preview runs discovery for an upstream that has not been applied yet, under the usual address restrictions. It stores nothing.
-func (m *Manager) Preview(ctx context.Context, u *raftfsm.Upstream) (p Preview, err error) {
-	if p.Status, _, err = m.probeWithoutToken(ctx, u); err != nil || p.Status != http.StatusUnauthorized {
+// PreviewCredential is a credential for one preview. Secret is the value of Header, or else the client secret of ClientID.
+type PreviewCredential struct {
+	Header, ClientID string
+	Secret           crypto.Secret
+	Scopes           []string
+}
+
+// Preview runs discovery for an upstream that has not been applied yet, under the usual address restrictions, and lists its tools. It
+// stores nothing. c may be zero.
+func (m *Manager) Preview(ctx context.Context, u *raftfsm.Upstream, c PreviewCredential) (p Preview, err error) {
+	if p.Status, _, err = m.probeWithoutToken(ctx, u); err != nil {
 		return p, err
 	}
 	o, err := m.authServerClients.of(m.store.Read(), u)
 	if err != nil {
 		return p, err
 	}
-	if found, err := m.findServer(ctx, o, u); err != nil {
-		p.Problem = err.Error()
-	} else {
-		p.Issuer, p.Scopes, p.Registers = found.server.Issuer, found.resource.ScopesSupported, found.server.RegistrationEndpoint != ""
+	if p.Status == http.StatusUnauthorized {
+		if found, err := m.findServer(ctx, o, u); err != nil {
+			p.Problem = err.Error()
+		} else {
+			p.Issuer, p.Scopes, p.Registers = found.server.Issuer, found.resource.ScopesSupported, found.server.RegistrationEndpoint != ""
+		}
+		if c.Secret.Empty() {
+			return p, nil
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	lister := previewLister{pool: m.pool, upstream: u}
+	if lister.credential, err = c.header(ctx, m, o, u); err == nil {
+		err = lister.list(ctx, &p)
+	}
+	if err != nil {
+		p.ToolsProblem = err.Error()
 	}
 	return p, nil
+}
+
+// header returns the header that carries the credential. For an OAuth client, it gets a token with the client credentials grant.
+func (c PreviewCredential) header(ctx context.Context, m *Manager, o *authServerClient, u *raftfsm.Upstream) (transport.Field, error) {
+	if c.ClientID == "" {
+		return transport.Field{Name: c.Header, Value: c.Secret.ExposeString()}, nil
+	}
+	at, err := m.tokenEndpoint(ctx, o, u)
+	if err != nil {
+		return transport.Field{}, err
+	}
+	req := tokenclient.Request{
+		Endpoint: at.url, Profile: profileOf(u, at.issuer, at.url), Form: url.Values{"grant_type": {"client_credentials"}},
+		Auth: tokenclient.ClientAuth{ClientID: c.ClientID, Secret: c.Secret},
+	}
+	if len(c.Scopes) > 0 {
+		req.Form.Set("scope", strings.Join(c.Scopes, " "))
+	}
+	if !req.Profile.OmitResource {
+		req.Form.Set("resource", at.resource)
+	}
+	got, err := o.ask(ctx, at.issuer, req)
+	if err != nil {
+		return transport.Field{}, fmt.Errorf("ask %s for a token: %w", at.url, err)
+	}
+	return transport.Field{Name: "Authorization", Value: "Bearer " + got.AccessToken.ExposeString()}, nil
 }

@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 
+	"github.com/go-json-experiment/json"
+
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // Overview returns the cluster's activity in the last hour, and its open problems.
@@ -13,9 +17,13 @@ func (c *Client) Overview(ctx context.Context) (api.Overview, error) {
 	return get[api.Overview](ctx, c, "/v1/overview", nil)
 }
 
-// Discover probes an MCP server's URL to find out which credential it needs.
+// Discover probes an MCP server's URL for its name, its tools and the credential that it needs.
 func (c *Client) Discover(ctx context.Context, r api.DiscoveryRequest) (api.Discovery, error) {
-	return post[api.Discovery](ctx, c, "/v1/discovery", r)
+	body, err := json.Marshal(r, manifest.RevealSecrets())
+	if err != nil {
+		return api.Discovery{}, fmt.Errorf("encode the request: %w", err)
+	}
+	return fetch[api.Discovery](ctx, c, request{method: http.MethodPost, path: "/v1/discovery", body: body})
 }
 
 // CheckRedaction tries a redaction on a sample.

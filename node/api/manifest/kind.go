@@ -138,6 +138,8 @@ const (
 type AgentStatus struct {
 	// OwnerLeft is the time at which the owner's access was revoked. It is omitted while the owner has access.
 	OwnerLeft time.Time `json:"ownerLeft,omitzero"`
+	// Revoked is the time of the agent's revocation. It is omitted once the agent is admitted again. Tokens issued later are valid.
+	Revoked time.Time `json:"revoked,omitzero"`
 }
 
 // Limits are rate and concurrency limits, enforced by each node. A zero value means unlimited.

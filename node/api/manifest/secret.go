@@ -95,17 +95,21 @@ func (s *Secret) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 
 // Reveal encodes r as JSON with its secrets in clear. Use it only for the body of the request that sends r to a node.
 func Reveal(r Resource) ([]byte, error) {
-	text := json.MarshalToFunc(func(out *jsontext.Encoder, s Secret) error {
-		if s.text.Empty() {
-			return errors.ErrUnsupported // fall back to MarshalJSON
-		}
-		return out.WriteToken(jsontext.String(s.text.ExposeString()))
-	})
-	body, err := json.Marshal(r, json.WithMarshalers(text))
+	body, err := json.Marshal(r, RevealSecrets())
 	if err != nil {
 		return nil, fmt.Errorf("write %s %s as JSON: %w", r.Head().Kind, r.Head().Metadata.Name, err)
 	}
 	return body, nil
+}
+
+// RevealSecrets is the JSON option that writes secrets in clear. Use it only for the body of a request to a node.
+func RevealSecrets() json.Options {
+	return json.WithMarshalers(json.MarshalToFunc(func(out *jsontext.Encoder, s Secret) error {
+		if s.text.Empty() {
+			return errors.ErrUnsupported // fall back to MarshalJSON
+		}
+		return out.WriteToken(jsontext.String(s.text.ExposeString()))
+	}))
 }
 
 // Text is a non-secret value, such as a certificate, that is either inline or given as {valueFrom: {file: PATH}}.
