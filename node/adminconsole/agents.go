@@ -1,12 +1,6 @@
 package adminconsole
 
 import (
-	"crypto/sha256"
-	"fmt"
-	"net/http"
-	"regexp"
-	"strings"
-
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -41,9 +35,6 @@ func agentPage(q *request) error {
 	}
 	d := data{"Agent": agent, "ETag": etag}
 	if d["Tokens"], err = q.api.TokenPage(q.ctx, client.TokenQuery{Agent: name}, q.page()); err != nil {
-		return err
-	}
-	if d["ToolNames"], err = q.toolNames(); err != nil {
 		return err
 	}
 	if d["YAML"], err = yamlOf(agent); err != nil {
@@ -88,25 +79,4 @@ func issueToken(q *request) error {
 	return q.render("issued", "Token for "+issued.Agent, data{
 		"Token": issued, "Endpoint": endpoint, "Clients": clients, "Command": "sallyport token issue --agent " + issued.Agent,
 	})
-}
-
-var notInName = regexp.MustCompile(`[^A-Za-z0-9]+`)
-
-// permit handles the form that allows an agent to use a tool. It creates a separate policy each time, so that it never overwrites one that
-// is managed in files.
-func permit(q *request) error {
-	agent, tool := q.Value("name"), q.Value("tool")
-	name := strings.Trim(notInName.ReplaceAllString(agent+"-"+tool, "-"), "-")
-	digest := sha256.Sum256([]byte(agent + " " + tool)) // the hash keeps policy names unique despite sanitizing and truncation
-	name = fmt.Sprintf("%.56s-%x", name, digest[:3])
-	spec := manifest.PolicySpec{Allow: []manifest.Rule{{Agents: []string{agent}, Tools: []string{tool}}}}
-	applied, err := q.api.Put(q.ctx, &manifest.Policy{Envelope: envelope(manifest.KindPolicy, name), Spec: spec},
-		client.PutOptions{Create: true})
-	if statusOf(err) == http.StatusPreconditionFailed {
-		return invalid("Policy %s for this tool exists already. Edit it under Policies.", name)
-	}
-	if err != nil {
-		return err
-	}
-	return q.done(q.agentLink(), fmt.Sprintf("Policy %s permits %s to call %s.", name, agent, tool), applied.Warnings...)
 }

@@ -13,6 +13,7 @@ import (
 	"unicode"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/textfile"
 	"github.com/sallyport-gateway/sallyport/node/yamltext"
 )
 
@@ -53,20 +54,32 @@ func relative(t time.Time) string {
 	return fmt.Sprintf("%d %s ago", count, word)
 }
 
-// breakable escapes a name, and lets a long one wrap after separators and between the words of CamelCase.
-func breakable(name string) template.HTML {
-	const fitsOnALine = 18
+// breakable escapes text. A name in it that may not fit on a phone's line can wrap after separators and between the words of CamelCase.
+func breakable(text string) template.HTML {
+	const fitsOnALine = 38
 	var out strings.Builder
-	var previous rune
-	for _, c := range name {
-		if len(name) > fitsOnALine && (strings.ContainsRune("/_.#@:", previous) || unicode.IsLower(previous) && unicode.IsUpper(c)) {
-			out.WriteString("<wbr>")
+	for name := range strings.SplitAfterSeq(text, " ") {
+		var previous rune
+		for _, c := range name {
+			if len(name) > fitsOnALine && (strings.ContainsRune("/_.#@", previous) || unicode.IsLower(previous) && unicode.IsUpper(c)) {
+				out.WriteString("<wbr>")
+			}
+			out.WriteString(template.HTMLEscapeString(string(c)))
+			previous = c
 		}
-		out.WriteString(template.HTMLEscapeString(string(c)))
-		previous = c
 	}
 	return template.HTML(out.String())
 }
+
+func truncate(text string, length int) string {
+	if len(text) <= length {
+		return text
+	}
+	return strings.ToValidUTF8(text[:length], "") + "…"
+}
+
+// summary shortens a description for a list, and reveals its invisible characters.
+func summary(description string) string { return textfile.Visible(truncate(description, 240)) }
 
 func number(n uint64) string {
 	if n < 1000 {

@@ -23,9 +23,8 @@ func TestRelativeTimes(t *testing.T) {
 
 func TestLongNamesBreakBetweenWords(t *testing.T) {
 	for name, want := range map[string]template.HTML{
-		"crm/<i>":                          "crm/&lt;i&gt;",
-		"accounting/write_<b>_transaction": "accounting/<wbr>write_<wbr>&lt;b&gt;_<wbr>transaction",
-		"AccountsReceivableReminderAgent":  "Accounts<wbr>Receivable<wbr>Reminder<wbr>Agent",
+		"accounting/<i> accounting/write_transaction": "accounting/&lt;i&gt; accounting/write_transaction",
+		"accounting/write_<b>_recurringTransaction":   "accounting/<wbr>write_<wbr>&lt;b&gt;_<wbr>recurring<wbr>Transaction",
 	} {
 		if got := breakable(name); got != want {
 			t.Errorf("breakable(%q) = %q, want %q", name, got, want)
@@ -33,8 +32,16 @@ func TestLongNamesBreakBetweenWords(t *testing.T) {
 	}
 }
 
-func TestTemplatesParse(t *testing.T) {
-	if parseTemplates()["overview"].Lookup("layout.html") == nil {
-		t.Error("the overview has no layout, want one from pages/shared")
+func TestSuggestedUpstreamNames(t *testing.T) {
+	for _, c := range []struct{ reported, address, want string }{
+		{"GitHub MCP Server", "https://api.example/mcp", "github"},
+		{"", "https://mcp.linear.app/mcp", "linear"},
+		{"mcp-server", "http://127.0.0.1:8080/crm/mcp", "crm"},
+		{"", "http://localhost:3001/mcp", ""},
+		{"7 <Very> long name of an old wiki system", "", "very-long-name-of-an-old-wiki-s"},
+	} {
+		if got := suggestName(c.reported, c.address); got != c.want {
+			t.Errorf("suggestName(%q, %q) = %q, want %q", c.reported, c.address, got, c.want)
+		}
 	}
 }

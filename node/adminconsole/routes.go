@@ -47,7 +47,8 @@ func routes() map[string]route {
 		"GET agents/show":    {handle: agentPage},
 		"POST agents/roles":  {handle: setRoles, again: agentPage, operation: "putAgent"},
 		"POST agents/token":  {handle: issueToken, again: agentPage, operation: "issueToken"},
-		"POST agents/permit": {handle: permit, again: agentPage, operation: "putPolicy"},
+		"GET agents/permit":  {handle: permitPage},
+		"POST agents/permit": {handle: permit, again: permitPage, operation: "putPolicy"},
 
 		"GET upstreams":           {handle: upstreamsPage},
 		"POST upstreams/discover": {handle: discover, again: upstreamsPage, operation: "discover"},
@@ -68,6 +69,7 @@ func routes() map[string]route {
 		"GET policies":  {handle: policiesPage},
 		"POST policies": {handle: checkPolicy, again: policiesPage, operation: "checkPolicy", harmless: true},
 		"GET try":       {handle: tryPage},
+		"POST try/json": {handle: editAsJSON, harmless: true},
 		"POST try":      {handle: tryCall, again: tryPage, operation: "issueToken"},
 
 		"GET nodes":           {handle: nodesPage},

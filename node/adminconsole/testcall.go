@@ -1,9 +1,14 @@
 package adminconsole
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"net/http"
+	"strings"
 	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
@@ -15,19 +20,85 @@ import (
 // tryTime is the timeout of a test call, and the lifetime of its token in case revoking that fails.
 const tryTime = time.Minute
 
-func tryPage(q *request) error { return showTry(q, data{}) }
+// callForm is the form for a call of one tool.
+type callForm struct {
+	tool *api.Tool // nil if the gateway has not seen the tool
+	// fields is nil if a form cannot express the tool's schema.
+	fields *argument
+	// isJSON is set if the arguments are entered as JSON instead of in fields.
+	isJSON bool
+}
 
-func showTry(q *request, d data) error {
-	if err := q.suggestCalls(d); err != nil && d["Tried"] == nil { // always show the result of a call that has run
+// readCallForm builds the form from the tool's stored schema, and fills it with the submitted values.
+func readCallForm(q *request) (f callForm, err error) {
+	upstream, name, err := q.tool()
+	if err != nil {
+		return f, err
+	}
+	list, err := q.api.ToolPage(q.ctx, client.ToolQuery{Upstream: upstream, Schemas: true}, client.Page{Limit: 1, Search: q.Value("tool")})
+	if len(list.Items) == 1 && list.Items[0].Name == name {
+		f.tool, f.fields = list.Items[0], newArgumentForm(list.Items[0].InputSchema)
+	}
+	if f.isJSON = f.fields == nil || q.r.Form.Has("arguments"); !f.isJSON && q.r.Method == http.MethodPost {
+		f.fields.fill(q.r.Form)
+	}
+	return f, err
+}
+
+// arguments returns the entered arguments. If some fields are invalid, it returns the others with the error.
+func (f callForm) arguments(q *request) (jsontext.Value, error) {
+	if f.isJSON {
+		return q.arguments()
+	}
+	v, problems := f.fields.encode("")
+	if len(problems) > 0 {
+		return v, invalid("%s", strings.Join(problems, "\n"))
+	}
+	return v, nil
+}
+
+func (f callForm) show(q *request, d data) (err error) {
+	if d["AgentNames"], err = q.names(manifest.KindAgent); err != nil && d["Tried"] == nil { // always show the result of a call that has run
 		return err
 	}
-	if upstream, name, err := q.tool(); err == nil {
-		list, _ := q.api.ToolPage(q.ctx, client.ToolQuery{Upstream: upstream, Schemas: true}, client.Page{Limit: 1, Search: q.Value("tool")})
-		if len(list.Items) == 1 && list.Items[0].Name == name { // the schema is optional, so errors are ignored
-			d["Schema"] = list.Items[0].InputSchema
-		}
+	arguments, _ := f.arguments(q) // the equivalent command shows what is valid so far
+	d["Tool"], d["HasForm"], d["Arguments"] = f.tool, f.fields != nil, cmp.Or(string(arguments), "{}")
+	if !f.isJSON {
+		d["Form"] = f.fields
 	}
 	return q.render("try", "Try a call", d)
+}
+
+// tryPage shows the form for a tool, or the list of tools if none is chosen.
+func tryPage(q *request) error {
+	if q.Value("tool") != "" {
+		f, err := readCallForm(q)
+		if err == nil {
+			return f.show(q, data{})
+		}
+		q.report(err)
+	}
+	tools, err := q.api.ToolPage(q.ctx, client.ToolQuery{Schemas: true}, q.page())
+	if err != nil {
+		return err
+	}
+	return q.render("choose_tool", "Try a call", data{"Tools": tools})
+}
+
+// editAsJSON shows the entered arguments as JSON, in which anything can be written.
+func editAsJSON(q *request) error {
+	f, err := readCallForm(q)
+	if err != nil {
+		return err
+	}
+	arguments, _ := f.arguments(q) // the user completes them in the JSON
+	text, err := indented(json.RawMessage(arguments))
+	if err != nil {
+		return err
+	}
+	q.r.Form.Set("arguments", text)
+	f.isJSON = true
+	return f.show(q, data{})
 }
 
 // tryCall issues a real token, calls the tool with it, and revokes it. It thus grants nothing that the user could not get with a token.
@@ -36,7 +107,11 @@ func tryCall(q *request) error {
 	if err != nil {
 		return err
 	}
-	arguments, err := q.arguments()
+	form, err := readCallForm(q)
+	if err != nil {
+		return err
+	}
+	arguments, err := form.arguments(q)
 	if err != nil {
 		return err
 	}
@@ -64,5 +139,5 @@ func tryCall(q *request) error {
 			Token: issued.ID, Kind: "use", Item: tool, Since: issued.Created.Add(-time.Hour),
 		})
 	}
-	return showTry(q, d)
+	return form.show(q, d)
 }

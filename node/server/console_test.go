@@ -84,6 +84,8 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 		{"agents", "name=B&roles=kept", http.StatusPreconditionFailed, `value="kept"`},
 		{"agents/roles", "name=B&roles=a,b", http.StatusOK, `value="a, b"`},
 		{"try", "agent=B&tool=crm/t", http.StatusOK, "Explain"},
+		{"agents/permit", "name=B&tool=crm/*", http.StatusUnprocessableEntity, "would also match other tools"},
+		{"agents/permit", "name=B&tool=crm/y&tool=crm/x&pattern=crm/get_*", http.StatusOK, "permits B to call crm/x, crm/y, crm/get_*."},
 		{"resources/roles/edit", role + "%0Awrong: 1", http.StatusUnprocessableEntity, `wrong: 1</code><p class="problem">`},
 		{"resources/roles/edit", role, http.StatusOK, "Role x is created"},
 		{"resources/roles/edit", role + `&name=x&etag="1"`, http.StatusPreconditionFailed, "changed meanwhile"},

@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
 import { chromium } from 'playwright-core';
 
-const { CHROMIUM, PROGRAM, DEMO_DIR, GATEWAY, PICTURES } = process.env;
+const { CHROMIUM, PROGRAM, DEMO_DIR, GATEWAY, PICTURES, SCREENSHOTS } = process.env;
 const demoFile = (name) => readFileSync(`${DEMO_DIR}/${name}`, 'utf8').trim();
 const desktop = { width: 1180, height: 740 };
 const phone = { width: 375, height: 740 };
@@ -61,14 +61,45 @@ async function download(name) {
   return readFileSync(await file.path());
 }
 
-// inspect checks the page with axe, and that it fits a phone.
-async function inspect() {
+// layoutFaults runs in the page. It names what scrolls sideways, and the words that are broken across lines although they fit on one.
+function layoutFaults() {
+  const faults = [document.documentElement, ...document.querySelectorAll('main *:not(input, select, textarea)')]
+    .filter((e) => e.scrollWidth > e.clientWidth + 1 && (!e.parentElement || getComputedStyle(e).overflowX === 'auto'))
+    .map((e) => `scrolls sideways: ${e.cloneNode().outerHTML} ${e.textContent.trim().slice(0, 40)}`);
+  const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT);
+  while (texts.nextNode()) {
+    for (const word of texts.currentNode.data.matchAll(/\b[a-z]{2,20}\b/gi)) {
+      const range = new Range();
+      range.setStart(texts.currentNode, word.index);
+      range.setEnd(texts.currentNode, word.index + word[0].length);
+      const lines = new Set([...range.getClientRects()].filter((box) => box.width > 0).map((box) => box.top));
+      if (lines.size > 1 && !texts.currentNode.parentElement.closest('pre')) faults.push(`broken word: ${word[0]}`);
+    }
+  }
+  return faults;
+}
+
+let inspected = 0;
+
+// checkLayout checks that the page fits a phone. With SCREENSHOTS it saves the page in both themes and at phone width.
+async function checkLayout() {
+  const file = `${SCREENSHOTS}/${String(++inspected).padStart(2, '0')}${new URL(page.url()).pathname.replaceAll('/', '-')}`;
+  for (const colorScheme of SCREENSHOTS ? ['light', 'dark'] : []) {
+    await page.emulateMedia({ colorScheme });
+    await page.screenshot({ path: `${file}.${colorScheme}.png`, fullPage: true });
+  }
   await page.setViewportSize(phone);
-  const found = await page.evaluate(`${readFileSync('node_modules/axe-core/axe.min.js', 'utf8')};
-    axe.run({ preload: false, resultTypes: ['violations'] }).then(({ violations }) =>
-      violations.map((v) => v.id + ' ' + v.nodes[0].html).concat(document.documentElement.scrollWidth > innerWidth ? ['too wide'] : []))`);
-  findings.push(...found.map((finding) => `${page.url()}: ${finding}`));
+  findings.push(...(await page.evaluate(layoutFaults)).map((fault) => `${page.url()}: ${fault}`));
+  if (SCREENSHOTS) await page.screenshot({ path: `${file}.phone.png`, fullPage: true });
   await page.setViewportSize(desktop);
+}
+
+// inspect checks the page's layout, and its accessibility with axe.
+async function inspect() {
+  await checkLayout();
+  const found = await page.evaluate(`${readFileSync('node_modules/axe-core/axe.min.js', 'utf8')};
+    axe.run({ preload: false, resultTypes: ['violations'] }).then(({ violations }) => violations.map((v) => v.id + ' ' + v.nodes[0].html))`);
+  findings.push(...found.map((finding) => `${page.url()}: ${finding}`));
 }
 
 async function picture(name, viewport = desktop) {
@@ -130,8 +161,13 @@ step('a newcomer adds an upstream, an agent and a permit', async () => {
   await submit({ 'URL of the MCP endpoint': await row('accounting').locator('code').innerText() }, 'Preview');
   await sees('Authorization server');
   await page.getByLabel('One OAuth client').check();
+  await page.getByLabel('Client id').fill('sallyport');
+  await page.getByLabel('Client secret').fill(demoFile('client.secret'));
+  await control('Preview its tools').press('Enter');
+  await sees('query_ledger', page.locator('#preview'));
+  assert.equal(await page.getByLabel('Name', { exact: true }).inputValue(), 'accounting');
   await inspect();
-  await submit({ Name: 'ledger', 'Client id': 'sallyport', 'Client secret': demoFile('client.secret') }, 'Add upstream');
+  await submit({ Name: 'ledger' }, 'Add upstream'); // the form has kept the secret
   await sees('Tools found');
   await press('Test');
   await sees('ledger/query_ledger');
@@ -139,7 +175,10 @@ step('a newcomer adds an upstream, an agent and a permit', async () => {
   await menu('Agents');
   await inspect();
   await submit({ Name: 'Newcomer' }, 'Create agent');
-  await submit({ Tool: 'ledger/query_ledger' }, 'Permit');
+  await press('Permit tools');
+  await page.getByLabel('ledger/query_ledger').check();
+  await inspect();
+  await submit({}, 'Permit');
   await sees('permits Newcomer');
   await press('Issue token');
   await sees(/^spt_/);
@@ -152,13 +191,20 @@ step('a newcomer adds an upstream, an agent and a permit', async () => {
 step('makes a call, and finds out why another is denied', async () => {
   await page.emulateMedia({ colorScheme: 'dark' }); // from here on axe checks the dark colours
   await press('Try a call');
-  await submit({ Tool: 'ledger/query_ledger', 'Arguments (JSON)': '{"account": "travel", "limit": 1}' }, 'Call');
+  await press('ledger/query_ledger');
+  await submit({ 'account string, required': 'travel', 'limit integer': '1' }, 'Call');
   await sees('structuredContent');
   await sees('allowed');
-  await submit({ Tool: 'ledger/write_transaction' }, 'Call');
+  await inspect();
+  await press('Choose another tool');
+  await press('ledger/write_transaction');
+  await submit({ 'amount integer, required': '-5' }, 'Edit as JSON');
+  assert.deepEqual(JSON.parse(await page.getByLabel('Arguments (JSON)').inputValue()), { amount: -5 });
+  await submit({}, 'Call');
   await inspect();
   await press('Explain');
   await sees('This policy would permit it');
+  await sees('principal == Agent::"Newcomer"');
   await inspect();
   await picture('denial');
   await press('Write this policy');
@@ -242,7 +288,27 @@ step('nodes, keys and backup', async () => {
   await inspect();
 });
 
+step('every page that a link leads to fits a phone', async () => {
+  await page.setViewportSize(phone);
+  await page.getByRole('button', { name: 'Menu' }).click();
+  await menu('Overview');
+  await page.setViewportSize(desktop);
+  const pages = new Map([['/console/find', '/console/find?q=a']]);
+  for (const address of pages.values()) { // also visits the entries that are added meanwhile
+    assert.ok((await page.goto(address)).ok(), address);
+    await checkLayout();
+    for (const href of await page.locator('a[href^="/console/"]').evaluateAll((links) => links.map((a) => a.href))) {
+      const { pathname } = new URL(href);
+      if (!pages.has(pathname) && !/\/(export|unused)$/.test(pathname)) pages.set(pathname, href);
+    }
+  }
+  assert.ok(pages.size > 30, `visited only ${[...pages.keys()]}`);
+  await page.goto('/console/agents');
+  await sees('revoked', row('Newcomer'));
+});
+
 step('each role sees what it may do, without script', async () => {
+  const mayPermit = () => press('Permit tools').then(() => control(/^Permit$/).isEnabled());
   const [owner, plain] = [page, await newPage({ javaScriptEnabled: false })];
   for (const [role, enabled] of Object.entries({ viewer: [false, false], operator: [true, false], security: [true, true] })) {
     page = owner;
@@ -253,7 +319,7 @@ step('each role sees what it may do, without script', async () => {
     page = plain;
     await page.goto('/console/agents/show?name=Newcomer');
     await submit({ 'Admin token': token }, 'Sign in');
-    assert.deepEqual([await control('Issue token').isEnabled(), await control('Permit').isEnabled()], enabled, role);
+    assert.deepEqual([await control('Issue token').isEnabled(), await mayPermit()], enabled, role);
     assert.equal((await page.goto('/console/audit')).ok(), role === 'security', role);
     await press('Sign out', page);
     await sees('You are signed out');

@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// TestConsoleInBrowser runs console.mjs in Chromium against the demo. With PICTURES=DIR it saves the pictures of the manual there.
+// TestConsoleInBrowser runs console.mjs in Chromium against the demo. With PICTURES=DIR it saves the pictures of the manual there,
+// and with SCREENSHOTS=DIR every page in both themes and at phone width.
 func TestConsoleInBrowser(t *testing.T) {
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {

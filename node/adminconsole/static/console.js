@@ -58,6 +58,26 @@ document.addEventListener('click', async ({ target }) => {
   setTimeout(() => { target.textContent = 'Copy'; }, every);
 });
 
+// A button with data-update replaces only that region, and fills empty inputs. The form thus keeps its secrets, which no page contains.
+document.addEventListener('submit', async (event) => {
+  const button = event.submitter;
+  const region = document.getElementById(button?.dataset.update);
+  if (!region) return;
+  event.preventDefault();
+  button.disabled = true;
+  try {
+    const response = await fetch(button.formAction, { method: 'POST', body: new URLSearchParams(new FormData(event.target)) });
+    if (response.redirected) return location.assign(response.url); // the session has ended
+    const next = new DOMParser().parseFromString(await response.text(), 'text/html');
+    region.replaceChildren(...next.getElementById(region.id)?.childNodes ?? next.querySelectorAll('[role=alert]'));
+    for (const input of event.target.querySelectorAll('input[id]')) input.value ||= next.getElementById(input.id)?.value ?? '';
+  } catch (error) {
+    region.textContent = `The request failed: ${error.message}`;
+  } finally {
+    button.disabled = false;
+  }
+});
+
 document.addEventListener('keydown', (event) => {
   if (event.key !== '/' || event.ctrlKey || event.metaKey || event.target.matches('input, textarea, select')) return;
   event.preventDefault();

@@ -1,0 +1,99 @@
+package adminconsole
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// discover probes a URL, and shows its name, its tools, the credential that it needs, and the form to add it as an upstream.
+func discover(q *request) error {
+	probe := api.DiscoveryRequest{URL: q.Value("url"), Insecure: q.Value("insecure") != ""}
+	switch q.Value("grant") {
+	case "static":
+		probe.Header, probe.Secret = q.Value("header"), q.secret("value")
+	case "client_credentials":
+		probe.ClientID, probe.Secret, probe.Scopes = q.Value("client"), q.secret("secret"), q.words("scopes")
+	}
+	if probe.Header+probe.ClientID == "" || !probe.Secret.Given() {
+		probe = api.DiscoveryRequest{URL: probe.URL, Insecure: probe.Insecure}
+	}
+	found, err := q.api.Discover(q.ctx, probe)
+	if err != nil {
+		return err
+	}
+	grant := "none"
+	if found.Issuer != "" {
+		grant = "authorization_code"
+	} else if found.Status == http.StatusUnauthorized || found.Status == http.StatusForbidden {
+		grant = "static"
+	}
+	return q.render("discovered", "Add an upstream", data{
+		"Found": found, "Grant": cmp.Or(q.Value("grant"), grant), "Name": suggestName(found.Name, probe.URL), "HasSecret": probe.Secret.Given(),
+	})
+}
+
+// suggestName derives an upstream's name from the one that it reports, or else from its URL. It returns "" if neither has a telling word.
+func suggestName(reported, address string) string {
+	const maxName = 31
+	candidates := []string{reported}
+	if u, err := url.Parse(address); err == nil {
+		labels := strings.Split(u.Hostname(), ".")
+		if _, err := netip.ParseAddr(u.Hostname()); err != nil {
+			candidates = append(candidates, labels[:max(1, len(labels)-1)]...)
+		}
+		candidates = append(candidates, strings.Split(u.Path, "/")...)
+	}
+	for _, candidate := range candidates {
+		words := slices.DeleteFunc(notInName.Split(strings.ToLower(candidate), -1), func(word string) bool {
+			return slices.Contains([]string{"", "mcp", "server", "servers", "api", "www", "sse", "v1", "localhost"}, word)
+		})
+		if name := strings.TrimLeft(strings.Join(words, "-"), "0123456789-"); name != "" {
+			return strings.TrimRight(name[:min(len(name), maxName)], "-")
+		}
+	}
+	return ""
+}
+
+func (q *request) secret(name string) manifest.Secret {
+	return manifest.NewSecret(crypto.SecretString(q.Value(name)))
+}
+
+func addUpstream(q *request) error {
+	u := &manifest.Upstream{Envelope: envelope(manifest.KindUpstream, q.Value("name")), Spec: manifest.UpstreamSpec{URL: q.Value("url")}}
+	u.Spec.Insecure = q.Value("insecure") != ""
+	c := &u.Spec.Credential
+	switch q.Value("grant") {
+	case "static":
+		c.Grant, c.Header = "static", manifest.StaticHeader{Name: q.Value("header"), Value: q.secret("value")}
+	case "client_credentials":
+		c.Grant = "client_credentials"
+	case "authorization_code":
+		c.Grant, u.Spec.UserData = "authorization_code", true
+	}
+	if c.Grant != "" && c.Grant != "static" {
+		c.ClientID, c.ClientSecret, c.Scopes = q.Value("client"), q.secret("secret"), q.words("scopes")
+	}
+	applied, err := q.api.Put(q.ctx, u, client.PutOptions{Create: true})
+	if err != nil {
+		return err
+	}
+	notice := "The upstream was added."
+	if u.Spec.UserData {
+		notice += " Users connect their accounts at " + q.PublicURL() + "/connect/" + u.Metadata.Name + "."
+	} else if tools, err := q.api.FetchTools(q.ctx, u.Metadata.Name); err != nil {
+		applied.Warnings = append(applied.Warnings, "the upstream did not list its tools: "+err.Error())
+	} else {
+		notice += fmt.Sprintf(" Tools found: %d. Next, open Agents and permit an agent to call one.", len(tools))
+	}
+	return q.done(link("upstreams/show", "name", u.Metadata.Name), notice, applied.Warnings...)
+}

@@ -1,0 +1,62 @@
+package adminconsole
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// permitPage lets the user choose among the known tools for an agent. No tool is chosen at first.
+func permitPage(q *request) error {
+	name := q.Value("name")
+	if _, _, err := q.api.Get(q.ctx, manifest.KindAgent, name); err != nil {
+		return err
+	}
+	tools, err := q.api.ToolPage(q.ctx, client.ToolQuery{Schemas: true}, q.page())
+	if err != nil {
+		return err
+	}
+	chosen := map[string]bool{}
+	for _, tool := range q.r.Form["tool"] {
+		chosen[tool] = true
+	}
+	q.Here = link("agents/permit", "name", name, "search", q.Value("search"), "after", q.Value("after"))
+	return q.render("permit", "Permit tools for "+name, data{"Tools": tools, "Chosen": chosen})
+}
+
+var notInName = regexp.MustCompile(`[^A-Za-z0-9]+`)
+
+// permit allows one agent to call the chosen tools. It creates a separate policy each time, so that it never overwrites one that is
+// managed in files.
+func permit(q *request) error {
+	agent, tools := q.Value("name"), slices.Sorted(slices.Values(q.r.Form["tool"]))
+	// An upstream chooses the names of its tools, and a rule would read a * in one as a pattern.
+	if i := slices.IndexFunc(tools, func(tool string) bool { return strings.Contains(tool, "*") }); i >= 0 {
+		return invalid("The name %q would also match other tools. Permit it with a Cedar policy instead.", tools[i])
+	}
+	if pattern := q.Value("pattern"); pattern != "" {
+		tools = append(tools, pattern)
+	}
+	if len(tools) == 0 {
+		return invalid("Choose at least one tool.")
+	}
+	name := strings.Trim(notInName.ReplaceAllString(agent+"-"+tools[0], "-"), "-")
+	digest := sha256.Sum256([]byte(agent + " " + strings.Join(tools, " "))) // keeps policy names unique despite sanitizing and truncation
+	name = fmt.Sprintf("%.56s-%x", name, digest[:3])
+	spec := manifest.PolicySpec{Allow: []manifest.Rule{{Agents: []string{agent}, Tools: tools}}}
+	applied, err := q.api.Put(q.ctx, &manifest.Policy{Envelope: envelope(manifest.KindPolicy, name), Spec: spec},
+		client.PutOptions{Create: true})
+	if statusOf(err) == http.StatusPreconditionFailed {
+		return invalid("Policy %s for these tools exists already. Edit it under Policies.", name)
+	}
+	if err != nil {
+		return err
+	}
+	return q.done(q.agentLink(), fmt.Sprintf("Policy %s permits %s to call %s.", name, agent, strings.Join(tools, ", ")), applied.Warnings...)
+}
