@@ -26,7 +26,8 @@ func (q *request) auditQuery() (query client.AuditQuery, command string, err err
 	}
 	query = client.AuditQuery{
 		Agent: take("agent"), User: take("user"), Upstream: take("upstream"), Item: take("item"), Decision: take("decision"),
-		Kind: take("kind"), ID: take("id"), Before: q.Value("after"), Limit: pageSize,
+		Kind: take("kind"), ID: take("id"), Approval: take("approval"), Only: take("only"), Node: take("node"),
+		Before: q.Value("after"), Limit: pageSize,
 	}
 	if query.Since, err = parseTime(take("since")); err == nil {
 		query.Until, err = parseTime(take("until"))
@@ -52,12 +53,12 @@ func parseTime(text string) (time.Time, error) {
 }
 
 func auditPage(q *request) error {
-	if !q.r.Form.Has("since") {
+	if !q.r.Form.Has("since") && q.Value("id")+q.Value("approval") == "" {
 		q.r.Form.Set("since", "24h")
 	}
 	var found api.AuditList
 	query, command, err := q.auditQuery()
-	if err == nil {
+	if query.Merge = true; err == nil {
 		found, err = q.api.SearchAudit(q.ctx, query)
 	}
 	if err != nil {
@@ -69,7 +70,8 @@ func auditPage(q *request) error {
 
 func recordLink(r api.AuditRecord) string { return link("audit/record", "id", r.ID, "node", r.Node) }
 
-// recordPage shows the audit records of one request and, for a denied call, how the current policies would decide it.
+// recordPage shows the audit records of one request. For a denied call it adds how the current policies would decide, and for a failed
+// call the upstream's health.
 func recordPage(q *request) error {
 	found, err := q.api.SearchAudit(q.ctx, client.AuditQuery{ID: q.Value("id"), Node: q.Value("node"), Limit: 10})
 	if err != nil {
@@ -78,8 +80,11 @@ func recordPage(q *request) error {
 	if len(found.Records) == 0 || q.Value("id") == "" {
 		return refuse(http.StatusNotFound, "No reachable node has a record with this id. Search the audit log instead.")
 	}
-	r := found.Records[0]
-	d := data{"Record": r, "Audit": found}
+	r := found.MergeCalls()[0]
+	d := data{"Record": r, "Audit": found, "Advice": nextStep(r)}
+	if r.Failed() {
+		d["Overview"], _ = q.api.Overview(q.ctx) // without it, the health is shown as unknown
+	}
 	if r.Decision == "denied" && r.Item != "" && slices.Contains([]string{"tools/call", "prompts/get", "resources/read"}, r.Method) {
 		question := api.PolicyRequest{
 			Agent: r.Agent, User: r.User, ActualGroups: true, Action: r.Method, Upstream: r.Upstream, Item: r.Item, Era: r.Era,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"html/template"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -88,32 +87,12 @@ func number(n uint64) string {
 	return fmt.Sprintf("%s,%03d", number(n/1000), n%1000)
 }
 
-func sum(values []uint64) (total uint64) {
-	for _, n := range values {
-		total += n
-	}
-	return total
-}
-
 func millis(d manifest.Duration) string {
 	ms := time.Duration(d).Seconds() * 1000
 	if ms < 10 {
 		return fmt.Sprintf("%.2g", ms)
 	}
 	return fmt.Sprintf("%.0f", ms)
-}
-
-// sparkline returns the points of an SVG polyline in a 100 by 20 box.
-func sparkline(values []uint64) string {
-	if len(values) < 2 {
-		return ""
-	}
-	var points strings.Builder
-	top := float64(max(1, slices.Max(values)))
-	for i, n := range values {
-		fmt.Fprintf(&points, "%.1f,%.1f ", 100*float64(i)/float64(len(values)-1), 19-18*float64(n)/top)
-	}
-	return points.String()
 }
 
 // indented formats v as indented JSON. Large or deep values stay on one line, because upstreams control them and the size of the

@@ -14,7 +14,7 @@ import (
 // inProcessOrigin is never dialled. It is an IP address because the gateway refuses unknown host names.
 const inProcessOrigin = "https://127.0.0.1"
 
-// inProcess is an http.RoundTripper that calls a handler directly. It serves one browser request and is not safe for concurrent use.
+// inProcess is an http.RoundTripper that calls a handler directly. It serves one browser request and only GETs may be concurrent.
 type inProcess struct {
 	handler http.Handler
 	from    string // the browser's address, for the audit and for policies

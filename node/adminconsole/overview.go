@@ -1,9 +1,11 @@
 package adminconsole
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -12,30 +14,52 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// overviewPage tolerates partial failures, because the overview is needed most on a node that is cut off from its cluster.
+// overviewPage tolerates partial failures, because the overview is needed most on a node that is cut off from its cluster. Its queries run
+// together, so that an unreachable node delays the page only once.
 func overviewPage(q *request) error {
 	const few = 8
+	ctx, cancel := context.WithTimeout(q.ctx, 3*time.Second)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	var examined api.Health
+	var denials, failures api.AuditList
+	var usageErr, risksErr, denialsErr, failuresErr error
+	usage := usageView{Query: client.UsageQuery{Period: "1h", By: "upstream"}}
+	asking.Go(func() { usage.Usage, usageErr = client.Usage(ctx, q.api, usage.Query) })
+	asking.Go(func() { examined, risksErr = q.api.Health(ctx) })
+	if since := time.Now().Add(-time.Hour); q.Why("GET audit") == "" {
+		asking.Go(func() {
+			denials, denialsErr = q.api.SearchAudit(ctx, client.AuditQuery{Kind: "use", Decision: "denied", Since: since, Limit: few})
+		})
+		asking.Go(func() {
+			failures, failuresErr = q.api.SearchAudit(ctx, client.AuditQuery{Only: "failures", Since: since, Limit: few / 2})
+		})
+	}
 	members, o, err := q.members()
 	if err != nil {
 		return err
 	}
-	d := data{"Overview": o, "Members": members, "Needy": o.NeedUser + o.NeedOperator, "HourAgo": time.Now().Add(-time.Hour)}
 	attention, unknown, names := sortConditions(o.Conditions)
 	first, err := client.ResourcePage[manifest.Upstream](q.ctx, q.api, manifest.KindUpstream, client.Page{Limit: few})
+	asking.Wait()
+	for _, g := range usage.Groups {
+		if g.Failed > 0 && len(names) < few && !slices.Contains(names, g.Upstream) {
+			names = append(names, g.Upstream)
+		}
+	}
 	for _, u := range first.Items {
 		if !slices.Contains(names, u.Metadata.Name) {
 			names = append(names, u.Metadata.Name)
 		}
 	}
-	d["Attention"], d["Unknown"], d["Upstreams"], d["UpstreamsProblem"] = attention, unknown, names, err
-	if q.Why("GET audit") == "" {
-		ctx, cancel := context.WithTimeout(q.ctx, 3*time.Second)
-		defer cancel()
-		found, err := q.api.SearchAudit(ctx, client.AuditQuery{Kind: "use", Decision: "denied", Since: time.Now().Add(-time.Hour), Limit: few})
-		slices.Reverse(found.Records)
-		d["Audit"], d["AuditProblem"] = found, err
-	}
-	return q.render("overview", "Overview", d)
+	slices.Reverse(denials.Records)
+	slices.Reverse(failures.Records)
+	return q.render("overview", "Overview", data{
+		"Overview": o, "Members": members, "Attention": attention, "Unknown": unknown, "Upstreams": names, "UpstreamsProblem": err,
+		"Usage": usage, "UsageProblem": usageErr, "Risks": examined.Risks, "RisksProblem": risksErr,
+		"Audit": denials, "Failures": failures, "AuditProblem": cmp.Or(denialsErr, failuresErr),
+	})
 }
 
 // upstreamHealth summarizes an upstream's conditions on all nodes.
@@ -44,6 +68,14 @@ type upstreamHealth struct {
 	State   health.State
 	// Conditions has those that need attention, or else the unknown ones that explain State.
 	Conditions []api.ClusterCondition
+}
+
+// Since returns when the upstream's worst condition began, or nil if none needs attention.
+func (h upstreamHealth) Since() *time.Time {
+	if len(h.Conditions) == 0 || !h.Conditions[0].NeedsAttention() || h.Conditions[0].Since.IsZero() {
+		return nil
+	}
+	return &h.Conditions[0].Since
 }
 
 func isAboutUpstream(kind health.Kind) bool {

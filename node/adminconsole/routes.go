@@ -32,6 +32,7 @@ func routes() map[string]route {
 
 		"GET ":             {handle: overviewPage},
 		"GET find":         {handle: findPage},
+		"GET usage":        {handle: usagePage},
 		"GET audit":        {handle: auditPage, operation: "searchAudit"},
 		"GET audit/record": {handle: recordPage, operation: "searchAudit"},
 		"GET audit/export": {handle: exportAudit, operation: "searchAudit"},

@@ -14,9 +14,10 @@ import (
 // parseTemplates parses each page together with the shared templates in pages/shared.
 func parseTemplates() map[string]*template.Template {
 	shared := template.Must(template.New("").Funcs(template.FuncMap{
-		"link": link, "join": strings.Join, "moment": moment, "number": number, "sum": sum, "millis": millis, "sparkline": sparkline,
+		"link": link, "join": strings.Join, "moment": moment, "number": number, "millis": millis, "latency": latency,
 		"json": indented, "sh": shellWord, "list": func(items ...string) []string { return items },
 		"recordLink": recordLink, "userOf": userOf, "connectPath": connectPath, "visible": textfile.Visible,
+		"nodesByReason": nodesByReason, "explanation": explanation, "took": took,
 		"required": func(f field) field { f.Required = true; return f },
 		"secret":   func(f field) field { f.Secret, f.Value = true, ""; return f },
 		"rows":     func(n int, f field) field { f.Rows = n; return f },

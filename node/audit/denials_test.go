@@ -42,3 +42,22 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 		t.Errorf("the records count %d denials, want 10,000; %d agents are still tracked", recorded+told, len(d.m))
 	}
 }
+
+func TestRecordsCountEveryDenialSoonAfterABurst(t *testing.T) {
+	d, now := NewDenials(), time.Unix(1_800_000_000, 0)
+	var counted uint64
+	for range 1000 {
+		r := Record{Time: now, Agent: "A", Upstream: "crm", Item: "get", Reason: "no tool x; " + notRecorded(99)} // text from the caller
+		if reason, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "A"}, &r); ok {
+			counted += CountDenials([]byte(reason))
+		}
+	}
+	for _, r := range d.Sweep(now.Add(summaryDelay)) {
+		if counted += CountDenials([]byte(r.Reason)); r.Upstream != "crm" || r.Item != "get" {
+			t.Errorf("the summary names %s/%s, want crm/get", r.Upstream, r.Item)
+		}
+	}
+	if counted != 1000 {
+		t.Errorf("the records count %d denials, want 1000", counted)
+	}
+}

@@ -101,6 +101,9 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 	} {
 		o.shows(o.post(c.path, c.form), c.status, c.says)
 	}
+	f.reached("the edge's denial in the usage totals", func() bool {
+		return strings.Contains(o.open(o.base+"usage?period=30d&agent=B").text, ">crm/t</a>")
+	})
 }
 
 func TestConsoleExportsUnusedUpstreamsToolsAndTokens(t *testing.T) {

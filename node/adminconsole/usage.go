@@ -1,0 +1,114 @@
+package adminconsole
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+// usageRow holds figures with the filters and the times that select their audit records.
+type usageRow struct {
+	api.UsageGroup
+	Since, Until time.Time
+}
+
+// Records returns the address of the audit records behind a figure: calls, denied, failed or asked.
+func (r usageRow) Records(figure string) string {
+	const minute = "2006-01-02 15:04"
+	pairs := []string{"agent", r.Agent, "upstream", r.Upstream, "item", r.Tool, "since", r.Since.UTC().Format(minute)}
+	if !r.Until.IsZero() {
+		pairs = append(pairs, "until", r.Until.UTC().Format(minute))
+	}
+	switch figure {
+	case "calls":
+		pairs = append(pairs, "only", "calls")
+	case "failed":
+		pairs = append(pairs, "only", "failures")
+	default:
+		pairs = append(pairs, "kind", "use", "decision", figure)
+	}
+	return link("audit", pairs...)
+}
+
+// usageView is the result of a usage query, for display.
+type usageView struct {
+	api.Usage
+	Query client.UsageQuery
+}
+
+// row returns the row of a group for the whole period. The query's filters fill in the names that the group lacks.
+func (v usageView) row(g api.UsageGroup) usageRow {
+	g.Agent, g.Upstream, g.Tool = cmp.Or(g.Agent, v.Query.Agent), cmp.Or(g.Upstream, v.Query.Upstream), cmp.Or(g.Tool, v.Query.Tool)
+	return usageRow{UsageGroup: g, Since: v.Since}
+}
+
+// Whole returns the row of the totals.
+func (v usageView) Whole() usageRow { return v.row(api.UsageGroup{UsageFigures: v.Total}) }
+
+// Rows returns a row for each group.
+func (v usageView) Rows() (rows []usageRow) {
+	for _, g := range v.Groups {
+		rows = append(rows, v.row(g))
+	}
+	return rows
+}
+
+// OfUpstream returns the row of an upstream, if the query groups by upstream.
+func (v usageView) OfUpstream(name string) usageRow {
+	if i := slices.IndexFunc(v.Groups, func(g api.UsageGroup) bool { return g.Upstream == name }); i >= 0 {
+		return v.row(v.Groups[i])
+	}
+	return v.row(api.UsageGroup{Upstream: name})
+}
+
+// Intervals returns a row for each interval, the oldest first.
+func (v usageView) Intervals() (rows []usageRow) {
+	step := time.Duration(v.Step)
+	for i, f := range v.Series {
+		r := v.row(api.UsageGroup{UsageFigures: f})
+		r.Since = v.Since.Add(time.Duration(i) * step)
+		r.Until = r.Since.Add(step)
+		rows = append(rows, r)
+	}
+	return rows
+}
+
+// nodesByReason inverts a map from nodes to the reason that their data is missing, so that a page gives each reason once.
+func nodesByReason(missing map[string]string) map[string]string {
+	nodes := map[string]string{}
+	for _, node := range slices.Sorted(maps.Keys(missing)) {
+		nodes[missing[node]] = strings.TrimPrefix(nodes[missing[node]]+", "+node, ", ")
+	}
+	return nodes
+}
+
+func usagePage(q *request) error {
+	const few, many = 10, 500
+	query := client.UsageQuery{
+		Period: cmp.Or(q.Value("period"), "24h"), Agent: q.Value("agent"), Upstream: q.Value("upstream"), Tool: q.Value("tool"), Limit: few,
+	}
+	if !slices.Contains(api.UsagePeriods(), query.Period) {
+		return invalid("%q is not a period. Choose one of %s.", query.Period, strings.Join(api.UsagePeriods(), ", "))
+	}
+	var views [3]usageView
+	var errs [3]error
+	var asking sync.WaitGroup
+	for i, by := range []string{"agent", "upstream", "tool"} {
+		v := &views[i]
+		if v.Query, v.Query.By = query, by; q.Value("more") == by {
+			v.Query.Limit = many
+		}
+		asking.Go(func() { v.Usage, errs[i] = client.Usage(q.ctx, q.api, v.Query) })
+	}
+	asking.Wait()
+	if err := cmp.Or(errs[:]...); err != nil {
+		return err
+	}
+	return q.render("usage", "Usage", data{"Usage": views[0], "Views": views})
+}

@@ -1,0 +1,27 @@
+package adminconsole
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+func TestChartHasAxesAndLeadsToRecords(t *testing.T) {
+	v := usageView{Query: client.UsageQuery{Agent: "a"}, Usage: api.Usage{
+		Since: time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC), Step: manifest.Duration(time.Hour),
+		Series: []api.UsageFigures{{}, {Failed: 1500}},
+	}}
+	c := v.Chart("failed")
+	if got := c.Levels[0].Label + " " + c.Levels[1].Label + " " + c.Times[0].Label; got != "2k 1k 09:00" {
+		t.Errorf("the axes have the labels %q, want 2k 1k 09:00", got)
+	}
+	if len(c.Bars[0].Parts) != 0 || c.Bars[1].Parts[0].Height != "75.00%" {
+		t.Errorf("the bars are %+v, want none and one of 75%%", c.Bars)
+	}
+	if want := "/console/audit?agent=a&only=failures&since=2026-12-01+10%3A00&until=2026-12-01+11%3A00"; c.Bars[1].Link != want {
+		t.Errorf("the bar leads to %s, want %s", c.Bars[1].Link, want)
+	}
+}

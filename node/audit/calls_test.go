@@ -1,0 +1,79 @@
+package audit
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestSearchForCallsFailuresAndApprovals(t *testing.T) {
+	l := open(t, t.TempDir())
+	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
+	for _, r := range []Record{
+		{ID: "slow", Kind: KindUse, Decision: Allowed},
+		{ID: "slow", Kind: KindUse, Decision: Allowed}, // repeated with a renewed credential
+		{ID: "list", Kind: KindUse, Decision: Allowed, Method: "tools/list"},
+		{ID: "list", Kind: KindOutcome, Status: "error", Method: "tools/list"},
+		{ID: "denied", Kind: KindUse, Decision: Denied},
+		{ID: "asked", Kind: KindUse, Decision: Asked, Approval: "ap"},
+		{ID: "yes", Kind: KindApproval, Approval: "ap"},
+		{ID: "approved", Kind: KindUse, Decision: Allowed, Approval: "ap"},
+		{ID: "approved", Kind: KindOutcome, Status: "ok"},
+		{ID: "open", Kind: KindUse, Decision: Allowed},
+		{ID: "slow", Kind: KindOutcome, Status: "tool_error"},
+	} {
+		if at = at.Add(time.Second); r.Method == "" {
+			r.Method = "tools/call"
+		}
+		r.Time, r.Agent = at, "A"
+		l.must(t, r)
+	}
+	search := func(stage string) {
+		for _, c := range []struct {
+			f    Filter
+			want string
+		}{
+			{Filter{}, "slow:tool_error list:error denied: asked: yes: approved:ok open:"},
+			{Filter{Until: at.Add(-9 * time.Second)}, "slow:tool_error"},
+			{Filter{Limit: 2}, "approved:ok open:"},
+			{Filter{Only: OnlyCalls, Agent: "A"}, "slow:tool_error denied: approved:ok open:"},
+			{Filter{Only: OnlyFailures, Agent: "A"}, "slow:tool_error"},
+			{Filter{Approval: "ap"}, "asked: yes: approved:ok"},
+		} {
+			if c.f.Merge = true; c.f.Limit == 0 {
+				c.f.Limit = 20
+			}
+			var found []Record
+			err := l.Search(t.Context(), c.f, func(r Record) bool { found = append(found, r); return true })
+			var rows []string
+			for _, r := range MergeCalls(found) {
+				rows = append(rows, r.ID+":"+r.Status)
+			}
+			if got := strings.Join(rows, " "); err != nil || got != c.want {
+				t.Errorf("%s, %+v: got %q (error %v), want %q", stage, c.f, got, err, c.want)
+			}
+		}
+	}
+	search("open file")
+	l.now = func() time.Time { return time.Now().Add(2 * segmentAge) }
+	if err := l.Compress(); err != nil {
+		t.Fatal(err)
+	}
+	search("indexed file")
+}
+
+func TestIndexSkipsBlocksWithoutFailures(t *testing.T) {
+	for _, c := range []struct {
+		status       string
+		older, reads bool
+	}{{"ok", false, false}, {"error", false, true}, {"ok", true, true}} {
+		var x indexer
+		x.add(fmt.Appendf(nil, `{"time":"2026-11-01T00:00:00Z","id":"1","kind":"outcome","status":%q}`, c.status))
+		x.end(0)
+		x.Blocks[0].MarksFailures = x.Blocks[0].MarksFailures && !c.older
+		if f := (Filter{Only: OnlyFailures}); f.mayHave(x.Blocks[0]) != c.reads {
+			t.Errorf("status %s, older index %t: the block is read: %t, want %t", c.status, c.older, !c.reads, c.reads)
+		}
+	}
+}
