@@ -75,19 +75,20 @@ func collect(
 	reports := make([]Report, len(members))
 	var asking sync.WaitGroup
 	for i, m := range members {
-		switch {
-		case m.Health == "dead" || m.Health == "left":
+		if m.Health == "dead" || m.Health == "left" {
 			reports[i].Problem = "the node is down"
-		case m.Record.Level < usageLevel:
-			reports[i].Problem = fmt.Sprintf("the node runs version %s, which keeps no totals: upgrade it", m.Record.Version)
-		default:
-			asking.Go(func() {
-				var err error
-				if reports[i], err = ask(ctx, m.Record.ID, q); err != nil {
-					reports[i] = Report{Problem: "the node did not answer: " + err.Error()}
-				}
-			})
+			continue
 		}
+		asking.Go(func() {
+			r, err := ask(ctx, m.Record.ID, q) // whatever its level, because the record of a node that was just upgraded is out of date
+			switch {
+			case err != nil && m.Record.Level < usageLevel:
+				r = Report{Problem: fmt.Sprintf("the node runs version %s, which keeps no totals: upgrade it", m.Record.Version)}
+			case err != nil:
+				r = Report{Problem: "the node did not answer: " + err.Error()}
+			}
+			reports[i] = r
+		})
 	}
 	asking.Wait()
 	all, groups := Merged{Report{Series: make([]Figures, p.Intervals)}, p, map[string]string{}}, groupSet{}

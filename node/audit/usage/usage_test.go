@@ -31,13 +31,13 @@ func openLog(t testing.TB, dir string) *audit.Log {
 	return l
 }
 
-// run runs the totals of a log until the test ends or stop is called. The test must be in a synctest bubble.
-func run(t *testing.T, l *audit.Log) (totals *Totals, stop func()) {
-	totals = New(l, slog.New(slog.DiscardHandler))
-	ctx, cancel := context.WithCancel(t.Context())
-	go totals.Run(ctx)
+// run runs the totals of a log until the test ends. The test must be in a synctest bubble.
+func run(t *testing.T, l *audit.Log) *Totals {
+	totals := New(l, slog.New(slog.DiscardHandler))
+	go totals.Run(t.Context())
+	t.Cleanup(synctest.Wait)
 	synctest.Wait()
-	return totals, func() { cancel(); synctest.Wait() }
+	return totals
 }
 
 func write(t testing.TB, l *audit.Log, records ...audit.Record) {
@@ -92,7 +92,7 @@ func describe(r Report, sum Figures) string {
 func TestTotalsCountWhatTheLogRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openLog(t, t.TempDir())
-		totals, _ := run(t, l)
+		totals := run(t, l)
 		repeated, list, read := call("1", "a crm get", "ok", 0), call("2", "a crm ", "error", 0), call("3", "b crm file:///secret", "ok", 0)
 		list[0].Method, list[1].Method, read[0].Method, read[1].Method = "tools/list", "tools/list", "resources/read", "resources/read"
 		asked := denial("b erp pay", "")
@@ -177,7 +177,7 @@ func TestTotalsSurviveRestartsAndLostFiles(t *testing.T) {
 			}
 			l = openLog(t, after)
 			write(t, l, denial("a crm get", "no"))
-			totals, _ := run(t, l)
+			totals := run(t, l)
 			if r, sum := report(t, totals, Query{Period: "1h"}); sum.Allowed != c.want || sum.Denied != 1 || r.Problem != "" {
 				t.Errorf("%s: got %s (problem %q), want %d allowed and 1 denied", name, describe(r, sum), r.Problem, c.want)
 			}
@@ -196,7 +196,7 @@ func TestGapsAreReported(t *testing.T) {
 		if r, _ := report(t, New(l, nil), Query{Period: "1h"}); !strings.Contains(r.Problem, "still counting") {
 			t.Errorf("before counting, the problem is %q, want that the node is still counting", r.Problem)
 		}
-		totals, _ := run(t, l)
+		totals := run(t, l)
 		if r, sum := report(t, totals, Query{Period: "1h"}); sum.Allowed != 1 || !strings.Contains(r.Problem, "19991231") {
 			t.Errorf("got %d calls and the problem %q, want 1 call and the name of the corrupt file", sum.Allowed, r.Problem)
 		}
@@ -205,7 +205,7 @@ func TestGapsAreReported(t *testing.T) {
 
 func TestInventedNamesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		totals, _ := run(t, openLog(t, t.TempDir()))
+		totals := run(t, openLog(t, t.TempDir()))
 		count := func(agent, upstream, tool string) {
 			totals.state.count(&entry{
 				time: time.Now(), kind: []byte("use"), decision: []byte("denied"), method: []byte("tools/call"),
@@ -253,10 +253,10 @@ func TestCollectMergesNodesAndNamesTheMissing(t *testing.T) {
 		return cluster.Member{Record: &raftfsm.Node{ID: id, Level: level, Version: "0.1.0"}, Health: health}
 	}
 	members := []cluster.Member{
-		member("a", "alive", 9), member("b", "alive", 9), member("down", "dead", 9), member("old", "alive", 8), member("silent", "suspect", 9),
+		member("a", "alive", 9), member("b", "alive", 8), member("down", "dead", 9), member("old", "alive", 8), member("silent", "suspect", 9),
 	}
 	m, err := collect(t.Context(), members, func(_ context.Context, node string, _ Query) (Report, error) {
-		if node == "silent" {
+		if node == "silent" || node == "old" {
 			return Report{}, context.DeadlineExceeded
 		}
 		one := Figures{Allowed: 1}
