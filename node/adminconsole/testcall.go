@@ -136,7 +136,7 @@ func tryCall(q *request) error {
 	d := data{"Tried": true, "Result": json.RawMessage(result), "Failure": failure}
 	if q.Why("GET audit") == "" {
 		d["Audit"], d["AuditProblem"] = q.api.SearchAudit(q.ctx, client.AuditQuery{
-			Token: issued.ID, Kind: "use", Item: tool, Since: issued.Created.Add(-time.Hour),
+			Token: issued.ID, Kind: "use", Item: tool, Since: issued.Created.Add(-time.Hour), Merge: true,
 		})
 	}
 	return form.show(q, d)

@@ -103,7 +103,8 @@ func TestTotalsCountWhatTheLogRecords(t *testing.T) {
 			call("8", "b erp pay", "ok", -365*24*time.Hour),
 			[]audit.Record{
 				asked, denial("a erp pay", "no; 7 more refused calls are not recorded one by one"),
-				denial("a  ", "2 more refused calls are not recorded one by one"), {Kind: audit.KindAdmin, Decision: audit.Denied},
+				denial("a  ", "2 more refused calls are not recorded one by one"),
+				{Kind: audit.KindAdmin, Decision: audit.Denied},
 			},
 		)...)
 		for _, c := range []struct {
