@@ -101,12 +101,16 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 // manualUpstream serves the tools that the manual calls, and returns its origin.
 func manualUpstream(t *testing.T) string {
 	server := mcp.NewServer(&mcp.Implementation{Name: "manual", Version: "1"}, nil)
-	schema := json.RawMessage(`{"type":"object","properties":{"name":{"type":"string"},"id":{"type":"integer"},"limit":{"type":"integer"}}}`)
+	schema := json.RawMessage(`{"type":"object","properties":{"name":{"type":"string"},"id":{"type":"integer"},"limit":{"type":"integer"},` +
+		`"amount":{"type":"number"}}}`)
 	const customer = `{"name":"Ada","email":"ada@corp.example","ssn":"000-00-0000"}`
 	for name, text := range map[string]string{
 		"greet": "Hi Ada", "get_customer": customer, "search_customers": "[" + customer + "]", "delete_customer": "deleted",
+		"refund": "refunded",
 	} {
-		server.AddTool(&mcp.Tool{Name: name, InputSchema: schema}, func(context.Context, *mcp.CallToolRequest) (*mcp.CallToolResult, error) {
+		hints := &mcp.ToolAnnotations{ReadOnlyHint: name != "delete_customer" && name != "refund"}
+		tool := &mcp.Tool{Name: name, InputSchema: schema, Annotations: hints}
+		server.AddTool(tool, func(context.Context, *mcp.CallToolRequest) (*mcp.CallToolResult, error) {
 			return &mcp.CallToolResult{Content: []mcp.Content{&mcp.TextContent{Text: text}}}, nil
 		})
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"io/fs"
 	"os"
 	"regexp"
 	"slices"
@@ -114,6 +115,37 @@ func TestManualResourcesAreValid(t *testing.T) {
 				if problems := d.Validate(); len(problems) > 0 {
 					t.Errorf("%s: the resource is invalid: %v", block.At, problems)
 				}
+			}
+		}
+	}
+}
+
+// A reader searches the troubleshooting page for the text of an error, so the page must follow when a message is reworded.
+func TestTroubleshootingQuotesRealMessages(t *testing.T) {
+	var source strings.Builder
+	root := os.DirFS(repository)
+	for _, dir := range []string{"node", "cluster"} {
+		err := fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			text, err := fs.ReadFile(root, path)
+			source.Write(text)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	page, err := fs.ReadFile(root, "docs/troubleshooting.md")
+	firstCells := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllSubmatch(page, -1)
+	if err != nil || len(firstCells) == 0 {
+		t.Fatalf("found %d messages (err %v), want some", len(firstCells), err)
+	}
+	for _, cell := range firstCells {
+		for message := range strings.SplitSeq(string(cell[1]), "`, `") {
+			if !strings.Contains(source.String(), message) {
+				t.Errorf("no code produces the message %q", message)
 			}
 		}
 	}
