@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
@@ -30,7 +31,7 @@ func TestAdministratorsListToolsWithoutAPolicy(t *testing.T) {
 	}
 	for name, eras := range map[string]string{"modern": onlyModernEra, "legacy": onlyLegacyEra} {
 		f.static(name, scripted(t, eras, list).URL, "X-Key", "canary")
-		tools, err := listTools(f.gateway)(t.Context(), name, "ad-1")
+		tools, err := listTools(f.gateway, func(context.Context, string) {})(t.Context(), name, "ad-1")
 		if err != nil || len(tools) != 2 || !tools[0].ReadOnly || tools[0].Description != "Reads.\nAlways." || !tools[1].Destructive {
 			t.Errorf("%s: got the tools %+v (error %v), want a read-only and a destructive one", name, tools, err)
 		}
@@ -42,7 +43,8 @@ func TestAdministratorsListToolsWithoutAPolicy(t *testing.T) {
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "away", URL: nowhere, Grant: raftfsm.GrantNone}})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "theirs", URL: nowhere, Grant: raftfsm.GrantAuthorizationCode}})
 	for name, want := range map[string]string{"away": "connection refused", "theirs": "user"} {
-		if _, err := listTools(f.gateway)(t.Context(), name, "ad-1"); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := listTools(f.gateway, func(context.Context, string) {})(t.Context(), name, "ad-1"); err == nil ||
+			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}

@@ -156,7 +156,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Activity: activity.Share(c, &n.telemetry.Activity, countCalls(totals), n.health, diskForecast(n)), Discover: n.creds.Preview,
 		Usage:     usage.Share(c, totals),
 		NodeFiles: func() (map[string][]byte, error) { return bundleFiles(n) },
-		Cluster:   n.clusterAPI, Ask: listTools(n.gateway), Log: log, Version: n.version, Vault: secrets,
+		Cluster:   n.clusterAPI, Ask: listTools(n.gateway, tools.Await), Log: log, Version: n.version, Vault: secrets,
 	}
 	n.adminAPI = forward.NewAdmin(peers, api.New(admin), n.clusterAPI.ServeNodes)
 
@@ -247,10 +247,13 @@ func diskForecast(n *Node) func() (*activity.Forecast, error) {
 	}
 }
 
-// listTools adapts the gateway to api.Config.Ask.
-func listTools(g *gateway.Gateway) func(ctx context.Context, name, token string) ([]api.ListedTool, error) {
+// listTools adapts the gateway to api.Config.Ask. It waits until the tools are stored, so that the administrator's next command knows them.
+func listTools(
+	g *gateway.Gateway, awaitStored func(ctx context.Context, upstream string),
+) func(ctx context.Context, name, token string) ([]api.ListedTool, error) {
 	return func(ctx context.Context, name, token string) (listed []api.ListedTool, err error) {
 		tools, err := g.ListTools(ctx, name, token)
+		awaitStored(ctx, name)
 		for _, tool := range tools {
 			var t api.ListedTool
 			t.Name, _ = tool.Text("name")

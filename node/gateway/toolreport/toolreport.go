@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -83,6 +84,22 @@ func (t *Reporter) IsPending(upstream, tool string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.waiting[upstream].has(tool) || t.sending[upstream].has(tool)
+}
+
+// Await waits until the local state has what was queued for an upstream. It gives up early if minInterval holds a report back.
+func (t *Reporter) Await(ctx context.Context, upstream string) {
+	const longest, interval = 3 * time.Second, 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, longest)
+	defer cancel()
+	for range retry.Poll(ctx, interval) {
+		t.mu.Lock()
+		isQueued := t.waiting[upstream] != nil || t.sending[upstream] != nil
+		t.mu.Unlock()
+		if !isQueued {
+			_ = t.Cluster.CatchUp(ctx) // if this fails, the tools arrive a moment later
+			return
+		}
+	}
 }
 
 // Run sends the queued reports until ctx ends, at most one per upstream and minInterval.
