@@ -183,3 +183,18 @@ func EncodeChain(chain [][]byte) (text []byte) {
 	}
 	return text
 }
+
+// RootsWith returns the system's CAs plus those in a caCert field. For an empty text it returns nil, which selects the system's CAs.
+func RootsWith(text []byte) (*x509.CertPool, error) {
+	if len(text) == 0 {
+		return nil, nil
+	}
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	if !roots.AppendCertsFromPEM(text) {
+		return nil, errors.New("caCert contains no certificate")
+	}
+	return roots, nil
+}

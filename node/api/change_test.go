@@ -197,6 +197,30 @@ func TestDryRunFindsTheCallsThatAChangePutsAtRisk(t *testing.T) {
 	}
 }
 
+func TestDryRunCountsAnApprovedCallOnce(t *testing.T) {
+	rule := func(limit int) string {
+		return fmt.Sprintf(`{"allow":[{"agents":["A"],"tools":["u/pay"],"approval":{"by":"user","unless":{"n":{"max":%d}}}}]}`, limit)
+	}
+	b := newBench(t)
+	b.change(RoleOwner, PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
+		document("/v1/policies/p", rule(10))))
+	for decision, arguments := range map[string]string{audit.Asked: "", audit.Allowed: `{"n":50}`} {
+		if err := b.audit.Append(t.Context(), audit.Record{
+			Time: b.now.Add(-time.Hour), Kind: audit.KindUse, Agent: "A", Upstream: "u", Method: "tools/call", Item: "pay", Era: "modern",
+			Decision: decision, Approval: "ap-1", ArgumentsSHA256: audit.Digest{1}, Arguments: json.RawMessage(arguments),
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := b.change(RoleOwner, PathChanges+"?dryRun=true&preview=true", changeBody("", document("/v1/policies/p", rule(50)))).Calls
+	want := CallChange{
+		Agent: "A", Upstream: "u", Method: "tools/call", Item: "pay", Times: 1, Now: "needs confirmation by the user", Then: "allowed",
+	}
+	if !slices.Equal(got, []CallChange{want}) {
+		t.Errorf("got the calls %+v, want only %+v", got, want)
+	}
+}
+
 type incompleteAudit struct{ Audit }
 
 func (incompleteAudit) Search(context.Context, audit.Filter, func(audit.Record) bool) error {
@@ -224,7 +248,7 @@ func TestEveryKindKeepsItsDescription(t *testing.T) {
 		manifest.KindUpstream: plainUpstream, manifest.KindIdentityProvider: `{"issuer":"https://idp.example","clientID":"c"}`,
 		manifest.KindPolicy: `{"cedar":"forbid (principal, action, resource);"}`, manifest.KindRedaction: `{"classes":["email"]}`,
 		manifest.KindToolset: `{"include":[{"upstream":"default"}]}`, manifest.KindAgent: `{}`, manifest.KindRole: `{}`,
-		manifest.KindCluster: `{}`,
+		manifest.KindCluster: `{}`, manifest.KindCheck: `{"url":"https://scanner.example"}`,
 	}
 	for _, k := range manifest.Kinds() {
 		path := "/v1/" + k.Plural() + "/default"

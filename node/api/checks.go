@@ -18,9 +18,13 @@ func checkResource(now func() int64) resource[manifest.Check] {
 		plan: func(_ context.Context, v raftfsm.View, d *manifest.Check) (plan[manifest.Check], error) {
 			next := d.Record()
 			old, exists := raftfsm.FindCheck(v, next.Name)
-			return planned(old, exists, &next, manifest.CheckOf, func(expect *uint64) raftfsm.Command {
+			p, err := planned(old, exists, &next, manifest.CheckOf, func(expect *uint64) raftfsm.Command {
 				return &raftfsm.PutCheck{Time: now(), Check: next, Expect: expect}
 			})
+			if v.AssertionIssuer() == "" {
+				p.warnings = []string{"the check fails until spec.publicURL of the Cluster resource is set, which identity assertions need"}
+			}
+			return p, err
 		},
 		put:    (*raftfsm.PutCheck)(nil),
 		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteCheck{Name: name} },

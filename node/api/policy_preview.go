@@ -162,7 +162,7 @@ func canBeMade(v raftfsm.View, c callKey) bool {
 func (a *api) recordedCalls(ctx context.Context, v raftfsm.View, p *callPreview) (calls map[callKey]int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
-	calls = map[callKey]int{}
+	calls, byApproval := map[callKey]int{}, map[string]callKey{}
 	oldest, argumentBytes := a.Clock(), 0
 	var missing audit.MissingError
 	filter := audit.Filter{Kind: string(audit.KindUse), Since: a.Clock().Add(-previewWindow), Limit: previewBatchSize}
@@ -173,11 +173,22 @@ func (a *api) recordedCalls(ctx context.Context, v raftfsm.View, p *callPreview)
 			if found++; found == 1 {
 				first = r
 			}
-			// Skip completions, whose records do not say whether the item is a prompt or a resource.
-			if r.Agent == "" || r.Item == "" || r.Method == "completion/complete" {
+			// Skip completions, whose records do not say whether the item is a prompt or a resource, and the input for running calls.
+			if r.Agent == "" || r.Item == "" || r.Method == "completion/complete" || r.Method == "response" {
 				return true
 			}
 			key := callKeyOf(&r, argumentBytes < maxPreviewArgumentBytes && !redactsArguments(v, r.Upstream))
+			// The records of one approval, from its request to its use, are one call. Only that of the use can have the arguments.
+			if previous, isRepeat := byApproval[r.Approval]; isRepeat && previous.argumentsKnown {
+				return true
+			} else if isRepeat {
+				if calls[previous]--; calls[previous] == 0 {
+					delete(calls, previous)
+				}
+			}
+			if r.Approval != "" {
+				byApproval[r.Approval] = key
+			}
 			if calls[key]++; calls[key] == 1 {
 				argumentBytes += len(key.arguments)
 			}

@@ -172,6 +172,14 @@ func TestVoterChecksTheRequest(t *testing.T) {
 		"an upstream without assertions": {func(f *fixture, _ *Request) {
 			f.putUpstream(func(u *raftfsm.Upstream) { u.Grant, u.Assertion = raftfsm.GrantNone, raftfsm.Assertion{} })
 		}, cluster.ErrRefused},
+		"a check": {func(f *fixture, r *Request) {
+			f.state.Must(&raftfsm.PutCheck{Check: raftfsm.Check{Name: "scan"}})
+			r.Audience = "sallyport:check:scan"
+		}, nil},
+		"a check of another upstream": {func(f *fixture, r *Request) {
+			f.state.Must(&raftfsm.PutCheck{Check: raftfsm.Check{Name: "scan", Upstreams: []string{"other"}}})
+			r.Audience = "sallyport:check:scan"
+		}, cluster.ErrRefused},
 		"an emergency stop": {func(f *fixture, _ *Request) {
 			f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUpstream, Subject: "crm"}})
 		}, cluster.ErrRefused},

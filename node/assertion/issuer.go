@@ -53,9 +53,24 @@ func RecipientOf(u *raftfsm.Upstream) Recipient {
 	return Recipient{audience, u.Assertion}
 }
 
+// checkAudience precedes a check's name. It is no URL, so no upstream can receive an assertion that a check's service would accept.
+const checkAudience = "sallyport:check:"
+
+// RecipientOfCheck returns the service of an external check as a Recipient.
+func RecipientOfCheck(c *raftfsm.Check) Recipient {
+	return Recipient{checkAudience + c.Name, raftfsm.Assertion{Enabled: true}}
+}
+
 // findRecipient returns the server with that audience, if it may learn who calls u. The answer comes from the replicated state alone, so
 // that no edge can choose an audience or claims.
-func findRecipient(u *raftfsm.Upstream, audience string) (Recipient, bool) {
+func findRecipient(view raftfsm.View, u *raftfsm.Upstream, audience string) (Recipient, bool) {
+	if name, isCheck := strings.CutPrefix(audience, checkAudience); isCheck {
+		c, exists := raftfsm.FindCheck(view, name)
+		if !exists || len(c.Upstreams) > 0 && !slices.Contains(c.Upstreams, u.Name) {
+			return Recipient{}, false
+		}
+		return RecipientOfCheck(c), true
+	}
 	r := RecipientOf(u)
 	return r, r.Claims.Enabled && r.Audience == audience
 }
@@ -156,7 +171,7 @@ func (i *Issuer) authorize(ctx context.Context, from cluster.Peer, r Request) (c
 	if !ok {
 		return claims{}, fmt.Errorf("upstream %s no longer exists", call.Upstream)
 	}
-	recipient, ok := findRecipient(u, r.Audience)
+	recipient, ok := findRecipient(view, u, r.Audience)
 	if !ok {
 		return claims{}, fmt.Errorf("the configuration of upstream %s has no assertion for this audience", u.Name)
 	}

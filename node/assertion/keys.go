@@ -76,6 +76,9 @@ func needsKeys(view raftfsm.View) bool {
 	for range view.AssertionKeys() {
 		return true
 	}
+	for range raftfsm.Checks(view) {
+		return true
+	}
 	return slices.ContainsFunc(slices.Collect(view.Upstreams()), (*raftfsm.Upstream).NeedsAssertions)
 }
 

@@ -80,6 +80,7 @@ func (r *Record) appendTo(to []byte) []byte {
 	if r.Stale {
 		e.to = append(e.to, `,"stale":true`...)
 	}
+	e.texts(`,"checks":`, r.Checks)
 	e.texts(`,"redactions":`, r.Redactions)
 	e.text(`,"status":`, r.Status)
 	e.text(`,"code":`, r.Code)

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -75,11 +77,13 @@ type walkthrough struct {
 	machines map[string]testnode.Node
 	running  map[string]*testnode.Process
 	loopback *strings.Replacer
+	service  string // the address of the page's Go program
 }
 
 func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 	w := &walkthrough{t: t, dir: t.TempDir(), machines: map[string]testnode.Node{}, running: map[string]*testnode.Process{}}
-	var pairs []string
+	w.service = freeAddr()
+	pairs := []string{"127.0.0.1:9100", w.service}
 	for _, name := range []string{"a", "b", "c"} {
 		n := testnode.Node{Dir: filepath.Join(w.dir, name), Public: freeAddr(), Cluster: freeAddr()}
 		w.machines[name] = n
@@ -144,6 +148,10 @@ func (w *walkthrough) follow(block manual.Block) {
 		}
 		return
 	}
+	if block.Mark == "serve" {
+		w.serveProgram(block.At, code)
+		return
+	}
 	if block.Mark == "apply" {
 		block.Mark, code = "run", "sallyport apply -f - <<'EOF'\n"+code+"EOF\n"
 	}
@@ -190,6 +198,34 @@ func (w *walkthrough) serve(at, machine, code string) {
 	if err != nil {
 		w.t.Fatalf("%s: the node did not start: %v\n%s", at, err, out)
 	}
+}
+
+// serveProgram builds a Go program with this module's dependencies, starts it, and waits until it listens.
+func (w *walkthrough) serveProgram(at, code string) {
+	if _, err := exec.LookPath("go"); err != nil || runtime.GOOS != "linux" {
+		w.t.Skip("the example needs the go command, and a system on which Go reads SSL_CERT_FILE")
+	}
+	program, out := filepath.Join(w.dir, "service"), &testnode.Output{}
+	if err := os.WriteFile(program+".go", []byte(code), 0o600); err != nil {
+		w.t.Fatal(err)
+	}
+	if out, err := exec.CommandContext(w.t.Context(), "go", "build", "-o", program, program+".go").CombinedOutput(); err != nil {
+		w.t.Fatalf("%s: the program does not compile: %v\n%s", at, err, out)
+	}
+	cmd := w.shell(context.Background(), "a", "SSL_CERT_FILE=ca.pem exec ./service")
+	cmd.Stdout, cmd.Stderr = out, out
+	process, err := testnode.Start(cmd)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { _ = process.Stop(os.Kill) })
+	for deadline := time.Now().Add(testnode.Patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if conn, err := net.Dial("tcp", w.service); err == nil {
+			conn.Close()
+			return
+		}
+	}
+	w.t.Fatalf("%s: the program does not listen:\n%s", at, out)
 }
 
 func (w *walkthrough) stop(machine string, signal os.Signal) {

@@ -6,6 +6,7 @@
 //	permit      applies limits and policies, writes the audit record, and yields the credential
 //	backend     sends the request
 //	filter      decides what the client sees of the response
+//	check       asks external services about arguments and results, for permit and filter
 //
 // Package pipeline defines the values that these exchange. Package access stops a request when its access ends.
 //
@@ -32,6 +33,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
@@ -70,6 +72,7 @@ type Config struct {
 	Authenticator Authenticator
 	Policies      permit.Decider
 	Redactions    permit.Redactor
+	Checks        *check.Engine
 	Approvals     permit.Approvals
 	Budget        limit.Peers
 	Credentials   permit.Credentials
@@ -125,7 +128,7 @@ func New(cfg Config) *Gateway {
 	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend)
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.tools}
 	authority := permit.New(permit.Config{
-		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions,
+		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions, Checks: cfg.Checks,
 		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals, Sealer: g.sealer, CatchUp: cfg.CatchUp,
 		Credentials: cfg.Credentials, Assertions: cfg.Assertions, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
 	})
@@ -180,4 +183,7 @@ func (g *Gateway) endRevokedSessions(ctx context.Context) {
 }
 
 // Close ends the calls that are waiting for input from their clients, and the pooled sessions at upstreams.
-func (g *Gateway) Close() { g.backend.Close() }
+func (g *Gateway) Close() {
+	g.backend.Close()
+	g.cfg.Checks.Close()
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,7 +26,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/mcp"
@@ -46,6 +49,7 @@ type rig struct {
 	state   *raftfsm.State
 	config  Config
 	servers sync.Map // *server by the name of its upstream
+	scanner scanner
 	// approvals is filled in by withApprovals.
 	approvals struct{ permit.Approvals }
 
@@ -124,6 +128,10 @@ func testConfig(t testing.TB, r *rig) Config {
 	return Config{
 		Node: "n", State: r, Monitor: r.monitor, Hosts: r, Peers: r, CatchUp: func(context.Context) error { return nil },
 		Authenticator: identity.New(identity.Config{State: r}), Policies: policy.New(r), Redactions: redaction.New(r, nil),
+		Checks: check.New(r, prometheus.NewRegistry(), func(*x509.CertPool) http.RoundTripper { return &r.scanner }),
+		Assertions: assertion.NewCache(r, func(_ context.Context, request assertion.Request) (assertion.Response, error) {
+			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
+		}),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
 	}

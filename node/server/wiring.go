@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/rand"
+	"crypto/x509"
 	"fmt"
 	"net/http"
 	"os"
@@ -23,6 +24,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/toolreport"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
@@ -42,6 +44,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/userpages"
 	"github.com/sallyport-gateway/sallyport/node/vault"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // openParts builds everything that works with the replicated state, each part after its dependencies, and then starts the cluster.
@@ -127,10 +130,14 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Cluster: c, IsVoter: peers.IsVoter, Peer: func(node string) http.Handler { return peers.Proxy(node, "") }, Logger: log,
 	})
 	assertions := newAssertions(c, n.assertionKeys, n.auth, policies)
+	checks := check.New(c, n.metrics, func(roots *x509.CertPool) http.RoundTripper {
+		return transport.NewUpstreamTransport(transport.UpstreamLimits{RootCAs: roots})
+	})
+	n.health.Watch(checks.Conditions)
 	n.gateway = gateway.New(gateway.Config{
 		Node: id, Version: n.version, State: c, CatchUp: n.clusterAPI.CatchUp, Monitor: n.monitor, Peers: peers,
 		Hosts:         addresses.Hosts{Own: addresses.OwnHosts(n.cfg), Read: c.Read},
-		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Budget: n.budget,
+		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Checks: checks, Budget: n.budget,
 		Credentials: n.creds, ConnectURL: userAccess.ConnectURL, Transport: n.creds, Keyring: sessionKeys, Tools: tools,
 		Audit: n.audit, Denials: denials, RecordArguments: n.cfg.AuditArguments, Observer: n.telemetry, Logger: log,
 		Calls: n.upstreamHealth.ObserveCall, Approvals: callApprovals, Assertions: assertions,

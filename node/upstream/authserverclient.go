@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"crypto/x509"
 	"fmt"
 	"net"
 	"net/netip"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/pemfile"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
@@ -107,7 +107,7 @@ func (o *authServerClients) getWithAccess(
 	if cached, ok := o.cache.Get(key); ok {
 		return cached, nil
 	}
-	roots, err := rootsWith(ca)
+	roots, err := pemfile.RootsWith(ca)
 	if err != nil {
 		return nil, err
 	}
@@ -124,19 +124,4 @@ func (o *authServerClients) getWithAccess(
 		Dial: out.Dial, DialPlain: out.DialPlain, RootCAs: roots, UserAgent: o.userAgent, Access: access,
 	})
 	return o.cache.GetOrPut(key, func() *authServerClient { return out }), nil
-}
-
-// rootsWith returns the system's CAs plus those in pem. For an empty pem it returns nil, which selects the system's CAs.
-func rootsWith(pem []byte) (*x509.CertPool, error) {
-	if len(pem) == 0 {
-		return nil, nil
-	}
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool()
-	}
-	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("caCert contains no certificate")
-	}
-	return roots, nil
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/pemfile"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -56,7 +57,7 @@ func (p *Pool) transport(u *raftfsm.Upstream) (*transport.CallTransport, error) 
 	if t, ok := p.transports.Get(key); ok {
 		return t, nil
 	}
-	roots, err := rootsWith(u.CACert)
+	roots, err := pemfile.RootsWith(u.CACert)
 	if err != nil {
 		return nil, fmt.Errorf("upstream %s: spec.%w", u.Name, err)
 	}

@@ -71,16 +71,17 @@ func OfChange(ctx context.Context, before, after raftfsm.View, written func(mani
 	return warnings
 }
 
-// keepsNamesOf reports whether every name that matches something in before still does. Tools change only together with their upstream.
+// keepsNamesOf reports whether every name that matches something in before still does, and no role has become unfit to approve.
+// Tools change only together with their upstream.
 func (x *index) keepsNamesOf(before raftfsm.View) bool {
-	c := checker{index: x}
+	c, old := checker{index: x}, checker{index: newIndex(before)}
 	for a := range before.Agents() {
 		if c.agent(a.Name) != "" || slices.ContainsFunc(a.Roles, func(role string) bool { return c.role(role) != "" }) {
 			return false
 		}
 	}
 	for r := range before.Roles() {
-		if c.role(r.Name) != "" {
+		if problem := c.approver(r.Name); c.role(r.Name) != "" || problem != "" && problem != old.approver(r.Name) {
 			return false
 		}
 	}

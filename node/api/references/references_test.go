@@ -57,6 +57,9 @@ func TestNamesThatMatchNothingGetAWarning(t *testing.T) {
 		{"Redaction", `{upstreams: [mail], tools: [crm/lookup], classes: [email]}`, "not a tool of the upstreams"},
 		{"Upstream", `{url: "https://c.example", toolLimits: {crm/lokup: {atOnce: 1}}}`, "spec.toolLimits.crm/lokup: no tool"},
 		{"Upstream", `{url: "https://c.example", toolLimits: {lookup: {}}}`, "limits nothing"},
+		{"Check", `{url: "https://c.example", tools: [crm/lokup], approver: user}`, "matches crm/lokup"},
+		{"Check", `{url: "https://c.example", approver: support}`, "spec.approver: there is no role support"},
+		{"Policy", `{cedar: '@approval("leads") forbid (principal, action, resource);'}`, "crm:1:11: there is no role leads"},
 		{"Role", `{agents: [a, b]}`, "spec.agents.1: there is no agent b"},
 		{"Agent", `{pinnedTools: ["crm/x*"]}`, "matches crm/x*"},
 		{"Toolset", `{include: [{tools: [crm/lookup]}], items: [{tool: crm__erase}, {prompt: mail/x}]}`, ""},
@@ -129,6 +132,22 @@ func TestOtherResourcesAreCheckedOnlyIfANameIsLost(t *testing.T) {
 		isSkipped := newIndex(after).keepsNamesOf(before)
 		if isSkipped != (c.want == "") || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: got the warnings %v (check skipped: %t), want %q", name, got, isSkipped, c.want)
+		}
+	}
+}
+
+func TestAPolicyGetsAWarningWhenItsApproversChange(t *testing.T) {
+	for want, role := range map[string]raftfsm.Role{
+		"is not protected":       {Name: "leads", Users: []string{"corp#lee"}},
+		"has no users or groups": {Name: "leads", Protected: true},
+	} {
+		state := newState(t)
+		before := apply(t, state, &raftfsm.PutRole{Role: raftfsm.Role{Name: "leads", Users: []string{"corp#lee"}, Protected: true}},
+			&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `@approval("leads") forbid (principal, action, resource);`}})
+		after := apply(t, state, &raftfsm.PutRole{Role: role})
+		got := OfChange(t.Context(), before, after, func(kind manifest.Kind, _ string) bool { return kind == manifest.KindRole })
+		if len(got) != 1 || !strings.Contains(got[0].Message, want) {
+			t.Errorf("got the warnings %v, want one that the role %s", got, want)
 		}
 	}
 }

@@ -199,7 +199,9 @@ func (s *Session) AwaitResponse(id jsontext.Value, response <-chan *mcp.Message,
 		defer cancel()
 		select {
 		case m := <-response:
-			_ = s.sendAlone("response", func(ctx context.Context, p *permit.Permit) error { return s.Respond(ctx, p, mcp.ResponseTo(id, m)) })
+			_ = s.sendAlone("response", func(ctx context.Context, p *permit.Permit) error {
+				return s.Respond(ctx, p, p.CheckedResponse(ctx, id, m))
+			})
 		case <-ctx.Done():
 		}
 	}()

@@ -250,6 +250,7 @@ func listenOnce(ctx context.Context, req *pipeline.Request, out *pipeline.Respon
 	nested := out.Nested(&receiver)
 	err = server.Handle(ctx, sub, nested)
 	out.Outcome.AddRedactions(nested.Outcome.Redactions)
+	out.Outcome.AddChecks(nested.Outcome.Checks)
 	if err != nil || receiver.IsOpen() {
 		return err
 	}

@@ -1,6 +1,5 @@
 // Package filter decides what a client sees of an upstream's messages. It removes list items that policies forbid or whose definitions are
-// not approved, applies redactions, encrypts cursors and task ids, and adds the upstream's prefix to names at /mcp. The package does no
-// I/O.
+// not approved, applies redactions and external checks, encrypts cursors and task ids, and adds the upstream's prefix to names at /mcp.
 package filter
 
 import (
@@ -44,7 +43,8 @@ func (c *Config) For(req *pipeline.Request, outcome *pipeline.Outcome, p *permit
 
 // NeedsWholeReply reports whether the reply must be read completely before any of it is passed on.
 func (f *Filter) NeedsWholeReply() bool {
-	return f.req.Prefixed || f.rewritesResult() || f.beginsTask() || f.Redactions.For(f.req.RedactionQuery()) != nil
+	return f.req.Prefixed || f.rewritesResult() || f.beginsTask() || f.Redactions.For(f.req.RedactionQuery()) != nil ||
+		f.permit != nil && f.permit.ChecksResults(f.req)
 }
 
 // rewritesResult reports whether the request's result is a list, a server description or a task, which the gateway parses and rewrites.

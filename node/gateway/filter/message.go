@@ -27,7 +27,8 @@ func (f *Filter) Parse(body []byte) (m Message, err error) {
 	return m, err
 }
 
-// Message applies redactions and prefixes to a message from an upstream, and is the first step for every such message. It returns the
+// Message applies redactions, checks and prefixes to a message from an upstream, and is the first step for every such message. It returns
+// the
 // message that the caller may see, or the zero Message if it must be dropped. Set aboutAnyTool if the message may belong to another call in
 // the same session, so that the redactions of all tools apply.
 func (f *Filter) Message(m Message, aboutAnyTool bool) (_ Message, err error) {
@@ -43,6 +44,9 @@ func (f *Filter) Message(m Message, aboutAnyTool bool) (_ Message, err error) {
 		if m, err = f.redact(rules, m); m.Parsed == nil {
 			return Message{}, err
 		}
+	}
+	if err := f.check(query, f.checkedPart(m)); err != nil {
+		return Message{}, err
 	}
 	if f.req.Prefixed {
 		if prefixed := prefix.Message(m.Text, f.req.Upstream.Name); &prefixed[0] != &m.Text[0] {

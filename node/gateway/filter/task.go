@@ -5,6 +5,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -74,36 +75,49 @@ func (f *Filter) toolResultOfTask(task pipeline.Task, result mcp.Object) (mcp.Ob
 	if meta, _ := mcp.ParseObject(result.Get("_meta")); meta.Get(metaRelatedTask) != nil {
 		result = result.SetObject("_meta", meta.SetObject(metaRelatedTask, mcp.Object{{Name: "taskId", Value: mcp.Quote(task.Handle)}}))
 	}
-	rules := f.taskRules(task)
-	if rules == nil {
+	if rules := f.taskRules(task); rules != nil {
+		redacted, names, err := rules.Result(result.JSON())
+		if err != nil {
+			return nil, err
+		}
+		f.outcome.AddRedactions(names)
+		if result, err = mcp.ParseObject(redacted); err != nil {
+			return nil, err
+		}
+	}
+	if f.permit == nil || !f.permit.ChecksResults(f.req) { // avoid encoding the result
 		return result, nil
 	}
-	redacted, names, err := rules.Result(result.JSON())
-	if err != nil {
-		return nil, err
-	}
-	f.outcome.AddRedactions(names)
-	return mcp.ParseObject(redacted)
+	return result, f.check(f.taskQuery(task), check.Payload{Result: result.JSON()})
+}
+
+func (f *Filter) taskQuery(task pipeline.Task) redaction.Call {
+	query := f.req.RedactionQuery()
+	query.Tool, query.AnyTool = task.Tool, false
+	return query
 }
 
 func (f *Filter) taskRules(task pipeline.Task) *redaction.Rules {
 	if f.req.IsAggregate() {
 		return nil // the redactions were already applied in the subrequest to the task's upstream
 	}
-	query := f.req.RedactionQuery()
-	query.Tool, query.AnyTool = task.Tool, false
-	return f.Redactions.For(query)
+	return f.Redactions.For(f.taskQuery(task))
 }
 
-// taskStatus redacts a task's status, and replaces the upstream's task id in it with the handle that the client knows.
-func (f *Filter) taskStatus(task pipeline.Task, status mcp.Object) (_ mcp.Object, err error) {
+// taskStatus redacts and checks a task's status, and replaces the upstream's task id in it with the handle that the client knows.
+func (f *Filter) taskStatus(task pipeline.Task, status mcp.Object) (mcp.Object, error) {
 	if status.Get("taskId") != nil {
 		status = status.Set("taskId", mcp.Quote(task.Handle))
 	}
-	rules := f.taskRules(task)
-	if rules == nil {
-		return status, nil
+	if rules := f.taskRules(task); rules != nil {
+		if err := f.redactTaskStatus(rules, status); err != nil {
+			return nil, err
+		}
 	}
+	return status, f.check(f.taskQuery(task), checkedPartOfTask(status))
+}
+
+func (f *Filter) redactTaskStatus(rules *redaction.Rules, status mcp.Object) (err error) {
 	for i, m := range status {
 		var names []string
 		switch m.Name {
@@ -117,11 +131,11 @@ func (f *Filter) taskStatus(task pipeline.Task, status mcp.Object) (_ mcp.Object
 			status[i].Value, names, err = redactInputRequests(rules, m.Value)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		f.outcome.AddRedactions(names)
 	}
-	return status, nil
+	return nil
 }
 
 // redactStatusMessage redacts a task's statusMessage with the rules for the message of a progress notification.

@@ -127,12 +127,11 @@ func (s approvalStep) findApproved(ctx context.Context) (*raftfsm.Approval, erro
 	if err := approval.CheckLimits(view, req.Caller.Agent.Name, req.Caller.UserID(), now); err != nil {
 		return nil, s.leaderFailure("", err)
 	}
-	policies := s.decision.Policies[:min(len(s.decision.Policies), maxRecordedPolicies)]
-	id, err := cfg.Approvals.Request(ctx, approval.Request{Token: s.token(), Call: s.call, Policies: policies, Approvers: s.approvers})
+	id, err := cfg.Approvals.Request(ctx, approval.Request{Token: s.token(), Call: s.call, Policies: s.askedBy(), Approvers: s.approvers})
 	if err != nil {
 		return nil, s.leaderFailure("", err)
 	}
-	asked := cfg.Auditor.newRecord(req, s.out.Outcome.Trace, audit.Asked, s.decision)
+	asked := s.newRecord(audit.Asked)
 	asked.Approval, asked.Reason = id, "the call needs "+policy.DescribeApprovers(s.approvers)
 	if err := cfg.Auditor.recordUse(ctx, asked); err != nil {
 		return nil, err
@@ -183,8 +182,7 @@ func (s approvalStep) leaderFailure(id string, err error) error {
 
 // refuse audits that an approval does not let the call through, and returns the error for the model.
 func (s approvalStep) refuse(id, reason, advice string) error {
-	auditor := s.authority.cfg.Auditor
-	record := auditor.newRecord(s.req, s.out.Outcome.Trace, audit.Denied, s.decision)
+	record := s.newRecord(audit.Denied)
 	record.Approval = id
 	s.appendDenial(record, reason)
 	return forModel(pipeline.Denied, mcp.CodeDenied, "The call was not made: "+reason+". "+advice)

@@ -82,9 +82,16 @@ func (a *Auditor) recordUse(ctx context.Context, r audit.Record) error {
 	return nil
 }
 
+// newRecord returns the audit record of a decision on the admitted request.
+func (d *Admission) newRecord(verdict string) audit.Record {
+	r := d.authority.cfg.Auditor.newRecord(d.req, d.out.Outcome.Trace, verdict, d.decision)
+	r.Checks = d.checked.Notes
+	return r
+}
+
 // recordDenial audits a refusal. The refusal stands even if the record cannot be written.
 func (d *Admission) recordDenial(reason string) {
-	d.appendDenial(d.authority.cfg.Auditor.newRecord(d.req, d.out.Outcome.Trace, audit.Denied, d.decision), reason)
+	d.appendDenial(d.newRecord(audit.Denied), reason)
 }
 
 func (d *Admission) appendDenial(r audit.Record, reason string) {
@@ -129,7 +136,7 @@ func (a *Auditor) RecordOutcome(req *pipeline.Request, outcome *pipeline.Outcome
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: req.Upstream.Name, Method: req.Method(),
 		Redactions: outcome.Redactions, Status: string(cmp.Or(outcome.Status, pipeline.OK)), Code: outcome.Code,
 		Error: pipeline.Truncate(outcome.Problem, maxRecordedText), Micros: now.Sub(req.Began).Microseconds(), Bytes: bytes,
-		StalenessMillis: outcome.StalenessMillis, Stale: outcome.Stale,
+		Checks: outcome.Checks, StalenessMillis: outcome.StalenessMillis, Stale: outcome.Stale,
 	}
 	if req.Message != nil {
 		r.Item = pipeline.Truncate(req.Message.Item(), maxRecordedText)

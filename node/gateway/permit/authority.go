@@ -1,7 +1,7 @@
 // Package permit decides whether a request may go to its upstream. It is the gateway's only source of credentials:
 //
 //	Authority.Admit   limits, policies and the redaction of arguments
-//	Admission.Permit  the credential, external checks, approvals and the audit record
+//	Admission.Permit  the credential, external checks, external checks, approvals and the audit record
 //	Attempt.Authorize a last check for revocation and stale state, right before the first byte is sent
 //
 // Each step returns the only value that offers the next, so a request cannot be sent without passing all three.
@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -49,6 +50,7 @@ type Config struct {
 	Policies    *Policies
 	Limiter     *limit.Limiter
 	Redactions  Redactor
+	Checks      *check.Engine
 	Tools       *catalog.Tools
 	Credentials Credentials
 	Assertions  *assertion.Cache
@@ -87,6 +89,7 @@ type Admission struct {
 	out       *pipeline.Response
 	decision  policy.Decision
 	approvers []string // who must approve the call, according to policies and checks
+	checked   check.Outcome
 	releases  []func()
 	permit    Permit
 }

@@ -31,6 +31,7 @@ type Permit struct {
 	guard     *access.Guard
 	record    audit.Record
 	use       access.CredentialUse
+	approvers []string // those who have approved the call
 	// onlyDelete is set in a permit that outlives its caller's access, and so is good for nothing but ending a session.
 	onlyDelete bool
 	// progress points to the field own or, in a permit made by Detach, to the original permit's progress.
@@ -64,7 +65,10 @@ func (d *Admission) Permit(ctx context.Context) (*Permit, error) {
 	terms.Credentials = use
 	d.out.Guard.SetTerms(terms)
 
-	p.record = a.cfg.Auditor.newRecord(req, d.out.Outcome.Trace, audit.Allowed, d.decision)
+	if err := d.checkArguments(ctx); err != nil {
+		return nil, err
+	}
+	p.record = d.newRecord(audit.Allowed)
 	p.record.Credential, p.record.Generation = credential.ID, credential.Generation
 	if err := d.spendApproval(ctx, credential.ID, &p.record); err != nil {
 		return nil, err
@@ -76,6 +80,7 @@ func (d *Admission) Permit(ctx context.Context) (*Permit, error) {
 	}
 	d.out.Outcome.RecordID, d.out.Outcome.IsUse = p.record.ID, true
 	req.AnnounceRecord(p.record.ID)
+	p.approvers = d.approvers
 	p.authority, p.req, p.guard, p.use, p.credential, p.progress = a, req, d.out.Guard, use, credential, &p.own
 	return p, nil
 }

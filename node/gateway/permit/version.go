@@ -5,13 +5,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// bindVersion replaces the request with a copy whose caller, upstream, policies and redactions all come from one view of the state, and
+// bindVersion replaces the request with a copy whose caller, upstream, policies, redactions and checks all come from one view of the
+// state, and
 // returns that view. The caller and the upstream were looked up before the body was read, so a change may have been committed since.
 func (d *Admission) bindVersion() (view raftfsm.View, err error) {
 	cfg, req := &d.authority.cfg, &d.bound
 	*req, d.req = *d.req, req
 	req.Policies, view = cfg.Policies.Decider.Current()
-	req.Redactions = cfg.Redactions.At(view)
+	req.Redactions, req.Checks = cfg.Redactions.At(view), cfg.Checks.At(view)
 	if !req.Admin {
 		// An error means that the caller's access has ended, for which the request's guard refuses it.
 		if caller, err := cfg.Policies.Callers.At(view, req.Caller); err == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -186,6 +187,7 @@ func describe(req *Request, err error) (e *Error) {
 		return known
 	}
 	_, isWithheld := errors.AsType[*redaction.Error](err)
+	refusal, isChecked := errors.AsType[*check.Error](err)
 	redirect, isRedirect := errors.AsType[*RedirectError](err)
 	switch {
 	case errors.Is(err, identity.ErrRevoked), errors.Is(err, identity.ErrExpired), errors.Is(err, identity.ErrToken),
@@ -200,6 +202,10 @@ func describe(req *Request, err error) (e *Error) {
 		e = Failure(Refused, mcp.CodeDenied, err.Error(), "ask an operator for a policy that permits it")
 	case isWithheld:
 		e = Failure(Redacted, mcp.CodeRedaction, err.Error(), "ask an operator of this gateway whether you may see it")
+	case isChecked && refusal.Failure != nil:
+		e = Failure(Refused, mcp.CodeDenied, refusal.Message, AdviceAskOperator)
+	case isChecked:
+		e = Failure(Denied, mcp.CodeDenied, refusal.Message, "change the call, or ask an operator of this gateway")
 	case errors.Is(err, cluster.ErrStale):
 		e = Failure(Stale, mcp.CodeStale, err.Error(), "try again, or call another node")
 	case errors.Is(err, access.ErrStayedStale):

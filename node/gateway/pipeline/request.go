@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -120,9 +121,10 @@ type Request struct {
 	// Upstream is the request's target. For a request that /mcp answers by merging upstreams, it is the placeholder AllUpstreams().
 	Upstream *raftfsm.Upstream
 	Scope    Scope
-	// Policies and Redactions are set at admission, to the version of the configuration that Caller and Upstream then come from.
+	// Policies, Redactions and Checks are set at admission, to the version of the configuration that Caller and Upstream then come from.
 	Policies   policy.Version
 	Redactions redaction.Version
+	Checks     check.Version
 
 	HTTPMethod string
 	Header     http.Header // the client's HTTP header or, if Subrequest is set, the header that the gateway built
@@ -267,6 +269,12 @@ func (r *Request) IsAboutUpstream() bool {
 	}
 	_, isList := mcp.IsList(r.Method())
 	return isList
+}
+
+// IsAboutItem reports whether the request uses a tool, prompt or resource, a task or an extension method, so that it or its result can
+// carry data.
+func (r *Request) IsAboutItem() bool {
+	return r.WantsResponse() && !r.IsAboutUpstream() && !r.Is("resources/subscribe") && !r.Is("resources/unsubscribe")
 }
 
 // Envelope returns the client name and capabilities that the gateway puts in the _meta of the stateless requests that it makes for this

@@ -40,6 +40,7 @@ type Outcome struct {
 	Status        Status // empty means OK
 	Code, Problem string
 	Redactions    []string // the names of the redactions that removed data from the request or response
+	Checks        []string // the decisions of external checks on results
 
 	Trace           string
 	RecordID        string // the id of the audit record that allowed or denied the request, if one was written
@@ -54,6 +55,16 @@ func (o *Outcome) AddRedactions(names []string) {
 	for _, name := range names {
 		if !slices.Contains(o.Redactions, name) {
 			o.Redactions = append(o.Redactions, name)
+		}
+	}
+}
+
+// AddChecks records the decisions of external checks, without duplicates. It drops those beyond a limit, because a stream has no end.
+func (o *Outcome) AddChecks(notes []string) {
+	const maxNotes = 32
+	for _, note := range notes {
+		if len(o.Checks) < maxNotes && !slices.Contains(o.Checks, note) {
+			o.Checks = append(o.Checks, note)
 		}
 	}
 }

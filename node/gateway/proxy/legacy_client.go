@@ -52,6 +52,9 @@ func (p permitted) legacyToModern(ctx context.Context, req *pipeline.Request, ou
 			return err
 		}
 		responses, err := collectInput(ctx, req, inputRequired.Get("inputRequests"), out)
+		if err == nil && len(responses) > 0 {
+			err = p.permit.CheckInput(ctx, responses.JSON())
+		}
 		if err == nil {
 			err = p.permit.RecordRepeat(ctx)
 		}
@@ -221,7 +224,7 @@ func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeli
 		body := mcp.ErrorBody(m.ID, mcp.CodeInternal, "the client did not respond in time", nil)
 		select {
 		case r := <-response:
-			body = mcp.ResponseTo(m.ID, r)
+			body = p.permit.CheckedResponse(ctx, m.ID, r)
 		case <-ctx.Done():
 		}
 		_ = x.Respond(body) // ignore the error: if the upstream is unreachable, the call's own stream fails too

@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
+	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -266,9 +267,10 @@ func (p permitted) passSessionStream(resp *http.Response, req *pipeline.Request,
 	if errors.Is(err, pipeline.ErrNoReply) {
 		return nil
 	}
-	// If the response arrived but was invalid or could not be redacted, report the earlier request as failed. After any other error, the
-	// client may still get the response by resuming again.
-	if _, isWithheld := errors.AsType[*redaction.Error](err); isWithheld || errors.Is(err, mcp.ErrReply) {
+	// If the response arrived but was invalid or a redaction or a check withholds it, report the earlier request as failed. After any other
+	// error, the client may still get the response by resuming again.
+	_, isRefused := errors.AsType[*check.Error](err)
+	if _, isWithheld := errors.AsType[*redaction.Error](err); isWithheld || isRefused || errors.Is(err, mcp.ErrReply) {
 		return out.Fail(answers, pipeline.AfterSending(err))
 	}
 	return err

@@ -181,17 +181,22 @@ func (e *Engine) For(q Call) *Rules {
 }
 
 func (r *rule) appliesTo(q Call) bool {
-	if r.Arguments != q.Arguments || len(r.Upstreams) > 0 && !slices.Contains(r.Upstreams, q.Upstream) {
+	return r.Arguments == q.Arguments && q.IsSelectedBy(r.Agents, r.Groups, r.Upstreams, r.Tools)
+}
+
+// IsSelectedBy reports whether a redaction or a check with these lists applies to the call. See raftfsm.Redaction.
+func (q Call) IsSelectedBy(agents, groups, upstreams, tools []string) bool {
+	if len(upstreams) > 0 && !slices.Contains(upstreams, q.Upstream) {
 		return false
 	}
-	if len(r.Tools) > 0 && !q.AnyTool && !slices.ContainsFunc(r.Tools, q.isOfTool) {
+	if len(tools) > 0 && !q.AnyTool && !slices.ContainsFunc(tools, q.isOfTool) {
 		return false
 	}
-	if len(r.Agents)+len(r.Groups) == 0 || slices.Contains(r.Agents, q.Agent) {
+	if len(agents)+len(groups) == 0 || slices.Contains(agents, q.Agent) {
 		return true
 	}
 	idp, _, _ := strings.Cut(q.User, "#")
-	return slices.ContainsFunc(r.Groups, func(group string) bool {
+	return slices.ContainsFunc(groups, func(group string) bool {
 		return slices.Contains(q.Groups, group) || q.GroupsUnknown && strings.HasPrefix(group, idp+"#")
 	})
 }

@@ -1,0 +1,224 @@
+// Package check asks a company's own services whether the arguments or the result of a call may pass. A service can only narrow access:
+// nothing of its response is used but the decision and the reason.
+package check
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Source provides the replicated state that holds the checks.
+type Source interface{ Read() raftfsm.View }
+
+// Engine selects and runs the checks of a call. It is safe for concurrent use.
+type Engine struct {
+	source       Source
+	newTransport func(roots *x509.CertPool) http.RoundTripper
+	durations    *prometheus.HistogramVec
+
+	mu      sync.Mutex // serialises compilation
+	current atomic.Pointer[compiled]
+}
+
+// New returns an engine that reads its checks from source. newTransport returns the connection pool for one check; nil roots are the
+// system's.
+func New(source Source, metrics prometheus.Registerer, newTransport func(roots *x509.CertPool) http.RoundTripper) *Engine {
+	durations := prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "sallyport_check_duration_seconds", Help: "Duration of external checks, by their decision: allow, deny, ask or error.",
+		Buckets: []float64{.001, .005, .02, .1, .5, 2, 5, 30},
+	}, []string{"check", "decision"})
+	metrics.MustRegister(durations)
+	return &Engine{source: source, newTransport: newTransport, durations: durations}
+}
+
+// compiled is a snapshot of all checks.
+type compiled struct {
+	index    uint64 // the log index of the view that was compiled
+	watch    raftfsm.Watch
+	services []*service
+}
+
+// Version is the checks of one view of the state. The zero value stands for the current ones.
+type Version struct{ compiled *compiled }
+
+// IsEmpty reports whether the version is known to have no checks.
+func (v Version) IsEmpty() bool { return v.compiled != nil && len(v.compiled.services) == 0 }
+
+// At returns the checks in a view. A check that has not changed keeps its connections and its health.
+func (e *Engine) At(view raftfsm.View) Version {
+	if c := e.current.Load(); c != nil && c.index <= view.Index() && !c.watch.Fired() {
+		return Version{c}
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	last, watch := e.current.Load(), raftfsm.WatchChecks(view)
+	if last != nil && last.watch == watch {
+		return Version{last}
+	}
+	unused := map[*raftfsm.Check]*service{}
+	if last != nil {
+		for _, s := range last.services {
+			unused[s.Check] = s
+		}
+	}
+	c := &compiled{index: view.Index(), watch: watch}
+	for record := range raftfsm.Checks(view) {
+		s, isKnown := unused[record]
+		if !isKnown {
+			s = newService(record, e.newTransport)
+		}
+		delete(unused, record)
+		c.services = append(c.services, s)
+	}
+	if last == nil || last.watch.Fired() {
+		e.current.Store(c)
+		for _, s := range unused {
+			s.client.CloseIdleConnections()
+			if _, exists := raftfsm.FindCheck(view, s.Name); !exists {
+				e.durations.DeletePartialMatch(prometheus.Labels{"check": s.Name})
+			}
+		}
+	}
+	return Version{c}
+}
+
+// Close drops the idle connections to the services.
+func (e *Engine) Close() {
+	if c := e.current.Load(); c != nil {
+		for _, s := range c.services {
+			s.client.CloseIdleConnections()
+		}
+	}
+}
+
+// Selection is the checks that apply to one call, by name. It is nil if there are none.
+type Selection []*service
+
+// Select returns the checks in a version that apply to q.
+func (e *Engine) Select(v Version, q redaction.Call) (found Selection) {
+	if v.compiled == nil {
+		v = e.At(e.source.Read())
+	}
+	for _, s := range v.compiled.services {
+		if s.Results != q.Arguments && q.IsSelectedBy(s.Agents, s.Groups, s.Upstreams, s.Tools) {
+			found = append(found, s)
+		}
+	}
+	return found
+}
+
+// Payload is the data to check.
+type Payload struct {
+	Arguments jsontext.Value `json:"arguments,omitzero"`
+	// Input holds the client's responses to the upstream's requests for input.
+	Input  jsontext.Value `json:"input,omitzero"`
+	Result jsontext.Value `json:"result,omitzero"`
+	Error  jsontext.Value `json:"error,omitzero"`
+}
+
+// Call is what a service learns of a call.
+type Call struct {
+	Agent    string   `json:"agent"`
+	User     string   `json:"user,omitempty"`
+	Groups   []string `json:"groups,omitzero"` // absent if they are unknown
+	Upstream string   `json:"upstream"`
+	Method   string   `json:"method"`
+	Item     string   `json:"item,omitempty"` // the upstream's own name of the tool or prompt, or the URI
+	Trace    string   `json:"trace,omitempty"`
+	Payload
+
+	// MayAsk is set if the call can wait for an approval.
+	MayAsk bool `json:"-"`
+	// Assert returns the identity assertion that authenticates the request to one check's service.
+	Assert func(context.Context, *raftfsm.Check) (crypto.Secret, error) `json:"-"`
+}
+
+// Outcome combines the decisions of several checks.
+type Outcome struct {
+	// Refusal is set if the call must not pass. Otherwise it may pass once the Approvers, if any, have approved it.
+	Refusal   *Error
+	Approvers []string
+	// Asking names the checks that ask for an approval, as "check NAME: REASON".
+	Asking []string
+	// Notes has a line for the audit log about each check.
+	Notes []string
+}
+
+// Error reports that a check does not let a call pass.
+type Error struct {
+	// Message may be shown to the caller.
+	Message string
+	// Failure is set if the service gave no decision. It may name addresses, which the caller must not learn.
+	Failure error
+}
+
+func (e *Error) Error() string {
+	if e.Failure != nil {
+		return e.Message + ": " + e.Failure.Error()
+	}
+	return e.Message
+}
+
+// Run asks all selected services concurrently, and waits for each decision.
+func (e *Engine) Run(ctx context.Context, selected Selection, call *Call) (outcome Outcome) {
+	verdicts := make([]verdict, len(selected))
+	var running sync.WaitGroup
+	for i, s := range selected {
+		running.Go(func() { verdicts[i] = s.decide(ctx, call, e.durations) })
+	}
+	running.Wait()
+	for i, s := range selected {
+		v, name := verdicts[i], s.Name
+		switch refusal := s.refusal(v, call); {
+		case s.Shadow:
+			name += " (shadow)"
+		case v.failure != nil && s.AllowOnError:
+			name += " (onError: allow)"
+		case refusal != nil:
+			if outcome.Refusal == nil || outcome.Refusal.Failure != nil && refusal.Failure == nil { // a denial makes a retry pointless
+				outcome.Refusal = refusal
+			}
+		case v.Decision == ask:
+			outcome.Approvers, outcome.Asking = append(outcome.Approvers, s.Approver), append(outcome.Asking, withReason("check "+name, v.Reason))
+		}
+		outcome.Notes = append(outcome.Notes, name+": "+v.String())
+	}
+	return outcome
+}
+
+// refusal returns nil if the verdict lets the call pass, at once or after an approval.
+func (s *service) refusal(v verdict, call *Call) *Error {
+	subject := "the call"
+	if s.Results {
+		subject = "the result"
+	}
+	switch {
+	case v.failure != nil:
+		return &Error{fmt.Sprintf("check %s has given no decision on %s", s.Name, subject), v.failure}
+	case v.Decision == allow, v.Decision == ask && s.Approver != "" && call.MayAsk:
+		return nil
+	case v.Decision == ask && s.Approver == "" && call.MayAsk:
+		return &Error{Message: withReason(fmt.Sprintf("check %s asks for an approval, but has no spec.approver", s.Name), v.Reason)}
+	case v.Decision == ask:
+		return &Error{Message: withReason(fmt.Sprintf("check %s asks for an approval, which only a tool's arguments can get", s.Name), v.Reason)}
+	}
+	return &Error{Message: withReason(fmt.Sprintf("check %s denies %s", s.Name, subject), v.Reason)}
+}
+
+func withReason(text, reason string) string {
+	if reason == "" {
+		return text
+	}
+	return text + ": " + reason
+}

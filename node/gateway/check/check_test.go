@@ -1,0 +1,177 @@
+package check
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+	"unicode"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const testAssertion = "header.claims.signature"
+
+// fixture is an engine whose services all give one response. A status of 0 never responds.
+type fixture struct {
+	*Engine
+	t        *testing.T
+	state    *raftfsm.State
+	metrics  *prometheus.Registry
+	status   int
+	body     string
+	requests []*http.Request
+}
+
+func newFixture(t *testing.T, c raftfsm.Check) *fixture {
+	state, err := raftfsm.New()
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := &fixture{t: t, state: state, metrics: prometheus.NewRegistry(), status: http.StatusOK, body: `{"decision":"allow"}`}
+	f.Engine = New(state, f.metrics, func(*x509.CertPool) http.RoundTripper { return f })
+	c.Name, c.URL, c.TimeoutMillis = "scan", "https://scanner.example/check", 5000
+	f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gw.example"}})
+	f.apply(&raftfsm.PutCheck{Check: c})
+	return f
+}
+
+func (f *fixture) apply(c raftfsm.Command) {
+	f.t.Helper()
+	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	if result, err := f.state.Apply(f.state.Applied()+1, data); err != nil || result.Err != nil {
+		f.t.Fatal(errors.Join(err, result.Err))
+	}
+}
+
+func (f *fixture) RoundTrip(r *http.Request) (*http.Response, error) {
+	if f.requests = append(f.requests, r); f.status == 0 {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	header := http.Header{"Location": {"https://elsewhere.example"}}
+	return &http.Response{StatusCode: f.status, Header: header, Body: io.NopCloser(strings.NewReader(f.body))}, nil
+}
+
+func (f *fixture) run(ctx context.Context, arguments string) Outcome {
+	return f.Run(ctx, f.Select(Version{}, redaction.Call{Arguments: true}), &Call{
+		Payload: Payload{Arguments: jsontext.Value(arguments)}, MayAsk: true,
+		Assert: func(context.Context, *raftfsm.Check) (crypto.Secret, error) {
+			return crypto.SecretString(testAssertion), nil
+		},
+	})
+}
+
+func (f *fixture) wantState(want health.State, message string) {
+	f.t.Helper()
+	if got := f.Conditions()[0]; got.Name() != "check/scan" || got.State != want || !strings.Contains(got.Message, message) {
+		f.t.Errorf("the condition is %+v, want check/scan %s with %q", got, want, message)
+	}
+}
+
+func TestOnlyAClearDecisionCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		status     int
+		body, note string
+	}{
+		"allow":               {200, `{"decision":"allow","score":1}`, "allow"},
+		"deny":                {200, `{"decision":"deny","reason":"a\nb"}`, "deny: a b"},
+		"quoted assertion":    {200, `{"decision":"deny","reason":"` + testAssertion + `"}`, "deny: [hidden]"},
+		"ask without a role":  {200, `{"decision":"ask"}`, "ask"},
+		"empty":               {200, ``, "error: the service's response is not"},
+		"unknown decision":    {200, `{"decision":"Allow"}`, "error: the service's response is not"},
+		"two decisions":       {200, `{"decision":"deny","decision":"allow"}`, "error: the service's response is not"},
+		"too long":            {200, `{"decision":"allow"}` + strings.Repeat(" ", maxResponse), "error: the service's response has more"},
+		"status of a failure": {503, `{"decision":"allow"}`, "error: the service responded with status 503"},
+		"redirect":            {307, ``, "error: the service responded with status 307"},
+		"no response":         {0, ``, "error: the service did not respond within 5s"},
+	} {
+		for _, allowOnError := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t, raftfsm.Check{AllowOnError: allowOnError})
+				f.status, f.body = c.status, c.body
+				got, passes := f.run(t.Context(), `{}`), c.note == "allow" || allowOnError && strings.HasPrefix(c.note, "error")
+				if (got.Refusal == nil) != passes || !strings.Contains(got.Notes[0], ": "+c.note) {
+					t.Errorf("%s, onError allow %v: got %+v, want passing = %v and the note %q", name, allowOnError, got, passes, c.note)
+				}
+				if len(f.requests) != 1 || f.requests[0].Header.Get("Authorization") != "Bearer "+testAssertion {
+					t.Errorf("%s: the requests are %+v, want one with the assertion", name, f.requests)
+				}
+			})
+		}
+	}
+}
+
+func TestAPayloadThatCannotBeSentIsDeniedDespiteOnError(t *testing.T) {
+	for _, arguments := range []string{`{"a":"` + strings.Repeat("x", maxPayload) + `"}`, `{"a":1,"a":2}`, `{},"agent":"Other"`} {
+		f := newFixture(t, raftfsm.Check{AllowOnError: true})
+		if got := f.run(t.Context(), arguments); got.Refusal == nil || len(f.requests) > 0 {
+			t.Errorf("%.30s: got %+v after %d requests, want a refusal without a request", arguments, got, len(f.requests))
+		}
+		f.wantState(health.Unknown, "")
+	}
+}
+
+func TestConditionsAndMetricsFollowTheService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, raftfsm.Check{})
+		f.status = 0
+		abandoned, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		f.run(abandoned, `{}`)
+		f.wantState(health.Unknown, "has not checked a call")
+		f.run(t.Context(), `{}`)
+		f.apply(&raftfsm.PutCheck{Check: raftfsm.Check{Name: "unrelated", Results: true}})
+		f.wantState(health.Failing, "calls are denied: the service did not respond")
+		time.Sleep(time.Second)
+		f.status = http.StatusOK
+		f.run(t.Context(), `{}`)
+		f.wantState(health.Warning, "has failed recently")
+		time.Sleep(warnAfterFailure)
+		f.wantState(health.OK, "")
+		if families, _ := f.metrics.Gather(); len(families) != 1 || len(families[0].Metric) != 2 {
+			t.Errorf("the metrics are %v, want a series each for allow and error", families)
+		}
+		f.apply(&raftfsm.DeleteSettings{Name: raftfsm.SettingsName})
+		f.wantState(health.Failing, "no public URL")
+
+		f.apply(&raftfsm.DeleteCheck{Name: "scan"})
+		conditions := f.Conditions()
+		if families, _ := f.metrics.Gather(); len(conditions) != 1 || len(families) != 0 {
+			t.Errorf("after the deletion there are the conditions %v and the metrics %v, want none of the check", conditions, families)
+		}
+	})
+}
+
+func TestSelectingNoCheckDoesNotAllocate(t *testing.T) {
+	f := newFixture(t, raftfsm.Check{Agents: []string{"Other"}, Tools: []string{"crm/*"}})
+	view, call := f.state.Read(), redaction.Call{Agent: "A", Upstream: "crm", Tool: "get", Arguments: true}
+	if got := testing.AllocsPerRun(10, func() { f.Select(f.At(view), call) }); got != 0 {
+		t.Errorf("selecting allocates %v times, want 0", got)
+	}
+}
+
+func FuzzParseVerdict(f *testing.F) {
+	f.Add([]byte(`{"decision":"deny","reason":"a\u202eb"}`))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		v, err := parseVerdict(text)
+		isInvisible := func(r rune) bool { return !unicode.IsPrint(r) }
+		if (err == nil) != (v.Decision != "") || len(v.Reason) > maxReason+len("…") || strings.ContainsFunc(v.Reason, isInvisible) {
+			t.Errorf("parseVerdict(%q) = %+v, %v, want an error, or a decision with a short and printable reason", text, v, err)
+		}
+	})
+}

@@ -1,0 +1,216 @@
+package check
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/pemfile"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Limits, in bytes.
+const (
+	maxPayload  = 4 << 20
+	maxResponse = 64 << 10
+	maxReason   = 500
+)
+
+// The decisions of a service.
+const (
+	allow = "allow"
+	deny  = "deny"
+	ask   = "ask"
+)
+
+// service is the client of one check.
+type service struct {
+	*raftfsm.Check
+	client http.Client
+	broken error // set if the check cannot be used with this version
+
+	lastDecision atomic.Pointer[time.Time]
+	lastFailure  atomic.Pointer[failure]
+}
+
+type failure struct {
+	at  time.Time
+	err error
+}
+
+func newService(record *raftfsm.Check, newTransport func(*x509.CertPool) http.RoundTripper) *service {
+	roots, err := pemfile.RootsWith(record.CACert)
+	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return &service{Check: record, client: http.Client{Transport: newTransport(roots), CheckRedirect: noRedirects}, broken: err}
+}
+
+// verdict is a service's response, or the failure to get one.
+type verdict struct {
+	Decision string `json:"decision"`
+	Reason   string `json:"reason"`
+	failure  error
+}
+
+func (v verdict) String() string {
+	if v.failure != nil {
+		return "error: " + printable(v.failure.Error())
+	}
+	return withReason(v.Decision, v.Reason)
+}
+
+// decide asks the service about a call. A payload that cannot be sent is denied instead of counting as a failure, because a caller or an
+// upstream could otherwise bypass a check that has onError: allow, and raise its health condition.
+func (s *service) decide(ctx context.Context, call *Call, durations *prometheus.HistogramVec) verdict {
+	began := time.Now()
+	var v verdict
+	if body, err := s.encode(call); err != nil {
+		v = verdict{Decision: deny, Reason: err.Error()}
+	} else if v, err = s.post(ctx, call, body); err == nil {
+		s.lastDecision.Store(new(time.Now()))
+	} else if ctx.Err() != nil {
+		return verdict{Decision: deny, Reason: "the call ended before the decision"}
+	} else {
+		s.lastFailure.Store(&failure{time.Now(), err})
+		v = verdict{Decision: "error", failure: err}
+	}
+	durations.WithLabelValues(s.Name, v.Decision).Observe(time.Since(began).Seconds())
+	return v
+}
+
+// encode returns the request's body. It validates the payload, whose JSON the gateway may only have skipped so far.
+func (s *service) encode(call *Call) ([]byte, error) {
+	if len(call.Arguments)+len(call.Input)+len(call.Result)+len(call.Error) > maxPayload {
+		return nil, fmt.Errorf("more than %d MiB cannot be checked", maxPayload>>20)
+	}
+	request := struct {
+		Check string `json:"check"`
+		Of    string `json:"of"`
+		*Call
+	}{s.Name, "arguments", call}
+	if s.Results {
+		request.Of = "results"
+	}
+	body, err := json.Marshal(request, jsontext.AllowInvalidUTF8(true))
+	if err != nil {
+		return nil, errors.New("invalid or ambiguous JSON cannot be checked")
+	}
+	return body, nil
+}
+
+func (s *service) post(ctx context.Context, call *Call, body []byte) (_ verdict, err error) {
+	if s.broken != nil {
+		return verdict{}, s.broken
+	}
+	timeout := time.Duration(s.TimeoutMillis) * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	assertion, err := call.Assert(ctx, s.Check)
+	if err != nil {
+		return verdict{}, fmt.Errorf("no identity assertion: %w", err)
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, s.URL, bytes.NewReader(body))
+	if err != nil {
+		return verdict{}, err
+	}
+	request.Header = http.Header{
+		"Authorization": {"Bearer " + assertion.ExposeString()}, "Content-Type": {"application/json"}, "Accept": {"application/json"},
+		"Idempotency-Key": nil, // not sent, but lets net/http retry if the service has just closed an idle connection
+	}
+	text, err := s.send(request)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return verdict{}, fmt.Errorf("the service did not respond within %s", timeout)
+	case err != nil:
+		return verdict{}, err
+	}
+	// A service that quotes its request must not hand the assertion to the agent.
+	return parseVerdict(bytes.ReplaceAll(text, assertion.Expose(), []byte(raftfsm.Hidden)))
+}
+
+func (s *service) send(request *http.Request) ([]byte, error) {
+	resp, err := s.client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
+	switch {
+	case resp.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("the service responded with status %d instead of 200", resp.StatusCode)
+	case len(text) > maxResponse:
+		return nil, fmt.Errorf("the service's response has more than %d KiB", maxResponse>>10)
+	}
+	return text, err
+}
+
+// parseVerdict parses a response. Its error does not quote the response, which may repeat the payload.
+func parseVerdict(text []byte) (v verdict, _ error) {
+	if err := json.Unmarshal(text, &v); err != nil || v.Decision != allow && v.Decision != deny && v.Decision != ask {
+		return verdict{}, errors.New(`the service's response is not a JSON object with "decision": "allow", "deny" or "ask"`)
+	}
+	v.Reason = printable(v.Reason)
+	return v, nil
+}
+
+// printable limits a service's text to one short line.
+func printable(text string) string {
+	if len(text) > maxReason {
+		text = strings.ToValidUTF8(text[:maxReason], "") + "…"
+	}
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, text)
+}
+
+// warnAfterFailure is how long a failure stays visible although later requests succeed, so that an unreliable service is noticed.
+const warnAfterFailure = 5 * time.Minute
+
+// Conditions returns the health of each check, as this node's calls have shown it.
+func (e *Engine) Conditions() (all []health.Condition) {
+	view := e.source.Read()
+	for _, s := range e.At(view).compiled.services {
+		c := health.Condition{Kind: health.ExternalCheck, Subject: s.Name, State: health.Failing}
+		c.Remedy = "Repair the service at " + s.URL + ", or correct the Check resource."
+		switch decided, failed := s.lastDecision.Load(), s.lastFailure.Load(); {
+		case view.AssertionIssuer() == "":
+			c.Message = s.consequence() + ": the cluster has no public URL, which identity assertions need"
+			c.Remedy = "Set spec.publicURL of the Cluster resource."
+		case failed != nil && (decided == nil || !decided.After(failed.at)):
+			c.Message = s.consequence() + ": " + failed.err.Error()
+		case failed != nil && time.Since(failed.at) < warnAfterFailure:
+			c.State, c.Message = health.Warning, "the service responds again, but has failed recently: "+failed.err.Error()
+		case decided != nil:
+			c.State, c.Remedy = health.OK, ""
+		default:
+			c.State, c.Message, c.Remedy = health.Unknown, "this node has not checked a call yet", "Make a call that the check applies to."
+		}
+		if s.Shadow && c.State == health.Failing {
+			c.State = health.Warning
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+func (s *service) consequence() string {
+	if s.Shadow || s.AllowOnError {
+		return "calls pass unchecked"
+	}
+	return "calls are denied"
+}
