@@ -7,12 +7,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
 )
@@ -103,7 +106,19 @@ func TestClientCertificatesAtNginx(t *testing.T) {
 	n.sallyport(t, "backup", "restore", archive, "--yes", "--keep-tokens")
 	wantClient("crm", "renewed")
 
+	ctx, cancel := context.WithTimeout(t.Context(), deadline)
+	defer cancel()
+	progress, ended := make(chan struct{}, 1), make(chan struct{})
+	session := connectEcho(t, n.url+"/mcp/crm", n.token, n.client().Transport, &mcp.ClientOptions{
+		ProgressNotificationHandler: func(context.Context, *mcp.ProgressNotificationClientRequest) { progress <- struct{}{} },
+	})
+	go func() {
+		_, _ = session.CallTool(t.Context(), &mcp.CallToolParams{Name: "wait", Meta: mcp.Meta{"progressToken": 1}})
+		close(ended)
+	}()
+	receive(ctx, t, progress, "the progress of a running call")
 	n.sallyport(t, "revoke", "credential", "crm:tls")
+	receive(ctx, t, ended, "the end of the call whose key was revoked")
 	wantRefusal("crm", "crm:tls was revoked")
 	wantClient("hr", "personnel")
 }
@@ -176,4 +191,60 @@ func TestPrivateKeyJWTAtAnIdentityProviderAndForCodes(t *testing.T) {
 	}
 	n.sallyport(t, "credential", "delete", "files:user/corp#alice", "--now")
 	idp.tells(t, "revoked", 1, func(e event) bool { return e.Client == "files" })
+}
+
+// withSeveralKeys takes the upstream's URL.
+const withSeveralKeys = `
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: keys}
+spec:
+  url: %q
+  credential:
+    grant: static
+    eachUser: true
+    headers: [{name: X-Api-Key}, {name: X-App-Key}, {name: X-Gate, value: gate-canary-3}]
+---
+apiVersion: sallyport/v1
+kind: IdentityProvider
+metadata: {name: corp}
+spec: {issuer: "https://127.0.0.1:1", clientID: sallyport}
+---
+apiVersion: sallyport/v1
+kind: Policy
+metadata: {name: all}
+spec: {cedar: "permit (principal, action, resource);"}
+`
+
+func TestSeveralKeysAndAFixedHeaderAreSentAndConcealed(t *testing.T) {
+	t.Parallel()
+	server := mcp.NewServer(&mcp.Implementation{Name: "mirror", Version: "1"}, nil)
+	type request = mcp.CallToolRequest
+	mcp.AddTool(server, &mcp.Tool{Name: "keys"}, func(_ context.Context, r *request, _ struct{}) (*mcp.CallToolResult, any, error) {
+		keys := r.Extra.Header.Get("X-Api-Key") + " " + r.Extra.Header.Get("X-App-Key") + " " + r.Extra.Header.Get("X-Gate")
+		return answer(digest(keys) + " " + keys), nil, nil
+	})
+	mirror := httptest.NewServer(
+		mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, &mcp.StreamableHTTPOptions{Stateless: true}),
+	)
+	t.Cleanup(mirror.Close)
+	n := startNode(t, mirror.URL)
+	n.apply(t, fmt.Sprintf(withSeveralKeys, mirror.URL))
+	token := strings.TrimSpace(n.sallyport(t, "token", "issue", "--agent", "ConformanceAgent", "--user", "corp#alice"))
+	set := func(lines string) error {
+		_, err := n.try(t, "credential", "set", "keys:user/corp#alice", "-f", writeTemp(t, "keys.txt", lines))
+		return err
+	}
+	for _, lines := range []string{"", "api-canary-1\n", "X-Api-Key: api-canary-1\n", "X-Api-Key: api-canary-1\n\nX-App-Key: app-canary-2\n"} {
+		if err := set(lines); err == nil || strings.Contains(err.Error(), "canary") {
+			t.Errorf("the input %q got %v, want an error without the key", lines, err)
+		}
+	}
+	if err := set("x-api-key: api-canary-1\r\nX-App-Key:app-canary-2\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	got, err := n.ask(t.Context(), modern, "keys", token, "keys")
+	if !strings.HasPrefix(got, digest("api-canary-1 app-canary-2 gate-canary-3")) || strings.Contains(got, "canary") {
+		t.Errorf("the call got %q, %v; want the digest of the three values, and the values concealed", got, err)
+	}
 }

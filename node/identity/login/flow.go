@@ -149,7 +149,11 @@ func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.
 	if text, ok := cookieOf(r, flowCookie); !ok || hashOf(text) != flow.Browser {
 		return nil, nil, failed(OutcomeOtherBrowser, "the callback from %q belongs to a flow that another browser started", flow.Issuer)
 	}
-	return flow, callback, checkIssuer(r, flow.RedirectURI, flow.Issuer, flow.IssuerSent, callback)
+	issuer := flow.Issuer
+	if issuer == flow.TokenURL { // the endpoints were given by hand, so the flow has no issuer: upstream.Manager.Finish checks iss
+		issuer = callback.Get("iss")
+	}
+	return flow, callback, checkIssuer(r, flow.RedirectURI, issuer, flow.IssuerSent, callback)
 }
 
 // newAttemptID returns a random id for one redemption of an authorization code. Package outbox, which journals it, requires 16 bytes in
