@@ -39,7 +39,7 @@ var allowed = func() map[string][]string {
 	below := slices.Concat(leaves, base, []string{"cluster"})
 	meeting := slices.Concat(parts, below, []string{"node/approval"})
 	front := slices.Concat([]string{"node/server", "node/api"}, leaves,
-		[]string{"crypto", "transport", "internal/pemfile", "internal/durable"})
+		[]string{"node/host", "crypto", "transport", "internal/pemfile", "internal/durable"})
 	rules := map[string][]string{
 		".":                nil,
 		"deploy":           nil,
@@ -64,6 +64,7 @@ var allowed = func() map[string][]string {
 		"node/forward":     slices.Concat(below, []string{"node/api", "node/authserver", "node/userpages", "node/identity/scim"}),
 		"node/api":         slices.Concat(meeting, []string{"node/vault", "node/access"}),
 		"node/server":      slices.Concat(meeting, []string{"node/gateway", "node/api", "node/nodekey", "node/vault"}),
+		"node/host":        slices.Concat(leaves, []string{"crypto", "transport"}),
 		"node/demo":        front,
 		"node/cli":         slices.Concat(front, []string{"node/demo", "node/kms", "node/nodekey"}),
 		"cmd/sallyport":    {"node/cli"},

@@ -64,6 +64,7 @@ func (r release) sharedContents(executable string) ([]content, error) {
 	copied := []content{
 		{archived: "deploy/systemd/node.yaml", installed: configPath},
 		{archived: "deploy/systemd/sallyport.service", installed: "/usr/lib/systemd/system/sallyport.service"},
+		{archived: "deploy/systemd/sallyport-host.service", installed: "/usr/lib/systemd/system/sallyport-host.service"},
 		{archived: alertsFile, installed: docDir + "/alerts.yaml"},
 		{archived: dashboardFile, installed: docDir + "/dashboard.json"},
 	}

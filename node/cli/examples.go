@@ -141,11 +141,16 @@ sallyport history
 sallyport history policy finance
 sallyport history rev-k3m7q2xa`,
 
+		"host": `
+sallyport host sallyport-host.yaml`,
+
 		"import": `
 # from the first configuration that is found
 sallyport import
 # for an agent that may use all of it from now on
-sallyport import ~/.cursor/mcp.json --agent Desktop`,
+sallyport import ~/.cursor/mcp.json --agent Desktop
+# also its stdio servers
+sallyport import mcp.json --agent Desktop --host http://127.0.0.1:8450`,
 
 		"keys rewrap": `
 sallyport keys rewrap hashivault://sallyport --data-dir data

@@ -1,12 +1,15 @@
 #!/bin/sh
 set -e
 
-if ! getent group sallyport >/dev/null; then
-	groupadd --system sallyport
-fi
-if ! getent passwd sallyport >/dev/null; then
-	useradd --system --gid sallyport --home-dir /var/lib/sallyport --no-create-home --shell /usr/sbin/nologin sallyport
-fi
+# The host runs other people's programs, so its user must not be able to read the node's keys.
+for name in sallyport sallyport-host; do
+	if ! getent group "$name" >/dev/null; then
+		groupadd --system "$name"
+	fi
+	if ! getent passwd "$name" >/dev/null; then
+		useradd --system --gid "$name" --home-dir "/var/lib/$name" --no-create-home --shell /usr/sbin/nologin "$name"
+	fi
+done
 
 # Nothing is started: a new node has no cluster yet, and voters that restart together lose their quorum.
 if [ -d /run/systemd/system ]; then

@@ -122,7 +122,7 @@ func (o opener) Open(key pipeline.Identity) (*Session, error) {
 		}
 	}
 	if refusal != nil {
-		return nil, fmt.Errorf("the upstream refuses to initialize a session (code %d)", pipeline.ParseReplyError(refusal).Code)
+		return nil, initializeError(pipeline.ParseReplyError(refusal))
 	}
 	if err != nil {
 		return nil, o.client.ExplainRefusal(o.ctx, o.permit, err)
@@ -137,6 +137,15 @@ func (o opener) Open(key pipeline.Identity) (*Session, error) {
 	}
 	Discard(resp) // ignore the status: if the upstream rejected the session, the next request will fail
 	return s, nil
+}
+
+// initializeError explains a refused initialize. With these two codes, `sallyport host` says why a stdio server cannot be used.
+func initializeError(refusal *pipeline.ReplyError) error {
+	if refusal.Code == mcp.CodeUpstream || refusal.Code == mcp.CodeLimited {
+		message := fmt.Sprintf("the upstream refuses to initialize a session: %.300s", refusal.Message)
+		return pipeline.Failure(pipeline.UpstreamError, refusal.Code, message, pipeline.AdviceAskOperator)
+	}
+	return fmt.Errorf("the upstream refuses to initialize a session (code %d)", refusal.Code)
 }
 
 // initialize sends initialize with the given protocol version. If the upstream responds with a JSON-RPC error, that error is returned as

@@ -1,0 +1,57 @@
+package host
+
+import (
+	"strings"
+	"testing"
+)
+
+const validHead = "url: http://127.0.0.1:8450\ngateway: https://gateway.example\n"
+
+func TestParseNamesProblems(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "one YAML document",
+		"url: http://host.example\ngateway: https://g":                             "url must use https",
+		"url: http://host.example\ninsecure: true\ngateway: http://g":              "gateway must use https",
+		validHead + "tlsCert: a":                                                   "set together",
+		validHead + "lease: 0s":                                                    "positive",
+		validHead + "servers: {a/b: {command: [x]}}":                               "servers.a/b: a name",
+		validHead + "servers: {a: {}}":                                             "servers.a: command",
+		validHead + "servers: {a: {command: [x], args: [y]}}":                      "args",
+		validHead + "servers: {a: {command: [x], shared: true, roots: true}}":      "no single client",
+		validHead + "servers: {a: {command: [x], secrets: {NODE_OPTIONS: X-A}}}":   "choose the code",
+		validHead + "servers: {a: {command: [x], secrets: {K: a b}}}":              "must name the header",
+		validHead + "servers: {a: {command: [x], secrets: {K: X-A}, env: {K: b}}}": "both env and secrets",
+	} {
+		if _, err := Parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Parse(%q) returned %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+func TestListenAddress(t *testing.T) {
+	for _, test := range []struct {
+		config Config
+		want   string
+	}{
+		{Config{URL: "http://127.0.0.1:8450"}, "127.0.0.1:8450"},
+		{Config{URL: "https://host.example:8450", TLSCert: "a"}, ":8450"},
+		{Config{URL: "https://host.example", Listen: "127.0.0.1:1"}, "127.0.0.1:1"},
+		{Config{URL: "https://host.example"}, ""},
+	} {
+		if got, err := test.config.ListenAddress(); got != test.want || (err != nil) != (got == "") {
+			t.Errorf("%+v listens on %q (err %v), want %q", test.config, got, err, test.want)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add(validHead + "servers: {a: {command: [x, 1.10], env: {A: b}, secrets: {K: X-Key}, idle: 1h}}")
+	f.Fuzz(func(t *testing.T, text string) {
+		c, err := Parse([]byte(text))
+		for name, s := range c.Servers {
+			if err == nil && (len(s.Command) == 0 || strings.Contains(name, "/")) {
+				t.Errorf("Parse accepted the server %q with the command %q", name, s.Command)
+			}
+		}
+	})
+}

@@ -1,0 +1,146 @@
+// Package host serves MCP servers that speak stdio to the gateway, over streamable HTTP. It runs apart from the nodes, which never start
+// programs, and accepts only requests with the gateway's identity assertion.
+//
+// A request passes through serve.go (HTTP), pool.go (which process, and when it ends) and router.go (which message belongs to which
+// request). The host does not translate between the eras: it reports the era of each server, and the gateway translates.
+package host
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"net/url"
+	"os/exec"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/transport"
+)
+
+const (
+	defaultMaxProcesses, defaultMaxProcessesPerCaller = 256, 32
+
+	defaultIdle         = 30 * time.Minute
+	defaultTimeout      = 10 * time.Minute
+	defaultStartTimeout = 2 * time.Minute // npx and uvx download the server at its first start
+
+	maxSessions   = 50000
+	sweepInterval = 500 * time.Millisecond
+	drainTimeout  = 30 * time.Second
+)
+
+// Host serves the servers of one file.
+type Host struct {
+	log      *slog.Logger
+	servers  map[string]*hosted // by the path of their URL
+	verifier *verifier
+	pool     *pool
+	sessions *lru.Cache[string, *session]
+	tls      *tls.Config
+	refusals *rate.Limiter // limits the log lines that unauthenticated requests can cause
+}
+
+// hosted is a server with its name and URL.
+type hosted struct {
+	Server
+	name, url string
+}
+
+// New returns a Host that has no processes yet. version is the program's version.
+func New(c Config, version string, log *slog.Logger) (*Host, error) {
+	if err := c.Validate(); err != nil {
+		return nil, err
+	}
+	if len(c.Servers) == 0 {
+		return nil, errors.New("the host's file has no servers")
+	}
+	v, err := newVerifier(c)
+	if err != nil {
+		return nil, err
+	}
+	h := &Host{
+		log: log, servers: map[string]*hosted{}, verifier: v, refusals: rate.NewLimiter(1, 10),
+		sessions: lru.New[string, *session](lru.Limits{Entries: maxSessions}),
+		pool: &pool{
+			log: log, version: version, lease: c.Lease.or(assertionLifetime),
+			maxTotal: cmp.Or(c.MaxProcesses, defaultMaxProcesses), maxPerCaller: cmp.Or(c.MaxProcessesPerCaller, defaultMaxProcessesPerCaller),
+			current: map[processKey]*process{}, all: map[*process]*usage{}, crashes: lru.New[crashKey, crash](lru.Limits{Entries: maxSessions}),
+		},
+	}
+	if c.TLSCert != "" {
+		files, err := transport.LoadCertFiles(c.TLSCert, c.TLSKey, log)
+		if err != nil {
+			return nil, err
+		}
+		h.tls = &tls.Config{GetCertificate: files.GetCertificate}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Servers)) {
+		s := &hosted{c.Servers[name], name, c.ServerURL(name)}
+		u, err := url.Parse(s.url)
+		if err != nil {
+			return nil, err
+		}
+		h.servers[u.Path] = s
+		if _, err := exec.LookPath(s.Command[0]); err != nil && s.Dir == "" {
+			log.Warn("the server's program cannot be started", "server", name, "error", err)
+		}
+	}
+	log.Warn("all processes run as the same user, so they can read each other's secrets and files: " +
+		"put servers that you do not trust, or that get users' own secrets, into a container or sandbox each")
+	return h, nil
+}
+
+// Serve serves requests until ctx ends. It then waits for running calls, and returns once all processes have exited.
+func (h *Host) Serve(ctx context.Context, listener net.Listener) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var jobs sync.WaitGroup
+	defer jobs.Wait()
+	defer cancel()
+	jobs.Go(func() {
+		for range retry.Poll(ctx, keyRefreshInterval) {
+			if err := h.verifier.refresh(ctx); err != nil && ctx.Err() == nil {
+				h.log.Warn("assertions with new keys are refused until the gateway is reachable", "error", err)
+			}
+		}
+	})
+	jobs.Go(func() {
+		for now := range retry.Ticks(ctx, sweepInterval) {
+			h.pool.sweep(now)
+		}
+	})
+	server := &http.Server{
+		Handler: h, TLSConfig: h.tls, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 4 * maxAssertion,
+		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelDebug),
+	}
+	failed := make(chan error, 1)
+	jobs.Go(func() {
+		if h.tls != nil {
+			failed <- server.ServeTLS(listener, "", "")
+		} else {
+			failed <- server.Serve(listener)
+		}
+	})
+	var err error
+	select {
+	case err = <-failed:
+		err = fmt.Errorf("serve: %w", err)
+	case <-ctx.Done():
+	}
+	// The listener stays open meanwhile, because a running call may need the client's response to a request.
+	h.pool.close(drainTimeout)
+	flush, stop := context.WithTimeout(context.Background(), time.Second)
+	defer stop()
+	_ = server.Shutdown(flush) // Close ends the connections that remain
+	return errors.Join(err, server.Close())
+}

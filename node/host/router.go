@@ -1,0 +1,258 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/node/mcp"
+)
+
+const (
+	maxCalls          = 4096 // requests and streams of one process
+	maxQueuedInput    = 2 * maxMessage
+	maxQueuedEvents   = 1 << 20
+	maxServerRequests = 256
+	maxSubscriptions  = 1000 // of one session
+
+	methodStream    = "GET" // the method of a call that stands for a session's GET stream
+	methodListen    = "subscriptions/listen"
+	methodCancelled = "notifications/cancelled"
+)
+
+// session is a legacy client's session. All sessions of a caller use the same process.
+type session struct {
+	id           string
+	caller       caller
+	process      *process
+	capabilities jsontext.Value
+	subscribed   map[string]bool // resource URIs; protected by the router's mutex
+}
+
+// call is an HTTP request that waits for messages from a process.
+type call struct {
+	session       *session // nil for a modern request, and for the host's own
+	method        string
+	id            jsontext.Value // unique in the process; also the progress token that the server sees
+	clientID      jsontext.Value
+	progressToken jsontext.Value // the client's
+	events        *queue
+	response      chan *mcp.Message
+}
+
+// router multiplexes the requests of many clients on one process, and finds the recipient of each message that the process writes.
+type router struct {
+	shared bool // clients belong to different callers, so only messages with a known recipient are passed on
+	input  *queue
+	asked  *lru.Cache[string, *session] // the session that has received each of the server's requests
+
+	mu     sync.Mutex // protects the following
+	lastID int64
+	calls  []*call // oldest first
+}
+
+func newRouter(shared bool) *router {
+	return &router{shared: shared, input: newQueue(maxQueuedInput), asked: lru.New[string, *session](lru.Limits{Entries: maxServerRequests})}
+}
+
+// begin registers a call and sends its request, with an id and a progress token that no other client uses.
+func (r *router) begin(s *session, m *mcp.Message) (*call, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.calls) >= maxCalls {
+		return nil, limitError{fmt.Errorf("already has %d open requests", maxCalls)}
+	}
+	r.lastID++
+	c := &call{
+		session: s, method: m.Method, id: strconv.AppendInt(nil, r.lastID, 10), clientID: m.ID, progressToken: m.Meta.ProgressToken,
+		events: newQueue(maxQueuedEvents), response: make(chan *mcp.Message, 1),
+	}
+	params := m.Params
+	if c.progressToken != nil {
+		params = withMember(params, "_meta", withMember(m.Meta.Raw, "progressToken", c.id))
+	}
+	if m.Method != methodStream && !r.input.add(mcp.RequestBody(c.id, m.Method, params)) {
+		return nil, limitError{errors.New("does not read its input")}
+	}
+	r.calls = append(r.calls, c)
+	return c, nil
+}
+
+func withMember(object jsontext.Value, name string, value jsontext.Value) jsontext.Value {
+	members, _ := mcp.ParseObject(object) // the parser of the message has accepted it
+	return members.Set(name, value).JSON()
+}
+
+// end removes a call. It reports whether the server was still working on it, and has been told to stop.
+func (r *router) end(c *call) (abandoned bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cancelLocked(c)
+}
+
+func (r *router) cancelLocked(c *call) bool {
+	if !r.removeLocked(c) || c.method == methodStream {
+		return false
+	}
+	r.input.add(mcp.RequestBody(nil, methodCancelled, mcp.Object{{Name: "requestId", Value: c.id}}.JSON()))
+	return true
+}
+
+func (r *router) removeLocked(c *call) bool {
+	i := slices.Index(r.calls, c)
+	if i >= 0 {
+		r.calls = slices.Delete(r.calls, i, i+1)
+	}
+	return i >= 0
+}
+
+// cancel ends the session's call with the client's id, or all its calls and streams if id is nil.
+func (r *router) cancel(s *session, id jsontext.Value) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, c := range slices.Clone(r.calls) {
+		if c.session == s && (id == nil || mcp.SameID(c.clientID, id)) {
+			r.cancelLocked(c)
+			c.response <- &mcp.Message{Error: fmt.Appendf(nil, `{"code":%d,"message":"the request was cancelled"}`, mcp.CodeInternal)}
+		}
+	}
+}
+
+// respond passes on a client's response, if the server's request went to that client.
+func (r *router) respond(s *session, m *mcp.Message) {
+	if asked, ok := r.asked.Get(string(m.ID)); ok && asked == s {
+		r.asked.Delete(string(m.ID))
+		r.input.add(mcp.ResponseTo(m.ID, m))
+	}
+}
+
+// subscribe records a session's subscription to a resource, or its end. The server is never told of the end, because other sessions may
+// have the same subscription.
+func (r *router) subscribe(s *session, uri string, on bool) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case !on:
+		delete(s.subscribed, uri)
+	case len(s.subscribed) >= maxSubscriptions:
+		return limitError{fmt.Errorf("already has %d subscriptions of this client", maxSubscriptions)}
+	default:
+		s.subscribed[uri] = true
+	}
+	return nil
+}
+
+// pingClients sends a ping on each GET stream. The response brings a fresh assertion, unless the caller has lost access.
+func (r *router) pingClients() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lastID++
+	r.broadcastLocked(mcp.RequestBody(fmt.Appendf(nil, `"sallyport-host-%d"`, r.lastID), "ping", nil), func(*session) bool { return true })
+}
+
+func (r *router) broadcastLocked(body []byte, wants func(*session) bool) {
+	for _, c := range r.calls {
+		if c.method == methodStream && wants(c.session) {
+			c.events.add(body)
+		}
+	}
+}
+
+func (r *router) newestLocked(matches func(*call) bool) *call {
+	for _, c := range slices.Backward(r.calls) {
+		if matches(c) {
+			return c
+		}
+	}
+	return nil
+}
+
+func (r *router) findLocked(id jsontext.Value) *call {
+	return r.newestLocked(func(c *call) bool { return c.method != methodStream && mcp.SameID(c.id, id) })
+}
+
+// dispatch delivers a message from the process. It reports whether that was the response to a waiting call.
+func (r *router) dispatch(m *mcp.Message) (isResponse bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch m.Kind {
+	case mcp.Request:
+		r.routeRequestLocked(m)
+	case mcp.Notification:
+		r.routeNotificationLocked(m)
+	case mcp.Response:
+		if c := r.findLocked(m.ID); c != nil {
+			r.removeLocked(c)
+			c.response <- m
+			return true
+		}
+	}
+	return false
+}
+
+// recipientLocked guesses where a message belongs that names no call: to the newest call of a tool, prompt or resource, or else to the
+// newest GET stream of a session that wants it.
+func (r *router) recipientLocked(wants func(*session) bool) *call {
+	if r.shared {
+		return nil
+	}
+	if c := r.newestLocked(func(c *call) bool { return mcp.MayAskForInput(c.method) }); c != nil {
+		return c
+	}
+	return r.newestLocked(func(c *call) bool { return c.method == methodStream && wants(c.session) })
+}
+
+func (r *router) routeRequestLocked(m *mcp.Message) {
+	if m.Method == "ping" {
+		r.input.add(mcp.ResultBody(m.ID, jsontext.Value("{}")))
+		return
+	}
+	accepts := func(s *session) bool {
+		return s != nil && (m.Method != "roots/list" || s.process.key.server.Roots) && mcp.AcceptsRequest(s.capabilities, m.Method, m.Params)
+	}
+	if c := r.recipientLocked(accepts); c != nil && accepts(c.session) {
+		if r.asked.Put(string(m.ID), c.session); c.events.add(mcp.RequestBody(m.ID, m.Method, m.Params)) {
+			return
+		}
+	}
+	r.input.add(mcp.ErrorBody(m.ID, mcp.CodeMethodNotFound, "no client can answer this request now", nil))
+}
+
+func (r *router) routeNotificationLocked(m *mcp.Message) {
+	body := mcp.RequestBody(nil, m.Method, m.Params)
+	meta, _ := mcp.ParseObject(m.Meta.Raw)
+	switch subscription := meta.Get(mcp.MetaSubscription); {
+	case subscription != nil:
+		if c := r.findLocked(subscription); c != nil {
+			c.events.add(mcp.Resubscribe(body, c.clientID))
+		}
+	case m.Method == "notifications/progress":
+		params, _ := mcp.ParseObject(m.Params)
+		if c := r.findLocked(params.Get("progressToken")); c != nil && c.progressToken != nil {
+			c.events.add(mcp.RequestBody(nil, m.Method, params.Set("progressToken", c.progressToken).JSON()))
+		}
+	case m.Method == methodCancelled:
+		if s, ok := r.asked.Take(string(m.CancelID)); ok {
+			if c := r.newestLocked(func(c *call) bool { return c.session == s }); c != nil {
+				c.events.add(body)
+			}
+		} else if c := r.findLocked(m.CancelID); c != nil && c.method == methodListen { // how a modern server ends a subscription on stdio
+			r.removeLocked(c)
+			c.response <- &mcp.Message{Result: jsontext.Value(`{"resultType":"complete"}`)}
+		}
+	case m.Method == "notifications/resources/updated":
+		r.broadcastLocked(body, func(s *session) bool { return s.subscribed[m.URI] })
+	case strings.HasSuffix(m.Method, "/list_changed"):
+		r.broadcastLocked(body, func(*session) bool { return true })
+	default:
+		if c := r.recipientLocked(func(*session) bool { return true }); c != nil {
+			c.events.add(body)
+		}
+	}
+}
