@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/cli/importer"
+	"github.com/sallyport-gateway/sallyport/node/host"
 )
 
 // importResult is the result of import.
@@ -28,6 +29,7 @@ type importResult struct {
 	Upstreams   []applyResult `json:"upstreams"`
 	Skipped     []remark      `json:"skipped,omitempty"`
 	Replacement string        `json:"replacement,omitempty"`
+	Host        *hostResult   `json:"host,omitempty"`
 }
 
 type remark struct {
@@ -38,6 +40,7 @@ type remark struct {
 func (a *app) importCommand() *cobra.Command {
 	var found connection
 	var agent string
+	var hosted hostFile
 	c := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Create upstreams from an MCP client's configuration",
@@ -49,9 +52,18 @@ Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it read
 in the current directory first.
 
 --agent creates the agent, permits it to use the imported upstreams, and stores its token in the profile. The printed
-entry then works unchanged.`,
+entry then works unchanged.
+
+--host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their
+secrets into the gateway. No program is started.`,
 		Args: args(0, 1, "one configuration file"),
 		RunE: func(c *cobra.Command, args []string) error {
+			if err := host.CheckURL(hosted.url, false); err != nil && c.Flags().Changed("host") {
+				return usagef("--host %s", err)
+			}
+			if hosted.url == "" && c.Flags().Changed("host-file") {
+				return usagef("--host-file needs --host")
+			}
 			node, hangUp, err := found.adminClient(c.Context())
 			if err != nil {
 				return err
@@ -61,15 +73,25 @@ entry then works unchanged.`,
 			if err != nil {
 				return err
 			}
-			file, result, err := readServers(c, args)
+			file, result, err := readServers(c, args, hosted.url)
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), requestTimeout)
 			defer cancel()
+			if hosted.url != "" {
+				trusted := access
+				trusted.CAFile = cmp.Or(access.CAFile, found.caFile())
+				if err := hosted.open(ctx, node, trusted, &result); err != nil {
+					return err
+				}
+			}
 			detectOAuth(ctx, result.Upstreams)
 			taken := createUpstreams(ctx, node, result, access.Origin)
 			taken.File, taken.Form = file, result.Form
+			if taken.Host, err = hosted.save(result.Upstreams, succeeded(taken.Upstreams), agent); err != nil {
+				return err
+			}
 			var flags []string
 			if done := succeeded(taken.Upstreams); agent != "" && len(done) > 0 {
 				if flags, err = found.provisionAgent(ctx, c, node, access, agent, done); err != nil {
@@ -88,12 +110,14 @@ entry then works unchanged.`,
 	}
 	found.flags(c)
 	c.Flags().StringVar(&agent, "agent", "", "create this agent and let it use the imported upstreams")
+	c.Flags().StringVar(&hosted.url, "host", "", "also import stdio servers, for the host that the gateway reaches at this URL")
+	c.Flags().StringVar(&hosted.path, "host-file", "sallyport-host.yaml", "the host's file, which --host creates or adds to")
 	return c
 }
 
 // readServers reads the given client configuration or the first one found, and prompts for the inputs that it refers to.
-func readServers(c *cobra.Command, args []string) (file string, result importer.Result, err error) {
-	options := importer.Options{Env: os.LookupEnv}
+func readServers(c *cobra.Command, args []string, hostURL string) (file string, result importer.Result, err error) {
+	options := importer.Options{Env: os.LookupEnv, Host: hostURL}
 	read := func() (string, importer.Result, error) {
 		if len(args) == 1 {
 			r, err := importer.Read(args[0], options)
@@ -228,10 +252,15 @@ func credentialOf(u importer.Upstream) manifest.CredentialSpec {
 	if u.OAuth {
 		return manifest.CredentialSpec{Grant: "authorization_code", Scopes: u.Scopes}
 	}
-	if len(u.Headers) == 0 {
-		return manifest.CredentialSpec{}
-	}
 	c := manifest.CredentialSpec{Grant: "static"}
+	switch {
+	case len(u.Headers) == 0 && u.Program == nil:
+		return manifest.CredentialSpec{}
+	case len(u.Headers) == 0:
+		return manifest.CredentialSpec{Grant: "assertion"}
+	case u.Program != nil:
+		c.Assertion = &manifest.AssertionSpec{}
+	}
 	for _, name := range slices.Sorted(maps.Keys(u.Headers)) {
 		c.Headers = append(c.Headers, manifest.StaticHeader{Name: name, Value: manifest.NewSecret(u.Headers[name])})
 	}
@@ -273,6 +302,12 @@ func (a *app) printImported(c *cobra.Command, taken importResult, agent string) 
 	}
 	if len(taken.Upstreams) == 0 {
 		return nil
+	}
+	if taken.Host != nil {
+		note(c, "%s has the stdio servers; the remaining steps:", taken.Host.File)
+		for i, step := range taken.Host.Steps {
+			note(c, "  %d. %s", i+1, step)
+		}
 	}
 	if len(succeeded(taken.Upstreams)) < len(taken.Upstreams) {
 		note(c, "replace the imported servers with this entry, and keep those that failed:")

@@ -22,7 +22,7 @@ func detectOAuth(ctx context.Context, upstreams []importer.Upstream) {
 	defer cancel()
 	var all sync.WaitGroup
 	for i := range upstreams {
-		if u := &upstreams[i]; !u.OAuth && len(u.Headers) == 0 {
+		if u := &upstreams[i]; u.Program == nil && !u.OAuth && len(u.Headers) == 0 {
 			all.Go(func() { u.OAuth = requiresOAuth(ctx, u.URL) })
 		}
 	}

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/host"
 )
 
 const (
@@ -23,6 +25,8 @@ type Options struct {
 	Env   func(name string) (string, bool)      // environment variables, as os.LookupEnv
 	Input func(id string) (crypto.Secret, bool) // what the user typed for ${input:id}; may be nil
 	File  func(path string) ([]byte, error)     // reads the file of a ${file:PATH} reference; may be nil
+	// Host is the URL of the host that will run the stdio servers. If it is empty, they are skipped.
+	Host string
 }
 
 // Result is the outcome of parsing one configuration.
@@ -49,10 +53,13 @@ type Upstream struct {
 	OAuth  bool
 	Scopes []string
 	Notes  []string // hints to show to the user
+	// Program is set for a stdio server. Headers then carry its secrets to the host.
+	Program *host.Server
 }
 
 func (u Upstream) same(other Upstream) bool {
-	return u.URL == other.URL && u.OAuth == other.OAuth && maps.EqualFunc(u.Headers, other.Headers, crypto.Secret.Equal)
+	sameServer := reflect.DeepEqual(u.Program, other.Program) && (u.Program != nil || u.URL == other.URL)
+	return sameServer && u.OAuth == other.OAuth && maps.EqualFunc(u.Headers, other.Headers, crypto.Secret.Equal)
 }
 
 // Skipped is a server that cannot be an upstream by its nature, such as a local program.
@@ -126,18 +133,23 @@ func (p *parser) server(project string, m member) {
 		label += " (project " + project + ")"
 	}
 	s, err := readSpec(m.value)
+	convert := p.draft
 	if err == nil && s.url == "" {
-		if reason := s.localProgram(); reason != "" {
+		switch reason := s.localProgram(); {
+		case reason == "":
+			s, err = s.fromMCPRemote()
+		case reason == reasonStdio && p.options.Host != "":
+			convert = p.draftProgram
+		default:
 			p.result.Skipped = append(p.result.Skipped, Skipped{label, reason})
 			return
 		}
-		s, err = s.fromMCPRemote()
 	}
 	if err != nil {
 		p.problem(label, "%v", err)
 		return
 	}
-	draft, ok := p.draft(label, s)
+	draft, ok := convert(label, s)
 	if !ok {
 		return
 	}
@@ -146,6 +158,9 @@ func (p *parser) server(project string, m member) {
 		return
 	}
 	draft.Name = uniqueName(m.name, p.names)
+	if draft.Program != nil {
+		draft.URL = host.Config{URL: p.options.Host}.ServerURL(draft.Name)
+	}
 	p.result.Upstreams = append(p.result.Upstreams, draft)
 }
 

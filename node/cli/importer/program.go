@@ -10,6 +10,8 @@ import (
 // programName is the name of the sallyport binary and of its entry in a client's configuration.
 const programName = "sallyport"
 
+const reasonStdio = "the server is a program that the client runs on this machine; --host URL imports it for sallyport host"
+
 // localProgram returns the reason why a command entry cannot be imported. It returns "" for mcp-remote, which wraps a remote server.
 func (s *spec) localProgram() string {
 	switch words := s.words(); {
@@ -20,7 +22,7 @@ func (s *spec) localProgram() string {
 	case s.remoteArgs() != nil:
 		return ""
 	}
-	return "the server is a program that the client runs on this machine; a gateway can only reach servers with a URL"
+	return reasonStdio
 }
 
 // words returns the command as separate words. Some clients accept a whole command line as the program or as one argument.

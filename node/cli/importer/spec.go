@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,15 +11,17 @@ import (
 
 // spec is one server entry, normalized from any client's format.
 type spec struct {
-	transport string
-	url       string
-	headers   []header
-	command   []string // the program of a local server, followed by its arguments
-	env       map[string]string
-	disabled  bool
-	oauth     bool
-	scopes    []string
-	notes     []string
+	transport  string
+	url        string
+	headers    []header
+	command    []string // the program of a local server, followed by its arguments
+	env        map[string]string
+	dir        string
+	hasEnvFile bool
+	disabled   bool
+	oauth      bool
+	scopes     []string
+	notes      []string
 }
 
 type header struct{ name, value string }
@@ -73,6 +76,10 @@ func readSpec(raw json.RawMessage) (spec, error) {
 	f.each("env", func(raw json.RawMessage) { s.env = texts(raw) })
 	f.each("command", func(raw json.RawMessage) { s.readCommand(raw) })
 	s.command = append(s.command, list(f["args"])...)
+	s.dir, s.hasEnvFile = text(f["cwd"]), f["envfile"] != nil
+	for _, name := range append(list(f["envvars"]), list(f["envkeys"])...) { // Codex and Goose name the variables to inherit
+		s.env[name] = cmp.Or(s.env[name], "${"+name+"}")
+	}
 	s.disabled = string(f["disabled"]) == "true" || string(f["enabled"]) == "false"
 	if err := s.readRemote(f); err != nil {
 		return spec{}, err

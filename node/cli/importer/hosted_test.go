@@ -1,0 +1,73 @@
+package importer
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/host"
+)
+
+func parseForHost(t *testing.T, entry string) Result {
+	t.Helper()
+	env := func(name string) (string, bool) { return "canary-of-" + name, name != "UNSET" }
+	result, err := Parse([]byte(`{"mcpServers": {"My Tool": `+entry+`}}`), "mcp.json", Options{Env: env, Host: "https://host.example/"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return result
+}
+
+func TestStdioEntryBecomesAServerOfTheHost(t *testing.T) {
+	result := parseForHost(t, `{"command": "cmd", "args": ["/c", "npx", "-y", "tool"], "cwd": "/srv", "env": {
+		"API_KEY": "${KEY}", "PIN_CODE_KEY": "1234", "DB": "a\nb", "PORT": "80", "FILE": "/srv/a.json",
+		"NODE_OPTIONS": "--x", "GONE": "${UNSET}"}}`)
+	if len(result.Upstreams) != 1 || len(result.Problems) != 1 {
+		t.Fatalf("got %+v, want one upstream, and one problem for GONE", result)
+	}
+	u := result.Upstreams[0]
+	want := &host.Server{
+		Command: []string{"npx", "-y", "tool"}, Dir: "/srv",
+		Env:     map[string]string{"PORT": "80", "FILE": "/srv/a.json", "NODE_OPTIONS": "--x"},
+		Secrets: map[string]string{"API_KEY": "X-Env-Api-Key", "DB": "X-Env-Db", "PIN_CODE_KEY": "X-Env-Pin-Code-Key"},
+	}
+	if !reflect.DeepEqual(u.Program, want) || u.URL != "https://host.example/my-tool" {
+		t.Errorf("got %+v at %s, want %+v at https://host.example/my-tool", u.Program, u.URL, want)
+	}
+	key, lines := u.Headers["X-Env-Api-Key"].ExposeString(), u.Headers["X-Env-Db"].ExposeString()
+	if key != "canary-of-KEY" || lines != "=?base64?YQpi?=" {
+		t.Errorf("got the secrets %q and %q, want the variable's value and two lines in Base64", key, lines)
+	}
+}
+
+func TestSecretsInArgumentsAreReportedWithoutTheirValue(t *testing.T) {
+	for line, want := range map[string]string{ // | separates arguments
+		"--api-key|canary":                                    "argument 2 ",
+		"-y|--token=canary":                                   "argument 2 ",
+		"run|-e|SLACK_TOKEN=canary":                           "argument 3 ",
+		"--env=API_KEY=canary":                                "argument 1 ",
+		"postgres://me:canary@db/app":                         "argument 1 ",
+		"https://x.example/?api_key=canary":                   "argument 1 ",
+		`--config|{"apiKey": "canary"}`:                       "argument 2 ",
+		"-c|tool --password canary":                           "argument 2 ",
+		"ghp_canarycanarycanary":                              "argument 1 ",
+		"canary0123456789abcdef0123456789":                    "argument 1 ",
+		"${GITHUB_TOKEN}|${DB}":                               "argument 1 and 2 ",
+		"run|-e|GITHUB_TOKEN|mcp/keycloak:1.2":                "",
+		"--max-tokens|100|--key-file|/etc/a":                  "",
+		"--no-auth|--verbose|https://x.example":               "",
+		"-y|@auth0/auth0-mcp-server|run":                      "",
+		"https://x.example/canary" + strings.Repeat("1a", 16): "argument 1 ",
+		"/srv/" + strings.Repeat("1a", 16):                    "",
+		"a@sha256:" + strings.Repeat("ab", 32):                "",
+	} {
+		args, _ := json.Marshal(strings.Split(line, "|"))
+		result := parseForHost(t, fmt.Sprintf(`{"command": "tool", "args": %s, "env": {"DB": "canary"}}`, args))
+		got := fmt.Sprint(result.Problems)
+		if (len(result.Upstreams) == 1) != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "canary") {
+			t.Errorf("%s: got %d upstreams and the problems %s, want a report of %q without its value", line, len(result.Upstreams), got, want)
+		}
+	}
+}
