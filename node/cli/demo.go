@@ -7,19 +7,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/node/demo"
+	"github.com/sallyport-gateway/sallyport/node/demo/mcpserver"
 )
 
 func (a *app) demo() *cobra.Command {
-	var exit bool
+	var exit, serveNotes bool
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local cluster with a scripted tour",
-		Long: `Run three nodes, an identity provider and three MCP servers on loopback, with a scripted tour. They keep running until
+		Long: `Run three nodes, an identity provider and four MCP servers on loopback, with a scripted tour. They keep running until
 interrupted and leave no files behind.
 
 The exit status is 0 if every step of the tour passed.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if serveNotes {
+				return mcpserver.ServeNotes(c.Context())
+			}
 			program, err := os.Executable()
 			if err != nil {
 				return fmt.Errorf("find the path of this program: %w", err)
@@ -28,5 +32,7 @@ The exit status is 0 if every step of the tour passed.`,
 		},
 	}
 	c.Flags().BoolVar(&exit, "exit", false, "exit after the tour")
+	c.Flags().BoolVar(&serveNotes, demo.NotesFlag, false, "act as the demo's stdio server")
+	c.Flags().Lookup(demo.NotesFlag).Hidden = true
 	return c
 }

@@ -23,6 +23,7 @@ func (s *environment) provision(ctx context.Context) error {
 		AccountingURL: s.accounting.URL(), AccountingScope: mcpserver.AccountingScope,
 		CRMURL: s.crm.URL(), CRMScope: mcpserver.CRMScope,
 		CalendarURL: s.calendar.URL(), CalendarScope: mcpserver.CalendarScope,
+		NotesURL: s.notes.url, NotesKeyFile: notesKeyFile,
 		PublicURL: s.first().URL(),
 	})
 	if err != nil {

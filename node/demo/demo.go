@@ -74,10 +74,11 @@ Assistant ────┘                  └─┬────┬─┘       
 		"tools", "accounting, "+s.accounting.URL(), "crm, "+s.crm.URL(), "calendar, "+s.calendar.URL(),
 		"three upstream MCP servers that accept only OAuth tokens",
 	)
+	screen.block("stdio", "notes, "+s.notes.url, "a local program, which sallyport host starts for each caller")
 	screen.block("issuer", s.provider.Issuer()+", the OpenID provider that issues those tokens and has two users: Ada and Grace")
 	screen.block(
 		"policy", "FinanceAgent may call accounting/query_ledger, up to 1000 rows", "SupportAgent may use all of crm",
-		"Assistant may use all of calendar, on behalf of a user", "nothing else is permitted",
+		"Assistant may use all of calendar, on behalf of a user", "FinanceAgent and SupportAgent may use notes", "nothing else is permitted",
 	)
 }
 
@@ -97,7 +98,7 @@ func (s *environment) runTour(ctx context.Context, screen *screen) error {
 	}
 	walked := tour{
 		screen: screen, node: s, cluster: s, people: s, provider: s.provider, accounting: s.accounting, crm: s.crm, calendar: s.calendar,
-		finance: finance, support: support, assistant: forAda, streamTimeout: waitTimeout,
+		finance: finance, support: support, assistant: forAda, notes: s.notes, streamTimeout: waitTimeout,
 	}
 	walked.run(ctx)
 	if ctx.Err() == nil && !screen.summary() {

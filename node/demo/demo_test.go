@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +20,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/demo/mcpserver"
 )
+
+// TestMain lets the demo's host start the test binary as its stdio server.
+func TestMain(m *testing.M) {
+	if !slices.Contains(os.Args, "--"+NotesFlag) {
+		os.Exit(m.Run())
+	}
+	if err := mcpserver.ServeNotes(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+}
 
 // onStage sets a stage, beside those of other tests.
 func onStage(t *testing.T) *environment {
@@ -52,7 +64,7 @@ func TestEveryCheckPassesOnRealNodes(t *testing.T) {
 	}
 	text := out.String()
 	for _, want := range []string{
-		"All 37 checks in 9 steps passed.", "HTTP/3.0, 200 OK", "HTTP/3.0, 401 Unauthorized",
+		"All 40 checks in 10 steps passed.", "HTTP/3.0, 200 OK", "HTTP/3.0, 401 Unauthorized",
 		"error 1001: FinanceAgent is not allowed to call the tool", "tools: query_ledger\n",
 		"by policy finance, with credential accounting:gateway",
 		"The agent Assistant asks to", "by policy assistants, people, with credential calendar:user/corp#ada",

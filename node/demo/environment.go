@@ -51,6 +51,7 @@ type environment struct {
 	accounting *mcpserver.Server
 	crm        *mcpserver.Server
 	calendar   *mcpserver.Server
+	notes      hostedServer
 	nodes      []*member
 	killed     int // the index of the node that the tour killed
 	version    string
@@ -77,6 +78,7 @@ func startEnvironment(ctx context.Context, version string) (*environment, error)
 		s.startOthers,
 		s.registerCallback,
 		s.createSCIMToken,
+		s.startHost,
 		s.provision,
 	} {
 		if err := begin(ctx); err != nil {

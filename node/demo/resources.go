@@ -27,6 +27,8 @@ type templateValues struct {
 	CRMScope        string
 	CalendarURL     string
 	CalendarScope   string
+	NotesURL        string
+	NotesKeyFile    string
 	PublicURL       string // the cluster's public URL
 }
 

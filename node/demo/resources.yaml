@@ -150,3 +150,20 @@ metadata: {name: billing}
 spec:
   include: [{upstream: accounting}]
   items: [{tool: crm/get_customer, name: customer}]
+---
+# A stdio server under "sallyport host". Its command is not stored here.
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: notes}
+spec:
+  url: {{.NotesURL}}
+  credential:
+    grant: static
+    header: {name: X-Api-Key, value: {valueFrom: {file: {{.NotesKeyFile}}}}}
+    assertion: {}
+---
+apiVersion: sallyport/v1
+kind: Policy
+metadata: {name: notes}
+spec:
+  allow: [{agents: [FinanceAgent, SupportAgent], tools: ["notes/*"]}]

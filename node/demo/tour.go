@@ -71,6 +71,7 @@ type tour struct {
 	accounting upstream
 	crm        upstream
 	calendar   upstream
+	notes      hostedServer // empty if there is no host
 	finance    agent
 	support    agent
 	assistant  agent // the agent that acts for the demo user Ada
@@ -83,20 +84,26 @@ func (t *tour) run(ctx context.Context) {
 	t.screen.hide(t.finance.token)
 	t.screen.hide(t.support.token)
 	t.screen.hide(t.assistant.token)
-	for _, step := range []struct {
+	type step struct {
 		title string
 		walk  func(context.Context) error
-	}{
+	}
+	var hosted []step
+	if t.notes.url != "" {
+		hosted = []step{{"A stdio server runs once for each agent", t.showStdioServer}}
+	}
+	for _, step := range slices.Concat([]step{
 		{"FinanceAgent reads the ledger without holding its credential", t.showPermittedCall},
 		{"FinanceAgent may not book a transaction", t.showDenial},
 		{"SupportAgent may use crm, but not accounting", t.showPerAgentAccess},
 		{"Both read a customer's record, but SupportAgent's is redacted", t.showRedaction},
 		{"FinanceAgent gets a short list of tools", t.showShortToolLists},
+	}, hosted, []step{
 		{"The leader dies, and calls continue", t.showFailover},
 		{"FinanceAgent's token is revoked, and refused from then on", t.showRevocation},
 		{"Ada lets Assistant use her calendar", t.showConnectedAccount},
 		{"Ada leaves the company, and Assistant loses her access", t.showDeactivation},
-	} {
+	}) {
 		t.screen.step(step.title)
 		err := step.walk(ctx)
 		if ctx.Err() != nil {
