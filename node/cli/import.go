@@ -55,7 +55,7 @@ in the current directory first.
 entry then works unchanged.
 
 --host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their
-secrets into the gateway. No program is started.`,
+secrets into the gateway. No program is started. A cluster without a publicURL gets the address that this command uses.`,
 		Args: args(0, 1, "one configuration file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := host.CheckURL(hosted.url, false); err != nil && c.Flags().Changed("host") {
@@ -79,10 +79,13 @@ secrets into the gateway. No program is started.`,
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), requestTimeout)
 			defer cancel()
-			if hosted.url != "" {
+			if slices.ContainsFunc(result.Upstreams, func(u importer.Upstream) bool { return u.Program != nil }) {
 				trusted := access
 				trusted.CAFile = cmp.Or(access.CAFile, found.caFile())
-				if err := hosted.open(ctx, node, trusted, &result); err != nil {
+				if err := hosted.open(trusted, &result); err != nil {
+					return err
+				}
+				if err := hosted.findGateway(ctx, c, node, access.Origin); err != nil {
 					return err
 				}
 			}

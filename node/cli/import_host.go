@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json"
+	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
@@ -37,11 +38,17 @@ type hostResult struct {
 	Steps   []string `json:"steps"`
 }
 
-// open reads the file, or prepares a new one. It removes from result the servers whose name the file has for another program.
-func (f *hostFile) open(ctx context.Context, node *client.Client, access profile.Access, result *importer.Result) error {
+// open reads the file, or prepares a new one that trusts the gateway as this command does. It removes from result the servers whose name
+// the file has for another program.
+func (f *hostFile) open(access profile.Access, result *importer.Result) error {
 	text, err := os.ReadFile(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.config, err = newHostConfig(ctx, node, access, f.url)
+		f.config = host.Config{URL: strings.TrimRight(f.url, "/")}
+		if access.CAFile == "" {
+			return nil
+		}
+		pem, err := os.ReadFile(access.CAFile)
+		f.config.GatewayCA = string(pemfile.WithoutKeys(pem))
 		return err
 	}
 	if err == nil {
@@ -65,21 +72,31 @@ func (f *hostFile) open(ctx context.Context, node *client.Client, access profile
 	return nil
 }
 
-// newHostConfig returns the settings of a host that trusts the gateway as this command does.
-func newHostConfig(ctx context.Context, node *client.Client, access profile.Access, url string) (host.Config, error) {
-	c := host.Config{URL: strings.TrimRight(url, "/"), Gateway: access.Origin}
-	found, _, err := node.Get(ctx, manifest.KindCluster, "default")
-	if cluster, ok := found.(*manifest.Cluster); ok {
-		c.Gateway = cmp.Or(cluster.Spec.PublicURL, c.Gateway)
-	} else if !client.IsNotFound(err) {
-		return c, fmt.Errorf("read the cluster's public URL: %w", err)
+// findGateway gives the file the cluster's public URL, which identity assertions name as their issuer. A cluster without one gets origin.
+func (f *hostFile) findGateway(ctx context.Context, c *cobra.Command, node *client.Client, origin string) error {
+	found, etag, err := node.Get(ctx, manifest.KindCluster, "default")
+	cluster, exists := found.(*manifest.Cluster)
+	if !exists && !client.IsNotFound(err) {
+		return fmt.Errorf("read the cluster's public URL: %w", err)
+	} else if !exists {
+		head := manifest.Envelope{APIVersion: manifest.APIVersion, Kind: manifest.KindCluster, Metadata: manifest.Metadata{Name: "default"}}
+		cluster = &manifest.Cluster{Envelope: head}
 	}
-	if access.CAFile == "" {
-		return c, nil
+	if cluster.Spec.PublicURL == "" {
+		if host.IsLoopback(origin) && !host.IsLoopback(f.url) {
+			return fmt.Errorf("the host cannot reach the gateway at %s: set spec.publicURL of the Cluster resource, and import again", origin)
+		}
+		cluster.Spec.PublicURL = origin
+		if _, err := node.Put(ctx, cluster, client.PutOptions{IfMatch: etag, Create: !exists}); err != nil {
+			return fmt.Errorf("set spec.publicURL of the Cluster resource, which identity assertions need: %w", err)
+		}
+		note(c, "cluster/default now has the publicURL %s, which identity assertions need", origin)
 	}
-	pem, err := os.ReadFile(access.CAFile)
-	c.GatewayCA = string(pemfile.WithoutKeys(pem))
-	return c, err
+	f.config.Gateway = cmp.Or(f.config.Gateway, cluster.Spec.PublicURL)
+	if strings.TrimRight(f.config.Gateway, "/") != cluster.Spec.PublicURL {
+		return fmt.Errorf("%s trusts the gateway %s, but this cluster's publicURL is %s", f.path, f.config.Gateway, cluster.Spec.PublicURL)
+	}
+	return nil
 }
 
 // save adds the servers whose upstreams exist now. It returns nil if there are none.

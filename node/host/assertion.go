@@ -127,7 +127,7 @@ func (v *verifier) check(ctx context.Context, raw, audience string) (assertion, 
 	}
 	id := token.Headers[0].KeyID
 	if len(v.keys.Load().Key(id)) == 0 {
-		if err := v.refresh(ctx); err != nil {
+		if err := v.refresh(context.WithoutCancel(ctx)); err != nil { // other requests share the result
 			return assertion{}, err
 		}
 	}

@@ -141,10 +141,16 @@ func CheckURL(text string, allowHTTP bool) error {
 	switch {
 	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.ContainsAny(text, "?#"):
 		return errors.New("must be an http or https URL without a user or a query")
-	case u.Scheme == "http" && !allowHTTP && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback():
+	case u.Scheme == "http" && !allowHTTP && !IsLoopback(text):
 		return errors.New("must use https, unless it is a loopback address")
 	}
 	return nil
+}
+
+// IsLoopback reports whether a URL leads to the machine on which it is used.
+func IsLoopback(address string) bool {
+	u, err := url.Parse(address)
+	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }
 
 var (
@@ -195,7 +201,7 @@ func (c Config) ListenAddress() (string, error) {
 		return c.Listen, err
 	case u.Scheme == "https" && c.TLSCert == "":
 		return "", errors.New("url is https: set tlsCert and tlsKey, or set listen if a proxy in front of the host has the certificate")
-	case u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback():
+	case IsLoopback(c.URL):
 		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)), nil
 	}
 	return ":" + cmp.Or(u.Port(), u.Scheme), nil

@@ -29,6 +29,11 @@ var (
 	randomWord = regexp.MustCompile(`(^/?|[= ]|://\S*/)[A-Za-z0-9]{32,}($|[/ ])`)
 	// plainValue matches numbers, switches, log levels and paths.
 	plainValue = regexp.MustCompile(`(?i)^(|\d{1,6}|true|false|yes|no|on|off|none|debug|info|warn|warning|error|(~|\.{0,2})/[\w ./-]*)$`)
+	// plainURL matches a URL that has no room for a secret: no user, no query, and only short words in its path.
+	plainURL = regexp.MustCompile(`^https?://[\w.:-]+(/[a-z]{0,12}\d?)*$`)
+	// settingName matches the names of variables that select a place or an account, and plainWord matches their values.
+	settingName = regexp.MustCompile(`(?i)(^|_)(region|host|domain|env|profile|project|model|user(name)?|email|(team|project|tenant)_id)$`)
+	plainWord   = regexp.MustCompile(`^[\w.@-]{1,64}$`)
 )
 
 // draftProgram converts a stdio server into a server of the host, and an upstream that holds its secrets. The upstream has no URL yet.
@@ -58,11 +63,10 @@ func (p *parser) readVariables(label string, s spec, draft *Upstream) {
 		value, unresolved := p.expand(s.env[name], nil, false)
 		header := http.CanonicalHeaderKey("X-Env-" + strings.ReplaceAll(name, "_", "-"))
 		_, isTaken := draft.Headers[header]
-		isSetting := plainValue.MatchString(value) && !secretName.MatchString(name) && !randomWord.MatchString(value)
 		switch {
 		case len(unresolved) > 0:
 			p.problem(label, "the variable %s refers to %s, which has no value; it is left out", name, strings.Join(unresolved, ", "))
-		case value == "" || isSetting || host.SelectsCode(name):
+		case value == "" || isSetting(name, value) || host.SelectsCode(name):
 			draft.Program.Env[name] = value
 		case isTaken || len(value) > maxValue:
 			p.problem(label, "the variable %s is too long, or differs from another only in case; it is left out", name)
@@ -70,6 +74,13 @@ func (p *parser) readVariables(label string, s spec, draft *Upstream) {
 			draft.Program.Secrets[name], draft.Headers[header] = header, crypto.SecretString(mcp.EncodeHeaderValue(value))
 		}
 	}
+}
+
+// isSetting reports whether a variable is plainly no secret. The gateway conceals secrets in responses, so a server's base URL must not
+// become one.
+func isSetting(name, value string) bool {
+	isPlain := plainValue.MatchString(value) || plainURL.MatchString(value) || settingName.MatchString(name) && plainWord.MatchString(value)
+	return isPlain && !secretName.MatchString(name) && !secretValue.MatchString(value) && !randomWord.MatchString(value)
 }
 
 func (p *parser) readCommand(label string, s spec, draft *Upstream) bool {

@@ -71,3 +71,22 @@ func TestSecretsInArgumentsAreReportedWithoutTheirValue(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyPlainSettingsStayOutOfTheGateway(t *testing.T) {
+	for variable, want := range map[string]bool{
+		"JIRA_URL=https://corp.atlassian.net":             true,
+		"GITLAB_API_URL=https://gitlab.example/api/v4":    true,
+		"AWS_REGION=ap-southeast-2":                       true,
+		"JIRA_USERNAME=ada@corp.example":                  true,
+		"HOOK_URL=https://hooks.example/T01/B02/aB3dE6gH": false,
+		"API_URL=https://api.example/?k=abc":              false,
+		"API_URL=https://me:abc@api.example":              false,
+		"TOKEN_URL=https://api.example":                   false,
+		"GITHUB_USER=ghp_abcdefghijklmnop":                false,
+		"SESSION_ID=abcdef":                               false,
+	} {
+		if name, value, _ := strings.Cut(variable, "="); isSetting(name, value) != want {
+			t.Errorf("isSetting(%s) = %t, want %t", variable, !want, want)
+		}
+	}
+}
