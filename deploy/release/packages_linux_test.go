@@ -50,6 +50,8 @@ func TestInstallDeb(t *testing.T) {
 	} {
 		wantText(t, string(read(t, r.path("/usr/share"), name)), text)
 	}
+	wantText(t, string(read(t, r.path("/usr/lib/systemd/system/sallyport-host.service"))), "\nUser=sallyport-host\n")
+	wantText(t, run(t, r.shell("getent passwd sallyport-host")), "/var/lib/sallyport-host")
 	page, err := io.ReadAll(gunzip(t, bytes.NewReader(read(t, r.path("/usr/share/man/man1/sallyport-node-start.1.gz")))))
 	check(t, err)
 	wantText(t, string(page), `\fB\-\-data\-dir string\fR`)

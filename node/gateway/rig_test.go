@@ -133,7 +133,8 @@ func testConfig(t testing.TB, r *rig) Config {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
-		Audit: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
+		Assertions: assertion.NewCache(r, signAnything),
+		Audit:      r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
 	}
 }
 

@@ -41,8 +41,9 @@ func newOutput(p *process, log *slog.Logger) *output {
 }
 
 func (o *output) readStdout(stdout io.Reader) {
+	isCorrupt := false // later lines must not race with the failure
 	o.readLines(stdout, func(line []byte) (isExpected bool) {
-		if len(bytes.TrimSpace(line)) == 0 {
+		if isCorrupt || len(bytes.TrimSpace(line)) == 0 {
 			return false
 		}
 		m, err := mcp.ParseEnvelope(bytes.Clone(line))
@@ -50,7 +51,7 @@ func (o *output) readStdout(stdout io.Reader) {
 			return o.process.router.dispatch(m)
 		}
 		o.logLine("stdout", line)
-		if !o.process.key.server.IgnoreNonJSON {
+		if isCorrupt = !o.process.key.server.IgnoreNonJSON; isCorrupt {
 			o.process.fail(errors.New("wrote text that is not JSON-RPC to its standard output: the host's log has it (see ignoreNonJSON)"))
 		}
 		return false

@@ -17,6 +17,9 @@ if [ -d /run/systemd/system ]; then
 	if systemctl is-active --quiet sallyport.service; then
 		echo 'sallyport: the previous version is still running. Run "systemctl restart sallyport", one node at a time.'
 	fi
+	if systemctl is-active --quiet sallyport-host.service; then
+		echo 'sallyport: the previous version of the host is still running. Run "systemctl restart sallyport-host".'
+	fi
 fi
 
 # A first installation: dpkg names no previous version, rpm counts one instance.

@@ -33,6 +33,10 @@ func (c *Client) Eras(ctx context.Context, p *permit.Permit) (Eras, error) {
 		return eras, nil
 	}
 	eras, ttl, err := c.probe(ctx, p)
+	// `sallyport host` is silent while a server starts. It responds to initialize once the server runs, which may turn out to be modern.
+	if ttl == silentTTL && p.Request().Upstream.Assertion.Enabled && !c.acceptsInitialize(ctx, p) {
+		eras, ttl, err = c.probe(ctx, p)
+	}
 	if err == nil {
 		c.eras.PutSized(key, eras, 0, ttl)
 	}

@@ -1,0 +1,39 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/assertion"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// The upstream acts as `sallyport host` with a modern server that npx has to download first.
+func TestFirstCallReachesAModernServerThatStartsSlowly(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		s, started := r.upstream("u", &server{modern: true}), time.Now().Add(20*time.Second)
+		s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			select {
+			case <-time.After(time.Until(started)):
+			case <-r.Context().Done():
+			}
+			if m.Method == "initialize" {
+				w.Header().Set("Content-Type", "application/json")
+				fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"error":{"code":-32601,"message":"no such method"}}`, m.ID)
+			}
+			return m.Method == "initialize"
+		}
+		r.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gateway.example"}})
+		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
+		call := r.agent("A", "u").call("t")
+		time.Sleep(time.Until(started))
+		call.wants(`"result"`)
+	})
+}
+
+func signAnything(context.Context, assertion.Request) (assertion.Response, error) {
+	return assertion.Response{JWT: "an.unsigned.assertion"}, nil
+}
