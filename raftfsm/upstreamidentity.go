@@ -37,6 +37,10 @@ func (u *Upstream) NeedsAssertions() bool {
 	return u.Assertion.Enabled || u.Grant.IsCloud() && len(u.ClientSecret) == 0
 }
 
+// AssertedSubject returns the subject of the assertions with which the upstream's credential is obtained from a cloud. It is no caller's:
+// an agent's name has no colon, and a user's id has a number sign.
+func (u *Upstream) AssertedSubject() string { return "sallyport:upstream:" + u.Name }
+
 // AssertionPath is the path of the issuer of identity assertions, below the cluster's public URL.
 const AssertionPath = "/assertions"
 

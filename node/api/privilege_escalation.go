@@ -46,6 +46,9 @@ func ownerOnlyField(v raftfsm.View, c raftfsm.Command) string {
 	case *raftfsm.BarPod:
 		return "the bar on a pod"
 	case *raftfsm.PutUpstream:
+		if redirectsCloudIdentity(v, c) {
+			return "an upstream's cloud identity (its grant, aws, google, tokenURL, audience, url, caCert and insecure)"
+		}
 		if redirectsRefs(v, c) {
 			return "the destination of Vault secrets (an upstream's first reference, then its url, grant, authorization server, caCert and insecure)"
 		}

@@ -33,3 +33,14 @@ func assertionWarnings(v raftfsm.View, u *raftfsm.Upstream) []string {
 	}
 	return nil
 }
+
+// redirectsCloudIdentity reports whether c names a cloud identity, or changes who receives its credentials. Only owners may do that.
+func redirectsCloudIdentity(v raftfsm.View, c *raftfsm.PutUpstream) bool {
+	next := &c.Upstream
+	if !next.Grant.IsCloud() {
+		return false
+	}
+	old, ok := v.Upstream(next.Name)
+	return !ok || old.Grant != next.Grant || old.Cloud != next.Cloud || old.TokenURL != next.TokenURL || old.Audience != next.Audience ||
+		(len(old.ClientSecret) == 0) != (len(next.ClientSecret) == 0) || !isSameServer(old, next) || c.Query != nil
+}

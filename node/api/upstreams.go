@@ -314,6 +314,8 @@ func destinationChange(old, next *raftfsm.Upstream) string {
 		return "issuer or tokenURL has changed, and the stored secret is for another authorization server"
 	case old.AuthorizeURL != next.AuthorizeURL || old.RevocationURL != next.RevocationURL:
 		return "authorizeURL or revocationURL has changed, and the stored secret is for another authorization server"
+	case old.Grant != next.Grant && (old.Grant.IsCloud() || next.Grant.IsCloud()):
+		return "grant has changed, and the stored secret is for another service"
 	case old.ClientID != next.ClientID:
 		return "clientID has changed, and the stored secret is for another client"
 	}

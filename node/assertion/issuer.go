@@ -33,9 +33,8 @@ const (
 
 	lifetime = 5 * time.Minute
 
-	// These subjects cannot be mistaken for callers: an agent's name has no colon, and a user's id has a number sign.
-	adminSubject    = "sallyport:admin"
-	upstreamSubject = "sallyport:upstream:"
+	// adminSubject is no caller's: an agent's name has no colon, and a user's id has a number sign.
+	adminSubject = "sallyport:admin"
 )
 
 // ErrNoIssuer means that assertions cannot be issued because their issuer has no URL.
@@ -223,6 +222,6 @@ func (k *Keys) sign(ctx context.Context, audience string, c claims) (crypto.Secr
 }
 
 // AssertUpstream returns an assertion whose subject is an upstream instead of a caller. The leader presents it to a cloud's token service.
-func (k *Keys) AssertUpstream(ctx context.Context, upstream, audience string) (crypto.Secret, error) {
-	return k.sign(ctx, audience, claims{Claims: jwt.Claims{Subject: upstreamSubject + upstream}})
+func (k *Keys) AssertUpstream(ctx context.Context, u *raftfsm.Upstream, audience string) (crypto.Secret, error) {
+	return k.sign(ctx, audience, claims{Claims: jwt.Claims{Subject: u.AssertedSubject()}})
 }

@@ -79,7 +79,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.pool = upstream.NewPool()
 	n.creds = upstream.New(upstream.Config{
 		Store: c, Keys: keys, Leader: upstream.LeaderOf(c), Pool: n.pool, Node: id, Process: rand.Text(), Outbox: n.outbox,
-		MayUse: permitSecretUse(c, n.audit), AtStep: refreshHook(id, c), Version: n.version, Logger: log,
+		MayUse: permitSecretUse(c, n.audit), AtStep: refreshHook(id, c), Version: n.version, Logger: log, Assert: n.assertionKeys.AssertUpstream,
 		OnSignInRefresh: func(p *raftfsm.IdentityProvider, err error) { signIn.ReportClient(p, err) },
 	})
 	n.upstreamHealth, n.providerHealth = upstream.NewHealth(n.creds), issuers.NewHealth(c.Read, permitSecretUse(c, n.audit))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -19,6 +20,10 @@ func advised(u *raftfsm.Upstream, err error) error {
 	switch {
 	case errors.As(err, &registration):
 		advice = "register a client there and set spec.credential.clientID, and clientSecret if it has one"
+	case u.Grant.IsCloud():
+		if errors.As(err, &failed) && failed.Outcome == tokenclient.Refused {
+			advice = cloud.Advice(u)
+		}
 	case errors.As(err, &failed) && failed.Outcome == tokenclient.Refused:
 		advice = settingFor(u, failed.Code, failed.Said)
 	case errors.As(err, &rejected):

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -18,6 +19,8 @@ type Credential struct {
 	Query      crypto.Secret
 	// URL is the query of the upstream's own URL, which is stored sealed.
 	URL crypto.Secret
+	// AWS signs each request, if it is not nil.
+	AWS *cloud.AWSKey
 }
 
 // Field is an HTTP header with a secret value.
@@ -42,7 +45,8 @@ func (c Credential) Authorization() transport.Authorization {
 // Equal reports whether two credentials add the same values to a request.
 func (c Credential) Equal(o Credential) bool {
 	same := func(x, y Field) bool { return x.Name == y.Name && x.Value.Equal(y.Value) }
-	return slices.EqualFunc(c.Header, o.Header, same) && c.Query.Equal(o.Query) && c.URL.Equal(o.URL)
+	return slices.EqualFunc(c.Header, o.Header, same) && c.Query.Equal(o.Query) && c.URL.Equal(o.URL) &&
+		(c.AWS == nil) == (o.AWS == nil) && (c.AWS == nil || c.AWS.Session.Equal(o.AWS.Session))
 }
 
 // secretName matches the URL parameters that hold secrets. Others, such as a project name, may legitimately appear in responses.
@@ -52,6 +56,9 @@ var secretName = regexp.MustCompile(`(?i)^$|key|token|secret|auth|pass|pwd|sig|c
 func (c Credential) Secrets() (secrets []crypto.Secret) {
 	for _, f := range c.Header {
 		secrets = append(secrets, f.Value)
+	}
+	if c.AWS != nil {
+		secrets = append(secrets, c.AWS.Session)
 	}
 	secrets = append(secrets, valuesIn(c.Query, func(string) bool { return true })...)
 	return append(secrets, valuesIn(c.URL, secretName.MatchString)...)

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
@@ -49,6 +50,8 @@ type Config struct {
 	Outbox        *outbox.Box
 	// MayUse is called just before a secret is sent to a token endpoint. It must write the audit record. If it fails, nothing is sent.
 	MayUse func(ctx context.Context, upstream, credential string) error
+	// Assert signs an identity assertion about an upstream, for a cloud's token service.
+	Assert func(ctx context.Context, u *raftfsm.Upstream, audience string) (crypto.Secret, error)
 	// OnSignInRefresh is told whether an identity provider has served the gateway's client at a refresh, if it is not nil.
 	OnSignInRefresh func(*raftfsm.IdentityProvider, error)
 	// AtStep is called at each step of a refresh, if it is not nil.
@@ -80,6 +83,7 @@ type Manager struct {
 	log               *slog.Logger
 	now               func() time.Time
 	mayUse            func(ctx context.Context, upstream, credential string) error
+	assert            func(ctx context.Context, u *raftfsm.Upstream, audience string) (crypto.Secret, error)
 	onSignInRefresh   func(*raftfsm.IdentityProvider, error)
 	recent            raftfsm.LookupCache[raftfsm.Credential]
 	failures          failureTracker
@@ -104,7 +108,7 @@ func New(c Config) *Manager {
 		store: c.Store, keys: c.Keys, pool: c.Pool, log: c.Logger, now: time.Now, failures: newFailureTracker(),
 		refusedClients:    refusedClients{refusals: map[clientKey]refusals{}},
 		authServerClients: newAuthServerClients(c.Version), sealing: sealing{c.Store, c.Keys}, outbox: c.Outbox, process: c.Process,
-		failed: map[string]cachedFailure{}, commitWait: defaultCommitWait, onSignInRefresh: c.OnSignInRefresh,
+		failed: map[string]cachedFailure{}, commitWait: defaultCommitWait, onSignInRefresh: c.OnSignInRefresh, assert: c.Assert,
 	}
 	m.lifetime, m.stop = context.WithCancel(context.Background())
 	m.mayUse = func(ctx context.Context, upstream, credential string) error {
@@ -251,7 +255,7 @@ func (m *Manager) missingCredential(u *raftfsm.Upstream, why string) error {
 // be nil.
 func (m *Manager) checkRenewable(u *raftfsm.Upstream, user string, c *raftfsm.Credential) error {
 	switch {
-	case u.Grant == raftfsm.GrantClientCredentials && (c == nil || c.State != raftfsm.CredentialRevoked):
+	case u.Grant.IsFetched() && (c == nil || c.State != raftfsm.CredentialRevoked):
 		return nil
 	case u.Grant.OnBehalf():
 		return m.checkDerivable(u, user, c)
@@ -281,7 +285,7 @@ func (m *Manager) replaceRejected(ctx context.Context, u *raftfsm.Upstream, user
 		m.rejections.note(u, user, true)
 		return Credential{}, m.missingCredential(u, "the upstream rejects the key that the user entered")
 	}
-	if u.Grant != raftfsm.GrantClientCredentials && !u.Grant.PerUser() {
+	if !u.Grant.IsFetched() && !u.Grant.PerUser() {
 		return Credential{}, fmt.Errorf("%w: upstream %s rejects the configured credential", ErrNoCredential, u.Name)
 	}
 	c, ok := m.store.Read().Credential(refused.ID)
@@ -341,6 +345,10 @@ func (m *Manager) open(c *raftfsm.Credential) (Credential, error) {
 		return Credential{}, fmt.Errorf("open credential %s: %w", c.ID, err)
 	}
 	out := Credential{ID: c.ID, Generation: c.Generation}
+	if c.Grant == raftfsm.GrantAWSSigV4 && c.Subject == raftfsm.SubjectGateway {
+		out.AWS, err = cloud.ParseAWSKey(value)
+		return out, err
+	}
 	if !c.Parts {
 		if c.Scheme != "" {
 			value = value.WithPrefix(c.Scheme + " ")

@@ -161,6 +161,8 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 	var err error
 	if user, ok := strings.CutPrefix(subject, raftfsm.UserSubject("")); ok {
 		got, err = m.onBehalf(ctx, u, user)
+	} else if u.Grant.IsCloud() {
+		got, err = fetchFromCloud(ctx, m, u)
 	} else {
 		got, issuer, err = m.clientCredentials(ctx, u)
 	}

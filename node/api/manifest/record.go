@@ -67,6 +67,8 @@ func (u *Upstream) Record() raftfsm.Upstream {
 	switch c.Grant {
 	case raftfsm.GrantAssertion:
 		r.Assertion.Enabled = true
+	case raftfsm.GrantAWSSigV4, raftfsm.GrantGoogleIDToken:
+		c.recordCloud(&r)
 	case "":
 		r.Grant = raftfsm.GrantNone
 	case raftfsm.GrantStatic:
@@ -147,6 +149,7 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 		u.Spec.ToolLimits[tool] = Limits(limits)
 	}
 	c := &u.Spec.Credential
+	c.showCloud(r)
 	c.Assertion = assertionOf(r.Assertion, r.Grant == raftfsm.GrantAssertion)
 	switch {
 	case r.Grant == raftfsm.GrantStatic && hasValue:

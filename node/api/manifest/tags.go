@@ -63,6 +63,7 @@ func Enum(t reflect.Type, tag reflect.StructTag) []string {
 	if t == reflect.TypeFor[raftfsm.Grant]() {
 		return []string{
 			"none", "static", "client_credentials", "authorization_code", "token_exchange", "jwt_bearer_obo", "id_jag", "assertion",
+			"aws_sigv4", "google_id_token",
 		}
 	}
 	if values, ok := tag.Lookup("enum"); ok {

@@ -70,9 +70,13 @@ type CredentialSpec struct {
 	// Assertion sends an identity assertion beside another grant, in the header Sallyport-Assertion. Write `{}` for one without optional
 	// claims. Setting it, or `grant: assertion`, needs the role security.
 	Assertion *AssertionSpec `json:"assertion,omitzero"`
+	// AWS configures aws_sigv4. Only owners set it. A stored key goes in clientID and clientSecret.
+	AWS AWSSpec `json:"aws,omitzero"`
+	// Google configures google_id_token. Only owners set it. A stored key goes in privateKey.
+	Google GoogleSpec `json:"google,omitzero"`
 	// Issuer is the authorization server. Without it and `tokenURL`, it is discovered from the upstream (RFC 9728).
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
-	// TokenURL is the token endpoint, as an alternative to `issuer`.
+	// TokenURL is the token endpoint, as an alternative to `issuer`, or in place of a cloud's public STS.
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
 	// AuthorizeURL is the authorization endpoint of a server that publishes no metadata. It needs `tokenURL` and `clientID`.
 	AuthorizeURL string `json:"authorizeURL,omitempty" maxLength:"2048"`

@@ -55,6 +55,10 @@ func (u *Upstream) validateCredential(p *Problems) {
 		c.validateStatic(p)
 	case raftfsm.GrantClientCredentials:
 		c.validateClient(u.Spec.Insecure, p)
+	case raftfsm.GrantAWSSigV4:
+		u.Spec.validateAWS(p)
+	case raftfsm.GrantGoogleIDToken:
+		u.Spec.validateGoogle(p)
 	case raftfsm.GrantAuthorizationCode:
 		c.validateCode(u.Spec.Insecure, p)
 	case raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG:
@@ -63,7 +67,7 @@ func (u *Upstream) validateCredential(p *Problems) {
 	c.validateHeaders(p)
 	c.validateMisplaced(p)
 	c.Assertion.validate("/spec/credential/assertion", p)
-	if service := c.Grant == raftfsm.GrantStatic && !c.EachUser || c.Grant == raftfsm.GrantClientCredentials; service && u.Spec.UserData &&
+	if service := c.Grant == raftfsm.GrantStatic && !c.EachUser || c.Grant.IsFetched(); service && u.Spec.UserData &&
 		!u.Spec.AllowService {
 		p.add("/spec/credential/grant", "%s gives all callers the same access, which userData: true forbids: "+
 			"use authorization_code or static with eachUser: true for per-user credentials, or set allowService: true to share one", c.Grant)
@@ -272,6 +276,7 @@ func (c *CredentialSpec) validateMisplaced(p *Problems) {
 	const at = "/spec/credential/"
 	connected, exchanged := c.Grant == raftfsm.GrantAuthorizationCode, c.Grant == raftfsm.GrantTokenExchange
 	registered := c.Grant == raftfsm.GrantClientCredentials || c.Grant.OnBehalf()
+	aws, google := c.Grant == raftfsm.GrantAWSSigV4, c.Grant == raftfsm.GrantGoogleIDToken
 	const oauth = "client_credentials, authorization_code, token_exchange, jwt_bearer_obo or id_jag"
 	for _, field := range []struct {
 		name   string
@@ -280,18 +285,18 @@ func (c *CredentialSpec) validateMisplaced(p *Problems) {
 		grants string
 	}{
 		{"issuer", c.Issuer != "", registered || connected, oauth},
-		{"tokenURL", c.TokenURL != "", registered || connected, oauth},
-		{"clientID", c.ClientID != "", registered || connected, oauth},
-		{"clientSecret", c.ClientSecret.Given(), registered || connected, oauth},
+		{"tokenURL", c.TokenURL != "", registered || connected || aws || google, oauth},
+		{"clientID", c.ClientID != "", registered || connected || aws, oauth},
+		{"clientSecret", c.ClientSecret.Given(), registered || connected || aws, oauth},
 		{"clientAuth", c.ClientAuth != "", registered || connected, oauth},
 		{"scopes", len(c.Scopes) > 0, registered || connected, oauth},
 		{"resource", c.Resource != "", registered || connected, oauth},
 		{"omitResource", c.OmitResource, registered || connected, oauth},
-		{"privateKey", c.PrivateKey.Given(), registered || connected, oauth},
+		{"privateKey", c.PrivateKey.Given(), registered || connected || google, oauth},
 		{"certificate", !c.Certificate.IsZero(), registered || connected, oauth},
-		{"keyID", c.KeyID != "", registered || connected, oauth},
+		{"keyID", c.KeyID != "", registered || connected || google, oauth},
 		{"algorithm", c.Algorithm != "", registered || connected, oauth},
-		{"tokenHeader", c.TokenHeader != TokenHeader{}, registered || connected, oauth},
+		{"tokenHeader", c.TokenHeader != TokenHeader{}, registered || connected || google, oauth},
 		{"authorizeURL", c.AuthorizeURL != "", connected, "authorization_code"},
 		{"revocationURL", c.RevocationURL != "", connected, "authorization_code"},
 		{"reuse", c.Reuse != "", connected, "authorization_code"},
@@ -302,7 +307,12 @@ func (c *CredentialSpec) validateMisplaced(p *Problems) {
 		{"header", c.Header.Name != "" || c.Header.Value.Given(), c.Grant == raftfsm.GrantStatic, "static"},
 		{"headers", len(c.Headers) > 0, c.Grant != "" && c.Grant != raftfsm.GrantNone, "static"},
 		{"query", len(c.Query) > 0, c.Grant == raftfsm.GrantStatic, "static"},
-		{"audience", c.Audience != "", registered && c.Grant != raftfsm.GrantJWTBearerOBO, "client_credentials, token_exchange or id_jag"},
+		{
+			"audience", c.Audience != "", registered && c.Grant != raftfsm.GrantJWTBearerOBO || google,
+			"client_credentials, token_exchange or id_jag",
+		},
+		{"aws", c.AWS != AWSSpec{}, aws, "aws_sigv4"},
+		{"google", c.Google != GoogleSpec{}, google, "google_id_token"},
 		{"subjectToken", c.SubjectToken != "", exchanged, "token_exchange"},
 		{"subjectTokenType", c.SubjectTokenType != "", exchanged, "token_exchange"},
 		{"tokenParams", len(c.TokenParams) > 0, exchanged, "token_exchange"},

@@ -249,7 +249,7 @@ type roundTrip struct {
 // Authorize implements transport.Authorizer.
 func (t *roundTrip) Authorize() (authorization transport.Authorization, err error) {
 	t.connected = true
-	if authorization, t.refusal = t.attempt.Authorize(t.call.Method); t.refusal == nil && t.isCall {
+	if authorization, t.refusal = t.attempt.Authorize(&t.call); t.refusal == nil && t.isCall {
 		t.permit.SetSent(true)
 	}
 	return authorization, t.refusal

@@ -261,8 +261,8 @@ func (p *Permit) Attempt() Attempt {
 
 // Authorize checks one last time that the caller is not revoked and the node's state is fresh, and returns the credential. The transport
 // calls it once the connection is established, right before it writes the first byte.
-func (t *Attempt) Authorize(httpMethod string) (transport.Authorization, error) {
-	if t.permit.onlyDelete && httpMethod != http.MethodDelete {
+func (t *Attempt) Authorize(call *transport.Call) (transport.Authorization, error) {
+	if t.permit.onlyDelete && call.Method != http.MethodDelete {
 		return transport.Authorization{}, access.ErrNotPermitted
 	}
 	staleness, err := t.permit.guard.Check()
@@ -270,7 +270,11 @@ func (t *Attempt) Authorize(httpMethod string) (transport.Authorization, error) 
 		return transport.Authorization{}, err
 	}
 	t.permit.progress.stalenessMillis.Store(staleness.Milliseconds())
-	return t.sentCredential().Authorization(), nil
+	authorization := t.sentCredential().Authorization()
+	if key := t.credential.AWS; key != nil {
+		err = key.Sign(t.permit.req.Upstream.Cloud, call, &authorization)
+	}
+	return authorization, err
 }
 
 const maxConcealers = 10_000

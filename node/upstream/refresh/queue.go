@@ -30,7 +30,7 @@ type queue struct {
 
 func (r *Refresher) queueKeyOf(c *raftfsm.Credential) queueKey {
 	key := queueKey{rateLimitKey: r.Endpoint.RateLimitKey(c), tokenURL: c.TokenURL, kind: singleUse}
-	if usesClientCredentials(c) {
+	if c.Grant.IsFetched() {
 		key.kind = noToken
 	} else if r.Endpoint.Profile(c).Reuse.Repeatable() {
 		key.kind = reusable

@@ -49,14 +49,10 @@ func (r *Refresher) mayRefresh(c *raftfsm.Credential) bool {
 	if c.State != raftfsm.CredentialActive || c.Attempt != nil {
 		return false
 	}
-	if usesClientCredentials(c) {
+	if c.Grant.IsFetched() {
 		return !r.Endpoint.InBackoff(c)
 	}
 	return len(c.RefreshHash) > 0 && !r.inBackoff(c)
-}
-
-func usesClientCredentials(c *raftfsm.Credential) bool {
-	return c.Grant == raftfsm.GrantClientCredentials
 }
 
 // inBackoff reports whether a credential is waiting after a failure. A change to its upstream ends the wait, because it may be the fix.

@@ -1,0 +1,27 @@
+package upstream
+
+import (
+	"context"
+
+	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
+	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// fetchFromCloud obtains the credential of a cloud grant on the leader.
+func fetchFromCloud(ctx context.Context, m *Manager, u *raftfsm.Upstream) (tokenclient.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	client, err := m.authServerClients.of(m.store.Read(), u)
+	if err != nil {
+		return tokenclient.Response{}, err
+	}
+	stored, err := m.configuredClient(u, "")
+	if err != nil {
+		return tokenclient.Response{}, err
+	}
+	return cloud.Exchange{
+		Upstream: u, Transport: client.Transport(), Key: stored.Secret, Assert: m.assert,
+		BeforeSend: func() error { return m.mayUse(ctx, u.Name, raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway)) },
+	}.Token(ctx)
+}
