@@ -87,6 +87,11 @@ func (l *Log) addOutcomes(ctx context.Context, records []Record) error {
 
 func (r *Record) setOutcome(o Record) {
 	r.Status, r.Code, r.Error, r.Micros, r.Bytes = o.Status, o.Code, o.Error, o.Micros, o.Bytes
+	for _, note := range o.Checks {
+		if !slices.Contains(r.Checks, note) {
+			r.Checks = append(slices.Clip(r.Checks), note)
+		}
+	}
 	r.Redactions, r.StalenessMillis, r.Stale = o.Redactions, o.StalenessMillis, r.Stale || o.Stale
 }
 

@@ -100,7 +100,7 @@ type Record struct {
 	// Stale is true if the call was served under an `onStale` allowance, while the node was cut off from the leader.
 	Stale bool `json:"stale,omitempty"`
 
-	// Checks has the decision of each external check: about the arguments in a use record, and about the result in an outcome record.
+	// Checks are the decisions of external checks: about the arguments in a use record, and about the result in an outcome record.
 	Checks []string `json:"checks,omitempty"`
 	// Redactions names the redaction rules that hid something in the call. Only outcome records have it.
 	Redactions []string `json:"redactions,omitempty"`
