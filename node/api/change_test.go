@@ -242,6 +242,14 @@ func TestPolicyCanBeReadEditedAndWritten(t *testing.T) {
 	b.wants(b.do(RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, `"max":100`, `"max":5`, 1)), 200, `"changed"`)
 }
 
+func TestOnlySecurityChangesChecks(t *testing.T) {
+	const path = "/v1/checks/scan"
+	b, body := newBench(t), document(path, `{"url":"https://scanner.example"}`)
+	b.wants(b.do(RoleOperator, http.MethodPut, path, body), http.StatusForbidden, "security")
+	b.wants(b.do(RoleSecurity, http.MethodPut, path, body), http.StatusCreated, `"onError":"deny"`)
+	b.wants(b.do(RoleOperator, http.MethodDelete, path, ""), http.StatusForbidden, "security")
+}
+
 func TestEveryKindKeepsItsDescription(t *testing.T) {
 	b := newBench(t)
 	specs := map[manifest.Kind]string{

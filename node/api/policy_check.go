@@ -63,6 +63,11 @@ type PolicyDecision struct {
 	Shadow string `json:"shadow,omitempty"`
 }
 
+// Summary returns "allowed", "denied", or a text such as "needs approval by role leads".
+func (d PolicyDecision) Summary() string {
+	return policy.Decision{Allowed: d.Allowed, Approvers: d.Approvers}.Summary()
+}
+
 // PolicySchema is the schema of the entities and actions that policies can refer to.
 type PolicySchema struct {
 	Cedar string `json:"cedar" doc:"In the schema syntax of Cedar."`

@@ -16,7 +16,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/yamltext"
 )
 
@@ -140,13 +139,7 @@ func (a *app) printDecisions(c *cobra.Command, results []checkedRequest, mayOmit
 
 // decisionLines prints a policy decision and the description of the request (about) on one line, and then the reasons on indented lines.
 func decisionLines(t *table, d api.PolicyDecision, about string) {
-	answer := "denied"
-	if d.Allowed {
-		answer = "allowed"
-	} else if len(d.Approvers) > 0 {
-		answer = policy.Needs + policy.DescribeApprovers(d.Approvers)
-	}
-	t.line(answer + about)
+	t.line(d.Summary() + about)
 	for _, p := range d.Policies {
 		t.line("  by policy " + p)
 	}

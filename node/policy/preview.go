@@ -59,7 +59,12 @@ func (c *compiled) describe(r Request, argumentsKnown bool) string {
 	case read[attrArguments] && !argumentsKnown:
 		return Depends + "the arguments"
 	}
-	switch d := c.check(&r); {
+	return c.check(&r).Summary()
+}
+
+// Summary returns Allowed, Denied, or a text such as "needs approval by role leads".
+func (d Decision) Summary() string {
+	switch {
 	case d.Allowed:
 		return Allowed
 	case d.NeedsApproval():
