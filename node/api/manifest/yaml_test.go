@@ -176,7 +176,8 @@ func TestParseYAMLRefusesInvalidDocuments(t *testing.T) {
 		"grant of nobody": {
 			upstream + "  credential: {grant: implicit}\n",
 			`f:6:16: spec.credential.grant: "implicit" does not exist: ` +
-				`use none, static, client_credentials, authorization_code, token_exchange, jwt_bearer_obo or id_jag`,
+				`use none, static, client_credentials, authorization_code, token_exchange, jwt_bearer_obo, id_jag, assertion, ` +
+				`aws_sigv4 or google_id_token`,
 		},
 		"grace without quotes": {
 			upstream + "  credential: {grant: authorization_code, reuse: [grace]}\n",
