@@ -133,8 +133,7 @@ func testConfig(t testing.TB, r *rig) Config {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
-		Assertions: assertion.NewCache(r, signAnything),
-		Audit:      r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
+		Audit: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
 	}
 }
 

@@ -1,13 +1,11 @@
 package gateway
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -32,8 +30,4 @@ func TestFirstCallReachesAModernServerThatStartsSlowly(t *testing.T) {
 		time.Sleep(time.Until(started))
 		call.wants(`"result"`)
 	})
-}
-
-func signAnything(context.Context, assertion.Request) (assertion.Response, error) {
-	return assertion.Response{JWT: "an.unsigned.assertion"}, nil
 }
