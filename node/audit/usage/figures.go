@@ -23,11 +23,11 @@ const firstBinMicros, binsPerDoubling, lastBin = 100, 3, 72
 func (f *Figures) Calls() uint64 { return f.Allowed + f.Denied }
 
 func (f *Figures) addDuration(micros uint64) {
-	f.addToBin(min(lastBin, uint32(math.Ceil(binsPerDoubling*math.Log2(max(1, float64(micros)/firstBinMicros))))), 1)
+	f.addToBin(0, min(lastBin, uint32(math.Ceil(binsPerDoubling*math.Log2(max(1, float64(micros)/firstBinMicros))))), 1)
 }
 
-func (f *Figures) addToBin(bin, count uint32) {
-	i := 0
+// addToBin searches for a bin from the index i on, and returns its index.
+func (f *Figures) addToBin(i int, bin, count uint32) int {
 	for i < len(f.Latency) && f.Latency[i][0] < bin {
 		i++
 	}
@@ -35,13 +35,15 @@ func (f *Figures) addToBin(bin, count uint32) {
 		f.Latency = slices.Insert(f.Latency, i, [2]uint32{bin, 0})
 	}
 	f.Latency[i][1] += min(count, math.MaxUint32-f.Latency[i][1])
+	return i
 }
 
 // Add adds other to f.
 func (f *Figures) Add(other *Figures) {
 	f.Allowed, f.Denied, f.Asked, f.Failed = f.Allowed+other.Allowed, f.Denied+other.Denied, f.Asked+other.Asked, f.Failed+other.Failed
+	i := 0
 	for _, bin := range other.Latency {
-		f.addToBin(min(bin[0], lastBin), bin[1])
+		i = f.addToBin(i, min(bin[0], lastBin), bin[1])
 	}
 }
 
