@@ -40,6 +40,7 @@ func agentPage(q *request) error {
 	if d["YAML"], err = yamlOf(agent); err != nil {
 		return err
 	}
+	addAccess(q, d, client.AccessQuery{Agent: name, Upstream: q.Value("only")})
 	q.Here = q.agentLink()
 	return q.render("agent", "Agent "+name, d)
 }

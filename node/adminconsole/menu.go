@@ -24,7 +24,6 @@ func (q *request) Menu() []menuGroup {
 			{"Policies", "policies"},
 			{"Redactions", "resources/redactions"},
 			{"Checks", "resources/checks"},
-			{"Access review", "review"},
 		}},
 		{"MCP", []menuItem{
 			{"Upstreams", "upstreams"},

@@ -63,9 +63,17 @@ func routes() map[string]route {
 		"GET users/show":    {handle: userPage},
 		"GET people":        {handle: usersPage}, // the former addresses of these two pages
 		"GET people/show":   {handle: userPage},
-		"GET review":        {handle: reviewPage, operation: "listReach"},
+		"GET review":        {handle: matrixPage}, // the former address of access
 		"GET review/export": {handle: exportReach, operation: "listReach"},
 		"GET review/unused": {handle: exportUnused, operation: "searchAudit"},
+
+		"GET access":            {handle: matrixPage},
+		"GET access/withdraw":   {handle: withdrawalPage, operation: "withdrawAccess"},
+		"POST access/withdraw":  {handle: withdraw, again: withdrawalPage, operation: "withdrawAccess"},
+		"GET history":           {handle: historyPage},
+		"GET history/show":      {handle: revisionPage},
+		"GET history/rollback":  {handle: rollbackPage},
+		"POST history/rollback": {handle: rollBack, operation: "rollback"},
 
 		"GET policies":  {handle: policiesPage},
 		"POST policies": {handle: checkPolicy, again: policiesPage, operation: "checkPolicy", harmless: true},

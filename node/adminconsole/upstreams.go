@@ -48,6 +48,7 @@ func showUpstream(q *request, d data) error {
 	if d["YAML"], err = yamlOf(u); err != nil {
 		return err
 	}
+	addAccess(q, d, client.AccessQuery{Upstream: name})
 	d["Upstream"], q.Here = u, link("upstreams/show", "name", name, "after", q.Value("after"))
 	return q.render("upstream", "Upstream "+name, d)
 }

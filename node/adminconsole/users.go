@@ -27,5 +27,6 @@ func userPage(q *request) error {
 	if err != nil {
 		return err
 	}
+	addAccess(q, d, client.AccessQuery{User: user.ID, Upstream: q.Value("only")})
 	return q.render("user", cmp.Or(user.Name, user.ID), d)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -28,19 +29,20 @@ func (a *api) registerReview(routes huma.API) {
 	type listReach struct{ Body List[Reach] }
 	huma.Register(routes, operation(authz{roles: security}, http.MethodGet, "/v1/reach", "listReach", "List who can use which upstreams"),
 		func(_ context.Context, in *reachInput) (*listReach, error) {
-			v := a.Store.Read()
+			inspector := accessRoutes{a}.inspector()
+			v := inspector.View
 			var list List[Reach]
 			if in.Of == "users" {
 				list = pageOf(in.Page, v.Users(), func(u *raftfsm.User) string { return u.ID }, func(u *raftfsm.User) *Reach {
 					r := &Reach{ID: u.ID, Detail: u.Email, LastSeen: at(u.LoginTime), Upstreams: []string{}}
 					if !u.Disabled {
-						r.Upstreams, r.GroupsUnknown = a.usableUpstreams(v, raftfsm.AgentInteractive, u.ID)
+						r.Upstreams, r.GroupsUnknown = inspector.Upstreams(permissions.Grantee{User: u.ID})
 					}
 					return r
 				})
 			} else {
 				list = pageOf(in.Page, v.Agents(), nameOfAgent, func(agent *raftfsm.Agent) *Reach {
-					upstreams, _ := a.usableUpstreams(v, agent.Name, "")
+					upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
 					return &Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
 				})
 			}
@@ -50,16 +52,6 @@ func (a *api) registerReview(routes huma.API) {
 }
 
 func nameOfAgent(r *raftfsm.Agent) string { return r.Name }
-
-func (a *api) usableUpstreams(v raftfsm.View, agent, user string) (upstreams []string, groupsUnknown string) {
-	q, upstreams := a.replayRequest(v, callKey{agent: agent, user: user, era: "modern"}), []string{}
-	for u := range v.Upstreams() {
-		if q.Upstream = u.Name; a.Policies.MayUse(q) {
-			upstreams = append(upstreams, u.Name)
-		}
-	}
-	return upstreams, q.GroupsUnknown
-}
 
 func addTokenUse(v raftfsm.View, list []*Reach) {
 	byID := map[string]*Reach{}

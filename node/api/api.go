@@ -146,6 +146,7 @@ func New(cfg Config) http.Handler {
 	a.registerBundle(routes)
 	a.registerDiscovery(routes)
 	a.registerReview(routes)
+	accessRoutes{a}.register(routes)
 	a.registerRedactionCheck(routes)
 	a.registerRevocations(routes)
 	a.registerUsers(routes)

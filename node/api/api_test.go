@@ -21,12 +21,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // bench is the API on a real state, real keyrings, policies and audit log. Only the log of commands and the other nodes are missing.
 type bench struct {
+	usage   usage.Merged
 	t       *testing.T
 	handler http.Handler
 	store   *store
@@ -220,7 +222,8 @@ func newBench(t *testing.T) *bench {
 		Monitor: monitor,
 		Store:   b.store, Control: b.keys.Named(raftfsm.KeyringControl), Data: b.keys, Session: b.keys.Named(raftfsm.KeyringSession),
 		Policies: policy.New(b.store), Audit: b.audit, Cluster: b.cluster,
-		Log: slog.New(slog.NewTextHandler(b.log, nil)), Version: "test", Clock: func() time.Time { return b.now },
+		Usage: func(context.Context, usage.Query) (usage.Merged, error) { return b.usage, nil },
+		Log:   slog.New(slog.NewTextHandler(b.log, nil)), Version: "test", Clock: func() time.Time { return b.now },
 	})
 	for _, role := range []Role{RoleViewer, RoleOperator, RoleSecurity, RoleOwner} {
 		b.tokens[role] = b.adminToken("at-"+string(role), role, b.now.Add(time.Hour))

@@ -20,6 +20,7 @@ import (
 type Policies interface {
 	MayUse(policy.Request) bool
 	MayList(policy.Request) bool
+	Current() (policy.Version, raftfsm.View)
 	Check(r policy.Request) policy.Decision
 	// Preview prepares a comparison of the decisions in two states.
 	Preview(before, after raftfsm.View) *policy.Preview

@@ -29,7 +29,7 @@ type Tool struct {
 	ReadOnly        bool            `json:"readOnly,omitempty" doc:"The tool's own readOnlyHint."`
 	Destructive     bool            `json:"destructive,omitempty"`
 	Seen            time.Time       `json:"seen" doc:"When this definition was first seen."`
-	Description     string          `json:"description,omitempty" doc:"Set by askTools, or with schemas=true if the upstream is pinned."`
+	Description     string          `json:"description,omitempty" doc:"Set by askTools, or with schemas=true."`
 	InputSchema     json.RawMessage `json:"inputSchema,omitempty" doc:"With schemas=true, unless it is too large to be kept."`
 	ApprovedVersion *ToolVersion    `json:"approvedVersion,omitempty" doc:"With schemas=true, for a changed tool of a pinned upstream."`
 }

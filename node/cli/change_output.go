@@ -1,13 +1,11 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
 
-	"github.com/rogpeppe/go-internal/diff"
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/node/api"
@@ -158,39 +156,10 @@ func noteChange(c *cobra.Command, change client.ChangeResult, strict bool) error
 	return nil
 }
 
-// unifiedDiff returns the diff of a changed resource, without secrets. afterLabel ends the header of the new side.
-func unifiedDiff(item api.ChangedResource, afterLabel string) (string, error) {
-	if item.Outcome == api.Unchanged {
-		return "", nil
-	}
-	name := item.String()
-	if len(item.Before)+len(item.After) == 0 {
-		return "~ " + name + ": the change was too large to keep its diff\n", nil
-	}
-	var sides [2]string
-	for i, document := range []json.RawMessage{item.Before, item.After} {
-		if len(document) == 0 {
-			continue
-		}
-		var err error
-		if sides[i], err = toYAML(document); err != nil {
-			return "", err
-		}
-	}
-	if item.Outcome == api.Deleted {
-		afterLabel = "deleted"
-	}
-	text := string(diff.Diff(name, []byte(sides[0]), name+" "+afterLabel, []byte(sides[1])))
-	if item.SecretChanged && item.Outcome == api.Changed {
-		text += "~ " + name + ": its secret changes\n"
-	}
-	return text, nil
-}
-
 // addDiffs sets the diffs of results from the items at the same positions. label returns the afterLabel of one item.
 func addDiffs(results []applyResult, items []api.ChangedResource, label func(i int) string) (err error) {
 	for i := range results {
-		if results[i].Diff, err = unifiedDiff(items[i], label(i)); err != nil {
+		if results[i].Diff, err = client.Diff(items[i], label(i)); err != nil {
 			return err
 		}
 	}

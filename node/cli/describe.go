@@ -9,20 +9,23 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 )
 
-// description is a resource or record, together with its warnings, tokens and credentials.
+// description is a resource or record, together with its warnings, access, tokens and credentials.
 type description struct {
 	Resource    any               `json:"resource"`
 	Tokens      []*api.Token      `json:"tokens,omitempty"`
 	Credentials []*api.Credential `json:"credentials,omitempty"`
 	Warnings    []string          `json:"warnings,omitempty"`
+	// Access is what an agent or user may use, or who may use an upstream.
+	Access *permissions.AccessReport `json:"access,omitempty"`
 }
 
 func (a *app) describe() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "describe KIND NAME",
-		Short: "Show a resource with its warnings, tokens and credentials",
+		Short: "Show a resource with its warnings, access, tokens and credentials",
 		Args:  shownArgs(2, 2, "a kind ("+strings.Join(kindNames(), ", ")+") and a name"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		if found, ok := findRecordKind(args[0]); ok {
@@ -39,8 +42,10 @@ func (a *app) describe() *cobra.Command {
 		d.Warnings = storedWarnings(ctx, c, node, k, args[1])
 		switch k {
 		case manifest.KindAgent:
+			d.Access = readAccess(ctx, c, node, client.AccessQuery{Agent: args[1]})
 			d.Tokens, err = node.Tokens(ctx, client.TokenQuery{Agent: args[1]})
 		case manifest.KindUpstream:
+			d.Access = readAccess(ctx, c, node, client.AccessQuery{Upstream: args[1]})
 			d.Credentials, err = node.Credentials(ctx, client.CredentialQuery{Upstream: args[1]})
 		}
 		if err != nil {
@@ -69,6 +74,7 @@ func (a *app) describeRecord(ctx context.Context, c *cobra.Command, node *client
 	}
 	d := description{Resource: found.items[0]}
 	if which.plural == "users" {
+		d.Access = readAccess(ctx, c, node, client.AccessQuery{User: name})
 		if d.Tokens, err = node.Tokens(ctx, client.TokenQuery{User: name}); err != nil {
 			return err
 		}
@@ -91,6 +97,10 @@ func (a *app) printDescription(c *cobra.Command, d description) error {
 		}
 		for _, w := range d.Warnings {
 			t.line("warning: " + w)
+		}
+		if d.Access != nil {
+			t.line("")
+			accessTable(t, d.Access)
 		}
 		if len(d.Tokens) > 0 {
 			t.line("")

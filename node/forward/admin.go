@@ -45,6 +45,7 @@ func NewAdmin(p *Peers, adminAPI http.Handler, listNodes http.HandlerFunc) *Admi
 	p.cluster.Handle("/v1/", http.HandlerFunc(a.serveForwarded))
 	p.cluster.Handle("GET "+api.PathAudit, http.HandlerFunc(a.serve))
 	p.cluster.Handle("GET "+api.PathUsage, http.HandlerFunc(a.serve))
+	p.cluster.Handle("GET "+api.PathMatrix, http.HandlerFunc(a.serve))
 	p.cluster.Handle("GET "+api.PathRevocationProgress, http.HandlerFunc(a.serve))
 	return a
 }
@@ -56,6 +57,7 @@ func (a *Admin) Route(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+api.PathRevocationProgress, a.serveRevocationProgress)
 	mux.HandleFunc("GET "+api.PathAudit, a.untilStopping(a.serveAudit))
 	mux.HandleFunc("GET "+api.PathUsage, a.serveAudit)
+	mux.HandleFunc("GET "+api.PathMatrix, a.serveAudit)
 	mux.HandleFunc("GET "+api.PathNodes, a.listNodes)
 }
 

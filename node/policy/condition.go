@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cedar-policy/cedar-go"
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 )
@@ -12,7 +13,8 @@ import (
 var (
 	scope     = regexp.MustCompile(`(?s)^.*?\)\s*(when|unless)\b`)
 	space     = regexp.MustCompile(`\s+`)
-	presence  = regexp.MustCompile(`context\.?(arguments)? has [\w."]+ && `)
+	presence  = regexp.MustCompile(`context\.?(arguments|decimals)? has [\w."]+ && `)
+	decided   = regexp.MustCompile(`(\{ |\()(?:true && |false \|\| )+`) // the operands that partial evaluation has replaced
 	arguments = regexp.MustCompile(`context\.arguments\.`)
 	atMost    = regexp.MustCompile(`context\.decimals\.?(\S+)\.ceiling\.lessThanOrEqual\(decimal\("(.*?)"\)\)`)
 	atLeast   = regexp.MustCompile(`context\.decimals\.?(\S+)\.floor\.greaterThanOrEqual\(decimal\("(.*?)"\)\)`)
@@ -24,19 +26,23 @@ func (s *source) condition() string {
 	if s.isConfidential() {
 		return ""
 	}
-	text := string(s.policy.MarshalCedar())
+	text := shortConditions(s.policy)
+	const maxLength = 300
+	if len(text) > maxLength {
+		text = strings.ToValidUTF8(text[:maxLength], "") + "…"
+	}
+	return text
+}
+
+func shortConditions(p *cedar.Policy) string {
+	text := string(p.MarshalCedar())
 	at := scope.FindStringSubmatchIndex(text)
 	if at == nil {
 		return ""
 	}
 	text = space.ReplaceAllString(strings.TrimSuffix(strings.TrimSpace(text[at[2]:]), ";"), " ")
 	text = arguments.ReplaceAllString(presence.ReplaceAllString(text, ""), "")
-	text = atLeast.ReplaceAllString(atMost.ReplaceAllString(text, "$1 <= $2"), "$1 >= $2")
-	const maxLength = 300
-	if len(text) > maxLength {
-		text = strings.ToValidUTF8(text[:maxLength], "") + "…"
-	}
-	return text
+	return atLeast.ReplaceAllString(atMost.ReplaceAllString(text, "$1 <= $2"), "$1 >= $2")
 }
 
 // isConfidential reports whether the conditions refer to the caller's identity, address or headers. Showing them would reveal to an agent

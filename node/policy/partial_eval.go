@@ -28,8 +28,13 @@ func outcomeWith(env eval.Env, p *ast.Policy, of resolver) outcome {
 	if !keep {
 		return outcome{canBeFalse: true}
 	}
+	return of.conditions(rest)
+}
+
+// conditions returns the possible results of a policy's conditions.
+func (of resolver) conditions(p *ast.Policy) outcome {
 	all := outcome{canBeTrue: true}
-	for _, c := range rest.Conditions {
+	for _, c := range p.Conditions {
 		one := of.node(c.Body)
 		if c.Condition == ast.ConditionUnless {
 			one = one.not()

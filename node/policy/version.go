@@ -22,6 +22,9 @@ func (e *Engine) Current() (Version, raftfsm.View) {
 	return Version{c}, view
 }
 
+// At compiles the policies of another view, such as a draft. It parses only those that v does not have.
+func (v Version) At(view raftfsm.View) Version { return Version{compile(view, v.compiled.parsed)} }
+
 // isOf reports whether c holds the policies of a view that has already been read. c may be nil.
 func (c *compiled) isOf(v raftfsm.View) bool { return c != nil && c.index <= v.Index() && !c.changed() }
 

@@ -248,7 +248,7 @@ step('credentials, users and the access review', async () => {
   await inspect();
   await confirm('Revoke all access');
   await revoked('user corp#ada');
-  await menu('Access review');
+  await menu(/^Access$/);
   await inspect();
   assert.match(String(await download('who can use what')), /agent,FinanceAgent,,accounting crm,/);
   assert.equal(String(await download('unused')).trim(), 'type,id,of,known since (UTC)'); // nothing in the demo is 90 days old
@@ -257,6 +257,27 @@ step('credentials, users and the access review', async () => {
   await inspect();
   await menu('Your connections');
   await inspect();
+});
+
+step('a permit is taken back, and the change is found and rolled back', async () => {
+  await page.goto('/console/agents/show?name=FinanceAgent');
+  await sees('limit <= 1000', row('query_ledger'));
+  await press('Take back', row('query_ledger'));
+  await sees('query_ledger', row('FinanceAgent'));
+  await inspect();
+  await press(/^Take back$/);
+  await sees('is taken back');
+  assert.equal(await row('query_ledger').count(), 0);
+  await menu('History');
+  await inspect();
+  await press(/^finance$/, row('Take back accounting/query_ledger'));
+  await inspect();
+  await press('Roll back');
+  await inspect();
+  await press(/^Roll back$/);
+  await sees('is rolled back');
+  await page.goto('/console/upstreams/show?name=accounting');
+  await sees('query_ledger', row('FinanceAgent'));
 });
 
 step('policies and redactions', async () => {

@@ -214,11 +214,10 @@ func (p *pinCheck) admits(definition mcp.Object, tool catalog.Tool) bool {
 	differs := !known || !bytes.Equal(stored.Digest, tool.Digest[:]) || stored.ReadOnly != tool.ReadOnly ||
 		stored.Destructive != tool.Destructive
 	var description string
-	if isPinned && (differs || stored.Description == "") { // store the description only with spec.pin, where operators review changes to it
+	if differs || stored.Description == "" {
 		description, _ = definition.Text("description")
 	}
-	// Also report an unchanged tool whose description is missing from the state, because it was stored before spec.pin was set or by an older
-	// version.
+	// Also report an unchanged tool whose description is missing from the state, because an older version stored it.
 	if differs || description != "" && p.view.KeepsDescriptions() {
 		changed := raftfsm.Tool{
 			Name: name, Digest: bytes.Clone(tool.Digest[:]), ReadOnly: tool.ReadOnly, Destructive: tool.Destructive,

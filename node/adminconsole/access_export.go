@@ -12,14 +12,6 @@ import (
 
 const unusedFor = 90 * 24 * time.Hour
 
-func reviewPage(q *request) error {
-	list, err := q.api.ReachPage(q.ctx, q.Value("of"), q.page())
-	if err != nil {
-		return err
-	}
-	return q.render("review", "Access review", data{"Reach": list})
-}
-
 func exportReach(q *request) error {
 	return q.downloadTable("access.csv", func(row func(...string)) error {
 		row("type", "id", "owner or mail address", "upstreams", "last seen (UTC)", "groups unknown")

@@ -1,0 +1,82 @@
+package adminconsole
+
+import (
+	"cmp"
+	"fmt"
+	"net/url"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// addAccess adds what an agent or user may use, or who may use an upstream. A failure is shown in place of the answer, so that the rest of
+// the page, such as revoking, still works.
+func addAccess(q *request, d data, query client.AccessQuery) {
+	const limit = 20
+	d["Access"], d["AccessProblem"] = client.Access(q.ctx, q.api, query, client.Page{Limit: limit, After: q.Value("access")})
+}
+
+func matrixPage(q *request) error {
+	q.r.Form.Set("period", cmp.Or(q.Value("period"), "30d"))
+	query := url.Values{}
+	for _, name := range []string{"of", "search", "upstream", "period", "after", "afterUpstream"} {
+		if value := q.Value(name); value != "" {
+			query.Set(name, value)
+		}
+	}
+	if q.Value("permits") == "unused" {
+		query.Set("unused", "true")
+	}
+	matrix, err := client.AccessMatrix(q.ctx, q.api, query)
+	if err != nil {
+		return err
+	}
+	// Other rows have other columns, so paging through rows starts at the first column again.
+	here := q.Here
+	q.Here = q.With("afterUpstream", "")
+	rows := q.Pager(matrix.Next)
+	q.Here = here
+	return q.render("access", "Access", data{"Matrix": matrix, "Rows": rows})
+}
+
+// granteeLink returns the page of an agent or user, narrowed to one upstream unless that is empty.
+func granteeLink(g permissions.Grantee, upstream string) string {
+	if g.User != "" {
+		return link("users/show", "id", g.User, "only", upstream)
+	}
+	return link("agents/show", "name", g.Agent, "only", upstream)
+}
+
+func withdrawalOf(q *request) api.WithdrawalRequest {
+	return api.WithdrawalRequest{
+		Withdrawal: permissions.Withdrawal{
+			Grantee:  permissions.Grantee{Agent: q.Value("agent"), User: q.Value("user")},
+			Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), Method: q.Value("method"),
+		},
+	}
+}
+
+// withdrawalPage asks for confirmation. If one method fails, for example at a policy's size limit, it still offers the other.
+func withdrawalPage(q *request) error {
+	w := withdrawalOf(q)
+	preview, err := client.Withdraw(q.ctx, q.api, w, true)
+	if err != nil {
+		q.report(err)
+	}
+	q.Here = link("access/withdraw", "agent", w.Agent, "user", w.User, "upstream", w.Upstream, "tool", w.Tool)
+	return q.render("withdraw", "Take back a permit", data{"Withdrawal": w, "Preview": &preview})
+}
+
+func withdraw(q *request) error {
+	w := withdrawalOf(q)
+	if w.Digest, w.Message = q.Value("digest"), q.Value("message"); w.Digest == "" {
+		return invalid("Review the change before you confirm it.")
+	}
+	answer, err := client.Withdraw(q.ctx, q.api, w, false)
+	if err != nil {
+		return err
+	}
+	notice := fmt.Sprintf("%s is taken back from %s. You can undo this under History.", w.Target(), w.Grantee)
+	return q.done(granteeLink(w.Grantee, ""), notice, answer.AllWarnings()...)
+}

@@ -1,0 +1,230 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/audit/usage"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// The paths of the operations that say who may use what.
+const (
+	PathAccess     = "/v1/access"
+	PathMatrix     = PathAccess + "/matrix"
+	PathWithdrawal = PathAccess + "/withdrawal"
+)
+
+// WithdrawalRequest asks to take a permit back.
+type WithdrawalRequest struct {
+	permissions.Withdrawal
+	Digest  string `json:"digest,omitempty" maxLength:"64" doc:"From a dry run. Nothing is changed if the edits would now be others."`
+	Message string `json:"message,omitempty" maxLength:"1024" doc:"The reason, for the history and the audit log."`
+}
+
+// WithdrawalAnswer is the change of policies that takes a permit back. Losses and Notes are set only in a dry run.
+type WithdrawalAnswer struct {
+	ChangeAnswer
+	Method string                   `json:"method" enum:"edit,forbid"`
+	Digest string                   `json:"digest"`
+	Losses []permissions.AccessLoss `json:"losses,omitempty" nullable:"false"`
+	Notes  []string                 `json:"notes,omitempty" nullable:"false" doc:"Who may lose access without being in losses."`
+}
+
+// lossesTimeout limits the search for everyone who loses access.
+const lossesTimeout = 5 * time.Second
+
+// accessRoutes serves the answers of the package permissions. Those about users need the role security, because they reveal groups.
+type accessRoutes struct{ api *api }
+
+type accessInput struct {
+	Agent    string `query:"agent" maxLength:"63" doc:"Give an agent or a user, an upstream, or both."`
+	User     string `query:"user" maxLength:"320" doc:"Needs the role security."`
+	Upstream string `query:"upstream" maxLength:"63"`
+	Page
+}
+
+type matrixInput struct {
+	Of            string `query:"of" enum:"agents,users" default:"agents" doc:"Users need the role security."`
+	Search        string `query:"search" maxLength:"320" doc:"Only rows whose name contains this string."`
+	Upstream      string `query:"upstream" maxLength:"63" doc:"Only columns whose name contains this string."`
+	Period        string `query:"period" enum:"1h,24h,30d" default:"30d" doc:"The period of calls and unused."`
+	Unused        bool   `query:"unused" doc:"Only rows and columns that have an unused permit."`
+	Limit         int    `query:"limit" minimum:"1" maximum:"200" default:"25"`
+	After         string `query:"after" maxLength:"512"`
+	Columns       int    `query:"columns" minimum:"1" maximum:"100" default:"10"`
+	AfterUpstream string `query:"afterUpstream" maxLength:"63"`
+}
+
+type withdrawalInput struct {
+	DryRun bool `query:"dryRun" doc:"Report the edits and who loses access, without changing anything."`
+	Body   WithdrawalRequest
+}
+
+type (
+	accessOutput     struct{ Body permissions.AccessReport }
+	matrixOutput     struct{ Body permissions.AccessMatrix }
+	withdrawalOutput struct{ Body WithdrawalAnswer }
+)
+
+func (r accessRoutes) register(routes huma.API) {
+	readers := authz{roles: everyone}
+	huma.Register(routes, operation(readers, http.MethodGet, PathAccess, "getAccess",
+		"List what an agent or user may use, or who may use an upstream"), r.report)
+	huma.Register(routes, operation(readers, http.MethodGet, PathMatrix, "getAccessMatrix",
+		"Get a page of the matrix of agents or users and upstreams"), r.matrix)
+	huma.Register(routes, operation(authz{roles: security}, http.MethodPost, PathWithdrawal, "withdrawAccess",
+		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), r.withdraw)
+}
+
+func (r accessRoutes) inspector() permissions.Inspector {
+	version, view := r.api.Policies.Current()
+	return permissions.Inspector{View: view, Policies: version, Now: r.api.Clock()}
+}
+
+const usersNeedSecurity = "what users may use is shown only to the roles security and owner"
+
+func maySeeUsers(ctx context.Context) bool { return authz{roles: security}.permits(caller(ctx).role) }
+
+func checkGrantee(v raftfsm.View, g permissions.Grantee) error {
+	_, isAgent := v.Agent(g.Agent)
+	_, isUser := v.User(g.User)
+	switch {
+	case (g.Agent == "") == (g.User == ""):
+		return huma.Error400BadRequest("give either an agent or a user")
+	case !isAgent && !isUser:
+		return huma.Error404NotFound("there is no " + g.String())
+	}
+	return nil
+}
+
+func (r accessRoutes) report(ctx context.Context, in *accessInput) (*accessOutput, error) {
+	inspector, page := r.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
+	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
+	switch {
+	case in.User != "" && !maySeeUsers(ctx):
+		return nil, huma.Error403Forbidden(usersNeedSecurity)
+	case in.Upstream == "" || grantee != permissions.Grantee{}:
+		if err := checkGrantee(inspector.View, grantee); err != nil {
+			return nil, err
+		}
+		return &accessOutput{inspector.Of(grantee, in.Upstream, page)}, nil
+	}
+	u, ok := inspector.View.Upstream(in.Upstream)
+	if !ok {
+		return nil, errNoResource(manifest.KindUpstream, in.Upstream)
+	}
+	report, err := inspector.At(ctx, u, maySeeUsers(ctx), page)
+	if maySeeUsers(ctx) {
+		report.Notes = append(report.Notes, "Users appear here after their first sign-in.")
+	} else {
+		report.Notes = append(report.Notes, "Users are left out: "+usersNeedSecurity+".")
+	}
+	return &accessOutput{report}, r.api.problem(ctx, err)
+}
+
+func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*matrixOutput, error) {
+	q := permissions.MatrixQuery{
+		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
+		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},
+	}
+	if q.OfUsers && !maySeeUsers(ctx) {
+		return nil, huma.Error403Forbidden(usersNeedSecurity)
+	}
+	notes := r.addUsage(ctx, &q, in.Period)
+	m, err := r.inspector().Matrix(ctx, q)
+	m.Notes = append(m.Notes, notes...)
+	return &matrixOutput{m}, r.api.problem(ctx, err)
+}
+
+// addUsage fills in the calls of the period, and returns what they do not cover.
+func (r accessRoutes) addUsage(ctx context.Context, q *permissions.MatrixQuery, period string) (notes []string) {
+	const unmarked = "No permit is marked as unused, because "
+	if q.OfUsers {
+		return []string{unmarked + "calls are not counted by user."}
+	}
+	totals, err := ReadUsage(ctx, &r.api.Config, usage.Query{Period: period, By: "agent,upstream"})
+	if err != nil {
+		return []string{unmarked + "the totals cannot be read: " + err.Error()}
+	}
+	for _, node := range slices.Sorted(maps.Keys(totals.Missing)) {
+		notes = append(notes, unmarked+"calls of node "+node+" are missing: "+totals.Missing[node])
+	}
+	if totals.Incomplete {
+		notes = append(notes, unmarked+"the period has more names than the totals can keep apart.")
+	}
+	q.Calls, q.IsComplete = make(map[permissions.Pair]uint64, len(totals.Groups)), len(notes) == 0
+	for _, g := range totals.Groups {
+		q.Calls[permissions.Pair{Agent: g.Agent, Upstream: g.Upstream}] = g.Allowed
+	}
+	return notes
+}
+
+func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*withdrawalOutput, error) {
+	w, out := in.Body.Withdrawal, &withdrawalOutput{}
+	var plan permissions.Plan
+	inspector := r.inspector()
+	terms := ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
+	answer, err := r.api.runChange(ctx, ChangeMode{DryRun: in.DryRun}, terms, "", func(v raftfsm.View) (edits []*edit, err error) {
+		if err := checkGrantee(v, w.Grantee); err != nil {
+			return nil, err
+		}
+		inspector.View, inspector.Policies = v, inspector.Policies.At(v)
+		if plan, err = inspector.Plan(w); errors.Is(err, permissions.ErrNotPermitted) {
+			return nil, huma.Error409Conflict(fmt.Sprintf("no policy permits %s to %s, so there is nothing to take back", w.Target(), w.Grantee))
+		} else if err != nil {
+			return nil, err
+		}
+		var change ChangeRequest
+		if change, out.Body.Digest, err = changeOf(v, plan); err != nil {
+			return nil, err
+		}
+		if in.Body.Digest != "" && in.Body.Digest != out.Body.Digest {
+			return nil, huma.Error409Conflict("nothing was taken back, because the policies have changed since the preview: review it again")
+		}
+		return r.api.editsOf(v, &change)
+	})
+	if out.Body.ChangeAnswer, out.Body.Method = answer, plan.Method; err == nil && in.DryRun {
+		limited, cancel := context.WithTimeout(ctx, lossesTimeout)
+		defer cancel()
+		out.Body.Losses, out.Body.Notes, err = inspector.Losses(limited, plan)
+	}
+	return out, r.api.problem(ctx, err)
+}
+
+// changeOf returns the change that carries out a plan, and a digest of its policies before and after.
+func changeOf(v raftfsm.View, plan permissions.Plan) (change ChangeRequest, digest string, err error) {
+	hash := sha256.New()
+	add := func(name string, after []byte) {
+		var version uint64
+		if stored, ok := v.Policy(name); ok {
+			version = stored.ModifyIndex
+		}
+		fmt.Fprintf(hash, "%s %d %s\n", name, version, after)
+	}
+	for _, document := range plan.Put {
+		text, err := json.Marshal(document)
+		if err != nil {
+			return change, "", err
+		}
+		change.Documents = append(change.Documents, text)
+		add(document.Metadata.Name, text)
+	}
+	for _, name := range plan.Delete {
+		change.Delete = append(change.Delete, ResourceName{manifest.KindPolicy, name})
+		add(name, nil)
+	}
+	return change, fmt.Sprintf("%x", hash.Sum(nil)), nil
+}

@@ -1,0 +1,38 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// AccessQuery names an agent or a user, an upstream, or both.
+type AccessQuery struct{ Agent, User, Upstream string }
+
+// Access reads what an agent or user may use, or who may use an upstream.
+func Access(ctx context.Context, c *Client, q AccessQuery, p Page) (permissions.AccessReport, error) {
+	query := queryOf(map[string]string{
+		"agent": q.Agent, "user": q.User, "upstream": q.Upstream, "limit": strconv.Itoa(p.Limit), "after": p.After,
+	})
+	return get[permissions.AccessReport](ctx, c, api.PathAccess, query)
+}
+
+// AccessMatrix reads a page of the access matrix. query holds the operation's parameters.
+func AccessMatrix(ctx context.Context, c *Client, query url.Values) (permissions.AccessMatrix, error) {
+	return get[permissions.AccessMatrix](ctx, c, api.PathMatrix, query)
+}
+
+// Withdraw takes a permit back, or previews that.
+func Withdraw(ctx context.Context, c *Client, w api.WithdrawalRequest, dryRun bool) (api.WithdrawalAnswer, error) {
+	body, err := json.Marshal(w)
+	if err != nil {
+		return api.WithdrawalAnswer{}, err
+	}
+	query := modeQuery(api.ChangeMode{DryRun: dryRun})
+	return fetch[api.WithdrawalAnswer](ctx, c, request{method: http.MethodPost, path: api.PathWithdrawal, query: query, body: body})
+}

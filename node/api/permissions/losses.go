@@ -1,0 +1,89 @@
+package permissions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// AccessLoss is how a Plan changes one grantee's access to one upstream.
+type AccessLoss struct {
+	Grantee
+	Upstream string   `json:"upstream"`
+	Lost     []string `json:"lost,omitempty" nullable:"false" doc:"The items that are denied afterwards."`
+	Changed  []string `json:"changed,omitempty" nullable:"false" doc:"The items that stay permitted on other terms."`
+}
+
+const maxLosses = 200
+
+// Losses compares everyone's access before and after a plan, beginning with the plan's own grantee. notes say what it did not examine,
+// for example because ctx ended.
+func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, notes []string, err error) {
+	after := Inspector{Now: in.Now}
+	if after.View, err = p.applyTo(in.View); err != nil {
+		return nil, nil, err
+	}
+	after.Policies = in.Policies.At(after.View)
+	own := p.withdrawal.Grantee
+	for _, holder := range slices.Compact(slices.Sorted(slices.Values(p.holders))) {
+		if holder != own.String() {
+			notes = append(notes, "A removed permit is for "+holder+". That includes future members, and users whose groups are not known now.")
+		}
+	}
+	upstreams := slices.DeleteFunc(slices.Collect(in.View.Upstreams()), func(u *raftfsm.Upstream) bool {
+		return !slices.ContainsFunc(p.removed, func(pattern string) bool { return toolname.SelectsUpstream(pattern, u.Name) })
+	})
+	others := slices.DeleteFunc(slices.Collect(in.grantees(len(notes) > 0, len(notes) > 0)), func(g Grantee) bool { return g == own })
+	for _, g := range append([]Grantee{own}, others...) {
+		now, then := in.subject(g), after.subject(g)
+		for _, u := range upstreams {
+			if len(losses) == maxLosses || ctx.Err() != nil {
+				return losses, append(notes, "This list is incomplete: it ends at "+g.String()+". More may lose access."), nil
+			}
+			if loss := lossOf(in.access(now, u, false), after.access(then, u, false)); len(loss.Lost)+len(loss.Changed) > 0 {
+				losses = append(losses, loss)
+			}
+		}
+	}
+	return losses, notes, nil
+}
+
+func (p Plan) applyTo(v raftfsm.View) (raftfsm.View, error) {
+	var failures []error
+	draft := v.Draft()
+	for _, name := range p.Delete {
+		failures = append(failures, draft.Apply(&raftfsm.DeletePolicy{Name: name}))
+	}
+	for _, document := range p.Put {
+		record := document.Record()
+		if len(record.Rules) > 0 {
+			record.Cedar = policy.RulesToCedar(record.Rules)
+		}
+		failures = append(failures, draft.Apply(&raftfsm.PutPolicy{Policy: record}))
+	}
+	return draft.Read(), errors.Join(failures...)
+}
+
+func lossOf(before, after *UpstreamAccess) AccessLoss {
+	loss, left := AccessLoss{Grantee: before.Grantee, Upstream: before.Upstream}, map[string]ItemAccess{}
+	for _, item := range slices.Concat(after.Tools, after.Others) {
+		left[item.Name] = item
+	}
+	for _, now := range slices.Concat(before.Tools, before.Others) {
+		switch then, stays := left[now.Name]; {
+		case now.Verdict == policy.Denied:
+		case !stays || then.Verdict == policy.Denied:
+			loss.Lost = append(loss.Lost, now.Name)
+		case then.Verdict != now.Verdict:
+			loss.Changed = append(loss.Changed, fmt.Sprintf("%s (%s now, %s then)", now.Name, now.Verdict, then.Verdict))
+		case then.Verdict != policy.Allowed && len(then.Clauses) < len(now.Clauses):
+			loss.Changed = append(loss.Changed, now.Name+" (other conditions)")
+		}
+	}
+	return loss
+}

@@ -1,0 +1,120 @@
+package permissions
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// MatrixQuery selects a part of the matrix.
+type MatrixQuery struct {
+	OfUsers bool
+	// Search and Upstream are parts of names, in any case.
+	Search, Upstream string
+	OnlyUnused       bool
+	Rows, Columns    Page
+	// Calls counts the allowed calls of the period. It is nil if they are not known. An absent pair is unused only if IsComplete is set.
+	Calls      map[Pair]uint64
+	IsComplete bool
+}
+
+// Pair is an agent and an upstream.
+type Pair struct{ Agent, Upstream string }
+
+// AccessMatrix is one page of grantees by one page of upstreams. It leaves out rows and columns that have no permit, so that a large and
+// sparse matrix has no empty pages.
+type AccessMatrix struct {
+	Upstreams    []string     `json:"upstreams" nullable:"false" doc:"The columns: upstreams that a grantee of this page may use."`
+	Rows         []*AccessRow `json:"rows" nullable:"false"`
+	Next         string       `json:"next,omitempty" doc:"The value of after for the next rows."`
+	NextUpstream string       `json:"nextUpstream,omitempty" doc:"The value of afterUpstream for the next columns."`
+	Notes        []string     `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
+}
+
+// AccessRow has one cell for each column.
+type AccessRow struct {
+	Grantee
+	GroupsUnknown string       `json:"groupsUnknown,omitempty" doc:"Why the user's groups, on which policies depend, are not known."`
+	Cells         []AccessCell `json:"cells" nullable:"false"`
+}
+
+// AccessCell sums up what one grantee may use at one upstream.
+type AccessCell struct {
+	Verdict   string `json:"verdict" enum:"allowed,conditional,approval,denied,unknown" doc:"The strictest one among the permitted tools."`
+	Known     int    `json:"known,omitempty"`
+	Permitted int    `json:"permitted,omitempty"`
+	Calls     uint64 `json:"calls,omitempty" doc:"Allowed calls in the period."`
+	Unused    bool   `json:"unused,omitempty" doc:"It is certain that the totals have no allowed call in the period."`
+}
+
+// Matrix evaluates only as many cells as it needs to fill the page.
+func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, error) {
+	m := AccessMatrix{Upstreams: []string{}, Rows: []*AccessRow{}, Notes: in.notes()}
+	upstreams := slices.Collect(in.View.Upstreams())
+	upstreams = slices.DeleteFunc(upstreams, func(u *raftfsm.Upstream) bool { return !contains(u.Name, q.Upstream) })
+	isWanted := func(s *subject, u *raftfsm.Upstream) bool {
+		return s.survey.MayConcern(u.Name) && (!q.OnlyUnused || q.isUnused(s, u)) && in.mayUse(s, u)
+	}
+	var subjects []*subject
+	for g := range in.grantees(!q.OfUsers, q.OfUsers) {
+		if err := ctx.Err(); err != nil {
+			return m, err
+		}
+		if name := cmp.Or(g.Agent, g.User); name <= q.Rows.After || !contains(name, q.Search) {
+			continue
+		}
+		s := in.subject(g)
+		row := &AccessRow{Grantee: g, Cells: []AccessCell{}}
+		if s.survey.DependsOnUnknownGroups() {
+			row.GroupsUnknown = s.request.GroupsUnknown
+		} else if !slices.ContainsFunc(upstreams, func(u *raftfsm.Upstream) bool { return isWanted(s, u) }) {
+			continue
+		}
+		if n := len(m.Rows); n == q.Rows.Limit {
+			m.Next = cmp.Or(m.Rows[n-1].Agent, m.Rows[n-1].User)
+			break
+		}
+		subjects, m.Rows = append(subjects, s), append(m.Rows, row)
+	}
+	for _, u := range upstreams {
+		if u.Name <= q.Columns.After || !slices.ContainsFunc(subjects, func(s *subject) bool { return isWanted(s, u) }) {
+			continue
+		}
+		if n := len(m.Upstreams); n == q.Columns.Limit {
+			m.NextUpstream = m.Upstreams[n-1]
+			break
+		}
+		m.Upstreams = append(m.Upstreams, u.Name)
+		for i, s := range subjects {
+			cell := cellOf(in.access(s, u, false))
+			cell.Calls, cell.Unused = q.Calls[Pair{s.Agent, u.Name}], cell.Verdict != policy.Denied && q.isUnused(s, u)
+			m.Rows[i].Cells = append(m.Rows[i].Cells, cell)
+		}
+	}
+	return m, ctx.Err()
+}
+
+func (q MatrixQuery) isUnused(s *subject, u *raftfsm.Upstream) bool {
+	return q.IsComplete && q.Calls[Pair{s.Agent, u.Name}] == 0
+}
+
+func contains(name, part string) bool {
+	return strings.Contains(strings.ToLower(name), strings.ToLower(part))
+}
+
+func cellOf(a *UpstreamAccess) AccessCell {
+	items := a.Tools
+	if a.Permitted == 0 {
+		items = a.Others
+	}
+	for _, verdict := range []string{Unknown, policy.AfterApproval, policy.Conditional, policy.Allowed} {
+		if slices.ContainsFunc(items, func(item ItemAccess) bool { return item.Verdict == verdict }) {
+			return AccessCell{Verdict: verdict, Known: a.Known, Permitted: a.Permitted}
+		}
+	}
+	return AccessCell{Verdict: policy.Denied}
+}

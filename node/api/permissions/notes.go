@@ -1,0 +1,73 @@
+package permissions
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// notes returns what limits every answer.
+func (in Inspector) notes() []string {
+	if err := in.Policies.Problem(); err != nil {
+		return []string{"Every call is denied, because a stored policy cannot be read: " + err.Error()}
+	}
+	return nil
+}
+
+func (in Inspector) notesOn(s *subject) (notes []string) {
+	switch {
+	case s.isBarred:
+		return []string{"The user's access has ended, so no policy applies."}
+	case s.User != "":
+		notes = append(notes, "This holds for the user's own clients. An agent that acts for the user must be permitted too.")
+	case s.Agent == raftfsm.AgentInteractive:
+		notes = append(notes, "This built-in agent needs no permit: it may use what its user may.")
+	default:
+		notes = append(notes, "When the agent acts for a user, the user must be permitted too, and redactions for the user's groups apply.")
+	}
+	if agent, ok := in.View.Agent(s.request.Agent); ok && agent.IsBlocked() && len(agent.Clients) > 0 {
+		notes = append(notes, "Agent "+agent.Name+" was revoked. Its OAuth clients are refused until they are admitted again.")
+	}
+	if s.survey.DependsOnUnknownGroups() {
+		notes = append(notes, "The user's groups are not known, so permits for groups do not apply now: "+s.request.GroupsUnknown+".")
+	}
+	return notes
+}
+
+func (in Inspector) notesAt(u *raftfsm.Upstream) (notes []string) {
+	if _, isStopped := in.View.Stopped(u.Name); isStopped {
+		notes = append(notes, "Calls to "+u.Name+" are stopped, whatever the policies say.")
+	}
+	if u.ActAsUser {
+		notes = append(notes, "Agents may call "+u.Name+" only while they act for a user.")
+	}
+	return notes
+}
+
+// describeRedaction returns a phrase such as "mask email, $..ssn in results".
+func describeRedaction(r *raftfsm.Redaction) string {
+	what, where := slices.Concat(r.Classes, r.Fields), " in results"
+	for _, p := range r.Patterns {
+		what = append(what, p.Name)
+	}
+	if r.Arguments {
+		where = " in arguments"
+	}
+	return string(r.Action) + " " + strings.Join(what, ", ") + where
+}
+
+func describeCheck(c *raftfsm.Check) string {
+	what := "examines arguments"
+	if c.Results {
+		what = "examines results"
+	}
+	switch {
+	case c.Shadow:
+		return what + ", but only reports"
+	case c.Approver != "":
+		return what + ", and may deny or ask for " + policy.DescribeApprovers([]string{c.Approver})
+	}
+	return what + ", and may deny"
+}

@@ -1,0 +1,290 @@
+// Package permissions answers who may use what, from the policies that decide calls, and plans how to take a permit back. The admin API
+// serves its answers to the console and to `sallyport describe`.
+package permissions
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Unknown is the verdict on tools that a policy permits but that the gateway has never seen listed.
+const Unknown = "unknown"
+
+const callTool = "tools/call"
+
+// Grantee is an agent or a user.
+type Grantee struct {
+	Agent string `json:"agent,omitempty" maxLength:"63"`
+	User  string `json:"user,omitempty" maxLength:"320"`
+}
+
+// String returns "agent NAME" or "user ID". Agents sort before users.
+func (g Grantee) String() string {
+	if g.User != "" {
+		return "user " + g.User
+	}
+	return "agent " + g.Agent
+}
+
+// AccessReport is one page of the upstreams that a grantee may use, or of the grantees that may use an upstream.
+type AccessReport struct {
+	Items   []*UpstreamAccess `json:"items" nullable:"false"`
+	Next    string            `json:"next,omitempty" doc:"The value of after for the next page."`
+	Permits []policy.Clause   `json:"permits,omitempty" nullable:"false" doc:"For an upstream: its permits, even if they match nobody yet."`
+	Notes   []string          `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
+}
+
+// UpstreamAccess is what one grantee may use at one upstream.
+type UpstreamAccess struct {
+	Grantee
+	Upstream  string `json:"upstream"`
+	Known     int    `json:"known" doc:"How many tools the upstream is known to have."`
+	Permitted int    `json:"permitted" doc:"How many of them the grantee may call."`
+	// Tools also has the tools that a permit covers but that are refused nevertheless.
+	Tools  []ItemAccess `json:"tools,omitempty" nullable:"false"`
+	Others []ItemAccess `json:"others,omitempty" nullable:"false" doc:"Prompts, resources and unlisted tools, whose names are not known."`
+	Notes  []string     `json:"notes,omitempty" nullable:"false"`
+}
+
+// ItemAccess is the access to one tool, or to a class of items.
+type ItemAccess struct {
+	Name        string          `json:"name"`
+	Description string          `json:"description,omitempty"`
+	Verdict     string          `json:"verdict" enum:"allowed,conditional,approval,denied,unknown"`
+	Clauses     []policy.Clause `json:"clauses,omitempty" nullable:"false" doc:"The policy statements that can decide a call."`
+	Guards      []ItemGuard     `json:"guards,omitempty" nullable:"false"`
+	Note        string          `json:"note,omitempty"`
+}
+
+// ItemGuard is a redaction or a check that applies to an item.
+type ItemGuard struct {
+	Kind   manifest.Kind `json:"kind" enum:"Redaction,Check"`
+	Name   string        `json:"name"`
+	Effect string        `json:"effect"`
+}
+
+// IsUsable reports whether any call to the upstream may be allowed.
+func (a *UpstreamAccess) IsUsable() bool { return a.Permitted+len(a.Others) > 0 }
+
+// Policies names the policies that permit something, without duplicates.
+func (a *UpstreamAccess) Policies() (names []string) {
+	for _, item := range slices.Concat(a.Tools, a.Others) {
+		for _, c := range item.Clauses {
+			if c.Effect == policy.EffectPermit && item.Verdict != policy.Denied && !slices.Contains(names, c.Policy) {
+				names = append(names, c.Policy)
+			}
+		}
+	}
+	return names
+}
+
+// Inspector answers from one version of the configuration.
+type Inspector struct {
+	View     raftfsm.View
+	Policies policy.Version // those of View
+	Now      time.Time
+}
+
+// Page selects a part of a list. A Limit of 0 means all.
+type Page struct {
+	After string
+	Limit int
+}
+
+// subject is a grantee with the attributes that policies see.
+type subject struct {
+	Grantee
+	request  policy.Request
+	survey   *policy.Survey
+	isBarred bool
+}
+
+// subject evaluates a user as the built-in agent does, which needs no permit of its own.
+func (in Inspector) subject(g Grantee) *subject {
+	s := &subject{Grantee: g, request: policy.Request{Agent: cmp.Or(g.Agent, raftfsm.AgentInteractive), User: g.User}}
+	if agent, ok := in.View.Agent(s.request.Agent); ok {
+		s.request.Roles, s.request.Labels = agent.Roles, agent.Labels
+	}
+	if user, ok := in.View.User(g.User); ok {
+		s.request.Email, s.request.Claims, s.isBarred = user.Email, user.Claims, user.Disabled
+		s.request.Groups, s.request.GroupsUnknown = identity.GroupsOf(in.View, g.User, in.Now)
+	}
+	s.survey = in.Policies.Survey(s.request)
+	return s
+}
+
+// grantees lists the agents and then the users, each in the order of their names.
+func (in Inspector) grantees(agents, users bool) iter.Seq[Grantee] {
+	return func(yield func(Grantee) bool) {
+		for a := range in.View.Agents() {
+			if !agents {
+				break
+			}
+			if !yield(Grantee{Agent: a.Name}) {
+				return
+			}
+		}
+		for u := range in.View.Users() {
+			if !users || !yield(Grantee{User: u.ID}) {
+				return
+			}
+		}
+	}
+}
+
+// Of returns what a grantee may use, by upstream. only, if set, is the one upstream to examine.
+func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
+	s := in.subject(g)
+	report := AccessReport{Items: []*UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesOn(s))}
+	for u := range in.View.Upstreams() {
+		if u.Name <= p.After || only != "" && u.Name != only {
+			continue
+		}
+		if a := in.access(s, u, true); len(a.Tools)+len(a.Others) > 0 {
+			if p.Limit > 0 && len(report.Items) == p.Limit {
+				report.Next = report.Items[p.Limit-1].Upstream
+				break
+			}
+			report.Items = append(report.Items, a)
+		}
+	}
+	return report
+}
+
+// Upstreams names the upstreams on which a grantee may use anything. groupsUnknown is the reason why a user's groups are not known.
+func (in Inspector) Upstreams(g Grantee) (names []string, groupsUnknown string) {
+	s, names := in.subject(g), []string{}
+	for u := range in.View.Upstreams() {
+		if in.mayUse(s, u) {
+			names = append(names, u.Name)
+		}
+	}
+	return names, s.request.GroupsUnknown
+}
+
+// At returns who may use an upstream. Users are examined only if withUsers is set.
+func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page) (AccessReport, error) {
+	report := AccessReport{
+		Items: []*UpstreamAccess{}, Permits: in.Policies.PermitsOn(u.Name), Notes: slices.Concat(in.notes(), in.notesAt(u)),
+	}
+	undecided := 0
+	for g := range in.grantees(true, withUsers) {
+		if err := ctx.Err(); err != nil {
+			return report, err
+		}
+		if g.String() <= p.After {
+			continue
+		}
+		s := in.subject(g)
+		if s.survey.DependsOnUnknownGroups() {
+			undecided++
+		}
+		a := in.access(s, u, true)
+		if !a.IsUsable() {
+			continue
+		}
+		if p.Limit > 0 && len(report.Items) == p.Limit {
+			report.Next = report.Items[p.Limit-1].String()
+			break
+		}
+		for i := range a.Tools {
+			a.Tools[i].Description = "" // it would be repeated for every grantee
+		}
+		a.Notes, report.Items = nil, append(report.Items, a)
+	}
+	if undecided > 0 {
+		report.Notes = append(report.Notes, fmt.Sprintf("Users whose groups are not known, and could permit more: %d.", undecided))
+	}
+	return report, nil
+}
+
+func (in Inspector) mayUse(s *subject, u *raftfsm.Upstream) bool {
+	return s.survey.MayConcern(u.Name) && in.access(s, u, false).IsUsable()
+}
+
+// access works out what s may use at u. Without detail, the result may lack everything but names, verdicts and counts.
+func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *UpstreamAccess {
+	a := &UpstreamAccess{Grantee: s.Grantee, Upstream: u.Name}
+	if s.isBarred || !s.survey.MayConcern(u.Name) {
+		return a
+	}
+	all := s.survey.Outlook(callTool, u.Name, "")
+	unmatched := slices.DeleteFunc(slices.Clone(all.Clauses), func(c policy.Clause) bool { return c.Effect != policy.EffectPermit })
+	for t := range in.View.Tools(u.Name) {
+		o := all
+		if a.Known++; detail || all.Verdict != policy.Allowed {
+			o = s.survey.Outlook(callTool, u.Name, t.Name)
+		}
+		if len(o.Clauses) == 0 {
+			continue
+		}
+		unmatched = slices.DeleteFunc(unmatched, func(c policy.Clause) bool { return slices.ContainsFunc(o.Clauses, c.IsSameStatement) })
+		item := ItemAccess{Name: t.Name, Description: t.Description, Verdict: o.Verdict, Clauses: o.Clauses}
+		if u.Pin && t.Changed() {
+			item.Verdict, item.Note = policy.Denied, "Refused until its changed definition is approved."
+		}
+		if item.Verdict != policy.Denied {
+			if a.Permitted++; detail {
+				item.Guards = in.guards(s, u.Name, t.Name, false)
+			}
+		}
+		a.Tools = append(a.Tools, item)
+	}
+	if len(unmatched) > 0 && all.Verdict != policy.Denied {
+		item := ItemAccess{Name: "unlisted tools", Verdict: Unknown, Clauses: unmatched, Note: "No listed tool matches these permits."}
+		if a.Known == 0 {
+			item.Clauses, item.Note = all.Clauses, "The upstream's tools have never been listed."
+		}
+		a.Others = append(a.Others, item)
+	}
+	a.Others = append(a.Others, promptsAndResources(s, u.Name)...)
+	if detail {
+		for i, item := range a.Others {
+			a.Others[i].Guards = in.guards(s, u.Name, "", item.Verdict == Unknown)
+		}
+		a.Notes = in.notesAt(u)
+	}
+	return a
+}
+
+func promptsAndResources(s *subject, upstream string) (items []ItemAccess) {
+	prompts, resources := s.survey.Outlook("prompts/get", upstream, ""), s.survey.Outlook("resources/read", upstream, "")
+	items = []ItemAccess{
+		{Name: "prompts", Verdict: prompts.Verdict, Clauses: prompts.Clauses},
+		{Name: "resources", Verdict: resources.Verdict, Clauses: resources.Clauses},
+	}
+	if reflect.DeepEqual(prompts, resources) {
+		items, items[0].Name = items[:1], "prompts and resources"
+	}
+	return slices.DeleteFunc(items, func(item ItemAccess) bool { return item.Verdict == policy.Denied })
+}
+
+// guards lists the redactions and checks of a tool, of any tool, or of prompts and resources.
+func (in Inspector) guards(s *subject, upstream, tool string, anyTool bool) (found []ItemGuard) {
+	call := redaction.Call{
+		Agent: s.request.Agent, User: s.User, Groups: s.request.Groups, GroupsUnknown: s.request.GroupsUnknown != "",
+		Upstream: upstream, Tool: tool, AnyTool: anyTool,
+	}
+	for r := range in.View.Redactions() {
+		if call.IsSelectedBy(r.Agents, r.Groups, r.Upstreams, r.Tools) {
+			found = append(found, ItemGuard{manifest.KindRedaction, r.Name, describeRedaction(r)})
+		}
+	}
+	for c := range raftfsm.Checks(in.View) {
+		if call.IsSelectedBy(c.Agents, c.Groups, c.Upstreams, c.Tools) {
+			found = append(found, ItemGuard{manifest.KindCheck, c.Name, describeCheck(c)})
+		}
+	}
+	return found
+}

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// readAccess returns nil if the node is too old to answer or the role may not ask, which must not fail the command.
+func readAccess(ctx context.Context, c *cobra.Command, node *client.Client, q client.AccessQuery) *permissions.AccessReport {
+	const limit = 1000
+	report, err := client.Access(ctx, node, q, client.Page{Limit: limit})
+	if err != nil {
+		note(c, "who may use what is not shown: %s", err)
+		return nil
+	}
+	if report.Next != "" {
+		note(c, "who may use what is shown only up to %s: the console and /v1/access have the rest", report.Next)
+	}
+	return &report
+}
+
+func accessTable(t *table, report *permissions.AccessReport) {
+	if len(report.Items) == 0 {
+		t.line("no policy permits anything")
+	} else {
+		t.row("WHO", "MAY USE", "ACCESS", "POLICIES", "TERMS", "DESCRIPTION")
+	}
+	var notes []string
+	for _, a := range report.Items {
+		for i, item := range slices.Concat(a.Tools, a.Others) {
+			name := a.Upstream + "/" + item.Name
+			if i >= len(a.Tools) {
+				name = item.Name + " of " + a.Upstream
+			}
+			var policies, terms []string
+			for _, c := range item.Clauses {
+				policies = append(policies, c.Policy+" ("+c.Holder+")")
+				if text := c.Terms(); text != "" {
+					terms = append(terms, text)
+				}
+			}
+			for _, g := range item.Guards {
+				terms = append(terms, strings.ToLower(string(g.Kind))+" "+g.Name)
+			}
+			if item.Note != "" {
+				terms = append(terms, item.Note)
+			}
+			deciding := strings.Join(slices.Compact(policies), ", ")
+			t.row(a.String(), name, item.Verdict, deciding, strings.Join(terms, "; "), firstLine(item.Description))
+		}
+		notes = append(notes, a.Notes...)
+	}
+	for _, c := range report.Permits {
+		notes = append(notes, "Policy "+c.Policy+" has a permit for "+c.Holder+".")
+	}
+	for _, text := range slices.Compact(append(notes, report.Notes...)) {
+		t.line("note: " + text)
+	}
+}

@@ -1,0 +1,66 @@
+package policy
+
+import (
+	"cmp"
+	"strconv"
+	"strings"
+
+	"github.com/cedar-policy/cedar-go"
+	publicast "github.com/cedar-policy/cedar-go/ast"
+	"github.com/cedar-policy/cedar-go/x/exp/ast"
+)
+
+// The effects of a Clause.
+const (
+	EffectPermit   = "permit"
+	EffectForbid   = "forbid"
+	EffectApproval = "approval"
+)
+
+// Clause is one statement of a policy, as far as it concerns one caller and item.
+type Clause struct {
+	Policy    string `json:"policy"`
+	Statement int    `json:"statement" doc:"The position in the policy's Cedar text, from 1."`
+	Effect    string `json:"effect" enum:"permit,forbid,approval"`
+	Holder    string `json:"holder" doc:"The statement's principal, such as agent A, role finance or every user."`
+	Scope     string `json:"scope" doc:"The statement's items, as UPSTREAM/NAME with wildcards. The condition can narrow them."`
+	Condition string `json:"condition,omitempty" doc:"The part of the conditions that depends on the call, in shortened Cedar."`
+	Needs     string `json:"needs,omitempty" doc:"For an approval: who must give it."`
+}
+
+// Terms returns a phrase such as "when { limit <= 5 }" or "forbidden". It is empty for a permit without conditions.
+func (c Clause) Terms() string {
+	effect := map[string]string{EffectForbid: "forbidden", EffectApproval: "needs " + c.Needs}[c.Effect]
+	return strings.TrimSpace(effect + " " + c.Condition)
+}
+
+// IsSameStatement reports whether two clauses come from one statement.
+func (c Clause) IsSameStatement(o Clause) bool {
+	return c.Policy == o.Policy && c.Statement == o.Statement
+}
+
+// clause describes the statement with the conditions of rest.
+func (s *statement) clause(action string, rest *ast.Policy) Clause {
+	name, number, _ := strings.Cut(s.id, "#")
+	c := Clause{Policy: name, Effect: EffectPermit, Holder: "everyone", Scope: cmp.Or(upstreamOf(s.resource), "*") + "/*"}
+	c.Statement, _ = strconv.Atoi(cmp.Or(number, "1")) // statements wrote the number
+	if s.asks(action) {
+		c.Effect, c.Needs = EffectApproval, DescribeApprovers([]string{s.approver})
+	} else if s.forbid {
+		c.Effect = EffectForbid
+	}
+	if kind := strings.ToLower(string(s.principal.Type)); s.principal.ID != "" {
+		c.Holder = kind + " " + string(s.principal.ID)
+	} else if kind != "" {
+		c.Holder = "every " + kind
+	}
+	if s.resource.Type != typeLabel && strings.Contains(string(s.resource.ID), "/") {
+		c.Scope = string(s.resource.ID)
+	}
+	if len(rest.Conditions) > 0 {
+		bare := ast.Permit()
+		bare.Conditions = rest.Conditions
+		c.Condition = decided.ReplaceAllString(shortConditions(cedar.NewPolicyFromAST((*publicast.Policy)(bare))), "$1")
+	}
+	return c
+}

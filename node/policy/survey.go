@@ -1,0 +1,290 @@
+package policy
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/cedar-policy/cedar-go/types"
+	"github.com/cedar-policy/cedar-go/x/exp/ast"
+	"github.com/cedar-policy/cedar-go/x/exp/eval"
+)
+
+// The verdicts of an Outlook, besides Allowed and Denied.
+const (
+	Conditional   = "conditional" // the decision depends on the call
+	AfterApproval = "approval"    // no call passes without an approval
+)
+
+// Outlook is how the policies decide all possible calls of an item. Allowed and Denied hold for every call.
+type Outlook struct {
+	Verdict string   `json:"verdict" enum:"allowed,conditional,approval,denied"`
+	Clauses []Clause `json:"clauses,omitempty" nullable:"false" doc:"The statements that can apply. It is empty if no permit can."`
+}
+
+// Survey works out what one caller may do, without a particular call. It is for administrators: its conditions may be confidential.
+type Survey struct {
+	c      *compiled
+	caller Request
+	// held has the enforced statements of each principal, by the upstreams to which they are limited, or else under "".
+	held []map[string][]*source
+	// open holds the caller's permits that are not limited to named upstreams, evaluated as far as the caller alone decides them.
+	open []openPermit
+}
+
+type openPermit struct {
+	scope types.EntityUID
+	rest  *ast.Policy
+}
+
+// Survey prepares the questions about the agent and user of r. The request's action, item and context are ignored.
+func (v Version) Survey(r Request) *Survey {
+	s := &Survey{c: v.compiled, caller: r}
+	about := entities{r, s.c}
+	for _, who := range principals(r) {
+		held := map[string][]*source{}
+		for _, holder := range unique(append(about.parents(who.uid), who.uid, types.EntityUID{Type: who.uid.Type}, types.EntityUID{})) {
+			for _, p := range s.c.byPrincipal[holder] {
+				if p.shadow || !p.forbid && who.needsNoPermit {
+					continue
+				}
+				for _, upstream := range p.upstreams() {
+					held[upstream] = append(held[upstream], p)
+				}
+			}
+		}
+		env := eval.Env{
+			Entities: about, Principal: who.uid,
+			Action: eval.Variable("action"), Resource: eval.Variable(resourceVariable), Context: eval.Variable("context"),
+		}
+		for _, p := range held[""] {
+			if rest, keep := p.partial(env); keep && !p.forbid {
+				s.open = append(s.open, openPermit{p.resource, rest})
+			}
+		}
+		s.held = append(s.held, held)
+	}
+	return s
+}
+
+// Problem returns the reason that these policies deny every call, or nil.
+func (v Version) Problem() error { return v.compiled.broken }
+
+// DependsOnUnknownGroups reports whether the caller's groups are unknown although some policy refers to groups of their provider.
+func (s *Survey) DependsOnUnknownGroups() bool {
+	idp, _ := splitUser(s.caller.User)
+	return s.caller.GroupsUnknown != "" && len(s.c.byGroupProvider[idp]) > 0
+}
+
+// MayConcern quickly rules out upstreams on which the caller has no permit. Only Outlook is exact.
+func (s *Survey) MayConcern(upstream string) bool {
+	return len(s.held[len(s.held)-1][upstream]) > 0 ||
+		slices.ContainsFunc(s.open, func(p openPermit) bool { return s.c.mayCover(p.scope, p.rest, upstream) })
+}
+
+// PermitsOn lists the enforced permits that may cover something on an upstream, for any principal.
+func (v Version) PermitsOn(upstream string) (permits []Clause) {
+	for _, p := range v.compiled.sources {
+		if !p.forbid && !p.shadow && v.compiled.mayCover(p.resource, p.tree, upstream) {
+			permits = append(permits, p.clause("", p.tree))
+		}
+	}
+	return permits
+}
+
+func (c *compiled) mayCover(scope types.EntityUID, p *ast.Policy, upstream string) bool {
+	for _, kind := range [...]types.EntityType{typeTool, typePrompt, typeResource} {
+		if item := (anyItem{c, upstream, kind}); item.within(scope).canBeTrue && resolver(item.resolve).conditions(p).canBeTrue {
+			return true
+		}
+	}
+	return false
+}
+
+// Outlook returns how the caller's calls of an item are decided. An empty item stands for all items of the action on the upstream.
+func (s *Survey) Outlook(action, upstream, item string) Outlook {
+	r := s.caller
+	r.Action, r.Upstream, r.Item = action, upstream, item
+	var clauses []Clause
+	var isDenied, isUncertain, needsApproval bool
+	for i, who := range principals(r) {
+		may, always := who.needsNoPermit, who.needsNoPermit
+		for _, p := range slices.Concat(s.held[i][upstream], s.held[i][""]) {
+			rest, can, sure := s.evaluate(r, who, p)
+			if sure.canBeFalse || !p.forbid && !can.canBeTrue {
+				continue
+			}
+			switch clauses = append(clauses, p.clause(action, rest)); {
+			case !p.forbid:
+				may, always = true, always || sure.canBeTrue
+			case p.alwaysDenies(action, can):
+				isDenied = true
+			case sure.canBeTrue:
+				needsApproval = true
+			default:
+				isUncertain = true
+			}
+		}
+		if !may || s.c.broken != nil {
+			return Outlook{Verdict: Denied}
+		}
+		isUncertain = isUncertain || !always
+		if s.DependsOnUnknownGroups() && item == "" {
+			isUncertain = true
+		} else if s.DependsOnUnknownGroups() {
+			forbids, isCertain := s.forbidsOfUnknownGroups(r, who)
+			clauses, isDenied, isUncertain = append(clauses, forbids...), isDenied || isCertain, isUncertain || forbids != nil
+		}
+	}
+	switch {
+	case isDenied:
+		return Outlook{Denied, clauses}
+	case needsApproval:
+		return Outlook{AfterApproval, clauses}
+	case isUncertain:
+		return Outlook{Conditional, clauses}
+	}
+	return Outlook{Allowed, clauses}
+}
+
+// forbidsOfUnknownGroups returns the forbids that can deny a call because the user's groups are unknown, and whether one is certain to.
+func (s *Survey) forbidsOfUnknownGroups(r Request, who principal) (clauses []Clause, isCertain bool) {
+	idp, _ := splitUser(r.User)
+	_, denying := s.c.dependOnGroups(r, who, false)
+	for _, place := range unique(s.c.resourceScopes(r)) {
+		for _, p := range s.c.byGroupProvider[idp][place] {
+			varies := p.reads[attrEra] || p.reads[attrNetwork] || p.reads[attrTime] || p.reads[attrHeaders]
+			if p.forbid && !p.shadow && !p.isForAnother(who.uid) && (varies || slices.Contains(denying, p.id)) {
+				clause := p.clause("", p.tree)
+				clause.Condition = strings.TrimSpace(clause.Condition + " while the user's groups are unknown")
+				clauses, isCertain = append(clauses, clause), isCertain || !varies
+			}
+		}
+	}
+	return clauses, isCertain
+}
+
+// evaluate returns the conditions of a statement that depend on the call, and its possible results. sure holds a result only if every
+// call has it, and no call can make the evaluation fail.
+func (s *Survey) evaluate(r Request, who principal, p *source) (rest *ast.Policy, can, sure outcome) {
+	never := outcome{canBeFalse: true}
+	resource := resourceUID(r)
+	item := anyItem{s.c, r.Upstream, resource.Type}
+	scope := item.within(p.resource)
+	idp, _ := splitUser(r.User)
+	if !scope.canBeTrue || !p.admitsType(resource.Type) || r.Item != "" && scope.canBeFalse && p.resource != resource ||
+		r.GroupsUnknown != "" && !p.forbid && p.groupProviders[idp] {
+		return nil, never, never
+	}
+	env := eval.Env{
+		Entities: entities{r, s.c}, Principal: who.uid, Action: types.NewEntityUID(typeAction, types.String(r.Action)),
+		Resource: eval.Variable(resourceVariable), Context: s.context(r, p),
+	}
+	if r.Item != "" {
+		env.Resource, scope = resource, outcome{canBeTrue: true}
+	}
+	rest, keep := p.partial(env)
+	if !keep {
+		return nil, never, never
+	}
+	of := resolver(item.resolve)
+	if sure = of.strictly().conditions(rest); scope.canBeFalse {
+		sure.canBeTrue = false
+	}
+	return rest, scope.and(of.conditions(rest)), sure
+}
+
+// admitsType applies the part of the resource scope that s.resource omits.
+func (s *statement) admitsType(kind types.EntityType) bool {
+	switch scope := s.tree.Resource.(type) {
+	case ast.ScopeTypeIsIn:
+		return scope.Type == kind
+	case ast.ScopeTypeEq:
+		return scope.Entity.Type == kind
+	}
+	return true
+}
+
+// context returns a Cedar context in which everything that differs between calls is unknown.
+func (s *Survey) context(r Request, p *source) types.Value {
+	if len(p.reads) == 0 || p.reads[attrOnBehalfOf] && r.User == "" { // the agent may act for a user or not, so even `has` is unknown
+		return eval.Variable("context")
+	}
+	fields := types.RecordMap{attrDecimals: eval.Variable(attrDecimals)}
+	for name := range p.reads {
+		fields[name] = eval.Variable(name)
+	}
+	if r.User != "" {
+		fields[attrOnBehalfOf] = types.NewEntityUID(typeUser, types.String(r.User))
+	}
+	if r.Item != "" || r.Action != actionCallTool {
+		readOnly, destructive := s.c.hints(r)
+		fields[attrReadOnly], fields[attrDestructive] = types.Boolean(readOnly), types.Boolean(destructive)
+	}
+	return types.NewRecord(fields)
+}
+
+// partial evaluates a statement as far as env allows. Conditions that name the headers entity stay as they are, because the entity store
+// cannot leave its tags unknown.
+func (s *statement) partial(env eval.Env) (rest *ast.Policy, keep bool) {
+	if !slices.Contains(s.conditionEntities, uidHeaders) {
+		return eval.PartialPolicy(env, s.tree)
+	}
+	scope := *s.tree
+	scope.Conditions = nil
+	_, keep = eval.PartialPolicy(env, &scope)
+	return s.tree, keep
+}
+
+// strictly returns a resolver for which every unknown expression fails. The only results that remain are those that no unknown affects.
+func (of resolver) strictly() resolver {
+	return func(n ast.IsNode) (outcome, bool) {
+		switch n.(type) {
+		case ast.NodeValue, ast.NodeTypeNot, ast.NodeTypeAnd, ast.NodeTypeOr, ast.NodeTypeIfThenElse:
+			return outcome{}, false
+		}
+		if o, ok := of(n); ok && o.canBeTrue != o.canBeFalse {
+			return o, true
+		}
+		return outcome{}, true
+	}
+}
+
+// upstreams returns the upstreams to which the statement is limited by its scope or by the first test of its conditions, or only "".
+func (s *statement) upstreams() []string {
+	scope, conditions := upstreamOf(s.resource), s.tree.Conditions
+	if scope == "" && len(conditions) > 0 && conditions[0].Condition == ast.ConditionWhen {
+		if names := sortedSet(testedUpstreams(conditions[0].Body, nil)); names[0] != "" {
+			return names
+		}
+	}
+	return []string{scope}
+}
+
+// testedUpstreams appends the upstreams outside which a condition is false without failing. It appends "" if it cannot tell.
+func testedUpstreams(n ast.IsNode, names []string) []string {
+	var test ast.BinaryNode
+	switch v := n.(type) {
+	case ast.NodeTypeAnd:
+		return testedUpstreams(v.Left, names)
+	case ast.NodeTypeOr:
+		return testedUpstreams(v.Right, testedUpstreams(v.Left, names))
+	case ast.NodeTypeIn:
+		test = v.BinaryNode
+	case ast.NodeTypeEquals:
+		test = v.BinaryNode
+	}
+	value, _ := test.Right.(ast.NodeValue)
+	if entity, ok := value.Value.(types.EntityUID); ok && isResource(test.Left) {
+		return append(names, upstreamOf(entity))
+	}
+	return append(names, "")
+}
+
+// upstreamOf returns the upstream to which a resource scope is limited, or "".
+func upstreamOf(scope types.EntityUID) string {
+	if scope.Type == typeLabel {
+		return ""
+	}
+	upstream, _, _ := strings.Cut(string(scope.ID), "/")
+	return upstream
+}
