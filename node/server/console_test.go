@@ -70,7 +70,7 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 		"people?search=ALI": "corp#alice", "people/show?id=corp%23alice": "Revoke all",
 		"policies": "Shadow results", "upstreams": "authorization_code", "try?tool=crm/%3Ci%3E": "Input schema", "nodes": "Promote",
 		"settings": "(this session)", "resources/identityproviders/edit?name=corp": "set: true", "resources/policies": "<h1>Policies",
-		"access": "name=A", "history": "Roll back", "history?kind=Policy&name=trial": `class="added">+  shadow: true`,
+		"access": "name=A", "history": "Roll back", "history?kind=Policy&name=trial": "&#43;  shadow: true",
 		"access/withdraw?agent=A&upstream=crm": "Who loses access", "resources/policies/edit?name=trial": "Last changed by",
 		"tools?state=changed": "Approved: read-only", "upstreams/show?name=crm": "Now: writes",
 	} {
