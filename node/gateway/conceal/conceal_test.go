@@ -99,6 +99,20 @@ func TestSecretsInBase64AreOverwritten(t *testing.T) {
 	}
 }
 
+func TestValueEncodedForAHostIsMaskedInItsDecodedForm(t *testing.T) {
+	for value, want := range map[string]string{
+		"-----BEGIN\nfirstLineOfKey\nsecondLineOfKey\n": `-----BEGIN\n**************\n***************\n`,
+		"longpässword": "*************",
+	} {
+		encoded := "=?base64?" + base64.StdEncoding.EncodeToString([]byte(value)) + "?="
+		for _, header := range []string{encoded, "Bearer " + encoded} {
+			if got := string(holding(header).Mask([]byte(inJSON(value)))); got != want {
+				t.Errorf("with the header %s, %q became %s, want %s", header, value, got, want)
+			}
+		}
+	}
+}
+
 func TestSecretPartOfAHeaderIsMasked(t *testing.T) {
 	basic := func(pair string) string { return "Basic " + base64.StdEncoding.EncodeToString([]byte(pair)) }
 	tests := map[string]struct{ header, text, want string }{

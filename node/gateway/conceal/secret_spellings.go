@@ -8,11 +8,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // secretsIn returns every substring of a header value that could be a secret, longest first and without duplicates.
 func secretsIn(value []byte) [][]byte {
 	secrets := credentialsIn(value)
+	// A host gives a stdio server the decoded value, so that is the form which the server can echo.
+	if decoded, err := mcp.DecodeHeaderValue(string(secrets[0])); err == nil && decoded != string(secrets[0]) {
+		secrets = append(secrets, secretsIn([]byte(decoded))...)
+	}
 	for _, part := range partsOf(string(value)) {
 		secrets = append(secrets, []byte(part))
 	}
