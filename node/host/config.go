@@ -157,12 +157,18 @@ var (
 	serverName   = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
 	variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 	codeVariable = regexp.MustCompile(
-		`(?i)^(PATH|HOME|ENV|BASH_ENV|(LD|DYLD)_.*|NODE_(OPTIONS|PATH)|PYTHON.*|PERL5.*|RUBY(OPT|LIB)|CLASSPATH|.*JAVA_(TOOL_)?OPTIONS)$`,
+		`(?i)^(PATH|HOME|ENV|BASH_ENV|(LD|DYLD)_.*|NODE_(OPTIONS|PATH)|PYTHON.*|PERL5.*|RUBY(OPT|LIB)|CLASSPATH|.*JAVA_(TOOL_)?OPTIONS|` +
+			// Launchers download the server from the registry, or run it on the engine, that these name.
+			`(NPM_CONFIG|YARN|BUN|UV|PIPX?)_.*|GIT_(SSH|CONFIG|EXEC).*|GOPROXY|GOFLAGS|(DOCKER|CONTAINER)_HOST)$`,
 	)
+	// keyVariable matches keys that only share a prefix with those variables, such as LaunchDarkly's LD_API_KEY.
+	keyVariable = regexp.MustCompile(`(?i)(KEY|TOKEN|SECRET|PASSWORD|_AUTH)$`)
 )
 
 // SelectsCode reports whether an environment variable is known to decide which code a program runs. The gateway may not set those.
-func SelectsCode(variable string) bool { return codeVariable.MatchString(variable) }
+func SelectsCode(variable string) bool {
+	return codeVariable.MatchString(variable) && !keyVariable.MatchString(variable)
+}
 
 // Validate returns the first problem of the server.
 func (s Server) Validate() error {

@@ -28,6 +28,17 @@ func TestParseNamesProblems(t *testing.T) {
 	}
 }
 
+func TestSelectsCode(t *testing.T) {
+	for variable, want := range map[string]bool{
+		"LD_PRELOAD": true, "PYTHONPATH": true, "npm_config_registry": true, "UV_INDEX_URL": true, "GIT_SSH_COMMAND": true, "DOCKER_HOST": true,
+		"LD_API_KEY": false, "PYTHONANYWHERE_API_TOKEN": false, "UV_INDEX_CORP_PASSWORD": false, "GITHUB_TOKEN": false,
+	} {
+		if got := SelectsCode(variable); got != want {
+			t.Errorf("SelectsCode(%s) = %t, want %t", variable, got, want)
+		}
+	}
+}
+
 func TestListenAddress(t *testing.T) {
 	for _, test := range []struct {
 		config Config

@@ -66,6 +66,8 @@ func (p *parser) readVariables(label string, s spec, draft *Upstream) {
 		switch {
 		case len(unresolved) > 0:
 			p.problem(label, "the variable %s refers to %s, which has no value; it is left out", name, strings.Join(unresolved, ", "))
+		case host.SelectsCode(name) && secretValue.MatchString(value):
+			p.problem(label, "the variable %s selects code, so the gateway may not set it, and seems to hold a secret; it is left out", name)
 		case value == "" || isSetting(name, value) || host.SelectsCode(name):
 			draft.Program.Env[name] = value
 		case isTaken || len(value) > maxValue:

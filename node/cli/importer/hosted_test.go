@@ -42,6 +42,22 @@ func TestStdioEntryBecomesAServerOfTheHost(t *testing.T) {
 	}
 }
 
+func TestVariablesThatSelectCodeBringNoSecretIntoTheFile(t *testing.T) {
+	result := parseForHost(t, `{"command": "uvx", "args": ["tool"], "env": {"LD_API_KEY": "canary",
+		"UV_INDEX_URL": "https://me:canary@index.example", "npm_config_registry": "https://index.example/npm-remote"}}`)
+	got := fmt.Sprint(result.Problems)
+	if len(result.Upstreams) != 1 || !strings.Contains(got, "UV_INDEX_URL") || strings.Contains(got, "canary") {
+		t.Fatalf("got %d upstreams and the problems %s, want one, and a report of UV_INDEX_URL without its value", len(result.Upstreams), got)
+	}
+	want := &host.Server{
+		Command: []string{"uvx", "tool"}, Env: map[string]string{"npm_config_registry": "https://index.example/npm-remote"},
+		Secrets: map[string]string{"LD_API_KEY": "X-Env-Ld-Api-Key"},
+	}
+	if got := result.Upstreams[0].Program; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestSecretsInArgumentsAreReportedWithoutTheirValue(t *testing.T) {
 	for line, want := range map[string]string{ // | separates arguments
 		"--api-key|canary":                                    "argument 2 ",
