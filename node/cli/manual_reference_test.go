@@ -65,13 +65,14 @@ func commandReference() string {
 	new(connection).flags(common)
 	common.Flags().AddFlagSet(root.PersistentFlags())
 	start, _, _ := root.Find([]string{"node", "start"})
-	index, sections := "\n| Command | Purpose |\n|---|---|\n", "\n## Common flags\n"+flagTable(common, &cobra.Command{})
+	var index []string
+	sections := "\n## Common flags\n" + flagTable(common, &cobra.Command{})
 	for _, c := range commands(root) {
 		name := strings.Join(commandPath(c), " ")
 		if c.HasSubCommands() || c.Hidden || name == "help" {
 			continue
 		}
-		index += tableRow(fmt.Sprintf("[%s](#%s)", name, strings.ReplaceAll(name, " ", "-")), c.Short)
+		index = append(index, fmt.Sprintf("[%s](#%s)", name, strings.ReplaceAll(name, " ", "-")))
 		sections += fmt.Sprintf("\n## %s\n\n```text\n%s\n\n%s\n\n%s\n```\n",
 			name, c.UseLine(), wrapText(cmp.Or(c.Long, c.Short), maxHelpWidth), c.Example)
 		if name == "node join" {
@@ -80,7 +81,7 @@ func commandReference() string {
 			sections += flagTable(c, common)
 		}
 	}
-	return index + sections
+	return "\n" + strings.Join(index, ",\n") + "\n" + sections
 }
 
 // flagTable lists the flags of c that differ from those of a command that is described elsewhere.
