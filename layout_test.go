@@ -101,7 +101,7 @@ var allowed = func() map[string][]string {
 	rules["node/server"] = append(rules["node/server"], "node/acme", "node/access", "node/forward")
 	// The user pages are the front end of these parts.
 	rules["node/userpages"] = slices.Concat([]string{"node/upstream", "node/authserver", "node/audit", "node/policy/toolset"}, below)
-	rules["node/userpages"] = append(rules["node/userpages"], "node/identity/admins")
+	rules["node/userpages"] = append(rules["node/userpages"], "node/identity/admins", "node/approval")
 	// The operators' console reaches the state through the admin API only.
 	rules["node/adminconsole"] = slices.Concat([]string{"node/api", "crypto"}, leaves)
 	rules["node/server"] = append(rules["node/server"], "node/adminconsole")

@@ -54,7 +54,8 @@ groups:
   - alert: SallyportConditionUnknown # the excluded kinds are unknown whenever they are not used
     expr: |
       count by (kind, subject) (
-        sallyport_health_condition{state="unknown", kind!~"upstream|check|credential|token_endpoint|identity_provider|audit_export|telemetry"})
+        sallyport_health_condition{state="unknown",
+          kind!~"upstream|check|credential|token_endpoint|identity_provider|audit_export|telemetry|approval_webhook"})
     for: 1h
     labels: {severity: info}
     annotations:

@@ -37,6 +37,7 @@ func routes() map[string]route {
 		"GET audit/record": {handle: recordPage, operation: "searchAudit"},
 		"GET audit/export": {handle: exportAudit, operation: "searchAudit"},
 
+		"GET approvals":            {handle: approvalsPage, operation: "listApprovals"},
 		"GET credentials":          {handle: credentialsPage},
 		"POST credentials/refresh": {handle: refreshCredential, operation: "refreshCredential"},
 		"POST revoke":              {handle: revoke, operation: "revoke"},

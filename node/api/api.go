@@ -154,6 +154,7 @@ func New(cfg Config) http.Handler {
 	a.registerRefresh(routes)
 	registerPersonalKeys(a, routes)
 	a.registerTools(routes)
+	registerApprovals(routes, &a.Config)
 	a.registerAgentAdmission(routes)
 	a.registerAdmissions(routes)
 	a.registerStatus(routes)

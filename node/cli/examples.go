@@ -89,6 +89,10 @@ sallyport connect --save --token-file agent.token https://127.0.0.1:8443/mcp`,
 		"credential delete": `
 sallyport credential delete 'notes:user/corp#248289761001' --wait`,
 
+		"approval list": `
+sallyport approval list --status pending
+sallyport approval list --agent FinanceAgent -o json`,
+
 		"credential list": `
 sallyport credential list
 sallyport credential list --upstream accounting`,

@@ -29,13 +29,18 @@ func (s *environment) provision(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.write(resourcesFile, text); err != nil {
-		return err
-	}
 	if err := s.write(permitFile, permitDocument); err != nil {
 		return err
 	}
-	documents, err := manifest.ParseYAML(resourcesFile, []byte(text))
+	return s.Apply(ctx, resourcesFile, text)
+}
+
+// Apply saves YAML documents as a file in the demo's directory, and applies them.
+func (s *environment) Apply(ctx context.Context, file, text string) error {
+	if err := s.write(file, text); err != nil {
+		return err
+	}
+	documents, err := manifest.ParseYAML(file, []byte(text))
 	if err != nil {
 		return err
 	}

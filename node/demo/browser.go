@@ -163,28 +163,32 @@ func attribute(n *html.Node, name string) string {
 	return ""
 }
 
-// Visit opens a URL in the simulated browser, signs in as the user, and consents.
-func (s *environment) Visit(ctx context.Context, address, person string) (visit, error) {
+// signIn opens a URL in a new simulated browser, signs in as the user, and returns the page that follows.
+func (s *environment) signIn(ctx context.Context, address, person string) (*browser, page, error) {
 	public, err := url.Parse(s.first().URL())
 	if err != nil {
-		return visit{}, err
+		return nil, page{}, err
 	}
+	b, err := newBrowser(&balancer{public: public.Host, node: public.Host, nodes: s.network, others: &http.Transport{DisableKeepAlives: true}})
+	if err != nil {
+		return nil, page{}, err
+	}
+	choice, err := b.open(ctx, address)
+	if err != nil {
+		return nil, page{}, err
+	}
+	next, err := b.press(ctx, choice, person)
+	return b, next, err
+}
+
+// Visit opens a URL in the simulated browser, signs in as the user, and consents.
+func (s *environment) Visit(ctx context.Context, address, person string) (visit, error) {
 	began, back := s.nodes[0], s.nodes[1]
 	elsewhere, err := url.Parse(back.URL())
 	if err != nil {
 		return visit{}, err
 	}
-	others := &http.Transport{}
-	defer others.CloseIdleConnections()
-	b, err := newBrowser(&balancer{public: public.Host, node: public.Host, nodes: s.network, others: others})
-	if err != nil {
-		return visit{}, err
-	}
-	signIn, err := b.open(ctx, address)
-	if err != nil {
-		return visit{}, err
-	}
-	consent, err := b.press(ctx, signIn, person)
+	b, consent, err := s.signIn(ctx, address, person)
 	if err != nil {
 		return visit{}, err
 	}

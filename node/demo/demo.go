@@ -78,7 +78,8 @@ Assistant ────┘                  └─┬────┬─┘       
 	screen.block("issuer", s.provider.Issuer()+", the OpenID provider that issues those tokens and has two users: Ada and Grace")
 	screen.block(
 		"policy", "FinanceAgent may call accounting/query_ledger, up to 1000 rows", "SupportAgent may use all of crm",
-		"Assistant may use all of calendar, on behalf of a user", "FinanceAgent and SupportAgent may use notes", "nothing else is permitted",
+		"Assistant may use all of calendar, on behalf of a user", "FinanceAgent and SupportAgent may use notes",
+		"nothing else is permitted yet",
 	)
 }
 

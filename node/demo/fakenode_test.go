@@ -31,12 +31,16 @@ type fakeNode struct {
 	passesAll, hidesNothing, leaks, forgetsAudit, recordsLate, keepsServing, keepsStreams, diesWithLeader, keepsLeader bool
 	// What it does wrong for people.
 	tellsNobody, asksNobody, staysAtOne, mixesPeople, forgetsPeople, neverRenews, renewsTwice, keepsOldToken, keepsWhoLeft bool
+	waitsForNobody, linksNothing                                                                                           bool
+
+	asked, approved chan struct{} // closed when the payment waits, and when it may continue
 
 	url string // of the fake itself
 
 	patience time.Duration // of the tour
 
 	mu      sync.Mutex        // protects the following
+	asks    bool              // the policy for payments is applied
 	dead    bool              // nothing is served
 	agents  map[string]string // by token
 	revoked map[string]bool   // by token
@@ -56,6 +60,49 @@ func (n *fakeNode) Revoke(_ context.Context, token string) error {
 		close(n.ended)
 	}
 	return nil
+}
+
+func (n *fakeNode) Apply(context.Context, string, string) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.asks = true
+	return nil
+}
+
+func (n *fakeNode) PendingApproval(ctx context.Context) (api.CallApproval, error) {
+	select {
+	case <-n.asked:
+		return api.CallApproval{ID: "a1", URL: n.url + "/approvals/a1"}, nil
+	case <-ctx.Done():
+		return api.CallApproval{}, context.Cause(ctx)
+	}
+}
+
+func (n *fakeNode) Approve(_ context.Context, _, person string) (review, error) {
+	n.recordPayment(api.AuditRecord{Kind: "approval", Change: "approve", By: "corp#" + person})
+	close(n.approved)
+	return review{request: "FinanceAgent asks", arguments: `amount -2500000, memo "crew bonus"`, lastHeading: "This call is approved"}, nil
+}
+
+func (n *fakeNode) recordPayment(r api.AuditRecord) {
+	r.Time, r.Agent, r.Upstream, r.Item = time.Now(), financeAgent, "accounting", "write_transaction"
+	if !n.linksNothing {
+		r.Approval = "a1"
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.audited = append(n.audited, r)
+}
+
+// servePayment forwards the call once it is approved.
+func (n *fakeNode) servePayment(w http.ResponseWriter, r *http.Request) {
+	if !n.waitsForNobody {
+		n.recordPayment(api.AuditRecord{Kind: "use", Decision: "asked"})
+		close(n.asked)
+		<-n.approved
+	}
+	n.recordPayment(api.AuditRecord{Kind: "use", Decision: "allowed"})
+	n.forward(w, r, "accounting", nil)
 }
 
 // The fake is all nodes of its cluster.
@@ -205,7 +252,7 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	upstream, method, tool := strings.TrimPrefix(r.URL.Path, "/mcp/"), r.Header.Get("Mcp-Method"), r.Header.Get("Mcp-Name")
 	token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
 	n.mu.Lock()
-	agent, revoked, dead, connected := n.agents[token], n.revoked[token], n.dead, n.granted != nil
+	agent, revoked, dead, connected, asks := n.agents[token], n.revoked[token], n.dead, n.granted != nil, n.asks
 	n.mu.Unlock()
 	if dead {
 		http.Error(w, "no leader", http.StatusServiceUnavailable)
@@ -215,6 +262,10 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(http.StatusUnauthorized)
 		_, _ = io.WriteString(w, `{"title":"Unauthorized","status":401,"detail":"the gateway token has been revoked"}`)
+		return
+	}
+	if asks && tool == "write_transaction" {
+		n.servePayment(w, r)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")

@@ -17,6 +17,7 @@ const (
 	tokenFile     = "finance.token"
 	resourcesFile = "resources.yaml"
 	permitFile    = "permit.yaml"
+	approvalFile  = "approval.yaml"
 )
 
 // location locates the running demo and its files. The example commands refer to these files, so that they contain no secrets.
@@ -65,6 +66,12 @@ sallyport audit tail --data-dir %s
 sallyport call --token-file %s accounting/write_transaction \
   account=travel amount=-99900 memo="a new sail"
 `, nodeDir, permitFile, tokenFile))
+	s.heading("As Grace, approve a large payment while the call waits")
+	s.paragraph("Run this, and open " + p.gateway + "/approvals in a browser:")
+	s.gap()
+	s.verbatim(fmt.Sprintf(`sallyport call --token-file %s accounting/write_transaction \
+  account=payroll amount=-500000 memo=overtime
+`, tokenFile))
 	s.heading("As Grace, let Assistant use your calendar")
 	s.verbatim(fmt.Sprintf(`sallyport token issue --data-dir %s --agent %s --user '%s#%s' \
   > grace.token

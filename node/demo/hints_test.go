@@ -90,6 +90,7 @@ func TestExampleCommandsRunInAShell(t *testing.T) {
 		ca + "audit\ntail\n--data-dir\nnode\n",
 		ca + "apply\n--data-dir\nnode\n-f\npermit.yaml\n",
 		"\namount=-99900\nmemo=a new sail\n",
+		ca + "call\n--token-file\nfinance.token\naccounting/write_transaction\naccount=payroll\namount=-500000\nmemo=overtime\n",
 		ca + "call\n--token-file\ngrace.token\ncalendar/list_appointments\n",
 		"\n--header\nAuthorization: Bearer spt_fromfile\n--method\ntools/list\n",
 		"\nSALLYPORT_CACERT=" + ca + "--\n" + program + "\nconnect\n--token-file\n" + dir +

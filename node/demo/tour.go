@@ -23,6 +23,10 @@ const codeDenied = 1001 // the JSON-RPC error code of a policy denial
 
 // gateway is the part of the admin API that the tour uses.
 type gateway interface {
+	// Apply saves YAML documents as a file, and applies them.
+	Apply(ctx context.Context, file, text string) error
+	// PendingApproval waits for a pending request for approval.
+	PendingApproval(ctx context.Context) (api.CallApproval, error)
 	// Revoke revokes a gateway token, and returns once the revocation is committed.
 	Revoke(ctx context.Context, tokenID string) error
 	// Audit waits for an audit record that matches q, and returns the newest.
@@ -35,6 +39,8 @@ type gateway interface {
 type people interface {
 	// Visit opens a URL in a browser, signs in as the user, and consents.
 	Visit(ctx context.Context, address, person string) (visit, error)
+	// Approve opens a request for approval in a browser, signs in as the user, and approves.
+	Approve(ctx context.Context, address, person string) (review, error)
 	// Leave deactivates a user, and returns once the nodes have confirmed it.
 	Leave(ctx context.Context, person string) error
 }
@@ -98,6 +104,7 @@ func (t *tour) run(ctx context.Context) {
 		{"SupportAgent may use crm, but not accounting", t.showPerAgentAccess},
 		{"Both read a customer's record, but SupportAgent's is redacted", t.showRedaction},
 		{"FinanceAgent gets a short list of tools", t.showShortToolLists},
+		{"FinanceAgent's large payment waits until Grace approves it", t.showApproval},
 	}, hosted, []step{
 		{"The leader dies, and calls continue", t.showFailover},
 		{"FinanceAgent's token is revoked, and refused from then on", t.showRevocation},
@@ -275,11 +282,22 @@ func (t *tour) showRevocation(ctx context.Context) error {
 
 // call sends a request, and prints it and its response.
 func (t *tour) call(ctx context.Context, a agent, r request) (response, error) {
+	if err := t.printRequest(a, r); err != nil {
+		return response{}, err
+	}
+	got, err := a.send(ctx, r)
+	if err == nil {
+		t.printResponse(got)
+	}
+	return got, err
+}
+
+func (t *tour) printRequest(a agent, r request) error {
 	what := r.method
 	if r.name != "" {
 		arguments, err := json.Marshal(r.params["arguments"])
 		if err != nil {
-			return response{}, fmt.Errorf("encode arguments: %w", err)
+			return fmt.Errorf("encode arguments: %w", err)
 		}
 		what += " " + r.name + " " + string(arguments)
 	}
@@ -288,14 +306,13 @@ func (t *tour) call(ctx context.Context, a agent, r request) (response, error) {
 		as += " for " + a.user
 	}
 	t.screen.block("sent", fmt.Sprintf("POST /mcp/%s, as %s with token %s", r.upstream, as, mask(a.token)), what)
-	got, err := a.send(ctx, r)
-	if err != nil {
-		return response{}, err
-	}
+	return nil
+}
+
+func (t *tour) printResponse(got response) {
 	t.screen.block("back", append([]string{
 		fmt.Sprintf("%s, %d %s, %s", got.protocol, got.status, http.StatusText(got.status), milliseconds(got.took)),
 	}, got.text()...)...)
-	return got, nil
 }
 
 // auditUse prints the two audit records of a permitted call, its decision and its outcome. It checks that the decision was recorded before

@@ -58,6 +58,8 @@ func walk(t *testing.T, spoil func(*fakeNode)) (text string, held bool) {
 		agents:   map[string]string{finance: "FinanceAgent", support: "SupportAgent", forAda: "Assistant"},
 		revoked:  map[string]bool{},
 		ended:    make(chan struct{}),
+		asked:    make(chan struct{}),
+		approved: make(chan struct{}),
 		patience: 30 * time.Second,
 	}
 	spoil(node)
@@ -99,9 +101,9 @@ func TestTourPassesOnACorrectNode(t *testing.T) {
 		t.Errorf("a step of the tour failed:\n%s", text)
 	}
 	for _, want := range []string{
-		"1  FinanceAgent reads the ledger", "6  The leader dies", "7  FinanceAgent's token is revoked",
-		"8  Ada lets Assistant use her calendar",
-		"9  Ada leaves the company",
+		"1  FinanceAgent reads the ledger", "6  FinanceAgent's large payment", "7  The leader dies", "8  FinanceAgent's token is revoked",
+		"9  Ada lets Assistant use her calendar",
+		"10 Ada leaves the company",
 		"with token spt_…klmn", "no policy permits", `Tool::"accounting/write_transaction"`,
 		"L-19999", "tools: query_ledger\n", "the gateway token has been revoked\n", "the open stream ended",
 		"the user must open\n", "/connect/calendar?token=gt-1\n", "use your account at calendar.\n",
@@ -127,20 +129,22 @@ func TestTourFailsOnAFaultyNode(t *testing.T) {
 		},
 		"records after the event": {func(n *fakeNode) { n.recordsLate = true }, "step 1: recorded -"},
 		"hides nothing":           {func(n *fakeNode) { n.hidesNothing = true }, "step 4: SupportAgent sees no SSN"},
-		"dies with its leader":    {func(n *fakeNode) { n.diesWithLeader = true }, "step 6: node-2 answered the next call"},
-		"elects nobody":           {func(n *fakeNode) { n.keepsLeader = true }, "step 6: node-1 is the leader now"},
-		"leaves streams open":     {func(n *fakeNode) { n.keepsStreams, n.patience = true, time.Millisecond }, "step 7: the open stream ended"},
-		"tells nobody":            {func(n *fakeNode) { n.tellsNobody = true }, "step 8: calendar needs Ada's own account"},
-		"asks nobody":             {func(n *fakeNode) { n.asksNobody = true }, "step 8: she was asked before"},
-		"stays at one node":       {func(n *fakeNode) { n.staysAtOne = true }, "step 8: another node completed the flow"},
-		"mixes people up":         {func(n *fakeNode) { n.mixesPeople = true }, "step 8: calendar answered with Ada's"},
+		"waits for nobody":        {func(n *fakeNode) { n.waitsForNobody = true }, "step 6: the call did not wait for approval"},
+		"links nothing":           {func(n *fakeNode) { n.linksNothing = true }, "step 6: one id links"},
+		"dies with its leader":    {func(n *fakeNode) { n.diesWithLeader = true }, "step 7: node-2 answered the next call"},
+		"elects nobody":           {func(n *fakeNode) { n.keepsLeader = true }, "step 7: node-1 is the leader now"},
+		"leaves streams open":     {func(n *fakeNode) { n.keepsStreams, n.patience = true, time.Millisecond }, "step 8: the open stream ended"},
+		"tells nobody":            {func(n *fakeNode) { n.tellsNobody = true }, "step 9: calendar needs Ada's own account"},
+		"asks nobody":             {func(n *fakeNode) { n.asksNobody = true }, "step 9: she was asked before"},
+		"stays at one node":       {func(n *fakeNode) { n.staysAtOne = true }, "step 9: another node completed the flow"},
+		"mixes people up":         {func(n *fakeNode) { n.mixesPeople = true }, "step 9: calendar answered with Ada's"},
 		"leaks people's tokens":   {func(n *fakeNode) { n.leaks = true }, "which no other upstream or agent saw"},
-		"forgets people":          {func(n *fakeNode) { n.forgetsPeople = true }, "step 8: recorded for corp#ada"},
-		"never renews":            {func(n *fakeNode) { n.neverRenews = true }, "step 8: credential was not renewed"},
+		"forgets people":          {func(n *fakeNode) { n.forgetsPeople = true }, "step 9: recorded for corp#ada"},
+		"never renews":            {func(n *fakeNode) { n.neverRenews = true }, "step 9: credential was not renewed"},
 		"renews twice":            {func(n *fakeNode) { n.renewsTwice = true }, "1 refresh token, and none twice"},
-		"keeps the old token":     {func(n *fakeNode) { n.keepsOldToken = true }, "step 8: the same call then used"},
-		"serves for who has left": {func(n *fakeNode) { n.keepsWhoLeft = true }, "step 9: Assistant's next call was refused"},
-		"serves revoked tokens":   {func(n *fakeNode) { n.keepsServing = true }, "step 7: the next call was refused"},
+		"keeps the old token":     {func(n *fakeNode) { n.keepsOldToken = true }, "step 9: the same call then used"},
+		"serves for who has left": {func(n *fakeNode) { n.keepsWhoLeft = true }, "step 10: Assistant's next call was refused"},
+		"serves revoked tokens":   {func(n *fakeNode) { n.keepsServing = true }, "step 8: the next call was refused"},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -31,6 +31,7 @@ func pagePaths() []string {
 	return []string{
 		userpages.PathLogin, userpages.PathLogout, userpages.PathCallback, userpages.PathCallback + "/{issuer}", userpages.PathConnect,
 		userpages.PathConnect + "/{upstream}", userpages.PathAuthorize, admins.PathConfirm, userpages.PathServers,
+		userpages.PathApprovals, userpages.PathApprovals + "/{id}",
 		authserver.PathMetadata, authserver.PathToken, authserver.PathRegister, authserver.PathRevoke, authserver.PathKeys,
 		authserver.PathConnector,
 		"/idp/",

@@ -154,6 +154,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Store: c, Logger: log, Connections: n.creds, Access: userAccess, AdminHome: publicConsolePath(n.cfg), SignIn: signIn,
 	})
 	users.AddConsentPage(authServer)
+	users.AddApprovalPages(callApprovals)
 	users.AddAdminConfirmationPage(approvals)
 	n.pages = newPages(c, peers, users, authServer, providers, n.ender, records, log)
 	secrets := vault.New(os.Getenv)
@@ -198,6 +199,11 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		cluster.LeaderTask{Name: "keep signing keys", Run: authServer.Run}, cluster.LeaderTask{Name: "seal queries", Run: n.creds.SealQueries},
 		cluster.LeaderTask{Name: "update groups", Run: login.RefreshFollower{Login: signIn, SignIns: upstream.SignIns{Manager: n.creds}}.Run},
 		cluster.LeaderTask{Name: "keep assertion keys", Run: n.assertionKeys.Run},
+		cluster.LeaderTask{Name: "announce approvals", Run: func(ctx context.Context) {
+			network := transport.NewUpstreamTransport(transport.UpstreamLimits{})
+			defer network.CloseIdleConnections()
+			approval.Announce(ctx, callApprovals, network, n.health)
+		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},
 		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { api.KeepApprovedTools(ctx, c) }},
 		cluster.LeaderTask{Name: "renew secrets from Vault", Run: func(ctx context.Context) { api.RenewSecrets(ctx, admin, n.health) }},

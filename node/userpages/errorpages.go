@@ -80,6 +80,7 @@ func (e *Error) Outcome() string { return string(e.Kind) }
 var (
 	errUnsafeRedirect = errors.New("the redirect URL is not safe to send a browser to")
 	errLink           = errors.New("the link to the connect page has invalid parameters")
+	errArguments      = errors.New("the arguments are not a JSON object")
 	errForm           = errors.New("a form was submitted without a valid CSRF token, or from another site")
 )
 

@@ -1,4 +1,4 @@
-// Package userpages serves the web pages on which users sign in, approve MCP clients, and connect their upstream accounts.
+// Package userpages serves the web pages on which users sign in, approve MCP clients and tool calls, and connect their upstream accounts.
 //
 // The pages are plain HTML without scripts. Their Content Security Policy allows only the style sheet, and every form carries a CSRF token.
 // Everything except the style sheet must be served by the leader, because nearly every request writes to the state.

@@ -29,16 +29,18 @@ type viewer struct {
 }
 
 // Name returns the user's display name.
-func (v *viewer) Name() string {
+func (v *viewer) Name() string { return displayName(v.user) }
+
+func displayName(u *raftfsm.User) string {
 	switch {
-	case v.user.Name != "" && v.user.Email != "":
-		return v.user.Name + " (" + v.user.Email + ")"
-	case v.user.Name != "":
-		return v.user.Name
-	case v.user.Email != "":
-		return v.user.Email
+	case u.Name != "" && u.Email != "":
+		return u.Name + " (" + u.Email + ")"
+	case u.Name != "":
+		return u.Name
+	case u.Email != "":
+		return u.Email
 	default:
-		return v.user.Subject
+		return u.Subject
 	}
 }
 

@@ -13,7 +13,14 @@ import (
 
 // TestConsoleInBrowser runs console.mjs in Chromium against the demo. With PICTURES=DIR it saves the pictures of the manual there,
 // and with SCREENSHOTS=DIR every page in both themes and at phone width.
-func TestConsoleInBrowser(t *testing.T) {
+func TestConsoleInBrowser(t *testing.T) { runAgainstDemo(t, "console.mjs") }
+
+// TestApprovalInBrowser has the official SDK make calls that a user approves or denies in Chromium, at the width of a phone.
+func TestApprovalInBrowser(t *testing.T) { runAgainstDemo(t, "approvals.mjs") }
+
+// runAgainstDemo starts the demo, waits for the end of its tour, and runs a script that drives Chromium.
+func runAgainstDemo(t *testing.T, file string) {
+	t.Helper()
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {
 		t.Skipf("%v: install Chromium, or set CHROMIUM to the path of it or of Chrome", err)
@@ -30,8 +37,9 @@ func TestConsoleInBrowser(t *testing.T) {
 	if found == nil {
 		t.Fatal("the demo does not print its directory and the address of the console")
 	}
-	script := command(t.Context(), t, "env", "node", "--test-reporter=spec", "console.mjs")
+	script := command(t.Context(), t, "env", "node", "--test-reporter=spec", file)
 	script.Env = append(script.Env, "CHROMIUM="+chromium, "PROGRAM="+program, "DEMO_DIR="+found[1], "GATEWAY="+found[2])
+	script.Env = append(script.Env, "NODE_EXTRA_CA_CERTS="+found[1]+"/node/ca.pem")
 	printed, err := script.CombinedOutput()
 	t.Logf("%s", printed)
 	if err != nil {

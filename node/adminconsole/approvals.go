@@ -1,0 +1,11 @@
+package adminconsole
+
+import "github.com/sallyport-gateway/sallyport/node/api/client"
+
+func approvalsPage(q *request) error {
+	list, err := client.ApprovalPage(q.ctx, q.api, client.ApprovalQuery{Status: q.Value("status"), Agent: q.Value("agent")}, q.page())
+	if err != nil {
+		return err
+	}
+	return q.render("approvals", "Approvals", data{"Approvals": list})
+}

@@ -1,0 +1,24 @@
+package client
+
+import (
+	"context"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+)
+
+// ApprovalQuery selects requests for approval. An empty field matches all.
+type ApprovalQuery struct{ Status, Agent string }
+
+func (q ApprovalQuery) filter() map[string]string {
+	return map[string]string{"status": q.Status, "agent": q.Agent}
+}
+
+// Approvals lists requests for approval, newest first.
+func Approvals(ctx context.Context, c *Client, q ApprovalQuery) ([]*api.CallApproval, error) {
+	return list[api.CallApproval](ctx, c, api.PathApprovals, queryOf(q.filter()))
+}
+
+// ApprovalPage reads a page of the requests for approval.
+func ApprovalPage(ctx context.Context, c *Client, q ApprovalQuery, p Page) (api.List[api.CallApproval], error) {
+	return page[api.CallApproval](ctx, c, api.PathApprovals, p, q.filter())
+}

@@ -1,0 +1,67 @@
+package approval
+
+import (
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Summary describes a request for approval to administrators and to the webhook. It never contains the call's arguments.
+type Summary struct {
+	ID        string         `json:"id"`
+	Status    Status         `json:"status" enum:"pending,approved,denied,used,expired,void"`
+	URL       string         `json:"url,omitempty" doc:"The page on which the request is decided."`
+	Agent     string         `json:"agent"`
+	User      string         `json:"user,omitempty" doc:"The user for whom the agent acts."`
+	Upstream  string         `json:"upstream"`
+	Tool      string         `json:"tool"`
+	Policies  []string       `json:"policies,omitempty" nullable:"false" doc:"The policies and checks that asked for approval."`
+	Approvers []string       `json:"approvers" nullable:"false" doc:"The roles of which a member must approve, or user for the call's user."`
+	Decisions []UserDecision `json:"decisions,omitempty" nullable:"false"`
+	Created   time.Time      `json:"created"`
+	Expires   time.Time      `json:"expires" doc:"When a pending request can no longer be decided, or an approved one no longer be used."`
+	Announced bool           `json:"announced,omitempty" doc:"Whether the webhook has accepted the request."`
+}
+
+// UserDecision is one user's approval or denial.
+type UserDecision struct {
+	User     string    `json:"user"`
+	Approved bool      `json:"approved"`
+	Reason   string    `json:"reason,omitempty"`
+	Time     time.Time `json:"time"`
+}
+
+// Summarize describes an approval as it is at the time now.
+func Summarize(view raftfsm.View, a *raftfsm.Approval, now time.Time) Summary {
+	s := Summary{
+		ID: a.ID, Status: StatusOf(view, a, now), URL: URL(view, a.ID), Agent: a.Agent, User: a.User, Upstream: a.Upstream, Tool: a.Tool,
+		Approvers: a.Approvers, Announced: a.Announced,
+		Created: time.UnixMilli(a.CreateTime).UTC(), Expires: time.UnixMilli(a.ExpireTime).UTC(),
+	}
+	for _, asker := range a.Policies {
+		name, _, _ := strings.Cut(asker, ": ") // a check's reason follows, which may quote the arguments
+		s.Policies = append(s.Policies, name)
+	}
+	for _, d := range a.Decisions {
+		s.Decisions = append(s.Decisions,
+			UserDecision{User: d.User, Approved: len(d.For) > 0, Reason: d.Reason, Time: time.UnixMilli(d.Time).UTC()})
+	}
+	return s
+}
+
+// DescribeAwaited says in words whose approval is still missing, as in "a member of finance-leads".
+func DescribeAwaited(a *raftfsm.Approval) (text string) {
+	for i, approver := range Awaited(a) {
+		if i > 0 {
+			text += " and "
+		}
+		if approver == policy.ApproverUser {
+			text += a.User
+		} else {
+			text += "a member of " + approver
+		}
+	}
+	return text
+}

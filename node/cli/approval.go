@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+func approvalCommand(a *app) *cobra.Command {
+	var which client.ApprovalQuery
+	list := adminCommand(&cobra.Command{
+		Use:   "list",
+		Short: "List requests for approval, without their arguments",
+		Long: `List the open and recent requests for approval, newest first.
+
+No token can approve a call or read its arguments. Approvers do both in a browser, at the link of the request.`,
+		Args: noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		approvals, err := client.Approvals(ctx, node, which)
+		if err != nil {
+			return err
+		}
+		return a.print(c, map[string]any{"items": approvals}, func(t *table) { approvalTable(t, approvals) })
+	})
+	list.Flags().StringVar(&which.Status, "status", "", "only requests that are pending, approved, denied, used, expired or void")
+	list.Flags().StringVar(&which.Agent, "agent", "", "only requests of this agent")
+	return a.group("approval", "List the calls that need a user's approval", list)
+}
+
+func approvalTable(t *table, list []*api.CallApproval) {
+	t.row("ID", "STATUS", "AGENT", "USER", "TOOL", "APPROVERS", "DECIDED BY", "EXPIRES", "LINK")
+	for _, a := range list {
+		var deciders []string
+		for _, d := range a.Decisions {
+			deciders = append(deciders, d.User)
+		}
+		var expires, link string
+		if a.Status == "pending" || a.Status == "approved" {
+			expires, link = formatTime(a.Expires), a.URL
+		}
+		t.row(a.ID, string(a.Status), a.Agent, a.User, a.Upstream+"/"+a.Tool, strings.Join(a.Approvers, ","), strings.Join(deciders, ","),
+			expires, link)
+	}
+}

@@ -1,0 +1,219 @@
+package userpages
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"html/template"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/approval"
+	"github.com/sallyport-gateway/sallyport/node/identity/admins"
+	"github.com/sallyport-gateway/sallyport/node/textfile"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// PathApprovals lists a user's requests for approval. Each request has its page below it.
+const PathApprovals = "/approvals"
+
+// readingTime is how long a sign-in must still count as recent when a request is shown, so that the user can read it and then decide.
+const readingTime = 5 * time.Minute
+
+// Approvals reveals the arguments of calls that wait for approval, and records decisions on them.
+type Approvals interface {
+	Arguments(*raftfsm.Approval) (crypto.Secret, error)
+	Decide(ctx context.Context, id, user string, approve bool, reason string) error
+}
+
+// approvalPages are the pages on which users approve or deny tool calls. They accept only a browser session, never a token.
+type approvalPages struct {
+	*Handler
+	approvals Approvals
+}
+
+// AddApprovalPages adds the pages on which users approve or deny tool calls. Call it before serving requests.
+func (c *Handler) AddApprovalPages(approvals Approvals) {
+	functions := template.FuncMap{"visible": textfile.Visible}
+	for _, name := range []string{"approval", "approvals"} {
+		c.pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(files, "pages/layout.html", "pages/"+name+".html"))
+	}
+	p := approvalPages{c, approvals}
+	c.routes.HandleFunc("GET "+PathApprovals, p.listRequests)
+	c.routes.HandleFunc("GET "+PathApprovals+"/{id}", p.showRequest)
+	c.routes.HandleFunc("POST "+PathApprovals+"/{id}", p.decide)
+}
+
+// requestRow is a request as both pages show it.
+type requestRow struct {
+	approval.Summary
+	Path, UserName, Awaited string
+	Since, Until            string
+}
+
+func newRequestRow(view raftfsm.View, a *raftfsm.Approval, now time.Time) requestRow {
+	minutes := (time.UnixMilli(a.ExpireTime).Sub(now) + time.Minute - 1) / time.Minute
+	return requestRow{
+		Summary: approval.Summarize(view, a, now), Path: PathApprovals + "/" + a.ID, UserName: nameOfUser(view, a.User),
+		Awaited: approval.DescribeAwaited(a), Since: formatTime(a.CreateTime),
+		Until: fmt.Sprintf("in %d min, %s", minutes, formatTime(a.ExpireTime)),
+	}
+}
+
+// nameOfUser returns the display name of the user with an id, or the id if that user is unknown.
+func nameOfUser(view raftfsm.View, id string) string {
+	if u, ok := view.User(id); ok {
+		return displayName(u)
+	}
+	return id
+}
+
+// listRequests shows the open requests that the signed-in user may decide, and the other recent requests of that user's agents.
+func (p approvalPages) listRequests(w http.ResponseWriter, r *http.Request) {
+	v := p.viewerOf(r)
+	if v == nil {
+		http.Redirect(w, r, PathLogin+"?return="+escape(PathApprovals), http.StatusSeeOther)
+		return
+	}
+	view, now := p.store.Read(), p.now()
+	var page struct{ ToDecide, Own []requestRow }
+	newestFirst := func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) }
+	for _, a := range slices.SortedFunc(raftfsm.Approvals(view), newestFirst) {
+		if approval.MayDecide(view, a, v.user.ID, now) {
+			page.ToDecide = append(page.ToDecide, newRequestRow(view, a, now))
+		} else if a.User == v.user.ID {
+			page.Own = append(page.Own, newRequestRow(view, a, now))
+		}
+	}
+	p.show(w, r, http.StatusOK, "approvals", "Approvals", page)
+}
+
+// findRequest returns the request in the URL if the viewer may see it. Otherwise it writes a page that does not reveal whether it exists.
+func (p approvalPages) findRequest(w http.ResponseWriter, r *http.Request, view raftfsm.View, v *viewer) (*raftfsm.Approval, bool) {
+	a, ok := raftfsm.FindApproval(view, r.PathValue("id"))
+	if ok && (a.User == v.user.ID || approval.IsApprover(view, a, v.user.ID, p.now())) {
+		return a, true
+	}
+	p.show(w, r, http.StatusNotFound, "message", "You cannot see this request", message{
+		Text:  "You are not one of its approvers, or the request has expired and was deleted.",
+		Other: PathLogin + "?as=other&return=" + escape(r.URL.Path),
+	})
+	return nil, false
+}
+
+// signInPath returns the page that signs the browser in, at the viewer's identity provider if there is a viewer, and then returns here.
+func signInPath(r *http.Request, v *viewer) string {
+	path := PathLogin + "?return=" + escape(r.URL.Path)
+	if v != nil {
+		path += "&idp=" + escape(v.user.IdP)
+	}
+	return path
+}
+
+func (p approvalPages) showRequest(w http.ResponseWriter, r *http.Request) {
+	v, view := p.viewerOf(r), p.store.Read()
+	if v == nil {
+		http.Redirect(w, r, signInPath(r, v), http.StatusSeeOther)
+		return
+	}
+	a, ok := p.findRequest(w, r, view, v)
+	if !ok {
+		return
+	}
+	if approval.MayDecide(view, a, v.user.ID, p.now()) && !admins.IsRecentSession(view, v.session, p.now().Add(readingTime)) {
+		http.Redirect(w, r, signInPath(r, v), http.StatusSeeOther)
+		return
+	}
+	p.render(w, r, http.StatusOK, v, a, "")
+}
+
+func (p approvalPages) decide(w http.ResponseWriter, r *http.Request) {
+	v, view := p.viewerOf(r), p.store.Read()
+	if v == nil || !admins.IsRecentSession(view, v.session, p.now()) {
+		p.show(w, r, http.StatusForbidden, "message", "Sign in again to decide", message{
+			Text: "A decision needs a sign-in within the last 10 minutes. Nothing was approved or denied.", Again: signInPath(r, v),
+		})
+		return
+	}
+	if !p.checkForm(w, r, v) || !slices.Contains([]string{"approve", "deny"}, r.PostForm.Get("do")) {
+		p.fail(w, r, &Error{Kind: badForm, Err: errForm}, r.URL.Path)
+		return
+	}
+	a, ok := p.findRequest(w, r, view, v)
+	if !ok {
+		return
+	}
+	err := p.approvals.Decide(r.Context(), a.ID, v.user.ID, r.PostForm.Get("do") == "approve", r.PostForm.Get("reason"))
+	if current, ok := raftfsm.FindApproval(p.store.Read(), a.ID); ok {
+		a = current
+	}
+	switch {
+	case err == nil:
+		http.Redirect(w, r, r.URL.Path, http.StatusSeeOther)
+	case errors.Is(err, approval.ErrLongReason):
+		p.render(w, r, http.StatusUnprocessableEntity, v, a, "The reason is too long. Shorten it and deny again.")
+	case errors.Is(err, approval.ErrNotOpen):
+		p.render(w, r, http.StatusConflict, v, a, "Your decision was not recorded, because the request is no longer open.")
+	case errors.Is(err, approval.ErrNotApprover):
+		p.render(w, r, http.StatusForbidden, v, a, "Your decision was not recorded, because the request does not wait for you.")
+	default:
+		p.fail(w, r, err, r.URL.Path)
+	}
+}
+
+// requestPage is the template data of approval.html.
+type requestPage struct {
+	requestRow
+	ToolDescription string
+	Rules           []askingRule
+	Arguments       []argument
+	// HasHidden is true if an argument has a character that the page spells out.
+	HasHidden bool
+	// FormToken is empty if the viewer may not decide.
+	FormToken       string
+	Problem, Reason string
+}
+
+// askingRule is a policy or check that asked for approval.
+type askingRule struct{ Name, Description string }
+
+// render shows a request with all its arguments. If they cannot be read, it shows an error page, so that nothing is approved unseen.
+func (p approvalPages) render(w http.ResponseWriter, r *http.Request, status int, v *viewer, a *raftfsm.Approval, problem string) {
+	view, now := p.store.Read(), p.now()
+	page := requestPage{requestRow: newRequestRow(view, a, now), Problem: problem, Reason: r.PostForm.Get("reason")}
+	arguments, err := p.approvals.Arguments(a)
+	if err == nil {
+		page.Arguments, err = listArguments(arguments.Expose())
+	}
+	if err != nil {
+		p.fail(w, r, fmt.Errorf("show the arguments of approval %s: %w", a.ID, err), r.URL.Path)
+		return
+	}
+	page.HasHidden = slices.ContainsFunc(page.Arguments, argument.hasHidden)
+	if tool, ok := view.Tool(a.Upstream, a.Tool); ok {
+		page.ToolDescription = tool.Description
+	}
+	for _, name := range a.Policies { // unlike the summary, with the reasons of checks
+		rule := askingRule{Name: name}
+		name, _, _ = strings.Cut(name, "#") // the number of a statement within its policy
+		if policy, ok := view.Policy(name); ok {
+			rule.Description = policy.Description
+		}
+		page.Rules = append(page.Rules, rule)
+	}
+	for i, d := range page.Decisions {
+		page.Decisions[i].User = nameOfUser(view, d.User)
+	}
+	title := map[approval.Status]string{
+		approval.Pending: "This call waits for approval", approval.Approved: "This call is approved", approval.Denied: "This call is denied",
+		approval.Used: "This call was approved and made", approval.Expired: "This request has expired", approval.Void: "This request is void",
+	}[page.Status]
+	if approval.MayDecide(view, a, v.user.ID, now) {
+		title, page.FormToken = "Approve this call?", v.FormToken
+	}
+	p.show(w, r, status, "approval", title, page)
+}

@@ -1,0 +1,150 @@
+package userpages
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/approval"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const requestPath = "/approvals/a1"
+
+// newApprovalFixture has one request, a1, of SupportAgent for alice. Both alice and bob are in the role leads.
+func newApprovalFixture(t *testing.T, approver, arguments string) *fixture {
+	t.Helper()
+	f := newFixture(t)
+	f.console.AddApprovalPages(approval.New(approval.Config{
+		Store: f.state, Control: f.state.Control, Audit: func(context.Context, audit.Record) error { return nil },
+	}, nil))
+	binding := crypto.Binding{Kind: raftfsm.SecretKind, ID: raftfsm.ApprovalSecret("a1"), Generation: 1}
+	sealed, err := f.state.Control.Seal(crypto.SecretString(arguments), binding)
+	if err != nil {
+		t.Fatal(err)
+	}
+	u, _ := f.state.Read().Upstream("open")
+	f.state.Must(
+		&raftfsm.PutRole{Role: raftfsm.Role{Name: "leads", Users: []string{"corp#alice", "corp#bob"}}},
+		&raftfsm.PutTools{Upstream: "open", Tools: []raftfsm.Tool{{Name: "refund", Digest: make([]byte, 32), Description: "Pays back."}}},
+		&raftfsm.PutApproval{Time: time.Now().UnixMilli(), Arguments: sealed, Approval: raftfsm.Approval{
+			ID: "a1", Agent: "SupportAgent", User: "corp#alice", Upstream: "open", UpstreamIndex: u.ModifyIndex, Tool: "refund",
+			Policies: []string{"big-refunds"}, Approvers: []string{approver}, State: raftfsm.ApprovalPending,
+			ExpireTime: time.Now().Add(time.Hour).UnixMilli(),
+		}},
+	)
+	return f
+}
+
+func (f *fixture) wantApproval(want raftfsm.ApprovalState) {
+	f.t.Helper()
+	if a, _ := raftfsm.FindApproval(f.state.Read(), "a1"); a.State != want {
+		f.t.Fatalf("the request is %s, want %s", a.State, want)
+	}
+}
+
+func TestApproverSeesEverythingAndApproves(t *testing.T) {
+	f := newApprovalFixture(t, "leads", `{"amount":12345678901234567890,"memo":"<b>a\u202e1","to":{"n\u200bame":["x"]}}`)
+	f.signIn(f.browser, "bob")
+	f.browser.get(f.gateway.URL+PathApprovals).wants(t, http.StatusOK, "Waiting for you open/refund SupportAgent for")
+	page := f.browser.get(f.gateway.URL + requestPath)
+	page.wants(t, http.StatusOK, "Approve this call?", "SupportAgent asks to call refund at open", "corp#alice", "Pays back.", "big-refunds",
+		"Expires in", "contain invisible characters", `amount 12345678901234567890 memo "<b>a[U+202E]1" to { "n[U+200B]ame": [ "x" ] }`)
+	if policy := page.Header.Get("Content-Security-Policy"); !strings.Contains(policy, "frame-ancestors 'none'") {
+		t.Errorf("the content security policy is %q, want one that forbids frames", policy)
+	}
+	f.browser.submit(page, requestPath, url.Values{"do": {"approve"}}).wants(t, http.StatusOK, "This call is approved", "Approved by")
+	f.browser.submit(page, requestPath, url.Values{"do": {"deny"}}).wants(t, http.StatusConflict, "no longer open")
+	f.wantApproval(raftfsm.ApprovalApproved)
+	f.browser.get(f.gateway.URL+PathApprovals).wants(t, http.StatusOK, "No call waits")
+}
+
+func TestUserDeniesAConfirmationWithAReason(t *testing.T) {
+	f := newApprovalFixture(t, "user", `{}`)
+	f.signIn(f.browser, "alice")
+	page := f.browser.get(f.gateway.URL + requestPath)
+	long := url.Values{"do": {"deny"}, "reason": {strings.Repeat("ü", approval.MaxReason)}}
+	f.browser.submit(page, requestPath, long).wants(t, http.StatusUnprocessableEntity, "too long")
+	f.browser.submit(page, requestPath, url.Values{"do": {"deny"}, "reason": {"wrong order"}}).wants(t, http.StatusOK, ": wrong order")
+	f.wantApproval(raftfsm.ApprovalDenied)
+}
+
+func TestOnlyApproversDecideAndOnlyTheyAndTheUserSeeArguments(t *testing.T) {
+	for name, test := range map[string]struct {
+		approver, viewer string
+		sees             bool
+		status           int
+	}{
+		"the user, although in the role": {"leads", "alice", true, http.StatusForbidden},
+		"a user outside the role":        {"leads", "carol", false, http.StatusNotFound},
+		"another user's confirmation":    {"user", "bob", false, http.StatusNotFound},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newApprovalFixture(t, test.approver, `{"memo":"canary"}`)
+			f.signIn(f.browser, test.viewer)
+			list, page := f.browser.get(f.gateway.URL+PathApprovals), f.browser.get(f.gateway.URL+requestPath)
+			list.wants(t, http.StatusOK, "No call waits")
+			posted := f.browser.post(f.gateway.URL+requestPath, page.form(t, PathLogout, url.Values{"do": {"approve"}}))
+			posted.wants(t, test.status)
+			got := []bool{strings.Contains(list.body, requestPath), strings.Contains(page.body, "canary"), strings.Contains(posted.body, "canary")}
+			if slices.Contains(got, !test.sees) || strings.Contains(page.body, `value="approve"`) {
+				t.Errorf("the list, the page and the response show the request: %v, want %v and no button", got, test.sees)
+			}
+			f.wantApproval(raftfsm.ApprovalPending)
+		})
+	}
+}
+
+func TestDecisionNeedsTheFormAndARecentSignIn(t *testing.T) {
+	f := newApprovalFixture(t, "leads", `{}`)
+	var later atomic.Int64
+	f.console.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
+	f.signIn(f.browser, "bob")
+	address := f.gateway.URL + requestPath
+	form := f.browser.get(address).form(t, requestPath, url.Values{"do": {"approve"}})
+
+	f.newBrowser().post(address, form).wants(t, http.StatusForbidden, "Sign in again")
+	f.browser.post(address, url.Values{"do": {"approve"}}).wants(t, http.StatusForbidden, "no longer valid")
+	f.browser.post(address, url.Values{"form": form["form"]}).wants(t, http.StatusForbidden, "no longer valid")
+	f.browser.site = "cross-site"
+	f.browser.post(address, form).wants(t, http.StatusForbidden, "no longer valid")
+	f.browser.site = "same-origin"
+
+	later.Store(int64(11 * time.Minute))
+	f.browser.post(address, form).wants(t, http.StatusForbidden, "Sign in again")
+	f.wantApproval(raftfsm.ApprovalPending)
+
+	later.Store(int64(6 * time.Minute))
+	f.browser.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	if got, want := f.browser.get(address).Header.Get("Location"), "/login?return=%2Fapprovals%2Fa1&idp=corp"; got != want {
+		t.Errorf("with little time left to read, the page redirects to %q, want %q", got, want)
+	}
+}
+
+func FuzzListArguments(f *testing.F) {
+	f.Add(`{"a":"x\ny","b":[1,{"c":null}]}`)
+	f.Add(`{"a":` + strings.Repeat("[", 5000) + strings.Repeat("]", 5000) + `}`)
+	f.Fuzz(func(t *testing.T, object string) {
+		list, err := listArguments([]byte(object))
+		if err != nil {
+			return
+		}
+		var members map[string]json.RawMessage
+		if err := json.Unmarshal([]byte(object), &members); err != nil || len(members) != len(list) {
+			t.Fatalf("listed %d arguments, want %d (err %v)", len(list), len(members), err)
+		}
+		for _, a := range list {
+			if limit := len(object) + 4*maxIndentCost; len(a.Value) > limit {
+				t.Errorf("argument %q has %d bytes, want at most %d", a.Name, len(a.Value), limit)
+			}
+		}
+	})
+}
