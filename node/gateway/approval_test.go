@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -145,15 +146,57 @@ func TestADenialCarriesItsReasonAndIsNotAskedAgainAtOnce(t *testing.T) {
 	})
 }
 
-func TestCallToolNeedsApprovalToo(t *testing.T) {
-	withRig(t, func(t *testing.T, r *rig) {
-		s, c, d := r.upstream("u", &server{modern: true}), r.agent("A", ""), withApprovals(r)
-		c.prepare = func(request *http.Request) { request.URL.RawQuery = "tools=search" }
-		call := c.ask("tools/call", `"name":"call_tool","arguments":{"name":"u__t",`+largeRefund+`}`)
-		call.wants("!result")
+func TestApprovalsHoldAtEveryEndpoint(t *testing.T) {
+	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
+		d := withApprovals(r)
+		r.policy("large", `@approval("leads") forbid (principal, action, resource == Tool::"u/t");`)
+		waiting := call("acme")
+		waiting.wants("!result")
 		wantCalls(t, s, 0)
 		d.decide(true, "")
-		call.wants("acme", "!isError")
+		waiting.wants("acme", "!isError")
+		call("acme").wants("!result")
+		wantCalls(t, s, 1)
+	})
+}
+
+// lostResponses lets the leader commit each write, and then loses its response if lose says so.
+type lostResponses struct {
+	*approval.Service
+	lose func(context.Context) error
+}
+
+func (l lostResponses) Request(ctx context.Context, r approval.Request) (string, error) {
+	id, err := l.Service.Request(ctx, r)
+	return id, cmp.Or(err, l.lose(ctx))
+}
+
+func (l lostResponses) Use(ctx context.Context, u approval.Use) error {
+	return cmp.Or(l.Service.Use(ctx, u), l.lose(ctx))
+}
+
+func TestTheAuditLogNamesTheApprovalIfTheAgentHangsUp(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c, d := r.upstream("u", &server{modern: true}), r.agent("A", "u"), withApprovals(r)
+		var hangUp context.CancelFunc
+		c.prepare = func(request *http.Request) {
+			var ctx context.Context
+			ctx, hangUp = context.WithCancel(request.Context())
+			*request = *request.WithContext(ctx)
+		}
+		r.approvals.Approvals = lostResponses{d.service, func(ctx context.Context) error { hangUp(); return ctx.Err() }}
+		c.call("t", largeRefund)
+		id := d.decide(true, "")
+		c.call("t", largeRefund)
+		wantCalls(t, s, 0)
+
+		var got []string
+		for _, record := range r.recorded(audit.KindUse, "tools/call") {
+			got = append(got, record.Decision+" "+record.Approval)
+		}
+		if want := []string{"asked " + id, "denied " + id}; !slices.Equal(got, want) {
+			t.Errorf("the audit records are %q, want %q", got, want)
+		}
 	})
 }
 
@@ -298,8 +341,9 @@ func TestAnAgentCannotFloodApprovers(t *testing.T) {
 		}
 		c.call("t", largeRefund).wants("5 are already pending")
 		c.call("t", `"arguments":{"amount":900,"note":"`+strings.Repeat("x", approval.MaxArguments)+`"}`).wants("too long to show")
+		c.call(strings.Repeat("t", 2000), largeRefund).wants("name is too long to show")
 		if writes, asked := r.state.Applied()-before, len(r.recorded(audit.KindUse, "tools/call")); writes != 5 || len(d.pending()) != 5 {
-			t.Errorf("102 calls made %d writes, %d requests and %d records, want 5 writes and requests", writes, len(d.pending()), asked)
+			t.Errorf("103 calls made %d writes, %d requests and %d records, want 5 writes and requests", writes, len(d.pending()), asked)
 		}
 	})
 }

@@ -28,9 +28,8 @@ func (f *Filter) Parse(body []byte) (m Message, err error) {
 }
 
 // Message applies redactions, checks and prefixes to a message from an upstream, and is the first step for every such message. It returns
-// the
-// message that the caller may see, or the zero Message if it must be dropped. Set aboutAnyTool if the message may belong to another call in
-// the same session, so that the redactions of all tools apply.
+// the message that the caller may see, or the zero Message if it must be dropped. Set aboutAnyTool if the message may belong to another
+// call in the same session, so that the redactions of all tools apply.
 func (f *Filter) Message(m Message, aboutAnyTool bool) (_ Message, err error) {
 	if m.Parsed.Kind == mcp.Notification {
 		f.Lists.Invalidate(f.req.Upstream.Name, m.Parsed.Method)

@@ -121,19 +121,23 @@ func (s approvalStep) findApproved(ctx context.Context) (*raftfsm.Approval, erro
 	case ok:
 		return nil, s.await(ctx, a.ID)
 	}
+	if len(s.call.Tool) > maxRecordedText { // a rule with a pattern lets the agent choose the name, which the webhook repeats
+		return nil, s.Deny("the tool's name is too long to show to an approver", "use a name that tools/list shows")
+	}
 	if problem := s.whyNobodyCanApprove(view); problem != "" {
 		return nil, s.Deny("the call needs "+policy.DescribeApprovers(s.approvers)+", but "+problem, "ask an operator of this gateway")
 	}
 	if err := approval.CheckLimits(view, req.Caller.Agent.Name, req.Caller.UserID(), now); err != nil {
 		return nil, s.leaderFailure("", err)
 	}
-	id, err := cfg.Approvals.Request(ctx, approval.Request{Token: s.token(), Call: s.call, Policies: s.askedBy(), Approvers: s.approvers})
+	filing := context.WithoutCancel(ctx) // an agent that hangs up must not leave a request without its audit record
+	id, err := cfg.Approvals.Request(filing, approval.Request{Token: s.token(), Call: s.call, Policies: s.askedBy(), Approvers: s.approvers})
 	if err != nil {
 		return nil, s.leaderFailure("", err)
 	}
 	asked := s.newRecord(audit.Asked)
 	asked.Approval, asked.Reason = id, "the call needs "+policy.DescribeApprovers(s.approvers)
-	if err := cfg.Auditor.recordUse(ctx, asked); err != nil {
+	if err := cfg.Auditor.recordUse(filing, asked); err != nil {
 		return nil, err
 	}
 	s.out.Outcome.RecordID = asked.ID
@@ -174,7 +178,7 @@ func (s approvalStep) leaderFailure(id string, err error) error {
 	if errors.Is(err, cluster.ErrOldNode) {
 		reason = "the call needs approval, which works only once every node has been upgraded"
 	}
-	s.recordDenial(reason)
+	s.recordRefusal(id, reason) // the approval may have been spent
 	e := pipeline.Failure(pipeline.Stale, mcp.CodeStale, reason, "the call was not made: try again")
 	e.Err = err
 	return e
@@ -182,10 +186,14 @@ func (s approvalStep) leaderFailure(id string, err error) error {
 
 // refuse audits that an approval does not let the call through, and returns the error for the model.
 func (s approvalStep) refuse(id, reason, advice string) error {
+	s.recordRefusal(id, reason)
+	return forModel(pipeline.Denied, mcp.CodeDenied, "The call was not made: "+reason+". "+advice)
+}
+
+func (s approvalStep) recordRefusal(id, reason string) {
 	record := s.newRecord(audit.Denied)
 	record.Approval = id
 	s.appendDenial(record, reason)
-	return forModel(pipeline.Denied, mcp.CodeDenied, "The call was not made: "+reason+". "+advice)
 }
 
 // forModel returns an error that is sent as a failed tool result, because many clients do not show JSON-RPC errors to the model.

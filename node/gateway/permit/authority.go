@@ -1,7 +1,7 @@
 // Package permit decides whether a request may go to its upstream. It is the gateway's only source of credentials:
 //
 //	Authority.Admit   limits, policies and the redaction of arguments
-//	Admission.Permit  the credential, external checks, external checks, approvals and the audit record
+//	Admission.Permit  the credential, external checks, approvals and the audit record
 //	Attempt.Authorize a last check for revocation and stale state, right before the first byte is sent
 //
 // Each step returns the only value that offers the next, so a request cannot be sent without passing all three.
