@@ -152,6 +152,9 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 		fault, repair = c.Nodes[leader].pause, c.Nodes[leader].resume
 	}
 	r.must(fault())
+	for len(r.arrived) > 0 {
+		<-r.arrived
+	}
 	r.leader(ctx, leader)
 	r.must(repair())
 	retries.Wait()
