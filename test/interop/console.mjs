@@ -226,6 +226,7 @@ step('revokes the agent, which the live audit shows', async () => {
   await submit({ Reason: '<b>done</b>' }, 'Confirm');
   await revoked('agent Newcomer');
   await sees('confirmed', row('node-1'));
+  await checkLayout();
   await page.close();
   page = tail;
   await sees('user corp#grace', row('<b>done</b>'));
@@ -250,7 +251,7 @@ step('credentials, users and the access review', async () => {
   await revoked('user corp#ada');
   await menu(/^Access$/);
   await inspect();
-  assert.match(String(await download('who can use what')), /agent,FinanceAgent,,accounting crm,/);
+  assert.match(String(await download('who can use what')), /agent,FinanceAgent,,accounting crm\b/);
   assert.equal(String(await download('unused')).trim(), 'type,id,of,known since (UTC)'); // nothing in the demo is 90 days old
   await page.goto('/servers?name=calendar');
   await sees(`${GATEWAY}/mcp/calendar`);
@@ -318,8 +319,8 @@ step('every page that a link leads to fits a phone', async () => {
   for (const address of pages.values()) { // also visits the entries that are added meanwhile
     assert.ok((await page.goto(address)).ok(), address);
     await checkLayout();
-    for (const href of await page.locator('a[href^="/console/"]').evaluateAll((links) => links.map((a) => a.href))) {
-      const { pathname } = new URL(href);
+    for (const href of await page.locator('a[href^="/console/"]').evaluateAll((links) => links.map((a) => a.getAttribute('href')))) {
+      const { pathname } = new URL(href, GATEWAY);
       if (!pages.has(pathname) && !/\/(export|unused)$/.test(pathname)) pages.set(pathname, href);
     }
   }

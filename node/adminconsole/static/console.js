@@ -11,6 +11,7 @@ function enhance(page) {
     const heading = cell.closest('table').tHead.rows[0].cells[cell.cellIndex]?.textContent.trim();
     if (!cell.textContent.trim() && !cell.querySelector('svg, input, meter')) cell.dataset.label = '';
     else if (heading && heading !== 'Actions') cell.dataset.label = heading;
+    if (/^\s*([\d.,]+|–)( m?s)?\s*$/.test(cell.textContent)) cell.classList.add('figure');
   }
 }
 
