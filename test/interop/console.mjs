@@ -68,12 +68,14 @@ function layoutFaults() {
     .map((e) => `scrolls sideways: ${e.cloneNode().outerHTML} ${e.textContent.trim().slice(0, 40)}`);
   const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT);
   while (texts.nextNode()) {
+    const element = texts.currentNode.parentElement;
+    if (element.closest('pre') || !element.checkVisibility()) continue;
     for (const word of texts.currentNode.data.matchAll(/\b[a-z]{2,20}\b/gi)) {
       const range = new Range();
       range.setStart(texts.currentNode, word.index);
       range.setEnd(texts.currentNode, word.index + word[0].length);
       const lines = new Set([...range.getClientRects()].filter((box) => box.width > 0).map((box) => box.top));
-      if (lines.size > 1 && !texts.currentNode.parentElement.closest('pre')) faults.push(`broken word: ${word[0]}`);
+      if (lines.size > 1) faults.push(`broken word: ${word[0]}`);
     }
   }
   return faults;
