@@ -1,9 +1,6 @@
 package adminconsole
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 type menuGroup struct {
 	Heading string
@@ -14,7 +11,7 @@ type menuItem struct{ Label, Path string }
 
 // Menu returns all menu entries, including those that the user's role may not open.
 func (q *request) Menu() []menuGroup {
-	groups := []menuGroup{
+	return []menuGroup{
 		{"", []menuItem{{"Overview", ""}, {"Approvals", "approvals"}}},
 		{"Activity", []menuItem{{"Usage", "usage"}, {"Audit", "audit"}, {"History", "history"}}},
 		{"Who may use what", []menuItem{
@@ -34,10 +31,6 @@ func (q *request) Menu() []menuGroup {
 		}},
 		{"Cluster", []menuItem{{"Nodes", "nodes"}, {"Keys and backup", "keys"}, {"Settings", "settings"}}},
 	}
-	for i, g := range groups {
-		groups[i].Items = slices.DeleteFunc(g.Items, func(item menuItem) bool { return q.console.routes["GET "+item.Path].handle == nil })
-	}
-	return groups
 }
 
 // IsInSection reports whether the current page belongs to the menu entry with this path.

@@ -85,6 +85,7 @@ let inspected = 0;
 
 // checkLayout checks that the page fits a phone. With SCREENSHOTS it saves the page in both themes and at phone width.
 async function checkLayout() {
+  const viewport = page.viewportSize();
   const file = `${SCREENSHOTS}/${String(++inspected).padStart(2, '0')}${new URL(page.url()).pathname.replaceAll('/', '-')}`;
   for (const colorScheme of SCREENSHOTS ? ['light', 'dark'] : []) {
     await page.emulateMedia({ colorScheme });
@@ -93,7 +94,7 @@ async function checkLayout() {
   await page.setViewportSize(phone);
   findings.push(...(await page.evaluate(layoutFaults)).map((fault) => `${page.url()}: ${fault}`));
   if (SCREENSHOTS) await page.screenshot({ path: `${file}.phone.png`, fullPage: true });
-  await page.setViewportSize(desktop);
+  await page.setViewportSize(viewport);
 }
 
 // inspect checks the page's layout, and its accessibility with axe.
@@ -316,7 +317,7 @@ step('every page that a link leads to fits a phone', async () => {
   await page.setViewportSize(phone);
   await page.getByRole('button', { name: 'Menu' }).click();
   await menu('Overview');
-  await page.setViewportSize(desktop);
+  if (SCREENSHOTS) await page.setViewportSize(desktop);
   const pages = new Map([['/console/find', '/console/find?q=a']]);
   for (const address of pages.values()) { // also visits the entries that are added meanwhile
     assert.ok((await page.goto(address)).ok(), address);
@@ -326,6 +327,7 @@ step('every page that a link leads to fits a phone', async () => {
       if (!pages.has(pathname) && !/\/(export|unused)$/.test(pathname)) pages.set(pathname, href);
     }
   }
+  await page.setViewportSize(desktop);
   assert.ok(pages.size > 30, `visited only ${[...pages.keys()]}`);
   await page.goto('/console/agents');
   await sees('revoked', row('Newcomer'));
