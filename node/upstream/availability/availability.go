@@ -119,6 +119,8 @@ func (r *record) state(now time.Time) (health.State, string) {
 		return health.OK, ""
 	case now.Sub(r.lastFailure) < successLifetime:
 		return health.Unknown, "no call has succeeded since this failure: " + r.reason
+	case r.lastSuccess.IsZero() && r.lastFailure.IsZero():
+		return health.Unknown, "no call since the node started or the upstream changed"
 	}
 	return health.Unknown, "no call in the last hour"
 }

@@ -77,3 +77,16 @@ func TestConditionFollowsCallsAndProbes(t *testing.T) {
 		})
 	}
 }
+
+// A restarted node must not claim that there was no call in the last hour: the usage totals may show some.
+func TestUnknownConditionSaysHowFarBackItKnows(t *testing.T) {
+	var tracker Tracker
+	u, now := &raftfsm.Upstream{Name: "crm"}, time.Unix(1_800_000_000, 0)
+	if got, want := tracker.Condition(u, now).Message, "no call since the node started or the upstream changed"; got != want {
+		t.Errorf("before any call, the message is %q, want %q", got, want)
+	}
+	tracker.Succeeded(u, false, now)
+	if got, want := tracker.Condition(u, now.Add(time.Hour)).Message, "no call in the last hour"; got != want {
+		t.Errorf("an hour after a call, the message is %q, want %q", got, want)
+	}
+}
