@@ -118,6 +118,10 @@ func (s *environment) printExamples(ctx context.Context, screen *screen, program
 	if err := s.write(tokenFile, finance.token.ExposeString()+"\n"); err != nil {
 		return err
 	}
+	// The tour has restarted the first node, which therefore no longer knows that these upstreams work. The console shows a failure here.
+	for _, name := range []string{"crm", "notes"} {
+		_, _ = s.admin.FetchTools(ctx, name)
+	}
 	return hints(screen, location{program: program, dir: s.dir, gateway: s.first().URL()})
 }
 

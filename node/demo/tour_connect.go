@@ -90,7 +90,9 @@ func (t *tour) useConnection(ctx context.Context, list request, agreed time.Time
 	next := t.calendar.LastCaller()
 	t.screen.check(got.owner() == ada && differ(next.TokenFingerprint, caller.TokenFingerprint),
 		fmt.Sprintf("the same call then used the new token, #%s", next.TokenFingerprint))
-	return nil
+	// The gateway learns calendar's tools only from a user's list. The console needs them to show what Assistant may use.
+	_, err = t.assistant.send(ctx, request{upstream: "calendar", method: "tools/list"})
+	return err
 }
 
 // connectURL returns the URL at which the user must connect an account, or "" if the response does not ask for that.
