@@ -26,10 +26,14 @@ func readAccess(ctx context.Context, c *cobra.Command, node *client.Client, q cl
 }
 
 func accessTable(t *table, report *permissions.AccessReport) {
+	header := []string{"WHO", "MAY USE", "ACCESS", "POLICIES", "TERMS"}
+	if slices.ContainsFunc(report.Items, hasDescriptions) { // the report about an upstream has none
+		header = append(header, "DESCRIPTION")
+	}
 	if len(report.Items) == 0 {
 		t.line("no policy permits anything")
 	} else {
-		t.row("WHO", "MAY USE", "ACCESS", "POLICIES", "TERMS", "DESCRIPTION")
+		t.row(header...)
 	}
 	var notes []string
 	for _, a := range report.Items {
@@ -52,7 +56,8 @@ func accessTable(t *table, report *permissions.AccessReport) {
 				terms = append(terms, item.Note)
 			}
 			deciding := strings.Join(slices.Compact(policies), ", ")
-			t.row(a.String(), name, item.Verdict, deciding, strings.Join(terms, "; "), firstLine(item.Description))
+			cells := []string{a.String(), name, item.Verdict, deciding, strings.Join(terms, "; "), firstLine(item.Description)}
+			t.row(cells[:len(header)]...)
 		}
 		notes = append(notes, a.Notes...)
 	}
@@ -62,4 +67,8 @@ func accessTable(t *table, report *permissions.AccessReport) {
 	for _, text := range slices.Compact(append(notes, report.Notes...)) {
 		t.line("note: " + text)
 	}
+}
+
+func hasDescriptions(a *permissions.UpstreamAccess) bool {
+	return slices.ContainsFunc(a.Tools, func(tool permissions.ItemAccess) bool { return tool.Description != "" })
 }
