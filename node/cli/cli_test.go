@@ -45,7 +45,7 @@ func TestUsageErrorsExitWithStatus2(t *testing.T) {
 		"version --bogus":                        "unknown flag: --bogus",
 		"get":                                    "give a kind",
 		"get agents a b":                         `unexpected argument "b"`,
-		"get rolls":                              `there is no kind "rolls": give one of admintokens, agents, clusters, `,
+		"get rolls":                              `there is no kind "rolls": give one of admintokens, agents, checks, clusters, `,
 		"get users a b":                          `unexpected argument "b"`,
 		"describe user":                          "an argument is missing",
 		"describe credential":                    "an argument is missing",

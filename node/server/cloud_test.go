@@ -100,7 +100,8 @@ func TestRequestsToAWSAreSigned(t *testing.T) {
 			"GetSessionToken": id == storedKey, "AssumeRole": id == storedKey && hasRole,
 			"AssumeRoleWithWebIdentity": hasRole && f.isTrusted(form.Get("WebIdentityToken"), "sts.amazonaws.com"),
 		}[action] {
-			http.Error(w, "<ErrorResponse><Error><Code>AccessDenied</Code><Message>Not authorized</Message></Error></ErrorResponse>", 403)
+			http.Error(w, "<ErrorResponse><Error><Code>AccessDenied</Code><Message>Not authorized</Message></Error></ErrorResponse>",
+				http.StatusForbidden)
 			return
 		}
 		lifetime := time.Hour
