@@ -177,7 +177,8 @@ func usesNinthLevel(c Command) bool {
 	case *AdmitNode:
 		return c.Node.JoinToken != "" || c.Node.Pod != ""
 	case *PutSettings:
-		return len(c.Settings.PodRegions) > 0 || c.Settings.MCPURL != "" || c.Settings.StaleMillis != 0 || c.Settings.WebhookGeneration != 0
+		return len(c.Settings.PodRegions) > 0 || c.Settings.MCPURL != "" || c.Settings.StaleMillis != 0 ||
+			c.Settings.WebhookGeneration != 0 || len(c.Webhook) > 0
 	case *PutIdentityProvider:
 		return c.Provider.Reuse != "" || c.Provider.MissingGroupsAreEmpty || c.Provider.ClientAuth == PrivateKeyJWT ||
 			c.Provider.ClientKey != nil
@@ -187,7 +188,8 @@ func usesNinthLevel(c Command) bool {
 		return c.Key.ForAssertions
 	case *PutUpstream:
 		return c.Upstream.Registration != "" || c.Upstream.LastError != nil || c.usesNinthLevelAuth() ||
-			c.Upstream.Assertion.Enabled || c.Upstream.Grant.IsCloud()
+			c.Upstream.Assertion != Assertion{} || c.Upstream.Cloud != Cloud{} ||
+			c.Upstream.Grant == GrantAssertion || c.Upstream.Grant.IsCloud()
 	case *PutPolicy:
 		return slices.ContainsFunc(c.Policy.Rules, PolicyRule.usesNinthLevel)
 	case *ApproveTools:
