@@ -48,14 +48,14 @@ demo: build ## Run the demo on loopback (ARGS=--exit ends after the tour)
 	bin/sallyport demo $(ARGS)
 
 docs: ## Regenerate the reference pages in docs/ from the code
-	UPDATE_DOCS=1 go test -vet=off -run TestManualReference -count 1 ./node/cli
+	UPDATE_DOCS=1 go test -vet=off -run TestManualReference -count 1 ./cmd/sallyport/cli
 
 # Tests start hundreds of nodes whose fsync calls slow each other down, so test and test-short keep their files in /dev/shm if it has
 # enough space. The other test targets use the disk.
 IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "TMPDIR=/dev/shm" }')
 
 # The slowest packages start first, so that the others run while these wait on timers.
-SLOWEST := ./node/server ./node/demo
+SLOWEST := ./node/server ./cmd/sallyport/demo
 
 AT_ONCE ?= 4
 
@@ -64,7 +64,8 @@ test: ## Run all tests, AT_ONCE (4) packages at a time
 
 # Linking dominates test-short, so it raises GOGC and skips the packages that are tested mostly with running nodes or outside services.
 # transport and node/upstream start first, because they wait on real timers.
-NOT_SHORT := node/(server|cli|demo|adminconsole|acme|kms|nodekey|vault)|cluster/(gossip|backup)|bench|internal
+NOT_SHORT := cmd/sallyport/(cli|demo)|node/(server|acme|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
+NOT_SHORT := $(NOT_SHORT)|internal/(manual|testnode|[a-z]+test)
 SHORT      = $(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')
 
 test-short: export RAPID_CHECKS ?= 50

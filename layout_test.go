@@ -27,11 +27,13 @@ var base = []string{"internal/format", "internal/pemfile", "internal/durable", "
 // mechanisms depend on nothing else in the module, and every package may import them.
 var mechanisms = []string{"internal/health", "internal/lru", "internal/oauthmeta", "internal/retry"}
 
-// leaves may be imported by every package under node.
-var leaves = []string{"node/mcp", "node/config", "node/textfile", "node/yamltext", "node/timetext", "node/masking"}
+// leaves may be imported by every package under node and cmd.
+var leaves = []string{"node/config", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking"}
 
 // parts must not import each other. Higher packages, such as node/gateway, node/api and node/server, combine them.
-var parts = []string{"node/identity", "node/policy", "node/audit", "node/upstream", "node/authserver", "node/userpages", "node/telemetry"}
+var parts = []string{
+	"node/identity", "node/policy", "node/audit", "node/upstream", "node/authserver", "node/web/userpages", "node/telemetry",
+}
 
 // allowed maps each folder to the other folders that its packages may import. The longest matching folder applies. A package without
 // a rule is a violation, so that adding a folder requires a deliberate entry here.
@@ -39,38 +41,38 @@ var allowed = func() map[string][]string {
 	below := slices.Concat(leaves, base, []string{"cluster"})
 	meeting := slices.Concat(parts, below, []string{"node/approval"})
 	front := slices.Concat([]string{"node/server", "node/api"}, leaves,
-		[]string{"node/host", "crypto", "transport", "internal/pemfile", "internal/durable"})
+		[]string{"cmd/sallyport/host", "crypto", "transport", "internal/pemfile", "internal/durable"})
 	rules := map[string][]string{
-		".":                nil,
-		"deploy":           nil,
-		"internal/format":  nil,
-		"internal/pemfile": nil,
-		"internal/durable": nil,
-		"transport":        {"internal/pemfile"},
-		"crypto":           {"internal/format", "internal/durable"},
-		"raftfsm":          {"internal/format"},
-		"cluster":          base,
-		"node/mcp":         nil,
-		"node/masking":     nil,
-		"node/textfile":    nil,
-		"node/yamltext":    nil,
-		"node/timetext":    nil,
-		"node/config":      {"node/textfile", "node/yamltext", "node/timetext"},
-		"node/vault":       {"crypto", "transport", "node/textfile"},
-		"node/kms":         {"crypto", "transport", "node/vault"},
-		"node/nodekey":     {"crypto", "internal/format", "internal/durable", "node/kms"},
-		"node/gateway":     slices.Concat(meeting, []string{"node/access"}),
-		"node/access":      {"raftfsm"},
-		"node/approval":    slices.Concat(below, []string{"node/identity", "node/audit", "node/policy"}),
-		"node/forward":     slices.Concat(below, []string{"node/api", "node/authserver", "node/userpages", "node/identity/scim"}),
-		"node/api":         slices.Concat(meeting, []string{"node/vault", "node/access"}),
-		"node/server":      slices.Concat(meeting, []string{"node/gateway", "node/api", "node/nodekey", "node/vault"}),
-		"node/host":        slices.Concat(leaves, []string{"crypto", "transport"}),
-		"node/demo":        front,
-		"node/cli":         slices.Concat(front, []string{"node/demo", "node/kms", "node/nodekey"}),
-		"cmd/sallyport":    {"node/cli"},
+		".":                  nil,
+		"deploy":             nil,
+		"internal/format":    nil,
+		"internal/pemfile":   nil,
+		"internal/durable":   nil,
+		"transport":          {"internal/pemfile"},
+		"crypto":             {"internal/format", "internal/durable"},
+		"raftfsm":            {"internal/format"},
+		"cluster":            base,
+		"internal/mcp":       nil,
+		"internal/masking":   nil,
+		"internal/textfile":  nil,
+		"internal/yamltext":  nil,
+		"internal/timetext":  nil,
+		"node/config":        {"internal/textfile", "internal/yamltext", "internal/timetext"},
+		"node/keys/vault":    {"crypto", "transport", "internal/textfile"},
+		"node/keys/kms":      {"crypto", "transport", "node/keys/vault"},
+		"node/keys/nodekey":  {"crypto", "internal/format", "internal/durable", "node/keys/kms"},
+		"node/gateway":       slices.Concat(meeting, []string{"node/access"}),
+		"node/access":        {"raftfsm"},
+		"node/approval":      slices.Concat(below, []string{"node/identity", "node/audit", "node/policy"}),
+		"node/forward":       slices.Concat(below, []string{"node/api", "node/authserver", "node/web/userpages", "node/identity/scim"}),
+		"node/api":           slices.Concat(meeting, []string{"node/keys/vault", "node/access"}),
+		"node/server":        slices.Concat(meeting, []string{"node/gateway", "node/api", "node/keys/nodekey", "node/keys/vault"}),
+		"cmd/sallyport/host": slices.Concat(leaves, []string{"crypto", "transport"}),
+		"cmd/sallyport/demo": front,
+		"cmd/sallyport/cli":  slices.Concat(front, []string{"cmd/sallyport/demo", "node/keys/kms", "node/keys/nodekey"}),
+		"cmd/sallyport":      {"cmd/sallyport/cli"},
 		"bench": {
-			"transport", "crypto", "node/mcp", "node/server", "node/api", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
+			"transport", "crypto", "internal/mcp", "node/server", "node/api", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
 			"internal",
 		},
 		// These serve tests and benchmarks: no rule lets the program import them.
@@ -97,19 +99,19 @@ var allowed = func() map[string][]string {
 		rules[client] = slices.Concat(rules[client], []string{"node/clientassertion"})
 	}
 	rules["node/assertion"] = slices.Concat([]string{"node/identity", "node/policy/toolset"}, below)
-	rules["node/signing"] = below
+	rules["node/keys/signing"] = below
 	for _, signer := range []string{"node/assertion", "node/authserver", "node/api"} {
-		rules[signer] = slices.Concat(rules[signer], []string{"node/signing"})
+		rules[signer] = slices.Concat(rules[signer], []string{"node/keys/signing"})
 	}
 	rules["node/gateway"] = append(rules["node/gateway"], "node/assertion")
 	rules["node/server"] = append(rules["node/server"], "node/assertion")
 	rules["node/server"] = append(rules["node/server"], "node/acme", "node/access", "node/forward")
 	// The user pages are the front end of these parts.
-	rules["node/userpages"] = slices.Concat([]string{"node/upstream", "node/authserver", "node/audit", "node/policy/toolset"}, below)
-	rules["node/userpages"] = append(rules["node/userpages"], "node/identity/admins", "node/approval")
+	rules["node/web/userpages"] = slices.Concat([]string{"node/upstream", "node/authserver", "node/audit", "node/policy/toolset"}, below)
+	rules["node/web/userpages"] = append(rules["node/web/userpages"], "node/identity/admins", "node/approval")
 	// The operators' console reaches the state through the admin API only.
-	rules["node/adminconsole"] = slices.Concat([]string{"node/api", "crypto"}, leaves)
-	rules["node/server"] = append(rules["node/server"], "node/adminconsole")
+	rules["node/web/adminconsole"] = slices.Concat([]string{"node/api", "crypto"}, leaves)
+	rules["node/server"] = append(rules["node/server"], "node/web/adminconsole")
 	return rules
 }()
 
@@ -264,7 +266,7 @@ func TestLayoutFindsViolations(t *testing.T) {
 		want         string // a part of the one violation; empty for none
 	}{
 		"outside modules are free":          {"crypto/a.go", imports("crypto/tls", "github.com/tink-crypto/tink-go/v2/aead"), ""},
-		"module with a longer name":         {"crypto/a.go", imports("sallyport-extras/node/mcp"), ""},
+		"module with a longer name":         {"crypto/a.go", imports("sallyport-extras/internal/mcp"), ""},
 		"crypto imports transport":          {"crypto/a.go", imports("sallyport/transport"), "crypto may not import transport"},
 		"crypto imports its own folder":     {"crypto/a.go", imports("sallyport/crypto/kms"), ""},
 		"crypto subfolder is crypto":        {"crypto/kms/a.go", imports("sallyport/raftfsm"), "crypto may not import raftfsm"},
@@ -274,11 +276,11 @@ func TestLayoutFindsViolations(t *testing.T) {
 		"raftfsm imports cluster":           {"raftfsm/a.go", imports("sallyport/cluster"), "raftfsm may not import cluster"},
 		"cluster imports the base layer":    {"cluster/a.go", imports("sallyport/raftfsm", "sallyport/transport", "sallyport/crypto"), ""},
 		"cluster imports a leaf of node":    {"cluster/a.go", imports("sallyport/node/config"), "cluster may not import node/config"},
-		"leaf imports crypto":               {"node/mcp/a.go", imports("sallyport/crypto"), "node/mcp may not import crypto"},
-		"leaf imports leaf":                 {"node/config/a.go", imports("sallyport/node/mcp"), "node/config may not import node/mcp"},
+		"leaf imports crypto":               {"internal/mcp/a.go", imports("sallyport/crypto"), "internal/mcp may not import crypto"},
+		"leaf imports leaf":                 {"node/config/a.go", imports("sallyport/internal/mcp"), "node/config may not import internal/mcp"},
 		"policy imports identity":           {"node/policy/a.go", imports("sallyport/node/identity"), "node/policy may not import node/identity"},
 		"policy test imports identity":      {"node/policy/a_test.go", imports("sallyport/node/identity"), ""},
-		"policy imports leaf and cluster":   {"node/policy/a.go", imports("sallyport/node/mcp", "sallyport/cluster"), ""},
+		"policy imports leaf and cluster":   {"node/policy/a.go", imports("sallyport/internal/mcp", "sallyport/cluster"), ""},
 		"gateway imports policy":            {"node/gateway/a.go", imports("sallyport/node/policy"), ""},
 		"gateway imports server":            {"node/gateway/a.go", imports("sallyport/node/server"), "node/gateway may not import node/server"},
 		"api subfolder imports audit":       {"node/api/v1/a.go", imports("sallyport/node/audit", "sallyport/node/api"), ""},
@@ -286,17 +288,31 @@ func TestLayoutFindsViolations(t *testing.T) {
 		"server imports all under it": {
 			"node/server/a.go", imports("sallyport/node/gateway", "sallyport/node/api/v1", "sallyport/cluster"), "",
 		},
-		"server imports cli":              {"node/server/a.go", imports("sallyport/node/cli"), "node/server may not import node/cli"},
-		"server imports demo":             {"node/server/a.go", imports("sallyport/node/demo"), "node/server may not import node/demo"},
-		"demo imports server and its own": {"node/demo/a.go", imports("sallyport/node/server", "sallyport/node/demo/idp"), ""},
-		"demo imports gateway":            {"node/demo/a.go", imports("sallyport/node/gateway"), "node/demo may not import node/gateway"},
-		"cli imports demo":                {"node/cli/a.go", imports("sallyport/node/demo", "sallyport/node/api/client"), ""},
-		"cli imports raftfsm":             {"node/cli/a.go", imports("sallyport/raftfsm"), "node/cli may not import raftfsm"},
-		"main imports cli":                {"cmd/sallyport/main.go", imports("sallyport/node/cli"), ""},
+		"server imports cli": {
+			"node/server/a.go", imports("sallyport/cmd/sallyport/cli"), "node/server may not import cmd/sallyport/cli",
+		},
+		"server imports demo": {
+			"node/server/a.go", imports("sallyport/cmd/sallyport/demo"), "node/server may not import cmd/sallyport/demo",
+		},
+		"demo imports server and its own": {
+			"cmd/sallyport/demo/a.go", imports("sallyport/node/server", "sallyport/cmd/sallyport/demo/idp"), "",
+		},
+		"demo imports gateway": {
+			"cmd/sallyport/demo/a.go", imports("sallyport/node/gateway"), "cmd/sallyport/demo may not import node/gateway",
+		},
+		"cli imports demo": {
+			"cmd/sallyport/cli/a.go", imports("sallyport/cmd/sallyport/demo", "sallyport/node/api/client"), "",
+		},
+		"cli imports raftfsm": {
+			"cmd/sallyport/cli/a.go", imports("sallyport/raftfsm"), "cmd/sallyport/cli may not import raftfsm",
+		},
+		"main imports cli": {"cmd/sallyport/main.go", imports("sallyport/cmd/sallyport/cli"), ""},
 		"main imports server": {
 			"cmd/sallyport/main.go", imports("sallyport/node/server"), "cmd/sallyport may not import node/server",
 		},
-		"cli imports a test helper":       {"node/cli/a.go", imports("sallyport/internal/testnode"), "may not import internal/testnode"},
+		"cli imports a test helper": {
+			"cmd/sallyport/cli/a.go", imports("sallyport/internal/testnode"), "may not import internal/testnode",
+		},
 		"bench imports gateway":           {"bench/a.go", imports("sallyport/node/gateway"), "bench may not import node/gateway"},
 		"folder without a rule":           {"node/webhooks/a.go", imports(), "no import rule for this folder"},
 		"test in a folder without a rule": {"extras/a_test.go", imports(), "no import rule for this folder"},
@@ -309,7 +325,7 @@ func TestLayoutFindsViolations(t *testing.T) {
 		"package named common":            {"node/api/shared/a.go", doc + "package common\n", "package name common is too vague"},
 		"test package named helpers":      {"node/api/shared/a_test.go", doc + "package helpers_test\n", "package name helpers is too vague"},
 		"a long line":                     {"crypto/a.go", imports("fmt") + "\n//" + strings.Repeat("x", 139), "more than 140 characters"},
-		"ignored by go":                   {"interop/node_modules/x/a.go", imports("sallyport/node/cli"), ""},
+		"ignored by go":                   {"interop/node_modules/x/a.go", imports("sallyport/cmd/sallyport/cli"), ""},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {

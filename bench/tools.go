@@ -16,9 +16,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // benchTools measures the accuracy and latency of find_tools through a node.

@@ -1,10 +1,10 @@
-// Command sallyport runs and administers the Sallyport MCP gateway. Package node/cli implements it.
+// Command sallyport runs and administers the Sallyport MCP gateway. Package cmd/sallyport/cli implements it.
 package main
 
 import (
 	"os"
 
-	"github.com/sallyport-gateway/sallyport/node/cli"
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
 )
 
 // These are set by `make build` through -ldflags. If they are empty, Go's build information is used.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/config"
-	"github.com/sallyport-gateway/sallyport/node/textfile"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 

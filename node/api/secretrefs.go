@@ -11,7 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/vault"
+	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

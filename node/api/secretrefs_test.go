@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/vaulttest"
+	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/vault"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

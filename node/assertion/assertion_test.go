@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/signing"
+	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

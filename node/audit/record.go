@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 )
 
 // Kind is the type of event that a record describes.

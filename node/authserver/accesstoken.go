@@ -14,7 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
-	"github.com/sallyport-gateway/sallyport/node/signing"
+	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
-	"github.com/sallyport-gateway/sallyport/node/signing"
+	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport-gateway/sallyport/node/timetext"
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
 )
 
 // Node is the configuration of one node. Addresses are host:port; an empty host means all interfaces, port 0 a free port.

@@ -11,8 +11,8 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/spf13/pflag"
 
-	"github.com/sallyport-gateway/sallyport/node/textfile"
-	"github.com/sallyport-gateway/sallyport/node/yamltext"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/internal/yamltext"
 )
 
 const (

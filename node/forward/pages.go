@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/identity/scim"
-	"github.com/sallyport-gateway/sallyport/node/userpages"
+	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 )
 
 // pathPages is the path prefix under which nodes forward page requests to the leader.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // answerCalls makes s answer tool calls with a body, in which $ID stands for the call's id. An event stream stays open afterwards.

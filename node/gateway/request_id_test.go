@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // server is an MCP server for a rig. Most tools reply with their session and params. The tool slow never replies, and the tools streaming

@@ -10,7 +10,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // causeFinder explains which argument of a call made a policy deny it. A cause never quotes the argument's value, because it goes to the

@@ -9,7 +9,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // Cedar's decimals have four places, and arguments can have more. context.decimals.NAME therefore holds an argument rounded in both

@@ -17,7 +17,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/resourceuri"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

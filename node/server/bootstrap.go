@@ -13,11 +13,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/kubernetes"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/forward"
-	"github.com/sallyport-gateway/sallyport/node/nodekey"
+	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
-	"github.com/sallyport-gateway/sallyport/node/textfile"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

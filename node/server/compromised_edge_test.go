@@ -33,7 +33,7 @@ import (
 //	forge revocations or segments  TestEdgeCannotForgeARevocation and TestFollowersAcceptOnlySegmentsSignedByVoters in cluster
 //	disturb elections              TestEdgeWithAHigherTermDeposesNoLeader and TestNonMembersAreRefused in cluster
 //	fill the log                   TestEdgeCannotHaveTokensFetchedWithoutLimit, TestEdgeCannotFillTheLogAndStillCarriesRevocations in cluster
-//	redirect clients               TestEdgeCannotRenewItsWayToAnotherNameOrURL in cluster, TestForgedNodesAreIgnored in node/cli/stdio
+//	redirect clients               TestEdgeCannotRenewItsWayToAnotherNameOrURL in cluster, TestForgedNodesAreIgnored in cli/stdio
 //	change the membership          TestEdgeCannotAdministerWithoutAToken, TestEdgeCannotAdmitANodeButCanLeave in cluster
 //	alter audit records            TestEdgeCannotRewriteItsAuditLog
 //	stop key rotations             TestEdgeThatClaimsToLagCannotStopAKeyRotation in cluster

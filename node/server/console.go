@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/adminconsole"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
-	"github.com/sallyport-gateway/sallyport/node/userpages"
+	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
+	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

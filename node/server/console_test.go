@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/adminconsole"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
+	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

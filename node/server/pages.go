@@ -15,7 +15,7 @@ import (
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/node/identity/scim"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
-	"github.com/sallyport-gateway/sallyport/node/userpages"
+	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 )
 
 // pages holds the handlers for pagePaths.

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/userpages"
+	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 )
 
 // mcpPaths returns the paths of the gateway's MCP endpoints. Some clients add a trailing slash.

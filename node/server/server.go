@@ -32,7 +32,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/sharedlimit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
-	"github.com/sallyport-gateway/sallyport/node/nodekey"
+	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
 	"github.com/sallyport-gateway/sallyport/node/server/clusterapi"
 	"github.com/sallyport-gateway/sallyport/node/server/webcert"

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
@@ -31,7 +32,7 @@ import (
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
 	"github.com/sallyport-gateway/sallyport/node/identity/tokenuse"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
@@ -42,8 +43,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/nodemetrics"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/userpages"
-	"github.com/sallyport-gateway/sallyport/node/vault"
+	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/masking"
+	"github.com/sallyport-gateway/sallyport/internal/masking"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/transport"
 )

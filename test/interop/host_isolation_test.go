@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
-	"github.com/sallyport-gateway/sallyport/node/demo/idp"
 )
 
 // sharedHostClientConfig lets the filesystem server serve the root directory too, so that only the host's confinement limits it.

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
-	"github.com/sallyport-gateway/sallyport/node/demo/idp"
 )
 
 func startHost(t *testing.T, n *node, file string, env ...string) *process {

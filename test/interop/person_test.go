@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/demo/idp"
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 )
 
 // person is a user with a browser and an account at one of the identity providers.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 
+	"github.com/sallyport-gateway/sallyport/internal/yamltext"
 	"github.com/sallyport-gateway/sallyport/node/api"
-	"github.com/sallyport-gateway/sallyport/node/yamltext"
 )
 
 // Diff returns the unified diff of a changed resource, without secrets. afterLabel ends the header of the new side.

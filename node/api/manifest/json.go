@@ -10,9 +10,9 @@ import (
 	"github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/textfile"
-	"github.com/sallyport-gateway/sallyport/node/yamltext"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/internal/yamltext"
 )
 
 const (

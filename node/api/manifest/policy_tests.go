@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 )
 
 // KindPolicyTest is the kind of the documents that `sallyport policy test` runs. They stay in files: Kinds omits them, and nodes refuse

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/textfile"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 )
 
 // maxValueBytes is the maximum size of one secret or certificate.

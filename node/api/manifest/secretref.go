@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/vault"
+	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

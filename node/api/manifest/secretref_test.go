@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/vault"
+	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 )
 
 func TestInvalidSecretRefsAreRefused(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

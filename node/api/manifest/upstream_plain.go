@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"github.com/sallyport-gateway/sallyport/node/masking"
-	"github.com/sallyport-gateway/sallyport/node/textfile"
+	"github.com/sallyport-gateway/sallyport/internal/masking"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/sallyport-gateway/sallyport/node/yamltext"
+	"github.com/sallyport-gateway/sallyport/internal/yamltext"
 )
 
 // Document is a resource together with its position in a file.

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // maxPages is the maximum number of tools/list pages to fetch.

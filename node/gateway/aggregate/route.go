@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )

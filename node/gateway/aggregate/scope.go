@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )

@@ -10,13 +10,13 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/node/gateway/search"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

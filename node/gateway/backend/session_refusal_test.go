@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 func TestRefusedInitializeQuotesOnlyTheErrorsOfAHost(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // subscriberQueue is how many notifications may wait for a slow client. Beyond that the subscription ends with an error, so that the client

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/search"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // Item is a tool, prompt or resource. Name is its name or URI at the upstream, and Definition is what the client sees.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/masking"
+	"github.com/sallyport-gateway/sallyport/internal/masking"
 )
 
 const minSecretLen = masking.MinLength

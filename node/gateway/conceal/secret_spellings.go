@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // secretsIn returns every substring of a header value that could be a secret, longest first and without duplicates.

@@ -7,9 +7,9 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // CancelElsewhere cancels requests at the other nodes, and yields the ids by which their upstream must be told.

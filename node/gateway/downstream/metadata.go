@@ -4,9 +4,9 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // PathMetadata precedes the path of a resource in the URL of its metadata (RFC 9728, section 3.1).

@@ -13,10 +13,10 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // responseHeadStart is how long the gateway waits between acknowledging a client's answer with 202 and passing that answer to the waiting

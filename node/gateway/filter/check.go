@@ -3,8 +3,8 @@ package filter
 import (
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
 

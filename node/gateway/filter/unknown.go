@@ -3,7 +3,7 @@ package filter
 import (
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // withoutUninspected removes the parts of a message that no redaction or check would look at, but that a client might read.

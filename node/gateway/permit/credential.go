@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"

@@ -3,9 +3,9 @@ package permit
 import (
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )

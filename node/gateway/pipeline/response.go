@@ -9,8 +9,8 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // Status is how a request ended, as the audit log and the metrics name it.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // maxDepth limits how deep into a message the search for resource URIs goes. MCP nests them at most four levels deep: result, messages,

@@ -6,7 +6,7 @@ package prefix
 import (
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 )
 
 const (

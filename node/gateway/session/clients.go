@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/mcp"
 )
 
 // Clients holds the sessions of legacy clients with stateless upstreams. A session is valid because of its sealed id, so losing an entry,

@@ -10,7 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"github.com/theory/jsonpath/spec"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // node is a parsed JSON value that keeps member order and number spelling. Only schemas and the fields that need a tree are parsed so.

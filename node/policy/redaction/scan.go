@@ -6,7 +6,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // scanner reads and validates one JSON document (RFC 8259), whose text must be valid UTF-8. It rejects duplicate member names, because the

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/mcp/resourceuri"
-	"github.com/sallyport-gateway/sallyport/node/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

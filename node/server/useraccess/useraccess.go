@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/adminconsole"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -21,7 +20,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
-	"github.com/sallyport-gateway/sallyport/node/userpages"
+	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
+	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

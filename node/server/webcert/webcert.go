@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/acme"
 	"github.com/sallyport-gateway/sallyport/node/config"
-	"github.com/sallyport-gateway/sallyport/node/nodekey"
+	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/auth"
 	"github.com/modelcontextprotocol/go-sdk/oauthex"
 
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
-	"github.com/sallyport-gateway/sallyport/node/demo/idp"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 )
 

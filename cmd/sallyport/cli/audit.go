@@ -1,0 +1,259 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+func (a *app) audit() *cobra.Command {
+	return a.group("audit", "Read the audit log", a.auditTail(), a.auditSearch(), a.auditVerify())
+}
+
+// auditFlags adds the flags that filter audit records.
+func auditFlags(c *cobra.Command, q *client.AuditQuery) {
+	c.Flags().StringVar(&q.Agent, "agent", "", "only records about this agent")
+	c.Flags().StringVar(&q.Upstream, "upstream", "", "only records about this upstream")
+	c.Flags().StringVar(&q.Item, "item", "", "only records about this tool, prompt or URI; * matches anything")
+	c.Flags().Var(toolFilter{q}, "tool", "only records about this tool, as UPSTREAM/TOOL; * matches anything")
+	c.Flags().StringVar(&q.User, "user", "", "only records about this user: IDP#SUB, or a unique subject or email address")
+	c.Flags().StringVar(&q.Token, "token", "", "only records about this token: its id, its name, or the token itself, which is not sent")
+	c.Flags().StringVar(&q.Node, "node", "", "only records written by this node")
+	c.Flags().StringVar(&q.Trace, "trace", "", "only the records of this trace")
+	choiceFlag(c, &q.Kind, "kind", "only records of this kind", "use", "outcome", "admin", "login", "node", "key", "revocation", "approval")
+	choiceFlag(c, &q.Decision, "decision", "only records with this decision", "allowed", "denied", "asked")
+	c.Flags().StringVar(&q.ID, "id", "", "only the records of this request or change")
+	c.Flags().StringVar(&q.Approval, "approval", "", "only the records of this approval: the request, the decisions and the call")
+	choiceFlag(c, &q.Only, "only", "only the records that usage totals count as this", "calls", "failures")
+}
+
+// toolFilter is a flag value that sets the item of an audit query, and its upstream if the name has one.
+type toolFilter struct{ query *client.AuditQuery }
+
+func (f toolFilter) String() string { return "" }
+
+// Type implements pflag.Value.
+func (toolFilter) Type() string { return "string" }
+
+// Set implements pflag.Value.
+func (f toolFilter) Set(name string) error {
+	f.query.Item = name
+	if upstream, tool, ok := toolname.Split(name); ok {
+		f.query.Upstream, f.query.Item = upstream, tool
+	}
+	return nil
+}
+
+// resolveToolFlag replaces a name that a tool set gives to the tool in --tool, because records have only the original names.
+func resolveToolFlag(ctx context.Context, c *cobra.Command, node *client.Client, q *client.AuditQuery) error {
+	if !c.Flags().Changed("tool") || q.Upstream != "" {
+		return nil
+	}
+	name, err := resolveAlias(ctx, node, q.Item)
+	if err != nil {
+		return err
+	}
+	return toolFilter{q}.Set(name)
+}
+
+func (a *app) auditSearch() *cobra.Command {
+	var q client.AuditQuery
+	c := adminCommand(&cobra.Command{
+		Use:   "search",
+		Short: "Find audit records",
+		Args:  noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
+			return err
+		}
+		found, err := node.SearchAudit(ctx, q)
+		if err != nil {
+			return err
+		}
+		err = a.print(c, found.Records, func(t *table) {
+			t.row("TIME", "NODE", "KIND", "WHO", "WHAT", "RESULT", "WHY")
+			for _, r := range found.Records {
+				recordRow(t, r)
+			}
+		})
+		noteMissing(c, found.Missing)
+		if found.Older != "" {
+			note(c, "showing the newest %d records; for older ones, raise --limit (at most 5000) or add --before %s", len(found.Records),
+				found.Older)
+		}
+		return err
+	})
+	auditFlags(c, &q)
+	timetext.TimeFlag(
+		c.Flags(), &q.Since, "since", `only records since a time ("2026-01-31 14:30", 2026-01-31, RFC 3339) or an age (24h, 7d)`,
+	)
+	timetext.TimeFlag(c.Flags(), &q.Until, "until", "only records until this time, in the same formats as --since")
+	c.Flags().StringVar(&q.Before, "before", "", "continue a search at the position that it printed")
+	c.Flags().IntVar(&q.Limit, "limit", 100, "maximum number of records; the newest are shown")
+	c.PreRunE = func(*cobra.Command, []string) (err error) {
+		q.Token, err = tokenReference(q.Token)
+		return err
+	}
+	return c
+}
+
+// noteMissing warns about nodes whose records could not be read, grouped by reason.
+func noteMissing(c *cobra.Command, missing map[string]string) {
+	nodes := map[string][]string{}
+	for _, node := range slices.Sorted(maps.Keys(missing)) {
+		nodes[missing[node]] = append(nodes[missing[node]], node)
+	}
+	for _, why := range slices.Sorted(maps.Keys(nodes)) {
+		note(c, "warning: records of %s are missing: %s", strings.Join(nodes[why], ", "), why)
+	}
+}
+
+func (a *app) auditVerify() *cobra.Command {
+	var retention time.Duration
+	c := adminCommand(&cobra.Command{
+		Use:   "verify DIR",
+		Short: "Verify that a node's audit log has not been altered",
+		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. The check finds records that were changed,
+removed, inserted or moved, up to the last hash that the node reported to the cluster. Run it against another node, so
+that the audited node need not be trusted.
+
+A copy lacks later records. While a node is recording, verify the directory itself.`,
+		Args: args(1, 1, "a directory with audit segments"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
+		heads, err := node.AuditHeads(ctx)
+		if err != nil {
+			return err
+		}
+		found, err := api.VerifyAudit(given[0], heads)
+		if err != nil {
+			return err
+		}
+		if deletion := found.YoungestDeletion; retention > 0 {
+			if err := deletion.Check(found.Node, retention); err != nil {
+				return err
+			}
+		} else if !deletion.Time.IsZero() {
+			note(c, "node %s has deleted records at an age of %.1f days: pass --retention to check that it should have", found.Node,
+				deletion.Time.Sub(deletion.Before).Hours()/24)
+		}
+		return a.print(c, found, func(t *table) {
+			t.row("NODE", "RECORDS", "PROVEN", "UNTIL", "CUT OFF BY CRASHES")
+			t.row(found.Node, strconv.Itoa(found.Records), strconv.Itoa(found.Proven), formatTime(found.Until), strconv.Itoa(found.Cut))
+		})
+	})
+	timetext.DurationFlag(c.Flags(), &retention, "retention", 0, "fail if the node has deleted younger records than this (default: 24h)")
+	return c
+}
+
+func (a *app) auditTail() *cobra.Command {
+	var q client.AuditQuery
+	var last int
+	c := streamingCommand(&cobra.Command{
+		Use:   "tail",
+		Short: "Follow the audit log until interrupted",
+		Args:  noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
+			return err
+		}
+		return a.tail(ctx, c, node, q, last)
+	})
+	auditFlags(c, &q)
+	c.PreRunE = func(*cobra.Command, []string) (err error) {
+		q.Token, err = tokenReference(q.Token)
+		return err
+	}
+	c.Flags().IntVarP(&last, "lines", "n", 10, "number of existing records to show first")
+	return c
+}
+
+// tail prints the newest records, then streams new ones.
+func (a *app) tail(ctx context.Context, c *cobra.Command, node *client.Client, q client.AuditQuery, last int) error {
+	shown := map[string]bool{}
+	show := func(r api.AuditRecord) error {
+		if a.format == "table" {
+			return a.print(c, r, func(t *table) { recordRow(t, r) })
+		}
+		if a.format == "yaml" {
+			if _, err := fmt.Fprintln(c.OutOrStdout(), "---"); err != nil {
+				return err
+			}
+			return a.printData(c.OutOrStdout(), r)
+		}
+		return json.NewEncoder(visibleJSON{c.OutOrStdout()}).Encode(r)
+	}
+	var failed error
+	// Fetch the past records only after the live stream is open, so that no record falls in between. A record found by both is printed once.
+	begin := func() {
+		if last <= 0 {
+			return
+		}
+		newest := q
+		newest.Limit = last
+		found, err := node.SearchAudit(ctx, newest)
+		noteMissing(c, found.Missing)
+		failed = err
+		for _, r := range found.Records {
+			shown[auditRecordKey(r)] = true
+			failed = errors.Join(failed, show(r))
+		}
+	}
+	err := node.FollowAudit(ctx, q, begin, func(r api.AuditRecord) bool {
+		if failed != nil {
+			return false
+		}
+		if !shown[auditRecordKey(r)] {
+			failed = show(r)
+		}
+		return failed == nil
+	})
+	switch {
+	case failed != nil:
+		return failed
+	case c.Context().Err() != nil:
+		return nil // an interrupt is the normal way to stop
+	}
+	return err
+}
+
+func auditRecordKey(r api.AuditRecord) string {
+	return string(r.Kind) + " " + r.ID + " " + r.Time.String() + " " + r.Status
+}
+
+func recordRow(t *table, r api.AuditRecord) {
+	who, what, result, why := r.Agent, r.Method, r.Decision, r.Reason
+	if r.Item != "" {
+		what = r.Upstream + "/" + r.Item
+	} else if r.Upstream != "" {
+		what += " " + r.Upstream
+	}
+	if r.Subject != "" {
+		who, what = cmp.Or(authorOf(r.By, r.Token), r.User, r.Agent), r.Change+" "+r.Subject
+		why = strings.TrimSpace(r.Revision + " " + why)
+	}
+	if r.Kind == "approval" {
+		who, result = r.By, r.Change
+	} else if r.Kind == "use" && r.By != "" {
+		why = "approved by " + r.By
+	}
+	result = cmp.Or(r.Status, result)
+	why = cmp.Or(r.Error, why)
+	if why == "" && len(r.Policies) > 0 {
+		why = "policy " + fmt.Sprint(r.Policies)
+	}
+	t.row(r.Time.Local().Format("2006-01-02 15:04:05.000"), r.Node, string(r.Kind), who, what, result, why)
+}

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/importer"
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// lacksPlainHeaders reports whether a write may have failed because a node is too old for spec.plainHeaders. Such a node refuses the
+// unknown field, and a newer node in its cluster answers with a conflict.
+func lacksPlainHeaders(err error) bool {
+	refused, ok := errors.AsType[*client.Error](err)
+	return ok && (refused.Status == http.StatusConflict || strings.Contains(err.Error(), "plainHeaders"))
+}
+
+// withSecretHeaders returns a copy of u in which the named plain headers are secrets.
+func withSecretHeaders(u importer.Upstream, names []string) importer.Upstream {
+	secret, plain := map[string]crypto.Secret{}, maps.Clone(u.PlainHeaders)
+	maps.Copy(secret, u.Headers)
+	for _, name := range names {
+		if value, ok := plain[name]; ok {
+			secret[name] = crypto.SecretString(value)
+			delete(plain, name)
+		}
+	}
+	u.Headers, u.PlainHeaders = secret, plain
+	return u
+}
+
+// secretHeaderNames returns the canonical names of the headers in a credential.
+func secretHeaderNames(c manifest.CredentialSpec) (names []string) {
+	for _, h := range append([]manifest.StaticHeader{c.Header}, c.Headers...) {
+		if h.Name != "" {
+			names = append(names, http.CanonicalHeaderKey(h.Name))
+		}
+	}
+	return names
+}
+
+// describeMasking tells which headers and parameters of an imported upstream are masked in responses.
+func describeMasking(u *manifest.Upstream) (notes []string) {
+	for _, name := range slices.Sorted(maps.Keys(u.Spec.PlainHeaders)) {
+		notes = append(notes, "the header "+name+" is a plain setting: it is stored in clear, and not masked in responses")
+	}
+	for _, name := range secretHeaderNames(u.Spec.Credential) {
+		if name != "Authorization" {
+			notes = append(notes, "the header "+name+" is a secret, and masked in responses; if it is a setting, move it to spec.plainHeaders")
+		}
+	}
+	if text := u.MaskingNote(); text != "" {
+		notes = append(notes, text)
+	}
+	return notes
+}

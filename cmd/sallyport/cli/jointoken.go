@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+func (a *app) nodeToken() *cobra.Command {
+	return a.group("token", "Manage join tokens", a.nodeTokenCreate(), a.nodeTokenList(), a.nodeTokenDelete())
+}
+
+func (a *app) nodeTokenCreate() *cobra.Command {
+	var role, file, sharedName string
+	var uses int
+	var ttl time.Duration
+	var regions []string
+	c := adminCommand(&cobra.Command{
+		Use:   "create --role voter|edge",
+		Short: "Create a join token; it is shown only once",
+		Args:  noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		issued, err := node.CreateJoinToken(ctx, api.JoinTokenRequest{
+			Role: role, TTL: manifest.Duration(ttl), Regions: regions, Uses: uses, SharedName: sharedName,
+		})
+		if err != nil {
+			return err
+		}
+		nodes := "one node"
+		if issued.Uses > 1 {
+			nodes = fmt.Sprint(issued.Uses, " nodes")
+		}
+		note(c, "join token %s for %s with the role %s, expires %s", issued.ID, nodes, issued.Role, formatTime(issued.Expires))
+		for _, warning := range issued.Warnings {
+			note(c, "warning: %s", warning)
+		}
+		if file != "" {
+			return os.WriteFile(file, []byte(issued.Text+"\n"), 0o600)
+		}
+		return a.print(c, issued, func(t *table) { t.line(issued.Text) })
+	})
+	c.PreRunE = func(*cobra.Command, []string) error {
+		if role != "voter" && role != "edge" {
+			return usagef("--role must be voter or edge")
+		}
+		return nil
+	}
+	c.Flags().StringVar(&role, "role", "", "voter: takes part in elections and holds all keys; edge: serves its region and forwards writes")
+	timetext.DurationFlag(c.Flags(), &ttl, "ttl", 10*time.Minute, "lifetime: at most 24h, or 365d with --uses")
+	c.Flags().IntVar(&uses, "uses", 0, "number of edges that may use it (default: one node)")
+	c.Flags().StringVar(&file, "file", "", "write the token to this file, for --join-token-file, instead of printing it")
+	c.Flags().StringVar(&sharedName, "shared-name", "",
+		"`HOST` of publicURL or of other nodes that the edge may advertise; it gets a certificate for that name, and can pose as them")
+	c.Flags().StringArrayVar(&regions, "region", nil, "the node must be in this region; may be repeated (default: any)")
+	return c
+}
+
+func (a *app) nodeTokenList() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use:   "list",
+		Short: "List join tokens, without their secrets",
+		Args:  noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		tokens, err := node.JoinTokens(ctx)
+		if err != nil {
+			return err
+		}
+		return a.print(c, map[string]any{"items": tokens}, func(t *table) {
+			t.row("ID", "ROLE", "REGIONS", "EXPIRES", "USED BY", "CREATED BY", "USES")
+			for _, k := range tokens {
+				t.row(k.ID, k.Role, strings.Join(k.Regions, ","), formatTime(k.Expires), cmp.Or(k.UsedBy, strings.Join(k.Joined, ",")), k.By,
+					fmt.Sprint(max(k.Uses, 1)))
+			}
+		})
+	})
+}
+
+func (a *app) nodeTokenDelete() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use:   "delete ID",
+		Short: "Revoke a join token",
+		Args:  args(1, 1, "the id of a join token"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
+		return node.DeleteJoinToken(ctx, args[0])
+	})
+}

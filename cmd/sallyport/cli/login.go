@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/signin"
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/transport"
+)
+
+func (a *app) login() *cobra.Command {
+	var device bool
+	var team string
+	c := &cobra.Command{
+		Use:   "login [URL]",
+		Short: "Sign in as an administrator with a browser, and store the token in the profile",
+		Args:  args(0, 1, "the URL of the gateway's admin API"),
+		RunE: func(c *cobra.Command, given []string) error {
+			token, err := logIn(c, cmp.Or(given...), team, device)
+			if err != nil {
+				return err
+			}
+			return a.print(c, token, func(t *table) {
+				t.line(fmt.Sprintf("signed in as %s with the role %s until %s", token.User, roleOf(&token), formatTime(token.Expires)))
+			})
+		},
+	}
+	c.Flags().BoolVar(&device, "device", false, "show a code to enter in a browser on any machine")
+	c.Flags().StringVar(&team, "team", "", "sign in for this team (default: with your admin role, or else for your first team)")
+	return c
+}
+
+func logIn(c *cobra.Command, address, team string, device bool) (none api.AdminToken, err error) {
+	p, err := profile.Load()
+	if err != nil {
+		return none, err
+	}
+	access, err := p.Locate(address)
+	if err != nil {
+		return none, err
+	}
+	network := transport.NewClient(transport.ClientConfig{RootCAs: access.RootCAs})
+	defer network.Close()
+	ctx, cancel := context.WithTimeoutCause(c.Context(), signInTimeout,
+		fmt.Errorf("the sign-in was not confirmed within %s: run the command again", signInTimeout))
+	defer cancel()
+	node := client.New(access.Origin, crypto.Secret{}, client.RetryUnsent(network))
+	issued, err := signin.Admin(ctx, node, team, device, func(page, code string) {
+		switch {
+		case device:
+			note(c, "open %s and enter the code %s", page, code)
+		case signin.OpenBrowser(page):
+			note(c, "sign in with the browser that opens, or at %s", page)
+		default:
+			note(c, "use --device if this machine has no browser, or open %s", page)
+		}
+	})
+	if client.IsNotFound(err) {
+		return none, fmt.Errorf("%s has no sign-in for administrators: give the address of --admin-listen, or upgrade the node", access.Origin)
+	}
+	if err != nil {
+		return none, fmt.Errorf("sign in at %s: %w", access.Origin, err)
+	}
+	access.Address, access.Token = access.Origin, crypto.SecretString(issued.Text)
+	warnOfOverrides(c, "SALLYPORT_TOKEN")
+	return issued.AdminToken, saveToken(c, &p, access, "", os.Getenv("SALLYPORT_CACERT"))
+}
+
+func (a *app) logout() *cobra.Command {
+	return adminCommand(&cobra.Command{Use: "logout", Short: "Revoke the admin token stored by login", Args: noArgs},
+		func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+			if err := node.Logout(ctx); err != nil {
+				return err
+			}
+			note(c, "signed out")
+			return nil
+		})
+}

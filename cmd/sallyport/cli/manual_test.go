@@ -1,0 +1,152 @@
+package cli
+
+import (
+	"io/fs"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/manual"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+const repository = "../../.."
+
+func manualPages(t *testing.T) []manual.Page {
+	t.Helper()
+	pages, err := manual.Read(os.DirFS(repository))
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("found %d manual pages (err %v), want some", len(pages), err)
+	}
+	return pages
+}
+
+var (
+	// invocation finds the program where a shell or kubectl exec would run it, and not as the name of a user or a namespace.
+	invocation = regexp.MustCompile(`(?m)(?:^|[(|;]|&&| --) *(?:\w+=(?:\$\([^)]*\)|\S*) +)*(sallyport [^\n;&]*)`)
+	inlineCall = regexp.MustCompile("`(sallyport [a-z][^`]*)`")
+	makeCall   = regexp.MustCompile("(?m)(?:^|`)make ([a-z-]+)")
+)
+
+// Commands that no test can run still have to exist, with their flags.
+func TestManualCommandsExist(t *testing.T) {
+	makefile, err := os.ReadFile(repository + "/Makefile")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, page := range manualPages(t) {
+		for _, block := range page.Blocks {
+			if !slices.Contains([]string{"sh", "bash", "shell", "console"}, block.Language) {
+				continue
+			}
+			if !runMark.MatchString(block.Mark) && !strings.HasPrefix(block.Mark, "not run: ") {
+				t.Errorf("%s: put <!-- run --> or <!-- not run: REASON --> on the line before the block", block.At)
+			}
+			for _, call := range invocation.FindAllStringSubmatch(strings.ReplaceAll(block.Code, "\\\n", ""), -1) {
+				line, _, _ := strings.Cut(call[1], " #")
+				if err := commandExists(line); err != nil {
+					t.Errorf("%s: the command %s is invalid: %v", block.At, line, err)
+				}
+			}
+		}
+		for _, call := range inlineCall.FindAllStringSubmatch(page.Prose, -1) {
+			if err := commandExists(strings.ReplaceAll(call[1], "\n", " ")); err != nil {
+				t.Errorf("%s: the command %s is invalid: %v", page.Path, call[1], err)
+			}
+		}
+		for _, call := range makeCall.FindAllStringSubmatch(page.Text, -1) {
+			if !strings.Contains(string(makefile), "\n"+call[1]+":") {
+				t.Errorf("%s: the Makefile has no target %s", page.Path, call[1])
+			}
+		}
+	}
+}
+
+// commandExists checks the names in a command line. Values are often placeholders, and are not checked.
+func commandExists(line string) error {
+	c, rest, err := (&app{}).root().Find(shellWords(line))
+	if err != nil {
+		return err
+	}
+	c.InitDefaultHelpFlag()
+	c.InitDefaultVersionFlag()
+	for _, word := range rest {
+		name, _, _ := strings.Cut(strings.TrimLeft(word, "-"), "=")
+		switch {
+		case !strings.HasPrefix(word, "-") || name == "":
+			if isGroup(c) {
+				return usagef("unknown command %s", word)
+			}
+		case c.Flag(name) == nil && (len(name) > 1 || c.Flags().ShorthandLookup(name) == nil):
+			return usagef("unknown flag %s", word)
+		}
+	}
+	return nil
+}
+
+func TestManualMistakesAreFound(t *testing.T) {
+	for _, line := range []string{
+		"sallyport node begin", "A=$(cat a) sallyport get --all", "a=$(sallyport tokens issue)", "kubectl exec a -- sallyport get -z",
+	} {
+		if call := invocation.FindStringSubmatch(line); call == nil || commandExists(call[1]) == nil {
+			t.Errorf("the invalid command %s was accepted", line)
+		}
+	}
+}
+
+func TestManualResourcesAreValid(t *testing.T) {
+	const upstream = "apiVersion: sallyport/v1\nkind: Upstream\nmetadata: {name: a}\nspec:\n  url: https://a.example/mcp\n  "
+	for _, page := range manualPages(t) {
+		for _, block := range page.Blocks {
+			text := block.Code
+			if strings.HasPrefix(text, "credential:") {
+				text = upstream + strings.ReplaceAll(text, "\n", "\n  ")
+			}
+			if !strings.HasPrefix(text, "apiVersion: sallyport/") {
+				continue
+			}
+			documents, err := manifest.ParseYAML("block", []byte(text))
+			if err != nil {
+				t.Errorf("%s: the YAML does not parse: %v", block.At, err)
+			}
+			for _, d := range documents {
+				if problems := d.Validate(); len(problems) > 0 {
+					t.Errorf("%s: the resource is invalid: %v", block.At, problems)
+				}
+			}
+		}
+	}
+}
+
+// A reader searches the troubleshooting page for the text of an error, so the page must follow when a message is reworded.
+func TestTroubleshootingQuotesRealMessages(t *testing.T) {
+	var source strings.Builder
+	root := os.DirFS(repository)
+	for _, dir := range []string{"cmd", "node", "internal/mcp", "cluster", "raftfsm"} {
+		err := fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
+			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+				return err
+			}
+			text, err := fs.ReadFile(root, path)
+			source.Write(text)
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	page, err := fs.ReadFile(root, "docs/troubleshooting.md")
+	firstCells := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllSubmatch(page, -1)
+	if err != nil || len(firstCells) == 0 {
+		t.Fatalf("found %d messages (err %v), want some", len(firstCells), err)
+	}
+	for _, cell := range firstCells {
+		for message := range strings.SplitSeq(string(cell[1]), "`, `") {
+			if !strings.Contains(source.String(), message) {
+				t.Errorf("no code produces the message %q", message)
+			}
+		}
+	}
+}

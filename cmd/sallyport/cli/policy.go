@@ -1,0 +1,257 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/go-json-experiment/json"
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/yamltext"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+// maxRequest limits the file that `policy check -f` reads, in bytes.
+const maxRequest = 1 << 20
+
+func (a *app) policy() *cobra.Command {
+	return a.group("policy", "Test policies and print their schema", a.policyCheck(), a.policyTest(), a.policySchema())
+}
+
+// checkedRequest pairs a request with the decision of the policies.
+type checkedRequest struct {
+	Request api.PolicyRequest `json:"request"`
+	api.PolicyDecision
+}
+
+func (a *app) policyCheck() *cobra.Command {
+	var path, agent, user, tool string
+	var exitCode bool
+	c := adminCommand(&cobra.Command{
+		Use:   "check -f REQUEST | --agent NAME --tool UPSTREAM/TOOL [NAME=VALUE...]",
+		Short: "Show which policies decide a request, and why",
+		Long: `Show which policies decide a request, and why. The file holds one or more
+(with --- between them), in YAML or JSON:
+
+  agent: FinanceAgent      # with its own roles, or with roles: [...]
+  user: corp#248289761001  # optional: the user for whom it acts;
+                           # groups: ['corp#staff'] overrides theirs
+  tool: accounting/query_ledger
+  # or upstream, item and action (prompts/get, resources/read)
+  arguments: {limit: 100}
+  era: modern              # or legacy; and network: 10.0.0.7
+
+A pattern, such as accounting/query_*, checks each listed tool that it matches.`,
+		Args: args(0, -1, "arguments of the tool as NAME=VALUE"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
+		var questions []api.PolicyRequest
+		var err error
+		if path != "" {
+			questions, err = readPolicyRequests(ctx, node, path, c.InOrStdin())
+		} else {
+			questions, err = requestFromFlags(ctx, node, agent, user, tool, given)
+		}
+		if err == nil {
+			questions, err = expandToolPatterns(ctx, node, questions)
+		}
+		if err != nil {
+			return err
+		}
+		results, denied := make([]checkedRequest, 0, len(questions)), false
+		for _, question := range questions {
+			d, err := node.CheckPolicy(ctx, question)
+			if err != nil {
+				return err
+			}
+			results, denied = append(results, checkedRequest{question, d}), denied || !d.Allowed
+		}
+		if err := a.printDecisions(c, results, !toolname.IsPattern(tool)); err != nil || !exitCode || !denied {
+			return err
+		}
+		return errDiffers
+	})
+	c.Flags().StringVarP(&path, "filename", "f", "", "file with requests, - for stdin")
+	c.Flags().StringVar(&agent, "agent", "", "agent that calls the tool")
+	c.Flags().StringVar(&user, "user", "", "user for whom the agent acts, as IDP#SUB")
+	c.Flags().StringVar(&tool, "tool", "", "tool that is called, as UPSTREAM/TOOL")
+	exitCodeFlag(c, &exitCode, "a request is denied or needs an approval")
+	c.PreRunE = func(_ *cobra.Command, given []string) error {
+		switch typed := agent != "" || user != "" || tool != "" || len(given) > 0; {
+		case path == "" && !typed:
+			return usagef("-f is missing: name a file with a request, or give --agent and --tool")
+		case path != "" && typed:
+			return usagef("-f and a request on the command line cannot be used together")
+		case path == "" && (agent == "" || tool == ""):
+			return usagef("give both --agent NAME and --tool UPSTREAM/TOOL")
+		}
+		return nil
+	}
+	return c
+}
+
+// expandToolPatterns replaces each request for a pattern with one for each listed tool that matches it.
+func expandToolPatterns(ctx context.Context, node *client.Client, questions []api.PolicyRequest) (all []api.PolicyRequest, err error) {
+	for _, question := range questions {
+		pattern := question.Upstream + "/" + question.Item
+		if question.Action != "tools/call" || !toolname.IsPattern(pattern) {
+			all = append(all, question)
+			continue
+		}
+		tools, err := node.Tools(ctx, "")
+		if err != nil {
+			return nil, err
+		}
+		tools = slices.DeleteFunc(tools, func(t *api.Tool) bool { return !toolname.Selects(pattern, t.Upstream, t.Name) })
+		if len(tools) == 0 {
+			return nil, fmt.Errorf("no tool that has been listed so far matches %s: fetch them with sallyport tool list UPSTREAM", pattern)
+		}
+		for _, t := range tools {
+			question.Upstream, question.Item = t.Upstream, t.Name
+			all = append(all, question)
+		}
+	}
+	return all, nil
+}
+
+// printDecisions prints the decisions with their requests. If mayOmitRequest is set, it prints a single decision without its request.
+func (a *app) printDecisions(c *cobra.Command, results []checkedRequest, mayOmitRequest bool) error {
+	if len(results) == 1 && mayOmitRequest {
+		return a.print(c, results[0].PolicyDecision, func(t *table) { decisionLines(t, results[0].PolicyDecision, "") })
+	}
+	return a.print(c, map[string]any{"items": results}, func(t *table) {
+		for _, r := range results {
+			who := r.Request.Agent
+			if r.Request.User != "" {
+				who += " for " + r.Request.User
+			}
+			decisionLines(t, r.PolicyDecision, fmt.Sprintf(": %s by %s", r.Request.Upstream+"/"+r.Request.Item, who))
+		}
+	})
+}
+
+// decisionLines prints a policy decision and the description of the request (about) on one line, and then the reasons on indented lines.
+func decisionLines(t *table, d api.PolicyDecision, about string) {
+	t.line(d.Summary() + about)
+	for _, p := range d.Policies {
+		t.line("  by policy " + p)
+	}
+	for _, e := range d.Errors {
+		t.line("  error in " + e)
+	}
+	for _, p := range d.Unmet {
+		t.line("  the conditions of policy " + p + " do not hold")
+	}
+	for _, cause := range d.Causes {
+		t.line("  " + cause)
+	}
+	if d.Missing != "" {
+		t.text("  this would permit it:\n    " + d.Missing)
+	}
+	if d.Shadow != "" {
+		t.line("  with the policies in shadow mode it " + d.Shadow)
+	}
+}
+
+func (a *app) policySchema() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use:   "schema",
+		Short: "Print the Cedar schema for policies",
+		Args:  noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		text, err := node.PolicySchema(ctx)
+		if err != nil {
+			return err
+		}
+		return a.print(c, api.PolicySchema{Cedar: text}, func(t *table) { t.text(text) })
+	})
+}
+
+// defaultPolicyRequest returns a request for `policy check` with the default action and the default MCP protocol generation (era).
+func defaultPolicyRequest() api.PolicyRequest {
+	return api.PolicyRequest{Action: "tools/call", Era: "modern"}
+}
+
+func requestFromFlags(ctx context.Context, node *client.Client, agent, user, tool string, pairs []string) ([]api.PolicyRequest, error) {
+	question := defaultPolicyRequest()
+	question.Agent, question.User = agent, user
+	tool, err := resolveAlias(ctx, node, tool)
+	if err != nil {
+		return nil, err
+	}
+	if question.Upstream, question.Item, err = toolName(tool); err != nil {
+		return nil, err
+	}
+	arguments, err := toolArguments(pairs, "")
+	question.Arguments = []byte(arguments)
+	return []api.PolicyRequest{question}, err
+}
+
+// writtenRequest is a request in a file, where tool can replace upstream and item.
+type writtenRequest struct {
+	api.PolicyRequest
+	Tool string `json:"tool"`
+}
+
+func readPolicyRequests(ctx context.Context, node *client.Client, path string, stdin io.Reader) ([]api.PolicyRequest, error) {
+	text, err := readInput(path, maxRequest, stdin)
+	if err != nil {
+		return nil, fmt.Errorf("read the request: %w", err)
+	}
+	documents, err := yamltext.Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("read the request: %s:%w", path, err)
+	}
+	var questions []api.PolicyRequest
+	for _, d := range documents {
+		question := writtenRequest{PolicyRequest: defaultPolicyRequest()}
+		if err := d.Decode(&question, json.RejectUnknownMembers(true), json.MatchCaseInsensitiveNames(true)); err != nil {
+			return nil, locateDecodeError(path, d, err)
+		}
+		if question.Tool != "" && question.Upstream+question.Item != "" {
+			return nil, fmt.Errorf("read the request: %s:%s: give either tool, or upstream and item", path, d.Place("/tool"))
+		}
+		if question.Tool, err = resolveAlias(ctx, node, question.Tool); err != nil {
+			return nil, fmt.Errorf("read the request: %s:%s: %w", path, d.Place("/tool"), err)
+		}
+		if name := cmp.Or(question.Tool, question.Item); question.Upstream == "" && name != "" {
+			var ok bool
+			if question.Upstream, question.Item, ok = toolname.Split(name); !ok {
+				return nil, fmt.Errorf("read the request: %s:%s: %q names no upstream: write UPSTREAM/NAME", path, d.Place("/tool"), name)
+			}
+		}
+		questions = append(questions, question.PolicyRequest)
+	}
+	if len(questions) == 0 {
+		return nil, fmt.Errorf("read the request: %s contains no request", path)
+	}
+	return questions, nil
+}
+
+// locateDecodeError turns a decoding error into one that names the position and the field.
+func locateDecodeError(path string, d *yamltext.Document, err error) error {
+	var wrong *json.SemanticError
+	if !errors.As(err, &wrong) {
+		return fmt.Errorf("read the request: %s:%s: %w", path, d.Place(""), err)
+	}
+	field, why := cmp.Or(wrong.JSONPointer.LastToken(), "the request"), "has the wrong type"
+	switch {
+	case errors.Is(err, json.ErrUnknownName):
+		var known []string
+		for field := range reflect.TypeFor[api.PolicyRequest]().Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			known = append(known, name)
+		}
+		why = "is unknown: a request has " + strings.Join(append(known, "tool"), ", ")
+	case wrong.Err != nil:
+		why = "cannot be read: " + wrong.Err.Error()
+	}
+	return fmt.Errorf("read the request: %s:%s: %s %s", path, d.Place(string(wrong.JSONPointer)), field, why)
+}

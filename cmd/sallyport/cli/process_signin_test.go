@@ -1,0 +1,204 @@
+package cli_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// signsPeopleIn gives the node an identity provider that knows alice, and permits her everything.
+func (n *node) signsPeopleIn() {
+	n.t.Helper()
+	provider, err := idp.Start(context.WithoutCancel(n.t.Context()), idp.Config{
+		Clients: []idp.Client{{ID: "sallyport"}}, People: []idp.Person{{Subject: "alice", Name: "Alice"}},
+	})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	n.t.Cleanup(provider.Close)
+	provider.AllowRedirect("sallyport", n.url+"/callback")
+	n.put(&manifest.Cluster{Envelope: envelope(manifest.KindCluster, "default"), Spec: manifest.ClusterSpec{PublicURL: n.url}})
+	n.put(&manifest.IdentityProvider{Envelope: envelope(manifest.KindIdentityProvider, "corp"), Spec: manifest.IdentityProviderSpec{
+		Issuer: provider.Issuer(), ClientID: "sallyport", ClientSecret: manifest.NewSecret(provider.ClientSecret("sallyport")),
+	}})
+	n.put(policy("alice", `permit (principal == User::"corp#alice", action, resource);`))
+}
+
+// browser is a user's browser, which follows the pages.
+type browser struct {
+	t    *testing.T
+	http *http.Client
+}
+
+func newBrowser(t *testing.T, n *node) browser {
+	t.Helper()
+	jar, err := cookiejar.New(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return browser{t: t, http: &http.Client{Jar: jar, Transport: n.web(), Timeout: patience}}
+}
+
+var (
+	formAction = regexp.MustCompile(`<form[^>]* action="([^"]*)"`)
+	formField  = regexp.MustCompile(`<input[^>]* name="([^"]*)"[^>]* value="([^"]*)"`)
+	leadsTo    = regexp.MustCompile(`^0; ?url=(.*)$`)
+)
+
+// signsIn opens an address, signs in as alice, approves the program and returns to it. It returns the text of the last page.
+func (b browser) signsIn(address string) string {
+	b.t.Helper()
+	at, header, page := b.does(b.http.Get(address))
+	for range 5 {
+		if next := leadsTo.FindStringSubmatch(header.Get("Refresh")); next != nil {
+			at, header, page = b.does(b.http.Get(next[1]))
+			continue
+		}
+		page = page[max(0, strings.LastIndex(page, "<form")):] // the first one signs out
+		action := formAction.FindStringSubmatch(page)
+		if action == nil {
+			return page
+		}
+		to, err := at.Parse(html.UnescapeString(action[1]))
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		filled := url.Values{"person": {"alice"}, "do": {"approve"}}
+		for _, field := range formField.FindAllStringSubmatch(page, -1) {
+			filled.Set(field[1], html.UnescapeString(field[2]))
+		}
+		at, header, page = b.does(b.post(to.String(), filled))
+	}
+	b.t.Fatalf("the sign-in did not finish; the last page is %s:\n%s", at, page)
+	return ""
+}
+
+func (b browser) post(to string, filled url.Values) (*http.Response, error) {
+	r, err := http.NewRequestWithContext(within(b.t), http.MethodPost, to, strings.NewReader(filled.Encode()))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.Header.Set("Sec-Fetch-Site", "same-origin") // as browsers say of the forms of a page
+	return b.http.Do(r)
+}
+
+func (b browser) does(resp *http.Response, err error) (*url.URL, http.Header, string) {
+	b.t.Helper()
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	page, err := io.ReadAll(resp.Body)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return resp.Request.URL, resp.Header, string(page)
+}
+
+// noBrowser is the environment of a machine without a screen. On others the command would open a real browser.
+func noBrowser() []string { return []string{"DISPLAY=", "WAYLAND_DISPLAY="} }
+
+// A user without a token signs in once. Neither the next start nor the expiry of the access token needs another sign-in.
+func TestConnectSignsIn(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	n := newNode(t)
+	n.start()
+	n.serve(s)
+	n.signsPeopleIn()
+	dir := filepath.Join(t.TempDir(), "profile")
+	env := append(noBrowser(), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+dir)
+
+	c := newStdio(t, env, "connect", n.url+"/mcp/u")
+	_, address, _ := strings.Cut(c.says("sign in at "), "sign in at ")
+	greeted := make(chan string, 1)
+	go func() {
+		defer close(greeted)
+		greeted <- c.ask("server/discover", "") // as clients do, which do not wait for the person
+	}()
+	another := newStdio(t, env, "connect", n.url+"/mcp/u")
+	another.says("sign in at ")
+	if page := newBrowser(t, n).signsIn(address); !strings.Contains(page, "You are signed in") {
+		t.Fatalf("page after the sign-in = %s, want \"You are signed in\"", page)
+	}
+	if got := <-greeted; !strings.Contains(got, "serverInfo") {
+		t.Fatalf("server/discover after the sign-in = %s, want serverInfo", got)
+	}
+	c.tour("")
+	another.tour("")
+	newStdio(t, env, "connect", n.url+"/mcp/u").tour("")
+
+	before := expireSignIn(t, dir)
+	newStdio(t, env, "connect", n.url+"/mcp/u").tour("")
+	if after := expireSignIn(t, dir); after == before {
+		t.Error("the expired access token was not refreshed")
+	}
+}
+
+// expireSignIn has the access token in a profile end now, and returns the refresh token.
+func expireSignIn(t *testing.T, profile string) string {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(profile, "tokens", "sign-in_*"))
+	if err != nil || len(files) != 1 {
+		t.Fatalf("the profile has the sign-in files %v (err %v), want 1", files, err)
+	}
+	text, err := os.ReadFile(files[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	var kept map[string]any
+	if err := json.Unmarshal(text, &kept); err != nil {
+		t.Fatal(err)
+	}
+	kept["expires"] = time.Now()
+	if text, err = json.Marshal(kept); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(files[0], text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return fmt.Sprint(kept["refresh"])
+}
+
+// In a terminal, the user signs in before any client is started.
+func TestSaveSignsIn(t *testing.T) {
+	t.Parallel()
+	s := newServer(t)
+	n := newNode(t)
+	n.start()
+	n.serve(s)
+	n.signsPeopleIn()
+	dir := filepath.Join(t.TempDir(), "profile")
+	cmd := sallyport(t, "connect", "--save", n.url+"/mcp")
+	cmd.Env = append(append(cmd.Env, noBrowser()...), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+dir)
+	p := launch(t, cmd)
+	_, address, _ := strings.Cut(p.says("sign in at "), "sign in at ")
+	newBrowser(t, n).signsIn(address)
+	if status := p.exits(); status != 0 {
+		t.Fatalf("exit status %d, want 0:\n%s", status, p.errOut)
+	}
+	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").tour("u__")
+
+	for want, args := range map[string][]string{"corp#alice": {"whoami"}, "u__echo": {"tools"}, "done": {"call", "u/echo"}} {
+		cmd := sallyport(t, args...)
+		cmd.Env = append(cmd.Env, "SALLYPORT_CONFIG_DIR="+dir)
+		if p := launch(t, cmd); p.exits() != 0 || !strings.Contains(p.out.String(), want) {
+			t.Errorf("%v: %s, want success and %q in the output:\n%s%s", args, p.cmd.ProcessState, want, p.out, p.errOut)
+		}
+	}
+}

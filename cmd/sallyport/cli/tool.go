@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+func (a *app) tool() *cobra.Command {
+	return a.group("tool", "List the tools of upstreams and approve their definitions", a.toolList(), a.toolApprove())
+}
+
+func (a *app) toolList() *cobra.Command {
+	var schemas, all bool
+	command := adminCommand(&cobra.Command{
+		Use:   "list [UPSTREAM | --all]",
+		Short: "List tools, and whether their definitions are the approved ones",
+		Long: `List tools, and whether their definitions are the approved ones.
+
+With UPSTREAM, fetch its tools using the shared credential, so that policies can be checked before the first call.
+--all does that for every upstream. Without either, show the tools that agents have listed.`,
+		Args: args(0, 1, "an upstream"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
+		upstream := strings.Join(args, "")
+		if all {
+			if err := fetchAllTools(ctx, c, node); err != nil {
+				return err
+			}
+		} else if upstream != "" {
+			tools, err := node.FetchTools(ctx, upstream)
+			if err == nil && !schemas {
+				return a.print(c, map[string]any{"items": tools}, func(t *table) { toolTableWithDescriptions(t, tools) })
+			}
+			if client.IsNotFound(err) {
+				return err
+			}
+			if err != nil {
+				note(c, noteNotFetched, upstream, err)
+			}
+		}
+		tools, err := node.FindTools(ctx, client.ToolQuery{Upstream: upstream, Schemas: schemas})
+		if err != nil {
+			return err
+		}
+		return a.print(c, map[string]any{"items": tools}, func(t *table) { toolTable(t, tools) })
+	})
+	command.Flags().BoolVar(&schemas, "schemas", false, "include the input schemas in -o json and -o yaml")
+	command.Flags().BoolVar(&all, "all", false, "fetch the tools of every upstream first")
+	command.PreRunE = func(_ *cobra.Command, given []string) error {
+		if all && len(given) > 0 {
+			return usagef("--all cannot be combined with an upstream")
+		}
+		return nil
+	}
+	return command
+}
+
+const noteNotFetched = "cannot fetch the tools of %s, so showing those that agents have listed: %s"
+
+// fetchAllTools has the node fetch the tools of every upstream. An upstream that fails gets a note, and does not hold up the others.
+func fetchAllTools(ctx context.Context, c *cobra.Command, node *client.Client) error {
+	upstreams, err := node.List(ctx, manifest.KindUpstream)
+	if err != nil {
+		return err
+	}
+	const concurrency = 8
+	var running errgroup.Group
+	running.SetLimit(concurrency)
+	failures := make([]error, len(upstreams))
+	for i, u := range upstreams {
+		running.Go(func() error {
+			_, failures[i] = node.FetchTools(ctx, u.Head().Metadata.Name)
+			return ctx.Err()
+		})
+	}
+	if err := running.Wait(); err != nil {
+		return err
+	}
+	for i, err := range failures {
+		if err != nil {
+			note(c, noteNotFetched, upstreams[i].Head().Metadata.Name, err)
+		}
+	}
+	return nil
+}
+
+func (a *app) toolApprove() *cobra.Command {
+	var digests []string
+	command := adminCommand(&cobra.Command{
+		Use:   "approve UPSTREAM [TOOL...] | UPSTREAM/TOOL...",
+		Short: "Approve the current definitions of the named tools, or of all changed tools",
+		Args:  args(1, -1, "an upstream, and the tools"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
+		approval := api.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}
+		if upstream, _, ok := toolname.Split(args[0]); ok {
+			approval.Upstream, approval.Names = upstream, args
+		}
+		tools, err := node.ApproveTools(ctx, approval)
+		if err != nil {
+			return err
+		}
+		return a.print(c, map[string]any{"items": tools}, func(t *table) {
+			if len(tools) == 0 {
+				t.line("nothing has changed since it was approved")
+				return
+			}
+			toolTable(t, tools)
+		})
+	})
+	command.Flags().StringSliceVar(&digests, "digest", nil, "approve only the definitions with these digests, which tool list shows")
+	return command
+}
+
+// approvalHints writes the commands that approve exactly the changed definitions that were listed.
+func approvalHints(t *table, tools []*api.Tool) {
+	for _, tool := range tools {
+		if !tool.Approved && tool.Digest != "" {
+			t.line("to approve this definition of " + tool.Name + ": sallyport tool approve " + tool.Upstream + " --digest " + tool.Digest)
+		}
+	}
+}
+
+func toolTable(t *table, tools []*api.Tool) {
+	t.row("TOOL", "DEFINITION", "EFFECT HINT", "SEEN")
+	for _, tool := range tools {
+		t.row(toolCells(tool)...)
+	}
+	approvalHints(t, tools)
+}
+
+// toolTableWithDescriptions prints the table of tools with an extra column for the upstream's description of each tool.
+func toolTableWithDescriptions(t *table, tools []*api.Tool) {
+	t.row("TOOL", "DEFINITION", "EFFECT HINT", "SEEN", "DESCRIPTION")
+	for _, tool := range tools {
+		t.row(append(toolCells(tool), firstLine(tool.Description))...)
+	}
+	approvalHints(t, tools)
+}
+
+func toolCells(tool *api.Tool) []string {
+	state, effect := "approved", "writes"
+	if !tool.Approved {
+		state = "changed"
+	}
+	switch {
+	case tool.ReadOnly:
+		effect = "read-only"
+	case tool.Destructive:
+		effect = "destructive"
+	}
+	return []string{tool.Upstream + "/" + tool.Name, state, effect, formatTime(tool.Seen)}
+}

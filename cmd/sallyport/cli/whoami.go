@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+func (a *app) whoami() *cobra.Command {
+	var found connection
+	c := &cobra.Command{
+		Use:   "whoami",
+		Short: "Show the caller behind a gateway token and the upstreams it may use",
+		Args:  noArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			access, err := found.callerAccess(c)
+			if err != nil {
+				return err
+			}
+			caller, err := callerOf(c.Context(), access)
+			if client.IsNotFound(err) {
+				return fmt.Errorf("%s runs an older version that does not support whoami: upgrade the node", access.Origin)
+			}
+			if err != nil {
+				return err
+			}
+			return a.print(c, caller, func(t *table) {
+				t.row("agent", caller.Agent)
+				t.row("user", caller.User)
+				t.row("groups", strings.Join(caller.Groups, ", "))
+				t.row("expires", formatTime(caller.Expires))
+				t.row("upstreams", strings.Join(caller.Upstreams, ", "))
+			})
+		},
+	}
+	found.flags(c)
+	return c
+}
+
+// callerOf asks the node which agent and user the token in access belongs to.
+func callerOf(ctx context.Context, access profile.Access) (client.Caller, error) {
+	ctx, network, done := openNetwork(ctx, access)
+	defer done()
+	return client.New(access.Origin, access.Token, client.RetryUnsent(network)).WhoAmI(ctx, endpointPath(access.Address))
+}
+
+// endpointPath returns the path of address if it is an MCP endpoint, and otherwise "".
+func endpointPath(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || u.Path != "/mcp" && !strings.HasPrefix(u.Path, "/mcp/") {
+		return ""
+	}
+	return strings.TrimSuffix(u.EscapedPath(), "/")
+}

@@ -1,0 +1,83 @@
+package adminconsole
+
+import (
+	"github.com/sallyport-gateway/sallyport/internal/mcp/clientsetup"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+func agentsPage(q *request) error {
+	list, err := listResources[manifest.Agent](q, manifest.KindAgent, "agents")
+	if err != nil {
+		return err
+	}
+	return q.render("agents", "Agents", data{"List": list})
+}
+
+func (q *request) agentLink() string { return link("agents/show", "name", q.Value("name")) }
+
+func createAgent(q *request) error {
+	spec := manifest.AgentSpec{Roles: q.words("roles"), Owner: q.Value("owner")}
+	applied, err := q.api.Put(q.ctx, &manifest.Agent{Envelope: envelope(manifest.KindAgent, q.Value("name")), Spec: spec},
+		client.PutOptions{Create: true})
+	if err != nil {
+		return err
+	}
+	return q.done(q.agentLink(), "The agent was created. Next, permit it to call a tool and issue a token.", applied.Warnings...)
+}
+
+func agentPage(q *request) error {
+	name := q.Value("name")
+	agent, etag, err := q.api.Get(q.ctx, manifest.KindAgent, name)
+	if err != nil {
+		return err
+	}
+	d := data{"Agent": agent, "ETag": etag}
+	if d["Tokens"], err = q.api.TokenPage(q.ctx, client.TokenQuery{Agent: name}, q.page()); err != nil {
+		return err
+	}
+	if d["YAML"], err = yamlOf(agent); err != nil {
+		return err
+	}
+	addAccess(q, d, client.AccessQuery{Agent: name, Upstream: q.Value("only")})
+	q.Here = q.agentLink()
+	return q.render("agent", "Agent "+name, d)
+}
+
+func setRoles(q *request) error {
+	agent, _, err := q.api.Get(q.ctx, manifest.KindAgent, q.Value("name"))
+	if err != nil {
+		return err
+	}
+	agent.(*manifest.Agent).Spec.Roles = q.words("roles")
+	applied, err := q.api.Put(q.ctx, agent, client.PutOptions{IfMatch: q.Value("etag")})
+	if err != nil {
+		return err
+	}
+	return q.done(q.agentLink(), "The roles are saved.", applied.Warnings...)
+}
+
+func issueToken(q *request) error {
+	ttl, err := q.duration("ttl")
+	if err != nil {
+		return err
+	}
+	endpoint, only := q.PublicURL()+"/mcp", q.words("upstreams")
+	if len(only) == 1 {
+		endpoint += "/" + only[0]
+	}
+	clients, err := clientsetup.All(clientsetup.Gateway{URL: endpoint, Program: "sallyport"})
+	if err != nil {
+		return err
+	}
+	issued, err := q.api.IssueToken(q.ctx, api.TokenRequest{
+		Agent: q.Value("name"), User: q.Value("user"), Name: q.Value("label"), TTL: ttl, Upstreams: only,
+	})
+	if err != nil {
+		return err
+	}
+	return q.render("issued", "Token for "+issued.Agent, data{
+		"Token": issued, "Endpoint": endpoint, "Clients": clients, "Command": "sallyport token issue --agent " + issued.Agent,
+	})
+}

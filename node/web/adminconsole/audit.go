@@ -1,0 +1,145 @@
+package adminconsole
+
+import (
+	"encoding/json"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+// auditQuery parses the search form, and also returns the equivalent `sallyport audit search` command. Field names match its flags.
+func (q *request) auditQuery() (query client.AuditQuery, command string, err error) {
+	command = "sallyport audit search"
+	take := func(name string) string {
+		value := q.Value(name)
+		if value != "" {
+			command += " --" + name + " " + shellWord(value)
+		}
+		return value
+	}
+	query = client.AuditQuery{
+		Agent: take("agent"), User: take("user"), Upstream: take("upstream"), Item: take("item"), Decision: take("decision"),
+		Kind: take("kind"), ID: take("id"), Approval: take("approval"), Only: take("only"), Node: take("node"),
+		Before: q.Value("after"), Limit: pageSize,
+	}
+	if query.Since, err = parseTime(take("since")); err == nil {
+		query.Until, err = parseTime(take("until"))
+	}
+	return query, command, err
+}
+
+// parseTime parses a time, or a duration before now. A time without a zone is UTC, because the console shows all times in UTC.
+func parseTime(text string) (time.Time, error) {
+	if text == "" {
+		return time.Time{}, nil
+	}
+	for _, layout := range []string{time.RFC3339Nano, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, nil
+		}
+	}
+	ago, err := timetext.Duration(text)
+	if err != nil {
+		return time.Time{}, invalid("%q is not a valid time. Write one such as 2h, 7d or 2026-12-01 14:30.", text)
+	}
+	return time.Now().Add(-ago), nil
+}
+
+func auditPage(q *request) error {
+	if !q.r.Form.Has("since") && q.Value("id")+q.Value("approval") == "" {
+		q.r.Form.Set("since", "24h")
+	}
+	var found api.AuditList
+	query, command, err := q.auditQuery()
+	isOffered := q.teamCan("GET audit", q.r.Form)
+	if !isOffered {
+		q.Notice = "Enter one of your team's agents or upstreams to see its calls."
+	}
+	if query.Merge = true; err == nil && isOffered {
+		found, err = q.api.SearchAudit(q.ctx, query)
+	}
+	if err != nil {
+		q.report(err)
+	}
+	slices.Reverse(found.Records)
+	return q.render("audit", "Audit", data{
+		"Audit": found, "Command": command, "IsOffered": isOffered, "Export": link("audit/export") + "?" + q.r.Form.Encode(),
+	})
+}
+
+func recordLink(r api.AuditRecord) string {
+	return link("audit/record", "id", r.ID, "node", r.Node, "agent", r.Agent, "upstream", r.Upstream)
+}
+
+// recordPage shows the audit records of one request. For a denied call it adds how the current policies would decide, and for a failed
+// call the upstream's health.
+func recordPage(q *request) error {
+	query := client.AuditQuery{ID: q.Value("id"), Node: q.Value("node"), Limit: 10}
+	if q.team != nil { // a team's search must name its agent or upstream
+		query.Agent, query.Upstream = q.Value("agent"), q.Value("upstream")
+	}
+	found, err := q.api.SearchAudit(q.ctx, query)
+	if err != nil {
+		return err
+	}
+	if len(found.Records) == 0 || q.Value("id") == "" {
+		return refuse(http.StatusNotFound, "No reachable node has a record with this id. Search the audit log instead.")
+	}
+	r := found.MergeCalls()[0]
+	d := data{"Record": r, "Audit": found, "Advice": nextStep(r)}
+	if r.Failed() {
+		d["Overview"], _ = q.api.Overview(q.ctx) // without it, the health is shown as unknown
+	}
+	isCall := r.Item != "" && slices.Contains([]string{"tools/call", "prompts/get", "resources/read"}, r.Method)
+	if r.Decision == "denied" && isCall && q.team == nil {
+		question := api.PolicyRequest{
+			Agent: r.Agent, User: r.User, ActualGroups: true, Action: r.Method, Upstream: r.Upstream, Item: r.Item, Era: r.Era,
+		}
+		_ = question.Network.UnmarshalText([]byte(r.Address)) // some records have no address
+		d["Decision"], d["DecisionProblem"] = q.api.CheckPolicy(q.ctx, question)
+	}
+	return q.render("record", "Audit record", d)
+}
+
+// exportAudit downloads all matching audit records, newest first.
+func exportAudit(q *request) error {
+	query, _, err := q.auditQuery()
+	if err != nil {
+		return err
+	}
+	query.Limit, query.Before = exportPage, ""
+	return q.download("audit.jsonl", "application/x-ndjson", func(w io.Writer) error {
+		for out := json.NewEncoder(w); ; {
+			found, err := q.searchAllNodes(query)
+			if err != nil {
+				return err
+			}
+			for _, r := range slices.Backward(found.Records) {
+				if err := out.Encode(r); err != nil {
+					return err
+				}
+			}
+			if query.Before = found.Older; found.Older == "" {
+				return nil
+			}
+		}
+	})
+}
+
+// searchAllNodes fails if any node's records are missing, because an exported file could not show that it is incomplete.
+func (q *request) searchAllNodes(query client.AuditQuery) (api.AuditList, error) {
+	found, err := q.api.SearchAudit(q.ctx, query)
+	if err == nil && len(found.Missing) > 0 {
+		nodes := strings.Join(slices.Sorted(maps.Keys(found.Missing)), ", ")
+		err = refuse(http.StatusServiceUnavailable, "The export would lack the records of "+nodes+
+			". Try again later, or get the rest with `sallyport audit search -o json`.")
+	}
+	return found, err
+}

@@ -1,0 +1,98 @@
+package adminconsole
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// historyPage lists all revisions, or those of one resource with their diffs.
+func historyPage(q *request) error {
+	const limit = 20
+	of := api.ResourceName{Kind: manifest.Kind(q.Value("kind")), Name: q.Value("name")}
+	query := client.RevisionQuery{Resource: of, Documents: of.Name != ""}
+	list, err := q.api.Revisions(q.ctx, query, client.Page{Limit: limit, After: q.Value("after")})
+	if err != nil {
+		return err
+	}
+	title := "History"
+	if of.Name != "" {
+		title = fmt.Sprintf("History of %s %s", of.Kind, of.Name)
+	}
+	return q.render("history", title, data{"Revisions": list, "Of": of})
+}
+
+func revisionPage(q *request) error {
+	revision, err := q.api.Revision(q.ctx, q.Value("id"))
+	if err != nil {
+		return err
+	}
+	return q.render("revision", "Revision "+revision.ID, data{"Revision": revision})
+}
+
+// rollbackPage asks for confirmation.
+func rollbackPage(q *request) error {
+	id := q.Value("id")
+	preview, err := q.api.Rollback(q.ctx, id, api.ChangeTerms{}, api.ChangeMode{DryRun: true, Preview: true})
+	if err != nil {
+		return err
+	}
+	refusal := "no part of the revision can be rolled back"
+	if slices.ContainsFunc(preview.Items, func(r api.ChangedResource) bool { return r.Outcome != api.Unchanged }) {
+		refusal = ""
+	}
+	if i := slices.IndexFunc(preview.Items, func(r api.ChangedResource) bool { return r.Forbidden != "" }); i >= 0 {
+		refusal = preview.Items[i].Forbidden
+	}
+	q.Here = link("history/rollback", "id", id)
+	return q.render("rollback", "Roll back revision "+id, data{"Preview": &preview, "Refusal": refusal})
+}
+
+func rollBack(q *request) error {
+	answer, err := q.api.Rollback(q.ctx, q.Value("id"), api.ChangeTerms{Message: q.Value("message")}, api.ChangeMode{})
+	if err != nil {
+		return err
+	}
+	if answer.Revision == "" {
+		return invalid("No part of the revision can be rolled back.")
+	}
+	return q.done(link("history/show", "id", answer.Revision), "Revision "+q.Value("id")+" is rolled back.", answer.AllWarnings()...)
+}
+
+// LastChange returns the newest revision that changed a resource, or nil if the history has none or cannot be read.
+func (q *request) LastChange(kind manifest.Kind, name string) *api.Revision {
+	const limit = 10 // restores of backups are listed too
+	list, _ := q.api.Revisions(q.ctx, client.RevisionQuery{Resource: api.ResourceName{Kind: kind, Name: name}}, client.Page{Limit: limit})
+	if i := slices.IndexFunc(list.Items, func(r *api.Revision) bool { return len(r.Changes) > 0 }); i >= 0 {
+		return list.Items[i]
+	}
+	return nil
+}
+
+type diffLine struct{ Class, Text string }
+
+// diffLines returns the diff of a resource without its header.
+func diffLines(r api.ChangedResource) (lines []diffLine, err error) {
+	text, err := client.Diff(r, "")
+	if _, hunks, ok := strings.Cut(text, "\n@@"); ok {
+		text = "@@" + hunks
+	}
+	for line := range strings.Lines(text) {
+		class := map[byte]string{'+': "added", '-': "removed", '@': "detail"}[line[0]]
+		lines = append(lines, diffLine{class, textfile.Visible(strings.TrimSuffix(line, "\n"))})
+	}
+	return lines, err
+}
+
+// resourceLink returns the page of a resource.
+func resourceLink(r api.ResourceName) string {
+	if r.Kind == manifest.KindAgent || r.Kind == manifest.KindUpstream {
+		return link(r.Kind.Plural()+"/show", "name", r.Name)
+	}
+	return link(editor{r.Kind}.Path()+"/edit", "name", r.Name)
+}
