@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -37,6 +38,12 @@ func printSettings(c *cobra.Command, client string, urls []string, tokenFile str
 	for _, text := range s.Notes {
 		note(c, "%s", text)
 	}
+	if s.Link != "" {
+		note(c, "Or open this link in a browser: %s", s.Link)
+	}
+	if s.Connector != "" {
+		note(c, "%s %s", s.Connector, gateway.URL)
+	}
 	return nil
 }
 
@@ -53,7 +60,7 @@ func findGateway(ctx context.Context, address, tokenFile string) (clientsetup.Ga
 	if u, err := url.Parse(access.Address); err == nil && strings.Trim(u.Path, "/") == "" {
 		access.Address = access.Origin + "/mcp" // /mcp is the endpoint that merges all upstreams
 	}
-	g := clientsetup.Gateway{Authority: access.CAFile, TokenFile: tokenFile}
+	g := clientsetup.Gateway{Authority: access.CAFile, TokenFile: tokenFile, Windows: runtime.GOOS == "windows"}
 	if g.URL, err = endpoint(access.Address); err != nil {
 		return clientsetup.Gateway{}, err
 	}

@@ -18,11 +18,13 @@ type agent struct {
 	prompt string // what the user types at the agent's prompt to sign in, if there is no such command
 }
 
+func (a agent) title() string { return a.name }
+
 func (a agent) settings(g Gateway) (Settings, error) {
-	fill := strings.NewReplacer("NAME", quote(g.name()), "URL", quote(g.URL)).Replace
+	fill := strings.NewReplacer("NAME", g.quote(g.name()), "URL", g.quote(g.URL)).Replace
 	var exports, commands, notes []string
 	if g.Authority != "" {
-		exports = append(exports, "export "+a.caVariable+"="+quote(g.Authority))
+		exports = append(exports, g.export(a.caVariable, g.Authority))
 	}
 	if g.signsIn(a.hasMetadataDocument) {
 		commands = append(commands, fill(a.add))
@@ -34,22 +36,17 @@ func (a agent) settings(g Gateway) (Settings, error) {
 		}
 	} else {
 		if g.TokenFile != "" {
-			exports = append(exports, `export SALLYPORT_TOKEN="$(cat `+quote(g.TokenFile)+`)"`)
+			exports = append(exports, g.exportToken())
 		}
 		commands = append(commands, fill(a.add)+" "+a.token)
 		notes = g.tokenNotes(a.name)
 	}
+	where, keep := "Run this in a terminal:", "Add the export lines to your shell profile: "
+	if g.Windows {
+		where, keep = "Run this in PowerShell:", "Add the $env lines to your PowerShell profile ($PROFILE): "
+	}
 	if len(exports) > 0 {
-		notes = append(notes, "Add the export lines to your shell profile: "+a.name+" needs them whenever it starts.")
+		notes = append(notes, keep+a.name+" needs them whenever it starts.")
 	}
-	return Settings{Where: "Run this in a terminal:", Text: strings.Join(append(exports, commands...), "\n") + "\n", Notes: notes}, nil
-}
-
-// quote quotes a word for a POSIX shell, if necessary.
-func quote(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./:@%+=,"
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return Settings{Where: where, Text: strings.Join(append(exports, commands...), "\n") + "\n", Notes: notes}, nil
 }

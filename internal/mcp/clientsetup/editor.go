@@ -2,7 +2,10 @@ package clientsetup
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
+	"net/url"
+	"strings"
 )
 
 // editor describes a graphical editor. An editor inherits no shell variables and may trust only the system's CAs. When it cannot connect
@@ -10,7 +13,7 @@ import (
 type editor struct {
 	name                string
 	hasMetadataDocument bool // has a client ID metadata document, so it needs no dynamic registration
-	write               func(name string, s server) (where, text string, err error)
+	write               func(g Gateway, s server) Settings
 }
 
 // server is an MCP server entry in an editor's configuration.
@@ -22,6 +25,8 @@ type server struct {
 	Args    []string          `json:"args,omitempty"`
 	Env     map[string]string `json:"env,omitempty"`
 }
+
+func (e editor) title() string { return e.name }
 
 func (e editor) settings(g Gateway) (Settings, error) {
 	var s server
@@ -38,8 +43,9 @@ func (e editor) settings(g Gateway) (Settings, error) {
 		}
 		notes = []string{"This needs Node.js: " + e.name + " itself does not trust the gateway's certificate authority."}
 	}
-	where, text, err := e.write(g.name(), s)
-	return Settings{Where: where, Text: text + "\n", Notes: notes}, err
+	settings := e.write(g, s)
+	settings.Notes = notes
+	return settings, nil
 }
 
 // connect returns a server entry that runs `sallyport connect`, and notes for the user.
@@ -48,34 +54,81 @@ func (g Gateway) connect(client string) (s server, notes []string) {
 	if g.Authority != "" {
 		s.Env = map[string]string{"SALLYPORT_CACERT": g.Authority}
 	}
-	if g.TokenFile != "" {
-		s.Args = append(s.Args, "--token-file", g.TokenFile)
-		return s, nil
+	if !strings.ContainsAny(g.Program, `/\`) {
+		notes = []string{"This needs the program sallyport on your computer. Ask your IT team for it if " + client + " cannot find it."}
 	}
-	keep := "Or save the token permanently: SALLYPORT_TOKEN=spt_... sallyport connect --save " + quote(g.URL)
-	return s, append(g.tokenNotes(client), keep)
+	switch {
+	case g.TokenFile != "":
+		s.Args = append(s.Args, "--token-file", g.TokenFile)
+		return s, notes
+	case g.SignIn:
+		return s, append(notes, "When "+client+" first connects, your browser opens so that you can sign in.")
+	}
+	keep := "Or save the token permanently: " + g.withToken("sallyport connect --save "+g.quote(g.URL))
+	return s, append(append(notes, g.tokenNotes(client)...), keep)
 }
 
-func cursorFile(name string, s server) (where, text string, err error) {
-	text, err = encode(map[string]any{"mcpServers": map[string]server{name: s}}, "  ")
-	return "Put this into ~/.cursor/mcp.json, or .cursor/mcp.json of a project:", text, err
+// cursorSettings follows cursor.com/docs/mcp/install-links. The link holds the entry alone, as that page's own example does.
+func cursorSettings(g Gateway, s server) Settings {
+	file := "~/.cursor/mcp.json"
+	if g.Windows {
+		file = `%USERPROFILE%\.cursor\mcp.json`
+	}
+	config := base64.StdEncoding.EncodeToString([]byte(encode(s, "")))
+	return Settings{
+		Where: "Put this into " + file + ", or .cursor/mcp.json of a project:", Text: g.configFile("mcpServers", s),
+		Link: "cursor://anysphere.cursor-deeplink/mcp/install?name=" + escape(g.name()) + "&config=" + escape(config),
+	}
 }
 
-func codeCommand(name string, s server) (where, text string, err error) {
-	s.Name, s.Type = name, "stdio"
-	if s.URL != "" {
+// codeSettings follows the MCP developer guide of VS Code.
+func codeSettings(g Gateway, s server) Settings {
+	if s.Type = "stdio"; s.URL != "" {
 		s.Type = "http"
 	}
-	text, err = encode(s, "")
-	return "Run this in a terminal:", "code --add-mcp " + quote(text), err
+	named := s
+	named.Name = g.name()
+	entry := encode(named, "")
+	link := "vscode:mcp/install?" + escape(entry)
+	if g.Windows { // code is a batch file there, and PowerShell drops the double quotes in the arguments of one
+		return Settings{Where: `In VS Code, run "MCP: Open User Configuration" and add this:`, Text: g.configFile("servers", s), Link: link}
+	}
+	return Settings{Where: "Run this in a terminal:", Text: "code --add-mcp " + g.quote(entry) + "\n", Link: link}
+}
+
+// claudeDesktop is the Claude app. Its configuration file takes only local programs. It reaches a URL only as a custom connector, which
+// connects from Anthropic's servers.
+type claudeDesktop struct{}
+
+func (claudeDesktop) title() string { return "Claude Desktop" }
+
+func (c claudeDesktop) settings(g Gateway) (Settings, error) {
+	s, notes := g.connect(c.title())
+	settings := Settings{
+		Where: "In Claude Desktop, open Settings > Developer > Edit Config, add this to claude_desktop_config.json, and restart the app:",
+		Text:  g.configFile("mcpServers", s), Notes: notes,
+	}
+	if g.Authority == "" && g.signsIn(true) {
+		settings.Connector = "If the gateway can be reached from the internet, you need no program. In Claude, open Customize > Connectors, " +
+			`choose "Add custom connector" (on Team and Enterprise plans, an owner does this), and paste this address:`
+	}
+	return settings, nil
+}
+
+// configFile returns a JSON file with one server under key.
+func (g Gateway) configFile(key string, s server) string {
+	return encode(map[string]map[string]server{key: {g.name(): s}}, "  ") + "\n"
 }
 
 // encode is json.MarshalIndent without HTML escaping, which would make URLs hard to read.
-func encode(value any, indent string) (string, error) {
+func encode[T server | map[string]map[string]server](value T, indent string) string {
 	var text bytes.Buffer
 	out := json.NewEncoder(&text)
 	out.SetEscapeHTML(false)
 	out.SetIndent("", indent)
-	err := out.Encode(value)
-	return string(bytes.TrimSpace(text.Bytes())), err
+	_ = out.Encode(value) // these types hold only strings
+	return strings.TrimSpace(text.String())
 }
+
+// escape encodes text for JavaScript's decodeURIComponent, which does not read "+" as a space.
+func escape(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }

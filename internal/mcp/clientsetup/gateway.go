@@ -17,7 +17,10 @@ type Gateway struct {
 	Authority string // the path of the CA certificate; empty if the system trusts the gateway
 	TokenFile string // if set, clients send the gateway token in this file instead of signing in
 	Program   string // the path of the sallyport binary on this machine
+	Windows   bool   // the client runs on Windows, so commands are written for PowerShell
 
+	// SignIn says whether users can sign in at the gateway, which `sallyport connect` then does by itself.
+	SignIn bool
 	// Documents and Registration say whether the gateway accepts client ID metadata documents and dynamic client registration.
 	Documents, Registration bool
 }
@@ -67,6 +70,7 @@ func (g *Gateway) Discover(ctx context.Context, over *http.Client) error {
 		return fmt.Errorf("the gateway has nothing at %s: check the name of the upstream, or give %s://%s/mcp for all upstreams",
 			g.URL, endpoint.Scheme, endpoint.Host)
 	}
+	g.SignIn = true
 	g.URL, g.Documents, g.Registration = called.String(), server.ClientIDMetadataDocumentSupported, server.RegistrationEndpoint != ""
 	return nil
 }

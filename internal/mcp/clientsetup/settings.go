@@ -16,10 +16,15 @@ type Settings struct {
 	Where string   // a sentence that tells the user what to do with Text
 	Text  string   // shell commands, the content of a file, or a program
 	Notes []string // further steps
+	// Link opens the client and offers to install the same entry as Text. It is empty if the client has no such links.
+	Link string
+	// Connector is a sentence that says where to paste the gateway's URL instead of using Text, or empty.
+	Connector string
 }
 
 // client generates the settings for one MCP client product.
 type client interface {
+	title() string
 	settings(g Gateway) (Settings, error)
 }
 
@@ -44,11 +49,14 @@ var clients = map[string]client{
 		add: "opencode mcp add NAME --url URL", login: "opencode mcp auth NAME",
 		token: "--header 'Authorization=Bearer {env:SALLYPORT_TOKEN}'",
 	},
-	"cursor": editor{name: "Cursor", write: cursorFile},
-	"vscode": editor{name: "VS Code", hasMetadataDocument: true, write: codeCommand},
-	"ts":     program{file: "client.mjs", install: "npm install @modelcontextprotocol/client", run: "node client.mjs"},
-	"python": program{file: "client.py", install: "pip install 'mcp>=2'", run: "python3 client.py"},
-	"go":     program{file: "client.go", install: "go mod init client && go mod tidy", run: "go run client.go"},
+	"claude-desktop": claudeDesktop{},
+	"cursor":         editor{name: "Cursor", write: cursorSettings},
+	"vscode":         editor{name: "VS Code", hasMetadataDocument: true, write: codeSettings},
+	"ts": program{
+		name: "TypeScript SDK", file: "client.mjs", install: "npm install @modelcontextprotocol/client", run: "node client.mjs",
+	},
+	"python": program{name: "Python SDK", file: "client.py", install: "pip install 'mcp>=2'", run: "python3 client.py"},
+	"go":     program{name: "Go SDK", file: "client.go", install: "go mod init client && go mod tidy", run: "go run client.go"},
 }
 
 // Clients returns the names of the supported clients, sorted.
@@ -65,7 +73,9 @@ func For(name string, g Gateway) (Settings, error) {
 
 // Named is a client's name with its settings.
 type Named struct {
-	Client string
+	Client   string // the name that For takes
+	Title    string // the name that its maker uses
+	IsSample bool   // the settings are a sample program for developers
 	Settings
 }
 
@@ -76,7 +86,8 @@ func All(g Gateway) (all []Named, err error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, Named{name, s})
+		_, isSample := clients[name].(program)
+		all = append(all, Named{name, clients[name].title(), isSample, s})
 	}
 	return all, nil
 }

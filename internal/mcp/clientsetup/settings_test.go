@@ -1,10 +1,12 @@
 package clientsetup
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"go/format"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"os/exec"
 	"reflect"
 	"strings"
@@ -95,6 +97,72 @@ func TestSettingsForEditors(t *testing.T) {
 	}
 }
 
+func TestInstallLinksHoldTheEntryOfTheText(t *testing.T) {
+	for _, g := range []Gateway{reserved, open, withFile, {URL: crm, Program: `C:\Program Files\a+b&c\ÿÿ~~~.exe`, Windows: true}} {
+		var file struct{ McpServers, Servers map[string]server }
+		decode(t, "cursor", g, &file)
+		cursor, _ := For("cursor", g)
+		rest, isLink := strings.CutPrefix(cursor.Link, "cursor://anysphere.cursor-deeplink/mcp/install?")
+		query, _ := url.ParseQuery(rest)
+		config, _ := base64.StdEncoding.DecodeString(query.Get("config"))
+		var got server
+		if err := json.Unmarshal(config, &got); err != nil || !isLink || !reflect.DeepEqual(got, file.McpServers[query.Get("name")]) {
+			t.Errorf("%s installs %+v (err %v), want %+v", cursor.Link, got, err, file.McpServers)
+		}
+
+		var want, linked server
+		if g.Windows {
+			decode(t, "vscode", g, &file)
+			want = file.Servers["crm"]
+			want.Name = "crm"
+		} else {
+			decode(t, "vscode", g, &want)
+		}
+		code, _ := For("vscode", g)
+		entry, _ := url.PathUnescape(strings.TrimPrefix(code.Link, "vscode:mcp/install?"))
+		if err := json.Unmarshal([]byte(entry), &linked); err != nil || !reflect.DeepEqual(linked, want) {
+			t.Errorf("%s installs %+v (err %v), want %+v", code.Link, linked, err, want)
+		}
+	}
+}
+
+func TestClaudeDesktopStartsTheBridgeAndOffersAConnectorOnlyWhereOneCanSignIn(t *testing.T) {
+	for g, hasConnector := range map[Gateway]bool{public: false, open: false, withFile: false, reserved: true} {
+		var file struct{ McpServers map[string]server }
+		decode(t, "claude-desktop", g, &file)
+		if got := file.McpServers[g.name()]; got.Command != g.Program || got.URL != "" || got.Env["SALLYPORT_CACERT"] != g.Authority {
+			t.Errorf("%+v: the entry is %+v, want one that starts the bridge", g, got)
+		}
+		if s, _ := For("claude-desktop", g); (s.Connector != "") != hasConnector {
+			t.Errorf("%+v: the connector's text is %q, want one: %t", g, s.Connector, hasConnector)
+		}
+	}
+}
+
+func TestWindowsGetsPowerShell(t *testing.T) {
+	g := Gateway{URL: crm, Program: `C:\sallyport.exe`, Windows: true, Authority: `C:\O'Neill’s\ca.pem`, TokenFile: `C:\$a [1]`}
+	const want = `$env:CODEX_CA_CERTIFICATE = 'C:\O''Neill’’s\ca.pem'
+$env:SALLYPORT_TOKEN = (Get-Content -Raw -LiteralPath 'C:\$a [1]').Trim()
+codex mcp add crm --url ` + crm + " --bearer-token-env-var SALLYPORT_TOKEN\n"
+	if got, err := For("codex", g); err != nil || got.Text != want {
+		t.Errorf("got (err %v)\n%s\nwant\n%s", err, got.Text, want)
+	}
+	for _, g := range []Gateway{g, {URL: crm, Program: "sallyport", Windows: true}} {
+		all, err := All(g)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, s := range all {
+			text := s.Where + s.Text + strings.Join(s.Notes, "\n")
+			for _, posix := range []string{"export ", "$(cat", "SALLYPORT_TOKEN=", "~/", "init client &&", "--add-mcp"} {
+				if strings.Contains(text, posix) {
+					t.Errorf("the settings of %s for Windows contain %q:\n%s", s.Title, posix, text)
+				}
+			}
+		}
+	}
+}
+
 // decode reads the JSON of a file, or that which a command gets.
 func decode(t *testing.T, client string, g Gateway, into any) {
 	t.Helper()
@@ -141,8 +209,8 @@ func TestAskReadsSignInMethods(t *testing.T) {
 		err              string
 	}{
 		"nobody signs in":  {want: Gateway{URL: "URL/mcp/crm"}},
-		"people":           {server: people, resource: itself, want: Gateway{URL: crm, Documents: true, Registration: true}},
-		"documents":        {server: documents, resource: itself, want: Gateway{URL: crm, Documents: true}},
+		"people":           {server: people, resource: itself, want: Gateway{URL: crm, SignIn: true, Documents: true, Registration: true}},
+		"documents":        {server: documents, resource: itself, want: Gateway{URL: crm, SignIn: true, Documents: true}},
 		"no such upstream": {server: people, err: "check the name of the upstream"},
 		"no URL":           {server: people, resource: `{"resource": "crm"}`, err: "check the name of the upstream"},
 		"something else":   {server: "<html>", err: "check that it is the address of a gateway"},
