@@ -138,9 +138,21 @@ type Upstream struct {
 	Cloud     Cloud     `cbor:"91,keyasint,omitzero" affects:"cloud"`
 	// RelabelledFrom is set by PutUpstream: see ConfigurationIndex.
 	RelabelledFrom uint64 `cbor:"110,keyasint,omitempty" since:"10" affects:"nothing" team:"free"`
+	// Listing is set if users who may not use the upstream can find it in the catalogue.
+	Listing Listing `cbor:"160,keyasint,omitzero" since:"10" affects:"nothing" team:"free"`
 }
 
-// ConfigurationIndex is the log index of the last change to anything but the description and the labels.
+// Listing is what the catalogue tells every signed-in user about an upstream.
+type Listing struct {
+	Summary string `cbor:"1,keyasint,omitempty"`
+	Owner   string `cbor:"2,keyasint,omitempty"` // empty: the team that owns the upstream's name
+	Request string `cbor:"3,keyasint,omitempty"` // an https or mailto URL
+}
+
+// IsListed reports whether every signed-in user may know of the upstream.
+func (u *Upstream) IsListed() bool { return u.Listing != Listing{} }
+
+// ConfigurationIndex is the log index of the last change to anything but the description, the labels and the listing.
 func (u *Upstream) ConfigurationIndex() uint64 { return cmp.Or(u.RelabelledFrom, u.ModifyIndex) }
 
 // PerUser reports whether the credentials of the upstream belong to users.
@@ -179,7 +191,7 @@ type PutUpstream struct {
 	// Headers and TLS are the SubjectHeaders and SubjectTLS credentials. If one is nil and the upstream needs it, the stored one is kept.
 	Headers *Credential `cbor:"20,keyasint,omitempty"`
 	TLS     *Credential `cbor:"21,keyasint,omitempty"`
-	// Relabel means that only the description or the labels have changed.
+	// Relabel means that only the description, the labels or the listing have changed.
 	Relabel bool `cbor:"30,keyasint,omitempty" since:"10"`
 }
 

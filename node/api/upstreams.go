@@ -155,7 +155,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 			return p, err
 		}
 		oldLabels := next
-		oldLabels.Description, oldLabels.Labels = old.Description, old.Labels
+		oldLabels.Description, oldLabels.Labels, oldLabels.Listing = old.Description, old.Labels, old.Listing
 		isRelabelled, err := equalDocuments(before, manifest.UpstreamOf(&oldLabels, !next.EachUser))
 		command.Relabel = err == nil && isRelabelled && v.AllNodesSupport(&raftfsm.PutUpstream{Relabel: true})
 	}

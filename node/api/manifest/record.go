@@ -41,6 +41,7 @@ func (u *Upstream) Record() raftfsm.Upstream {
 		Description:   u.Metadata.Description,
 		URL:           s.URL,
 		Insecure:      s.Insecure,
+		Listing:       s.Listing.record(),
 		UserData:      s.UserData,
 		AllowService:  s.AllowService,
 		ActAsUser:     s.ActAsUser,
@@ -87,6 +88,7 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 		Spec: UpstreamSpec{
 			URL:          r.Address(),
 			Insecure:     r.Insecure,
+			Listing:      listingOf(r),
 			UserData:     r.UserData,
 			AllowService: r.AllowService,
 			ActAsUser:    r.ActAsUser,

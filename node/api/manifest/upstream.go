@@ -32,6 +32,8 @@ type UpstreamSpec struct {
 	URL string `json:"url" maxLength:"2048"`
 	// Insecure permits plain http to hosts other than loopback.
 	Insecure bool `json:"insecure,omitempty"`
+	// Listing shows the upstream at /servers to every signed-in user. Without it, only those who may use the upstream see it there.
+	Listing *Listing `json:"listing,omitzero"`
 	// UserData declares that the upstream holds personal data. Shared credentials are then refused.
 	UserData bool `json:"userData,omitempty"`
 	// AllowService permits a shared credential despite `userData`.

@@ -38,6 +38,7 @@ func (u *Upstream) Validate() Problems {
 	} else {
 		checkURL("/spec/url", s.URL, s.Insecure, &p)
 	}
+	s.Listing.validate(&p)
 	u.validatePassHeaders(&p)
 	s.validatePlainHeaders(&p)
 	if s.Timeout < 0 || s.Timeout > maxTimeout {
