@@ -27,7 +27,7 @@
 // A sixth test races retries of approved calls at three nodes while leaders die, and checks that the upstream sees each call at most once,
 // and none that was not approved.
 //
-// A seventh test goes through the table in docs/outages.md, including disks without free bytes or inodes.
+// A seventh test goes through the table in docs/production.md, including disks without free bytes or inodes.
 //
 // With the additional tag upgrade, a cluster of the last release is upgraded node by node while clients work: run make test-upgrade.
 //
