@@ -41,6 +41,8 @@ type Limits struct {
 	AtOnce    uint32 `cbor:"2,keyasint,omitempty"`
 	// ClusterWide applies PerMinute to the sum over all nodes.
 	ClusterWide bool `cbor:"3,keyasint,omitempty"`
+	// PerDay always applies to the whole cluster. See DailyCount.
+	PerDay uint32 `cbor:"4,keyasint,omitempty" since:"10"`
 }
 
 // AgentInteractive is the built-in agent for unregistered MCP clients through which users sign in. It needs no record.

@@ -96,6 +96,7 @@ var commands = []struct {
 	79: {"PutApproval", empty[PutApproval], 9},
 	80: {"PutTeam", empty[PutTeam], 10},
 	81: {"DeleteTeam", empty[DeleteTeam], 10},
+	82: {"ReserveCalls", empty[ReserveCalls], 10},
 }
 
 type commandType uint16

@@ -35,6 +35,7 @@ func everyCommand() []Command {
 		&NoteFailures{Upstream: "crm", UpstreamIndex: 3, Failures: 1, Reason: FailureRejected, Problem: "it answers with status 401"},
 		&BarPod{Node: "node-a", Pod: "pod-a"},
 		&PutApproval{Approval: Approval{ID: "a1", Agent: "FinanceAgent", Approvers: []string{"user"}, ExpireTime: 90}, Arguments: []byte{1}},
+		reserve("node-a", 1, 10, 25),
 		&PutLastError{Upstream: "crm", Index: 3, Error: LastError{Time: 70, Message: "invalid_scope"}},
 		&PutPolicy{Policy: Policy{Name: "q", Cedar: "forbid(principal,action,resource);"}},
 		&DeletePolicy{Name: "p"},

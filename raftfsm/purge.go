@@ -4,7 +4,8 @@ import (
 	"fmt"
 )
 
-// Purge deletes tokens and sessions that expired before ExpiredBefore, and revocations recorded before RecordedBefore (Unix milliseconds).
+// Purge deletes tokens, sessions and daily counts that expired before ExpiredBefore, and revocations recorded before RecordedBefore (Unix
+// milliseconds).
 type Purge struct {
 	ExpiredBefore  int64 `cbor:"1,keyasint"`
 	RecordedBefore int64 `cbor:"2,keyasint"`
@@ -52,8 +53,12 @@ func (c *Purge) apply(tx *txn) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	counts, err := removeAll(tx, tableDailyCounts, func(r *DailyCount) bool { return r.Day.End().UnixMilli() < c.ExpiredBefore })
+	if err != nil {
+		return nil, err
+	}
 	access, err := c.purgeOAuthRecords(tx)
-	return len(gone) + people + parts + approvals + access, err
+	return len(gone) + people + parts + approvals + counts + access, err
 }
 
 // purgeOAuthRecords deletes expired signing keys, authorization codes, single-use values, authorizations and client registrations.

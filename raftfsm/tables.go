@@ -50,6 +50,7 @@ const (
 	tableEdits                   = "edits"
 	tableTeams                   = "teams"
 	tableApprovals               = "approvals"
+	tableDailyCounts             = "daily_counts"
 )
 
 // tables describes every table, in the order of a snapshot. The numbers are part of its format, and are never reused.
@@ -136,6 +137,8 @@ var tables = []table{
 		nonUnique("agent", func(a *Approval) []byte { return []byte(a.Agent) })),
 	resource(define(41, tableTeams, func(t *Team) []byte { return []byte(t.Name) }),
 		func(c *PutTeam) string { return c.Team.Name }, func(c *DeleteTeam) string { return c.Name }),
+	define(42, tableDailyCounts, (*DailyCount).id,
+		nonUnique("day", func(c *DailyCount) []byte { return []byte(dayPrefix(c.Day, c.Key.Kind)) })),
 }
 
 // table describes one kind of record.

@@ -52,6 +52,7 @@ const (
 	AuditRetention   Kind = "audit_retention"
 	Certificate      Kind = "certificate"
 	Credential       Kind = "credential"
+	DailyCap         Kind = "daily_cap"
 	Disk             Kind = "disk"
 	Edge             Kind = "edge"
 	ExternalCheck    Kind = "check"

@@ -146,7 +146,7 @@ type AgentStatus struct {
 	Revoked time.Time `json:"revoked,omitzero"`
 }
 
-// Limits are rate and concurrency limits, enforced by each node. A zero value means unlimited.
+// Limits are rate and concurrency limits. A zero value means unlimited.
 type Limits struct {
 	// PerMinute is the number of calls per minute on each node. Unlimited by default.
 	PerMinute uint32 `json:"perMinute,omitempty" maximum:"1000000" advice:"omit it for no limit"`
@@ -154,6 +154,8 @@ type Limits struct {
 	AtOnce uint32 `json:"atOnce,omitempty" maximum:"1000000" advice:"omit it for no limit"`
 	// ClusterWide applies `perMinute` to all nodes together.
 	ClusterWide bool `json:"clusterWide,omitempty"`
+	// PerDay is the number of calls per day (UTC) in the whole cluster. Unlimited by default.
+	PerDay uint32 `json:"perDay,omitzero" minimum:"1" maximum:"1000000000" advice:"omit it for no limit"`
 }
 
 func (l Limits) validate(at string, p *Problems) {
