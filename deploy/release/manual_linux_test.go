@@ -21,7 +21,12 @@ import (
 // manual returns the shell blocks of a section of docs/install.md as one script.
 func manual(t *testing.T, heading string) string {
 	t.Helper()
-	_, section := cut(t, string(read(t, "../../docs/install.md")), "\n## "+heading+"\n")
+	return pageScript(t, "install.md", heading)
+}
+
+func pageScript(t *testing.T, page, heading string) string {
+	t.Helper()
+	_, section := cut(t, string(read(t, "../../docs", page)), "\n## "+heading+"\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var script strings.Builder
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(section, -1) {
@@ -35,7 +40,7 @@ func cut(t *testing.T, text, at string) (before, after string) {
 	t.Helper()
 	before, after, ok := strings.Cut(text, at)
 	if !ok {
-		t.Fatalf("docs/install.md no longer has %q: change the test with the manual", at)
+		t.Fatalf("the manual no longer has %q: change the test with it", at)
 	}
 	return before, after
 }
@@ -84,7 +89,7 @@ func startNode(t *testing.T, cmd *exec.Cmd) (stop func(), err error) {
 	return nil, fmt.Errorf("the node did not start (%v):\n%s", cmd.Wait(), &log)
 }
 
-// firstCall runs that section of the manual against an MCP server that stands for the reader's own.
+// firstCall runs that section of the quick start against an MCP server that stands for the reader's own.
 func firstCall(t *testing.T, shell func(script string) string) {
 	type person struct {
 		Name string `json:"name"`
@@ -99,7 +104,7 @@ func firstCall(t *testing.T, shell func(script string) string) {
 	defer listener.Close()
 	go http.Serve(listener, mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, nil))
 
-	out := shell(manual(t, "Your first call"))
+	out := shell(pageScript(t, "quickstart.md", "Make a first call"))
 	t.Log(out)
 	wantText(t, out, "Greets a person", "Hello, Ada", "policy [first]")
 }

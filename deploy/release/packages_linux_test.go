@@ -42,7 +42,7 @@ func TestInstallDeb(t *testing.T) {
 	wantText(t, maintainerScript("postinst", "configure", ""), "/usr/share/doc/sallyport/install.md")
 
 	for name, text := range map[string]string{
-		"doc/sallyport/install.md":                 "Your first call",
+		"doc/sallyport/install.md":                 "From a package",
 		"doc/sallyport/copyright":                  "github.com/hashicorp/raft v",
 		"bash-completion/completions/sallyport":    "__start_sallyport",
 		"zsh/vendor-completions/_sallyport":        "#compdef sallyport",
