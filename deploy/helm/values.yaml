@@ -24,10 +24,12 @@ tls:
 extraCAConfigMap: ""
 
 # The audience of the token with which pods log in to Vault as VAULT_KUBERNETES_ROLE. Default: that of the Kubernetes API server.
+# Vault needs the default if it has no reviewer token of its own, but can then use the token at the API server.
 vaultAudience: ""
 
 # More flags of `sallyport node start` for all nodes, such as {region: eu, audit-retention: 90d}.
 settings: {}
+# Environment variables. Those of voters.extraEnv and edges.extraEnv take precedence.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -97,6 +99,7 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   # UDP, for HTTP/3. shared: on this Service; separate: on a Service NAME-udp; none: clients use TCP only.
+  # With separate, give both Services one address through annotations and udpAnnotations.
   udp: shared
   udpAnnotations: {}
 
@@ -118,6 +121,7 @@ rbac:
   # Set to false if a cluster administrator lets the service account NAME-voter create TokenReviews.
   createClusterRole: true
 
+# Opens the cluster ports to nodes only. Egress stays open.
 networkPolicy:
   enabled: false
   # Lists of NetworkPolicyPeer. An empty list allows every source.
@@ -125,6 +129,7 @@ networkPolicy:
   admins: [] # only with admin.public: false
   metrics: []
 
+# Has the Prometheus Operator scrape every node, at port 9090 and without authentication.
 serviceMonitor:
   enabled: false
   interval: 30s
@@ -146,6 +151,7 @@ backup:
   nodeSelector: {}
   tolerations: []
 
+# The pods meet the restricted Pod Security Standard.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

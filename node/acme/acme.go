@@ -2,6 +2,9 @@
 //
 // Each node's Manager makes a key and sends a CSR to the leader's Issuer, which alone talks to the server. The order, its challenge and
 // its result are replicated: any Responder can answer the validation, and the next leader resumes an order instead of repeating it.
+//
+// Every node answers the challenges for voters, mcpURL and shared names, so a load balancer may pick any node. Only an edge itself answers
+// those for its own name. A node whose order fails for one name gets a certificate for the others, and keeps trying for all.
 package acme
 
 import (

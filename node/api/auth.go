@@ -18,6 +18,15 @@ import (
 )
 
 // Role is an admin role. It determines which operations an admin token may use.
+//
+// Each operation names its roles in an [authz], and protect reserves single fields for higher roles. Some operations need more than their
+// area suggests. Only security sets passHeaders, lists who may use what, or revokes another's admin token. Only owners admit a barred pod,
+// or a user who may get an admin role. Operators may transfer leadership, and may revoke any user, which ends even an owner's admin tokens
+// until that owner signs in again. Every admin token may revoke itself.
+//
+// Revoking a token does not revoke those that were issued with it, and an expiry ends nothing else. Signing out at /logout ends the
+// browser session and the console's token. It leaves a token from "sallyport login", a token that was pasted into the console, and the
+// console's token if the browser session has already expired.
 type Role string
 
 // The admin roles. Each includes the rights of the previous one.

@@ -1,5 +1,8 @@
 // Package nodekey stores a node's key-encryption key, which protects its other keys. The key is either unencrypted in a file ("clear"), or
 // in the data directory, encrypted by a key management service ("wrapped").
+//
+// At a start, a service that is unreachable, throttles or answers 5xx is retried without a time limit. A denial, an unknown key or a TLS
+// failure ends the start. A missing host name, token file or credential is retried for mistakeGrace, in case it is about to appear.
 package nodekey
 
 import (

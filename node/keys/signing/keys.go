@@ -1,4 +1,7 @@
 // Package signing creates, rotates and opens the keys with which the gateway signs access tokens and identity assertions.
+//
+// A replaced key verifies until its tokens have expired, so shortening accessTokenLifetime ends those of its tokens that would outlast the
+// new lifetime.
 package signing
 
 import (
