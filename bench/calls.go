@@ -148,7 +148,10 @@ func (o *callOptions) transport() peer.Transport {
 }
 
 func (o *callOptions) scenario() scenario {
-	return scenario{fmt.Sprintf("%s %s over %s", o.era, o.request, o.protocol), o.makeRequest(), o.connections, o.workers, o.rate, o.length}
+	return scenario{
+		name: fmt.Sprintf("%s %s over %s", o.era, o.request, o.protocol), request: o.makeRequest(),
+		connections: o.connections, workers: o.workers, rate: o.rate, length: o.length,
+	}
 }
 
 // givenTargets returns the targets named on the command line, with their tokens and CA.
@@ -326,7 +329,7 @@ func (o *callOptions) startBefore(ctx context.Context, b *bench, upstream *peer.
 			subjects = append(subjects, one)
 			continue
 		case name == "reverse proxy":
-			s, err = peer.Reverse(upstream)
+			s, err = peer.Reverse(peer.Options{}, upstream)
 		case name == "raw copy" && !o.tls && o.request == "call" && o.era == "modern":
 			s, err = peer.Raw(upstream)
 		case name == "caddy":

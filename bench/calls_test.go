@@ -45,6 +45,11 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"failover https://x/mcp", "only on its own cluster"},
 		{"soak https://x/mcp", "only its own gateway"},
 		{"size -credentials 1", "usage"},
+		{"results -only 200kB", "is not one of"},
+		{"results -ways mcp,post", "is not one of"},
+		{"results -rounds 0", "-rounds"},
+		{"links -only upload", "is not one of"},
+		{"streams x", "is not a flag"},
 		{"cluster x", "no flags"},
 		{"refresh -n 0", "usage"},
 	} {
@@ -73,7 +78,7 @@ func TestDeadTargetShowsAsFailures(t *testing.T) {
 	defer target.Close()
 	dir := t.TempDir()
 	b := newBench(io.Discard)
-	s := scenario{"calls", load.Request{Method: "tools/list"}, 2, 4, 200, 2 * time.Second}
+	s := scenario{name: "calls", request: load.Request{Method: "tools/list"}, connections: 2, workers: 4, rate: 200, length: 2 * time.Second}
 	time.AfterFunc(time.Second, target.CloseClientConnections)
 	time.AfterFunc(time.Second, func() { _ = target.Listener.Close() })
 	on := server{name: "x", targets: []load.Target{{URL: target.URL, Protocol: "h1"}}}
@@ -97,7 +102,7 @@ func TestCompareRunsWithChildProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer upstream.Close()
-	proxy, err := peer.Reverse(upstream)
+	proxy, err := peer.Reverse(peer.Options{}, upstream)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,13 +22,9 @@ import (
 func benchCompany(ctx context.Context, args []string, out io.Writer) error {
 	s := newSuite(out)
 	f := flag.NewFlagSet("sallyport-bench company", flag.ContinueOnError)
-	f.StringVar(&s.program, "program", "", "path of the sallyport binary (default: beside this program)")
-	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for a CPU profile of the user's calls")
+	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for the profiles of the user's calls")
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures the user and the agent once")
-	if err := f.Parse(args); err != nil {
-		return err
-	}
-	if err := prepare(s.callOptions.report); err != nil {
+	if err := s.parse(f, args); err != nil {
 		return err
 	}
 	if err := s.company(ctx); err != nil {

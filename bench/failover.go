@@ -180,7 +180,9 @@ func (b *bench) killLeader(ctx context.Context, o callOptions, t *trio) (time.Du
 			}
 		}
 	}()
-	run, err := b.measure(ctx, scenario{"calls while the leader dies", request, o.connections, o.workers, rate, o.length}, on)
+	run, err := b.measure(ctx, scenario{
+		name: "calls while the leader dies", request: request, connections: o.connections, workers: o.workers, rate: rate, length: o.length,
+	}, on)
 	if err != nil {
 		return 0, err
 	}

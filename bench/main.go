@@ -29,9 +29,10 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   suite      a short run of all scenarios, compared with the goals (default)
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
-  results    results of 20 and 200 kB, also redacted, compared with other proxies
+  results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
   company    a user with 20 groups, a JWT and an OAuth account, among 500 rules and 400 upstreams
-  lossy      HTTP/3 and HTTP/2 over a slow link that loses packets
+  links      results and uploads over a slow link that loses packets, compared with a reverse proxy
+  streams    memory per open stream, and with results of 100 MiB
   cluster    commits, revocations and elections by the size of a cluster
   edges      the leader's CPU use with 50, 200 and 1,000 edges
   tools      how well and how fast a search finds tools
@@ -53,7 +54,8 @@ func run(ctx context.Context, args []string) error {
 		"edges":   benchEdges,
 		"tools":   benchTools,
 		"results": benchResults,
-		"lossy":   benchLossy,
+		"links":   benchLinks,
+		"streams": benchStreams,
 		"company": benchCompany,
 		"cluster": plain(func(ctx context.Context, out io.Writer) error { return benchCluster(ctx, out, false) }),
 		"restore": plain(func(_ context.Context, out io.Writer) error { return benchRestore(out) }),

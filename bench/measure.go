@@ -24,10 +24,14 @@ type server struct {
 	// usage reads the server's CPU time and memory. It is nil if they are unavailable.
 	usage func() (peer.Usage, error)
 	ops   string // the base URL of its pprof endpoints, if any
+	// kept, if not nil, holds the connections from one measurement to the next. Otherwise each measurement opens its own.
+	kept *load.Kept
 }
 
 func subjectOf(s *peer.Server, protocol string) server {
-	return server{s.Name, []load.Target{{URL: s.URL, Token: s.Token, Roots: s.Roots, Protocol: protocol}}, s.Usage, s.Ops}
+	return server{
+		name: s.Name, targets: []load.Target{{URL: s.URL, Token: s.Token, Roots: s.Roots, Protocol: protocol}}, usage: s.Usage, ops: s.Ops,
+	}
 }
 
 // atMergedEndpoint returns the same node, addressed at the merged endpoint /mcp instead of /mcp/UPSTREAM.
@@ -49,6 +53,16 @@ type scenario struct {
 	workers     int
 	rate        float64
 	length      time.Duration
+	calls       int64 // if not zero, each worker ends after that many requests
+}
+
+func (s scenario) plan(on server) load.Plan {
+	return load.Plan{
+		Connections: s.connections, Workers: s.workers, Rate: s.rate, Length: s.length, Calls: s.calls, Kept: on.kept,
+		Connect: func(ctx context.Context, i int) (load.Conn, error) {
+			return load.Open(ctx, on.targets[i%len(on.targets)], s.request)
+		},
+	}
 }
 
 // bench collects the measurements of one invocation, and prints its progress.
@@ -84,13 +98,8 @@ func processor() string {
 // measure runs a scenario against a server, and adds the result to the report.
 func (b *bench) measure(ctx context.Context, s scenario, on server) (*report.Run, error) {
 	var before, own peer.Usage
-	plan := load.Plan{
-		Connections: s.connections, Workers: s.workers, Rate: s.rate, Length: s.length, Watch: b.watch(s, on),
-		Connect: func(ctx context.Context, i int) (load.Conn, error) {
-			return load.Open(ctx, on.targets[i%len(on.targets)], s.request)
-		},
-		Began: func() { before, own = on.used(), usedHere() },
-	}
+	plan := s.plan(on)
+	plan.Watch, plan.Began = b.watch(s, on), func() { before, own = on.used(), usedHere() }
 	most := on.memory(ctx)
 	o, err := load.Run(ctx, plan)
 	held := most()

@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
+	"os"
+	"path/filepath"
 	"runtime/pprof"
 	"slices"
 	"strings"
@@ -137,9 +140,10 @@ func fetchProfile(ctx context.Context, ops, name string) (*profile.Profile, erro
 
 // callCost is the cost of one call, by component.
 type callCost struct {
-	CPU     map[string]time.Duration
-	Allocs  map[string]float64
-	profile *profile.Profile
+	CPU    map[string]time.Duration
+	Allocs map[string]float64
+	// cpuProfile and allocationProfile cover only the calls.
+	cpuProfile, allocationProfile *profile.Profile
 }
 
 // own returns the allocations per call in Sallyport's own code.
@@ -186,15 +190,17 @@ func (b *bench) spend(ctx context.Context, s scenario, on server) (*callCost, er
 	if err != nil {
 		return nil, err
 	}
-	earlier, err := byPart(before, "alloc_objects")
+	before.Scale(-1)
+	allocated, err := profile.Merge([]*profile.Profile{after, before})
 	if err != nil {
 		return nil, err
 	}
-	later, err := byPart(after, "alloc_objects")
+	allocated.DefaultSampleType = "alloc_space"
+	objects, err := byPart(allocated, "alloc_objects")
 	if err != nil {
 		return nil, err
 	}
-	out := &callCost{map[string]time.Duration{}, map[string]float64{}, during.Profile}
+	out := &callCost{map[string]time.Duration{}, map[string]float64{}, during.Profile, allocated}
 	total := int64(0)
 	for _, n := range nanos {
 		total += n
@@ -202,10 +208,24 @@ func (b *bench) spend(ctx context.Context, s scenario, on server) (*callCost, er
 	for part, n := range nanos {
 		out.CPU[part] = time.Duration(float64(run.CPU) * float64(n) / float64(total)) // the measured CPU time, split by share of samples
 	}
-	for part, n := range later {
-		out.Allocs[part] = float64(n-earlier[part]) / float64(run.Requests)
+	for part, n := range objects {
+		out.Allocs[part] = float64(n) / float64(run.Requests)
 	}
 	return out, nil
+}
+
+// save writes the profiles for go tool pprof, as NAME.cpu.pprof and NAME.allocs.pprof.
+func (s *callCost) save(dir, name string) error {
+	for kind, p := range map[string]*profile.Profile{"cpu": s.cpuProfile, "allocs": s.allocationProfile} {
+		file, err := os.Create(filepath.Join(dir, name+"."+kind+".pprof"))
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(p.Write(file), file.Close()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // table lists the cost of a call by component, most expensive first.

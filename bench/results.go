@@ -1,13 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -19,109 +18,137 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// workload is a call whose result has a realistic size and content.
+// The names of the baselines, as package peer gives them.
+const (
+	reverseProxy = "reverse proxy"
+	caddy        = "caddy"
+)
+
+// workload is a kind of call. It is a row of the table of CPU per call.
 type workload struct {
-	protocol, shape string
-	bytes           int
-	asEvent, tls    bool
+	name, protocol string
+	shape          string // of the result; without one, the result has 400 bytes
+	bytes          int
+	framing        peer.Framing
+	transport      peer.Transport
+	// goals lists the ways to measure, each with its goal for CPU per call relative to the reverse proxy, or with 0 if it has none.
+	goals map[string]float64
 }
 
-func (w workload) String() string {
-	name := fmt.Sprintf("%d kB of %s over %s", w.bytes/1000, w.shape, versions[w.protocol])
-	if w.asEvent {
-		name += ", as an event"
+// workloads begins each size with the framings of real servers. The workloads without goals show whether the code is tuned to the others.
+func workloads() []workload {
+	const medium, large = 20_000, 200_000
+	largeGoals := map[string]float64{"upstream": 1.5, "mcp": 1.5, "classes": 4, "field": 4, caddy: 0}
+	mediumGoals := map[string]float64{"upstream": 1.25, "mcp": 1.35, "classes": 4, "field": 4, caddy: 0}
+	noGoals := map[string]float64{"upstream": 0, "mcp": 0, "classes": 0}
+	onlyUpstream := map[string]float64{"upstream": 0}
+	return []workload{
+		{name: "400B-event", protocol: "h3", framing: peer.AsEvent, goals: map[string]float64{"upstream": 1.05, "mcp": 0, caddy: 0}},
+		{name: "400B-h3", protocol: "h3", goals: map[string]float64{"upstream": 1.05, "mcp": 0, caddy: 0}},
+		{name: "400B-h2", protocol: "h2", goals: onlyUpstream},
+		{name: "400B-h1", protocol: "h1", goals: onlyUpstream},
+		{name: "400B-tls", protocol: "h3", transport: peer.TLS, goals: onlyUpstream},
+		{name: "20kB-chunks", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.InChunks, goals: mediumGoals},
+		{name: "20kB-event", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.AsEvent, goals: noGoals},
+		{name: "200kB-chunks", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.InChunks, goals: largeGoals},
+		{name: "200kB-event", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.AsEvent, goals: largeGoals},
+		{name: "200kB-length", protocol: "h2", shape: corpus.Records, bytes: large, goals: noGoals},
+		{name: "200kB-h3", protocol: "h3", shape: corpus.Records, bytes: large, framing: peer.InChunks, goals: noGoals},
+		{name: "200kB-prose", protocol: "h2", shape: corpus.Prose, bytes: large, framing: peer.InChunks, goals: noGoals},
+		{name: "200kB-structured", protocol: "h2", shape: corpus.Structured, bytes: large, framing: peer.InChunks, goals: noGoals},
 	}
-	if w.tls {
-		name += ", TLS upstream"
-	}
-	return name
 }
 
-// hasGoals reports whether the project has performance goals for the workload. The other workloads check that the code is not tuned to
-// those alone.
-func (w workload) hasGoals() bool {
-	return w == workload{protocol: "h2", shape: corpus.Records, bytes: w.bytes}
-}
-
+// scenario returns the workload's load. If length is zero, small calls get two seconds, since their goals are the closest, and others one.
 func (w workload) scenario(length time.Duration) scenario {
-	arguments := fmt.Sprintf(`{"shape":%q,"bytes":%d,"event":%t}`, w.shape, w.bytes, w.asEvent)
-	request := load.Request{Method: "tools/call", Tool: "result", Arguments: arguments, Bytes: w.bytes / 2}
-	return scenario{name: w.String(), request: request, connections: 4, workers: 16, length: length}
-}
-
-// workloads returns, for each of two result sizes, a base workload and variants that each differ from it in one setting.
-func workloads() (all []workload) {
-	for _, size := range []int{20_000, 200_000} {
-		all = append(all,
-			workload{protocol: "h2", shape: corpus.Records, bytes: size},
-			workload{protocol: "h3", shape: corpus.Records, bytes: size},
-			workload{protocol: "h2", shape: corpus.Records, bytes: size, asEvent: true},
-			workload{protocol: "h2", shape: corpus.Records, bytes: size, tls: true},
-			workload{protocol: "h2", shape: corpus.Prose, bytes: size},
-			workload{protocol: "h2", shape: corpus.Structured, bytes: size},
-		)
+	if w.shape == "" {
+		arguments := fmt.Sprintf(`{"text":%q,"framing":%q}`, strings.Repeat("y", 64), w.framing)
+		request := load.Request{Method: "tools/call", Tool: "echo", Arguments: arguments}
+		return scenario{name: w.name, request: request, connections: 16, workers: 64, length: cmp.Or(length, 2*time.Second)}
 	}
-	return all
+	arguments := fmt.Sprintf(`{"shape":%q,"bytes":%d,"framing":%q}`, w.shape, w.bytes, w.framing)
+	request := load.Request{Method: "tools/call", Tool: "result", Arguments: arguments, Bytes: w.bytes / 2}
+	return scenario{name: w.name, request: request, connections: 4, workers: 16, length: cmp.Or(length, time.Second)}
 }
 
-// resultWay is a choice of endpoint and redaction for a call, with its goal for CPU per call relative to the reverse proxy.
+// resultWay is the way that a call takes: an endpoint and a redaction of the node, or Caddy. It is a column of the table of CPU per call.
 type resultWay struct {
 	name      string
-	goal      float64
 	isMerged  bool
 	redaction *manifest.RedactionSpec
 }
 
 func resultWays() []resultWay {
 	return []resultWay{
-		{name: "/mcp/UPSTREAM", goal: 1.25},
-		{name: "/mcp", goal: 1.35, isMerged: true},
-		{name: "classes redacted", goal: 4, redaction: &manifest.RedactionSpec{Classes: []string{"email", "phone", "card"}}},
-		{name: "field redacted", goal: 4, redaction: &manifest.RedactionSpec{Fields: []string{"$..email"}}},
+		{name: "upstream"},
+		{name: "mcp", isMerged: true},
+		{name: "classes", redaction: &manifest.RedactionSpec{Classes: []string{"email", "phone", "card"}}},
+		{name: "field", redaction: &manifest.RedactionSpec{Fields: []string{"$..email"}}},
+		{name: caddy},
 	}
+}
+
+// choiceFlag defines a flag that narrows a list to the elements that it names.
+func choiceFlag[T any](f *flag.FlagSet, flagName string, list *[]T, nameOf func(T) string) {
+	var names []string
+	for _, element := range *list {
+		names = append(names, nameOf(element))
+	}
+	f.Func(flagName, "measure only these, separated by commas: "+strings.Join(names, ", "), func(value string) error {
+		chosen := strings.Split(value, ",")
+		for _, name := range chosen {
+			if !slices.Contains(names, name) {
+				return fmt.Errorf("%q is not one of %s", name, strings.Join(names, ", "))
+			}
+		}
+		*list = slices.DeleteFunc(*list, func(element T) bool { return !slices.Contains(chosen, nameOf(element)) })
+		return nil
+	})
 }
 
 // benchResults runs the scenario "results".
 func benchResults(ctx context.Context, args []string, out io.Writer) error {
-	s := newSuite(out)
+	s, chosen, ways := newSuite(out), workloads(), resultWays()
 	f := flag.NewFlagSet("sallyport-bench results", flag.ContinueOnError)
-	only := f.String("only", "", "measure only the workloads whose name contains this text, such as \"200 kB of prose\"")
-	f.IntVar(&s.rounds, "rounds", 5, "number of rounds; each round measures every target once")
-	f.DurationVar(&s.length, "length", time.Second, "how long each round lasts")
-	f.StringVar(&s.program, "program", "", "path of the sallyport binary (default: beside this program)")
-	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for a CPU profile of each workload and way")
-	if err := f.Parse(args); err != nil {
+	choiceFlag(f, "only", &chosen, func(w workload) string { return w.name })
+	choiceFlag(f, "ways", &ways, func(w resultWay) string { return w.name })
+	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures every target once")
+	f.DurationVar(&s.length, "length", 0, "how long a target is measured in each round (default: 2s for 400 bytes, otherwise 1s)")
+	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for a CPU and an allocation profile of each figure")
+	if err := s.parse(f, args); err != nil {
 		return err
 	}
-	chosen := slices.DeleteFunc(workloads(), func(w workload) bool { return !strings.Contains(w.String()+".", *only) })
-	if len(chosen) == 0 || s.rounds < 1 || s.length < time.Second {
-		return fmt.Errorf("-rounds and -length must be at least 1, and -only must match one of %q", workloads())
+	if s.length != 0 && s.length < time.Second {
+		return errors.New("-length must be at least 1s")
 	}
-	if err := prepare(s.callOptions.report); err != nil {
-		return err
-	}
-	if err := s.results(ctx, chosen, s.length, s.callOptions.report); err != nil {
+	if err := s.results(ctx, chosen, ways, s.callOptions.report); err != nil {
 		return err
 	}
 	return s.finish(s.callOptions.report)
 }
 
-// results compares a node, with each choice of endpoint and redaction, against the reverse proxy and Caddy. If profileDir is set, it writes
-// a CPU profile of each choice there.
-func (s *suite) results(ctx context.Context, all []workload, length time.Duration, profileDir string) error {
-	table := &report.Table{Title: "CPU per call by result, relative to the reverse proxy", Columns: []string{"RESULT", "PROXY"}}
-	for _, way := range resultWays() {
-		table.Columns = append(table.Columns, way.name)
+// results compares each way with the reverse proxy. If profileDir is set, it writes the node's profiles there.
+func (s *suite) results(ctx context.Context, all []workload, ways []resultWay, profileDir string) error {
+	table := &report.Table{Title: "CPU per call, relative to the reverse proxy", Columns: []string{"CALL", "PROXY"}}
+	for _, way := range ways {
+		table.Columns = append(table.Columns, strings.ToUpper(way.name))
 	}
-	table.Columns = append(table.Columns, "caddy")
 	s.Tables = append(s.Tables, table)
 	for _, w := range all {
-		if err := s.measureWorkload(ctx, w, length, profileDir); err != nil {
+		listed := slices.DeleteFunc(slices.Clone(ways), func(way resultWay) bool {
+			_, ok := w.goals[way.name]
+			return !ok
+		})
+		if len(listed) == 0 {
+			s.note("Left out: %s is measured in none of the chosen ways.", w.name)
+			continue
+		}
+		if err := s.measureWorkload(ctx, w, listed, profileDir); err != nil {
 			return err
 		}
-		row := []string{w.String(), fmt.Sprintf("%.0f us", s.Median(w.String(), "reverse proxy", report.CPU))}
-		for _, target := range table.Columns[len(row):] {
-			if ratio := s.Ratio(w.String(), target, "reverse proxy", report.CPU); ratio > 0 {
+		row := []string{w.name, fmt.Sprintf("%.0f us", s.Median(w.name, reverseProxy, report.CPU))}
+		for _, way := range ways {
+			if ratio := s.Ratio(w.name, way.name, reverseProxy, report.CPU); ratio > 0 {
 				row = append(row, fmt.Sprintf(times, ratio))
 			} else {
 				row = append(row, "-")
@@ -132,42 +159,44 @@ func (s *suite) results(ctx context.Context, all []workload, length time.Duratio
 	return nil
 }
 
-func (s *suite) measureWorkload(ctx context.Context, w workload, length time.Duration, profileDir string) (err error) {
-	o := callOptions{protocol: w.protocol, tls: w.tls}
-	upstream, err := peer.Upstream(o.transport())
+func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWay, profileDir string) (err error) {
+	upstream, err := peer.Upstream(w.transport)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, upstream.Close()) }()
-	ways := slices.DeleteFunc(resultWays(), func(way resultWay) bool { // field redaction works only on JSON, so skip it for prose
-		return way.redaction != nil && len(way.redaction.Fields) > 0 && w.shape == corpus.Prose
-	})
+	proxies := []string{reverseProxy}
+	if i := slices.IndexFunc(ways, func(way resultWay) bool { return way.name == caddy }); i >= 0 {
+		proxies, ways = append(proxies, caddy), slices.Delete(ways, i, i+1)
+	}
 	g, subjects, err := s.startWays(ctx, upstream, ways, w.protocol)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, g.Close()) }()
-	baselines, stop, err := o.startBefore(ctx, s.bench, upstream, []string{"reverse proxy", "caddy"})
+	o := callOptions{protocol: w.protocol}
+	baselines, stop, err := o.startBefore(ctx, s.bench, upstream, proxies)
 	defer func() { err = errors.Join(err, stop()) }()
 	if err != nil {
 		return err
 	}
-	if err := s.interleave(ctx, s.rounds, w.scenario(length), append(baselines, subjects...)); err != nil {
+	calls := w.scenario(s.length)
+	if err := s.interleave(ctx, s.rounds, calls, append(baselines, subjects...)); err != nil {
 		return err
 	}
-	for i, way := range ways {
-		ratio := s.Ratio(w.String(), way.name, "reverse proxy", report.CPU)
-		if profileDir != "" || w.hasGoals() && ratio > way.goal {
-			spent, err := s.profile(ctx, w.scenario(length), subjects[i])
+	for _, on := range subjects {
+		ratio, goal := s.Ratio(w.name, on.name, reverseProxy, report.CPU), w.goals[on.name]
+		if profileDir != "" || goal > 0 && ratio > goal {
+			spent, err := s.profile(ctx, calls, on)
 			if err == nil && profileDir != "" {
-				err = spent.save(profileDir, w.String()+" "+way.name)
+				err = spent.save(profileDir, w.name+"-"+on.name)
 			}
 			if err != nil {
 				return err
 			}
 		}
-		if w.hasGoals() {
-			s.goal(fmt.Sprintf("CPU for %s, %s", w, way.name), times, ratio, way.goal, false)
+		if goal > 0 {
+			s.goal(fmt.Sprintf("%s, %s: CPU relative to the reverse proxy", w.name, on.name), times, ratio, goal, false)
 		}
 	}
 	return nil
@@ -199,14 +228,4 @@ func (s *suite) startWays(ctx context.Context, upstream *peer.Server, ways []res
 		subjects[i].name, subjects[i].targets[0].Token = way.name, tokens[i]
 	}
 	return g, subjects, nil
-}
-
-// save writes the CPU profile for go tool pprof.
-func (s *callCost) save(dir, name string) error {
-	name = strings.Join(strings.FieldsFunc(name, func(c rune) bool { return strings.ContainsRune(" ,/", c) }), "-")
-	file, err := os.Create(filepath.Join(dir, name+".pprof"))
-	if err != nil {
-		return err
-	}
-	return errors.Join(s.profile.Write(file), file.Close())
 }

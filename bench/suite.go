@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -33,15 +32,8 @@ func newSuite(out io.Writer) *suite {
 func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	s := newSuite(out)
 	f := flag.NewFlagSet("sallyport-bench suite", flag.ContinueOnError)
-	f.StringVar(&s.program, "program", "", "path of the sallyport binary (default: beside this program)")
 	f.StringVar(&s.callOptions.report, "report", "bin/bench", "folder for the report")
-	if err := f.Parse(args); err != nil {
-		return err
-	}
-	if f.NArg() > 0 {
-		return fmt.Errorf("%q is not a scenario", f.Arg(0))
-	}
-	if err := report.Prepare(s.callOptions.report); err != nil {
+	if err := s.parse(f, args); err != nil {
 		return err
 	}
 	for _, step := range []struct {
@@ -49,19 +41,11 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 		run  func(context.Context) error
 	}{
 		{"the steps of a call", s.steps},
-		{"calls compared with other proxies over HTTP/3", func(ctx context.Context) error { return s.compare(ctx, "h3", peer.Plain) }},
-		{"the same over HTTP/2", func(ctx context.Context) error { return s.compare(ctx, "h2", peer.Plain) }},
-		{"the same over HTTP/1.1", func(ctx context.Context) error { return s.compare(ctx, "h1", peer.Plain) }},
-		{"the same over HTTP/3 with TLS to the upstream", func(ctx context.Context) error { return s.compare(ctx, "h3", peer.TLS) }},
-		{"the same with an upstream without HTTP/2", func(ctx context.Context) error { return s.compare(ctx, "h3", peer.TLSHTTP1) }},
+		{"calls and results of real size, compared with other proxies", s.allWorkloads},
+		{"slow links", s.allLinks},
 		{"a user's calls at a company's size", s.company},
 		{"allocations", s.allocations},
-		{"results of real size", func(ctx context.Context) error { return s.results(ctx, workloads(), time.Second, "") }},
 		{"one call at a time", s.single},
-		{"a slow link that loses packets", func(ctx context.Context) error {
-			return benchLossy(ctx, []string{"-length", "4s", "-program", s.sallyport()}, s.out)
-		}},
-		{"what security costs", s.security},
 		{"other requests", s.others},
 		{"streams and large results", s.streams},
 		{"three nodes with writes, compared with one node", s.replicas},
@@ -91,6 +75,21 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	return s.finish(s.callOptions.report)
 }
 
+// parse adds the flag -program to a scenario's own flags, parses args, and prepares the folder for the report.
+func (s *suite) parse(f *flag.FlagSet, args []string) error {
+	f.StringVar(&s.program, "program", "", "path of the sallyport binary (default: beside this program)")
+	if err := f.Parse(args); err != nil {
+		return err
+	}
+	if f.NArg() > 0 {
+		return fmt.Errorf("%q is not a flag of %s", f.Arg(0), f.Name())
+	}
+	if s.rounds < 1 {
+		return errors.New("-rounds must be at least 1")
+	}
+	return prepare(s.callOptions.report)
+}
+
 // explainMiss replaces the explanation of the last goal, if that goal was missed.
 func (s *suite) explainMiss(why string) {
 	if g := &s.Goals[len(s.Goals)-1]; !g.Met {
@@ -116,11 +115,6 @@ func (s *suite) goal(name, format string, figure, limit float64, atLeast bool) {
 
 const times = "%.2fx"
 
-var versions = map[string]string{"h3": "HTTP/3", "h2": "HTTP/2", "h1": "HTTP/1.1"}
-
-// cpuGoals is the goal for CPU per call by protocol, as a multiple of the bare reverse proxy's.
-var cpuGoals = map[string]float64{"h3": 0.95, "h2": 1, "h1": 1}
-
 func (s *suite) steps(context.Context) error {
 	m, err := measureSteps()
 	if err != nil {
@@ -133,46 +127,15 @@ func (s *suite) steps(context.Context) error {
 	return nil
 }
 
-func (s *suite) compare(ctx context.Context, protocol string, transport peer.Transport) (err error) {
-	o := s.callOptions
-	o.protocol, o.tls, o.http1, o.length = protocol, transport != peer.Plain, transport == peer.TLSHTTP1, 2*time.Second
-	load := o.scenario()
-	over := " over " + versions[protocol]
-	if o.tls {
-		load.name += ", " + string(transport)
-		over += ", " + string(transport)
-	}
-	subjects, stop, err := o.start(ctx, s.bench, append([]string{"sallyport"}, references...))
-	defer func() { err = errors.Join(err, stop()) }()
-	if err != nil {
+func (s *suite) allWorkloads(ctx context.Context) error {
+	if err := s.results(ctx, workloads(), resultWays(), ""); err != nil {
 		return err
 	}
-	if _, err := s.profile(ctx, load, subjects[0]); err != nil {
-		return err
-	}
-	everywhere, first := atMergedEndpoint(subjects[0]), protocol == "h3" && !o.tls
-	if first {
-		subjects = append(subjects, everywhere)
-	}
-	if err := s.interleave(ctx, o.rounds, load, subjects); err != nil {
-		return err
-	}
-	beside := func(proxy string, figure func(*report.Run) float64) float64 {
-		return s.Ratio(load.name, "sallyport", proxy, figure)
-	}
-	s.goal("CPU of a call relative to the bare reverse proxy"+over, times, beside("reverse proxy", report.CPU), cpuGoals[protocol], false)
-	if protocol == "h3" {
-		s.goal("throughput relative to the bare reverse proxy"+over, times, beside("reverse proxy", report.PerSecond), 1, true)
-	}
-	if !first {
-		return nil
-	}
-	s.goal("throughput relative to Caddy"+over, times, beside("caddy", report.PerSecond), 1.3, true)
-	if _, err := s.profile(ctx, load, everywhere); err != nil {
-		return err
-	}
-	dearer := s.Ratio(load.name, everywhere.name, "sallyport", report.CPU)
-	s.goal("CPU of a call at /mcp, relative to one at /mcp/UPSTREAM", times, dearer, 1.1, false)
+	const small = "400B-h3"
+	s.profileSummary = ""
+	s.goal(small+": CPU at /mcp, relative to /mcp/UPSTREAM", times, s.Ratio(small, "mcp", "upstream", report.CPU), 1.1, false)
+	s.goal(small+": throughput relative to the reverse proxy", times, s.Ratio(small, "upstream", reverseProxy, report.PerSecond), 1, true)
+	s.goal(small+": throughput relative to Caddy", times, s.Ratio(small, "upstream", caddy, report.PerSecond), 1.3, true)
 	return nil
 }
 
@@ -186,6 +149,7 @@ func (s *suite) allocations(ctx context.Context) (err error) {
 	}
 	spent, err := s.profile(ctx, o.scenario(), subjects[0])
 	if err == nil {
+		s.Tables = append(s.Tables, spent.table("What a small call over HTTP/3 costs a node, from its profile"))
 		s.goal("allocations of Sallyport's own code for a call", "%.0f", spent.own(), 15, false)
 	}
 	return err
@@ -200,48 +164,6 @@ func (s *suite) profile(ctx context.Context, load scenario, on server) (*callCos
 	}
 	s.profileSummary = spent.summary()
 	return spent, nil
-}
-
-// security compares calls with and without redaction, and reports the cost of each component.
-func (s *suite) security(ctx context.Context) (err error) {
-	upstream, err := peer.Upstream(peer.Plain)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, upstream.Close()) }()
-	rule := &manifest.Redaction{
-		Envelope: manifest.Envelope{APIVersion: manifest.APIVersion, Kind: manifest.KindRedaction, Metadata: manifest.Metadata{Name: "bench"}},
-		Spec:     manifest.RedactionSpec{Upstreams: []string{"u"}, Classes: []string{"email", "card", "iban"}},
-	}
-	var servers []server
-	for name, more := range map[string][]manifest.Resource{"sallyport": nil, "sallyport, with redaction": {rule}} {
-		g, err := peer.StartGatewayWith(ctx, peer.Options{CountsAllocations: true}, s.sallyport(), upstream, more...)
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, g.Close()) }()
-		one := subjectOf(g.Server, s.protocol)
-		one.name = name
-		servers = append(servers, one)
-	}
-	o := s.callOptions
-	o.length = 2 * time.Second
-	load := o.scenario()
-	load.name = "calls that are redacted, and others"
-	if err := s.interleave(ctx, s.rounds, load, servers); err != nil {
-		return err
-	}
-	load.name, load.length = "profiled calls", 8*time.Second
-	hiding := servers[0]
-	if servers[1].name != "sallyport" {
-		hiding = servers[1]
-	}
-	spent, err := s.spend(ctx, load, hiding)
-	if err != nil {
-		return err
-	}
-	s.Tables = append(s.Tables, spent.table("What a call costs a node with three classes of data to redact, from its profile"))
-	return nil
 }
 
 func (s *suite) single(ctx context.Context) (err error) {
@@ -293,6 +215,20 @@ func (s *suite) others(ctx context.Context) (err error) {
 	return nil
 }
 
+// benchStreams runs the scenario "streams".
+func benchStreams(ctx context.Context, args []string, out io.Writer) error {
+	s := newSuite(out)
+	f := flag.NewFlagSet("sallyport-bench streams", flag.ContinueOnError)
+	f.StringVar(&s.protocol, "protocol", s.protocol, "h3, h2 or h1")
+	if err := s.parse(f, args); err != nil {
+		return err
+	}
+	if err := s.streams(ctx); err != nil {
+		return err
+	}
+	return s.finish("")
+}
+
 func (s *suite) streams(ctx context.Context) (err error) {
 	subjects, stop, err := s.start(ctx, s.bench, []string{"sallyport"})
 	defer func() { err = errors.Join(err, stop()) }()
@@ -326,8 +262,7 @@ func (s *suite) streams(ctx context.Context) (err error) {
 		return err
 	}
 	s.goal("memory of an open stream", "%.0f KiB", float64(run.Memory-calls.Memory)/1024/streams, 40, false)
-	s.explainMiss(fmt.Sprintf("%d KiB of it is live heap; the rest is stacks and uncollected garbage",
-		(<-during-before)/1024/streams))
+	s.note("Of the memory of an open stream, %d KiB are live heap. The rest is stacks and uncollected garbage.", (<-during-before)/1024/streams)
 	o.request, o.bytes, o.workers, o.connections, o.length = "large", megabytes<<20, 2, 2, 6*time.Second
 	load = o.scenario()
 	load.name = "results of 100 MiB"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"unicode"
 )
 
 // The shapes of a tool's result.
@@ -18,7 +19,8 @@ const (
 // Shapes lists all shapes.
 func Shapes() []string { return []string{Records, Prose, Structured} }
 
-// Result returns a tool's result of about size bytes. The same arguments always give the same bytes.
+// Result returns a tool's result of about size bytes. Like real JSON, it compresses about fourfold with gzip.
+// The same arguments always give the same bytes.
 func Result(shape string, size int) []byte {
 	type block struct {
 		Type string `json:"type"`
@@ -61,17 +63,25 @@ func sentence(random *rand.Rand, words []string, length int) string {
 	return strings.Join(chosen, " ")
 }
 
+// vocabulary returns the words of the tools' descriptions, with their repetitions. Text made of them compresses about as real text does.
+func vocabulary() (words []string) {
+	for line := range strings.Lines(servers) {
+		words = append(words, strings.FieldsFunc(strings.Split(line, "\t")[2], func(c rune) bool { return !unicode.IsLetter(c) })...)
+	}
+	return words
+}
+
 // records returns a JSON array of records of about 450 bytes each. Quoted as a JSON string, the array takes about size bytes.
 func records(random *rand.Rand, size int) string {
 	const format = `{"id":%d,"title":%q,"created":"2026-%02d-%02dT%02d:%02d:07Z","url":"https://tracker.example/acme/shop/issues/%[1]d",` +
-		`"author":{"name":"%[7]s","email":"%[7]s@acme.example"},"labels":[%[8]q,%[9]q],"body":%[10]q}`
-	words, names := strings.Fields(english), strings.Fields("ada grace linus ken barbara dennis radia edsger")
+		`"author":{"name":"%[7]s","email":"%[7]s@acme.example"},"state":"open","milestone":null,"labels":[%[8]q,%[9]q],"body":%[10]q}`
+	words, names := vocabulary(), strings.Fields("ada grace linus ken barbara dennis radia edsger")
 	var all []string
 	for total := 0; total < size; {
 		record := fmt.Sprintf(
 			format, 1000+len(all), sentence(random, words, 7), 1+random.IntN(12), 1+random.IntN(28), random.IntN(24), random.IntN(60),
 			fmt.Sprint(names[random.IntN(len(names))], random.IntN(100)), sentence(random, words, 1), sentence(random, words, 1),
-			sentence(random, words, 12)+".\n"+sentence(random, words, 12)+".\n"+sentence(random, words, 12)+".",
+			sentence(random, words, 11)+".\n"+sentence(random, words, 11)+".\n"+sentence(random, words, 11)+".",
 		)
 		all, total = append(all, record), total+len(record)+strings.Count(record, `"`)+strings.Count(record, `\`)+1
 	}

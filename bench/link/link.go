@@ -34,11 +34,8 @@ type Link struct {
 // SetLoss sets the share of packets that is dropped in each direction.
 func (l *Link) SetLoss(percent int) { l.lossPercent.Store(int32(percent)) }
 
-// SetCongestionControl chooses the algorithm of new TCP connections in the namespace. An empty name changes nothing.
+// SetCongestionControl chooses the algorithm of new TCP connections in the namespace.
 func (*Link) SetCongestionControl(name string) error {
-	if name == "" {
-		return nil
-	}
 	return os.WriteFile("/proc/sys/net/ipv4/tcp_congestion_control", []byte(name), 0)
 }
 

@@ -25,15 +25,32 @@ type Plan struct {
 	// Connect opens the i-th connection.
 	Connect     func(ctx context.Context, i int) (Conn, error)
 	Connections int
+	// Kept, if not nil, supplies the connections once it has some, and keeps them open after the run.
+	Kept *Kept
 	// Workers is the number of goroutines. Each makes sequential requests on one connection.
 	Workers int
 	// Rate is the requests started per second, regardless of latency. If it is zero, each worker starts a request when its previous one ends.
 	Rate   float64
 	Length time.Duration
+	// Calls, if not zero, ends each worker after that many requests. Slow requests are then not cut off, which would favour the fast ones.
+	Calls int64
 	// Began, if not nil, is called when all connections are open and the load begins.
 	Began func()
 	// Watch, if not nil, receives the progress every second.
 	Watch func(Second)
+}
+
+// Kept holds connections between runs, so that what congestion control and flow control have learned about a link is not lost.
+type Kept struct{ connections []Conn }
+
+// Close closes the connections.
+func (k *Kept) Close() {
+	for _, c := range k.connections {
+		if c != nil {
+			c.Close()
+		}
+	}
+	k.connections = nil
 }
 
 // Second holds the counts for one second of a run.
@@ -93,18 +110,19 @@ type worker struct {
 	late     int64
 }
 
-// Run runs a plan for its Length, or until ctx ends.
+// Run runs a plan for its Length or its Calls, or until ctx ends.
 func Run(ctx context.Context, p Plan) (*Outcome, error) {
-	connections, err := p.openAll(ctx)
-	defer func() {
-		for _, c := range connections {
-			if c != nil {
-				c.Close()
-			}
+	kept := p.Kept
+	if kept == nil {
+		kept = new(Kept)
+		defer kept.Close()
+	}
+	if kept.connections == nil {
+		var err error
+		if kept.connections, err = p.openAll(ctx); err != nil {
+			kept.Close()
+			return nil, err
 		}
-	}()
-	if err != nil {
-		return nil, err
 	}
 	if p.Began != nil {
 		p.Began()
@@ -116,10 +134,11 @@ func Run(ctx context.Context, p Plan) (*Outcome, error) {
 	var working sync.WaitGroup
 	for i := range workers {
 		workers[i] = worker{latency: NewHistogram(), failures: map[string]int64{}, examples: map[string]string{}}
-		working.Go(func() { r.work(ctx, &workers[i], connections[i%len(connections)]) })
+		working.Go(func() { r.work(ctx, &workers[i], kept.connections[i%len(kept.connections)]) })
 	}
 	seconds := r.watch(ctx)
 	working.Wait()
+	cancel()
 	out := &Outcome{
 		Took: time.Since(r.began), Latency: NewHistogram(), Failures: map[string]int64{}, Examples: map[string]string{}, Seconds: <-seconds,
 	}
@@ -176,7 +195,7 @@ func (p *Plan) open(ctx context.Context, i int) (Conn, error) {
 }
 
 func (r *run) work(ctx context.Context, w *worker, c Conn) {
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && (r.Calls == 0 || w.requests < r.Calls) {
 		began, late := time.Now(), int64(0)
 		if r.Rate > 0 {
 			due := r.began.Add(time.Duration(float64(r.next.Add(1)-1) / r.Rate * float64(time.Second)))

@@ -16,7 +16,6 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
@@ -36,8 +35,6 @@ type Target struct {
 	Prefix string
 	// Host is the address to connect to, if that is not the URL's.
 	Host string
-	// Window is the size of HTTP/3's flow-control windows. If it is zero, they are quic-go's defaults.
-	Window uint64
 }
 
 // Request describes the MCP request that a load repeats.
@@ -65,7 +62,8 @@ type conn struct {
 	end                    func()
 }
 
-// Network returns a transport for the target's protocol, and a function that closes it.
+// Network returns a transport for the target's protocol, and a function that closes it. Like real clients, the transport asks for gzip and
+// decompresses what it gets.
 func (t Target) Network() (http.RoundTripper, func(), error) {
 	trust := &tls.Config{RootCAs: t.Roots}
 	if u, err := url.Parse(t.URL); err == nil && t.Host != "" {
@@ -73,13 +71,10 @@ func (t Target) Network() (http.RoundTripper, func(), error) {
 	}
 	switch t.Protocol {
 	case "h3":
-		h := &http3.Transport{TLSClientConfig: trust, QUICConfig: &quic.Config{
-			InitialStreamReceiveWindow: t.Window, MaxStreamReceiveWindow: t.Window,
-			InitialConnectionReceiveWindow: t.Window, MaxConnectionReceiveWindow: t.Window,
-		}}
+		h := &http3.Transport{TLSClientConfig: trust}
 		return h, func() { _ = h.Close() }, nil // the error is ignored, because no request is in flight when the transport is closed
 	case "h2", "h1":
-		h := &http.Transport{TLSClientConfig: trust, DisableCompression: true, MaxIdleConnsPerHost: 1024, Protocols: new(http.Protocols)}
+		h := &http.Transport{TLSClientConfig: trust, MaxIdleConnsPerHost: 1024, Protocols: new(http.Protocols)}
 		h.Protocols.SetHTTP1(t.Protocol == "h1")
 		h.Protocols.SetHTTP2(t.Protocol == "h2")
 		h.Protocols.SetUnencryptedHTTP2(t.Protocol == "h2")

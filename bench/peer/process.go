@@ -44,11 +44,6 @@ type hello struct {
 	CA  []byte `json:"ca,omitempty"`
 }
 
-// spawnProxy spawns one of the built-in proxies in front of upstream.
-func spawnProxy(name, role string, upstream *Server) (*Server, error) {
-	return spawn(name, role, upstream.URL, upstream.CAFile)
-}
-
 // spawn runs this binary as `serve ROLE`. The child exits when this process does.
 func spawn(name string, args ...string) (*Server, error) {
 	program, err := os.Executable()

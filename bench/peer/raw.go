@@ -18,7 +18,7 @@ import (
 )
 
 // Raw starts the cheapest possible proxy, as a lower bound: the gateway's listener, with a handler that copies bytes over HTTP/1.1.
-func Raw(upstream *Server) (*Server, error) { return spawnProxy("raw copy", "raw", upstream) }
+func Raw(upstream *Server) (*Server, error) { return spawn("raw copy", "raw", upstream.URL) }
 
 // rawProxy forwards requests to one upstream with a minimal HTTP/1.1 client and pooled connections.
 type rawProxy struct {

@@ -19,7 +19,7 @@ import (
 )
 
 // Upstream starts a cheap MCP server for the revisions 2026-07-28 and 2025-11-25. It has four tools. "result" returns corpus.Result for the
-// arguments shape and bytes, as an event stream if the argument event is true. "echo" returns 400 bytes. "large" returns as many bytes as
+// arguments shape and bytes, and "echo" returns 400 bytes. Both take a Framing as the argument framing. "large" returns as many bytes as
 // its argument bytes says. "stream" sends `events` notifications, `every` milliseconds apart, before its result.
 func Upstream(transport Transport) (*Server, error) {
 	return spawn("upstream", "upstream", string(transport))
@@ -33,6 +33,16 @@ const (
 	Plain    Transport = ""
 	TLS      Transport = "TLS upstream"
 	TLSHTTP1 Transport = "TLS upstream without HTTP/2"
+)
+
+// Framing is how the upstream sends a result.
+type Framing string
+
+// The framings.
+const (
+	WithLength Framing = ""       // JSON with a Content-Length
+	InChunks   Framing = "chunks" // JSON of unannounced length
+	AsEvent    Framing = "event"  // an event stream with one event
 )
 
 func serveUpstream(_ context.Context, args []string) (hello, error) {
@@ -84,21 +94,41 @@ type upstream struct {
 	results sync.Map // the results that have been built, by shape and size
 }
 
-func (u *upstream) result(w http.ResponseWriter, id string, body []byte) {
-	shape, size := strings.Trim(member(body, "shape"), `"`), number(body, "bytes")
+func (u *upstream) result(request []byte) []byte {
+	shape, size := strings.Trim(member(request, "shape"), `"`), number(request, "bytes")
 	key := shape + strconv.Itoa(size)
 	result, ok := u.results.Load(key)
 	if !ok {
 		result, _ = u.results.LoadOrStore(key, corpus.Result(shape, size))
 	}
-	before, text, after := `{"jsonrpc":"2.0","id":`+id+`,"result":`, result.([]byte), "}"
-	if member(body, "event") == "true" {
+	return result.([]byte)
+}
+
+// chunkSize is the size in which results of unannounced length are sent.
+const chunkSize = 64 << 10
+
+// respond sends a result in the framing that the request asks for.
+func respond(w http.ResponseWriter, request, result []byte) {
+	before, after := `{"jsonrpc":"2.0","id":`+member(request, "id")+`,"result":`, "}"
+	framing, rc := Framing(strings.Trim(member(request, "framing"), `"`)), http.NewResponseController(w)
+	if framing == AsEvent {
 		w.Header().Set("Content-Type", "text/event-stream")
 		before, after = "event: message\ndata: "+before, after+"\n\n"
-	} else {
-		w.Header().Set("Content-Length", strconv.Itoa(len(before)+len(text)+len(after)))
+		if rc.Flush() != nil { // servers open the stream before they run the tool
+			return
+		}
 	}
-	_, _ = w.Write(slices.Concat([]byte(before), text, []byte(after))) // the client may have disconnected
+	message := slices.Concat([]byte(before), result, []byte(after))
+	if framing == WithLength {
+		w.Header().Set("Content-Length", strconv.Itoa(len(message)))
+		_, _ = w.Write(message) // the client may have disconnected
+		return
+	}
+	for chunk := range slices.Chunk(message, chunkSize) {
+		if _, err := w.Write(chunk); err != nil || rc.Flush() != nil {
+			return
+		}
+	}
 }
 
 func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -129,7 +159,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case `"tools/call"`:
 		switch tool {
 		case `"result"`:
-			u.result(w, id, body)
+			respond(w, body, u.result(body))
 			return
 		case `"large"`:
 			large(w, id, number(body, "bytes"))
@@ -139,7 +169,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":`+id+`,"result":`+result+`}`) // the client may have disconnected
+	respond(w, body, []byte(result))
 }
 
 func large(w io.Writer, id string, n int) {

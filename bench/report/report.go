@@ -304,3 +304,18 @@ func (r *Report) Write(dir string) error {
 	}
 	return nil
 }
+
+// Include adds the results of the report that another process has written to dir.
+func (r *Report) Include(dir string) error {
+	text, err := os.ReadFile(filepath.Join(dir, Files[0]))
+	if err != nil {
+		return fmt.Errorf("read a report: %w", err)
+	}
+	var other Report
+	if err := json.Unmarshal(text, &other); err != nil {
+		return fmt.Errorf("read the report in %s: %w", dir, err)
+	}
+	r.Runs, r.Tables = append(r.Runs, other.Runs...), append(r.Tables, other.Tables...)
+	r.Goals, r.Notes = append(r.Goals, other.Goals...), append(r.Notes, other.Notes...)
+	return nil
+}

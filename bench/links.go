@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/sallyport-gateway/sallyport/bench/corpus"
+	"github.com/sallyport-gateway/sallyport/bench/link"
+	"github.com/sallyport-gateway/sallyport/bench/load"
+	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/bench/report"
+)
+
+const linkRoundTrip = 80 * time.Millisecond
+
+// linkCase is a load over the slow link. It is a row of the table of latencies.
+type linkCase struct {
+	name, protocol string
+	lossPercent    int
+	calls          scenario
+	goal           float64 // for the median latency relative to the reverse proxy, or 0
+}
+
+func linkCases() []linkCase {
+	// Losses are random, so a median needs many calls. The link has no limit on bandwidth, so its connections do not slow each other down.
+	result := workload{shape: corpus.Records, bytes: 200_000, framing: peer.InChunks}.scenario(0)
+	result.connections, result.workers, result.calls = 8, 8, 3
+	event := result
+	event.request = workload{shape: corpus.Records, bytes: 200_000, framing: peer.AsEvent}.scenario(0).request
+	small := workload{}.scenario(0)
+	small.connections, small.workers, small.calls = 1, 16, 10
+	upload := scenario{connections: 1, workers: 1, calls: 3, request: load.Request{
+		Method: "tools/call", Tool: "echo", Arguments: `{"file":` + string(corpus.Result(corpus.Records, 1_000_000)) + `}`,
+	}}
+	return []linkCase{
+		{name: "200kB-h3", protocol: "h3", lossPercent: 1, calls: result, goal: 0.4},
+		{name: "200kB-event-h3", protocol: "h3", lossPercent: 1, calls: event, goal: 0.4},
+		{name: "200kB-h2", protocol: "h2", lossPercent: 1, calls: result},
+		{name: "upload-h3", protocol: "h3", calls: upload, goal: 1.3},
+		{name: "upload-h2", protocol: "h2", calls: upload, goal: 1.3},
+		{name: "400B-h3", protocol: "h3", lossPercent: 1, calls: small},
+		{name: "400B-h2", protocol: "h2", lossPercent: 1, calls: small},
+	}
+}
+
+// benchLinks runs the scenario "links": the node against the reverse proxy, over a slow link.
+func benchLinks(ctx context.Context, args []string, out io.Writer) error {
+	s, cases := newSuite(out), linkCases()
+	f := flag.NewFlagSet("sallyport-bench links", flag.ContinueOnError)
+	choiceFlag(f, "only", &cases, func(c linkCase) string { return c.name })
+	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures both targets once")
+	f.StringVar(&s.callOptions.report, "report", "", "folder for the report")
+	withProfiles := f.Bool("profiles", false, "with -report, also write a CPU and an allocation profile of each row")
+	congestion := f.String("congestion", "bbr", "TCP's congestion control, such as reno or cubic")
+	if err := s.parse(f, args); err != nil {
+		return err
+	}
+	if *withProfiles && s.callOptions.report == "" {
+		return errors.New("-profiles needs -report")
+	}
+	if !link.IsIsolated() {
+		return link.Isolate(ctx, append([]string{"links"}, args...), out)
+	}
+	if err := s.links(ctx, cases, *congestion, *withProfiles); err != nil {
+		return err
+	}
+	return s.finish(s.callOptions.report)
+}
+
+// allLinks runs the scenario "links", which needs a process of its own, and adds its report to the suite's.
+func (s *suite) allLinks(ctx context.Context) (err error) {
+	dir, err := os.MkdirTemp("", "sallyport-bench-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	failure := benchLinks(ctx, []string{"-report", dir, "-program", s.sallyport()}, io.Discard)
+	return errors.Join(failure, s.Include(dir))
+}
+
+func (s *suite) links(ctx context.Context, cases []linkCase, congestion string, withProfiles bool) (err error) {
+	path, err := link.Open(linkRoundTrip / 2)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, path.Close()) }()
+	if err := path.SetCongestionControl(congestion); err != nil {
+		s.note("TCP used this system's default congestion control, because %s is not available: %v.", congestion, err)
+	}
+	upstream, err := peer.Upstream(peer.Plain)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, upstream.Close()) }()
+	g, err := peer.StartGatewayWith(ctx, peer.Options{OnAllAddresses: true}, s.sallyport(), upstream)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, g.Close()) }()
+	proxy, err := peer.Reverse(peer.Options{OnAllAddresses: true}, upstream)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, proxy.Close()) }()
+	table := &report.Table{
+		Title:   fmt.Sprintf("Latency with a round trip of %s, as median / 90th percentile", linkRoundTrip),
+		Columns: []string{"CALL", "LOSS", "SALLYPORT", "PROXY", "RATIO"},
+	}
+	s.Tables = append(s.Tables, table)
+	for _, c := range cases {
+		path.SetLoss(c.lossPercent)
+		node, baseline := subjectOf(g.Server, c.protocol), subjectOf(proxy, c.protocol)
+		node.targets[0].Host, baseline.targets[0].Host = link.FarAddress, link.FarAddress
+		c.calls.name, c.calls.length = "slow link, "+c.name, time.Minute // only a limit, since the number of calls ends a round
+		if err := s.measureLink(ctx, c, node, baseline, withProfiles); err != nil {
+			return err
+		}
+		table.Rows = append(table.Rows, s.linkRow(c, node, baseline))
+	}
+	return nil
+}
+
+// settleTime is how long a connection is used before it is measured under loss. A new connection has a large congestion window until it has
+// lost some packets, and would be twice as fast as one that a client has kept open.
+const settleTime = 5 * time.Second
+
+func (s *suite) measureLink(ctx context.Context, c linkCase, node, baseline server, withProfiles bool) error {
+	node.kept, baseline.kept = new(load.Kept), new(load.Kept)
+	defer node.kept.Close()
+	defer baseline.kept.Close()
+	both, timed := []server{node, baseline}, c.calls
+	timed.calls, timed.length = 0, settleTime
+	if c.lossPercent > 0 {
+		var settling errgroup.Group
+		for _, on := range both {
+			settling.Go(func() error {
+				_, err := load.Run(ctx, timed.plan(on))
+				return err
+			})
+		}
+		if err := settling.Wait(); err != nil {
+			return fmt.Errorf("%s: %w", timed.name, err)
+		}
+	}
+	if err := s.interleave(ctx, s.rounds, c.calls, both); err != nil || !withProfiles {
+		return err
+	}
+	timed.name += ", profiled"
+	spent, err := s.spend(ctx, timed, node)
+	if err != nil {
+		return err
+	}
+	return spent.save(s.callOptions.report, "link-"+c.name)
+}
+
+// linkRow returns the figures of a case that has been measured, and compares them with its goal.
+func (s *suite) linkRow(c linkCase, node, baseline server) []string {
+	latencies := func(of server) string {
+		at := func(percent float64) float64 { return s.Median(c.calls.name, of.name, report.Latency(percent)) / 1e3 }
+		return fmt.Sprintf("%.0f / %.0f ms", at(50), at(90))
+	}
+	ratio := s.Ratio(c.calls.name, node.name, baseline.name, report.Latency(50))
+	if c.goal > 0 {
+		s.goal(c.calls.name+": median latency relative to the reverse proxy", times, ratio, c.goal, false)
+	}
+	return []string{c.name, fmt.Sprint(c.lossPercent, "%"), latencies(node), latencies(baseline), fmt.Sprintf(times, ratio)}
+}
