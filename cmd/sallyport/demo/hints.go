@@ -118,8 +118,7 @@ npx -y @modelcontextprotocol/inspector --cli --method tools/list \
 // nextSteps prints the last section of the demo.
 func nextSteps(s *screen) {
 	s.heading("Where to go next")
-	s.verbatim(`Run a node of your own             README.md, "Your first upstream"
-Add a key, a policy and a client   docs/quickstart.md
+	s.verbatim(`Run a node of your own             docs/quickstart.md
 Take over a client's servers       sallyport import --help
 Let users sign in                  docs/identity-providers.md
 Run three nodes in production      docs/cluster.md

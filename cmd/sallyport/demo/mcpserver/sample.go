@@ -10,7 +10,7 @@ import (
 // SampleKey is the bearer token that the sample server's /crm requires. The manual publishes it.
 const SampleKey = "sample-key"
 
-// Sample returns the server of the README and the quick start. /mcp has the tool greet, and /crm has fictitious customers behind SampleKey.
+// Sample returns the server of the quick start. /mcp has the tool greet, and /crm has fictitious customers behind SampleKey.
 func Sample() http.Handler {
 	type greeting struct {
 		Name string `json:"name" jsonschema:"whom to greet"`
