@@ -37,11 +37,6 @@ const (
 	// peerStreams is how many streams or calls may run at once on one connection.
 	peerStreams = 1000
 
-	// These are the initial and maximum flow-control windows of a stream. The window grows if the stream is read quickly, as for a snapshot.
-	// The maximum allows 10 MiB/s at a round-trip time of 100 ms.
-	peerStreamWindow    = 64 << 10
-	peerMaxStreamWindow = 1 << 20
-
 	// maxConnsPerPeer limits one peer's connections per protocol. A peer needs one for each of its clients, and connections that it abandoned
 	// after packet loss linger briefly.
 	maxConnsPerPeer = 8
@@ -157,20 +152,14 @@ func ListenPeers(config PeerConfig) (*PeerSocket, error) {
 	}
 	var err error
 	// Do not use ListenEarly: no request may be processed before the peer's certificate is verified.
-	s.listener, err = s.quic.Listen(s.listenTLS(), &quic.Config{
+	s.listener, err = s.quic.Listen(s.listenTLS(), withUploadWindows(peerWindow, &quic.Config{
 		InitialPacketSize:     initialPacketSize,
 		HandshakeIdleTimeout:  peerHandshakeTimeout,
 		MaxIdleTimeout:        peerIdleTimeout,
 		KeepAlivePeriod:       peerKeepAlive,
 		MaxIncomingStreams:    peerStreams,
 		MaxIncomingUniStreams: uniStreams,
-		// The connection window holds the maximum window of every stream, so unread streams never stall the others. Memory stays bounded, because
-		// the window of a stream that is not read does not grow.
-		InitialStreamReceiveWindow:     peerStreamWindow,
-		MaxStreamReceiveWindow:         peerMaxStreamWindow,
-		InitialConnectionReceiveWindow: peerMaxStreamWindow * (peerStreams + uniStreams),
-		MaxConnectionReceiveWindow:     peerMaxStreamWindow * (peerStreams + uniStreams),
-	})
+	}))
 	if err != nil {
 		s.cancel(nil)
 		return nil, fmt.Errorf("listen on %s for peers: %w", config.Conn.LocalAddr(), err)

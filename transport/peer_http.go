@@ -31,6 +31,7 @@ func (s *PeerSocket) Handle(protocol string, h http.Handler, anonymous bool) {
 		// Drop records below level Warn, in which quic-go logs full request URIs.
 		Logger: slog.New(warnHandler{s.config.Logger.Handler()}),
 	}
+	tuneQUICUploads(server)
 	streams := peerStreams
 	if anonymous {
 		streams = anonymousStreams

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -255,31 +254,6 @@ func TestUnreadPeerResponsesDoNotStallOthers(t *testing.T) {
 		})
 		for range 60 {
 			r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://node-b/much", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			answer, err := a.calls.RoundTrip(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer answer.Body.Close()
-		}
-		time.Sleep(time.Second)
-		synctest.Wait()
-		a.mustCall(t, a.calls, "https://node-b/who", `node-b sees "node-a" true 1`)
-	})
-}
-
-// Request bodies that a handler does not read must not hold up others.
-func TestUnreadPeerRequestBodiesDoNotStallOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTestCluster(t)
-		_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)
-		handler := newWaiting()
-		a := c.start(t, "node-a", conns[0], nil)
-		c.start(t, "node-b", conns[1], func(_ *PeerConfig, mux *http.ServeMux) { mux.Handle("/wait", handler) })
-		for range 60 {
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://node-b/wait", bytes.NewReader(make([]byte, 4<<20)))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -22,17 +22,6 @@ const (
 	// headers does not fit a path with an MTU of 1280, as many VPNs have. Path MTU discovery raises the size after the handshake.
 	initialPacketSize = 1200
 
-	// streamWindow is how many unread bytes a client may send on one stream. It limits a request body to 64 KiB per round trip, which is far
-	// more than MCP requests need.
-	//
-	// A QUIC connection's window is streamWindow times the number of streams, so unread streams can never use it up and stall the others. With
-	// quic-go's defaults, two unread streams would. A hostile connection can tie up about 16 MiB.
-	streamWindow = 64 << 10
-
-	// http2ConnectionWindow is the flow-control window of an HTTP/2 connection, the largest that net/http documents. It has room for 63 unread
-	// streams.
-	http2ConnectionWindow = 4<<20 - 1
-
 	// A dead client is detected after quicIdleTimeout or, on HTTP/2, after keepAlive+pingTimeout. A live client responds to keep-alives, so a
 	// quiet stream stays open.
 	quicIdleTimeout = 30 * time.Second
@@ -165,13 +154,7 @@ func bind(config ServerConfig) (*Server, error) {
 		quicServed: make(chan struct{}),
 	}
 	s.tcpServer = newTCPServer(s.serveTCP, config, limits)
-	s.quicServer = &http3.Server{
-		Handler:        http.HandlerFunc(s.serveQUIC),
-		MaxHeaderBytes: limits.HeaderBytes,
-		IdleTimeout:    limits.IdleTimeout,
-		// Drop records below level Warn, in which quic-go logs full request URIs.
-		Logger: slog.New(warnHandler{config.Logger.Handler()}),
-	}
+	s.quicServer = newQUICServer(s.serveQUIC, config, limits)
 
 	limiter := &handshakeLimiter{perSecond: limits.HandshakesPerSecond, now: time.Now}
 	s.quic = &quic.Transport{
@@ -183,18 +166,7 @@ func bind(config ServerConfig) (*Server, error) {
 	// Do not use ListenEarly: an attacker could replay a request that was sent as 0-RTT data.
 	s.quicListener, err = s.quic.Listen(
 		http3.ConfigureTLSConfig(&tls.Config{GetCertificate: config.GetCertificate, MinVersion: tls.VersionTLS13}),
-		&quic.Config{
-			InitialPacketSize:              initialPacketSize,
-			HandshakeIdleTimeout:           limits.HandshakeTimeout,
-			MaxIdleTimeout:                 quicIdleTimeout,
-			KeepAlivePeriod:                keepAlive,
-			MaxIncomingStreams:             int64(limits.ConcurrentStreams),
-			MaxIncomingUniStreams:          uniStreams,
-			InitialStreamReceiveWindow:     streamWindow,
-			MaxStreamReceiveWindow:         streamWindow,
-			InitialConnectionReceiveWindow: streamWindow * uint64(limits.ConcurrentStreams+uniStreams),
-			MaxConnectionReceiveWindow:     streamWindow * uint64(limits.ConcurrentStreams+uniStreams),
-		})
+		quicConfig(limits))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen on %s for HTTP/3: %w", config.Addr, err), tcp.Close(), udp.Close())
 	}
@@ -209,11 +181,34 @@ func altSvc(port int) string {
 	return fmt.Sprintf(`h3=":%d"; ma=%d`, port, int(altSvcMaxAge.Seconds()))
 }
 
+func quicConfig(limits Limits) *quic.Config {
+	return withUploadWindows(clientWindow, &quic.Config{
+		InitialPacketSize:     initialPacketSize,
+		HandshakeIdleTimeout:  limits.HandshakeTimeout,
+		MaxIdleTimeout:        quicIdleTimeout,
+		KeepAlivePeriod:       keepAlive,
+		MaxIncomingStreams:    int64(limits.ConcurrentStreams),
+		MaxIncomingUniStreams: uniStreams,
+	})
+}
+
+func newQUICServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *http3.Server {
+	server := &http3.Server{
+		Handler:        handle,
+		MaxHeaderBytes: limits.HeaderBytes,
+		IdleTimeout:    limits.IdleTimeout,
+		// Drop records below level Warn, in which quic-go logs full request URIs.
+		Logger: slog.New(warnHandler{config.Logger.Handler()}),
+	}
+	tuneQUICUploads(server)
+	return server
+}
+
 func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	protocols.SetHTTP2(true)
-	return &http.Server{
+	server := &http.Server{
 		Handler: handle,
 		TLSConfig: &tls.Config{
 			GetCertificate: config.GetCertificate, GetConfigForClient: challengeConfig(config.GetChallenge), MinVersion: tls.VersionTLS12,
@@ -223,14 +218,14 @@ func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *
 		IdleTimeout:       limits.IdleTimeout,
 		Protocols:         protocols,
 		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams:          limits.ConcurrentStreams,
-			MaxReceiveBufferPerStream:     streamWindow,
-			MaxReceiveBufferPerConnection: http2ConnectionWindow,
-			SendPingTimeout:               keepAlive,
-			PingTimeout:                   pingTimeout,
+			MaxConcurrentStreams: limits.ConcurrentStreams,
+			SendPingTimeout:      keepAlive,
+			PingTimeout:          pingTimeout,
 		},
 		ErrorLog: newErrorLog(config.Logger),
 	}
+	TuneUploads(server)
+	return server
 }
 
 // Addr returns the listen address, which is the same for TCP and UDP.

@@ -216,52 +216,6 @@ func TestClientDisconnectCancelsTheRequest(t *testing.T) {
 	})
 }
 
-// With the windows that quic-go has by default, two of these uploads stop everything on the connection.
-func TestUnreadStreamsDoNotStallOthers(t *testing.T) {
-	const stuck = 40
-	arrived, done := make(chan struct{}, stuck), make(chan struct{})
-	server := startServer(t, func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/stuck" {
-			arrived <- struct{}{}
-			select {
-			case <-done:
-			case <-r.Context().Done():
-			}
-			return
-		}
-		_, _ = io.Copy(io.Discard, r.Body)
-	}, nil)
-	for _, protocol := range []string{"HTTP/3.0", "HTTP/2.0"} {
-		t.Run(strings.ReplaceAll(protocol, "/", ""), func(t *testing.T) {
-			client := server.client(t, protocol)
-			uploader := &http.Client{Transport: client.Transport} // with no timeout that would free the others
-			var uploads sync.WaitGroup
-			for range stuck {
-				uploads.Go(func() {
-					answer, err := uploader.Post(server.url+"/stuck", "text/plain", bytes.NewReader(make([]byte, 4<<20)))
-					if err == nil {
-						_ = answer.Body.Close()
-					}
-				})
-			}
-			for range stuck {
-				await(t, "an upload to arrive", arrived)
-			}
-			for range 10 {
-				answer, err := client.Post(server.url, "text/plain", bytes.NewReader(make([]byte, 100<<10)))
-				if err != nil {
-					t.Fatalf("a call beside %d unread uploads: %v", stuck, err)
-				}
-				checkAnswer(t, answer, "")
-			}
-			for range stuck {
-				done <- struct{}{}
-			}
-			uploads.Wait()
-		})
-	}
-}
-
 // A client that resets its streams (CVE-2023-44487) must not get more handlers to run than one that waits. quic-go
 // counts a stream that was reset until the handler has noticed.
 func TestResetStreamsDoNotMultiplyHandlers(t *testing.T) {

@@ -125,6 +125,7 @@ func (h *Host) Serve(ctx context.Context, listener net.Listener) error {
 		Handler: h, TLSConfig: h.tls, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 4 * maxAssertion,
 		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelDebug),
 	}
+	transport.TuneUploads(server) // the gateway sends all callers' calls on one connection
 	failed := make(chan error, 1)
 	jobs.Go(func() {
 		if h.tls != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 const (
@@ -130,6 +131,8 @@ func ReadMessage(w http.ResponseWriter, r *http.Request, m *mcp.Message) ([]byte
 	switch {
 	case errors.Is(err, mcp.ErrTooLarge):
 		return nil, pipeline.Problem(http.StatusRequestEntityTooLarge, "too_large", "the message has more than 4 MiB")
+	case errors.Is(err, transport.ErrBodyDropped):
+		return nil, pipeline.Problem(http.StatusServiceUnavailable, "unavailable", err.Error()).WithHeader("Retry-After", "1")
 	case err != nil:
 		return nil, pipeline.Problem(http.StatusBadRequest, "unreadable", "the body ended before it was complete")
 	}

@@ -1,0 +1,302 @@
+package transport
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quic-go/quic-go"
+	"github.com/quic-go/quic-go/http3"
+)
+
+const (
+	uploadRoundTrip = 80 * time.Millisecond
+	// clientBuffer is how much more than the window a client may have taken from a body.
+	clientBuffer = 64 << 10
+	// settled is a virtual time after which every window is full and every grace period has ended.
+	settled = 5 * time.Second
+)
+
+// uploadLink is one connection to a server, in virtual time. Its handler reads as many bytes as the parameter "first" says, waits until
+// resume is closed, and reads the rest. Without that parameter it does not wait.
+type uploadLink struct {
+	t      *testing.T
+	client http.RoundTripper
+	url    string
+	resume chan struct{}
+	calls  sync.WaitGroup
+
+	sent, completed, dropped atomic.Int64
+}
+
+func (l *uploadLink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if first, err := strconv.ParseInt(r.URL.Query().Get("first"), 10, 64); err == nil {
+		_, _ = io.CopyN(io.Discard, r.Body, first) // the next read reports the error again
+		<-l.resume
+	}
+	switch _, err := io.Copy(io.Discard, r.Body); {
+	case err == nil:
+		l.completed.Add(1)
+	case errors.Is(err, ErrBodyDropped):
+		l.dropped.Add(1)
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+}
+
+// Read makes the link an endless body that counts the bytes which the client has taken.
+func (l *uploadLink) Read(p []byte) (int, error) {
+	p = p[:min(len(p), clientBuffer/2)]
+	l.sent.Add(int64(len(p)))
+	return len(p), nil
+}
+
+func (l *uploadLink) body(size int64) io.Reader { return io.LimitReader(l, size) }
+
+// send makes a call and waits for its response. A length of -1 is not declared.
+func (l *uploadLink) send(ctx context.Context, method, query string, body io.Reader, length int64) {
+	r, err := http.NewRequestWithContext(ctx, method, l.url+"?"+query, body)
+	if err != nil {
+		l.t.Error(err)
+		return
+	}
+	r.ContentLength = length
+	answer, err := l.client.RoundTrip(r)
+	if err == nil {
+		_ = answer.Body.Close()
+	} else if ctx.Err() == nil {
+		l.t.Errorf("%s with %q: %v", method, query, err)
+	}
+}
+
+// park starts calls whose handlers stop reading after the first bytes.
+func (l *uploadLink) park(count int, first, size int64) {
+	for range count {
+		l.calls.Go(func() {
+			l.send(l.t.Context(), http.MethodPost, "first="+strconv.FormatInt(first, 10), l.body(size), size)
+		})
+	}
+}
+
+// roundTrips makes a call that is read at once, and returns how long it took. It fails the test if the call stalls.
+func (l *uploadLink) roundTrips(size int64) float64 {
+	l.t.Helper()
+	ctx, cancel := context.WithTimeout(l.t.Context(), settled)
+	defer cancel()
+	began, before := time.Now(), l.completed.Load()
+	if l.send(ctx, http.MethodPost, "", l.body(size), size); l.completed.Load() == before {
+		l.t.Errorf("an upload of %d bytes has stalled", size)
+	}
+	return float64(time.Since(began)) / float64(uploadRoundTrip)
+}
+
+func (l *uploadLink) finish() (completed, dropped int64) {
+	close(l.resume)
+	l.calls.Wait()
+	l.resume = make(chan struct{})
+	return l.completed.Swap(0), l.dropped.Swap(0)
+}
+
+func uploadServerConfig(t *testing.T) (ServerConfig, *tls.Config) {
+	pair := newTestPair(t, "test")
+	return ServerConfig{GetCertificate: pair.always(t), Logger: slog.New(slog.DiscardHandler)},
+		&tls.Config{RootCAs: pair.pool(t), ServerName: "localhost"}
+}
+
+func (l *uploadLink) connectHTTP3() {
+	config, trust := uploadServerConfig(l.t)
+	_, conns := newTestNetwork(l.t, uploadRoundTrip/2, uploadRoundTrip/2)
+	near, far, limits := &quic.Transport{Conn: conns[0]}, &quic.Transport{Conn: conns[1]}, Limits{}.withDefaults()
+	listener, err := far.Listen(http3.ConfigureTLSConfig(&tls.Config{GetCertificate: config.GetCertificate}), quicConfig(limits))
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	server := newQUICServer(l.ServeHTTP, config, limits)
+	go func() { _ = server.ServeListener(listener) }()
+	client := &http3.Transport{TLSClientConfig: trust}
+	client.Dial = func(ctx context.Context, _ string, trust *tls.Config, config *quic.Config) (*quic.Conn, error) {
+		return near.Dial(ctx, far.Conn.LocalAddr(), trust, config)
+	}
+	l.client = client
+	l.t.Cleanup(func() { _ = errors.Join(client.Close(), server.Close(), near.Close(), far.Close()) })
+}
+
+func (l *uploadLink) connectPeer() {
+	c := newTestCluster(l.t)
+	_, conns := newTestNetwork(l.t, uploadRoundTrip/2, uploadRoundTrip/2)
+	l.client, l.url = c.start(l.t, "node-a", conns[0], nil).calls, "https://node-b/upload"
+	c.start(l.t, "node-b", conns[1], func(_ *PeerConfig, mux *http.ServeMux) { mux.Handle("/upload", l) })
+}
+
+func (l *uploadLink) connectHTTP2() {
+	config, trust := uploadServerConfig(l.t)
+	near, nearWire := net.Pipe()
+	far, farWire := net.Pipe()
+	go delay(nearWire, farWire)
+	go delay(farWire, nearWire)
+	listener := make(connQueue, 1)
+	listener <- far
+	server := newTCPServer(l.ServeHTTP, config, Limits{}.withDefaults())
+	go func() { _ = server.ServeTLS(listener, "", "") }()
+	l.client = &http.Transport{
+		TLSClientConfig: trust, ForceAttemptHTTP2: true,
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return near, nil },
+	}
+	l.t.Cleanup(func() {
+		_ = errors.Join(near.Close(), server.Close())
+		time.Sleep(settled) // virtual time stops when the test returns, and the wires still hold bytes
+	})
+}
+
+// connQueue is a listener that accepts the connections in it.
+type connQueue chan net.Conn
+
+func (q connQueue) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (q connQueue) Close() error {
+	close(q)
+	return nil
+}
+
+func (q connQueue) Accept() (net.Conn, error) {
+	if conn, ok := <-q; ok {
+		return conn, nil
+	}
+	return nil, net.ErrClosed
+}
+
+// delay copies bytes with half a round trip of delay, and without a limit on their rate.
+func delay(from, to net.Conn) {
+	type chunk struct {
+		bytes []byte
+		due   time.Time
+	}
+	wire := make(chan chunk, 1<<16)
+	defer close(wire)
+	go func() {
+		defer to.Close()
+		for c := range wire {
+			time.Sleep(time.Until(c.due))
+			_, _ = to.Write(c.bytes) // fails only after the test has closed the connection
+		}
+	}()
+	for buffer := make([]byte, 32<<10); ; {
+		n, err := from.Read(buffer)
+		if err != nil {
+			return
+		}
+		wire <- chunk{append([]byte(nil), buffer[:n]...), time.Now().Add(uploadRoundTrip / 2)}
+	}
+}
+
+// forEachLink runs a test on each kind of connection that carries many calls, or on the named ones.
+func forEachLink(t *testing.T, test func(t *testing.T, kind string, l *uploadLink), kinds ...string) {
+	connect := map[string]func(*uploadLink){
+		"HTTP2": (*uploadLink).connectHTTP2, "HTTP3": (*uploadLink).connectHTTP3, "peer": (*uploadLink).connectPeer,
+	}
+	if kinds == nil {
+		kinds = []string{"HTTP2", "HTTP3", "peer"}
+	}
+	for _, kind := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := &uploadLink{t: t, url: "https://localhost/", resume: make(chan struct{})}
+				connect[kind](l)
+				l.roundTrips(1)
+				l.finish()
+				l.sent.Store(0)
+				defer l.finish()
+				test(t, kind, l)
+			})
+		})
+	}
+}
+
+func TestLargeUploadTakesFewRoundTrips(t *testing.T) {
+	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
+		for range 3 { // until the sender's congestion window is not the limit
+			l.roundTrips(1e6)
+		}
+		if got, most := l.roundTrips(1e6), cmp.Or(map[string]float64{"HTTP2": 1.1}[kind], 3); got > most {
+			t.Errorf("1 MB took %.2f round trips, want at most %.1f", got, most)
+		}
+	})
+}
+
+func TestWindowGrowsAsTheBodyIsRead(t *testing.T) {
+	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
+		for _, step := range []struct{ read, window int64 }{{0, initialUploadWindow}, {3 << 20, uploadWindow}} {
+			l.sent.Store(0)
+			l.park(1, step.read, 5<<20)
+			time.Sleep(settled)
+			if unread := l.sent.Load() - step.read; unread < step.window*3/4 || unread > step.window+clientBuffer {
+				t.Errorf("after %d bytes were read the stream accepted %d more, want about %d", step.read, unread, step.window)
+			}
+			l.finish()
+		}
+	}, "HTTP3", "peer")
+}
+
+// The handler has not looked at these requests, so the bound holds for a caller who has not authenticated.
+func TestUnreadBodiesAreBounded(t *testing.T) {
+	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
+		const streams = 250
+		for range 4 { // until the sender's congestion window is not the limit
+			l.roundTrips(2 << 20)
+		}
+		l.sent.Store(0)
+		l.park(streams, 0, uploadWindow)
+		time.Sleep(unreadGrace)
+		if sent := l.sent.Load(); sent > clientWindow+streams*clientBuffer/2 || sent < clientWindow/2 {
+			t.Errorf("the connection accepted %d unread bytes, want about %d", sent, clientWindow)
+		}
+	}, "HTTP2")
+}
+
+func TestUnreadBodiesDoNotStallOthers(t *testing.T) {
+	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
+		const kept = unreadBudget / uploadWindow
+		large := cmp.Or(map[string]int{"peer": peerWindow}[kind], clientWindow)/initialUploadWindow + 5
+		l.park(large, 0, uploadWindow)
+		l.park(249-large, 0, smallBody)
+		time.Sleep(settled)
+		for range 4 { // more than the rest of the connection's window
+			l.roundTrips(4 << 20)
+		}
+		if completed, dropped := l.finish(); dropped != int64(large-kept) || completed+dropped != 249+4 {
+			t.Errorf("%d calls completed and %d were dropped, want %d dropped of 253", completed, dropped, large-kept)
+		}
+	})
+}
+
+func TestBodiesThatCannotStallOthersAreNotDropped(t *testing.T) {
+	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
+		const many, size = 2 * unreadBudget / uploadWindow, 2 * smallBody
+		for range 2 { // the second round finds the whole budget again
+			for range many {
+				slow, w := io.Pipe()
+				l.calls.Go(func() { l.send(t.Context(), http.MethodPost, "", slow, -1) })
+				time.AfterFunc(settled, func() { _ = w.Close() })
+				l.calls.Go(func() { l.send(t.Context(), http.MethodPost, "first="+strconv.Itoa(size+1), l.body(size), -1) })
+				l.calls.Go(func() { l.send(t.Context(), http.MethodGet, "first=0", l.body(size), -1) })
+			}
+			for range many / 2 {
+				l.calls.Go(func() { l.send(t.Context(), http.MethodPost, "first=0", l.body(size), -1) })
+			}
+			time.Sleep(settled)
+			if completed, dropped := l.finish(); completed != 3*many+many/2 {
+				t.Errorf("%d calls completed and %d were dropped, want all %d to complete", completed, dropped, 3*many+many/2)
+			}
+		}
+	})
+}
