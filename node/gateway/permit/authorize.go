@@ -70,20 +70,22 @@ func (d *Authorized) authorizeUpstream() error {
 	if req.Caller.User != nil {
 		who += ", acting for " + req.Caller.User.ID + ","
 	}
-	return d.Deny("no policy permits "+who+" anything on upstream "+req.Upstream.Name, "ask an operator for a policy that does")
+	return d.denyAccess("no policy permits "+who+" anything on upstream "+req.Upstream.Name, "ask an operator for a policy that does")
 }
 
 func (d *Authorized) denyByPolicy(query policy.Request) error {
+	reason := NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item) + ": " + d.decision.Reason()
 	advice := "ask an operator to change the policy"
 	if d.decision.GroupsUnknown != "" {
 		if err := d.checkGroupsExpired(); err != nil {
 			return err
 		}
-		advice = unknownGroupsAdvice
-	} else if d.decision.SuggestedPolicy != "" {
+		return d.Deny(reason, unknownGroupsAdvice)
+	}
+	if d.decision.SuggestedPolicy != "" {
 		advice = "ask an operator for a policy such as: " + d.decision.SuggestedPolicy
 	}
-	return d.Deny(NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item)+": "+d.decision.Reason(), advice)
+	return d.denyAccess(reason, advice)
 }
 
 // NotAllowed returns the first sentence of a denial, such as "MyAgent is not allowed to call the tool crm/delete".
@@ -104,7 +106,8 @@ func NotAllowed(req *pipeline.Request, action, item string) string {
 func (d *Authorized) Deny(reason, advice string) error {
 	req, policies := d.req, d.authority.cfg.Policies
 	d.recordDenial(reason)
-	if req.Prefixed && !req.IsAggregate() && !policies.MayUse(req, req.Upstream) && policies.UnknownGroups(req, req.Upstream) == "" {
+	if req.Prefixed && !req.IsAggregate() && !policies.MayUse(req, req.Upstream) && policies.UnknownGroups(req, req.Upstream) == "" &&
+		!d.isInCatalogue() {
 		hidden := pipeline.NoUpstream(req.Upstream.Name) // /mcp does not reveal upstreams that the caller may not use
 		hidden.Status = pipeline.Denied
 		return hidden
