@@ -24,7 +24,9 @@ process, with the gateway's secrets as environment variables. Only requests with
 accepted. "sallyport import --host" writes the file.
 
 Run the host on another machine than the nodes, or as another user. SIGTERM or SIGINT stops it and its processes after
-running calls finish, or after 30 seconds. SIGHUP reloads the file's servers.`,
+running calls finish, or after 30 seconds. SIGHUP reloads the file's servers.
+
+` + hostSettingsHelp,
 		Args: args(1, 1, "the host's file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			// Catch SIGHUP first, so that an early request to reload does not kill the process.
@@ -77,3 +79,43 @@ running calls finish, or after 30 seconds. SIGHUP reloads the file's servers.`,
 	command.AddCommand(hostForgetCommand())
 	return command
 }
+
+const hostSettingsHelp = `Settings of the file, with their defaults in parentheses:
+
+  url                    # the URL at which nodes reach the host; /healthz responds with 200
+  listen                 # the address to listen on (the port of url); a proxy must keep the path
+  metricsListen          # an address for /metrics, without TLS or authentication
+  tlsCert, tlsKey        # PEM files, relative to FILE, which are read again when they change
+  insecure               # permits plain http in url for addresses other than loopback
+  gateway                # the cluster's publicURL, whose keys the host keeps while it is unreachable
+  gatewayCA              # a further CA for gateway, as PEM or the path of a file
+  maxProcesses           # the limit for all processes (256), besides four for each server's lists
+  maxProcessesPerCaller  # the limit for one caller (32)
+  isolation              # gives each caller its own directories, and confines every process
+  requireIsolation       # refuses to start where the kernel cannot protect files
+  dataDir                # holds callers' files and packages ($STATE_DIRECTORY or ~/.local/state/sallyport-host); one for each host
+  npmrc                  # the registry and its token (~/.npmrc); installers also get NPM_TOKEN and npm_config_*
+  lease                  # a shorter limit for how long a process runs without a fresh assertion (5m)
+  servers                # the servers, by name
+
+Settings of a server:
+
+  command, args  # the program and its arguments; no shell is involved
+  dir            # the working directory (the caller's own, or the host's without isolation); read-only unless it is in write
+  read, write    # further absolute paths that confined processes can read and execute, or also change
+  env            # fixed variables; of the host's own, only PATH, LANG, TZ and those for proxies and CAs pass
+  proxyPassword  # passes on a proxy URL that has a user or a password
+  secrets        # maps variables to the headers of the upstream's credential
+  shared         # lets callers with the same credential share a process, which cannot send requests or logs to clients
+  roots          # lets the server ask for the client's roots, so that clients can name directories of the host
+  ignoreNonJSON  # logs lines on stdout that are not JSON-RPC (true); with false, they end the process
+  idle           # ends a process after this long without a call (30m)
+  timeout        # cancels a call after this long without a response or progress (10m)
+  startTimeout   # the limit for the server's first response (2m)
+
+In command and env, {home}, {tmp} and {work} become the caller's directories. {caller} becomes a stable hash of the
+caller, also in read and write; such a path in write is created. A granted path is left out if it leads through a
+symbolic link that a server can change. Without isolation, processes also get HOME, TMPDIR and XDG_RUNTIME_DIR.
+
+For an OAuth token, name the header Authorization in secrets: "Bearer" is removed. Write a secret of several lines as
+=?base64?VALUE?=. A process ends if it writes a line of over 16 MiB, or over 1,000 lines a second for long.`

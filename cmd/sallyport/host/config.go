@@ -27,7 +27,7 @@ const (
 	homePlaceholder, tmpPlaceholder, workPlaceholder = "{home}", "{tmp}", "{work}"
 )
 
-// Config is the host's file. docs/host.md describes its fields.
+// Config is the host's file. "sallyport host --help" describes its fields.
 type Config struct {
 	URL                   string            `json:"url"`
 	Listen                string            `json:"listen,omitempty"`
