@@ -24,8 +24,8 @@ const module = "github.com/sallyport-gateway/sallyport"
 // base lists the lowest layer. Its packages may import only the small internal packages, such as format, pemfile and durable.
 var base = []string{"internal/format", "internal/pemfile", "internal/durable", "transport", "crypto", "raftfsm"}
 
-// mechanisms depend on nothing else in the module, and every package may import them.
-var mechanisms = []string{"internal/health", "internal/lru", "internal/oauthmeta", "internal/retry"}
+// mechanisms depend only on each other, and every package may import them.
+var mechanisms = []string{"internal/health", "internal/lru", "internal/oauthmeta", "internal/retry", "internal/buffer", "internal/compression"}
 
 // leaves may be imported by every package under node and cmd.
 var leaves = []string{"node/config", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking"}

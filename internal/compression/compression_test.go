@@ -1,0 +1,168 @@
+package compression
+
+import (
+	"bytes"
+	"compress/flate"
+	"compress/gzip"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"pgregory.net/rapid"
+)
+
+func TestIsAccepted(t *testing.T) {
+	for header, want := range map[string]bool{
+		"gzip": true, "GZIP": true, "x-gzip": true, "gzip, deflate, br, zstd": true, "br;q=1.0 , gzip ; Q=0.5": true, "br\ngzip": true,
+		"": false, "identity": false, "*": false, "gzipped": false, "gzip;q=0": false, "gzip;q=0.000, *": false, "gzip, gzip;q=0": false,
+		"gzip;q=NaN": false, "gzip;q=": false,
+	} {
+		if got := IsAccepted(strings.Split(header, "\n")); got != want {
+			t.Errorf("IsAccepted(%q) = %t, want %t", header, got, want)
+		}
+	}
+}
+
+func FuzzIsAccepted(f *testing.F) {
+	f.Add("br, gzip;q=0.5")
+	f.Fuzz(func(t *testing.T, header string) {
+		if IsAccepted([]string{header, "gzip;q=0"}) {
+			t.Errorf("%q overrides a refusal", header)
+		}
+	})
+}
+
+// drained fails instead of waiting for more bytes, as a connection would make its reader wait.
+type drained struct{ *bytes.Buffer }
+
+func (d drained) Read(p []byte) (int, error) {
+	if d.Len() == 0 {
+		return 0, errors.New("the reader would wait")
+	}
+	return d.Buffer.Read(p)
+}
+
+func decoded(body io.Reader, limit int64) io.Reader {
+	resp := &http.Response{Header: http.Header{"Content-Encoding": {"gzip"}}, Body: io.NopCloser(body)}
+	Decode(resp, limit)
+	return resp.Body
+}
+
+func TestEveryMessageCanBeReadAtOnce(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var sent, arrived, all bytes.Buffer
+		w, r := NewWriter(io.MultiWriter(&sent, &arrived)), decoded(drained{&arrived}, NoLimit)
+		for _, size := range rapid.SliceOfN(rapid.SampledFrom([]int{1, 100, partSize - 1, partSize, 2*partSize + 1}), 0, 4).Draw(t, "sizes") {
+			message := bytes.Repeat([]byte("record "), size)[:size]
+			if rapid.Bool().Draw(t, "random") {
+				_, _ = rand.NewChaCha8([32]byte{}).Read(message)
+			}
+			all.Write(message)
+			if rapid.Bool().Draw(t, "stored") {
+				_ = w.Store(message)
+			} else {
+				_, _ = w.Write(message)
+				_ = w.Flush()
+			}
+			got := make([]byte, size)
+			if _, err := io.ReadFull(r, got); err != nil || !bytes.Equal(got, message) || w.pending.Bytes != nil {
+				t.Fatalf("a message of %d bytes is not readable at once, or its memory is kept (err %v)", size, err)
+			}
+		}
+		_ = w.Close()
+		standard, err := gzip.NewReader(&sent)
+		if err != nil {
+			t.Fatal(err)
+		}
+		standard.Multistream(false)
+		if got, err := io.ReadAll(standard); err != nil || !bytes.Equal(got, all.Bytes()) || sent.Len() > 0 {
+			t.Fatalf("the standard library reads %d bytes (err %v), want %d in one member", len(got), err, all.Len())
+		}
+	})
+}
+
+func TestSizeOfAMessageDoesNotDependOnEarlierOnes(t *testing.T) {
+	message := make([]byte, 1000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(message)
+	var sent bytes.Buffer
+	w := NewWriter(&sent)
+	for range 2 {
+		sent.Reset()
+		_, _ = w.Write(message)
+		if _ = w.Flush(); sent.Len() < len(message) {
+			t.Errorf("%d random bytes became %d", len(message), sent.Len())
+		}
+	}
+}
+
+func zipped(text string) string {
+	var out strings.Builder
+	w := gzip.NewWriter(&out)
+	_, _ = io.WriteString(w, text)
+	_ = w.Close()
+	return out.String()
+}
+
+func TestDecode(t *testing.T) {
+	const limit = 1000
+	full := strings.Repeat("x", limit)
+	for name, test := range map[string]struct {
+		body, want string
+		err        error
+	}{
+		"empty":                    {},
+		"at the limit":             {body: zipped(full), want: full},
+		"over the limit":           {body: zipped(full + "x"), err: ErrTooLarge},
+		"members":                  {body: zipped("a") + zipped("") + zipped("b"), want: "ab"},
+		"members over the limit":   {body: zipped(full) + zipped("x"), err: ErrTooLarge},
+		"cut short":                {body: zipped(full)[:20], err: io.ErrUnexpectedEOF},
+		"not compressed after all": {body: `{"jsonrpc":"2.0"}`, err: gzip.ErrHeader},
+		"wrong checksum":           {body: gzipHeader + finalBlock + "\x01\x00\x00\x00\x00\x00\x00\x00", err: gzip.ErrChecksum},
+	} {
+		got, err := io.ReadAll(decoded(iotest.OneByteReader(strings.NewReader(test.body)), limit))
+		if !errors.Is(err, test.err) || err == nil && string(got) != test.want || len(got) > limit {
+			t.Errorf("%s: got %d bytes (err %v), want %d (err %v)", name, len(got), err, len(test.want), test.err)
+		}
+	}
+}
+
+func TestEndOfAMemberIsNotHeldBack(t *testing.T) {
+	got := make([]byte, 100)
+	if n, err := decoded(drained{bytes.NewBufferString(zipped("event"))}, NoLimit).Read(got); err != nil || string(got[:n]) != "event" {
+		t.Errorf("read %q (err %v), want the event", got[:n], err)
+	}
+}
+
+func TestBodyCannotReferToAnEarlierOne(t *testing.T) {
+	secret := strings.Repeat("another caller's result ", 20)
+	thief := bytes.NewBufferString(gzipHeader)
+	w, _ := flate.NewWriterDict(thief, flate.BestCompression, []byte(secret))
+	_, _ = io.WriteString(w, secret)
+	_ = w.Close()
+	for range 20 { // the race detector makes a pool forget at random
+		_, _ = io.ReadAll(decoded(strings.NewReader(zipped(secret)), NoLimit))
+		if got, err := io.ReadAll(decoded(bytes.NewReader(thief.Bytes()), NoLimit)); err == nil || bytes.Contains(got, []byte("caller")) {
+			t.Fatalf("read %q (err %v), want an error", got, err)
+		}
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	f.Add([]byte(zipped("a") + zipped("b")))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		const limit = 100
+		got, err := io.ReadAll(decoded(bytes.NewReader(body), limit))
+		if len(got) > limit {
+			t.Fatalf("read %d bytes, want %d at most", len(got), limit)
+		}
+		if standard, refusal := gzip.NewReader(bytes.NewReader(body)); err == nil && refusal == nil {
+			if want, refusal := io.ReadAll(standard); refusal == nil && !bytes.Equal(got, want) {
+				t.Errorf("read %q, want %q", got, want)
+			}
+		}
+	})
+}

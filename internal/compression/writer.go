@@ -1,0 +1,131 @@
+package compression
+
+import (
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+	"math"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/flate"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
+)
+
+const (
+	// partSize is how many bytes are compressed together. It is twice the window of deflate, so larger parts would gain little.
+	partSize = 64 << 10
+	level    = flate.BestSpeed
+
+	// gzipHeader has no name and no time (RFC 1952 section 2.3).
+	gzipHeader = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
+	// emptyBlock makes a reader pass on what precedes it. finalBlock ends the stream (RFC 1951 section 3.2.4).
+	emptyBlock = "\x00\x00\x00\xff\xff"
+	finalBlock = "\x01\x00\x00\xff\xff"
+)
+
+// compressor is shared by all writers, one part at a time.
+type compressor struct {
+	*flate.Writer
+	out []byte
+}
+
+// Write collects the output.
+func (c *compressor) Write(p []byte) (int, error) {
+	c.out = append(c.out, p...)
+	return len(p), nil
+}
+
+var compressors = sync.Pool{New: func() any {
+	w, _ := flate.NewWriter(nil, level) // fails only for an unknown level
+	return &compressor{Writer: w}
+}}
+
+// Writer writes one gzip member, in parts that are compressed independently. Unlike gzip.Writer it holds no compressor while it waits for
+// data or for a slow reader, which would cost each open stream half a megabyte. And the size of one message says nothing about another.
+type Writer struct {
+	to        io.Writer
+	pending   buffer.Buffer
+	hasHeader bool
+	sum, size uint32
+}
+
+// NewWriter returns a Writer that writes to w.
+func NewWriter(w io.Writer) *Writer { return &Writer{to: w} }
+
+// Write compresses p. The last bytes are held back until Flush.
+func (w *Writer) Write(p []byte) (int, error) {
+	for rest := p; len(rest) > 0; {
+		if w.pending.Bytes == nil {
+			w.pending.Grow(partSize)
+		}
+		n := min(len(rest), partSize-len(w.pending.Bytes))
+		if w.pending.Bytes, rest = append(w.pending.Bytes, rest[:n]...), rest[n:]; len(w.pending.Bytes) == partSize {
+			if err := w.Flush(); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return len(p), nil
+}
+
+// Flush writes the bytes that are held back, in a form that a reader can decompress at once.
+func (w *Writer) Flush() error {
+	if len(w.pending.Bytes) == 0 {
+		return nil
+	}
+	out, c := w.begin(w.pending.Bytes), compressors.Get().(*compressor)
+	c.out = out.Bytes
+	c.Reset(c)
+	_, _ = c.Writer.Write(w.pending.Bytes) // writing to memory cannot fail
+	_ = c.Flush()
+	out.Bytes, c.out = c.out, nil
+	compressors.Put(c)
+	w.pending.Release()
+	return w.send(out)
+}
+
+// Store writes p at once, without compressing it.
+func (w *Writer) Store(p []byte) error {
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	out := w.begin(p)
+	for block := range slices.Chunk(p, math.MaxUint16) {
+		out.Bytes = binary.LittleEndian.AppendUint16(append(out.Bytes, 0), uint16(len(block)))
+		out.Bytes = append(binary.LittleEndian.AppendUint16(out.Bytes, ^uint16(len(block))), block...)
+	}
+	out.Bytes = append(out.Bytes, emptyBlock...)
+	return w.send(out)
+}
+
+// Close ends the member. Without it, a reader reports that the data was cut short.
+func (w *Writer) Close() error {
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	out := w.begin(nil)
+	out.Bytes = binary.LittleEndian.AppendUint32(append(out.Bytes, finalBlock...), w.sum)
+	out.Bytes = binary.LittleEndian.AppendUint32(out.Bytes, w.size)
+	return w.send(out)
+}
+
+// begin adds a part to the checksum, and returns the buffer for its encoding.
+func (w *Writer) begin(part []byte) *buffer.Buffer {
+	const framing = 64
+	w.sum, w.size = crc32.Update(w.sum, crc32.IEEETable, part), w.size+uint32(len(part))
+	out := buffer.New(len(part) + framing)
+	if !w.hasHeader {
+		w.hasHeader, out.Bytes = true, append(out.Bytes, gzipHeader...)
+	}
+	return out
+}
+
+func (w *Writer) send(out *buffer.Buffer) error {
+	_, err := w.to.Write(out.Bytes)
+	if err == nil { // a connection that has failed may still be reading the bytes
+		out.Release()
+	}
+	return err
+}
