@@ -10,7 +10,10 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 )
 
 // Call is a request to an upstream.
@@ -21,6 +24,8 @@ type Call struct {
 	Body   []byte      // nil if there is no body
 	// Authorizer supplies the credential just before the request is written. It may be nil.
 	Authorizer Authorizer
+	// MayCompress asks for a compressed response if the upstream is distant.
+	MayCompress bool
 }
 
 // Authorizer supplies the credential of a call. It is invoked once the connection is established, just before the first byte is written. If
@@ -38,12 +43,15 @@ type Authorization struct {
 // Field is one HTTP header field.
 type Field struct{ Name, Value string }
 
-func (call *Call) authorize() (a Authorization, err error) {
-	if call.Authorizer == nil {
-		return a, nil
+// authorize returns the headers and parameters that are added once the call has a connection.
+func (call *Call) authorize(isDistant bool) (a Authorization, err error) {
+	if call.Authorizer != nil {
+		if a, err = call.Authorizer.Authorize(); err != nil {
+			return Authorization{}, err
+		}
 	}
-	if a, err = call.Authorizer.Authorize(); err != nil {
-		return Authorization{}, err
+	if call.MayCompress && isDistant {
+		a.Header = append(slices.Clip(a.Header), Field{"Accept-Encoding", compression.Gzip})
 	}
 	for i, f := range a.Header {
 		if err := checkField(f.Name, f.Value); err != nil {
@@ -80,7 +88,7 @@ func (t *CallTransport) doByNetHTTP(parent context.Context, call *Call) (*http.R
 	}
 	r.Header = call.Header.Clone()
 	pool := cmp.Or(t.withoutHTTP2.Load(), t.netHTTP)
-	resp, err := pool.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, call.trace(r, cancel))))
+	resp, err := pool.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, t.trace(call, r, cancel))))
 	if pool == t.netHTTP && t.fallBackToHTTP1(err) {
 		defer cancel(nil)
 		return t.doByNetHTTP(parent, call)
@@ -114,10 +122,10 @@ func (t *CallTransport) fallBackToHTTP1(err error) bool {
 // trace returns hooks that invoke the Authorizer once the connection is established, and add its credential to r. If the Authorizer fails,
 // nothing may be sent. On HTTP/2 it is enough to cancel the context, which is checked before writing. On HTTP/1.1 it is not, so the
 // connection is closed.
-func (call *Call) trace(r *http.Request, cancel context.CancelCauseFunc) *httptrace.ClientTrace {
+func (t *CallTransport) trace(call *Call, r *http.Request, cancel context.CancelCauseFunc) *httptrace.ClientTrace {
 	query := r.URL.RawQuery
 	return &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		a, err := call.authorize()
+		a, err := call.authorize(t.isDistant(got.Conn))
 		if err != nil {
 			cancel(err)
 			if !isMultiplexed(got.Conn) {
@@ -130,6 +138,10 @@ func (call *Call) trace(r *http.Request, cancel context.CancelCauseFunc) *httptr
 		}
 		r.URL.RawQuery = joinQuery(query, a.Query)
 	}}
+}
+
+func (t *CallTransport) isDistant(conn net.Conn) bool {
+	return tcpRoundTrip(conn) >= t.limits.DistantRoundTrip
 }
 
 // isMultiplexed reports whether conn uses HTTP/2, and so may carry other calls.

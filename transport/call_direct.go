@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 )
 
@@ -65,8 +66,16 @@ func NewCallTransport(limits UpstreamLimits) *CallTransport {
 // written before the response is read, so it must fit in the socket buffers.
 const maxDirectBody = 32 << 10
 
-// Do sends a call. The caller must close the response body.
+// Do sends a call. It decompresses a gzip response, whether or not the call asked for one. The caller must close the response body.
 func (t *CallTransport) Do(ctx context.Context, call *Call) (*http.Response, error) {
+	resp, err := t.send(ctx, call)
+	if err == nil {
+		compression.Decode(resp, int64(t.limits.DecompressedBytes))
+	}
+	return resp, err
+}
+
+func (t *CallTransport) send(ctx context.Context, call *Call) (*http.Response, error) {
 	if call.Method != http.MethodPost || len(call.Body) > maxDirectBody || !t.speaksHTTP1(call.URL) {
 		return t.doByNetHTTP(ctx, call)
 	}
@@ -115,6 +124,7 @@ type directConn struct {
 	headerLimit io.LimitedReader // enforces the size limit of the response header
 	reused      bool             // true if the connection came from the idle pool
 	idleSince   time.Time        // when the connection became idle
+	isDistant   bool
 	abort       func()
 }
 
@@ -139,7 +149,7 @@ func (t *CallTransport) connect(ctx context.Context, url string) (*directConn, e
 			return nil, err
 		}
 	}
-	c.headerLimit.R = c.Conn
+	c.headerLimit.R, c.isDistant = c.Conn, t.isDistant(conn)
 	const short = 2 << 10 // the read buffer's size; small because many connections may be open, and large reads bypass it anyway
 	c.in = bufio.NewReaderSize(&c.headerLimit, short)
 	return c, nil
@@ -283,7 +293,7 @@ var errNotWritten = errors.New("the connection was closed before the request was
 
 // exchange sends one request and returns its response. The connection stays in use until the body is fully read or closed.
 func (c *directConn) exchange(ctx context.Context, call *Call) (*http.Response, error) {
-	a, err := call.authorize()
+	a, err := call.authorize(c.isDistant)
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -28,6 +28,7 @@ func (s *PeerSocket) Handle(protocol string, h http.Handler, anonymous bool) {
 			filtered.dropHopByHop()
 		}),
 		MaxHeaderBytes: peerHeaderBytes,
+		ConnContext:    quicContext,
 		// Drop records below level Warn, in which quic-go logs full request URIs.
 		Logger: slog.New(warnHandler{s.config.Logger.Handler()}),
 	}

@@ -197,6 +197,7 @@ func newQUICServer(handle http.HandlerFunc, config ServerConfig, limits Limits) 
 		Handler:        handle,
 		MaxHeaderBytes: limits.HeaderBytes,
 		IdleTimeout:    limits.IdleTimeout,
+		ConnContext:    quicContext,
 		// Drop records below level Warn, in which quic-go logs full request URIs.
 		Logger: slog.New(warnHandler{config.Logger.Handler()}),
 	}
@@ -217,6 +218,7 @@ func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *
 		ReadHeaderTimeout: limits.ReadHeaderTimeout,
 		IdleTimeout:       limits.IdleTimeout,
 		Protocols:         protocols,
+		ConnContext:       tcpContext,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: limits.ConcurrentStreams,
 			SendPingTimeout:      keepAlive,

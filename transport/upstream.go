@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 )
 
 // UpstreamLimits bound the time and memory of calls to upstreams. A zero field means its default.
@@ -21,6 +23,10 @@ type UpstreamLimits struct {
 	ResponseHeaderBytes int
 	// IdleConnsPerHost is how many idle connections are kept for each upstream. Default 256.
 	IdleConnsPerHost int
+	// DecompressedBytes is the size limit of a compressed response to a Call, after decompression. Default 16 MiB.
+	DecompressedBytes int
+	// DistantRoundTrip is the round-trip time from which a Call asks for compression. Default compression.MinRoundTrip.
+	DistantRoundTrip time.Duration
 	// RootCAs are the CAs to trust. nil means the system roots.
 	RootCAs *x509.CertPool
 	// ClientCertificate, if it is not nil, is called in each handshake in which the upstream asks for a certificate.
@@ -33,6 +39,8 @@ func (l *UpstreamLimits) setDefaults() {
 	setDefault(&l.ResponseHeaderTimeout, 2*time.Minute)
 	setDefault(&l.ResponseHeaderBytes, 64<<10)
 	setDefault(&l.IdleConnsPerHost, 256)
+	setDefault(&l.DecompressedBytes, 16<<20)
+	setDefault(&l.DistantRoundTrip, compression.MinRoundTrip)
 }
 
 const (
@@ -41,8 +49,8 @@ const (
 	idleConnTimeout = 90 * time.Second
 )
 
-// NewUpstreamTransport returns a connection pool for upstreams, which uses HTTP/2 where available. It does not request compression, because
-// responses must reach the caller unchanged.
+// NewUpstreamTransport returns a connection pool for upstreams, which uses HTTP/2 where available. It neither requests nor decodes
+// compression.
 func NewUpstreamTransport(limits UpstreamLimits) *http.Transport {
 	limits.setDefaults()
 	return &http.Transport{
