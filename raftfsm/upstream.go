@@ -108,6 +108,8 @@ type Upstream struct {
 	Certificate []byte `cbor:"40,keyasint,omitempty" affects:"nothing" team:"free"`
 	// AssertionAudience is "endpoint" or "issuer": the audience of private_key_jwt assertions. If it is empty, the provider's profile decides.
 	AssertionAudience string `cbor:"120,keyasint,omitempty" since:"10" affects:"nothing" team:"free"`
+	// NoCompression keeps the gateway from compressing the upstream's results, and from asking the upstream to.
+	NoCompression bool `cbor:"190,keyasint,omitempty" since:"10" affects:"nothing" team:"free"`
 	// PassHeaders names the request headers that are forwarded from callers to the upstream.
 	PassHeaders []string `cbor:"41,keyasint,omitempty" affects:"own"`
 	// SecretRefs name the secrets that are copies of values in Vault.

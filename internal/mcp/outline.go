@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/rand"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 // MinOutlined is the size from which a response is worth an Outline.
@@ -35,23 +37,21 @@ func NewOutline(body []byte) *Outline {
 // Text returns the response with placeholders.
 func (o *Outline) Text() []byte { return o.text }
 
-// Result returns the response's result with its whole payload, which has not been validated.
+// Result returns the response's result with its whole payload, which has not been validated. The caller must not keep it.
 func (o *Outline) Result() []byte { return o.result }
 
-// Fill puts the payload back into text, which is o.Text() or was derived from it without reordering the placeholders.
-func (o *Outline) Fill(text []byte) []byte {
-	if bytes.Equal(text, o.text) {
-		return o.body
-	}
-	parts := make([][]byte, 0, 2*len(o.cuts)+1)
+// Fill returns a copy of text with the payload put back. text is o.Text(), or was derived from it without reordering the placeholders.
+func (o *Outline) Fill(text []byte) *buffer.Buffer {
+	filled := buffer.New(max(len(o.body)-len(o.text), 0) + len(text))
 	for _, cut := range o.cuts {
 		before, after, found := bytes.Cut(text, o.placeholder)
 		if !found {
 			break
 		}
-		parts, text = append(parts, before, cut), after
+		filled.Bytes, text = append(append(filled.Bytes, before...), cut...), after
 	}
-	return bytes.Join(append(parts, text), nil)
+	filled.Bytes = append(filled.Bytes, text...)
+	return filled
 }
 
 // position is where in a response a value is.

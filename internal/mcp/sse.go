@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 // Event is one server-sent event (WHATWG HTML, section 9.2).
@@ -17,6 +19,8 @@ type Event struct {
 	HasID bool
 	Retry string
 	Data  []byte
+	// Buffer is the memory into which a long Data was read, or nil. No other event refers to it.
+	Buffer *buffer.Buffer
 }
 
 // ErrEventSize means that an event exceeds the reader's size limit.
@@ -30,10 +34,11 @@ type EventReader struct {
 	r      io.Reader
 	max    int
 	begun  bool
-	buffer []byte
-	start  int    // where the unread bytes in buffer begin
-	err    error  // of r, returned once buffer is drained
-	rest   []byte // the remainder of the last line read, after a bare CR
+	buffer buffer.Buffer
+	given  *buffer.Buffer // the memory of the last line read, if that was long and had no other line in it
+	start  int            // where the unread bytes in buffer begin
+	err    error          // of r, returned once buffer is drained
+	rest   []byte         // the remainder of the last line read, after a bare CR
 }
 
 // eventBuffer is the usual size of the read buffer. It is small because most events are short and streams are many.
@@ -79,7 +84,7 @@ func (r *EventReader) Next() (Event, error) {
 			if data {
 				value = append(append(e.Data, '\n'), value...)
 			} else {
-				value = slices.Clip(value)
+				value, e.Buffer = slices.Clip(value), r.given
 			}
 			e.Data, data, seen = value, true, true
 		case "event":
@@ -99,7 +104,7 @@ func (r *EventReader) Next() (Event, error) {
 // line returns the next line without its CR, LF or CRLF.
 func (r *EventReader) line(most int) ([]byte, error) {
 	line := r.rest
-	if r.rest = nil; line != nil {
+	if r.rest, r.given = nil, nil; line != nil {
 		return r.untilCR(line), nil
 	}
 	switch line, err := r.readLine(most + len("\r\n")); {
@@ -118,7 +123,7 @@ func (r *EventReader) line(most int) ([]byte, error) {
 // readLine returns the bytes up to and including the next LF, or the remaining bytes and the reader's error. The caller owns them.
 func (r *EventReader) readLine(most int) ([]byte, error) {
 	for searched := 0; ; {
-		unread := r.buffer[r.start:]
+		unread := r.buffer.Bytes[r.start:]
 		length, err := len(unread), r.err
 		end := bytes.IndexByte(unread[searched:], '\n')
 		if end >= 0 {
@@ -130,8 +135,8 @@ func (r *EventReader) readLine(most int) ([]byte, error) {
 		case end < 0 && err == nil:
 			searched = length
 			r.fill(most)
-		case length > cap(r.buffer)/8 && length > eventBuffer: // give the buffer away instead of copying a long line
-			r.buffer, r.start = bytes.Clone(unread[length:]), 0
+		case length > cap(r.buffer.Bytes)/8 && length > eventBuffer: // give the buffer away instead of copying a long line
+			r.given, r.buffer, r.start = new(r.buffer), buffer.Buffer{Bytes: bytes.Clone(unread[length:])}, 0
 			return unread[:length], err
 		default:
 			r.start += length
@@ -142,24 +147,22 @@ func (r *EventReader) readLine(most int) ([]byte, error) {
 
 // fill reads once. If the buffer is full of one line, it grows fourfold, so that a large event takes few reads and copies.
 func (r *EventReader) fill(most int) {
-	unread := r.buffer[r.start:]
-	switch {
-	case len(unread) == 0 && cap(r.buffer) != eventBuffer:
-		r.buffer = make([]byte, 0, eventBuffer)
-	case len(unread) == cap(r.buffer):
-		r.buffer = append(make([]byte, 0, max(eventBuffer, min(4*len(unread), most+1))), unread...)
-	case r.start > 0:
-		r.buffer = append(r.buffer[:0], unread...)
+	b := &r.buffer
+	if r.start > 0 {
+		b.Bytes, r.start = append(b.Bytes[:0], b.Bytes[r.start:]...), 0
+	}
+	if length := len(b.Bytes); length == cap(b.Bytes) || length == 0 && cap(b.Bytes) != eventBuffer {
+		b.Grow(max(eventBuffer, min(4*length, most+1)))
 	}
 	var n int
-	n, r.err = r.r.Read(r.buffer[len(r.buffer):cap(r.buffer)])
-	r.buffer, r.start = r.buffer[:len(r.buffer)+n], 0
+	n, r.err = r.r.Read(b.Bytes[len(b.Bytes):cap(b.Bytes)])
+	b.Bytes = b.Bytes[:len(b.Bytes)+n]
 }
 
 // untilCR cuts line at a bare carriage return, which also ends a line, and saves the remainder for the next call.
 func (r *EventReader) untilCR(line []byte) []byte {
 	if i := bytes.IndexByte(line, '\r'); i >= 0 {
-		line, r.rest = line[:i], line[i+1:]
+		line, r.rest, r.given = line[:i], line[i+1:], nil
 	}
 	return line
 }
@@ -167,10 +170,15 @@ func (r *EventReader) untilCR(line []byte) []byte {
 // IsMessage reports whether the event carries a JSON-RPC message, unlike a ping or an event without data.
 func (e Event) IsMessage() bool { return len(e.Data) > 0 && (e.Type == "" || e.Type == "message") }
 
+// Size returns enough bytes to encode the event, if its data is one line.
+func (e Event) Size() int {
+	const syntax = 64
+	return len(e.Type) + len(e.ID) + len(e.Retry) + len(e.Data) + syntax
+}
+
 // AppendEvent appends the encoded event to dst.
 func AppendEvent(dst []byte, e Event) []byte {
-	const syntax = 64
-	dst = slices.Grow(dst, len(e.Type)+len(e.ID)+len(e.Retry)+len(e.Data)+syntax)
+	dst = slices.Grow(dst, e.Size())
 	if e.Type != "" {
 		dst = append(append(append(dst, "event: "...), e.Type...), '\n')
 	}

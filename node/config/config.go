@@ -99,6 +99,8 @@ type Node struct {
 	ProxyProtocol  bool
 	// AltSvc advertises HTTP/3 to TCP clients, at the port of Advertise: on or off.
 	AltSvc string
+	// Compression selects the clients that get large results compressed, if they accept that: distant, always or off.
+	Compression string
 	// IdleTimeout is how long a client's connection stays open without a request.
 	IdleTimeout time.Duration
 }
@@ -129,6 +131,13 @@ const (
 	AltSvcOff = "off"
 )
 
+// The values of Compression.
+const (
+	CompressionDistant = "distant"
+	CompressionAlways  = "always"
+	CompressionOff     = "off"
+)
+
 // Default returns the settings that apply unless a flag, a variable or the file overrides them.
 func Default() Node {
 	return Node{
@@ -145,6 +154,7 @@ func Default() Node {
 		AuditFsync:    FsyncEverySecond,
 		ProxyHeader:   "X-Forwarded-For",
 		AltSvc:        AltSvcOn,
+		Compression:   CompressionDistant,
 		IdleTimeout:   2 * time.Minute,
 		ACME:          ACME{Directory: letsEncrypt},
 		Console:       ConsoleOn,
@@ -245,6 +255,8 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	)
 	timetext.DurationFlag(flags, &d.IdleTimeout, "idle-timeout", d.IdleTimeout,
 		"close a client's connection after this long without a request; must exceed a load balancer's keep-alive timeout")
+	flags.StringVar(&d.Compression, "compression", d.Compression,
+		"compress large results for clients that are distant (10 ms or more), always (for a node behind a proxy) or off")
 	flags.StringVar(&d.AltSvc, "alt-svc", d.AltSvc, "advertise HTTP/3 to TCP clients, at the port of --advertise: on or off")
 	flags.BoolVar(
 		&d.AuditArguments, "audit-arguments", d.AuditArguments, "record call arguments as sent to the upstream, not only their digest",

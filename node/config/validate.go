@@ -165,6 +165,8 @@ func (n Node) validateProxies() error {
 		return errors.New("proxy-protocol is set but trusted-proxies is not: list the addresses of the proxies")
 	case n.AltSvc != AltSvcOn && n.AltSvc != AltSvcOff:
 		return fmt.Errorf("alt-svc %q: is not %s or %s", n.AltSvc, AltSvcOn, AltSvcOff)
+	case n.Compression != CompressionDistant && n.Compression != CompressionAlways && n.Compression != CompressionOff:
+		return fmt.Errorf("compression %q: is not %s, %s or %s", n.Compression, CompressionDistant, CompressionAlways, CompressionOff)
 	}
 	return nil
 }

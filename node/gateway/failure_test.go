@@ -111,7 +111,9 @@ func (r *rig) inAnotherRegion() {
 	far, mux := New(cfg), http.NewServeMux()
 	r.t.Cleanup(far.Close)
 	for _, pattern := range []string{"/mcp/", "/mcp/{upstream}"} {
-		mux.HandleFunc(pattern, func(w http.ResponseWriter, request *http.Request) { far.ServeForwarded(w, request, "") })
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, request *http.Request) {
+			far.ServeForwarded(w, request.WithContext(withRoundTrip(request.Context(), distant)), "")
+		})
 	}
 	r.peer = func(request *http.Request) (*http.Response, error) { return roundTrip(mux, request), nil }
 }

@@ -69,6 +69,8 @@ type Config struct {
 	Monitor *access.Monitor
 	Hosts   downstream.Hosts
 	Peers   Peers
+	// Compression is the node's setting of that name.
+	Compression string
 
 	Authenticator Authenticator
 	Policies      permit.Decider

@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
@@ -138,6 +139,7 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 		return pipeline.AfterSending(h.failure("did not respond", err))
 	}
 	defer resp.Body.Close()
+	compression.Decode(resp, compression.NoLimit)
 	req.AnnounceRecord(resp.Header.Get(mcp.HeaderRequestID))
 	if id := resp.Header.Get(mcp.HeaderSession); id != "" {
 		out.SetSession(id)

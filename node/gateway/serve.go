@@ -48,9 +48,13 @@ func (g *Gateway) serve(in *inbound, w http.ResponseWriter, r *http.Request, err
 	if errors.Is(err, errAnswered) {
 		return
 	}
+	if err == nil && g.shouldCompress(req, r) {
+		in.writer.AllowCompression()
+	}
 	if g.run(req, &in.response, err) != nil && in.writer.IsPartial() {
 		panic(http.ErrAbortHandler) // only a broken connection tells the client that the rest of the body is missing
 	}
+	in.writer.Finish()
 }
 
 // errAnswered means that decode has already written the whole response, for example to a CORS preflight, so no handler must run.

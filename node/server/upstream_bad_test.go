@@ -1,8 +1,6 @@
 package server
 
 import (
-	"bytes"
-	"compress/gzip"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -51,14 +49,9 @@ func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *seen) {
 		"redirect": func(w http.ResponseWriter, s *seen) {
 			http.Redirect(w, s.Request, elsewhere, http.StatusTemporaryRedirect)
 		},
-		"gzip": func(w http.ResponseWriter, _ *seen) {
-			var bomb bytes.Buffer
-			z := gzip.NewWriter(&bomb)
-			_, _ = z.Write(make([]byte, 16<<20))
-			_ = z.Close()
-			w.Header().Set("Content-Encoding", "gzip")
-			w.Header().Set("Content-Type", isJSON)
-			_, _ = w.Write(bomb.Bytes())
+		"brotli": func(w http.ResponseWriter, s *seen) {
+			w.Header().Set("Content-Encoding", "br")
+			reply(w, s, done)
 		},
 		"hangs-up": func(w http.ResponseWriter, _ *seen) {
 			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
@@ -106,8 +99,8 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 	}
 	words := map[string]string{
 		"status-500": "status 500", "status-401": "refuses the credential", "status-403": "refuses the credential", "redirect": "redirect",
-		"html": "",
-		"gzip": "compressed", "wrong-id": "not a JSON-RPC response", "stream-wrong-id": "without a result", "stream-no-json": "without a result",
+		"html": "", "brotli": "compressed",
+		"wrong-id": "not a JSON-RPC response", "stream-wrong-id": "without a result", "stream-no-json": "without a result",
 		"stream-oversized": "too large",
 		"stream-bare-cr":   "without a result", "stream-cut": "ended within an event", "task": "task",
 	}

@@ -142,7 +142,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Checks: checks, Budget: n.budget,
 		Credentials: n.creds, ConnectURL: userAccess.ConnectURL, Transport: n.creds, Keyring: sessionKeys, Tools: tools,
 		Audit: n.audit, Denials: denials, RecordArguments: n.cfg.AuditArguments, Observer: n.telemetry, Logger: log,
-		Calls: n.upstreamHealth.ObserveCall, Approvals: approvals, Assertions: assertions,
+		Calls: n.upstreamHealth.ObserveCall, Approvals: approvals, Assertions: assertions, Compression: n.cfg.Compression,
 	})
 	for _, path := range mcpPaths() {
 		peers.Receive(path, n.gateway.ServeForwarded)

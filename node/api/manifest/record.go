@@ -47,6 +47,7 @@ func (u *Upstream) Record() raftfsm.Upstream {
 		ActAsUser:     s.ActAsUser,
 		Limits:        raftfsm.Limits(s.Limits),
 		Pin:           s.Pin,
+		NoCompression: s.Compression == compressionOff,
 		PlainHeaders:  s.canonicalPlainHeaders(),
 		PassHeaders:   canonicalHeaders(s.PassHeaders),
 		TimeoutMillis: time.Duration(s.Timeout).Milliseconds(),
@@ -135,6 +136,9 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 				EachUser:     r.EachUser,
 			},
 		},
+	}
+	if r.NoCompression {
+		u.Spec.Compression = compressionOff
 	}
 	for tool, limits := range r.ToolLimits {
 		if u.Spec.ToolLimits == nil {

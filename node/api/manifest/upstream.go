@@ -18,6 +18,8 @@ type Upstream struct {
 	Status UpstreamStatus `json:"status,omitzero" readOnly:"true"`
 }
 
+const compressionOff = "off"
+
 // UpstreamStatus is what the gateway has observed about an upstream.
 type UpstreamStatus struct {
 	// LastError is the latest error in connecting an account or exchanging a user's token.
@@ -50,6 +52,8 @@ type UpstreamSpec struct {
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`
 	// PassHeaders are the caller's headers to forward, such as X-Tenant. The caller chooses their values.
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`
+	// Compression is `auto` (the default) or `off`, which keeps results uncompressed between the upstream, the nodes and clients.
+	Compression string `json:"compression,omitempty" enum:"auto,off"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
 	Timeout Duration `json:"timeout,omitzero"`
 	// CACert is a PEM certificate to trust besides the system's roots.

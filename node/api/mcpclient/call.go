@@ -16,6 +16,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
@@ -112,6 +113,7 @@ func (m Client) roundTrip(ctx context.Context, method string, params mcp.Object,
 	r.Header.Set("Authorization", "Bearer "+m.Token.ExposeString())
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("Accept", "application/json, text/event-stream")
+	r.Header.Set("Accept-Encoding", compression.Gzip)
 	r.Header.Set(mcp.HeaderVersion, mcp.LatestModern)
 	r.Header.Set(mcp.HeaderMethod, method)
 	if m.RequestID != nil {
@@ -122,6 +124,7 @@ func (m Client) roundTrip(ctx context.Context, method string, params mcp.Object,
 		return nil, fmt.Errorf("reach the node at %s: %w", m.Endpoint, err)
 	}
 	defer resp.Body.Close()
+	compression.Decode(resp, compression.NoLimit)
 	result, err := readResponse(resp)
 	if m.RequestID != nil {
 		*m.RequestID = cmp.Or(resp.Header.Get(mcp.HeaderRequestID), requestIDIn(err), *m.RequestID)

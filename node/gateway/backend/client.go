@@ -166,6 +166,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 		out.Header[name] = []string{value}
 	}
 	t.call = transport.Call{Method: out.HTTPMethod, URL: req.Upstream.URL, Header: out.Header, Body: out.Body, Authorizer: t}
+	t.call.MayCompress = out.IsCall && !req.IsStream() && !req.Upstream.NoCompression
 	wasSent := p.WasSent()
 	resp, err := c.transport.Do(ctx, req.Upstream, &t.call)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {

@@ -147,6 +147,7 @@ func (m *member) run(s *sharedStream) error {
 }
 
 func (all *sharedStreams) broadcast(s *sharedStream, e Event) {
+	e.Buffer = nil // all members get the same bytes, so none may release them
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if s.acknowledgement == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -73,8 +74,8 @@ func CheckResponse(resp *http.Response) error {
 		}
 	}
 	for _, encoding := range resp.Header["Content-Encoding"] {
-		if encoding != "" && encoding != "identity" { // the gateway could not find and mask an echoed credential in a compressed body
-			return errors.New("the upstream compressed its response, although the gateway asked it not to")
+		if encoding != "" && encoding != "identity" { // the transport has decoded gzip; in any other coding, an echoed credential could not be masked
+			return errors.New("the upstream compressed its response with another coding than gzip, which the gateway did not ask for")
 		}
 	}
 	return nil
@@ -135,7 +136,7 @@ func (s *responseStream) Next() (Event, error) {
 		switch {
 		case errors.Is(err, io.EOF):
 			err = pipeline.ErrNoReply
-		case err != nil && !errors.Is(err, mcp.ErrEventSize):
+		case err != nil && !errors.Is(err, mcp.ErrEventSize) && !errors.Is(err, compression.ErrTooLarge):
 			err = brokenStream{err}
 		}
 		return Event{Event: e}, err
@@ -144,17 +145,19 @@ func (s *responseStream) Next() (Event, error) {
 		return Event{}, Unreadable(s.resp.StatusCode, mcp.ErrReply)
 	}
 	s.done = true
-	body, err := mcp.ReadBody(&StallReader{Body: s.resp.Body}, s.resp.ContentLength, pipeline.MaxMessage)
+	body, err := mcp.ReadPooled(&StallReader{Body: s.resp.Body}, s.resp.ContentLength, pipeline.MaxMessage)
 	if errors.Is(err, mcp.ErrTooLarge) {
-		err = pipeline.ErrMessageTooLarge
+		return Event{}, pipeline.ErrMessageTooLarge
+	} else if err != nil {
+		return Event{}, err
 	}
-	if err == nil && s.resp.StatusCode != http.StatusOK {
-		if m, wrong := mcp.ParseLenient(body); wrong != nil || m.Error == nil {
+	if s.resp.StatusCode != http.StatusOK {
+		if m, wrong := mcp.ParseLenient(body.Bytes); wrong != nil || m.Error == nil {
 			err = Unreadable(s.resp.StatusCode, mcp.ErrReply)
 		}
 	}
-	e := messageEvent(body)
-	e.HTTPStatus = clientStatus(s.resp)
+	e := messageEvent(body.Bytes)
+	e.HTTPStatus, e.Buffer = clientStatus(s.resp), body
 	return e, err
 }
 

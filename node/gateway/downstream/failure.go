@@ -29,6 +29,7 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 	if w.state == partial || w.state == complete {
 		return
 	}
+	w.mayCompress = false
 	// Ignore write errors, since there is no other way to reach the client.
 	reply := func(httpStatus int, contentType []string, body []byte) {
 		_ = w.replyLocked(httpStatus, contentType, mcp.Event{Type: "message", Data: body})
@@ -45,7 +46,7 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 	switch {
 	case errors.Is(e, pipeline.ErrCancelled): // a cancelled request gets no response (MCP 2025-11-25, Cancellation)
 		w.openLocked()
-		_ = w.writeEventLocked([]byte(": cancelled\n\n"))
+		_ = w.writeEventLocked([]byte(": cancelled\n\n"), false)
 		w.state = complete
 	case w.state == streaming && !req.WantsResponse():
 		reply(0, nil, endOfSessionStream(e))

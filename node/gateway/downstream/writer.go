@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -51,6 +53,9 @@ type Writer struct {
 	written   int64
 	watchdog  *time.Timer // ends a write that takes too long
 	expiring  sync.WaitGroup
+
+	mayCompress bool
+	gzip        *compression.Writer // nil unless the response has that coding
 }
 
 // Init prepares the writer. The caller must close it before the HTTP handler returns.
@@ -83,7 +88,7 @@ func (w *Writer) sendKeepAlive() {
 	case unwritten:
 		w.openLocked()
 	case streaming:
-		_ = w.writeEventLocked([]byte(": keep-alive\n\n")) // if the client has gone, the request's context is cancelled anyway
+		_ = w.writeEventLocked([]byte(": keep-alive\n\n"), false) // if the client has gone, the request's context is cancelled anyway
 	}
 }
 
@@ -128,8 +133,9 @@ func (w *Writer) openLocked() {
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-cache, no-store")
 	h.Set("X-Accel-Buffering", "no")
+	w.beginGzipLocked() // the size of the result is not known yet
 	if w.http.WriteHeader(http.StatusOK); w.IsGET {
-		_ = w.writeLocked([]byte(": open\n\n"), false)
+		_ = w.writePartLocked([]byte(": open\n\n"), false, false)
 	}
 	_ = http.NewResponseController(w.http).Flush()
 	w.state = streaming
@@ -141,7 +147,7 @@ func (w *Writer) Send(e mcp.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.openLocked()
-	return w.writeEventLocked(mcp.AppendEvent(nil, e))
+	return w.sendLocked(e, false)
 }
 
 // Reply implements pipeline.Sink.
@@ -154,13 +160,16 @@ func (w *Writer) Reply(httpStatus int, e mcp.Event) error {
 func (w *Writer) replyLocked(httpStatus int, contentType []string, e mcp.Event) (err error) {
 	switch {
 	case w.state == streaming && len(e.Data) > 0:
-		err = w.writeEventLocked(mcp.AppendEvent(nil, e))
+		err = w.sendLocked(e, w.mayCompress && len(e.Data) >= compression.MinSize)
 	case w.state != unwritten:
 	case len(e.Data) == 0:
 		w.http.WriteHeader(httpStatus)
 	default:
+		if len(e.Data) >= compression.MinSize {
+			w.beginGzipLocked()
+		}
 		w.writeHeaderLocked(httpStatus, contentType)
-		err = w.writeLocked(e.Data, false)
+		err = w.writePartLocked(e.Data, true, false)
 	}
 	if w.state != partial {
 		w.state = complete
@@ -182,6 +191,7 @@ func (w *Writer) BeginBody(httpStatus int) bool {
 		return false
 	}
 	w.state = partial
+	w.beginGzipLocked()
 	w.writeHeaderLocked(httpStatus, contentJSON)
 	return true
 }
@@ -190,7 +200,7 @@ func (w *Writer) BeginBody(httpStatus int) bool {
 func (w *Writer) WriteBody(p []byte) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.writeLocked(p, false)
+	return w.writePartLocked(p, true, false)
 }
 
 // Written implements pipeline.Sink.
@@ -217,29 +227,38 @@ func (w *Writer) AcceptNow() {
 	_ = http.NewResponseController(w.http).Flush()
 }
 
-func (w *Writer) writeEventLocked(event []byte) error {
+func (w *Writer) sendLocked(e mcp.Event, compress bool) error {
+	encoded := buffer.New(e.Size())
+	err := w.writeEventLocked(mcp.AppendEvent(encoded.Bytes, e), compress)
+	if err == nil { // a connection that has failed may still be reading the bytes
+		encoded.Release()
+	}
+	return err
+}
+
+func (w *Writer) writeEventLocked(event []byte, compress bool) error {
 	w.keepAlive.Stop()
 	defer w.armLocked(keepAliveInterval)
 	for len(event) > pipeline.BodyChunk {
-		if err := w.writeLocked(event[:pipeline.BodyChunk], false); err != nil || w.guarded != nil && w.guarded.Err() != nil {
+		if err := w.writePartLocked(event[:pipeline.BodyChunk], compress, false); err != nil || w.guarded != nil && w.guarded.Err() != nil {
 			w.state = partial
 			return pipeline.ErrClientGone
 		}
 		event = event[pipeline.BodyChunk:]
 	}
-	return w.writeLocked(event, true)
+	return w.writePartLocked(event, compress, true)
 }
 
 // writeLocked writes p to the client, and breaks the write off after writeTimeout. It uses a timer of its own, because setting and clearing
 // a deadline on an HTTP/2 stream costs as much as the write.
 func (w *Writer) writeLocked(p []byte, flush bool) error {
 	control := http.NewResponseController(w.http)
-	if flush || len(p) > bufferedSize || w.state == partial {
+	if flush || len(p) > bufferedSize || w.state == partial || w.gzip != nil {
 		w.startWatchdog()
 		defer w.stopWatchdog()
 	}
-	n, err := w.http.Write(p)
-	if w.written += int64(n); err == nil && flush {
+	_, err := w.http.Write(p)
+	if err == nil && flush {
 		err = control.Flush()
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package filter
 import (
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -13,6 +14,14 @@ type Message struct {
 	Parsed  *mcp.Message
 	Text    []byte
 	Outline *mcp.Outline
+}
+
+// Release gives back the memory into which the message was read, once the message has been sent. It does so only if there is an outline:
+// Parsed and Text, parts of which may be kept in a cache or a session, are then a copy.
+func (m Message) Release(read *buffer.Buffer) {
+	if m.Outline != nil {
+		read.Release()
+	}
 }
 
 // Parse parses a message from an upstream. Of a large result it parses only the outline.

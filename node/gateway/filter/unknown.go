@@ -22,7 +22,7 @@ func (f *Filter) withoutUninspected(m Message) (Message, error) {
 		return f.Parse(parsed.Encode())
 	}
 	// The outline would still give the rules the original result, so start again from the whole message.
-	text := m.Outline.Fill(m.Text)
+	text := m.Outline.Fill(m.Text).Bytes
 	whole, err := mcp.ParseLenient(text)
 	if err != nil {
 		return Message{}, mcp.ErrReply

@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
@@ -227,6 +228,9 @@ func describe(req *Request, err error) (e *Error) {
 		e = UpstreamFailure(req, err, AdviceAskOperator)
 	case errors.Is(err, ErrCredentialWanted), errors.Is(err, ErrOldTransport):
 		e = UpstreamFailure(req, err, adviceReconfigure)
+	case errors.Is(err, compression.ErrTooLarge):
+		e = UpstreamFailure(req, fmt.Errorf("%w after decompression", ErrMessageTooLarge),
+			"ask for less data, or ask an operator of this gateway to set the upstream's spec.compression to off")
 	case isRedirect:
 		e = UpstreamFailure(req, redirect.forCaller(req), adviceReconfigure)
 	case mayExceedHeaderLimit(req, err):

@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -42,11 +43,13 @@ const (
 	HeaderToolset = "Sallyport-Toolset"
 	// HeaderEra is the era of the client on whose behalf a subrequest is made.
 	HeaderEra = "Sallyport-Era"
+	// HeaderAcceptEncoding replaces Accept-Encoding, which a node of 0.2.0 passes on from its client although it cannot decompress.
+	HeaderAcceptEncoding = "Sallyport-Accept-Encoding"
 )
 
 // NodeHeaders returns the names of all those headers.
-func NodeHeaders() [4]string {
-	return [...]string{HeaderSession, HeaderLogLevel, HeaderToolset, HeaderEra}
+func NodeHeaders() [5]string {
+	return [...]string{HeaderSession, HeaderLogLevel, HeaderToolset, HeaderEra, HeaderAcceptEncoding}
 }
 
 // Node describes the node that serves a request.
@@ -341,6 +344,7 @@ func (r *Request) HTTPRequest(ctx context.Context) *http.Request {
 	if r.SessionState != nil {
 		header.Set(HeaderLogLevel, r.SessionState.Level())
 	}
+	header.Set(HeaderAcceptEncoding, compression.Gzip)
 	out := &http.Request{Method: r.HTTPMethod, URL: &target, Host: r.Client.Host, RemoteAddr: r.Client.RemoteAddr, Header: header}
 	if len(body) > 0 {
 		out.Body, out.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))

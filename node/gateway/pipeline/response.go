@@ -78,7 +78,7 @@ type Sink interface {
 	Open() error
 	// Send writes an event that is not the reply, and opens the stream if necessary.
 	Send(mcp.Event) error
-	// Reply writes the response message. If the event has no data, the HTTP status is the whole response.
+	// Reply writes the response message, and must not keep its data. If the event has none, the HTTP status is the whole response.
 	Reply(httpStatus int, e mcp.Event) error
 	// BeginBody starts a reply that is then written in parts with WriteBody. It returns false, and writes nothing, if the sink needs the whole
 	// reply at once.
@@ -149,9 +149,19 @@ func (r *Response) ReplyEvent(httpStatus int, e mcp.Event) error {
 		r.emptyStatus = httpStatus
 		return nil
 	}
-	if r.Outline != nil {
-		e.Data = r.Outline.Fill(e.Data)
+	if r.Outline == nil {
+		return r.sendReply(httpStatus, e)
 	}
+	filled := r.Outline.Fill(e.Data)
+	e.Data = filled.Bytes
+	err := r.sendReply(httpStatus, e)
+	if err == nil { // a connection that has failed may still be reading the bytes
+		filled.Release()
+	}
+	return err
+}
+
+func (r *Response) sendReply(httpStatus int, e mcp.Event) error {
 	if r.RewriteReply != nil {
 		var err error
 		if e.Data, err = r.RewriteReply(e.Data); err != nil {

@@ -183,7 +183,8 @@ func (p permitted) fillHeader(header http.Header, req *pipeline.Request, replace
 // passResponse filters the upstream's HTTP response to a JSON-RPC request and sends it to the client.
 func (p permitted) passResponse(ctx context.Context, resp *http.Response, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
-	if resp.StatusCode == http.StatusOK && mcp.MediaType(resp.Header) == "application/json" && !f.NeedsWholeReply() {
+	// A compressed body is read whole, so that one which is damaged or too large gets an error instead of a broken connection.
+	if resp.StatusCode == http.StatusOK && mcp.MediaType(resp.Header) == "application/json" && !resp.Uncompressed && !f.NeedsWholeReply() {
 		p.accepting.Wait(req.Client.SessionName)
 		return p.copyReply(resp, f, req, out)
 	}

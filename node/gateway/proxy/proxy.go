@@ -236,7 +236,11 @@ func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) er
 			}
 		}
 		e.Data, out.Outline = message.Text, message.Outline // only now, so that the reply cannot be filled with an unredacted payload
-		if done, err := next(e, message.Parsed); done || err != nil {
+		done, err := next(e, message.Parsed)
+		if out.Outline = nil; done && err == nil {
+			message.Release(e.Buffer)
+		}
+		if done || err != nil {
 			return err
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
@@ -171,7 +172,8 @@ func closed() <-chan struct{} {
 // postHeader returns the headers that every POST carries.
 func postHeader() http.Header {
 	return http.Header{
-		"Content-Type": {"application/json"},
-		"Accept":       {"application/json, text/event-stream"},
+		"Content-Type":    {"application/json"},
+		"Accept":          {"application/json, text/event-stream"},
+		"Accept-Encoding": {compression.Gzip},
 	}
 }

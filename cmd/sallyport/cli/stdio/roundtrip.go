@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
@@ -73,6 +74,7 @@ func (n *nodes) exchange(ctx context.Context, to *node, r request) (*http.Respon
 	n.recordResponse(to, f, r.method == http.MethodGet || r.header.Get(mcp.HeaderMethod) == listenMethod)
 	resp.Request = req
 	resp.Body = &trackedBody{ReadCloser: resp.Body, ctx: exchange, detach: keep, end: end, markSeen: func() { n.markSeen(to) }}
+	compression.Decode(resp, compression.NoLimit)
 	return resp, nil
 }
 

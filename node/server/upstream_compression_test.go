@@ -1,0 +1,63 @@
+package server
+
+import (
+	"compress/gzip"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// zipping compresses every response, whether or not the gateway has asked for that.
+type zipping struct {
+	http.ResponseWriter
+	to io.Writer
+}
+
+func (z zipping) Write(p []byte) (int, error) { return z.to.Write(p) }
+
+func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	const key, isJSON, isEvents = "key0f9a8b7c6d5e4", "application/json", "text/event-stream"
+	result := func(text string) string {
+		return `{"jsonrpc":"2.0","id":ID,"result":{"resultType":"complete","content":[{"type":"text","text":"` + text + `"}]}}`
+	}
+	tests := map[string]struct{ mediaType, body, want string }{
+		"json":          {isJSON, result("got " + key), "got ****************"},
+		"events":        {isEvents, "data: " + result("got "+key) + "\n\n", "got ****************"},
+		"json-bomb":     {isJSON, result(strings.Repeat("x", 16<<20)), "more than 16 MiB after decompression"},
+		"events-bomb":   {isEvents, "data: " + result(strings.Repeat("x", 16<<20)) + "\n\n", "more than 16 MiB after decompression"},
+		"comments-bomb": {isEvents, "id: 1\ndata:\n\n" + strings.Repeat(":"+strings.Repeat("x", 1<<20)+"\n", 17), "more than 16 MiB after"},
+	}
+	handler := func(w http.ResponseWriter, s *seen) {
+		for tool, test := range tests {
+			if s.Method == "tools/call" && strings.Contains(s.Body, `"name":"`+tool+`"`) {
+				w.Header().Set("Content-Encoding", "gzip")
+				z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed)
+				defer z.Close()
+				raw(http.StatusOK, test.mediaType, test.body)(zipping{w, z}, s)
+				return
+			}
+		}
+		finished(w, s)
+	}
+	f.static("new", scripted(t, onlyModernEra, handler).URL, "X-Api-Key", key)
+	f.static("old", scripted(t, onlyLegacyEra, handler).URL, "X-Api-Key", key)
+	rt := f.protocols()["HTTP/2.0"]
+	session, bridged := f.open(rt, "old"), f.open(rt, "new")
+	for tool, test := range tests {
+		params := `{"name":"` + tool + `","arguments":{}}`
+		for way, r := range map[string]*http.Request{
+			"modern to modern": f.modern("new", "1", tool, "{}"),
+			"modern to legacy": f.modern("old", "1", tool, "{}"),
+			"legacy to legacy": f.legacy("old", session, "1", "tools/call", params),
+			"legacy to modern": f.legacy("new", bridged, "1", "tools/call", params),
+			"at /mcp":          atAll(f.modern("", "1", "new__"+tool, "{}")),
+		} {
+			if _, got := f.do(rt, r); !strings.Contains(got, test.want) {
+				t.Errorf("%s, %s: got %.300q, want %q", tool, way, got, test.want)
+			}
+		}
+	}
+}
