@@ -18,7 +18,9 @@ jobs:
     - uses: actions/checkout@v4
     - uses: ./.github/actions/install
       with:
-        version: ${{ vars.SALLYPORT_VERSION }}
+        repository: ${{ vars.SALLYPORT_REPOSITORY }}
+        ref: ${{ vars.SALLYPORT_REF }}
+        token: ${{ secrets.SALLYPORT_SOURCE_TOKEN }}
     - run: ./ci.sh check support
     - run: ./ci.sh preview support
       if: github.event.pull_request.head.repo.full_name == github.repository # forks get no secrets

@@ -8,20 +8,24 @@ permissions:
 concurrency: ${{ github.workflow }}-${{ github.ref }}
 env:
   SALLYPORT_ADDR: ${{ vars.SALLYPORT_ADDR }}
-  VERSION: ${{ vars.SALLYPORT_VERSION }} # the version that the cluster runs, without the v
 jobs:
   configuration:
     runs-on: ubuntu-latest
     steps:
     - uses: actions/checkout@v4
-    - name: Install
-      working-directory: ${{ runner.temp }}
-      run: |
-        release=https://github.com/sallyport-gateway/sallyport/releases/download/v$VERSION
-        curl -fsSL -O "$release/sallyport_${VERSION}_linux_amd64.tar.gz" -O "$release/SHA256SUMS"
-        sha256sum --check --ignore-missing SHA256SUMS
-        tar xzf "sallyport_${VERSION}_linux_amd64.tar.gz"
-        echo "$PWD/sallyport_${VERSION}_linux_amd64" >> "$GITHUB_PATH"
+    - uses: actions/checkout@v4
+      with:
+        repository: ${{ vars.SALLYPORT_REPOSITORY }}
+        ref: ${{ vars.SALLYPORT_REF }} # the commit that the cluster runs
+        token: ${{ secrets.SALLYPORT_SOURCE_TOKEN || github.token }}
+        persist-credentials: false
+        path: .sallyport
+    - uses: actions/setup-go@v5
+      with:
+        go-version-file: .sallyport/go.mod
+        cache-dependency-path: .sallyport/go.sum
+    - run: go install ./cmd/sallyport
+      working-directory: .sallyport
     - run: ./ci.sh check
     - run: ./ci.sh preview
       if: github.event.pull_request.head.repo.full_name == github.repository # forks get no secrets

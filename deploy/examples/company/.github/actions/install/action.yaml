@@ -1,17 +1,23 @@
 name: Install Sallyport
-description: Puts the given release of the program on the path.
+description: Builds the program from source, and puts it on the path.
 inputs:
-  version: {description: "The version that the cluster runs, without the v", required: true}
+  repository: {description: Your copy of the source on GitHub, required: true}
+  ref: {description: The commit that the cluster runs, required: true}
+  token: {description: A token that can read a private copy}
 runs:
   using: composite
   steps:
-  - shell: bash
-    working-directory: ${{ runner.temp }}
-    env:
-      VERSION: ${{ inputs.version }}
-    run: |
-      release=https://github.com/sallyport-gateway/sallyport/releases/download/v$VERSION
-      curl -fsSL -O "$release/sallyport_${VERSION}_linux_amd64.tar.gz" -O "$release/SHA256SUMS"
-      sha256sum --check --ignore-missing SHA256SUMS
-      tar xzf "sallyport_${VERSION}_linux_amd64.tar.gz"
-      echo "$PWD/sallyport_${VERSION}_linux_amd64" >> "$GITHUB_PATH"
+  - uses: actions/checkout@v4
+    with:
+      repository: ${{ inputs.repository }}
+      ref: ${{ inputs.ref }}
+      token: ${{ inputs.token || github.token }}
+      persist-credentials: false
+      path: .sallyport # ci.sh reads no directory whose name begins with a dot
+  - uses: actions/setup-go@v5
+    with:
+      go-version-file: .sallyport/go.mod
+      cache-dependency-path: .sallyport/go.sum
+  - run: go install ./cmd/sallyport
+    shell: bash
+    working-directory: .sallyport
