@@ -31,7 +31,10 @@ All documents and prunes take effect together, as one revision, or none does. va
 differently, and what it could not examine. It examines calls for up to ten seconds.
 
 At a terminal, a prune that destroys tokens, accounts or secrets asks first, unless the variable CI is set. Once a Team
-exists, such a prune needs --yes wherever it cannot ask. A team's token implies --team.`,
+exists, such a prune needs --yes wherever it cannot ask. A team's token implies --team.
+
+One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
+refused if a subdirectory has documents that were not read.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		change.Preview = change.DryRun

@@ -75,7 +75,11 @@ func (a *app) auditSearch() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "search",
 		Short: "Find audit records",
-		Args:  noArgs,
+		Long: `Find audit records on all nodes.
+
+A date means the start of that day. A token's name resolves until a day after the token expires. A node that does not
+answer is named on stderr, and delays the search by about 2 seconds.`,
+		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
 			return err
@@ -131,7 +135,10 @@ func (a *app) auditVerify() *cobra.Command {
 removed, inserted or moved, up to the last hash that the node reported to the cluster. Run it against another node, so
 that the audited node need not be trusted.
 
-A copy lacks later records. While a node is recording, verify the directory itself.`,
+A copy lacks later records. While a node is recording, verify the directory itself.
+
+The cluster keeps the last hash of each hour for a week, and of each day (UTC) after that. --retention is compared with
+those, so a node can delete up to a day more than it claims without being noticed.`,
 		Args: args(1, 1, "a directory with audit segments"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
 		heads, err := node.AuditHeads(ctx)
@@ -165,7 +172,9 @@ func (a *app) auditTail() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "tail",
 		Short: "Follow the audit log until interrupted",
-		Args:  noArgs,
+		Long: `Follow the audit logs of all nodes until interrupted. What a node records while it is out of reach is not shown: find
+that with "audit search".`,
+		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
 			return err

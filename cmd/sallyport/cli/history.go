@@ -142,6 +142,9 @@ func (a *app) rollback() *cobra.Command {
 		Long: `Undo one revision of the configuration, as a new revision. It needs the same roles as applying its resources, and is
 refused if any of them has changed since. It restores no secret and lifts no revocation.
 
+A resource whose secret was removed or sent elsewhere is left out: apply it with its secret. A revision above 16 MiB, or
+with a change above 512 KiB in one resource, has no diff and cannot be undone.
+
 The command shows a preview that names what cannot come back, and asks for confirmation. Without a terminal it needs
 --yes.`,
 		Args: args(1, 1, "a revision, as `sallyport history` shows it"),

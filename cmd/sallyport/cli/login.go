@@ -22,7 +22,11 @@ func (a *app) login() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "login [URL]",
 		Short: "Sign in as an administrator with a browser, and store the token in the profile",
-		Args:  args(0, 1, "the URL of the gateway's admin API"),
+		Long: `Sign in as an administrator with a browser, and store the token in the profile. The token lasts 8 hours.
+
+Confirming needs a sign-in at the identity provider from the last 10 minutes. If the leader changes before the command
+has its token, confirm again.`,
+		Args: args(0, 1, "the URL of the gateway's admin API"),
 		RunE: func(c *cobra.Command, given []string) error {
 			token, err := logIn(c, cmp.Or(given...), team, device)
 			if err != nil {

@@ -23,7 +23,10 @@ all tokens, sessions and clients that act for them, and their connected accounts
 can issue a new token, and a user can sign in again.
 
 "revoke upstream" and "revoke everything" are for emergencies. They block all calls to one or all upstreams until
-"sallyport admit".`,
+"sallyport admit".
+
+After a user is revoked, the access tokens that their identity provider issues in the next minute are refused too,
+because its clock may be ahead.`,
 		Args: subjectArgs("agent", "token", "credential", "user", "upstream"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		return a.submitRevocation(ctx, c, node, api.RevocationRequest{Kind: args[0], ID: args[len(args)-1], Reason: reason, Wait: wait})

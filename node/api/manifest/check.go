@@ -37,6 +37,7 @@ type CheckSpec struct {
 	// OnError is the treatment of a call while the service is unreachable, times out or responds with 5xx. Other failures always deny.
 	OnError string `json:"onError,omitempty" enum:"deny,allow" default:"deny"`
 	// Approver is the role, or `user`, that must approve a tool call if the service answers `ask`. Without it such a call is denied.
+	// The approver sees the service's reason, and the service is asked again about the approved call.
 	Approver string `json:"approver,omitempty"`
 	// Shadow reports the service's decision in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`

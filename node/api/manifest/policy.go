@@ -41,7 +41,8 @@ type Rule struct {
 	Prompts []string `json:"prompts,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Resources are the resources, in the same form.
 	Resources []string `json:"resources,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Arguments constrains tool arguments by name. Each named argument must be present.
+	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if it spells such a name in
+	// another case, or if the argument has a list of more than 1,000 items.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
 	// Approval makes the tool calls that the rule permits wait for a person.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`
@@ -60,6 +61,7 @@ type Argument struct {
 	// Min is the lowest permitted value.
 	Min Bound `json:"min,omitzero"`
 	// Max is the highest permitted value. Fractions are permitted only if `min` or `max` has a decimal point, as in 99.50.
+	// A limit can have four decimal places.
 	Max Bound `json:"max,omitzero"`
 	// In are the permitted strings.
 	In []string `json:"in,omitempty" maxItems:"4096" nullable:"false"`

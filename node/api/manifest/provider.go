@@ -63,6 +63,7 @@ type IdentityProviderSpec struct {
 	// Events describes the provider's security events, if they differ from its tokens.
 	Events Events `json:"events,omitzero"`
 	// Logout is the access that a logout at the provider revokes: that session (the default), or all of the user's access.
+	// A `session-revoked` event that the user caused counts as a logout.
 	Logout string `json:"logout,omitempty" enum:"session,user"`
 	// Introspect checks each access token with the provider every minute (RFC 7662).
 	Introspect bool `json:"introspect,omitempty"`

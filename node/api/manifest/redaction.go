@@ -26,9 +26,11 @@ type RedactionSpec struct {
 	Tools []string `json:"tools,omitempty" maxItems:"1024" nullable:"false"`
 	// Of is the direction to redact.
 	Of RedactionTarget `json:"of,omitempty" enum:"results,arguments" default:"results"`
-	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`.
+	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. They also apply inside the Python SDK's wrapper
+	// `{"result": ...}`. In JSON amid other text, a field hides every member with its last name. Prose passes only beside a
+	// `structuredContent`, and only if it names no field.
 	Fields []string `json:"fields,omitempty" maxItems:"1024" nullable:"false"`
-	// Classes are built-in patterns.
+	// Classes are built-in patterns. They are found in strings, member names, numbers, and JSON nested in strings up to three levels deep.
 	Classes []string `json:"classes,omitempty" maxItems:"64" enum:"card,email,iban,national-id,phone" nullable:"false"`
 	// Patterns are additional patterns.
 	Patterns []RedactionPattern `json:"patterns,omitempty" maxItems:"256" nullable:"false"`
