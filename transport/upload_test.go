@@ -34,7 +34,7 @@ type uploadLink struct {
 	t      *testing.T
 	client http.RoundTripper
 	url    string
-	resume chan struct{}
+	resume atomic.Pointer[chan struct{}]
 	calls  sync.WaitGroup
 
 	sent, completed, dropped atomic.Int64
@@ -43,7 +43,7 @@ type uploadLink struct {
 func (l *uploadLink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if first, err := strconv.ParseInt(r.URL.Query().Get("first"), 10, 64); err == nil {
 		_, _ = io.CopyN(io.Discard, r.Body, first) // the next read reports the error again
-		<-l.resume
+		<-*l.resume.Load()
 	}
 	switch _, err := io.Copy(io.Discard, r.Body); {
 	case err == nil:
@@ -101,9 +101,10 @@ func (l *uploadLink) roundTrips(size int64) float64 {
 }
 
 func (l *uploadLink) finish() (completed, dropped int64) {
-	close(l.resume)
+	close(*l.resume.Load())
 	l.calls.Wait()
-	l.resume = make(chan struct{})
+	synctest.Wait() // for the handlers of cancelled calls
+	l.resume.Store(new(make(chan struct{})))
 	return l.completed.Swap(0), l.dropped.Swap(0)
 }
 
@@ -210,7 +211,8 @@ func forEachLink(t *testing.T, test func(t *testing.T, kind string, l *uploadLin
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := &uploadLink{t: t, url: "https://localhost/", resume: make(chan struct{})}
+				l := &uploadLink{t: t, url: "https://localhost/"}
+				l.resume.Store(new(make(chan struct{})))
 				connect[kind](l)
 				l.roundTrips(1)
 				l.finish()
@@ -249,18 +251,79 @@ func TestWindowGrowsAsTheBodyIsRead(t *testing.T) {
 
 // The handler has not looked at these requests, so the bound holds for a caller who has not authenticated.
 func TestUnreadBodiesAreBounded(t *testing.T) {
-	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
-		const streams = 250
-		for range 4 { // until the sender's congestion window is not the limit
-			l.roundTrips(2 << 20)
+	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) { checkHTTP2Window(t, l) }, "HTTP2")
+}
+
+func checkHTTP2Window(t *testing.T, l *uploadLink) {
+	t.Helper()
+	const streams = 60
+	l.sent.Store(0)
+	l.park(streams, 0, uploadWindow)
+	time.Sleep(unreadGrace / 2)
+	if sent := l.sent.Load(); sent > clientWindow+streams*clientBuffer || sent < clientWindow-clientBuffer {
+		t.Errorf("the connection accepted %d unread bytes, want about %d", sent, clientWindow)
+	}
+}
+
+// A QUIC client can fill streams that never reach a handler, so only the connection's window limits them.
+func TestUnacceptedQUICStreamsAreBounded(t *testing.T) {
+	for name, window := range map[string]int{"client": clientWindow, "anonymous peer": peerWindow} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)
+				config, _ := uploadServerConfig(t)
+				if window == peerWindow {
+					newTestCluster(t).start(t, "node-b", conns[1], nil)
+				} else {
+					far := &quic.Transport{Conn: conns[1]}
+					defer far.Close()
+					identity := &tls.Config{GetCertificate: config.GetCertificate, NextProtos: []string{ProbeProtocol}}
+					if _, err := far.Listen(identity, quicConfig(Limits{}.withDefaults())); err != nil {
+						t.Fatal(err)
+					}
+				}
+				near := &quic.Transport{Conn: conns[0]}
+				defer near.Close()
+				anonymous := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{ProbeProtocol}}
+				conn, err := near.Dial(t.Context(), conns[1].LocalAddr(), anonymous, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				accepted, full := 0, make([]byte, initialUploadWindow)
+				for range 250 {
+					stream, err := conn.OpenStream()
+					if err != nil {
+						t.Fatal(err)
+					}
+					if stream.TryWriteAll(full) == nil {
+						accepted += len(full)
+					}
+				}
+				if accepted != window {
+					t.Errorf("flow control allowed %d unread bytes, want %d", accepted, window)
+				}
+			})
+		})
+	}
+}
+
+// A cancelled upload must neither keep its part of the connection's window nor give it back twice.
+func TestCancelledUploadsLeaveTheWindowAsItWas(t *testing.T) {
+	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
+		for range 5 {
+			ctx, cancel := context.WithTimeout(t.Context(), settled)
+			for range unreadBudget / uploadWindow {
+				l.calls.Go(func() { l.send(ctx, http.MethodPost, "first=0", l.body(2*uploadWindow), 2*uploadWindow) })
+			}
+			time.Sleep(2 * settled)
+			cancel()
+			l.finish()
 		}
-		l.sent.Store(0)
-		l.park(streams, 0, uploadWindow)
-		time.Sleep(unreadGrace)
-		if sent := l.sent.Load(); sent > clientWindow+streams*clientBuffer/2 || sent < clientWindow/2 {
-			t.Errorf("the connection accepted %d unread bytes, want about %d", sent, clientWindow)
+		l.roundTrips(4 << 20)
+		if kind == "HTTP2" {
+			checkHTTP2Window(t, l)
 		}
-	}, "HTTP2")
+	}, "HTTP2", "HTTP3")
 }
 
 func TestUnreadBodiesDoNotStallOthers(t *testing.T) {
