@@ -1,7 +1,9 @@
 package load
 
 import (
+	"compress/gzip"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -9,9 +11,12 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/quic-go/quic-go/http3"
 )
 
 type fake func(context.Context) error
@@ -140,4 +145,70 @@ func TestRunFailsEarlyIfAConnectionFails(t *testing.T) {
 // Quantile returns a latency percentile, in microseconds.
 func (o *Outcome) Quantile(percent float64) float64 {
 	return float64(o.Latency.ValueAtQuantile(percent))
+}
+
+type countedConn struct{ open *atomic.Int64 }
+
+func (countedConn) Do(context.Context) error { return nil }
+func (c countedConn) Close()                 { c.open.Add(-1) }
+
+func TestKeptConnectionsServeSeveralRunsOfCountedCalls(t *testing.T) {
+	var open atomic.Int64
+	plan := Plan{
+		Connections: 2, Workers: 4, Calls: 3, Length: time.Hour, Kept: new(Kept),
+		Connect: func(context.Context, int) (Conn, error) {
+			open.Add(1)
+			return countedConn{&open}, nil
+		},
+	}
+	for range 2 {
+		o, err := Run(t.Context(), plan)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o.Requests != 12 || open.Load() != 2 {
+			t.Errorf("got %d requests and %d open connections, want 12 and 2", o.Requests, open.Load())
+		}
+	}
+	if plan.Kept.Close(); open.Load() != 0 {
+		t.Errorf("%d connections are open after Close, want none", open.Load())
+	}
+}
+
+func TestEveryProtocolAsksForGzipAndDecompresses(t *testing.T) {
+	const size = 100_000
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Accept-Encoding") != "gzip" {
+			w.WriteHeader(http.StatusNotAcceptable)
+			return
+		}
+		w.Header().Set("Content-Encoding", "gzip")
+		compressor := gzip.NewWriter(w)
+		_, _ = io.WriteString(compressor, `{"result":"`+strings.Repeat("x", size)+`"}`)
+		_ = compressor.Close()
+	})
+	overTCP := httptest.NewUnstartedServer(handler)
+	overTCP.EnableHTTP2, overTCP.TLS = true, &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
+	overTCP.StartTLS()
+	defer overTCP.Close()
+	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer udp.Close()
+	overQUIC := &http3.Server{Handler: handler, TLSConfig: overTCP.TLS.Clone()}
+	go func() { _ = overQUIC.Serve(udp) }()
+	defer overQUIC.Close()
+	roots := x509.NewCertPool()
+	roots.AddCert(overTCP.Certificate())
+	for protocol, url := range map[string]string{"h1": overTCP.URL, "h2": overTCP.URL, "h3": "https://" + udp.LocalAddr().String()} {
+		c, err := Open(t.Context(), Target{URL: url, Roots: roots, Protocol: protocol}, Request{Method: "tools/list", Bytes: size})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := c.Do(t.Context()); err != nil {
+			t.Errorf("%s: %v, want a response of %d bytes after decompression", protocol, err, size)
+		}
+		c.Close()
+	}
 }

@@ -109,3 +109,21 @@ func TestRatioIgnoresSlowdownBetweenRounds(t *testing.T) {
 		t.Errorf("Ratio to a missing subject = %v, want 0", got)
 	}
 }
+
+func TestIncludeAddsTheResultsOfAnotherProcess(t *testing.T) {
+	dir, theirs := t.TempDir(), sample(t)
+	theirs.Tables, theirs.Goals, theirs.Notes = []*Table{{Title: "latency"}}, []Goal{{Name: "upload"}}, []string{"theirs"}
+	ours := &Report{Notes: []string{"ours"}}
+	if err := ours.Include(dir); err == nil {
+		t.Error("Include of a folder without a report succeeded, want an error")
+	}
+	if err := theirs.Write(dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := ours.Include(dir); err != nil {
+		t.Fatal(err)
+	}
+	if len(ours.Runs) != len(theirs.Runs) || len(ours.Tables) != 1 || len(ours.Goals) != 1 || strings.Join(ours.Notes, " ") != "ours theirs" {
+		t.Errorf("got %+v, want the runs, table, goal and note of %+v after its own", ours, theirs)
+	}
+}
