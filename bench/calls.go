@@ -43,6 +43,9 @@ func parseCalls(name string, args []string) (o callOptions, err error) {
 		fmt.Fprintf(
 			f.Output(), "usage: sallyport-bench %s [flags] [URL ...]\n\nWithout a URL it starts a gateway and an upstream of its own.\n\n", name,
 		)
+		if name == "compare" {
+			fmt.Fprint(f.Output(), "One URL is compared with that gateway, and several with each other.\n\n")
+		}
 		f.PrintDefaults()
 	}
 	f.StringVar(&o.protocol, "protocol", "h3", "h3, h2 or h1")
@@ -59,7 +62,8 @@ func parseCalls(name string, args []string) (o callOptions, err error) {
 		&o.agents, "agents", 1, "number of agents that share the connections (built-in gateway only; otherwise use -tokens)",
 	)
 	f.Float64Var(
-		&o.rate, "rate", 0, "requests started per second, regardless of latency (0: each worker waits for its previous request)",
+		&o.rate, "rate", 0,
+		"requests started per second; latency then counts from the scheduled start (0: each worker waits for its previous request)",
 	)
 	f.DurationVar(&o.length, "length", 10*time.Second, "how long each round lasts")
 	f.StringVar(

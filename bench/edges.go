@@ -22,7 +22,8 @@ import (
 )
 
 // benchEdges measures the leader's CPU cost per number of edges. The edges run in another process, so this process's CPU time is the
-// leader's.
+// leader's. The edges serve no calls and do not gossip. Key rotation is not timed: with 1,000 edges, each of its steps is a log entry of
+// about 1.4 MB.
 func benchEdges(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("edges", flag.ContinueOnError)
 	counts := flags.String("edges", "50,200,1000", "comma-separated numbers of edges to measure")

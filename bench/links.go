@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -81,7 +82,7 @@ func (s *suite) allLinks(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	failure := benchLinks(ctx, []string{"-report", dir, "-program", s.sallyport()}, io.Discard)
+	failure := benchLinks(ctx, []string{"-report", dir, "-rounds", strconv.Itoa(s.rounds), "-program", s.sallyport()}, io.Discard)
 	return errors.Join(failure, s.Include(dir))
 }
 

@@ -26,7 +26,7 @@ func main() {
 
 const usage = `usage: sallyport-bench [SCENARIO] [flags]
 
-  suite      a short run of all scenarios, compared with the goals (default)
+  suite      a short run of all but edges, tools, refresh and restore, compared with the goals (default)
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
   results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
@@ -38,11 +38,12 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   tools      how well and how fast a search finds tools
   refresh    many credentials that need a refresh at about the same time
   failover   calls while the leader dies
-  soak       calls for hours, checking the node for leaks
+  soak       calls for hours, watching the node's memory, goroutines, open files and disk
   size       a node with a million credentials, compared with a small one
   restore    loading a snapshot of up to a million records
 
-sallyport-bench SCENARIO -h lists the flags.`
+sallyport-bench SCENARIO -h lists the flags. Load stays on this machine unless you give a URL.
+A failed call or a missed -rate gives exit status 1.`
 
 func run(ctx context.Context, args []string) error {
 	scenario := "suite"

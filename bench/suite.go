@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// suite runs a short version of each scenario, and compares the results with the project's goals.
+// suite runs a short version of most scenarios, and compares the results with the project's goals.
 type suite struct {
 	*bench
 	callOptions
@@ -53,13 +53,6 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 		{"a short soak", s.shortSoak},
 		{"many records", func(ctx context.Context) error { return s.size(ctx, 250_000) }},
 		{"clusters", func(ctx context.Context) error { return benchCluster(ctx, s.out, true) }},
-		{"many refreshes at once", func(ctx context.Context) error {
-			storm, err := parseStorm([]string{"-n", "2000", "-life", "60s", "-window", "20s"})
-			if err != nil {
-				return err
-			}
-			return benchStorm(ctx, storm, s.out)
-		}},
 	} {
 		s.say("%s", step.what)
 		s.profileSummary = ""
@@ -262,7 +255,7 @@ func (s *suite) streams(ctx context.Context) (err error) {
 		return err
 	}
 	s.goal("memory of an open stream", "%.0f KiB", float64(run.Memory-calls.Memory)/1024/streams, 40, false)
-	s.note("Of the memory of an open stream, %d KiB are live heap. The rest is stacks and uncollected garbage.", (<-during-before)/1024/streams)
+	s.note("An open stream holds %d KiB of live heap. The rest of its memory is stacks and garbage.", (<-during-before)/1024/streams)
 	o.request, o.bytes, o.workers, o.connections, o.length = "large", megabytes<<20, 2, 2, 6*time.Second
 	load = o.scenario()
 	load.name = "results of 100 MiB"

@@ -120,6 +120,7 @@ func (c *toolClient) quality(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	fmt.Fprintf(out, "\nof %d model-labelled tasks: the right tool first in %d, among the first five in %d (wanted: 90)\n", tasks, first, five)
+	fmt.Fprintln(out, "the ranking was tuned on these tools, so real searches find fewer")
 	fmt.Fprintf(out, "tools/list: %d bytes, with search %d, which is 1/%d (wanted: 1/20)\n", len(whole), len(short), len(whole)/len(short))
 	return nil
 }
