@@ -16,7 +16,8 @@ import (
 )
 
 // BenchmarkTenMillionRecords feeds the totals 10 million records of 30 days once, and then times the queries of the usage page. 1,000
-// agents call 20 tools each, which fills the intervals. USAGE_DIR names an audit directory in which to leave the totals.
+// agents call 20 tools each, which fills the intervals. USAGE_DIR names an audit directory in which to leave the totals. To time the
+// page itself, copy usage.totals from there into the audit directory of a stopped node.
 func BenchmarkTenMillionRecords(b *testing.B) {
 	const calls = 5_000_000
 	dir := os.Getenv("USAGE_DIR")
