@@ -28,7 +28,8 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 		{noFormula, " =1+1", "' =1+1"},
 		{noFormula, "a@b", "a@b"},
 		{shellWord, "crm/get", "crm/get"},
-		{shellWord, "a'; b", `'a'\''; b'`},
+		{shellWord, "a'; b", `'a'"'"'; b'`},
+		{shellWord, "a’; b", `'a'"’"'; b'`},
 	} {
 		if got := c.do(c.in); got != c.want {
 			t.Errorf("%q became %q, want %q", c.in, got, c.want)

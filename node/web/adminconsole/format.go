@@ -112,14 +112,18 @@ func indented(v any) (string, error) {
 	return out.String(), err
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:@=,-]+$`)
+var (
+	plainWord    = regexp.MustCompile(`^[A-Za-z0-9_./:@=,-]+$`)
+	singleQuotes = regexp.MustCompile(`['\x{2018}-\x{201b}]+`) // PowerShell also ends a string at a typographic quote
+)
 
-// shellWord quotes word for a POSIX shell. The commands shown on pages contain names that upstreams and agents control.
+// shellWord quotes word for a POSIX shell, in a way that cannot start a command in PowerShell either. The commands shown on pages contain
+// names that upstreams and agents control.
 func shellWord(word string) string {
 	if plainWord.MatchString(word) {
 		return word
 	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	return "'" + singleQuotes.ReplaceAllString(word, `'"$0"'`) + "'"
 }
 
 // yamlOf formats a resource as editable YAML, without timestamps or generated Cedar. Secrets appear as {set: true}.
