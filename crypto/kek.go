@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 
@@ -209,8 +210,9 @@ func readKEKFile(path string) ([]byte, error) {
 		return nil, fmt.Errorf("key file %s: not a regular file", path)
 	}
 	// Accept mode 0440 if root owns the file. Kubernetes mounts Secrets that way, and the service cannot change the mode.
+	// Windows uses ACLs, which the mode bits do not reflect.
 	perm := info.Mode().Perm()
-	if provided := perm == 0o440 && ownedByRoot(info); perm&^0o600 != 0 && !provided {
+	if provided := perm == 0o440 && ownedByRoot(info); perm&^0o600 != 0 && !provided && runtime.GOOS != "windows" {
 		return nil, fmt.Errorf("key file %s: mode %04o gives other users access to the key; run: chmod 600 %s", path, perm, path)
 	}
 	content, err := io.ReadAll(io.LimitReader(file, maxKEKFile))

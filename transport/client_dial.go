@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -94,7 +93,7 @@ func raceTCP(ctx context.Context, remote *net.UDPAddr, giveUp context.CancelCaus
 	}
 	begun := time.Now()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", remote.String())
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if IsRefused(err) {
 		giveUp(err)
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 )
 
 // Suffix marks a temporary file. A crash can leave one behind, and the next write to the same path removes it.
@@ -57,7 +58,7 @@ func Create(path string, build func(temporary string) error) error {
 
 // Rename renames a file within its directory, and syncs the directory.
 func Rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
+	if err := rename(from, to); err != nil {
 		return err
 	}
 	return SyncDir(filepath.Dir(to))
@@ -65,6 +66,9 @@ func Rename(from, to string) error {
 
 // SyncDir flushes a directory's entries to disk. Syncing a file does not make its name durable.
 func SyncDir(path string) error {
+	if runtime.GOOS == "windows" { // Windows refuses to sync a directory
+		return nil
+	}
 	dir, err := os.Open(path)
 	if err != nil {
 		return err
@@ -83,7 +87,7 @@ func Replace(path string, write func(*os.File) error) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+		err = rename(f.Name(), path)
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -145,12 +146,11 @@ func (f *archive) open(ctx context.Context, path string) (source api.BackupSourc
 }
 
 func readIdentities(path string) ([]cipher.Identity, error) {
-	file, err := os.Open(path)
+	text, err := readSmallFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("read the age identity: %w", err)
 	}
-	defer file.Close()
-	list, err := cipher.ParseIdentities(file)
+	list, err := cipher.ParseIdentities(bytes.NewReader(text))
 	if err != nil {
 		return nil, fmt.Errorf("read the age identity in %s: %w: use a file written by age-keygen", path, err)
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
 )
 
+const maxArguments = 16 << 20 // in bytes
+
 func (a *app) call() *cobra.Command {
 	var found connection
 	var whole string
@@ -28,6 +30,13 @@ A VALUE that is valid JSON, such as 10, true or [1,2], is sent as JSON. Any othe
 that looks like JSON, quote it: NAME='"10"'.`,
 		Args: args(1, -1, "the tool as UPSTREAM/TOOL, then its arguments as NAME=VALUE"),
 		RunE: func(c *cobra.Command, given []string) error {
+			if whole == "-" {
+				text, err := readInput(whole, maxArguments, c.InOrStdin())
+				if err != nil {
+					return fmt.Errorf("read the arguments from stdin: %w", err)
+				}
+				whole = cmp.Or(strings.TrimSpace(string(text)), whole) // empty input must not pass for an omitted flag
+			}
 			arguments, err := toolArguments(given[1:], whole)
 			if err != nil {
 				return err
@@ -53,7 +62,7 @@ that looks like JSON, quote it: NAME='"10"'.`,
 		},
 	}
 	found.flags(c)
-	c.Flags().StringVar(&whole, "arg-json", "", "all arguments as one JSON object")
+	c.Flags().StringVar(&whole, "arg-json", "", "all arguments as one JSON object, - for stdin")
 	return c
 }
 
@@ -93,7 +102,7 @@ func toolArguments(pairs []string, whole string) (jsontext.Value, error) {
 		}
 		v := jsontext.Value(whole)
 		if !v.IsValid() || v.Kind() != '{' {
-			return nil, usagef("--arg-json must be a JSON object")
+			return nil, usagef("--arg-json must be a JSON object; if your shell removes its quotes, pipe it to --arg-json -")
 		}
 		return v, nil
 	}

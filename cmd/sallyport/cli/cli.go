@@ -12,6 +12,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,6 +22,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/host"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // The exit status of the command.
@@ -42,7 +45,8 @@ func Main(program Build) int {
 	host.LaunchIfAsked()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return run(ctx, program.withGoBuildInfo(), os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
+	info, _ := debug.ReadBuildInfo()
+	return run(ctx, program.withDefaults(info), os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
 }
 
 // app holds the build information and global flags that all commands share.
@@ -98,7 +102,7 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR.`
 		if a.format != formatName && !slices.Contains(formats(), a.format) {
 			return usagef("-o %s is not an output format: use table, json or yaml", a.format)
 		}
-		return nil
+		return checkSystem(runtime.GOOS, c)
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usagef("%s", err) })
 	root.AddCommand(
@@ -161,7 +165,7 @@ func withAdvice(err error) error {
 	switch {
 	case errors.As(err, &authority):
 		return fmt.Errorf("%w; set SALLYPORT_CACERT to ca.pem from the data directory of the node", err)
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case transport.IsRefused(err):
 		return fmt.Errorf("%w; check that the node is running and that the address is correct", err)
 	case errors.Is(err, context.Canceled):
 		return errors.New("interrupted")

@@ -55,7 +55,9 @@ sallyport backup save - | ssh backup.example 'cat > state.tar.gz'`,
 		"call": `
 sallyport call accounting/query_ledger account=travel limit=10
 sallyport call accounting/query_ledger limit=10 --token-file agent.token
-sallyport call accounting/query_ledger --arg-json '{"limit": 10}' -o json`,
+sallyport call accounting/query_ledger --arg-json '{"limit": 10}' -o json
+# Windows PowerShell removes the quotes from JSON in an argument
+cat arguments.json | sallyport call accounting/query_ledger --arg-json -`,
 
 		"completion bash": `
 # in this shell
@@ -157,7 +159,7 @@ sallyport host forget sallyport-host.yaml 'corp#ada'`,
 # from the first configuration that is found
 sallyport import
 # for an agent that may use all of it from now on
-sallyport import ~/.cursor/mcp.json --agent Desktop
+sallyport import "$HOME/.cursor/mcp.json" --agent Desktop
 # also its stdio servers
 sallyport import mcp.json --agent Desktop --host http://127.0.0.1:8450`,
 

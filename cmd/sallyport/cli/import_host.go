@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/host"
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -63,7 +63,7 @@ func (f *hostFile) read() (importer.Host, error) {
 	if f.url == "" {
 		return importer.Host{}, nil
 	}
-	text, err := os.ReadFile(f.path)
+	text, err := textfile.ReadFile(f.path, manifest.MaxFile)
 	if f.isNew = errors.Is(err, fs.ErrNotExist); f.isNew {
 		f.config, err = host.Config{URL: strings.TrimRight(f.url, "/"), Isolation: f.isolation}, nil
 	} else if err == nil {
@@ -87,7 +87,7 @@ func (f *hostFile) trust(access profile.Access) error {
 	if !f.isNew || access.CAFile == "" {
 		return nil
 	}
-	pem, err := os.ReadFile(access.CAFile)
+	pem, err := textfile.ReadFile(access.CAFile, maxCAFile)
 	f.config.GatewayCA = string(pemfile.WithoutKeys(pem))
 	return err
 }

@@ -88,7 +88,7 @@ func readJoinToken(in io.Reader, text string) (crypto.JoinToken, error) {
 	case "":
 		text = os.Getenv("SALLYPORT_JOIN_TOKEN")
 	case "-":
-		line, err := io.ReadAll(io.LimitReader(in, 4<<10))
+		line, err := readInput("-", 4<<10, in)
 		if err != nil {
 			return crypto.JoinToken{}, fmt.Errorf("read the join token: %w", err)
 		}

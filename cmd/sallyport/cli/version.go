@@ -2,11 +2,18 @@ package cli
 
 import (
 	"cmp"
+	"regexp"
 	"runtime/debug"
 	"strings"
 
 	"github.com/spf13/cobra"
 )
+
+// release is the version of this source. The Makefile reads it from this line.
+const release = "0.3.0"
+
+// untaggedVersion matches the version that Go gives to a commit with no tag before it.
+var untaggedVersion = regexp.MustCompile(`^v0\.0\.0-\d{14}-([0-9a-f]{8})[0-9a-f]*(\+dirty)?$`)
 
 // Build identifies the source that the binary was built from.
 type Build struct {
@@ -35,14 +42,18 @@ func (b Build) String() string {
 	return text
 }
 
-// withGoBuildInfo fills empty fields from Go's build information: the module version and, for a build in a clone, the commit.
-func (b Build) withGoBuildInfo() Build {
-	info, ok := debug.ReadBuildInfo()
-	if ok && info.Main.Version != "(devel)" {
-		b.Version = cmp.Or(b.Version, info.Main.Version)
+// withDefaults fills empty fields from Go's build information, which may be nil. It gives the same version as the Makefile does in a clone
+// without tags.
+func (b Build) withDefaults(info *debug.BuildInfo) Build {
+	info = cmp.Or(info, &debug.BuildInfo{})
+	version := info.Main.Version
+	if untagged := untaggedVersion.FindStringSubmatch(version); untagged != nil {
+		version = release + "-g" + untagged[1] + strings.Replace(untagged[2], "+", "-", 1)
+	} else if version == "" || version == "(devel)" {
+		version = release
 	}
-	b.Version = cmp.Or(b.Version, "dev")
-	if !ok || b.Commit != "" {
+	b.Version = cmp.Or(b.Version, version)
+	if b.Commit != "" {
 		return b
 	}
 	for _, s := range info.Settings {

@@ -1,11 +1,13 @@
 package importer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
@@ -21,6 +23,7 @@ func Places(dir string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the configuration of an MCP client: %w; name the file", err)
 	}
+	local := cmp.Or(os.Getenv("LOCALAPPDATA"), config)
 	var existing []string
 	for _, place := range []struct {
 		folder string
@@ -28,8 +31,10 @@ func Places(dir string) ([]string, error) {
 	}{
 		{dir, []string{
 			".mcp.json", ".vscode/mcp.json", ".cursor/mcp.json", ".gemini/settings.json", ".codex/config.toml", "opencode.json", "opencode.jsonc",
-			".zed/settings.json", ".roo/mcp.json", ".kiro/settings/mcp.json", ".agents/mcp_config.json",
+			".zed/settings.json", ".roo/mcp.json", ".kiro/settings/mcp.json", ".agents/mcp_config.json", ".vs/mcp.json",
 		}},
+		// Where Claude Desktop is installed as a Windows package, it uses this file instead of the next.
+		{local, []string{"Packages/Claude_pzs8sxrjxfjjc/LocalCache/Roaming/Claude/claude_desktop_config.json"}},
 		{config, []string{"Claude/claude_desktop_config.json", "Code/User/mcp.json"}},
 		{home, []string{
 			".claude.json", ".cursor/mcp.json", ".codeium/windsurf/mcp_config.json", ".gemini/settings.json", ".codex/config.toml",
@@ -37,12 +42,15 @@ func Places(dir string) ([]string, error) {
 			".config/goose/config.yaml", ".continue/config.yaml", ".config/opencode/opencode.json", ".config/zed/settings.json",
 			".lmstudio/mcp.json",
 			".gemini/config/mcp_config.json", ".cline/data/settings/cline_mcp_settings.json", ".kiro/settings/mcp.json",
-			".config/github-copilot/intellij/mcp.json",
+			".config/github-copilot/intellij/mcp.json", ".mcp.json",
 		}},
+		// On Windows, these clients do not use .config.
+		{config, []string{"Block/goose/config/config.yaml", "Zed/settings.json"}},
+		{local, []string{"github-copilot/intellij/mcp.json"}},
 	} {
 		for _, file := range place.files {
 			path := filepath.Join(place.folder, filepath.FromSlash(file))
-			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
+			if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && !slices.Contains(existing, path) {
 				existing = append(existing, path)
 			}
 		}

@@ -13,7 +13,7 @@ import (
 
 // readFile reads at most limit bytes of a file, if its mode has none of the forbidden bits.
 func readFile(path string, limit int, forbidden fs.FileMode) ([]byte, error) {
-	file, err := os.Open(path)
+	file, err := durable.Open(path)
 	if err != nil {
 		return nil, err
 	}

@@ -468,6 +468,7 @@ func TestReadToken(t *testing.T) {
 	for text, want := range map[string]string{
 		"spt_a.b\n": "spt_a.b", `"spt_a"`: "spt_a", "'spt_a'\r\n": "spt_a", "TOKEN=spt_a": "spt_a", `export SALLYPORT_TOKEN="spt_a"`: "spt_a",
 		"eyJh.eyJi.c-_": "eyJh.eyJi.c-_", "b3BhcXVl==": "b3BhcXVl==", "b3BhcXVl=": "b3BhcXVl=", "": "", " \n": "",
+		"$env:SALLYPORT_TOKEN = 'spt_a'\r\n": "spt_a",
 	} {
 		if got := ReadToken(text); got.ExposeString() != want {
 			t.Errorf("ReadToken(%q) did not return %q", text, want)

@@ -67,9 +67,9 @@ func (p Profile) token(origin, address string, kind crypto.TokenKind) (crypto.Se
 	return p.loadSecret(found, place)
 }
 
-// shellAssignment matches a shell assignment such as TOKEN="spt_...". A token cannot match, because it has = only at its end (RFC 6750,
-// section 2.1).
-var shellAssignment = regexp.MustCompile(`^(?:export\s+)?[A-Za-z_]\w*=([^=].*)$`)
+// shellAssignment matches a shell assignment such as TOKEN="spt_..." or $env:TOKEN = "spt_...". A token cannot match, because it has =
+// only at its end (RFC 6750, section 2.1).
+var shellAssignment = regexp.MustCompile(`^(?:export\s+|\$env:)?[A-Za-z_]\w* *= *([^=].*)$`)
 
 // ReadToken extracts a token from text, removing white space, quotes and a leading variable assignment.
 func ReadToken(text string) crypto.Secret {

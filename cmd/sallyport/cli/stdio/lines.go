@@ -2,6 +2,7 @@ package stdio
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -79,7 +80,7 @@ func readLines(ctx context.Context, in io.Reader, handle func(line []byte, err e
 			case next.err != nil && !errors.Is(next.err, errTooLong):
 				return fmt.Errorf("reading messages from stdin: %w", next.err)
 			}
-			handle(next.line, next.err)
+			handle(bytes.TrimPrefix(next.line, []byte("\ufeff")), next.err) // PowerShell and .NET can write a byte order mark to a pipe
 		}
 	}
 }

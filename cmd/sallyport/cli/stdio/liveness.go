@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -93,7 +92,7 @@ func (n *nodes) probe(silent *node) {
 	case dialErr == nil:
 		n.reconnect(silent, limit)
 	case other != nil:
-		n.abandon(silent, other, errors.Is(dialErr, syscall.ECONNREFUSED))
+		n.abandon(silent, other, transport.IsRefused(dialErr))
 	default:
 		n.log.Debug("no node answers", "url", silent.URL)
 		n.markSeen(silent) // restart the silence timer, to probe again later
@@ -112,7 +111,7 @@ func (n *node) ping(ctx context.Context) error {
 	_, _, err = n.get(ctx, "/healthz", maxHealthBody)
 	switch {
 	case err == nil:
-	case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, syscall.ECONNRESET), errors.Is(err, io.EOF):
+	case transport.IsRefused(err), transport.IsReset(err), errors.Is(err, io.EOF):
 		// The host is up and would have reset the older connections if the process had died, so the node is draining.
 		return nil
 	default:
