@@ -1,7 +1,10 @@
 # All targets need Go and make. In addition, test-race needs a C compiler, test-interop needs apt and micromamba,
-# test-faults and test-dist need Linux, and test-upgrade needs the git history. test-kubernetes names its needs below.
+# test-faults and test-dist need Linux, and test-upgrade needs the git history. The others name their needs below.
 
-VERSION  := $(shell git describe --always --dirty 2>/dev/null || echo dev)
+# In a clone without tags, the version is the release that the source names, with the commit.
+NUMBER   := $(shell sed -n 's/^const release = "\(.*\)"$$/\1/p' cmd/sallyport/cli/version.go)
+UNTAGGED := $(NUMBER)$(addprefix -g,$(shell git describe --always --exclude '*' --abbrev=8 --dirty 2>/dev/null))
+VERSION  := $(shell git describe --dirty --match 'v[0-9]*' 2>/dev/null || echo $(UNTAGGED))
 COMMIT   := $(shell git log -1 --format='-X main.commit=%H -X main.date=%cI' 2>/dev/null)
 LDFLAGS  := -X main.version=$(VERSION) $(COMMIT)
 FUZZTIME ?= 60s
@@ -16,7 +19,7 @@ NODEJS   := 24
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.
 MODULES := $(dir $(wildcard deploy/go.mod deploy/*/go.mod))
 
-PLATFORMS         ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+PLATFORMS         ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 315532800)
 SIGN              ?=
 VULNDB            ?= https://vuln.go.dev
@@ -30,13 +33,16 @@ export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: nodejs test-kubernetes
+.PHONY: nodejs test-kubernetes build-windows test-windows
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the static binary bin/sallyport
 	go build -ldflags '$(LDFLAGS)' -o bin/sallyport ./cmd/sallyport
+
+build-windows: ## Build bin/sallyport.exe, which has the client commands for Windows
+	GOOS=windows GOARCH=amd64 go build -ldflags '$(LDFLAGS)' -o bin/sallyport.exe ./cmd/sallyport
 
 dist: ## Build archives, packages and the image for PLATFORMS in bin/dist (SIGN: a command that signs SHA256SUMS)
 	rm -rf bin/dist
@@ -109,13 +115,31 @@ bin/_kubernetes/bin/kubelet:
 	micromamba create -y -q -p $(CURDIR)/bin/_kubernetes -c conda-forge \
 		kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 kubernetes-helm etcd coredns
 
-# Debian 13 has containerd 1.7, the last version that can run pods without cgroups. mmdebstrap is unpacked, not installed.
-$(KUBE_ROOT):
+# test-windows runs the Windows build under Wine, against nodes on loopback. It needs root on Debian 12 or later for amd64, and 3 GB of disk.
+# The PID namespace ends Wine's server with the tests.
+WINE_ROOT := bin/_wine
+WINE      := /usr/lib/wine/wine64
+WITH_WINE  = env -i PATH=/usr/bin USER=root XDG_RUNTIME_DIR=/tmp WINE=$(WINE) WINEPREFIX=/tmp/wine WINEDEBUG=-all \
+	WINEDLLOVERRIDES=mscoree,mshtml= unshare --pid --kill-child --mount-proc --root=$(WINE_ROOT)
+
+test-windows: build-windows $(WINE_ROOT) ## Run the client commands for Windows under Wine (needs root)
+	cp bin/sallyport.exe $(WINE_ROOT)
+	GOOS=windows go test -c -o $(WINE_ROOT)/durable.exe ./internal/durable
+	go test -c -tags wine -o $(WINE_ROOT)/cli.test ./cmd/sallyport/cli
+	$(WITH_WINE) sh -c '$(WINE) /durable.exe -test.v -test.run Busy && /cli.test -test.v -test.run ^TestWindows'
+
+$(WINE_ROOT): | $(WINE_ROOT).tar
+	rm -rf $@.part && mkdir $@.part && tar -xf $@.tar -C $@.part && mv $@.part $@
+
+# Debian 13 has containerd 1.7, the last version that can run pods without cgroups, and Wine 10, which is new enough for Go's runtime.
+# mmdebstrap is unpacked, not installed.
+$(KUBE_ROOT): INCLUDE := containerd,runc,containernetworking-plugins,iptables,nftables,iproute2,conntrack,mount
+$(WINE_ROOT).tar: INCLUDE := wine,wine64
+$(KUBE_ROOT) $(WINE_ROOT).tar:
 	@test "$$(id -u)" = 0 && command -v apt-get >/dev/null || { echo 'this test needs root and apt-get' >&2; exit 1; }
 	rm -rf $@.part && mkdir -p $@.part
 	cd $@.part && apt-get download -qq mmdebstrap && dpkg -x mmdebstrap_*.deb .
-	$@.part/usr/bin/mmdebstrap --quiet --variant=essential \
-		--include=containerd,runc,containernetworking-plugins,iptables,nftables,iproute2,conntrack,mount trixie $@.part/root.tar
+	$@.part/usr/bin/mmdebstrap --quiet --variant=essential --include=$(INCLUDE) trixie $@.part/root.tar
 	mv $@.part/root.tar $@ && rm -r $@.part
 
 $(RELEASED)/go.mod $(EARLIER)/go.mod: bin/_%/go.mod:
@@ -143,8 +167,8 @@ test/interop/node_modules/.package-lock.json: test/interop/package.json test/int
 
 check: ## Check format, vet, staticcheck, import rules and go.mod, in every module
 	@files=$$(go tool gofumpt -l .); test -z "$$files" || { echo "not formatted (go tool gofumpt -w .):"; echo "$$files"; exit 1; }
-	go vet -tags interop,faults,upgrade,kubernetes ./...
-	go tool staticcheck -tags interop,faults,upgrade,kubernetes ./...
+	go vet -tags interop,faults,upgrade,kubernetes,wine ./...
+	go tool staticcheck -tags interop,faults,upgrade,kubernetes,wine ./...
 	go test -run Layout -count 1 .
 	go mod tidy -diff
 	staticcheck=$$(go tool -n staticcheck) && for module in $(MODULES); do \

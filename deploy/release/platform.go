@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-const allPlatforms = "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64"
+const allPlatforms = "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64"
 
 type platform struct{ os, arch string }
 

@@ -86,8 +86,12 @@ func (r release) build() (err error) {
 func (r release) writePlatform(p program, shared []content) error {
 	name := fmt.Sprintf("sallyport_%s_%s_%s", r.version, p.os, p.arch)
 	contents := append(p.contents(), shared...)
+	suffix, write := ".tar.gz", func(w io.Writer) error { return r.writeArchive(w, name, p.platform, contents) }
+	if p.os == "windows" {
+		suffix, write = ".zip", func(w io.Writer) error { return r.writeZip(w, contents) }
+	}
 	err := errors.Join(
-		r.create(name+".tar.gz", func(w io.Writer) error { return r.writeArchive(w, name, p.platform, contents) }),
+		r.create(name+suffix, write),
 		r.create(name+".cdx.json", func(w io.Writer) error { return r.writeSBOM(w, p) }),
 	)
 	if err != nil || p.os != "linux" {

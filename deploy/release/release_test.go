@@ -1,6 +1,7 @@
 package main
 
 import (
+	"archive/zip"
 	"bytes"
 	"crypto/sha256"
 	"debug/buildinfo"
@@ -31,6 +32,25 @@ func buildStandIn(t *testing.T, platforms string, mode fs.FileMode) release {
 	return r
 }
 
+func archivedProgram(t *testing.T, dir, name string, p platform) []byte {
+	if p.os != "windows" {
+		binary, err := untar(t, gunzip(t, bytes.NewReader(read(t, dir, name+".tar.gz")))).ReadFile(name + "/sallyport")
+		check(t, err)
+		return binary
+	}
+	archive, err := zip.OpenReader(filepath.Join(dir, name+".zip"))
+	check(t, err)
+	defer archive.Close()
+	names, err := fs.Glob(archive, "*")
+	check(t, err)
+	if got, want := strings.Join(names, " "), "CHANGELOG.md LICENSE README.md sallyport.exe sallyport.schema.json"; got != want {
+		t.Errorf("the archive has %s, want %s", got, want)
+	}
+	binary, err := fs.ReadFile(archive, "sallyport.exe")
+	check(t, err)
+	return binary
+}
+
 func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 	r := buildStandIn(t, allPlatforms, 0o644)
 	sums := string(read(t, r.out, "SHA256SUMS"))
@@ -38,8 +58,7 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 	for _, p := range r.platforms {
 		t.Run(p.String(), func(t *testing.T) {
 			name := "sallyport_1.2.3-rc.1_" + p.os + "_" + p.arch
-			binary, err := untar(t, gunzip(t, bytes.NewReader(read(t, r.out, name+".tar.gz")))).ReadFile(name + "/sallyport")
-			check(t, err)
+			binary := archivedProgram(t, r.out, name, p)
 			info, err := buildinfo.Read(bytes.NewReader(binary))
 			check(t, err)
 			wantText(t, info.String(), "GOOS="+p.os, "GOARCH="+p.arch, "CGO_ENABLED=0")
@@ -74,8 +93,8 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 	t.Run("checksums", func(t *testing.T) {
 		names, err := fs.Glob(os.DirFS(r.out), "sallyport*")
 		check(t, err)
-		if len(names) != 18 || strings.Count(sums, "\n") != 18 {
-			t.Errorf("want 4 archives, 4 SBOMs, 4 packages, an image, the schema and 4 deployment files, got %q and:\n%s", names, sums)
+		if len(names) != 20 || strings.Count(sums, "\n") != 20 {
+			t.Errorf("want 5 archives, 5 SBOMs, 4 packages, an image, the schema and 4 deployment files, got %q and:\n%s", names, sums)
 		}
 		for _, name := range names {
 			wantText(t, sums, fmt.Sprintf("%x  %s\n", sha256.Sum256(read(t, r.out, name)), name))
@@ -83,7 +102,7 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 	})
 	t.Run("reproducible", func(t *testing.T) {
 		t.Setenv("GOAMD64", "v3")
-		again := buildStandIn(t, "linux/arm64,darwin/arm64,linux/amd64,darwin/amd64,linux/arm64", 0o600)
+		again := buildStandIn(t, "windows/amd64,linux/arm64,darwin/arm64,linux/amd64,darwin/amd64,linux/arm64", 0o600)
 		if other := string(read(t, again.out, "SHA256SUMS")); other != sums {
 			t.Errorf("two builds differ:\n%s\n%s", sums, other)
 		}

@@ -9,6 +9,8 @@ func TestGitVersionsMapToFileAndPackageVersions(t *testing.T) {
 	for _, test := range []struct{ described, file, packaged string }{
 		{"abc1234", "abc1234", "0.0.0+20260102030405.abc1234"},
 		{"1234567-dirty", "1234567-dirty", "0.0.0+20260102030405.1234567.dirty"},
+		{"1.2.3-gabc12345", "1.2.3-gabc12345", "1.2.3+20260102030405.gabc12345"},
+		{"1.2.3-g12345678-dirty", "1.2.3-g12345678-dirty", "1.2.3+20260102030405.g12345678.dirty"},
 		{"v1.2.3-rc.1", "1.2.3-rc.1", "1.2.3~rc.1"},
 		{"v1.2.3-rc.1-4-gabc1234", "1.2.3-rc.1-4-gabc1234", "1.2.3~rc.1+4.gabc1234"},
 		{"v1.2.3", "1.2.3", "1.2.3"},

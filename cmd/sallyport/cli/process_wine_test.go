@@ -1,0 +1,182 @@
+//go:build wine
+
+package cli_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/sallyport-gateway/sallyport/internal/testnode"
+)
+
+// laptop runs the Windows build under Wine, in the root file system that make test-windows prepares. It uses HTTP/2, because Wine 10
+// lacks SIO_UDP_NETRESET, without which Go opens no UDP socket.
+type laptop struct {
+	t   *testing.T
+	dir string // the working directory
+	env []string
+}
+
+// newLaptop returns a laptop with an empty profile. Wine hands a URL to xdg-open, which here saves it.
+func newLaptop(t *testing.T) *laptop {
+	l := &laptop{t: t, dir: t.TempDir()}
+	l.env = []string{"PATH=" + l.dir + ":/usr/bin", "LANG=C.UTF-8"}
+	l.save("xdg-open", []byte("#!/bin/sh\necho \"$1\" >"+l.dir+"/opening && mv "+l.dir+"/opening "+l.dir+"/opened\n"))
+	if err := os.RemoveAll(userFile("AppData/Roaming/sallyport")); err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+func userFile(name string) string {
+	return filepath.Join(os.Getenv("WINEPREFIX"), "drive_c/users", os.Getenv("USER"), name)
+}
+
+func (l *laptop) save(name string, content []byte) {
+	l.t.Helper()
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(l.dir, name)
+	}
+	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+		l.t.Fatal(err)
+	}
+	if err := os.WriteFile(name, content, 0o700); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// redirected returns text as > writes it in Windows PowerShell.
+func redirected(text string) []byte {
+	encoded, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(text, "\n", "\r\n"))
+	return []byte(encoded)
+}
+
+func (l *laptop) command(args ...string) *exec.Cmd {
+	c := exec.Command(os.Getenv("WINE"), append([]string{"/sallyport.exe"}, args...)...)
+	c.Dir, c.Env = l.dir, testnode.Environ(l.env...)
+	return c
+}
+
+// wants runs a command, and requires its exit status and a text in its output.
+func (l *laptop) wants(status int, text, command string) string {
+	l.t.Helper()
+	return l.finish(launch(l.t, l.command(strings.Fields(command)...)), status, text)
+}
+
+func (l *laptop) finish(p *process, status int, text string) string {
+	l.t.Helper()
+	if got := p.exits(); got != status || !strings.Contains(p.out.String()+p.errOut.String(), text) {
+		l.t.Errorf("%q: exit status %d, want %d and %q in:\n%s%s", p.cmd.Args[2:], got, status, text, p.out, p.errOut)
+	}
+	return p.out.String()
+}
+
+func (l *laptop) connect(url string) *stdio {
+	cmd := l.command("connect", url)
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	return &stdio{process: launch(l.t, cmd), in: in}
+}
+
+// openedPage waits for the address that a command opens in the browser.
+func (l *laptop) openedPage() string {
+	l.t.Helper()
+	var address []byte
+	path := filepath.Join(l.dir, "opened")
+	if err := testnode.Await(l.t.Context(), func(context.Context) (err error) { address, err = os.ReadFile(path); return err }); err != nil {
+		l.t.Fatalf("no browser was opened: %v", err)
+	}
+	if err := os.Remove(path); err != nil {
+		l.t.Fatal(err)
+	}
+	return string(bytes.TrimSpace(address))
+}
+
+func (l *laptop) trust(n *node) {
+	l.save("ca.pem", redirected(n.file("ca.pem")))
+	l.env = append(l.env, "SALLYPORT_CACERT=ca.pem", "SALLYPORT_ADDR="+n.url)
+}
+
+func TestWindowsRefusesNodesAndHosts(t *testing.T) {
+	l := newLaptop(t)
+	for _, command := range []string{"node start --bootstrap --data-dir data", "node join 127.0.0.1:1", "host host.yaml", "demo"} {
+		l.wants(1, "needs Linux or macOS", command)
+	}
+}
+
+func TestWindowsAdministersImportsAndCalls(t *testing.T) {
+	s, n, l := newServer(t), newNode(t, "--listen", freeAddr(t)), newLaptop(t)
+	n.start()
+	l.trust(n)
+	l.save("admin.token", redirected(n.file("admin.token")+"\n"))
+	admin := func(text, command string) string { return l.wants(0, text, command+" --token-file admin.token") }
+
+	l.save("resources/agent.yaml", redirected("apiVersion: sallyport/v1\nkind: Agent\nmetadata:\n  name: B\n"))
+	admin("agent/B created", `apply -f .\resources`)
+	l.save("all.yaml", redirected(admin("name: B", "get agents -o yaml")))
+	admin("unchanged", "apply -f all.yaml")
+	admin("leader", "node list")
+	admin("saved cluster", "backup save state.tar.gz")
+	admin("saved cluster", "backup save state.tar.gz")
+	l.save("node.key", []byte(n.file("node.key")+"\n"))
+	l.wants(0, "", "backup inspect state.tar.gz --key node.key")
+
+	l.save(userFile("AppData/Local/Packages/Claude_pzs8sxrjxfjjc/LocalCache/Roaming/Claude/claude_desktop_config.json"),
+		redirected(fmt.Sprintf(`{"mcpServers": {"u": {"url": %q, "headers": {"X-Api-Key": %q}},
+			"memory": {"command": "cmd", "args": ["/c", "npx", "-y", "@modelcontextprotocol/server-memory"]}}}`, s.URL, upstreamSecret)))
+	admin("in the keyring of the operating system", "import --agent A")
+	l.wants(0, "u__echo", "tools")
+	l.wants(0, "done", "call u/echo text=grüße")
+	piped := l.command("call", "u/echo", "--arg-json", "-")
+	piped.Stdin = strings.NewReader("\ufeff" + `{"text":"grüße"}` + "\r\n")
+	l.finish(launch(t, piped), 0, "done")
+	if got := s.counts(); got[`{"text":"grüße"}`] != 2 {
+		t.Errorf("the upstream received %v, want the same arguments twice", got)
+	}
+	l.connect(n.url + "/mcp").tour("u__")
+	admin("u/echo", "audit search --agent A")
+	admin("sallyport host sallyport-host.yaml", "import --host http://127.0.0.1:8450")
+
+	c := l.connect(n.url + "/mcp")
+	call := func() string { return c.ask("tools/call", `"name":"u__echo","arguments":{},`) }
+	call()
+	n.kill()
+	l.wants(1, "check that the node is running", "call u/echo")
+	n.start()
+	call() // its outcome is unknown if it was written to the lost connection
+	c.tour("u__")
+}
+
+func TestWindowsSignsInWithTheBrowser(t *testing.T) {
+	s, n, l := newServer(t), newNode(t), newLaptop(t)
+	n.start()
+	n.serve(s)
+	n.signsPeopleIn()
+	l.trust(n)
+
+	p := launch(t, l.command("connect", "--save", n.url+"/mcp"))
+	newBrowser(t, n).signsIn(l.openedPage())
+	l.finish(p, 0, "signed in for")
+	l.wants(0, "corp#alice", "whoami")
+	l.connect(n.url + "/mcp").tour("u__")
+	l.wants(0, "$env:", "connect --print claude")
+
+	provider := n.does("get", "identityprovider", "corp", "-o", "yaml")
+	l.save("admins.yaml", []byte(strings.Replace(provider, "\nspec:\n", "\nspec:\n  admins: {owner: ['user:alice']}\n", 1)))
+	n.does("apply", "-f", filepath.Join(l.dir, "admins.yaml"))
+	p = launch(t, l.command("login"))
+	newBrowser(t, n).signsIn(l.openedPage())
+	l.finish(p, 0, "signed in as corp#alice")
+	l.wants(0, "name: u", "get upstreams -o yaml")
+	l.wants(0, "signed out", "logout")
+}
