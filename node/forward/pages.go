@@ -59,7 +59,7 @@ func (p *Pages) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	header := copyHeaders(r.Header, "Accept", "Authorization", "Cookie", "Content-Type", "If-Match", "If-None-Match", "Origin",
-		"Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest")
+		"Sec-Fetch-Site", "Sec-Fetch-Mode", "Sec-Fetch-Dest", "User-Agent")
 	header.Set(HeaderClient, r.RemoteAddr)
 	send := p.peers.cluster.Forward
 	if isSingleUse(r) {

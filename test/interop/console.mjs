@@ -264,7 +264,9 @@ step('credentials, users and the access review', async () => {
   assert.match(String(await download('who can use what')), /agent,FinanceAgent,,accounting crm\b/);
   assert.equal(String(await download('unused')).trim(), 'type,id,of,known since (UTC)'); // nothing in the demo is 90 days old
   await page.goto('/servers?name=calendar');
-  await sees(`${GATEWAY}/mcp/calendar`);
+  await sees('Add to VS Code');
+  await inspect();
+  await menu('Servers');
   await inspect();
   await menu('Your connections');
   await inspect();

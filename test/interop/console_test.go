@@ -18,6 +18,9 @@ func TestConsoleInBrowser(t *testing.T) { runAgainstDemo(t, "console.mjs") }
 // TestApprovalInBrowser has the official SDK make calls that a user approves or denies in Chromium, at the width of a phone.
 func TestApprovalInBrowser(t *testing.T) { runAgainstDemo(t, "approvals.mjs") }
 
+// TestEmployeeInBrowser goes from the gateway's address to a tool call through the entry of an install link, and to a request link.
+func TestEmployeeInBrowser(t *testing.T) { runAgainstDemo(t, "employee.mjs") }
+
 // runAgainstDemo starts the demo, waits for the end of its tour, and runs a script that drives Chromium.
 func runAgainstDemo(t *testing.T, file string) {
 	t.Helper()

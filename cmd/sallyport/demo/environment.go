@@ -131,6 +131,7 @@ func (s *environment) startProvider(ctx context.Context) (err error) {
 		People: []idp.Person{
 			{Subject: ada, Name: "Ada", Email: "ada@example.com"},
 			{Subject: grace, Name: "Grace", Email: "grace@example.com"},
+			{Subject: "kim", Name: "Kim", Email: "kim@example.com"}, // a new employee, who is not in the tour
 		},
 		FirstLifetime: firstLifetime,
 		OpenScopes:    []string{mcpserver.CalendarScope},

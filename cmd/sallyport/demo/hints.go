@@ -54,6 +54,9 @@ sallyport() { %s "$@"; }
 	s.paragraph("Open " + p.gateway + "/console/ in a browser, accept the demo's certificate and sign in as Grace, who is an owner. " +
 		"Or paste the token from " + nodeDir + "/admin.token. The Audit page has every call of the tour, and explains the denied ones.")
 
+	s.heading("See what an employee sees")
+	s.paragraph("Open " + p.gateway + "/servers in a private window and sign in as Kim, who may use calendar and can ask for two more servers.")
+
 	s.heading("Call a tool as FinanceAgent, and follow the audit log as an owner")
 	s.verbatim(fmt.Sprintf(`sallyport call --token-file %s \
   accounting/query_ledger account=travel limit=5

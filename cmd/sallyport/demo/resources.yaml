@@ -5,6 +5,10 @@ kind: Upstream
 metadata: {name: accounting, labels: {team: finance}}
 spec:
   url: {{.AccountingURL}}
+  listing: # every signed-in user sees this at /servers
+    summary: The company's ledger, with its accounts and payments.
+    owner: Finance
+    request: https://access.example/accounting
   credential:
     grant: client_credentials
     issuer: {{.Issuer}}
@@ -17,6 +21,10 @@ kind: Upstream
 metadata: {name: crm, labels: {team: support}}
 spec:
   url: {{.CRMURL}}
+  listing:
+    summary: Customers and their contact details.
+    owner: Customer Support
+    request: mailto:support-leads@example.com
   credential:
     grant: client_credentials
     issuer: {{.Issuer}}
@@ -31,6 +39,7 @@ kind: Upstream
 metadata: {name: calendar}
 spec:
   url: {{.CalendarURL}}
+  listing: {summary: Your own appointments., owner: IT}
   userData: true
   credential:
     grant: authorization_code

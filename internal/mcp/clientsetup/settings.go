@@ -45,7 +45,7 @@ var clients = map[string]client{
 		token: "--header 'Authorization: Bearer ${SALLYPORT_TOKEN}'",
 	},
 	"opencode": agent{
-		name: "opencode", caVariable: "NODE_EXTRA_CA_CERTS",
+		name: "OpenCode", caVariable: "NODE_EXTRA_CA_CERTS",
 		add: "opencode mcp add NAME --url URL", login: "opencode mcp auth NAME",
 		token: "--header 'Authorization=Bearer {env:SALLYPORT_TOKEN}'",
 	},

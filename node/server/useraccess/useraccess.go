@@ -98,16 +98,36 @@ func (a Access) Connected(ctx context.Context, user, name string) {
 
 // Usable implements userpages.Access.
 func (a Access) Usable(user string) func(upstream string) bool {
+	r := a.requestOf(user)
+	return func(upstream string) bool {
+		r.Upstream = upstream
+		return a.Policies.MayUse(r)
+	}
+}
+
+// IsUsableByAnyAgent implements userpages.Access. Policies may keep apps from an upstream that the user reaches through an agent.
+func (a Access) IsUsableByAnyAgent(user, upstream string) bool {
+	r := a.requestOf(user)
+	if r.Upstream = upstream; a.Policies.MayUse(r) {
+		return true
+	}
+	for agent := range a.Cluster.Read().Agents() {
+		if r.Agent = agent.Name; a.Policies.MayUse(r) {
+			return true
+		}
+	}
+	return false
+}
+
+// requestOf describes to the policies a user who works in an app.
+func (a Access) requestOf(user string) policy.Request {
 	view, now := a.Cluster.Read(), time.Now()
 	r := policy.Request{Agent: raftfsm.AgentInteractive, User: user, Era: "modern", Time: now}
 	r.Groups, r.GroupsUnknown = identity.GroupsOf(view, user, now)
 	if u, ok := view.User(user); ok {
 		r.Email, r.Claims = u.Email, u.Claims
 	}
-	return func(upstream string) bool {
-		r.Upstream = upstream
-		return a.Policies.MayUse(r)
-	}
+	return r
 }
 
 // ConnectURL returns the page at which the caller's user connects an upstream, or signs in if that is all that is needed.

@@ -24,8 +24,10 @@ type Access interface {
 	// Disconnect revokes the user's credential for an upstream. Connected records that the user has connected one.
 	Disconnect(ctx context.Context, user, upstream string) error
 	Connected(ctx context.Context, user, upstream string)
-	// Usable returns a function that reports whether the policies could allow any agent to use an upstream for the user.
+	// Usable returns a function that reports whether the policies could allow the user to use an upstream from an app.
 	Usable(user string) func(upstream string) bool
+	// IsUsableByAnyAgent reports whether they could allow an app or some agent to use an upstream for the user.
+	IsUsableByAnyAgent(user, upstream string) bool
 }
 
 // actor is an agent or an app that acts for the signed-in user.
@@ -42,7 +44,7 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	for t := range view.GatewayTokens() {
 		if t.User == v.user.ID && view.CheckGatewayToken(t, c.now().UnixMilli()) == nil {
 			list = append(list, actor{
-				ID: t.ID, Name: t.Agent, Detail: "An agent, with a token that an operator issued for you", Since: formatTime(t.CreateTime),
+				ID: t.ID, Name: t.Agent, Detail: "An agent, with a token that an administrator issued for you", Since: formatTime(t.CreateTime),
 			})
 		}
 	}

@@ -49,6 +49,9 @@ func (a *access) Usable(string) func(string) bool {
 	return func(upstream string) bool { return !strings.HasPrefix(upstream, "forbidden") }
 }
 
+// IsUsableByAnyAgent implements Access.
+func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user)(upstream) }
+
 // EndAll implements Access.
 func (a *access) EndAll(ctx context.Context, user string) error {
 	a.ended = append(a.ended, user)

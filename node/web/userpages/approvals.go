@@ -61,10 +61,10 @@ func newRequestRow(view raftfsm.View, a *raftfsm.Approval, now time.Time) reques
 	minutes := (time.UnixMilli(a.ExpireTime).Sub(now) + time.Minute - 1) / time.Minute
 	summary := approval.Summarize(view, a, now)
 	result := map[approval.Outcome]string{
-		approval.Succeeded:   "The call was made, and the upstream has responded with a result.",
-		approval.Failed:      "The call was made, and the upstream has responded with an error.",
-		approval.AwaitsInput: "The call was begun, and the upstream has asked the agent for more input.",
-		approval.NotSent:     "The call was not made, because it failed before the upstream took it. The agent has to ask again.",
+		approval.Succeeded:   "The call was made, and the server has responded with a result.",
+		approval.Failed:      "The call was made, and the server has responded with an error.",
+		approval.AwaitsInput: "The call was begun, and the server has asked the agent for more input.",
+		approval.NotSent:     "The call was not made, because it failed before the server took it. The agent has to ask again.",
 		approval.Unknown:     "No result is known. The call may be running, or may have run.",
 	}[summary.Outcome]
 	return requestRow{

@@ -79,10 +79,11 @@ type authorizedLink struct {
 func (c *Handler) authorizeLink(l link, v *viewer) (authorizedLink, error) {
 	view := c.store.Read()
 	u, ok := view.Upstream(l.upstream)
-	if !ok || !connectable(u) {
+	if !ok || !c.mayConnect(v, u) {
 		return authorizedLink{}, &Error{
 			Kind: NoUpstream,
-			Err:  fmt.Errorf("connect upstream %q: the upstream does not exist or has no per-user accounts", l.upstream),
+			Err: fmt.Errorf("connect upstream %q: the upstream does not exist, has no per-user accounts, or no policy permits it to user %q",
+				l.upstream, v.user.ID),
 		}
 	}
 	if l.token == "" {
@@ -135,6 +136,11 @@ func clientName(a *raftfsm.Authorization) string {
 // connectable reports whether each user connects their own account to an upstream.
 func connectable(u *raftfsm.Upstream) bool {
 	return u.Grant == raftfsm.GrantAuthorizationCode || u.EachUser
+}
+
+// mayConnect reports whether a user may connect an account at an upstream. To others the upstream looks like one that does not exist.
+func (c *Handler) mayConnect(v *viewer, u *raftfsm.Upstream) bool {
+	return connectable(u) && (c.stateOf(v, u).Held || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
 }
 
 // connectPage is the template data of consent.html and enter.html.

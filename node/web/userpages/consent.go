@@ -78,7 +78,7 @@ func (c *Handler) showConsent(w http.ResponseWriter, r *http.Request, a Authoriz
 	}
 	if name, ok := strings.CutPrefix(asked.Resource, c.publicURL()+"/mcp/"); ok {
 		q.Upstream = name
-		if u, ok := c.store.Read().Upstream(name); ok {
+		if u, ok := c.store.Read().Upstream(name); ok && c.access.IsUsableByAnyAgent(v.user.ID, name) {
 			q.UpstreamHost = hostOf(u.URL)
 		}
 	}
@@ -91,9 +91,10 @@ func (c *Handler) unconnected(v *viewer, name string) (missing []connection) {
 	const few = 5
 	setName, isSet := strings.CutPrefix(name, "sets/")
 	set, known := c.store.Read().Toolset(setName)
+	usable := c.access.Usable(v.user.ID)
 	for u := range c.store.Read().Upstreams() {
 		if connectable(u) && (name == "" || u.Name == name || isSet && known && toolset.Covers(set, u)) && !c.stateOf(v, u).Held &&
-			len(missing) < few {
+			len(missing) < few && usable(u.Name) {
 			missing = append(missing, connection{Name: u.Name, Path: PathConnect + "/" + u.Name})
 		}
 	}

@@ -81,7 +81,7 @@ func TestUserApprovesAnApp(t *testing.T) {
 	f.signIn(f.browser, "alice")
 	page := b.get(f.gateway.URL + path + "?" + query)
 	page.wants(
-		t, http.StatusOK, "Claude", "Published by claude.example", "alice", "crm", "crm.example", "Call tools", "other", "interactive",
+		t, http.StatusOK, "Claude", "Published by claude.example", "alice", "crm", "crm.example", "Call tools", "other",
 		"not yet connected an account for crm",
 	)
 	if strings.Contains(page.text(), "this computer") || len(a.approved) > 0 {
@@ -109,8 +109,9 @@ func TestLoopbackAppsGetAWarning(t *testing.T) {
 	a := newAuthorizations(f)
 	f.signIn(f.browser, "alice")
 	a.asked.ClientID, a.asked.Resource, a.asked.RedirectURI, a.address = "", f.gateway.URL, "http://127.0.0.1:5000/cb", "cursor://app/cb"
+	a.asked.Agent = "SupportAgent"
 	page := f.browser.get(f.gateway.URL + request)
-	page.wants(t, http.StatusOK, "An unverified app.", "Everything behind this gateway",
+	page.wants(t, http.StatusOK, "An unverified app.", "All servers", "Acts as the agent SupportAgent",
 		"Any program on this computer could make this request.")
 	done := f.browser.post(f.gateway.URL+"/oauth/authorize", page.form(t, "/oauth/authorize", url.Values{"do": {"approve"}}))
 	done.wants(t, http.StatusOK, "the app that opens cursor links")

@@ -104,7 +104,7 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		Interrupted: {
 			http.StatusConflict, "This sign-in was interrupted",
-			"A gateway node failed while handling it. Check your connections in a minute, and start again if the account is missing.",
+			"The gateway had a fault while handling it. Check your connections in a minute, and start again if the account is missing.",
 		},
 		Expired: {http.StatusGone, "This sign-in took too long", "A sign-in must be completed within a few minutes. Start again."},
 		OtherBrowser: {
@@ -113,7 +113,7 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		WrongIssuer: {
 			http.StatusForbidden, "The response came from another server",
-			"It is not from the server where you signed in, so the gateway ignored it. If this happens again, tell the gateway's operator.",
+			"It is not from the server where you signed in, so the gateway ignored it. If this happens again, tell your IT team.",
 		},
 		Refused: {
 			http.StatusForbidden, "The access was not granted",
@@ -121,27 +121,27 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		CodeRefused: {
 			http.StatusBadGateway, "The sign-in could not be completed",
-			"The sign-in server rejected its own authorization code. Start again. If this happens again, tell the gateway's operator.",
+			"The sign-in server did not accept the last step. Start again. If this happens again, tell your IT team.",
 		},
 		Server: {
 			http.StatusBadGateway, "The sign-in server cannot be used",
-			"The server is unreachable or returned an error. Try again later, or tell the gateway's operator, who can see the reason.",
+			"The server is unreachable or returned an error. Try again later, or tell your IT team, who can see the reason.",
 		},
 		Identity: {
 			http.StatusBadGateway, "Your identity could not be verified",
-			"The identity provider's response is not valid, so you are not signed in. Tell the gateway's operator.",
+			"The sign-in server's response is not valid, so you are not signed in. Tell your IT team.",
 		},
 		Changed: {
 			http.StatusConflict, "Something changed in the meantime",
-			"An operator changed the configuration, or the access was revoked. Nothing was connected. Start again.",
+			"An administrator changed the settings, or the access was revoked. Nothing was connected. Start again.",
 		},
 		NoProvider: {
 			http.StatusNotFound, "There is nowhere to sign in",
-			"The identity provider is not configured on this gateway. Ask an operator to apply an IdentityProvider resource.",
+			"The identity provider is not configured on this gateway. Ask an administrator to apply an IdentityProvider resource.",
 		},
 		NoPublicURL: {
 			http.StatusServiceUnavailable, "The gateway has no public address",
-			"Ask an operator to set publicURL in the Cluster resource.",
+			"Ask an administrator to set publicURL in the Cluster resource.",
 		},
 		Return: {
 			http.StatusBadRequest, "This link leads to another site",
@@ -149,7 +149,7 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		Disabled: {
 			http.StatusForbidden, "You have no access",
-			"Your identity provider reports that your account is deactivated. If that is a mistake, ask the provider's administrator.",
+			"Your company account is deactivated. If that is a mistake, ask your IT team.",
 		},
 		Busy: {http.StatusServiceUnavailable, "Too many users are signing in", "Try again in a few minutes."},
 		BadValue: {
@@ -158,7 +158,7 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		NoUpstream: {
 			http.StatusNotFound, "There is nothing to connect",
-			"This upstream does not exist, or does not use personal accounts. Check the link.",
+			"This server does not exist, is not offered to you, or needs no personal account. Check the link.",
 		},
 		badLink: {http.StatusBadRequest, "This link is not complete", "The link was cut off or altered. Ask your agent for a new one."},
 		deadLink: {
@@ -167,11 +167,11 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		tokenWithoutUser: {
 			http.StatusForbidden, "This agent does not act for a user",
-			"The agent's token has no user, so it cannot use your account. Ask an operator to issue a token for you.",
+			"The agent's token has no user, so it cannot use your account. Ask an administrator to issue a token for you.",
 		},
 		upstreamNotAllowed: {
-			http.StatusForbidden, "This agent may not use the upstream",
-			"The agent's token is limited to other upstreams. Ask an operator for a token that includes this one.",
+			http.StatusForbidden, "This agent may not use the server",
+			"The agent's token is limited to other servers. Ask an administrator for a token that includes this one.",
 		},
 		otherUser: {
 			http.StatusForbidden, "This link is for somebody else",
@@ -203,11 +203,11 @@ type message struct {
 // Interrupted shows the error page for a request that could not reach the leader, or lost it midway. A form may have taken effect.
 func (c *Handler) Interrupted(w http.ResponseWriter, r *http.Request) {
 	m := message{
-		Text:   "The gateway is electing a new leader. Reload this page in a moment. If the problem persists, tell the gateway's operator.",
+		Text:   "The gateway is recovering from a fault. Reload this page in a moment. If the problem persists, tell your IT team.",
 		Reload: r.URL.RequestURI(),
 	}
 	if r.Method != http.MethodGet {
-		m = message{Text: "The gateway lost its leader during your request, which may have succeeded. Check before you try again."}
+		m = message{Text: "The gateway had a fault during your request, which may have succeeded. Check before you try again."}
 	}
 	setSecurityHeaders(w.Header()) // the node calls this handler directly, bypassing ServeHTTP, which normally sets them
 	w.Header().Set("Retry-After", "2")
@@ -250,8 +250,8 @@ func (c *Handler) fail(w http.ResponseWriter, r *http.Request, err error, again 
 			c.Interrupted(w, r)
 			return
 		}
-		text := "The gateway had an internal error, or is electing a new leader. Try again in a moment. " +
-			"If the problem persists, tell the gateway's operator."
+		text := "The gateway had a fault. Try again in a moment. " +
+			"If the problem persists, tell your IT team."
 		c.show(w, r, http.StatusServiceUnavailable, "message", "The gateway is temporarily unavailable", message{Text: text, Again: again})
 		return
 	}

@@ -79,7 +79,7 @@ func TestLongUpstreamListIsSearchable(t *testing.T) {
 	if strings.Contains(found.text(), "books198") || strings.Contains(found.text(), "crm") {
 		t.Errorf("the search shows upstreams that do not match: %s", found.text())
 	}
-	f.browser.get(f.gateway.URL+"/connect?q=nothing").wants(t, http.StatusOK, "No upstream matches your search.")
+	f.browser.get(f.gateway.URL+"/connect?q=nothing").wants(t, http.StatusOK, "No server matches your search.")
 }
 
 func TestUserEntersAPersonalKey(t *testing.T) {
@@ -159,7 +159,7 @@ func TestInvalidConnectLinksAreRefused(t *testing.T) {
 		"expired token":          {"/connect/crm?token=gt-expired", http.StatusGone, "no longer valid"},
 		"revoked token":          {"/connect/crm?token=gt-revoked", http.StatusGone, "no longer valid"},
 		"revoked agent":          {"/connect/crm?token=gt-ended", http.StatusGone, "no longer valid"},
-		"token for others":       {"/connect/crm?token=gt-limited", http.StatusForbidden, "may not use the upstream"},
+		"token for others":       {"/connect/crm?token=gt-limited", http.StatusForbidden, "may not use the server"},
 		"odd token":              {"/connect/crm?token=%3Cscript%3E", http.StatusBadRequest, "not complete"},
 		"long token":             {"/connect/crm?token=" + strings.Repeat("a", 101), http.StatusBadRequest, "not complete"},
 		"two tokens":             {"/connect/crm?token=gt-1&token=gt-bob", http.StatusBadRequest, "not complete"},

@@ -20,7 +20,9 @@ type connection struct {
 type state struct {
 	Text string
 	// Held is set if there is a credential that the user can disconnect.
-	Held   bool
+	Held bool
+	// Works is set if the user has no reason to connect again.
+	Works  bool
 	Scopes []string
 }
 
@@ -84,9 +86,9 @@ func (c *Handler) stateOf(v *viewer, u *raftfsm.Upstream) state {
 	case cred.State == raftfsm.CredentialRevoked, view.Revoked(raftfsm.RevokeCredential, cred.ID, raftfsm.Now):
 		return state{Text: "Disconnected."}
 	case cred.State == raftfsm.CredentialEmpty:
-		return state{Text: "Not connected: the upstream's configuration has changed. Connect again."}
+		return state{Text: "Not connected: the server's settings have changed. Connect again."}
 	case cred.State == raftfsm.CredentialEnded:
-		return state{Text: "The upstream has ended the access: connect again."}
+		return state{Text: "The server has ended the access: connect again."}
 	case cred.State == raftfsm.CredentialUncertain && over:
 		s.Text = "The access could not be renewed: connect again."
 	case cred.State == raftfsm.CredentialUncertain:
@@ -94,9 +96,9 @@ func (c *Handler) stateOf(v *viewer, u *raftfsm.Upstream) state {
 	case over && len(cred.RefreshHash) == 0:
 		s.Text = "The access has expired: connect again."
 	case cred.ExpireTime != 0 && len(cred.RefreshHash) == 0:
-		s.Text = "Connected until " + formatTime(cred.ExpireTime) + "."
+		s.Text, s.Works = "Connected until "+formatTime(cred.ExpireTime)+".", true
 	default:
-		s.Text = "Connected."
+		s.Text, s.Works = "Connected.", true
 	}
 	return s
 }

@@ -58,8 +58,8 @@ func (c *Handler) viewerOf(r *http.Request) *viewer {
 
 func parsePages() map[string]*template.Template {
 	pages := map[string]*template.Template{}
-	for _, name := range []string{"choose", "connected", "consent", "enter", "leave", "list", "message", "servers", "signout"} {
-		pages[name] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/"+name+".html"))
+	for _, name := range []string{"choose", "connected", "consent", "enter", "leave", "list", "message", "servers", "setup", "signout"} {
+		pages[name] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/entry.html", "pages/"+name+".html"))
 	}
 	return pages
 }
@@ -69,7 +69,7 @@ func (c *Handler) show(w http.ResponseWriter, r *http.Request, status int, name,
 	var out bytes.Buffer
 	if err := c.pages[name].ExecuteTemplate(&out, "layout.html", page{Title: title, Viewer: c.viewerOf(r), Body: body}); err != nil {
 		c.log.Error("cannot render a page", "page", name, "error", err)
-		http.Error(w, "the gateway could not render this page: tell its operator", http.StatusInternalServerError)
+		http.Error(w, "the gateway could not render this page: tell your IT team", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

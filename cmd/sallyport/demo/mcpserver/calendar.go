@@ -37,9 +37,10 @@ func listAppointments(_ context.Context, r *mcp.CallToolRequest, _ struct{}) (*m
 	found, ok := map[string][]appointment{
 		"ada":   {{"09:30", "The engine, with Charles"}, {"16:00", "Dentist"}},
 		"grace": {{"08:00", "Moths, in the relay room"}, {"13:15", "Lunch with Howard"}},
+		"kim":   {{"09:00", "Welcome, with IT"}},
 	}[owner]
 	if !ok {
-		return nil, agenda{}, fmt.Errorf("%q has no calendar here: ada and grace have one", owner)
+		return nil, agenda{}, fmt.Errorf("%q has no calendar here: ada, grace and kim have one", owner)
 	}
 	return nil, agenda{Owner: owner, Appointments: found}, nil
 }

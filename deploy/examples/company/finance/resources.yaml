@@ -3,6 +3,9 @@ kind: Upstream
 metadata: {name: ledger, labels: {env: prod}}
 spec:
   url: https://ledger.finance.example/mcp
+  listing:
+    summary: Invoices and payments.
+    request: https://access.example/ledger
   credential:
     grant: static
     header: {name: X-Api-Key, value: {valueFrom: {env: LEDGER_API_KEY}}}

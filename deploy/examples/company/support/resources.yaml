@@ -3,6 +3,9 @@ kind: Upstream
 metadata: {name: support-crm, labels: {env: prod}}
 spec:
   url: https://crm.example/mcp
+  listing:
+    summary: Customers and their support cases.
+    request: mailto:support-leads@corp.example
   credential:
     grant: static
     header: {name: X-Api-Key, value: {valueFrom: {env: CRM_API_KEY}}}
