@@ -68,6 +68,10 @@ func (r *RefreshRun) Form(ctx context.Context) error {
 	if err := r.hub.configure(ctx, r.Cluster); err != nil {
 		return err
 	}
+	const cedar = `permit (principal is User, action, resource);` // users can connect only upstreams that they may use
+	if err := r.Cluster.put(ctx, "policies", "Policy", "users", object{"cedar": cedar}); err != nil {
+		return err
+	}
 	begins := r.clock.now()
 	for _, name := range r.people.names {
 		r.people.connect(ctx, name)
