@@ -106,6 +106,10 @@ var allowed = func() map[string][]string {
 	rules["node/gateway"] = append(rules["node/gateway"], "node/assertion")
 	rules["node/server"] = append(rules["node/server"], "node/assertion")
 	rules["node/server"] = append(rules["node/server"], "node/acme", "node/access", "node/forward")
+	rules["node/dailycap"] = slices.Concat([]string{"node/identity", "node/assertion"}, below)
+	for _, user := range []string{"node/gateway", "node/api", "node/server"} {
+		rules[user] = slices.Concat(rules[user], []string{"node/dailycap"})
+	}
 	// The user pages are the front end of these parts.
 	rules["node/web/userpages"] = slices.Concat([]string{"node/upstream", "node/authserver", "node/audit", "node/policy/toolset"}, below)
 	rules["node/web/userpages"] = append(rules["node/web/userpages"], "node/identity/admins", "node/approval")

@@ -8,7 +8,7 @@ import (
 const someDay Day = 20_000
 
 func reserve(node string, id uint64, calls, limit uint32) *ReserveCalls {
-	return &ReserveCalls{Key: CapKey{CapAgent, "FinanceAgent"}, Day: someDay, Wanted: Reservation{Node: node, ID: id, Calls: calls, Cap: limit}}
+	return &ReserveCalls{Key: CapKey{CapAgent, "FinanceAgent"}, Day: someDay, Wanted: Reservation{node, id, calls, limit}}
 }
 
 func (c *ReserveCalls) returning(calls uint32, of uint64) *ReserveCalls {

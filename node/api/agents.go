@@ -32,6 +32,7 @@ func (a *api) registerAgentAdmission(routes huma.API) {
 func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
 	agent := manifest.AgentOf(r)
 	agent.Status.OwnerLeft = at(v.OwnerLeft(r))
+	agent.Status.Today = dailyUse(v, raftfsm.CapAgent, r.Name)
 	if r.IsBlocked() {
 		agent.Status.Revoked = at(r.RevokedTime)
 	}

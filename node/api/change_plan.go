@@ -140,10 +140,12 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dry
 		p.planTogether(ctx, queue[:n])
 		queue = queue[n:]
 	}
+	after := p.draft.Read()
 	for _, e := range p.steps {
+		e.addNotes(noteCapsUnderAllowance(after, e.command)...)
 		if e.Kind == manifest.KindTeam && e.err == nil {
 			var notes []string
-			notes, e.err = reviewTeam(v, p.draft.Read(), e.Name)
+			notes, e.err = reviewTeam(v, after, e.Name)
 			e.addNotes(notes...)
 		}
 	}

@@ -213,7 +213,7 @@ func (r resource[D]) write(ctx context.Context, a *api, in *putInput, planned *[
 		if err != nil {
 			return nil, err
 		}
-		p.warnings = append(p.warnings, notes...)
+		p.warnings = slices.Concat(p.warnings, notes, noteCapsUnderAllowance(view, p.command))
 		out := &putOutput[D]{Status: http.StatusOK, Body: Applied[D]{
 			Outcome: p.outcome(), SecretChanged: p.secretChanged, Warnings: append(p.warnings, manifest.TextWarnings(in.RawBody)...),
 			Resource: p.result,

@@ -33,6 +33,7 @@ func (a *api) upstreams() resource[manifest.Upstream] {
 			d := upstreamDocument(v, r)
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
 			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
+			d.Status.Today, d.Status.ToolsToday = dailyUse(v, raftfsm.CapUpstream, name), dailyUseOfTools(v, r)
 			return d, r.ModifyIndex, true
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {

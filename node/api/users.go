@@ -32,7 +32,8 @@ type User struct {
 	// Account is set only if the identity provider provisions accounts by SCIM.
 	Account AccountState `json:"account,omitempty" enum:"provisioned,alike,none" doc:"SCIM account match: by subject, only by name, or none."`
 	// BarredBy is the inactive SCIM account that disables the user, if it was matched only by email or user name.
-	BarredBy string `json:"barredBy,omitempty"`
+	BarredBy string            `json:"barredBy,omitempty"`
+	Today    manifest.DailyUse `json:"today,omitzero" doc:"The use of the identity provider's userLimits.perDay."`
 	// Clients are the OAuth clients that the user has authorized.
 	Clients []*Authorization `json:"clients,omitempty" nullable:"false"`
 }
@@ -87,6 +88,7 @@ func newUser(v raftfsm.View, r *raftfsm.User) *User {
 	return &User{
 		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: r.Name, Email: r.Email, Created: at(r.CreateTime), LastLogin: at(r.LoginTime),
 		Disabled: r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: identity.PauseTime(v, r),
+		Today: dailyUse(v, raftfsm.CapUser, r.ID),
 	}
 }
 

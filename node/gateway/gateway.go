@@ -30,6 +30,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
@@ -78,6 +79,7 @@ type Config struct {
 	Checks        *check.Engine
 	Approvals     permit.Approvals
 	Budget        limit.Peers
+	DailyCaps     *dailycap.Blocks
 	Credentials   permit.Credentials
 	Assertions    *assertion.Cache
 	// ConnectURL returns the page on which a caller's user connects an upstream, or "" if the cluster has no public URL.
@@ -135,6 +137,7 @@ func New(cfg Config) *Gateway {
 		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions, Checks: cfg.Checks,
 		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals, Sealer: g.sealer, CatchUp: cfg.CatchUp,
 		Credentials: cfg.Credentials, Assertions: cfg.Assertions, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
+		DailyCaps: cfg.DailyCaps,
 	})
 	filters := &filter.Config{
 		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Tools: g.tools, Lists: g.lists, Reporter: cfg.Tools,
@@ -165,6 +168,7 @@ func (g *Gateway) Run(ctx context.Context) {
 			g.backend.Sweep(now)
 			g.sessions.Sweep(now)
 			g.limiter.Sweep(now)
+			g.cfg.DailyCaps.Sweep(now)
 			g.listings.Sweep(now)
 			g.lists.Sweep()
 		case <-ctx.Done():

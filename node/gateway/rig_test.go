@@ -29,6 +29,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -132,6 +133,7 @@ func testConfig(t testing.TB, r *rig) Config {
 		Assertions: assertion.NewCache(r, func(_ context.Context, request assertion.Request) (assertion.Response, error) {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
+		DailyCaps: dailycap.New(r.Read, r.reserveCalls),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
 	}

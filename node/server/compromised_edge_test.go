@@ -28,6 +28,7 @@ import (
 //	change resources               TestEdgeCannotAdministerWithoutAToken
 //	approve calls                  TestAnEdgeCannotDecide and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/approval
 //	sign assertions                TestEdgeCannotSignOrRedirectAssertions
+//	spend daily caps               TestEdgeCannotSpendTheCapsOfOthers
 //	get certificates               TestEdgeJoinsOnlyUnderANameOfItsOwn and TestEdgeCannotRenewItsWayToAnotherNameOrURL in cluster
 //	give false addresses or tools  TestLeaderTrustsVotersButNotEdges, TestEdgeCannotSignOrRedirectAssertions
 //	forge revocations or segments  TestEdgeCannotForgeARevocation and TestFollowersAcceptOnlySegmentsSignedByVoters in cluster

@@ -48,6 +48,7 @@ POST /assertions/issue             members      512  2000/s, burst 10000
 POST /audit/head                   members        1  2/s, burst 20
 POST /callers/active               members      256  1000/s, burst 5000
 POST /calls/cancel                 members        1  unlimited
+POST /caps/reserve                 members      256  500/s, burst 2000
 POST /certificate                  members       64  0.1/s, burst 20
 POST /credentials/deliver          members     1024  5/s, burst 200
 POST /credentials/obtain           members        8  200/s, burst 2000

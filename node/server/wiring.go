@@ -23,6 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/config"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -142,12 +143,14 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Checks: checks, Budget: n.budget,
 		Credentials: n.creds, ConnectURL: userAccess.ConnectURL, Transport: n.creds, Keyring: sessionKeys, Tools: tools,
 		Audit: n.audit, Denials: denials, RecordArguments: n.cfg.AuditArguments, Observer: n.telemetry, Logger: log,
-		Calls: n.upstreamHealth.ObserveCall, Approvals: approvals, Assertions: assertions, Compression: n.cfg.Compression,
+		Calls: n.upstreamHealth.ObserveCall, Approvals: approvals, Assertions: assertions,
+		DailyCaps: newDailyCaps(c, n.auth, policies), Compression: n.cfg.Compression,
 	})
 	for _, path := range mcpPaths() {
 		peers.Receive(path, n.gateway.ServeForwarded)
 	}
 	n.health.Watch(n.gateway.Conditions)
+	n.health.Watch(func() []health.Condition { return dailycap.Conditions(c.Read(), time.Now()) })
 	peers.ReceiveCancellations(n.gateway.Cancel)
 	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, upstream.SharedFailure)
 	nodemetrics.WatchCertificates(n.metrics, certs.Leaf, c.Identity().Expires)

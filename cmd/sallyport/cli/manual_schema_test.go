@@ -122,7 +122,7 @@ func schemaOfFields(comments map[string]string, of reflect.Type) (properties sch
 			comment = strings.TrimPrefix(strings.TrimPrefix(strings.Join(strings.Fields(comment), " "), "is "), "are ")
 			s["description"] = strings.ToUpper(comment[:1]) + comment[1:]
 		}
-		for _, keyword := range []string{"maxItems", "maxProperties", "maxLength", "maximum"} {
+		for _, keyword := range []string{"maxItems", "maxProperties", "maxLength", "minimum", "maximum"} {
 			if n, err := strconv.Atoi(field.Tag.Get(keyword)); err == nil {
 				s[keyword] = n
 			}

@@ -100,3 +100,26 @@ func TestLimitsOfZeroGetWarnings(t *testing.T) {
 		}
 	}
 }
+
+func TestADailyCapIsPositiveAndNamesItsTool(t *testing.T) {
+	const upstream = `Upstream, spec: {url: "https://u.example", `
+	for spec, want := range map[string]string{
+		`Agent, spec: {limits: {perDay: 0}}`:          "spec.limits.perDay: is 0",
+		`Agent, spec: {limits: {perDay: "0"}}`:        "spec.limits.perDay: is 0",
+		`Agent, spec: {limits: {perDay: 0x0}}`:        "spec.limits.perDay: is 0",
+		`Agent, spec: {limits: {perDay: "00"}}`:       "spec.limits.perDay: ",
+		`Agent, spec: {limits: {perDay: 0.0}}`:        "spec.limits.perDay: ",
+		`Agent, spec: {limits: {perDay: 1}}`:          "",
+		upstream + `toolLimits: {t: {perDay: 0}}}`:    "spec.toolLimits.t.perDay: is 0",
+		upstream + `toolLimits: {"t*": {perDay: 5}}}`: "needs a tool's exact name",
+		upstream + `toolLimits: {u/t: {perDay: 5}}}`:  "",
+	} {
+		documents, err := ParseYAML("f", []byte(`{apiVersion: sallyport/v1, metadata: {name: u}, kind: `+spec+`}`))
+		if err == nil && len(documents[0].Resource.Validate()) > 0 {
+			err = documents[0].Resource.Validate()
+		}
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", spec, err, want)
+		}
+	}
+}

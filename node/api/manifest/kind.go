@@ -144,6 +144,18 @@ type AgentStatus struct {
 	OwnerLeft time.Time `json:"ownerLeft,omitzero"`
 	// Revoked is the time of the agent's revocation. It is omitted once the agent is admitted again. Tokens issued later are valid.
 	Revoked time.Time `json:"revoked,omitzero"`
+	// Today is the use of `limits.perDay`.
+	Today DailyUse `json:"today,omitzero"`
+}
+
+// DailyUse is the use of a daily cap in the whole cluster.
+type DailyUse struct {
+	// Reserved counts the calls that nodes have made, and those that they hold ready: up to 1% of the cap each.
+	Reserved uint32 `json:"reserved"`
+	// PerDay is the cap.
+	PerDay uint32 `json:"perDay"`
+	// Resets is when the count starts again.
+	Resets time.Time `json:"resets"`
 }
 
 // Limits are rate and concurrency limits. A zero value means unlimited.

@@ -11,12 +11,15 @@ import (
 )
 
 // checkSizes reports the lists and maps in a JSON document that exceed the limits in the struct tags of t. It runs before the document is
-// unmarshalled and only counts tokens, so an oversized list is never allocated or validated. Unmarshalling reports all other errors.
+// unmarshalled and only counts tokens, so an oversized list is never allocated or validated. It also reports a 0 in a field with the
+// minimum 1, which unmarshalling could not tell from an absent field. Unmarshalling reports all other errors.
 func checkSizes(document jsontext.Value, t reflect.Type) Problems {
 	s := sizeCheck{in: jsontext.NewDecoder(bytes.NewBuffer(document), jsontext.AllowDuplicateNames(true))}
 	s.value(t, "")
 	return s.problems
 }
+
+const zeroCap = "is 0: remove the field for no limit, or stop calls with a forbid policy or `sallyport revoke`"
 
 type sizeCheck struct {
 	in       *jsontext.Decoder
@@ -35,6 +38,12 @@ func (s *sizeCheck) value(t reflect.Type, tag reflect.StructTag) bool {
 		return s.collection(t, tag, "maxProperties", "has %d entries")
 	case kind == '{' && t.Kind() == reflect.Struct:
 		return s.fields(t)
+	case (kind == '0' || kind == '"') && tag.Get("minimum") == "1":
+		number, err := s.in.ReadToken()
+		if err == nil && number.String() == "0" {
+			s.problems.add(string(s.in.StackPointer()), "%s", zeroCap)
+		}
+		return err == nil
 	}
 	return s.in.SkipValue() == nil
 }

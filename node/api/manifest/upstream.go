@@ -26,6 +26,10 @@ type UpstreamStatus struct {
 	LastError LastError `json:"lastError,omitzero"`
 	// ClientCertExpires is when clientCert expires.
 	ClientCertExpires time.Time `json:"clientCertExpires,omitzero"`
+	// Today is the use of `limits.perDay`.
+	Today DailyUse `json:"today,omitzero"`
+	// ToolsToday is the use of each `perDay` in `toolLimits`.
+	ToolsToday map[string]DailyUse `json:"toolsToday,omitempty" maxProperties:"256"`
 }
 
 // UpstreamSpec holds the upstream's URL, its limits and the way that the gateway authenticates to it.

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -32,6 +33,9 @@ func (u *Upstream) Validate() Problems {
 	u.Spec.Limits.validate("/spec/limits", &p)
 	for _, tool := range slices.Sorted(maps.Keys(u.Spec.ToolLimits)) {
 		u.Spec.ToolLimits[tool].validate("/spec/toolLimits/"+tool, &p)
+		if u.Spec.ToolLimits[tool].PerDay > 0 && toolname.IsPattern(tool) {
+			p.add("/spec/toolLimits/"+tool, "sets perDay, which needs a tool's exact name: name each tool, or cap the upstream in spec.limits")
+		}
 	}
 	if s.URL == "" {
 		p.add("/spec/url", "is missing: give the URL of the MCP endpoint, such as https://accounting.example/mcp")

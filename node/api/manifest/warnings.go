@@ -23,7 +23,7 @@ var (
 	variable = regexp.MustCompile(`\$\{[A-Za-z_][^}]*\}`)
 	// boundPointer and limitPointer match the fields that restrict something, and that do not if they are null.
 	boundPointer = regexp.MustCompile(`^/spec/allow/\d+/(approval|(arguments|approval/unless)(/[^/]*/(min|max|in|like))?)$`)
-	limitPointer = regexp.MustCompile(`^/spec/(limits|userLimits|toolLimits/[^/]*)/(perMinute|atOnce)$`)
+	limitPointer = regexp.MustCompile(`^/spec/(limits|userLimits|toolLimits/[^/]*)/(perMinute|perDay|atOnce)$`)
 )
 
 // HasVariable reports whether a secret contains a reference to a variable as shells and other programs write it.

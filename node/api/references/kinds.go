@@ -74,7 +74,7 @@ func (c *checker) checkToolLimits(limits map[string]manifest.Limits) {
 		at := pointerTo("/spec/toolLimits", name)
 		c.report(at, c.toolWithin([]string{c.head.Metadata.Name}, name))
 		if limits[name] == (manifest.Limits{}) {
-			c.report(at, "limits nothing: give perMinute or atOnce")
+			c.report(at, "limits nothing: give perMinute, perDay or atOnce")
 		}
 	}
 }

@@ -266,7 +266,7 @@ func (t *roundTrip) Authorize() (authorization transport.Authorization, err erro
 		}
 	}
 	if authorization, t.refusal = t.attempt.Authorize(&t.call); t.refusal == nil && t.isCall {
-		t.permit.SetSent(true)
+		t.refusal = t.permit.BeginSending()
 	}
 	return authorization, t.refusal
 }

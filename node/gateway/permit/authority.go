@@ -1,7 +1,7 @@
 // Package permit decides whether a request may go to its upstream. It is the gateway's only source of credentials:
 //
 //	Authority.Authorize  limits, policies and the redaction of arguments
-//	Authorized.Permit    the credential, external checks, approvals and the audit record
+//	Authorized.Permit    the credential, external checks, approvals, daily caps and the audit record
 //	Attempt.Authorize a last check for revocation and stale state, right before the first byte is sent and after SpendApproval
 //
 // Each step returns the only value that offers the next, so a request cannot be sent without passing all three.
@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
@@ -50,6 +51,7 @@ type Config struct {
 	Monitor     *access.Monitor
 	Policies    *Policies
 	Limiter     *limit.Limiter
+	DailyCaps   *dailycap.Blocks
 	Redactions  Redactor
 	Checks      *check.Engine
 	Tools       *catalog.Tools
@@ -130,8 +132,9 @@ func (d *Authorized) applyRules() error {
 // Request returns the authorized request, whose arguments may have been redacted.
 func (d *Authorized) Request() *pipeline.Request { return d.req }
 
-// Close stops counting the request towards the limits on concurrent requests.
+// Close stops counting the request towards the limits on concurrent requests, and towards daily caps if it was never sent.
 func (d *Authorized) Close() {
+	d.permit.own.charge.Close()
 	for _, release := range d.releases {
 		release()
 	}
@@ -189,6 +192,7 @@ func (d *Authorized) limitUpstream() error {
 
 // take counts the request towards one limit, or refuses it.
 func (d *Authorized) take(key limit.Key) error {
+	key.Limits.PerDay = 0 // the Limiter does not count days, and a change of the cap must not reset its counters
 	if key.Limits == (raftfsm.Limits{}) {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -46,7 +47,8 @@ type Permit struct {
 type progress struct {
 	sent            atomic.Bool
 	stalenessMillis atomic.Int64
-	approval        *heldApproval // nil if the call needs none
+	approval        *heldApproval    // nil if the call needs none
+	charge          *dailycap.Charge // nil if no daily cap applies
 }
 
 // Permit finds the credential and writes the audit record. If the user must connect an account first, the error has a ConnectPrompt. The
@@ -82,6 +84,9 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	p.record = d.newRecord(audit.Allowed)
 	p.record.Credential, p.record.Generation = credential.ID, credential.Generation
 	if p.own.approval, err = d.findApproval(ctx, credential.ID, &p.record); err != nil {
+		return nil, err
+	}
+	if err := d.chargeDailyCaps(ctx); err != nil {
 		return nil, err
 	}
 	_, _ = d.out.Guard.Check() // only to learn whether the call relies on an allowance: Attempt.Authorize refuses it

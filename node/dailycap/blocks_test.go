@@ -1,0 +1,334 @@
+package dailycap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/assertion"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// world is a leader with real state, in virtual time that begins at midnight. An agent's token is its name.
+type world struct {
+	state            *raftfsm.State
+	leader           Leader
+	writing          sync.Mutex
+	requests, writes atomic.Int32
+	// before and after may delay or lose a request and its reply.
+	before, after func(Request) error
+}
+
+func withWorld(t *testing.T, test func(*testing.T, *world)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newWorld()) })
+}
+
+func newWorld() *world {
+	state, err := raftfsm.New()
+	if err != nil {
+		panic(err)
+	}
+	pass := func(Request) error { return nil }
+	w := &world{state: state, before: pass, after: pass}
+	w.leader = Leader{
+		Store: w, MayUse: func(c identity.Caller, _ *raftfsm.Upstream, _ assertion.Call) bool { return c.Agent.Name != "outsider" },
+		Authenticate: func(_ context.Context, h http.Header, _ string) (identity.Caller, error) {
+			if agent, ok := w.Read().Agent(h.Get("Authorization")); ok {
+				return identity.Caller{Agent: agent}, nil
+			}
+			return identity.Caller{}, identity.ErrUnknown
+		},
+	}
+	return w
+}
+
+func (w *world) Read() raftfsm.View { return w.state.Read() }
+
+func (w *world) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
+	w.writes.Add(1)
+	return w.must(c), nil
+}
+
+func (w *world) must(c raftfsm.Command) raftfsm.Result {
+	w.writing.Lock()
+	defer w.writing.Unlock()
+	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
+	result, applyErr := w.state.Apply(w.state.Applied()+1, data)
+	if err := errors.Join(err, applyErr, result.Err); err != nil {
+		panic(err)
+	}
+	return result
+}
+
+func (w *world) agent(name string, perDay uint32) {
+	w.must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Limits: raftfsm.Limits{PerDay: perDay}}})
+}
+
+func (w *world) upstream(perDay uint32) {
+	w.must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
+		Name: "u", URL: "https://u.example", Grant: raftfsm.GrantNone, Limits: raftfsm.Limits{PerDay: perDay},
+	}})
+}
+
+func (w *world) node(id string) *Blocks {
+	return New(w.Read, func(ctx context.Context, r Request) (Reply, error) {
+		w.requests.Add(1)
+		if err := w.before(r); err != nil {
+			return Reply{}, err
+		}
+		reply, err := w.leader.Reserve(ctx, cluster.Peer{ID: id, Role: string(raftfsm.RoleVoter)}, r)
+		return reply, errors.Join(err, w.after(r))
+	})
+}
+
+func callOf(agent string) *Call {
+	return &Call{Call: assertion.Call{Upstream: "u", Header: http.Header{"Authorization": {agent}}}}
+}
+
+func take(node *Blocks, agent string) (*Charge, error) {
+	keys := []raftfsm.CapKey{{Kind: raftfsm.CapAgent, Name: agent}, {Kind: raftfsm.CapUpstream, Name: "u"}}
+	return node.Take(context.Background(), keys, callOf(agent))
+}
+
+// calls makes n calls, and returns how many were let through.
+func calls(node *Blocks, agent string, n int) (made int) {
+	for range n {
+		if charge, err := take(node, agent); err == nil && charge.Spend() {
+			made++
+			charge.Close()
+		}
+	}
+	return made
+}
+
+func want[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+func TestConcurrentCallsShareReservationsAndASpentCapCostsNothing(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 1000)
+		w.before = func(Request) error { time.Sleep(time.Millisecond); return nil }
+		var made atomic.Int32
+		var callers sync.WaitGroup
+		for _, node := range []*Blocks{w.node("a"), w.node("b"), w.node("c")} {
+			for range 20 {
+				callers.Go(func() { made.Add(int32(calls(node, "A", 50))) })
+			}
+		}
+		callers.Wait()
+		want(t, "calls", made.Load(), 1000)
+		if requests := w.requests.Load(); requests > 103 {
+			t.Errorf("the leader got %d requests, want one for each block and at most one more for each node", requests)
+		}
+		writes, requests := w.writes.Load(), w.requests.Load()
+		want(t, "calls at a restarted node", calls(w.node("a"), "A", 100), 0)
+		want(t, "its requests", w.requests.Load()-requests, 1)
+		want(t, "its writes", w.writes.Load()-writes, 0)
+	})
+}
+
+func TestACapResetsAtMidnightAndBlocksEndThen(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 500)
+		a, b := w.node("a"), w.node("b")
+		time.Sleep(24*time.Hour - time.Minute)
+		held, _ := take(b, "A")
+		want(t, "calls beside another node's block", calls(a, "A", 600), 495)
+		_, err := take(a, "A")
+		want(t, "error", fmt.Sprint(err), "agent A has reached its cap of 500 calls a day, which resets at 2000-01-02T00:00:00Z")
+		time.Sleep(time.Minute)
+		made := calls(b, "A", 1)
+		held.Close()
+		want(t, "calls on the next day", made+calls(a, "A", 600)+calls(b, "A", 600), 500)
+		a.Sweep(time.Now().Add(24 * time.Hour))
+		want(t, "blocks after a sweep", len(a.blocks), 0)
+	})
+}
+
+func TestOnlyTheLeadersClockCounts(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 10)
+		reply := Reply{Calls: 1, Day: 20_000, ValidFor: time.Minute, PerDay: 10, Reserved: 10, Index: 99}
+		node := New(w.Read, func(context.Context, Request) (Reply, error) { w.requests.Add(1); return reply, nil })
+		keys := []raftfsm.CapKey{{Kind: raftfsm.CapAgent, Name: "A"}}
+		for range 2 {
+			_, first := node.Take(t.Context(), keys, callOf("A"))
+			_, second := node.Take(t.Context(), keys, callOf("A"))
+			if spent, ok := errors.AsType[*SpentError](second); first != nil || !ok || !spent.Resets.Equal(reply.Day.End()) {
+				t.Fatalf("two calls got %v and %v, want one call and then a refusal until %s", first, second, reply.Day.End())
+			}
+			time.Sleep(time.Minute)
+			reply.Day++
+		}
+		want(t, "requests of a node whose state lags", w.requests.Load(), 2)
+	})
+}
+
+func TestALostReplyCostsNoCall(t *testing.T) {
+	for _, lost := range []error{cluster.ErrUnknownOutcome, cluster.ErrNoLeader} {
+		withWorld(t, func(t *testing.T, w *world) {
+			w.agent("A", 5)
+			w.after = func(Request) error {
+				if w.requests.Load()%2 == 1 {
+					return lost
+				}
+				return nil
+			}
+			want(t, "calls", calls(w.node("a"), "A", 20), 5)
+			want(t, "writes", w.writes.Load(), 5)
+		})
+	}
+}
+
+func TestWithoutALeaderANodeSpendsItsBlockAndThenRefuses(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 1000)
+		node := w.node("a")
+		calls(node, "A", 1)
+		w.before = func(Request) error { return cluster.ErrNotLeader }
+		want(t, "calls", calls(node, "A", 20), 9)
+	})
+}
+
+func TestAChangedCapAppliesAtOnceAndKeepsTheCount(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 100_000)
+		a, b := w.node("a"), w.node("b")
+		calls(a, "A", 3)
+		calls(b, "A", 2)
+		w.agent("A", 20)
+		want(t, "calls under the lowered cap", calls(a, "A", 1)+calls(b, "A", 50)+calls(a, "A", 50), 15)
+		w.agent("A", 30)
+		want(t, "calls under the raised cap", calls(a, "A", 50), 10)
+		w.must(&raftfsm.DeleteAgent{Name: "A", RevocationID: "r"})
+		w.agent("A", 30)
+		want(t, "calls of an agent that was created again", calls(a, "A", 50), 0)
+		w.agent("A", 0)
+		want(t, "calls without a cap", calls(a, "A", 50), 50)
+	})
+}
+
+func TestACallSpendsFromAllCapsOrNone(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 2)
+		w.agent("B", 10)
+		w.upstream(5)
+		node := w.node("a")
+		unsent, _ := take(node, "A")
+		unsent.Close()
+		unsent.Close()
+		want(t, "a returned charge can be spent", unsent.Spend(), false)
+		want(t, "calls of A", calls(node, "A", 9), 2)
+		want(t, "calls of B", calls(node, "B", 9), 3)
+		w.upstream(0)
+		want(t, "further calls of B", calls(node, "B", 9), 7)
+	})
+}
+
+func TestOneCallersTroubleStaysItsOwn(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("slow", 10)
+		w.agent("A", 10)
+		w.agent("outsider", 0)
+		node, release := w.node("a"), make(chan struct{})
+		w.before = func(r Request) error {
+			if r.Call.Header.Get("Authorization") != "A" {
+				<-release
+			}
+			return nil
+		}
+		go calls(node, "slow", 1)
+		synctest.Wait()
+		want(t, "calls while another caller waits", calls(node, "A", 2), 2)
+
+		w.upstream(10)
+		go func() { want(t, "calls of a caller whom the leader refuses", calls(node, "outsider", 1), 0) }()
+		synctest.Wait()
+		go func() { want(t, "calls that waited for that refusal", calls(node, "A", 1), 1) }()
+		synctest.Wait()
+		close(release)
+		synctest.Wait()
+	})
+}
+
+func TestNoFaultLetsMoreCallsThroughThanTheCap(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		rapid.SyncTest(t, func(t *rapid.T) {
+			w, perDay, made := newWorld(), 300, 0
+			w.agent("A", uint32(perDay))
+			nodes, pass := []*Blocks{w.node("0"), w.node("1"), w.node("2")}, w.before
+			lose := func(Request) error { return cluster.ErrNoLeader }
+			for range 60 {
+				i := rapid.IntRange(0, 2).Draw(t, "node")
+				switch w.before, w.after = pass, pass; rapid.IntRange(0, 7).Draw(t, "fault") {
+				case 0:
+					nodes[i] = w.node(fmt.Sprint(i))
+				case 1:
+					w.before = lose
+				case 2:
+					w.after = lose
+				case 3:
+					perDay = rapid.IntRange(1, 2000).Draw(t, "cap")
+					w.agent("A", uint32(perDay))
+				case 4:
+					unsent, _ := take(nodes[i], "A")
+					unsent.Close()
+				}
+				n := calls(nodes[i], "A", rapid.IntRange(1, 30).Draw(t, "calls"))
+				if made += n; n > 0 && made > perDay {
+					t.Fatalf("%d calls were made under a cap of %d", made, perDay)
+				}
+			}
+		})
+	})
+}
+
+func TestCallsWithoutACapAllocateNothing(t *testing.T) {
+	limits := raftfsm.Limits{PerMinute: 1}
+	caller := &identity.Caller{Agent: &raftfsm.Agent{Limits: limits}, User: &raftfsm.User{}, UserLimits: limits}
+	u := &raftfsm.Upstream{Name: "u", Limits: limits, ToolLimits: map[string]raftfsm.Limits{"other": {PerDay: 1}, "t*": limits}}
+	want(t, "allocations", testing.AllocsPerRun(10, func() { want(t, "caps", len(KeysOf(caller, u, "t")), 0) }), 0)
+}
+
+func TestANearlySpentCapIsAWarningThatNamesNoUser(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 10)
+		w.must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+			Name: "corp", Issuer: "https://idp.example", UserLimits: raftfsm.Limits{PerDay: 1},
+		}})
+		warnings := func() string {
+			var lines []string
+			for _, c := range Conditions(w.Read(), time.Now()) {
+				lines = append(lines, fmt.Sprint(c.Name(), " ", c.State, ": ", c.Message))
+			}
+			return strings.Join(lines, "\n")
+		}
+		node := w.node("a")
+		calls(node, "A", 8)
+		want(t, "conditions at 80%", warnings(), "")
+		calls(node, "A", 1)
+		w.must(&raftfsm.ReserveCalls{
+			Key: raftfsm.CapKey{Kind: raftfsm.CapUser, Name: "corp#ann"}, Day: raftfsm.DayOf(time.Now()),
+			Wanted: raftfsm.Reservation{Node: "a", ID: 1, Calls: 1, Cap: 1},
+		})
+		want(t, "conditions at 90%", warnings(), "daily_cap/agent/A warning: 9 of today's 10 calls are used or reserved\n"+
+			"daily_cap/users/corp warning: users who have used at least 90% of today's calls: 1")
+		time.Sleep(24 * time.Hour)
+		want(t, "conditions on the next day", warnings(), "")
+	})
+}

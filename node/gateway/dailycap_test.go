@@ -1,0 +1,166 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const capIsSpent = `"code":1005`
+
+// reserveCalls is the leader's side of daily caps in a rig.
+func (r *rig) reserveCalls(ctx context.Context, request dailycap.Request) (dailycap.Reply, error) {
+	leader := dailycap.Leader{
+		Store: &approvalDesk{rig: r}, Authenticate: r.config.Authenticator.Authenticate, MayUse: r.gateway.policies.MayUseInCall,
+	}
+	return leader.Reserve(ctx, cluster.Peer{ID: "n", Role: string(raftfsm.RoleVoter)}, request)
+}
+
+func (r *rig) capAgent(perDay uint32) {
+	r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, Limits: raftfsm.Limits{PerDay: perDay}}})
+}
+
+func TestADailyCapCountsEachCallOnce(t *testing.T) {
+	three := raftfsm.Limits{PerDay: 3}
+	for name, limit := range map[string]func(*rig){
+		"agent A":    func(r *rig) { r.capAgent(3) },
+		"upstream u": func(r *rig) { r.edit(func(u *raftfsm.Upstream) { u.Limits = three }) },
+		"tool u/t": func(r *rig) {
+			r.edit(func(u *raftfsm.Upstream) { u.ToolLimits = map[string]raftfsm.Limits{"u__t": three} })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				limit(c.rig)
+				c.policy("no-drop", `forbid (principal, action, resource == Tool::"u/drop");`)
+				c.call("drop").wants(`"code":1001`)
+				c.ask("tools/list", "").wants(`"result"`)
+				for range 3 {
+					c.call("t").wants(`"result"`)
+				}
+				c.call("t").wants(capIsSpent, name+" has reached its cap of 3 calls a day, which resets at 2000-01-02T00:00:00Z")
+				wantCalls(t, s, 3)
+				if last := c.recorded(audit.KindUse, "tools/call")[4]; last.Decision != audit.Denied || !strings.HasPrefix(last.Reason, name) {
+					t.Errorf("the last record is %+v, want a denial by the cap of %s", last, name)
+				}
+				c.ask("tools/list", "").wants(`"result"`)
+				c.upstream = "other"
+				c.rig.upstream("other", &server{modern: true})
+				c.agent("B", "other").call("t").wants(`"result"`)
+			})
+		})
+	}
+}
+
+func TestPromptsAndResourcesCountTowardsADailyCap(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true})
+		c := r.agent("A", "u")
+		r.capAgent(2)
+		c.ask("prompts/get", `"name":"p"`).wants(`"result"`)
+		c.ask("resources/read", `"uri":"x://r"`).wants(`"result"`)
+		c.call("t").wants(capIsSpent)
+	})
+}
+
+func TestACallThatIsNotSentGivesItsShareOfTheCapBack(t *testing.T) {
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		c.capAgent(2)
+		c.call("t").wants(`"result"`)
+		c.auditFails.Store(true)
+		c.call("t").wants("audit log")
+		c.auditFails.Store(false)
+		s.down.Store(true)
+		c.call("t").wants("connection refused")
+		s.down.Store(false)
+		s.mu.Lock()
+		s.sessions = nil // so that the call is sent twice
+		s.mu.Unlock()
+		c.call("t").wants(`"result"`)
+		c.call("t").wants(capIsSpent)
+	})
+}
+
+func TestACallThatTheUpstreamRefusesStillCounts(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
+		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if m.Method == "tools/call" {
+				w.WriteHeader(http.StatusTooManyRequests)
+			}
+			return m.Method == "tools/call"
+		}
+		r.capAgent(1)
+		c.call("t").wants("429")
+		c.call("t").wants("calls a day")
+	})
+}
+
+func TestAnApprovedCallCountsOnceAndACapKeepsTheApproval(t *testing.T) {
+	const input = `"inputResponses":{"q":{"action":"accept"}}`
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c, d := r.upstream("u", &server{modern: true}), r.agent("A", "u"), withApprovals(r)
+		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if !strings.Contains(string(m.Params), "acme") || strings.Contains(string(m.Params), "inputResponses") {
+				return false
+			}
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":{"resultType":"input_required","inputRequests":{}}}`, m.ID)
+			return true
+		}
+		r.capAgent(1)
+		d.approveAfterWait(c, "t")
+		c.call("t").wants(`"result"`)
+		c.call("t", largeRefund).wants(capIsSpent)
+		r.capAgent(2)
+		state := c.call("t", largeRefund).member("requestState")
+		c.call("t", largeRefund, `"requestState":"`+state+`"`, input).wants("acme")
+		c.call("t").wants(capIsSpent)
+	})
+}
+
+func TestInputForASuspendedCallIsNotCounted(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "u")
+		r.capAgent(1)
+		call := c.call("streaming")
+		s.send("running", question)
+		state := `"requestState":"` + call.member("requestState") + `"`
+		retry := c.call("streaming", state, `"inputResponses":{"upstream":{"action":"accept"}}`)
+		s.send("running", "done")
+		retry.wants("done", "!isError")
+		c.call("streaming", state).wants("no longer waits")
+		wantCalls(t, s, 1)
+	})
+}
+
+func TestAnAllowanceDoesNotLiftADailyCap(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
+		r.edit(func(u *raftfsm.Upstream) { u.StaleMillis = 3_600_000 })
+		r.capAgent(200)
+		c.call("t").wants(`"result"`)
+		r.stale.Store(true)
+		c.call("t").wants(`"result"`)
+		c.call("t").wants(`"code":1002`, "daily cap")
+		wantCalls(t, s, 2)
+	})
+}
+
+func TestChangingADailyCapDoesNotResetTheRateLimit(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true})
+		c := r.agent("A", "u")
+		r.edit(func(u *raftfsm.Upstream) { u.Limits = raftfsm.Limits{PerMinute: 1} })
+		c.call("t").wants(`"result"`)
+		r.edit(func(u *raftfsm.Upstream) { u.Limits.PerDay = 10 })
+		c.call("t").wants("calls a minute")
+	})
+}

@@ -1,0 +1,140 @@
+//go:build faults
+
+package faults
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+const (
+	dailyCap       = 1000
+	cappedCalls    = 3000
+	callersPerNode = 4
+)
+
+// Two agents send 3,000 calls each through three nodes, under a cap of 1,000. The second does so while nodes are killed and cut off.
+func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
+	s := settings(t)
+	if untilReset := time.Until(time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)); untilReset < 2*time.Minute {
+		time.Sleep(untilReset) // the cap would reset during the test
+	}
+	c, err := NewCluster(s.Dir, s.Program, 3, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := capRun{&approvalRun{t: t, cluster: c, arrivals: map[string]int{}, arrived: make(chan struct{}, 4*cappedCalls)}}
+	defer func() { r.must(c.Close()) }()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	r.must(c.Form(ctx))
+	r.must(errors.Join(
+		c.put(ctx, "upstreams", "Upstream", "bank", object{"url": r.startUpstream(), "insecure": true}),
+		c.put(ctx, "policies", "Policy", "all", object{"cedar": `permit (principal, action, resource);`}),
+	))
+
+	r.sendCalls(ctx, "calm", nil)
+	if got := r.count("calm"); got < dailyCap*98/100 || got > dailyCap {
+		t.Errorf("without faults the upstream counts %d calls, want %d to %d", got, dailyCap*98/100, dailyCap)
+	}
+
+	faults := newNemesis(c, clock{time.Now()}, t.Logf)
+	cutOff := func(node int, isCutOff bool) error {
+		return faults.block(faults.pairs(Fault{Kind: Split, Nodes: []int{node}}), isCutOff)
+	}
+	kill := func(node int, isKilled bool) error {
+		if isKilled {
+			return c.Nodes[node].kill()
+		}
+		return c.Nodes[node].start()
+	}
+	r.sendCalls(ctx, "troubled", func(allow func(int)) {
+		proceed := func(calls int) {
+			before := r.count("troubled")
+			allow(calls)
+			r.awaitCount(ctx, "troubled", before+20)
+		}
+		for round, fault := range []func(int, bool) error{kill, cutOff, kill, cutOff} {
+			victim := r.leader(ctx, -1)
+			if round >= 2 {
+				victim = (victim + 1) % len(c.Nodes)
+			}
+			// The fault strikes amid calls, and lasts until the other nodes have made some more.
+			proceed(120)
+			r.must(fault(victim, true))
+			r.leader(ctx, victim)
+			proceed(80)
+			r.must(fault(victim, false))
+			r.must(c.await(ctx, "the node to be ready", func(ctx context.Context) error { return c.ready(ctx, victim) }))
+		}
+	})
+	// Each kill can lose a block, and a call of each of the node's callers.
+	if got := r.count("troubled"); got < dailyCap*90/100 || got > dailyCap {
+		t.Errorf("under faults the upstream counts %d calls, want %d to %d", got, dailyCap*90/100, dailyCap)
+	}
+	t.Logf("of %d calls, the upstream counts %d without faults and %d with them", cappedCalls, r.count("calm"), r.count("troubled"))
+	if lines := c.Findings.Lines(); len(lines) > 0 {
+		t.Errorf("the logs are in %s:\n%s", s.Dir, strings.Join(lines, "\n"))
+	}
+}
+
+// capRun uses the upstream and the client of an approvalRun.
+type capRun struct{ *approvalRun }
+
+func (r capRun) count(agent string) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.arrivals[agent]
+}
+
+func (r capRun) awaitCount(ctx context.Context, agent string, n int) {
+	for r.count(agent) < n {
+		select {
+		case <-r.arrived:
+		case <-ctx.Done():
+			r.t.Fatalf("the upstream counts %d calls of %s, want %d", r.count(agent), agent, n)
+		}
+	}
+}
+
+// sendCalls declares a capped agent and sends its calls. disturb, if set, allows the first of them, so that the cap outlasts its faults.
+func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow func(calls int))) {
+	c := r.cluster
+	r.must(c.put(ctx, "agents", "Agent", agent, object{"limits": object{"perDay": dailyCap}}))
+	issued, err := c.CLI(ctx, 0, "token", "issue", "--agent", agent)
+	r.must(err)
+	turns, allowed := make(chan struct{}, cappedCalls), 0
+	allow := func(calls int) {
+		for ; calls > 0; calls, allowed = calls-1, allowed+1 {
+			turns <- struct{}{}
+		}
+	}
+	var callers sync.WaitGroup
+	var refused atomic.Int32
+	for i := range callersPerNode * len(c.Nodes) {
+		callers.Go(func() {
+			for range turns {
+				switch response := r.call(ctx, i%len(c.Nodes), strings.TrimSpace(issued.stdout), agent); {
+				case strings.Contains(response, "calls a day"):
+					refused.Add(1)
+				case !strings.Contains(response, "paid"):
+					wait(ctx, time.Second) // the callers of a dead node must not use up the turns
+				}
+			}
+		})
+	}
+	if disturb != nil {
+		disturb(allow)
+	}
+	allow(cappedCalls - allowed)
+	close(turns)
+	callers.Wait()
+	if refused.Load() == 0 {
+		r.t.Errorf("no call of %s was refused by its cap", agent)
+	}
+}
