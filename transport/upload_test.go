@@ -97,6 +97,7 @@ func (l *uploadLink) roundTrips(size int64) float64 {
 	if l.send(ctx, http.MethodPost, "", l.body(size), size); l.completed.Load() == before {
 		l.t.Errorf("an upload of %d bytes has stalled", size)
 	}
+	synctest.Wait() // until the client has released the stream, or it would open another connection for the 250th call
 	return float64(time.Since(began)) / float64(uploadRoundTrip)
 }
 
@@ -149,10 +150,14 @@ func (l *uploadLink) connectHTTP2() {
 	listener <- far
 	server := newTCPServer(l.ServeHTTP, config, Limits{}.withDefaults())
 	go func() { _ = server.ServeTLS(listener, "", "") }()
-	l.client = &http.Transport{
-		TLSClientConfig: trust, ForceAttemptHTTP2: true,
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return near, nil },
+	var isDialled atomic.Bool
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		if isDialled.Swap(true) {
+			return nil, errors.New("the client wants a second connection")
+		}
+		return near, nil
 	}
+	l.client = &http.Transport{TLSClientConfig: trust, ForceAttemptHTTP2: true, DialContext: dial}
 	l.t.Cleanup(func() {
 		_ = errors.Join(near.Close(), server.Close())
 		time.Sleep(settled) // virtual time stops when the test returns, and the wires still hold bytes
@@ -310,7 +315,7 @@ func TestUnacceptedQUICStreamsAreBounded(t *testing.T) {
 // A cancelled upload must neither keep its part of the connection's window nor give it back twice.
 func TestCancelledUploadsLeaveTheWindowAsItWas(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
-		for range 5 {
+		for range 4 { // more than the connection's window
 			ctx, cancel := context.WithTimeout(t.Context(), settled)
 			for range unreadBudget / uploadWindow {
 				l.calls.Go(func() { l.send(ctx, http.MethodPost, "first=0", l.body(2*uploadWindow), 2*uploadWindow) })
