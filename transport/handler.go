@@ -2,8 +2,11 @@ package transport
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"sync/atomic"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // serveQUIC handles a request that came over HTTP/3.
@@ -13,6 +16,9 @@ func (s *Server) serveQUIC(w http.ResponseWriter, r *http.Request) {
 	defer s.quicCalls.end()
 
 	filtered := &quicResponseWriter{ResponseWriter: w}
+	if expect := r.Header["Expect"]; expect != nil && httpguts.HeaderValuesContainsToken(expect, "100-continue") {
+		r.Body = &invitedBody{ReadCloser: r.Body, writer: filtered}
+	}
 	s.handler.ServeHTTP(filtered, r)
 	// Filter once more: if the handler wrote nothing, quic-go sends the header only after this function returns.
 	filtered.dropHopByHop()
@@ -26,6 +32,22 @@ func (s *Server) serveTCP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Alt-Svc", s.altSvc)
 	}
 	s.handler.ServeHTTP(w, r)
+}
+
+// invitedBody answers "Expect: 100-continue" when the handler first reads (RFC 9110 section 10.1.1). net/http does so itself, but quic-go
+// would leave the client waiting.
+type invitedBody struct {
+	io.ReadCloser
+	writer    *quicResponseWriter
+	isInvited bool
+}
+
+func (b *invitedBody) Read(p []byte) (int, error) {
+	if !b.isInvited && !b.writer.sent {
+		b.writer.WriteHeader(http.StatusContinue)
+	}
+	b.isInvited = true
+	return b.ReadCloser.Read(p)
 }
 
 // quicResponseWriter removes HTTP/1.1 hop-by-hop headers, which RFC 9114 section 4.2 forbids. net/http drops them on HTTP/2, but quic-go

@@ -11,6 +11,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -213,6 +215,35 @@ func TestClientDisconnectCancelsTheRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		await(t, "the request to be cancelled", cancelled)
+	})
+}
+
+func TestContinueIsSentOnlyIfTheBodyIsRead(t *testing.T) {
+	server := startServer(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/read" {
+			discard(r.Body)
+		}
+	}, nil)
+	forEachProtocol(t, func(t *testing.T, protocol string) {
+		for path, want := range map[string]int32{"/read": 1, "/ignore": 0} {
+			var got atomic.Int32
+			ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(int, textproto.MIMEHeader) error {
+				got.Add(1)
+				return nil
+			}})
+			r, err := http.NewRequestWithContext(ctx, http.MethodPost, server.url+path, strings.NewReader("body"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Header.Set("Expect", "100-continue")
+			answer, err := server.client(t, protocol).Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if checkAnswer(t, answer, ""); got.Load() != want {
+				t.Errorf("%s sent %d interim responses, want %d", path, got.Load(), want)
+			}
+		}
 	})
 }
 
