@@ -201,6 +201,9 @@ func (c *Client) Ping(ctx context.Context, host string) error {
 		case <-conn.Context().Done():
 			return context.Cause(conn.Context())
 		case <-ctx.Done():
+			if conn.ConnectionStats().PacketsReceived > received { // a busy machine may not have run this loop since the packet arrived
+				return nil
+			}
 			return ctx.Err()
 		}
 	}

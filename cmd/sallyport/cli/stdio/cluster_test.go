@@ -32,6 +32,8 @@ type fakeCluster struct {
 	network      *transport.Client
 	sessions     atomic.Int32
 	silenceLimit time.Duration // of the relays that connect starts
+	probeTimeout time.Duration // likewise
+	pings        atomic.Int32  // how often the relays have pinged a node
 }
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -140,7 +142,17 @@ func (n *fakeNode) origin() string { return "https://" + n.path.address }
 
 // given is the node as a user names it.
 func (n *fakeNode) given() Node {
-	return Node{URL: n.origin() + "/mcp/u", Token: crypto.SecretString(canary), Transport: n.cluster.network}
+	return Node{URL: n.origin() + "/mcp/u", Token: crypto.SecretString(canary), Transport: pingCounter{n.cluster.network, &n.cluster.pings}}
+}
+
+type pingCounter struct {
+	*transport.Client
+	pings *atomic.Int32
+}
+
+func (p pingCounter) Ping(ctx context.Context, host string) error {
+	p.pings.Add(1)
+	return p.Client.Ping(ctx, host)
 }
 
 // record returns the cluster's signed record of the node.
@@ -270,16 +282,21 @@ func (c *fakeCluster) trusting(list ...Node) []Node {
 
 func (c *fakeCluster) connect(list ...Node) *client {
 	c.t.Helper()
-	return talk(c.t, startRelayWith(c.t, Config{Nodes: list, silenceLimit: c.silenceLimit}))
+	return talk(c.t, startRelayWith(c.t, Config{Nodes: list, silenceLimit: c.silenceLimit, probeTimeout: c.probeTimeout}))
 }
 
 // logged waits for a line of the relay's log.
 func (c *client) logged(part string) {
 	c.t.Helper()
+	waitUntil(c.t, fmt.Sprintf("%q on stderr", part), func() bool { return strings.Contains(c.logs.String(), part) })
+}
+
+func waitUntil(t *testing.T, what string, isReached func() bool) {
+	t.Helper()
 	deadline := time.Now().Add(testTime)
-	for !strings.Contains(c.logs.String(), part) {
+	for !isReached() {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("timed out waiting for %q on stderr", part)
+			t.Fatalf("timed out waiting for %s", what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

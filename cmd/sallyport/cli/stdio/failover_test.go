@@ -175,10 +175,12 @@ func TestSlowCallIsNotCancelled(t *testing.T) {
 	for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 		t.Run(way, func(t *testing.T) {
 			c := newCluster(t)
+			c.probeTimeout = testTime // a busy machine can delay a ping for so long that the relay is right to leave the node
 			first, second := c.pair(noUDP)
 			client := c.start("modern", first, second)
+			before := c.pings.Load()
 			client.send(modern("1", "tools/call", `,"name":"write"`))
-			time.Sleep(2 * (callSilence + probeTimeout)) // in which nothing may happen
+			waitUntil(t, "the third ping, which follows two answered ones", func() bool { return c.pings.Load() >= before+3 })
 			first.tools <- "slow"
 			client.expect(`{"jsonrpc":"2.0","id":1,"result":{"by":"first","session":"","is":"slow"}}`)
 			client.end()
@@ -256,7 +258,7 @@ func TestDrainingNodeHandsOverToAnother(t *testing.T) {
 				}
 			}
 			second.seen.waitFor(t, map[bool]string{false: "HTTP/3.0", true: "HTTP/2.0"}[noUDP]+" GET session-1")
-			time.Sleep(2 * (callSilence + probeTimeout)) // in which the call must not be cut off
+			time.Sleep(2 * (callSilence + defaultProbeTimeout)) // in which the call must not be cut off
 			first.tools <- "slow"
 			client.expect(`{"jsonrpc":"2.0","id":1,"result":{"by":"first","session":"session-1","is":"slow"}}`)
 			client.send(eras["legacy"]("9", "ping", ""))

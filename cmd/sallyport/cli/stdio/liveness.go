@@ -17,9 +17,9 @@ const (
 	callSilence   = 250 * time.Millisecond
 	streamSilence = 3 * time.Second
 
-	// probeTimeout is how long a silent node has to answer a liveness check, unless three round trips to it take longer. Other nodes are
-	// contacted only after a third of this time.
-	probeTimeout = 450 * time.Millisecond
+	// defaultProbeTimeout is how long a silent node has to answer a liveness check, unless three round trips to it take longer. Other nodes
+	// are contacted only after a third of this time.
+	defaultProbeTimeout = 450 * time.Millisecond
 
 	maxAlternatives = 3 // the number of failover candidates that are checked at once
 	maxHealthBody   = 4 << 10
@@ -58,7 +58,7 @@ func (n *nodes) watch(to *node) {
 // node is therefore left only if its connection stays silent while a new connection to the same node, or to another node, succeeds.
 func (n *nodes) probe(silent *node) {
 	n.mu.Lock()
-	limit := max(probeTimeout, 3*silent.rtt)
+	lastSeen, limit := silent.lastSeen, max(n.probeTimeout, 3*silent.rtt)
 	if silent.condition == unreachable {
 		limit *= 3 // new requests have moved already, so there is time to learn whether a distant node's port is closed
 	}
@@ -71,7 +71,8 @@ func (n *nodes) probe(silent *node) {
 	checkOthers := time.After(limit / 3)
 	dialErr := errSilent
 	var other *node
-	for ctx.Err() == nil {
+	// Only the ping ends the loop, at the latest when ctx does. On a busy machine its answer and the timeout can be ready together.
+	for isPinging := true; isPinging; {
 		select {
 		case err := <-pings:
 			if err == nil || ctx.Err() == nil {
@@ -79,16 +80,19 @@ func (n *nodes) probe(silent *node) {
 				n.markSeen(silent)
 				return
 			}
+			isPinging = false
 		case <-checkOthers:
 			n.background.Go(func() { dials <- silent.knock(ctx) })
 			n.background.Go(func() { others <- n.alternative(ctx, silent) })
 		case dialErr = <-dials:
 		case other = <-others:
-		case <-ctx.Done():
 		}
 	}
+	n.mu.Lock()
+	wasHeard := silent.lastSeen.After(lastSeen) // over TCP, the ping's answer waits behind a large response
+	n.mu.Unlock()
 	switch {
-	case n.ctx.Err() != nil:
+	case n.ctx.Err() != nil || wasHeard:
 	case dialErr == nil:
 		n.reconnect(silent, limit)
 	case other != nil:

@@ -83,6 +83,8 @@ type nodes struct {
 	stop       context.CancelFunc
 	background sync.WaitGroup
 
+	probeTimeout time.Duration // may be changed before the first request
+
 	directories []*directory // one for each configured node with a Discovery
 
 	chosen        chan struct{} // closed once the first node has been selected, so that requests may be sent
@@ -101,6 +103,7 @@ func newNodePool(given []Node, log *slog.Logger) (*nodes, error) {
 		return nil, errors.New("no node to connect to")
 	}
 	n := &nodes{log: log, chosen: make(chan struct{}), scanRequested: make(chan struct{}, 1), newest: map[string]uint64{}}
+	n.probeTimeout = defaultProbeTimeout
 	for _, g := range given {
 		at, err := url.Parse(g.URL)
 		if err != nil || at.Host == "" {

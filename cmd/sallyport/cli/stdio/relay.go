@@ -37,6 +37,7 @@ type Config struct {
 	Logger *slog.Logger // must write to stderr, never to Out
 
 	silenceLimit time.Duration // replaces defaultSilenceLimit in tests
+	probeTimeout time.Duration // replaces defaultProbeTimeout in tests
 }
 
 // Run relays messages until In reaches EOF, which is how an MCP client disconnects, and then returns nil. It returns the cause when ctx
@@ -47,6 +48,7 @@ func Run(ctx context.Context, config Config) error {
 		return err
 	}
 	defer nodes.close()
+	nodes.probeTimeout = cmp.Or(config.probeTimeout, nodes.probeTimeout)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 
