@@ -267,3 +267,16 @@ func (p *people) revokedAtServer(f *oauthtest.Family) {
 		return f.RevokedReason == "revoked"
 	})
 }
+
+func TestConnectPageExistsOnlyForUsersWhomSomeAgentMayServe(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	p.token("corp#alice")
+	b := newBrowser(t, p.idp, f)
+	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal is User, action, resource);"}`)
+	b.shows(b.open("/connect/crm"), http.StatusNotFound, "There is nothing to connect")
+	b.shows(b.open("/servers"), http.StatusOK, "You do not have access to any server yet")
+	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal == Agent::\"interactive\", action, resource);"}`)
+	b.shows(b.open("/connect/crm"), http.StatusOK, "Connect crm")
+}
