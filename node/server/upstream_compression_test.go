@@ -8,14 +8,6 @@ import (
 	"testing"
 )
 
-// zipping compresses every response, whether or not the gateway has asked for that.
-type zipping struct {
-	http.ResponseWriter
-	to io.Writer
-}
-
-func (z zipping) Write(p []byte) (int, error) { return z.to.Write(p) }
-
 func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -36,7 +28,8 @@ func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
 				w.Header().Set("Content-Encoding", "gzip")
 				z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed)
 				defer z.Close()
-				raw(http.StatusOK, test.mediaType, test.body)(zipping{w, z}, s)
+				w.Header().Set("Content-Type", test.mediaType)
+				_, _ = io.WriteString(z, strings.ReplaceAll(test.body, "ID", string(s.ID)))
 				return
 			}
 		}
