@@ -112,7 +112,8 @@ func (a Access) IsUsableByAnyAgent(user, upstream string) bool {
 		return true
 	}
 	for agent := range a.Cluster.Read().Agents() {
-		if r.Agent = agent.Name; a.Policies.MayUse(r) {
+		r.Agent, r.AgentIndex, r.Roles, r.Labels = agent.Name, agent.ModifyIndex, agent.Roles, agent.Labels
+		if a.Policies.MayUse(r) {
 			return true
 		}
 	}
