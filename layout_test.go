@@ -25,7 +25,9 @@ const module = "github.com/sallyport-gateway/sallyport"
 var base = []string{"internal/format", "internal/pemfile", "internal/durable", "transport", "crypto", "raftfsm"}
 
 // mechanisms depend only on each other, and every package may import them.
-var mechanisms = []string{"internal/health", "internal/lru", "internal/oauthmeta", "internal/retry", "internal/buffer", "internal/compression"}
+var mechanisms = []string{
+	"internal/buffer", "internal/compression", "internal/health", "internal/lru", "internal/oauthmeta", "internal/retry",
+}
 
 // leaves may be imported by every package under node and cmd.
 var leaves = []string{"node/config", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking"}

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"crypto/rand"
 	"slices"
-
-	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 // MinOutlined is the size from which a response is worth an Outline.
@@ -40,18 +38,21 @@ func (o *Outline) Text() []byte { return o.text }
 // Result returns the response's result with its whole payload, which has not been validated. The caller must not keep it.
 func (o *Outline) Result() []byte { return o.result }
 
-// Fill returns a copy of text with the payload put back. text is o.Text(), or was derived from it without reordering the placeholders.
-func (o *Outline) Fill(text []byte) *buffer.Buffer {
-	filled := buffer.New(max(len(o.body)-len(o.text), 0) + len(text))
+// Fill returns the parts of text with the payload put back, which the caller must not keep. text is o.Text(), or was derived from it
+// without reordering the placeholders.
+func (o *Outline) Fill(text []byte) [][]byte {
+	if bytes.Equal(text, o.text) {
+		return [][]byte{o.body}
+	}
+	parts := make([][]byte, 0, 2*len(o.cuts)+1)
 	for _, cut := range o.cuts {
 		before, after, found := bytes.Cut(text, o.placeholder)
 		if !found {
 			break
 		}
-		filled.Bytes, text = append(append(filled.Bytes, before...), cut...), after
+		parts, text = append(parts, before, cut), after
 	}
-	filled.Bytes = append(filled.Bytes, text...)
-	return filled
+	return append(parts, text)
 }
 
 // position is where in a response a value is.

@@ -44,7 +44,7 @@ func TestOutlineKeepsAllButThePayload(t *testing.T) {
 		if o := NewOutline(body); o != nil {
 			m, _ := ParseLenient(o.Text())
 			got = strings.NewReplacer(long, "LONG", string(o.placeholder), "_").Replace(string(m.Result))
-			if filled := o.Fill(append([]byte(" "), o.Text()...)).Bytes; !bytes.Equal(filled[1:], body) {
+			if filled := bytes.Join(o.Fill(append([]byte(" "), o.Text()...)), nil); !bytes.Equal(filled[1:], body) {
 				t.Errorf("%.80s: filling the outline gave %.80s, want the response", result, filled)
 			}
 		}
@@ -63,7 +63,7 @@ func FuzzOutline(f *testing.F) {
 		if o == nil {
 			return
 		}
-		if filled := o.Fill(append([]byte(" "), o.Text()...)).Bytes; !bytes.Equal(filled[1:], body) {
+		if filled := bytes.Join(o.Fill(append([]byte(" "), o.Text()...)), nil); !bytes.Equal(filled[1:], body) {
 			t.Errorf("filling the outline gave %s, want %s", filled, body)
 		}
 		if json.Valid(body) && !json.Valid(o.Text()) {

@@ -170,15 +170,16 @@ func (r *EventReader) untilCR(line []byte) []byte {
 // IsMessage reports whether the event carries a JSON-RPC message, unlike a ping or an event without data.
 func (e Event) IsMessage() bool { return len(e.Data) > 0 && (e.Type == "" || e.Type == "message") }
 
-// Size returns enough bytes to encode the event, if its data is one line.
-func (e Event) Size() int {
-	const syntax = 64
-	return len(e.Type) + len(e.ID) + len(e.Retry) + len(e.Data) + syntax
+// EndOfEvent follows the last line of an event's data.
+const EndOfEvent = "\n\n"
+
+// IsOneLine reports whether data can be written to an event as it is.
+func IsOneLine(data []byte) bool {
+	return bytes.IndexByte(data, '\n') < 0 && bytes.IndexByte(data, '\r') < 0
 }
 
-// AppendEvent appends the encoded event to dst.
-func AppendEvent(dst []byte, e Event) []byte {
-	dst = slices.Grow(dst, e.Size())
+// AppendEventHead appends the encoded event to dst, up to where its data begins.
+func AppendEventHead(dst []byte, e Event) []byte {
 	if e.Type != "" {
 		dst = append(append(append(dst, "event: "...), e.Type...), '\n')
 	}
@@ -188,12 +189,19 @@ func AppendEvent(dst []byte, e Event) []byte {
 	if e.Retry != "" {
 		dst = append(append(append(dst, "retry: "...), e.Retry...), '\n')
 	}
+	return append(dst, "data: "...)
+}
+
+// AppendEvent appends the encoded event to dst.
+func AppendEvent(dst []byte, e Event) []byte {
+	const syntax = 64
+	dst = AppendEventHead(slices.Grow(dst, len(e.Type)+len(e.ID)+len(e.Retry)+len(e.Data)+syntax), e)
 	data := e.Data
 	if bytes.IndexByte(data, '\r') >= 0 { // a client also ends a line at CR, so an upstream could otherwise start an event of its own
 		data = bytes.ReplaceAll(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
 	}
-	for line := range bytes.SplitSeq(data, []byte("\n")) {
-		dst = append(append(append(dst, "data: "...), line...), '\n')
+	for line, rest, more := bytes.Cut(data, []byte("\n")); more; line, rest, more = bytes.Cut(data, []byte("\n")) {
+		dst, data = append(append(dst, line...), "\ndata: "...), rest
 	}
-	return append(dst, '\n')
+	return append(append(dst, data...), EndOfEvent...)
 }

@@ -74,7 +74,7 @@ func CheckResponse(resp *http.Response) error {
 		}
 	}
 	for _, encoding := range resp.Header["Content-Encoding"] {
-		if encoding != "" && encoding != "identity" { // the transport has decoded gzip; in any other coding, an echoed credential could not be masked
+		if encoding != "" && encoding != "identity" { // the transport has decoded gzip; in another coding, credentials could not be masked
 			return errors.New("the upstream compressed its response with another coding than gzip, which the gateway did not ask for")
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -49,6 +48,7 @@ type Writer struct {
 
 	mu        sync.Mutex // protects http and the following fields, which the keep-alive timer also uses
 	state     writerState
+	isInEvent bool // the partial message is an event
 	keepAlive *time.Timer
 	written   int64
 	watchdog  *time.Timer // ends a write that takes too long
@@ -147,7 +147,7 @@ func (w *Writer) Send(e mcp.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.openLocked()
-	return w.sendLocked(e, false)
+	return w.writeEventLocked(mcp.AppendEvent(nil, e), false)
 }
 
 // Reply implements pipeline.Sink.
@@ -160,7 +160,7 @@ func (w *Writer) Reply(httpStatus int, e mcp.Event) error {
 func (w *Writer) replyLocked(httpStatus int, contentType []string, e mcp.Event) (err error) {
 	switch {
 	case w.state == streaming && len(e.Data) > 0:
-		err = w.sendLocked(e, w.mayCompress && len(e.Data) >= compression.MinSize)
+		err = w.writeEventLocked(mcp.AppendEvent(nil, e), w.mayCompress && len(e.Data) >= compression.MinSize)
 	case w.state != unwritten:
 	case len(e.Data) == 0:
 		w.http.WriteHeader(httpStatus)
@@ -184,16 +184,33 @@ func (w *Writer) writeHeaderLocked(httpStatus int, contentType []string) {
 }
 
 // BeginBody implements pipeline.Sink.
-func (w *Writer) BeginBody(httpStatus int) bool {
+func (w *Writer) BeginBody(httpStatus int, event *mcp.Event) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.state != unwritten {
+	switch {
+	case w.state == unwritten:
+		w.state = partial
+		w.beginGzipLocked()
+		w.writeHeaderLocked(httpStatus, contentJSON)
+	case w.state == streaming && event != nil:
+		w.state, w.isInEvent = partial, true
+		w.keepAlive.Stop()
+		_ = w.writePartLocked(mcp.AppendEventHead(nil, *event), true, false) // if the client has gone, the next write fails too
+	default:
 		return false
 	}
-	w.state = partial
-	w.beginGzipLocked()
-	w.writeHeaderLocked(httpStatus, contentJSON)
 	return true
+}
+
+// EndBody implements pipeline.Sink.
+func (w *Writer) EndBody() (err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isInEvent {
+		err = w.writePartLocked([]byte(mcp.EndOfEvent), true, true)
+	}
+	w.state = complete
+	return err
 }
 
 // WriteBody implements pipeline.Sink.
@@ -225,15 +242,6 @@ func (w *Writer) AcceptNow() {
 	w.http.Header().Set("Content-Length", "0")
 	_ = w.replyLocked(http.StatusAccepted, nil, mcp.Event{})
 	_ = http.NewResponseController(w.http).Flush()
-}
-
-func (w *Writer) sendLocked(e mcp.Event, compress bool) error {
-	encoded := buffer.New(e.Size())
-	err := w.writeEventLocked(mcp.AppendEvent(encoded.Bytes, e), compress)
-	if err == nil { // a connection that has failed may still be reading the bytes
-		encoded.Release()
-	}
-	return err
 }
 
 func (w *Writer) writeEventLocked(event []byte, compress bool) error {

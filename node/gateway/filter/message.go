@@ -14,6 +14,8 @@ type Message struct {
 	Parsed  *mcp.Message
 	Text    []byte
 	Outline *mcp.Outline
+
+	redacted *buffer.Buffer // holds the message if a redaction has rewritten a large result
 }
 
 // Release gives back the memory into which the message was read, once the message has been sent. It does so only if there is an outline:
@@ -21,6 +23,7 @@ type Message struct {
 func (m Message) Release(read *buffer.Buffer) {
 	if m.Outline != nil {
 		read.Release()
+		m.redacted.Release()
 	}
 }
 
@@ -94,10 +97,10 @@ func (f *Filter) redact(rules *redaction.Rules, m Message) (_ Message, err error
 	case m.Parsed.Kind != mcp.Response:
 		redacted, names, err = rules.Params(m.Parsed.Method, original)
 	case f.rewritesResult():
+	case m.Outline != nil: // only results have placeholders
+		return f.redactOutlined(rules, m)
 	default:
-		if member, original = "result", m.Parsed.Result; m.Outline != nil { // only results have placeholders
-			original = m.Outline.Result()
-		}
+		member, original = "result", m.Parsed.Result
 		redacted, names, err = rules.Result(original)
 	}
 	if err != nil {
@@ -115,4 +118,23 @@ func (f *Filter) redact(rules *redaction.Rules, m Message) (_ Message, err error
 		return Message{}, err
 	}
 	return f.Parse(message.Set(member, redacted).JSON())
+}
+
+// redactOutlined is redact for a large result, which it writes straight into the new message.
+func (f *Filter) redactOutlined(rules *redaction.Rules, m Message) (Message, error) {
+	result := m.Outline.Result()
+	into := buffer.New(len(result) + len(result)/8) // replacements may be longer
+	text := append(append(append(into.Bytes, `{"jsonrpc":"2.0","id":`...), m.Parsed.ID...), `,"result":`...)
+	text, names, err := rules.AppendResult(text, result)
+	if err != nil {
+		return Message{}, err
+	}
+	if len(names) == 0 {
+		into.Release()
+		return m, nil
+	}
+	f.outcome.AddRedactions(names)
+	m, err = f.Parse(append(text, '}'))
+	m.redacted = into
+	return m, err
 }

@@ -1,6 +1,8 @@
 package filter
 
 import (
+	"slices"
+
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
@@ -22,7 +24,7 @@ func (f *Filter) withoutUninspected(m Message) (Message, error) {
 		return f.Parse(parsed.Encode())
 	}
 	// The outline would still give the rules the original result, so start again from the whole message.
-	text := m.Outline.Fill(m.Text).Bytes
+	text := slices.Concat(m.Outline.Fill(m.Text)...)
 	whole, err := mcp.ParseLenient(text)
 	if err != nil {
 		return Message{}, mcp.ErrReply

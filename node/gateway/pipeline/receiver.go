@@ -74,10 +74,13 @@ func (r *Receiver) Reply(_ int, e mcp.Event) error {
 }
 
 // BeginBody implements Sink. A Receiver takes only whole replies.
-func (*Receiver) BeginBody(int) bool { return false }
+func (*Receiver) BeginBody(int, *mcp.Event) bool { return false }
 
 // WriteBody implements Sink.
 func (*Receiver) WriteBody([]byte) error { return errors.ErrUnsupported }
+
+// EndBody implements Sink.
+func (*Receiver) EndBody() error { return errors.ErrUnsupported }
 
 // Fail implements Sink.
 func (*Receiver) Fail(*Request, *Error, string) {}

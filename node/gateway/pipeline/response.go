@@ -81,9 +81,10 @@ type Sink interface {
 	// Reply writes the response message, and must not keep its data. If the event has none, the HTTP status is the whole response.
 	Reply(httpStatus int, e mcp.Event) error
 	// BeginBody starts a reply that is then written in parts with WriteBody. It returns false, and writes nothing, if the sink needs the whole
-	// reply at once.
-	BeginBody(httpStatus int) bool
+	// reply at once. event has the fields for an open event stream. It is nil unless the reply is known to be one line.
+	BeginBody(httpStatus int, event *mcp.Event) bool
 	WriteBody([]byte) error
+	EndBody() error
 	// Fail writes a failure. requestID is the id of the audit record, or "".
 	Fail(req *Request, e *Error, requestID string)
 	// Written returns the number of bytes written so far.
@@ -149,31 +150,48 @@ func (r *Response) ReplyEvent(httpStatus int, e mcp.Event) error {
 		r.emptyStatus = httpStatus
 		return nil
 	}
-	if r.Outline == nil {
-		return r.sendReply(httpStatus, e)
+	parts := [][]byte{e.Data}
+	if r.Outline != nil {
+		parts = r.Outline.Fill(e.Data)
 	}
-	filled := r.Outline.Fill(e.Data)
-	e.Data = filled.Bytes
-	err := r.sendReply(httpStatus, e)
-	if err == nil { // a connection that has failed may still be reading the bytes
-		filled.Release()
-	}
-	return err
-}
-
-func (r *Response) sendReply(httpStatus int, e mcp.Event) error {
 	if r.RewriteReply != nil {
-		var err error
-		if e.Data, err = r.RewriteReply(e.Data); err != nil {
+		rewritten, err := r.RewriteReply(slices.Concat(parts...))
+		if err != nil {
+			return err
+		}
+		parts = [][]byte{rewritten}
+	}
+	r.replied = true
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	if size > BodyChunk {
+		if inParts, err := r.replyInParts(httpStatus, e, parts); err != nil || inParts {
 			return err
 		}
 	}
-	if r.replied = true; len(e.Data) > BodyChunk {
-		if inParts, err := r.beginBody(httpStatus); err != nil || inParts {
-			return cmp.Or(err, r.writeBody(e.Data))
-		}
+	if e.Data = parts[0]; len(parts) > 1 {
+		e.Data = slices.Concat(parts...)
 	}
 	return r.write(func(s Sink) error { return s.Reply(httpStatus, e) })
+}
+
+// replyInParts writes a large reply without copying it, if the sink can take it so.
+func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (inParts bool, err error) {
+	head := &e
+	if slices.ContainsFunc(parts, func(part []byte) bool { return !mcp.IsOneLine(part) }) {
+		head = nil
+	}
+	if inParts, err = r.beginBody(httpStatus, head); err != nil || !inParts {
+		return false, err
+	}
+	for _, part := range parts {
+		if err := r.writeBody(part); err != nil {
+			return true, err
+		}
+	}
+	return true, r.sink.EndBody()
 }
 
 // Reply writes the response message.
@@ -234,9 +252,9 @@ func (r *Response) HasReplied() bool { return r.replied }
 // Written returns the number of bytes that the sink has received.
 func (r *Response) Written() int64 { return r.sink.Written() }
 
-func (r *Response) beginBody(httpStatus int) (inParts bool, err error) {
+func (r *Response) beginBody(httpStatus int, event *mcp.Event) (inParts bool, err error) {
 	err = r.write(func(s Sink) error {
-		inParts = s.BeginBody(httpStatus)
+		inParts = s.BeginBody(httpStatus, event)
 		return nil
 	})
 	return inParts, err
@@ -254,8 +272,9 @@ func (r *Response) writeBody(body []byte) error {
 }
 
 const (
-	// BodyChunk is the size of the parts in which a large reply is written.
-	BodyChunk = 32 << 10
+	// BodyChunk is the size of the parts in which a large reply is written. With the 9 bytes of an HTTP/2 frame's header, it fills four TLS
+	// records, each of which takes a system call.
+	BodyChunk = 64<<10 - 9
 	// MaxMessage limits the bytes in a message from an upstream, if the gateway must buffer the whole message.
 	MaxMessage = 16 << 20
 	// heldBack is how many bytes of a reply are buffered before any is sent. If the reply turns out to be invalid within them, the client gets
@@ -293,7 +312,7 @@ func (w *BodyWriter) Write(p []byte) (n int, err error) {
 	}
 	if len(w.held) > heldBack && !w.asked && w.out.RewriteReply == nil {
 		w.asked = true
-		if w.inParts, err = w.out.beginBody(w.httpStatus); w.inParts {
+		if w.inParts, err = w.out.beginBody(w.httpStatus, nil); w.inParts {
 			err = w.out.writeBody(w.held)
 		}
 	}
@@ -304,7 +323,7 @@ func (w *BodyWriter) Write(p []byte) (n int, err error) {
 func (w *BodyWriter) Close() error {
 	if w.inParts {
 		w.out.replied = true
-		return nil
+		return w.out.sink.EndBody()
 	}
 	return w.out.Reply(w.httpStatus, w.held)
 }

@@ -59,7 +59,11 @@ func newAutomaton(k known) *automaton {
 	if len(k) == 0 {
 		return nil
 	}
-	a := &automaton{states: make([]state, 1), branches: map[uint64]int32{}, values: make([]value, 1)}
+	size := 0
+	for text := range k {
+		size += len(text)
+	}
+	a := &automaton{states: make([]state, 1, 1+size), branches: make(map[uint64]int32, len(k)), values: make([]value, 1, 1+len(k))}
 	texts := slices.SortedFunc(maps.Keys(k), func(a, b string) int { return len(b) - len(a) })
 	a.window = min(len(texts[len(texts)-1]), maxWindow)
 	a.block = min(a.window, maxBlock)

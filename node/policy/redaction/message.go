@@ -15,6 +15,11 @@ func (r *Rules) Result(v jsontext.Value) (_ jsontext.Value, names []string, err 
 	return (&pass{rules: r}).redact(v, asResult)
 }
 
+// AppendResult is like Result, but returns dst with the result appended. If names is empty, it returns v, and dst has not been used.
+func (r *Rules) AppendResult(dst []byte, v jsontext.Value) (_ []byte, names []string, err error) {
+	return (&pass{rules: r, dst: dst}).redact(v, asResult)
+}
+
 // Failure redacts a JSON-RPC error object.
 func (r *Rules) Failure(v jsontext.Value) (_ jsontext.Value, names []string, err error) {
 	p := &pass{rules: r}

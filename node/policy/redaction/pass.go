@@ -37,6 +37,7 @@ const hashBytes = 8
 type pass struct {
 	outcome
 	rules   *Rules
+	dst     []byte     // what the output is appended to
 	values  *automaton // finds other occurrences of the values that fields have selected
 	budget  int        // how many more bytes may be hidden
 	spans   []span     // a buffer for hide
@@ -78,7 +79,7 @@ func (p *pass) redact(v jsontext.Value, as role) (jsontext.Value, []string, erro
 			p.rules.scratches.Put(buffers)
 		}
 	}()
-	w := rewriter{pass: p, scanner: scanner{scratch: buffers, text: text}}
+	w := rewriter{pass: p, scanner: scanner{scratch: buffers, text: text}, out: p.dst}
 	isValid := true
 	if p.rules.hasPaths {
 		w.marks, isValid = p.selectFields(w.scanner, as)
