@@ -66,7 +66,7 @@ const (
 	CodeStale         = 1002 // The node cannot prove that its state is fresh. Retry, or call another node.
 	CodeUpstream      = 1003 // The upstream or its authorization server failed. The message says if the call may have run.
 	CodeConnectNeeded = 1004 // The user must open `data.url` to connect an account, grant more scopes or sign in.
-	CodeLimited       = 1005 // A rate or concurrency limit was reached. Retry later.
+	CodeLimited       = 1005 // A rate limit, concurrency limit or daily cap was reached. The advice says when to retry.
 	CodeRedaction     = 1006 // A redaction withholds the response.
 )
 
