@@ -195,6 +195,12 @@ func TestPolicyCheck(t *testing.T) {
 	if d := check(`{"agent":"A","roles":[],"upstream":"u","item":"read","arguments":{"n":9007199254740993}}`); d.Allowed {
 		t.Errorf("got %+v without the role, want denied", d)
 	}
+	b.put("/v1/policies/staff", `{"cedar":"permit (principal == User::\"corp#ada\", action, resource);"}`)
+	for user, want := range map[string]bool{"corp#ada": true, "corp#bob": false} {
+		if d := check(`{"agent":"interactive","user":"` + user + `","upstream":"u","item":"write"}`); d.Allowed != want {
+			t.Errorf("got %+v for the built-in agent and %s, want allowed = %t", d, user, want)
+		}
+	}
 	b.wants(
 		b.do(RoleSecurity, "POST", "/v1/policy/check", `{"agent":"B","upstream":"u","item":"read"}`), http.StatusNotFound,
 		`there is no agent \"B\"`,

@@ -105,7 +105,7 @@ func (a *api) policyRequest(in PolicyRequest) (policy.Request, error) {
 		if roles == nil {
 			roles = agent.Roles
 		}
-	} else if roles == nil {
+	} else if roles == nil && in.Agent != raftfsm.AgentInteractive {
 		return policy.Request{}, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply it, or give the roles to assume", in.Agent))
 	}
 	arguments := jsontext.Value(in.Arguments)
