@@ -131,7 +131,7 @@ func (a *app) auditVerify() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "verify DIR",
 		Short: "Verify that a node's audit log has not been altered",
-		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. The check finds records that were changed,
+		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. This finds records that were changed,
 removed, inserted or moved, up to the last hash that the node reported to the cluster. Run it against another node, so
 that the audited node need not be trusted.
 

@@ -259,7 +259,7 @@ sallyport schema > sallyport.schema.json`,
 
 		"validate": `
 sallyport validate -f resources/
-# in a pull request: also check the names of tools, and fail on warnings
+# in a pull request: also verify the names of tools, and fail on warnings
 sallyport validate -f resources/ --tools tools.json --strict
 # what the cluster would refuse to a team
 sallyport validate -f finance/ --context central/ --team finance`,

@@ -49,7 +49,7 @@ func (a *app) policyCheck() *cobra.Command {
   arguments: {limit: 100}
   era: modern              # or legacy; and network: 10.0.0.7
 
-A pattern, such as accounting/query_*, checks each listed tool that it matches.`,
+A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
 		Args: args(0, -1, "arguments of the tool as NAME=VALUE"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
 		var questions []api.PolicyRequest

@@ -24,7 +24,7 @@ func (a *app) toolList() *cobra.Command {
 		Short: "List tools, and whether their definitions are the approved ones",
 		Long: `List tools, and whether their definitions are the approved ones.
 
-With UPSTREAM, fetch its tools using the shared credential, so that policies can be checked before the first call.
+With UPSTREAM, fetch its tools using the shared credential, so that policies can be tested before the first call.
 --all does that for every upstream. Without either, show the tools that agents have listed.`,
 		Args: args(0, 1, "an upstream"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {

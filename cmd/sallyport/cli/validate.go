@@ -146,11 +146,11 @@ func (a *app) validate() *cobra.Command {
 	var from offlineFiles
 	c := &cobra.Command{
 		Use:   "validate -f FILE|DIR",
-		Short: "Check files without a cluster",
-		Long: `Check the fields, Cedar text and references of documents. It needs neither a node nor the secrets.
+		Short: "Validate files without a cluster",
+		Long: `Validate the fields, Cedar text and references of documents. It needs neither a node nor the secrets.
 
 The files count as the whole configuration, so a name that they do not declare gets a warning. Those of --context
-count too, but get no warnings, and their tests are not run. The file of "sallyport host" is checked too.`,
+count too, but get no warnings, and their tests are not run. The file of "sallyport host" is validated too.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			configuration, resources, err := from.load(c)

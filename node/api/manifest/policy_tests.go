@@ -66,7 +66,7 @@ type TestCase struct {
 	Result jsontext.Value `json:"result,omitzero"`
 	// RedactedResult is what the agent must get in place of `result`: the same by default. Hashes appear as masks.
 	RedactedResult jsontext.Value `json:"redactedResult,omitzero"`
-	// RedactedArguments are what the upstream must get in place of `arguments`. They are not checked by default.
+	// RedactedArguments are what the upstream must get in place of `arguments`. They are not compared by default.
 	RedactedArguments jsontext.Value `json:"redactedArguments,omitzero"`
 }
 

@@ -65,7 +65,7 @@ type IdentityProviderSpec struct {
 	// Logout is the access that a logout at the provider revokes: that session (the default), or all of the user's access.
 	// A `session-revoked` event that the user caused counts as a logout.
 	Logout string `json:"logout,omitempty" enum:"session,user"`
-	// Introspect checks each access token with the provider every minute (RFC 7662).
+	// Introspect verifies each access token with the provider every minute (RFC 7662).
 	Introspect bool `json:"introspect,omitempty"`
 	// CACert is a PEM certificate to trust besides the system's roots.
 	CACert Text `json:"caCert,omitzero"`
