@@ -56,6 +56,7 @@ func run(ctx context.Context, args []string) error {
 		"tools":   benchTools,
 		"results": benchResults,
 		"links":   benchLinks,
+		"lossy":   benchLinks, // its name in 0.2.0
 		"streams": benchStreams,
 		"company": benchCompany,
 		"cluster": plain(func(ctx context.Context, out io.Writer) error { return benchCluster(ctx, out, false) }),
