@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -229,6 +230,44 @@ func TestPooledBuffersShowNoCallerAnothersBytes(t *testing.T) {
 					t.Errorf("caller %d received %d bytes, want only its own result of %d: %.200q", i, len(got), len(want), got)
 				}
 			}
+		}
+	})
+}
+
+func TestUpstreamIsAskedForCompressionOnlyIfNoEventIsExpected(t *testing.T) {
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		var asked atomic.Bool
+		answer := func(mediaType string) {
+			var replies server
+			replyInPieces(&replies, mediaType, textResult("done"), 1<<20)
+			s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+				if m.Method == "tools/call" {
+					asked.Store(r.Header.Get("Accept-Encoding") == "gzip")
+				}
+				return replies.intercept(w, r, m)
+			}
+		}
+		call := func(what string, want bool, params ...string) {
+			t.Helper()
+			if c.call("t", params...).wants("done"); asked.Load() != want {
+				t.Errorf("%s: asked for gzip: %t, want %t", what, !want, want)
+			}
+		}
+		answer("application/json")
+		call("the first call", s.modern)
+		call("after a JSON response", true)
+		if c.session != "" {
+			call("with a progress token", false, `"_meta":{"progressToken":1}`)
+		}
+		answer("text/event-stream")
+		c.call("t").wants("done")
+		answer("application/json")
+		for range 2 {
+			call("after an event stream", s.modern)
+		}
+		c.edit(func(u *raftfsm.Upstream) { u.NoCompression = true })
+		for range 2 {
+			call("switched off", false)
 		}
 	})
 }

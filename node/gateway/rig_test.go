@@ -254,7 +254,9 @@ func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call)
 		return nil, err
 	}
 	request := httptest.NewRequestWithContext(ctx, call.Method, call.URL, bytes.NewReader(call.Body))
-	request.Header = call.Header.Clone()
+	if request.Header = call.Header.Clone(); call.MayCompress { // as if every upstream were distant
+		request.Header.Set("Accept-Encoding", "gzip")
+	}
 	return roundTrip(s, request), nil
 }
 

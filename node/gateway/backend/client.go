@@ -57,6 +57,8 @@ type Client struct {
 	suspended *session.Waiting[*Exchange]
 	shared    sharedStreams
 	cleanup   *cleanup
+	// streamsCalls says of a session-based upstream whether it has answered a call with an event stream.
+	streamsCalls *lru.Cache[pipeline.UpstreamVersion, bool]
 }
 
 // New returns a Client. version is the program's version.
@@ -66,6 +68,7 @@ func New(t Transport, observer Observer, retries *pacing.Retries, version string
 		breaker: newBreaker(), eras: lru.New[erasKey, Eras](lru.Limits{Entries: maxCachedEras}),
 		sessions: session.NewPool[*Session](), suspended: session.NewWaiting[*Exchange](),
 		shared: sharedStreams{streams: map[sharedKey]*sharedStream{}}, cleanup: newCleanup(),
+		streamsCalls: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams}),
 	}
 }
 
@@ -166,7 +169,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 		out.Header[name] = []string{value}
 	}
 	t.call = transport.Call{Method: out.HTTPMethod, URL: req.Upstream.URL, Header: out.Header, Body: out.Body, Authorizer: t}
-	t.call.MayCompress = out.IsCall && !req.IsStream() && !req.Upstream.NoCompression
+	t.call.MayCompress = c.mayCompress(req, &out)
 	wasSent := p.WasSent()
 	resp, err := c.transport.Do(ctx, req.Upstream, &t.call)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
@@ -191,6 +194,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 		}
 		return nil, &noResponseError{err}
 	}
+	c.noteFraming(version, &out, resp)
 	concealHeader(resp.Header, secrets)
 	t.Reader, t.status = secrets.Reader(resp.Body), resp.StatusCode
 	resp.Body = t

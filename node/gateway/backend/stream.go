@@ -75,7 +75,7 @@ func CheckResponse(resp *http.Response) error {
 	}
 	for _, encoding := range resp.Header["Content-Encoding"] {
 		if encoding != "" && encoding != "identity" { // the transport has decoded gzip; in another coding, credentials could not be masked
-			return errors.New("the upstream compressed its response with another coding than gzip, which the gateway did not ask for")
+			return errors.New("the upstream compressed its response in a way that the gateway cannot read: it supports only gzip, applied once")
 		}
 	}
 	return nil

@@ -229,8 +229,8 @@ func describe(req *Request, err error) (e *Error) {
 	case errors.Is(err, ErrCredentialWanted), errors.Is(err, ErrOldTransport):
 		e = UpstreamFailure(req, err, adviceReconfigure)
 	case errors.Is(err, compression.ErrTooLarge):
-		e = UpstreamFailure(req, fmt.Errorf("%w after decompression", ErrMessageTooLarge),
-			"ask for less data, or ask an operator of this gateway to set the upstream's spec.compression to off")
+		e = UpstreamFailure(req, fmt.Errorf("%w after decompression (see the upstream's spec.compression)", ErrMessageTooLarge),
+			"ask for less data, or ask an operator of this gateway to switch compression off")
 	case isRedirect:
 		e = UpstreamFailure(req, redirect.forCaller(req), adviceReconfigure)
 	case mayExceedHeaderLimit(req, err):
