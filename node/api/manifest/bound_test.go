@@ -113,6 +113,9 @@ func TestADailyCapIsPositiveAndNamesItsTool(t *testing.T) {
 		upstream + `toolLimits: {t: {perDay: 0}}}`:    "spec.toolLimits.t.perDay: is 0",
 		upstream + `toolLimits: {"t*": {perDay: 5}}}`: "needs a tool's exact name",
 		upstream + `toolLimits: {u/t: {perDay: 5}}}`:  "",
+
+		upstream + `toolLimits: {u/t: {perDay: 5}, t: {perMinute: 1}}}`:   "another entry names the same tool",
+		upstream + `toolLimits: {u/t: {perDay: 5}, "*": {perMinute: 1}}}`: "",
 	} {
 		documents, err := ParseYAML("f", []byte(`{apiVersion: sallyport/v1, metadata: {name: u}, kind: `+spec+`}`))
 		if err == nil && len(documents[0].Resource.Validate()) > 0 {

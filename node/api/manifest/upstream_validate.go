@@ -32,10 +32,7 @@ func (u *Upstream) Validate() Problems {
 	u.validate(KindUpstream, u.Spec, &p)
 	u.Spec.Limits.validate("/spec/limits", &p)
 	for _, tool := range slices.Sorted(maps.Keys(u.Spec.ToolLimits)) {
-		u.Spec.ToolLimits[tool].validate("/spec/toolLimits/"+tool, &p)
-		if u.Spec.ToolLimits[tool].PerDay > 0 && toolname.IsPattern(tool) {
-			p.add("/spec/toolLimits/"+tool, "sets perDay, which needs a tool's exact name: name each tool, or cap the upstream in spec.limits")
-		}
+		u.validateToolLimits(tool, &p)
 	}
 	if s.URL == "" {
 		p.add("/spec/url", "is missing: give the URL of the MCP endpoint, such as https://accounting.example/mcp")
@@ -313,5 +310,20 @@ func checkRegions(at string, regions []string, p *Problems) {
 		if !regionName.MatchString(region) || slices.Contains(regions[:i], region) {
 			p.add(fmt.Sprintf("%s/%d", at, i), "%q is listed twice, or is not a valid region name: use a node's --region", region)
 		}
+	}
+}
+
+func (u *Upstream) validateToolLimits(name string, p *Problems) {
+	at, limits, tool := "/spec/toolLimits/"+name, u.Spec.ToolLimits[name], name
+	limits.validate(at, p)
+	if upstream, rest, ok := toolname.Split(name); ok && upstream == u.Metadata.Name {
+		tool = rest
+	}
+	switch {
+	case limits.PerDay == 0:
+	case toolname.IsPattern(name):
+		p.add(at, "sets perDay, which needs a tool's exact name: name each tool, or cap the upstream in spec.limits")
+	case toolname.Lookup(u.Spec.ToolLimits, u.Metadata.Name, tool).PerDay != limits.PerDay:
+		p.add(at, "sets perDay, which would have no effect because another entry names the same tool: merge the two")
 	}
 }
