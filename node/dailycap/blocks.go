@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -53,7 +52,7 @@ type block struct {
 
 // reservation is a request to the leader, for which all calls that need its block wait.
 type reservation struct {
-	call *Call // whose token the request carries
+	call *Call // whose token the request carries; nil if it only gives calls back
 	done chan struct{}
 	err  error
 }
@@ -76,11 +75,28 @@ func (s *Blocks) Take(ctx context.Context, keys []raftfsm.CapKey, call *Call) (*
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
-		// The refusal of another caller's token says nothing about this call.
-		if awaited.err != nil && (awaited.call == call || !errors.Is(awaited.err, cluster.ErrRefused)) {
+		// Another call's request may have failed for its own token, size or encoding, which says nothing about this call.
+		if awaited.err != nil && (awaited.call == call || isLeaderMissing(awaited.err)) {
 			return nil, awaited.err
 		}
 	}
+}
+
+// Check returns the error of Take if one of the caps is spent. It neither takes a call nor reserves a block that might stay unused. The
+// node's own clock only chooses which caps to look at.
+func (s *Blocks) Check(ctx context.Context, keys []raftfsm.CapKey, call *Call) error {
+	view, today := s.read(), raftfsm.DayOf(time.Now())
+	for i, key := range keys {
+		if view.DailyCount(key, today).Reserved < PerDay(view, key) {
+			continue
+		}
+		charge, err := s.Take(ctx, keys[i:i+1], call) // this node may still hold some of the reserved calls
+		if err != nil {
+			return err
+		}
+		charge.Close()
+	}
+	return nil
 }
 
 // tryTake is Take without waiting. If a block is empty, it takes nothing and returns the reservation to wait for.
@@ -143,9 +159,7 @@ func (s *Blocks) reserve(b *block, call *Call, index uint64) *reservation {
 		b.pendingID = rand.Uint64()
 	}
 	r := &reservation{call: call, done: make(chan struct{})}
-	request := Request{
-		Call: *call, Kind: b.key.Kind, Name: b.key.Name, ID: b.pendingID, Unused: b.unused, UnusedOf: b.grantedID, Index: index,
-	}
+	request := Request{Call: call, Kind: b.key.Kind, Name: b.key.Name, ID: b.pendingID, Unused: b.unused, UnusedOf: b.grantedID, Index: index}
 	b.reserving = r
 	go func() {
 		defer close(r.done)
@@ -167,11 +181,21 @@ func (s *Blocks) askUntilAnswered(request Request) (Reply, error) {
 	defer cancel()
 	for {
 		reply, err := s.ask(ctx, request)
-		mayPass := errors.Is(err, cluster.ErrUnknownOutcome) || errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, cluster.ErrStale)
-		if !mayPass || retry.Sleep(ctx, 100*time.Millisecond) != nil {
+		if !mayPass(err) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return reply, err
 		}
 	}
+}
+
+// mayPass reports whether an error is one that a change of leader causes.
+func mayPass(err error) bool {
+	return errors.Is(err, cluster.ErrUnknownOutcome) || errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, cluster.ErrStale)
+}
+
+// isLeaderMissing reports whether a request failed as any other would have.
+func isLeaderMissing(err error) bool {
+	isUnanswered := mayPass(err) || errors.Is(err, cluster.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
+	return isUnanswered && !errors.Is(err, cluster.ErrRefused)
 }
 
 // refill adds a reply's calls to the block. Its validity counts from when the request was sent, so the block never outlasts its day.
@@ -185,13 +209,24 @@ func (b *block) refill(reply Reply, sent time.Time) {
 	b.reply, b.expires, b.unused, b.pendingID = reply, sent.Add(reply.ValidFor), 0, 0
 }
 
-// Sweep drops the blocks of past days.
+// Sweep drops the blocks of past days. It gives back the blocks of caps that have been lowered, which could otherwise fill the new cap
+// while this node gets no calls.
 func (s *Blocks) Sweep(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.blocks, func(_ raftfsm.CapKey, b *block) bool {
-		return b.reserving == nil && b.pendingID == 0 && !b.isCurrent(now)
-	})
+	view := s.read()
+	for key, b := range s.blocks {
+		switch perDay, _ := b.count(view); {
+		case b.reserving != nil:
+		case !b.isCurrent(now):
+			if b.pendingID == 0 {
+				delete(s.blocks, key)
+			}
+		case perDay > 0 && perDay < b.reply.PerDay && b.left > 0, b.unused > 0:
+			b.left, b.unused = 0, b.unused+b.left
+			s.reserve(b, nil, view.Index())
+		}
+	}
 }
 
 // Charge is one call under each of a request's caps. A nil Charge belongs to a request without caps.

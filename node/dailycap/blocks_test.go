@@ -223,6 +223,34 @@ func TestAChangedCapAppliesAtOnceAndKeepsTheCount(t *testing.T) {
 	})
 }
 
+func TestAnIdleNodeGivesItsBlockBackWhenTheCapIsLowered(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 100_000)
+		idle := w.node("idle")
+		calls(idle, "A", 3)
+		w.agent("A", 20)
+		for _, lost := range []error{cluster.ErrNoLeader, nil, nil} {
+			w.before = func(Request) error { return lost }
+			idle.Sweep(time.Now())
+			synctest.Wait()
+		}
+		want(t, "requests", w.requests.Load(), 3)
+		want(t, "calls at another node", calls(w.node("b"), "A", 50), 17)
+		want(t, "calls at the idle node", calls(idle, "A", 50), 0)
+	})
+}
+
+func TestARequestWithoutATokenReservesNothing(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 1000)
+		calls(w.node("a"), "A", 1)
+		reply, err := w.node("edge").ask(t.Context(), Request{Kind: raftfsm.CapAgent, Name: "A", ID: 1, Unused: 10})
+		if err != nil || reply.Calls != 0 || reply.Reserved != 10 || w.writes.Load() != 1 {
+			t.Errorf("got %+v and %v after %d writes, want no calls and no change", reply, err, w.writes.Load())
+		}
+	})
+}
+
 func TestACallSpendsFromAllCapsOrNone(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 2)
@@ -266,6 +294,44 @@ func TestOneCallersTroubleStaysItsOwn(t *testing.T) {
 	})
 }
 
+func TestARequestThatFailsForOneCallDoesNotFailTheCallsThatWaitForIt(t *testing.T) {
+	for failure, made := range map[error]int{errors.New("the request is too large"): 1, cluster.ErrNoLeader: 0} {
+		withWorld(t, func(t *testing.T, w *world) {
+			w.agent("odd", 0)
+			w.agent("A", 0)
+			w.upstream(10)
+			w.before = func(r Request) error {
+				if time.Sleep(time.Second); r.Call.Header.Get("Authorization") == "odd" {
+					return failure
+				}
+				return nil
+			}
+			node := w.node("a")
+			go calls(node, "odd", 1)
+			synctest.Wait()
+			want(t, "calls after "+failure.Error(), calls(node, "A", 1), made)
+		})
+	}
+}
+
+func TestCheckFindsASpentCapAtAnyNodeAndReservesNothing(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 200)
+		a, b := w.node("a"), w.node("b")
+		check := func(node *Blocks) error {
+			return node.Check(t.Context(), []raftfsm.CapKey{{Kind: raftfsm.CapAgent, Name: "A"}}, callOf("A"))
+		}
+		want(t, "an unused cap", check(b), nil)
+		want(t, "requests", w.requests.Load(), 0)
+		want(t, "calls", calls(a, "A", 199), 199)
+		want(t, "the node that holds the last call", check(a), nil)
+		if _, isSpent := errors.AsType[*SpentError](check(b)); !isSpent {
+			t.Error("a node that has made no call does not find the cap spent")
+		}
+		want(t, "the last call", calls(a, "A", 2), 1)
+	})
+}
+
 func TestNoFaultLetsMoreCallsThroughThanTheCap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
@@ -288,6 +354,12 @@ func TestNoFaultLetsMoreCallsThroughThanTheCap(t *testing.T) {
 				case 4:
 					unsent, _ := take(nodes[i], "A")
 					unsent.Close()
+				}
+				if rapid.Bool().Draw(t, "sweep") {
+					for _, node := range nodes {
+						node.Sweep(time.Now())
+					}
+					synctest.Wait()
 				}
 				n := calls(nodes[i], "A", rapid.IntRange(1, 30).Draw(t, "calls"))
 				if made += n; n > 0 && made > perDay {

@@ -29,7 +29,8 @@ type Call struct {
 
 // Request asks the leader for a block of calls. The leader chooses the day and the block's size.
 type Request struct {
-	Call Call            `json:"call"`
+	// Call is nil if the node only gives its own unused calls back, which needs no token.
+	Call *Call           `json:"call,omitempty"`
 	Kind raftfsm.CapKind `json:"kind"`
 	Name string          `json:"name"`
 	// ID stays the same until the node has received a reply, so a repeated request gets the same block.
@@ -73,13 +74,15 @@ func (l *Leader) Reserve(ctx context.Context, from cluster.Peer, r Request) (Rep
 	if r.ID == 0 {
 		return Reply{}, raftfsm.ErrInvalid
 	}
-	if err := l.authorize(ctx, view, from, key, r.Call); err != nil {
-		return Reply{}, fmt.Errorf("%w: %w", cluster.ErrRefused, err)
-	}
 	day, perDay := raftfsm.DayOf(time.Now()), PerDay(view, key)
 	command := &raftfsm.ReserveCalls{
-		Key: key, Day: day, Unused: r.Unused, UnusedOf: r.UnusedOf,
-		Wanted: raftfsm.Reservation{Node: from.ID, ID: r.ID, Calls: max(1, perDay/blocksPerCap), Cap: perDay},
+		Key: key, Day: day, Unused: r.Unused, UnusedOf: r.UnusedOf, Wanted: raftfsm.Reservation{Node: from.ID, ID: r.ID, Cap: perDay},
+	}
+	if r.Call != nil {
+		if err := l.authorize(ctx, view, from, key, r.Call); err != nil {
+			return Reply{}, fmt.Errorf("%w: %w", cluster.ErrRefused, err)
+		}
+		command.Wanted.Calls = max(1, perDay/blocksPerCap)
 	}
 	if command.HasEffect(l.Store.Read()) {
 		if _, err := l.Store.Apply(ctx, command); err != nil {
@@ -96,7 +99,7 @@ func (l *Leader) Reserve(ctx context.Context, from cluster.Peer, r Request) (Rep
 }
 
 // authorize keeps an edge from spending the cap of a caller whose token it has not seen, or of an upstream that this caller may not use.
-func (l *Leader) authorize(ctx context.Context, view raftfsm.View, from cluster.Peer, key raftfsm.CapKey, call Call) error {
+func (l *Leader) authorize(ctx context.Context, view raftfsm.View, from cluster.Peer, key raftfsm.CapKey, call *Call) error {
 	caller, err := l.Authenticate(ctx, call.Header, call.Audience)
 	if err != nil {
 		return err

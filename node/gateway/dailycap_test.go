@@ -164,3 +164,23 @@ func TestChangingADailyCapDoesNotResetTheRateLimit(t *testing.T) {
 		c.call("t").wants("calls a minute")
 	})
 }
+
+func TestACallOverItsDailyCapCostsOthersNothing(t *testing.T) {
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		d := withApprovals(c.rig)
+		c.check(raftfsm.Check{Name: "scan", Tools: []string{"t"}})
+		c.capAgent(1)
+		c.call("t").wants(`"result"`)
+		c.edit(func(u *raftfsm.Upstream) {
+			u.Limits, u.ToolLimits = raftfsm.Limits{PerDay: 1}, map[string]raftfsm.Limits{"t": {PerMinute: 1}}
+		})
+		for range 3 {
+			c.call("t", largeRefund).wants(capIsSpent, "agent A has reached its cap")
+		}
+		if c.wantScanned("!amount"); len(d.pending()) != 0 {
+			t.Error("an approver was asked")
+		}
+		c.agent("B", "u").call("t").wants(`"result"`, "!isError")
+		wantCalls(t, s, 2)
+	})
+}

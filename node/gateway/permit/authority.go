@@ -123,6 +123,9 @@ func (d *Authorized) applyRules() error {
 	if d.req.IsAggregate() { // a request to /mcp has no single upstream; each of its subrequests is checked separately
 		return nil
 	}
+	if err := d.checkDailyCaps(); err != nil {
+		return err
+	}
 	if err := d.limitUpstream(); err != nil {
 		return err
 	}

@@ -8,23 +8,49 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+// checkDailyCaps refuses a call whose cap is spent before it costs anything that others share: the upstream's rate limits, a credential,
+// an external check or an approver's attention.
+func (d *Authorized) checkDailyCaps() error {
+	keys, call := d.dailyCaps()
+	if keys == nil {
+		return nil
+	}
+	ctx := d.out.Guard.Context()
+	return d.capFailure(ctx, d.authority.cfg.DailyCaps.Check(ctx, keys, call))
+}
 
 // chargeDailyCaps takes the call from the daily caps that apply to it. Close gives it back unless BeginSending was called.
 func (d *Authorized) chargeDailyCaps(ctx context.Context) (err error) {
+	keys, call := d.dailyCaps()
+	if keys == nil {
+		return nil
+	}
+	d.permit.own.charge, err = d.authority.cfg.DailyCaps.Take(ctx, keys, call)
+	return d.capFailure(ctx, err)
+}
+
+// dailyCaps returns the caps towards which the request counts, or nil.
+func (d *Authorized) dailyCaps() ([]raftfsm.CapKey, *dailycap.Call) {
 	req, tool := d.req, ""
 	if !audit.IsCall(req.Method()) {
-		return nil
+		return nil, nil
 	}
 	if req.Is("tools/call") {
 		tool = req.Message.Name
 	}
 	keys := dailycap.KeysOf(&req.Caller, req.Upstream, tool)
-	if keys == nil || d.continuesCountedCall() {
-		return nil
+	if keys == nil || req.IsConnectTool() || d.continuesCountedCall() {
+		return nil, nil
 	}
-	call := &dailycap.Call{Call: assertionCall(req), Audience: req.Client.Audience, Tool: tool}
-	if d.permit.own.charge, err = d.authority.cfg.DailyCaps.Take(ctx, keys, call); err == nil || ctx.Err() != nil {
+	return keys, &dailycap.Call{Call: assertionCall(req), Audience: req.Client.Audience, Tool: tool}
+}
+
+// capFailure audits and returns the failure for an error of package dailycap, which may be nil.
+func (d *Authorized) capFailure(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() != nil {
 		return err
 	}
 	d.recordOverLimit(err)
@@ -38,7 +64,7 @@ func (d *Authorized) chargeDailyCaps(ctx context.Context) (err error) {
 // continuesCountedCall reports whether the request brings input for a call that has been counted. It holds only for continuations that
 // cannot be replayed: an upstream's own requestState could start any number of calls.
 func (d *Authorized) continuesCountedCall() bool {
-	if held := d.permit.own.approval; held != nil && held.use.Round > 0 {
+	if known := d.req.Approval; known.ID != "" && known.Round > 0 { // findApproval refuses a round that is not the awaited one
 		return true
 	}
 	_, isSuspended := d.authority.cfg.Sealer.Continues(d.req)
