@@ -55,7 +55,8 @@ func (g Gateway) connect(client string) (s server, notes []string) {
 		s.Env = map[string]string{"SALLYPORT_CACERT": g.Authority}
 	}
 	if !strings.ContainsAny(g.Program, `/\`) {
-		notes = []string{"This needs the program sallyport on your computer. Ask your IT team for it if " + client + " cannot find it."}
+		notes = []string{"This needs the program sallyport on your computer: ask your IT team for it. If " + client +
+			` cannot find it, write the program's full path after "command" in the settings.`}
 	}
 	switch {
 	case g.TokenFile != "":
@@ -76,7 +77,7 @@ func cursorSettings(g Gateway, s server) Settings {
 	}
 	config := base64.StdEncoding.EncodeToString([]byte(encode(s, "")))
 	return Settings{
-		Where: "Put this into " + file + ", or .cursor/mcp.json of a project:", Text: g.configFile("mcpServers", s),
+		Where: "Open " + file + ", or .cursor/mcp.json of a project." + g.mergeAdvice("mcpServers"), Text: g.configFile("mcpServers", s),
 		Link: "cursor://anysphere.cursor-deeplink/mcp/install?name=" + escape(g.name()) + "&config=" + escape(config),
 	}
 }
@@ -91,7 +92,8 @@ func codeSettings(g Gateway, s server) Settings {
 	entry := encode(named, "")
 	link := "vscode:mcp/install?" + escape(entry)
 	if g.Windows { // code is a batch file there, and PowerShell drops the double quotes in the arguments of one
-		return Settings{Where: `In VS Code, run "MCP: Open User Configuration" and add this:`, Text: g.configFile("servers", s), Link: link}
+		where := `In VS Code, run "MCP: Open User Configuration".` + g.mergeAdvice("servers")
+		return Settings{Where: where, Text: g.configFile("servers", s), Link: link}
 	}
 	return Settings{Where: "Run this in a terminal:", Text: "code --add-mcp " + g.quote(entry) + "\n", Link: link}
 }
@@ -105,14 +107,21 @@ func (claudeDesktop) title() string { return "Claude Desktop" }
 func (c claudeDesktop) settings(g Gateway) (Settings, error) {
 	s, notes := g.connect(c.title())
 	settings := Settings{
-		Where: "In Claude Desktop, open Settings > Developer > Edit Config, add this to claude_desktop_config.json, and restart the app:",
-		Text:  g.configFile("mcpServers", s), Notes: notes,
+		Where: "In Claude Desktop, choose Settings > Developer > Edit Config and open claude_desktop_config.json." +
+			g.mergeAdvice("mcpServers"),
+		Text: g.configFile("mcpServers", s), Notes: append([]string{"Then quit Claude Desktop and start it again."}, notes...),
 	}
 	if g.Authority == "" && g.signsIn(true) {
 		settings.Connector = "If the gateway can be reached from the internet, you need no program. In Claude, open Customize > Connectors, " +
 			`choose "Add custom connector" (on Team and Enterprise plans, an owner does this), and paste this address:`
 	}
 	return settings, nil
+}
+
+// mergeAdvice says where the result of configFile goes. Pasted below a file's other settings, it would make the whole file invalid.
+func (g Gateway) mergeAdvice(key string) string {
+	return ` Paste this if the file is empty. Otherwise merge it, so that the file has one "` + key + `" with "` + g.name() +
+		`" in it, and commas between entries:`
 }
 
 // configFile returns a JSON file with one server under key.

@@ -139,6 +139,15 @@ func TestClaudeDesktopStartsTheBridgeAndOffersAConnectorOnlyWhereOneCanSignIn(t 
 	}
 }
 
+func TestSettingsFilesSayHowToKeepOtherServersAndFindTheProgram(t *testing.T) {
+	for client, key := range map[string]string{"claude-desktop": "mcpServers", "cursor": "mcpServers", "vscode": "servers"} {
+		s, err := For(client, Gateway{URL: crm, Program: "sallyport", Windows: true})
+		if err != nil || !strings.Contains(s.Where, `one "`+key+`" with "crm"`) || !strings.Contains(strings.Join(s.Notes, " "), "full path") {
+			t.Errorf("%s: got %q and %q (err %v), want advice on merging and on the program's path", client, s.Where, s.Notes, err)
+		}
+	}
+}
+
 func TestWindowsGetsPowerShell(t *testing.T) {
 	g := Gateway{URL: crm, Program: `C:\sallyport.exe`, Windows: true, Authority: `C:\O'Neill’s\ca.pem`, TokenFile: `C:\$a [1]`}
 	const want = `$env:CODEX_CA_CERTIFICATE = 'C:\O''Neill’’s\ca.pem'
