@@ -15,6 +15,7 @@ type query struct {
 	resource types.EntityUID
 	places   []place        // the places of the request's upstream
 	entities []types.Entity // the entities that Cedar has looked up so far
+	unknown  []types.String // the context attributes for which reaches assumes any value
 }
 
 func (c *compiled) query(r Request) *query {

@@ -3,6 +3,7 @@ package policy
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
@@ -22,12 +23,43 @@ func (e *Engine) MayUse(r Request) bool {
 		for _, who := range principals(r) {
 			held := q.heldBy(who.uid).enforced(false)
 			isStable = isStable && !slices.ContainsFunc(held, func(p *source) bool { return p.reads.volatile() })
-			if !slices.ContainsFunc(actions(), func(action string) bool { return q.reaches(who, held, action) }) {
+			if !q.reachesAny(who, held) {
 				return false, isStable
 			}
 		}
 		return true, isStable
 	})
+}
+
+// MayUseSoon is MayUse for a call that has not been made yet. The call may come from any address, with any headers and MCP version, at any
+// hour of the week after r.Time. A permit for office hours therefore counts at night, and a permit that has expired does not.
+func (e *Engine) MayUseSoon(r Request) bool {
+	c := e.load(&r)
+	if c.broken != nil {
+		return false
+	}
+	q := c.query(r)
+	for _, who := range principals(r) {
+		held := q.heldBy(who.uid).enforced(false)
+		q.unknown = []types.String{attrNetwork, attrHeaders, attrEra, attrTime}
+		if !q.reachesAny(who, held) {
+			return false
+		}
+		if !slices.ContainsFunc(held, func(p *source) bool { return p.reads[attrTime] }) {
+			continue
+		}
+		q.unknown = []types.String{attrNetwork, attrHeaders, attrEra}
+		for q.Time = r.Time; !q.reachesAny(who, held); q.Time = q.Time.Add(time.Hour) {
+			if q.Time.Sub(r.Time) >= 7*24*time.Hour {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+func (q *query) reachesAny(who principal, held sources) bool {
+	return slices.ContainsFunc(actions(), func(action string) bool { return q.reaches(who, held, action) })
 }
 
 // reaches reports whether a principal could perform action on some item of the upstream: a permit may apply, and no forbid is certain to
@@ -40,6 +72,9 @@ func (q *query) reaches(who principal, held sources, action string) bool {
 	context := q.context(unknownArguments(), q.user())
 	if action == actionCallTool && q.c.hintReaders != nil {
 		context[attrReadOnly], context[attrDestructive] = eval.Variable(attrReadOnly), eval.Variable(attrDestructive)
+	}
+	for _, name := range q.unknown {
+		context[name] = eval.Variable(name)
 	}
 	item, env := q.anyItem(who.uid, action, types.NewRecord(context))
 	for _, p := range held {

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -59,5 +60,27 @@ func TestMayUse(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestMayUseSoonAssumesAnyCircumstancesOfTheNextWeek(t *testing.T) {
+	const permit, office = `permit (principal is User, action, resource)`, `{ context.network.isInRange(ip("10.0.0.0/8")) };`
+	const forbid = permit + `; forbid (principal, action, resource)`
+	for cedar, want := range map[string]bool{
+		permit + ` when ` + office:                    true,
+		forbid + ` unless ` + office:                  true,
+		permit + ` when { context.era == "legacy" };`: true,
+		permit + ` when { context.headers.hasTag("X-Tenant") && context.headers.getTag("X-Tenant") == "a" };`: true,
+		permit + ` when { context.time.toTime() >= duration("8h") };`:                                         true,
+		forbid + ` when { context.time < datetime("2030-01-04") };`:                                           true,
+		permit + ` when { context.time < datetime("2029-12-31") };`:                                           false,
+		permit + ` when { context.time > datetime("2030-02-01") };`:                                           false,
+		permit + ` when { principal.subject == "bob" } when ` + office:                                        false,
+		forbid + `;`: false,
+	} {
+		r := Request{Agent: raftfsm.AgentInteractive, User: "corp#ada", Upstream: "crm", Time: time.Date(2030, 1, 1, 2, 0, 0, 0, time.UTC)}
+		if got := New(newStore(t, map[string]string{"p": cedar})).MayUseSoon(r); got != want {
+			t.Errorf("MayUseSoon = %v, want %v, under %s", got, want, cedar)
+		}
 	}
 }

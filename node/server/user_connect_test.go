@@ -1,9 +1,12 @@
 package server
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -279,4 +282,47 @@ func TestConnectPageExistsOnlyForUsersWhomSomeAgentMayServe(t *testing.T) {
 	b.shows(b.open("/servers"), http.StatusOK, "You do not have access to any server yet")
 	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal == Agent::\"interactive\", action, resource);"}`)
 	b.shows(b.open("/connect/crm"), http.StatusOK, "Connect crm")
+}
+
+func TestUserWithAPermitForOneNetworkFindsAndConnectsTheServer(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	p.apply("Policy", "policies/office", `{"cedar":"forbid (principal, action, resource) unless { context.network.isLoopback() };"}`)
+	alice := p.token("corp#alice")
+	b := newBrowser(t, p.idp, f)
+	b.shows(b.open("/servers"), http.StatusOK, `href="/connect/crm"`)
+	b.connect(p.refused(alice))
+	p.served(alice.Token)
+}
+
+func TestConnectLinkAdmitsAUserWhoseGroupIsOnlyInTheAccessToken(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	ca, err := json.Marshal(string(p.idp.CA()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.apply("IdentityProvider", "identityproviders/corp", fmt.Sprintf(
+		`{"issuer":%q,"clientID":%q,"clientSecret":%q,"caCert":%s,"claims":{"groups":"teams"}}`,
+		p.idp.Issuer(), oauthtest.ClientID, oauthtest.ClientSecret, ca))
+	p.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#sales\", action, resource);"}`)
+	p.apply("Upstream", "upstreams/other", `{"url":"`+p.crm.URL+`/other","credential":{"grant":"authorization_code"}}`)
+	now := time.Now().Unix()
+	token := p.idp.Sign("at+jwt", map[string]any{
+		"iss": p.idp.Issuer(), "sub": "alice", "aud": publicAddress, "client_id": "app", "iat": now, "exp": now + 3600,
+		"teams": []string{"sales"},
+	})
+	link := p.link(p.call(f, token, "t"))
+
+	b := newBrowser(t, p.idp, f)
+	b.connect(link)
+	p.served(token)
+	for _, refused := range []string{"/connect/other", "/connect/other?invitation=AAAA", strings.Replace(link, "/crm", "/other", 1)} {
+		b.shows(b.open(refused), http.StatusNotFound, "There is nothing to connect")
+	}
+	p.idp.Behave(behaves("bob"))
+	bob := newBrowser(t, p.idp, f)
+	bob.shows(bob.open(link), http.StatusNotFound, "There is nothing to connect")
 }

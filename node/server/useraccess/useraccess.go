@@ -4,6 +4,7 @@ package useraccess
 import (
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"log/slog"
 	"net/http"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -97,38 +99,61 @@ func (a Access) Connected(ctx context.Context, user, name string) {
 }
 
 // Usable implements userpages.Access.
-func (a Access) Usable(user string) func(upstream string) bool {
-	r := a.requestOf(user)
+func (a Access) Usable(user, agent string) func(upstream string) bool {
+	view, now := a.Cluster.Read(), time.Now()
+	r := policy.Request{Agent: agent, User: user, Time: now}
+	if stored, ok := view.Agent(agent); ok {
+		r.Roles, r.Labels = stored.Roles, stored.Labels
+	}
+	r.Groups, r.GroupsUnknown = identity.GroupsOf(view, user, now)
+	if u, ok := view.User(user); ok {
+		r.Email, r.Claims = u.Email, u.Claims
+	}
 	return func(upstream string) bool {
 		r.Upstream = upstream
-		return a.Policies.MayUse(r)
+		return a.Policies.MayUseSoon(r)
 	}
 }
 
 // IsUsableByAnyAgent implements userpages.Access. Policies may keep apps from an upstream that the user reaches through an agent.
 func (a Access) IsUsableByAnyAgent(user, upstream string) bool {
-	r := a.requestOf(user)
-	if r.Upstream = upstream; a.Policies.MayUse(r) {
+	if a.Usable(user, raftfsm.AgentInteractive)(upstream) {
 		return true
 	}
 	for agent := range a.Cluster.Read().Agents() {
-		r.Agent, r.AgentIndex, r.Roles, r.Labels = agent.Name, agent.ModifyIndex, agent.Roles, agent.Labels
-		if a.Policies.MayUse(r) {
+		if a.Usable(user, agent.Name)(upstream) {
 			return true
 		}
 	}
 	return false
 }
 
-// requestOf describes to the policies a user who works in an app.
-func (a Access) requestOf(user string) policy.Request {
-	view, now := a.Cluster.Read(), time.Now()
-	r := policy.Request{Agent: raftfsm.AgentInteractive, User: user, Era: "modern", Time: now}
-	r.Groups, r.GroupsUnknown = identity.GroupsOf(view, user, now)
-	if u, ok := view.User(user); ok {
-		r.Email, r.Claims = u.Email, u.Claims
+// IsInvited implements userpages.Access.
+func (a Access) IsInvited(user, upstream, invitation string) bool {
+	sealed, err := base64.RawURLEncoding.DecodeString(invitation)
+	if err == nil {
+		_, err = a.Cluster.Keys().Named(raftfsm.KeyringSession).Open(sealed, invitationBinding(user, upstream))
 	}
-	return r
+	return err == nil
+}
+
+// invite adds to a connect link the proof that the policies have permitted a call, if the page could not find that out by itself. The
+// permit may depend on groups or claims that only the caller's token has.
+func (a Access) invite(query url.Values, caller identity.Caller, upstream string) {
+	user := caller.UserID()
+	if user == "" || a.Usable(user, caller.Agent.Name)(upstream) {
+		return
+	}
+	sealed, err := a.Cluster.Keys().Named(raftfsm.KeyringSession).Seal(crypto.Secret{}, invitationBinding(user, upstream))
+	if err != nil {
+		a.Logger.Warn("a connect link lacks its invitation, so its page may refuse the user", "user", user, "upstream", upstream, "error", err)
+		return
+	}
+	query.Set("invitation", base64.RawURLEncoding.EncodeToString(sealed))
+}
+
+func invitationBinding(user, upstream string) crypto.Binding {
+	return crypto.Binding{Kind: "invitation", ID: raftfsm.CredentialID(upstream, raftfsm.UserSubject(user))}
 }
 
 // ConnectURL returns the page at which the caller's user connects an upstream, or signs in if that is all that is needed.
@@ -159,6 +184,7 @@ func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Que
 	if _, granted := view.Authorization(caller.Token); issued || granted { // so that the page can name the agent
 		query.Set("token", caller.Token)
 	}
+	a.invite(query, caller, name)
 	if len(ask.Scopes) > 0 {
 		query.Set("scope", strings.Join(ask.Scopes, " "))
 	}

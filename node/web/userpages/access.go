@@ -24,10 +24,12 @@ type Access interface {
 	// Disconnect revokes the user's credential for an upstream. Connected records that the user has connected one.
 	Disconnect(ctx context.Context, user, upstream string) error
 	Connected(ctx context.Context, user, upstream string)
-	// Usable returns a function that reports whether the policies could allow the user to use an upstream from an app.
-	Usable(user string) func(upstream string) bool
+	// Usable returns a function that reports whether the policies could allow an agent to use an upstream for the user.
+	Usable(user, agent string) func(upstream string) bool
 	// IsUsableByAnyAgent reports whether they could allow an app or some agent to use an upstream for the user.
 	IsUsableByAnyAgent(user, upstream string) bool
+	// IsInvited reports whether the gateway made a connect link's invitation for this user and upstream, in answer to a permitted call.
+	IsInvited(user, upstream, invitation string) bool
 }
 
 // actor is an agent or an app that acts for the signed-in user.

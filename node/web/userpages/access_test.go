@@ -45,12 +45,15 @@ func (a *access) Connected(_ context.Context, user, upstream string) {
 }
 
 // Usable implements Access.
-func (a *access) Usable(string) func(string) bool {
+func (a *access) Usable(_, _ string) func(string) bool {
 	return func(upstream string) bool { return !strings.HasPrefix(upstream, "forbidden") }
 }
 
 // IsUsableByAnyAgent implements Access.
-func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user)(upstream) }
+func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user, "")(upstream) }
+
+// IsInvited implements Access.
+func (a *access) IsInvited(_, _, _ string) bool { return false }
 
 // EndAll implements Access.
 func (a *access) EndAll(ctx context.Context, user string) error {

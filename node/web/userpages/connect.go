@@ -26,14 +26,17 @@ type link struct {
 	token  string
 	scopes []string
 	claims string // the claims parameter for the authorization request (OpenID Connect Core section 5.5)
+	// invitation admits a user whose permit the page cannot see. Access.IsInvited checks it.
+	invitation string
 }
 
 // readLink validates the parameters of a connect page, from its URL or from the hidden fields of its form.
 func readLink(upstream string, query url.Values) (link, error) {
 	l := link{upstream: upstream, token: query.Get("token"), scopes: strings.Fields(query.Get("scope")), claims: query.Get("claims")}
+	l.invitation = query.Get("invitation")
 	bad := len(query["token"]) > 1 || len(query["scope"]) > 1 || len(query["claims"]) > 1 ||
 		len(l.token) > maxTokenIDBytes || len(query.Get("scope")) > maxScopeBytes || len(l.claims) > maxClaimsBytes ||
-		strings.ContainsFunc(l.token, notInName) || strings.ContainsFunc(upstream, notInName) ||
+		len(l.invitation) > maxTokenIDBytes || strings.ContainsFunc(l.token, notInName) || strings.ContainsFunc(upstream, notInName) ||
 		slices.ContainsFunc(l.scopes, func(s string) bool { return strings.ContainsFunc(s, notInScope) })
 	if bad {
 		return link{}, &Error{Kind: badLink, Err: errLink}
@@ -61,6 +64,9 @@ func (l link) path() string {
 	if l.claims != "" {
 		query.Set("claims", l.claims)
 	}
+	if l.invitation != "" {
+		query.Set("invitation", l.invitation)
+	}
 	path := PathConnect + "/" + l.upstream
 	if len(query) > 0 {
 		path += "?" + query.Encode()
@@ -79,7 +85,7 @@ type authorizedLink struct {
 func (c *Handler) authorizeLink(l link, v *viewer) (authorizedLink, error) {
 	view := c.store.Read()
 	u, ok := view.Upstream(l.upstream)
-	if !ok || !c.mayConnect(v, u) {
+	if !ok || !c.mayConnect(v, u, l.invitation) {
 		return authorizedLink{}, &Error{
 			Kind: NoUpstream,
 			Err: fmt.Errorf("connect upstream %q: the upstream does not exist, has no per-user accounts, or no policy permits it to user %q",
@@ -139,8 +145,9 @@ func connectable(u *raftfsm.Upstream) bool {
 }
 
 // mayConnect reports whether a user may connect an account at an upstream. To others the upstream looks like one that does not exist.
-func (c *Handler) mayConnect(v *viewer, u *raftfsm.Upstream) bool {
-	return connectable(u) && (c.stateOf(v, u).Held || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
+func (c *Handler) mayConnect(v *viewer, u *raftfsm.Upstream, invitation string) bool {
+	return connectable(u) &&
+		(c.stateOf(v, u).Held || c.access.IsInvited(v.user.ID, u.Name, invitation) || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
 }
 
 // connectPage is the template data of consent.html and enter.html.
@@ -152,6 +159,7 @@ type connectPage struct {
 	State                string
 	Path                 string // the form's action
 	Token, Scope, Claims string // hidden fields of the form
+	Invitation           string
 	FormToken            string
 	Keys                 []keyField // the inputs of enter.html
 }
@@ -191,7 +199,7 @@ func (c *Handler) connect(w http.ResponseWriter, r *http.Request) {
 		c.show(w, r, http.StatusOK, "enter", "Connect "+l.upstream, connectPage{
 			Agent: a.agent, Upstream: l.upstream, Address: a.upstream.Address(), Host: hostOf(a.upstream.URL),
 			State: c.stateOf(v, a.upstream).Text,
-			Path:  PathConnect + "/" + l.upstream, Token: l.token, FormToken: v.FormToken, Keys: keyFields(a.upstream),
+			Path:  PathConnect + "/" + l.upstream, Token: l.token, Invitation: l.invitation, FormToken: v.FormToken, Keys: keyFields(a.upstream),
 		})
 		return
 	}
@@ -205,7 +213,7 @@ func (c *Handler) connect(w http.ResponseWriter, r *http.Request) {
 		Issuer: hostOf(d.Issuer), Scopes: d.Scopes,
 		More:  slices.DeleteFunc(slices.Clone(l.scopes), func(s string) bool { return slices.Contains(d.Scopes, s) }),
 		State: c.stateOf(v, a.upstream).Text, Path: PathConnect + "/" + l.upstream,
-		Token: l.token, Scope: strings.Join(l.scopes, " "), Claims: l.claims, FormToken: v.FormToken,
+		Token: l.token, Invitation: l.invitation, Scope: strings.Join(l.scopes, " "), Claims: l.claims, FormToken: v.FormToken,
 	})
 }
 

@@ -82,16 +82,16 @@ func (c *Handler) showConsent(w http.ResponseWriter, r *http.Request, a Authoriz
 			q.UpstreamHost = hostOf(u.URL)
 		}
 	}
-	q.Unconnected = c.unconnected(v, q.Upstream)
+	q.Unconnected = c.unconnected(v, asked.Agent, q.Upstream)
 	c.show(w, r, http.StatusOK, "authorize", "Allow this app?", q)
 }
 
 // unconnected lists up to five upstreams that the signed-in user has yet to connect. name is an upstream, "sets/NAME", or empty for all.
-func (c *Handler) unconnected(v *viewer, name string) (missing []connection) {
+func (c *Handler) unconnected(v *viewer, agent, name string) (missing []connection) {
 	const few = 5
 	setName, isSet := strings.CutPrefix(name, "sets/")
 	set, known := c.store.Read().Toolset(setName)
-	usable := c.access.Usable(v.user.ID)
+	usable := c.access.Usable(v.user.ID, agent)
 	for u := range c.store.Read().Upstreams() {
 		if connectable(u) && (name == "" || u.Name == name || isSet && known && toolset.Covers(set, u)) && !c.stateOf(v, u).Held &&
 			len(missing) < few && usable(u.Name) {

@@ -51,7 +51,7 @@ func (c *Handler) list(w http.ResponseWriter, r *http.Request) {
 	}
 	page := overview{Search: strings.TrimSpace(r.FormValue("q")), Actors: c.actors(r.Context(), v), FormToken: v.FormToken}
 	var held, others []connection
-	usable := c.access.Usable(v.user.ID)
+	usable := c.access.Usable(v.user.ID, raftfsm.AgentInteractive)
 	for u := range c.store.Read().Upstreams() {
 		if !connectable(u) {
 			continue

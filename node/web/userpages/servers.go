@@ -58,7 +58,7 @@ type app struct {
 
 // entries returns the servers that a user may know of, usable ones first. Whatever the catalogue shows, counts or finds comes from here.
 func (c *Handler) entries(v *viewer) []entry {
-	view, usable := c.store.Read(), c.access.Usable(v.user.ID)
+	view, usable := c.store.Read(), c.access.Usable(v.user.ID, raftfsm.AgentInteractive)
 	teams := slices.Collect(view.Teams())
 	var own, others []entry
 	for u := range view.Upstreams() {
