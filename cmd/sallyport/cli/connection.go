@@ -135,14 +135,16 @@ func (n *connection) find(kind crypto.TokenKind) (profile.Access, error) {
 	return p.Resolve(n.addr, kind)
 }
 
-// useDataDirFromEnv falls back to SALLYPORT_DATA_DIR, the node's own setting, if no flag, variable or profile names a node.
+// useDataDirFromEnv falls back to SALLYPORT_DATA_DIR, the node's own setting, if no flag, variable or profile names a node. For
+// administration, the profile's node counts only if there is an admin token to use with it.
 func (n *connection) useDataDirFromEnv(kind crypto.TokenKind) {
 	dir := os.Getenv("SALLYPORT_DATA_DIR")
 	if dir == "" || n.dataDir != "" || n.addr != "" || os.Getenv("SALLYPORT_ADDR") != "" {
 		return
 	}
 	if p, err := profile.Load(); err == nil {
-		if _, err := p.Resolve("", kind); err != nil {
+		access, err := p.Resolve("", kind)
+		if err != nil || kind == crypto.AdminToken && access.Token.Empty() && n.tokenFile == "" {
 			n.dataDir = dir
 		}
 	}

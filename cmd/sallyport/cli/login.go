@@ -79,12 +79,34 @@ func logIn(c *cobra.Command, address, team string, device bool) (none api.AdminT
 }
 
 func (a *app) logout() *cobra.Command {
-	return adminCommand(&cobra.Command{Use: "logout", Short: "Revoke the admin token stored by login", Args: noArgs},
-		func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
-			if err := node.Logout(ctx); err != nil {
-				return err
-			}
-			note(c, "signed out")
-			return nil
-		})
+	var found connection
+	c := &cobra.Command{Use: "logout", Short: "Revoke the admin token stored by login", Args: noArgs}
+	return commandWithConnection(&found, c, withTimeout(func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		failure := node.Logout(ctx)
+		if failure != nil && !isRefused(failure) {
+			return failure // keep the token, which may still be valid, for another try
+		}
+		wasStored, err := forgetAdminToken(&found)
+		if err != nil {
+			return err
+		}
+		if failure != nil && !wasStored {
+			return failure
+		}
+		note(c, "signed out")
+		return nil
+	}))
+}
+
+// forgetAdminToken removes the connection's token from the profile, and reports whether the profile had it.
+func forgetAdminToken(found *connection) (wasStored bool, err error) {
+	access, err := found.resolveOptional(crypto.AdminToken)
+	if err != nil {
+		return false, err
+	}
+	p, err := profile.Load()
+	if err != nil {
+		return false, err
+	}
+	return p.ForgetAdminToken(access.Origin, access.Token)
 }

@@ -38,6 +38,16 @@ func (n *node) signsPeopleIn() {
 	n.put(policy("alice", `permit (principal == User::"corp#alice", action, resource);`))
 }
 
+func (n *node) makesAliceAnOwner() {
+	n.t.Helper()
+	provider, file := n.does("get", "identityprovider", "corp", "-o", "yaml"), filepath.Join(n.t.TempDir(), "admins.yaml")
+	provider = strings.Replace(provider, "\nspec:\n", "\nspec:\n  admins: {owner: ['user:alice']}\n", 1)
+	if err := os.WriteFile(file, []byte(provider), 0o600); err != nil {
+		n.t.Fatal(err)
+	}
+	n.does("apply", "-f", file)
+}
+
 // browser is a user's browser, which follows the pages.
 type browser struct {
 	t    *testing.T

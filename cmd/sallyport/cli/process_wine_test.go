@@ -171,9 +171,7 @@ func TestWindowsSignsInWithTheBrowser(t *testing.T) {
 	l.connect(n.url + "/mcp").tour("u__")
 	l.wants(0, "$env:", "connect --print claude")
 
-	provider := n.does("get", "identityprovider", "corp", "-o", "yaml")
-	l.save("admins.yaml", []byte(strings.Replace(provider, "\nspec:\n", "\nspec:\n  admins: {owner: ['user:alice']}\n", 1)))
-	n.does("apply", "-f", filepath.Join(l.dir, "admins.yaml"))
+	n.makesAliceAnOwner()
 	p = launch(t, l.command("login"))
 	newBrowser(t, n).signsIn(l.openedPage())
 	l.finish(p, 0, "signed in as corp#alice")

@@ -44,6 +44,11 @@ func (r *memoryRing) Get(service, user string) (string, error) {
 	return secret, nil
 }
 
+func (r *memoryRing) Delete(service, user string) error {
+	delete(r.secrets, service+"/"+user)
+	return r.err
+}
+
 func workingRing() *memoryRing { return &memoryRing{secrets: map[string]string{}} }
 func brokenRing() *memoryRing  { return &memoryRing{err: errors.New("no keyring here")} }
 
@@ -409,6 +414,8 @@ func TestFileStemsDiffer(t *testing.T) {
 type silentRing struct{ end chan struct{} }
 
 func (r silentRing) Set(string, string, string) error { <-r.end; return nil }
+
+func (r silentRing) Delete(string, string) error { <-r.end; return nil }
 
 func (r silentRing) Get(string, string) (string, error) { <-r.end; return "", nil }
 

@@ -31,6 +31,7 @@ const (
 type keyring interface {
 	Set(service, user, secret string) error
 	Get(service, user string) (string, error)
+	Delete(service, user string) error
 }
 
 // slot identifies one secret. It determines both the keyring entry and the fallback file name.
@@ -74,6 +75,19 @@ func (p Profile) loadSecret(s slot, place string) (crypto.Secret, error) {
 	}
 }
 
+// deleteSecret removes a secret from the OS keyring or from its file, as place says.
+func (p Profile) deleteSecret(s slot, place string) (err error) {
+	if place == inKeyring {
+		err = withKeyringTimeout(func() error { return p.ring.Delete(keyringService, s.user()) })
+	} else {
+		err = os.Remove(filepath.Join(p.dir, s.file()))
+	}
+	if err != nil {
+		return fmt.Errorf("remove the token for %s from the %s: %w", s.target, place, err)
+	}
+	return nil
+}
+
 func (p Profile) fromKeyring(s slot) (crypto.Secret, error) {
 	var text string
 	err := withKeyringTimeout(func() (err error) {
@@ -113,3 +127,5 @@ type osKeyring struct{}
 func (osKeyring) Set(service, user, secret string) error { return zalando.Set(service, user, secret) }
 
 func (osKeyring) Get(service, user string) (string, error) { return zalando.Get(service, user) }
+
+func (osKeyring) Delete(service, user string) error { return zalando.Delete(service, user) }

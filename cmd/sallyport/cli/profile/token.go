@@ -43,6 +43,18 @@ func (p *Profile) SaveToken(address, agent string, token crypto.Secret, makeDefa
 	})
 }
 
+// ForgetAdminToken removes the admin token for origin if it is the given one, and reports whether it was.
+func (p *Profile) ForgetAdminToken(origin string, token crypto.Secret) (wasStored bool, err error) {
+	place := p.file.Nodes[origin].Tokens[crypto.AdminToken]
+	if stored, err := p.loadSecret(adminSlot(origin), place); err != nil || stored.Empty() || !stored.Equal(token) {
+		return false, nil // a stored token that cannot be read is not the given one, which came from a flag or a variable
+	}
+	if err := p.changeNode(origin, func(n *nodeSetting) { delete(n.Tokens, crypto.AdminToken) }); err != nil {
+		return true, err
+	}
+	return true, p.deleteSecret(adminSlot(origin), place)
+}
+
 // setKey sets a key in m, allocating the map if it is nil.
 func setKey[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	if m == nil {

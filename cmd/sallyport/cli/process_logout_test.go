@@ -1,0 +1,42 @@
+package cli_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestLogoutReturnsCommandsToTheDataDirectory(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.start()
+	n.signsPeopleIn()
+	n.makesAliceAnOwner()
+	env := append(noBrowser(), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+t.TempDir(),
+		"SALLYPORT_DATA_DIR="+n.dir)
+	wants := func(status int, text string, args ...string) {
+		t.Helper()
+		p := newStdio(t, env, args...)
+		if got := p.exits(); got != status || !strings.Contains(p.out.String()+p.errOut.String(), text) {
+			t.Fatalf("%v: exit status %d, want %d and %q in:\n%s%s", args, got, status, text, p.out, p.errOut)
+		}
+	}
+	logIn := func(args ...string) {
+		t.Helper()
+		p := newStdio(t, env, append([]string{"login"}, args...)...)
+		_, page, _ := strings.Cut(p.says("or open "), "or open ")
+		newBrowser(t, n).signsIn(strings.TrimSpace(page))
+		p.prints("signed in as corp#alice")
+	}
+
+	logIn(n.url)
+	wants(0, "signed out", "logout")
+	wants(0, "leader", "node", "list")
+	wants(1, "no token is known", "node", "list", "--addr", n.url)
+
+	logIn() // the profile has kept the address
+	n.does("revoke", "user", "corp#alice")
+	wants(1, "sign in again", "node", "list")
+	wants(0, "signed out", "logout")
+	wants(0, "leader", "node", "list")
+}
