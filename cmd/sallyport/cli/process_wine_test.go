@@ -65,6 +65,18 @@ func (l *laptop) command(args ...string) *exec.Cmd {
 	return c
 }
 
+// commandWithout runs a command without some environment variables. It goes through cmd, because Wine sets them for its first process.
+func (l *laptop) commandWithout(variables []string, command string) *exec.Cmd {
+	var script strings.Builder
+	for _, name := range variables {
+		fmt.Fprintf(&script, "set %s=\r\n", name)
+	}
+	l.save("run.bat", []byte(script.String()+`Z:\sallyport.exe `+command+"\r\n"))
+	c := l.command()
+	c.Args = []string{c.Args[0], "cmd", "/q", "/c", "run.bat"}
+	return c
+}
+
 // wants runs a command, and requires its exit status and a text in its output.
 func (l *laptop) wants(status int, text, command string) string {
 	l.t.Helper()
@@ -164,7 +176,7 @@ func TestWindowsSignsInWithTheBrowser(t *testing.T) {
 	n.signsPeopleIn()
 	l.trust(n)
 
-	p := launch(t, l.command("connect", "--save", n.url+"/mcp"))
+	p := launch(t, l.commandWithout([]string{"APPDATA", "PATH"}, "connect --save "+n.url+"/mcp")) // as some MCP clients start it
 	newBrowser(t, n).signsIn(l.openedPage())
 	l.finish(p, 0, "signed in for")
 	l.wants(0, "corp#alice", "whoami")
@@ -177,4 +189,5 @@ func TestWindowsSignsInWithTheBrowser(t *testing.T) {
 	l.finish(p, 0, "signed in as corp#alice")
 	l.wants(0, "name: u", "get upstreams -o yaml")
 	l.wants(0, "signed out", "logout")
+	l.wants(1, "no token is known", "get upstreams")
 }

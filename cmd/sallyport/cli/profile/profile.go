@@ -17,6 +17,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/goccy/go-yaml"
@@ -75,6 +76,9 @@ func Load() (Profile, error) {
 	dir := os.Getenv("SALLYPORT_CONFIG_DIR")
 	if dir == "" {
 		base, err := os.UserConfigDir()
+		if home := os.Getenv("USERPROFILE"); err != nil && runtime.GOOS == "windows" && home != "" {
+			base, err = filepath.Join(home, "AppData", "Roaming"), nil // some MCP clients start their servers without APPDATA
+		}
 		if err != nil {
 			return Profile{}, fmt.Errorf("find the directory of the profile: %w; set SALLYPORT_CONFIG_DIR", err)
 		}

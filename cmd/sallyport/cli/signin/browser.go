@@ -1,8 +1,10 @@
 package signin
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 )
 
@@ -13,7 +15,9 @@ func OpenBrowser(address string) bool {
 	case "darwin":
 		command = exec.Command("open", address)
 	case "windows":
-		command = exec.Command("rundll32", "url.dll,FileProtocolHandler", address)
+		// An MCP client's configuration can replace PATH with one that lacks System32.
+		program := filepath.Join(cmp.Or(os.Getenv("SystemRoot"), `C:\Windows`), "System32", "rundll32.exe")
+		command = exec.Command(program, "url.dll,FileProtocolHandler", address)
 	default:
 		if os.Getenv("DISPLAY") == "" && os.Getenv("WAYLAND_DISPLAY") == "" {
 			return false // xdg-open would start a text browser, which takes over the terminal
