@@ -132,7 +132,11 @@ func (w *rewriter) value(as role) {
 		w.at = m.to
 		w.stringValue(*m.inner, as)
 	case first == '"':
-		w.stringValue(markedString{token: w.quoted()}, as)
+		if t := w.quoted(); as == asData && isProse(t.text) {
+			w.writeString(t, w.hide(t.text, inText))
+		} else {
+			w.stringValue(markedString{token: t}, as)
+		}
 	case first == '{', first == '[':
 		w.container(as)
 	default:
@@ -171,7 +175,7 @@ func (w *rewriter) container(as role) {
 		if index == member {
 			w.separate(end, name.from, separator)
 			shown := name.text
-			if as != asFixed && !w.isDefined(as, name.text) {
+			if as == asData || as != asFixed && !w.isDefined(as, name.text) {
 				shown = w.hide(name.text, inName)
 			}
 			if w.writeString(name, shown); shown != name.text {
@@ -179,7 +183,10 @@ func (w *rewriter) container(as role) {
 			}
 			end, separator = name.to, ":"
 		}
-		from, role := w.at, w.itemRole(as, name.text, index, w.text[w.at] == '"')
+		from, role := w.at, as
+		if as != asData {
+			role = w.itemRole(as, name.text, index, w.text[w.at] == '"')
+		}
 		w.separate(end, from, separator)
 		w.value(role)
 		if end, separator, isBinary = w.at, ",", isBinary || role == asBinary; name.text == "type" {

@@ -52,6 +52,11 @@ func (s *scanner) nested(text string) (scanner, bool) {
 	return inner, (first == '{' || first == '[') && s.nesting < maxNesting
 }
 
+// isProse rules out, much faster than nested, that most strings contain JSON as a whole.
+func isProse(text string) bool {
+	return text == "" || text[0] > ' ' && text[0] != '{' && text[0] != '['
+}
+
 func (s *scanner) fail() {
 	if !s.failed {
 		s.failedAt = min(s.at, len(s.text))
