@@ -48,6 +48,8 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"results -only 200kB", "is not one of"},
 		{"results -ways mcp,post", "is not one of"},
 		{"results -rounds 0", "-rounds"},
+		{"results -only prose -rounds 0", "-rounds"}, // the flags of 0.2.0 are still accepted
+		{"lossy -length 5s -rounds 0", "-rounds"},
 		{"links -only upload", "is not one of"},
 		{"streams x", "is not a flag"},
 		{"cluster x", "no flags"},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -55,10 +56,11 @@ func linkCases() []linkCase {
 func benchLinks(ctx context.Context, args []string, out io.Writer) error {
 	s, cases := newSuite(out), linkCases()
 	f := flag.NewFlagSet("sallyport-bench links", flag.ContinueOnError)
-	choiceFlag(f, "only", &cases, func(c linkCase) string { return c.name })
+	choiceFlag(f, "only", &cases, func(c linkCase) string { return c.name }, nil)
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures both targets once")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report")
 	withProfiles := f.Bool("profiles", false, "with -report, also write a CPU and an allocation profile of each row")
+	f.DurationVar(&s.length, "length", 0, "how long a round may last; it also ends after its number of calls (default: 1m)")
 	congestion := f.String("congestion", "bbr", "TCP's congestion control, such as reno or cubic")
 	if err := s.parse(f, args); err != nil {
 		return err
@@ -119,7 +121,7 @@ func (s *suite) links(ctx context.Context, cases []linkCase, congestion string, 
 		path.SetLoss(c.lossPercent)
 		node, baseline := subjectOf(g.Server, c.protocol), subjectOf(proxy, c.protocol)
 		node.targets[0].Host, baseline.targets[0].Host = link.FarAddress, link.FarAddress
-		c.calls.name, c.calls.length = "slow link, "+c.name, time.Minute // only a limit, since the number of calls ends a round
+		c.calls.name, c.calls.length = "slow link, "+c.name, cmp.Or(s.length, time.Minute)
 		if err := s.measureLink(ctx, c, node, baseline, withProfiles); err != nil {
 			return err
 		}

@@ -59,6 +59,18 @@ func workloads() []workload {
 	}
 }
 
+// description is the name that a large workload had in 0.2.0, any part of which -only still accepts.
+func (w workload) description() string {
+	if w.shape == "" {
+		return ""
+	}
+	text := fmt.Sprintf("%d kB of %s over HTTP/%s", w.bytes/1000, w.shape, strings.TrimPrefix(w.protocol, "h"))
+	if w.framing == peer.AsEvent {
+		text += ", as an event"
+	}
+	return text + "."
+}
+
 // scenario returns the workload's load. If length is zero, small calls get two seconds, since their goals are the closest, and others one.
 func (w workload) scenario(length time.Duration) scenario {
 	if w.shape == "" {
@@ -88,13 +100,19 @@ func resultWays() []resultWay {
 	}
 }
 
-// choiceFlag defines a flag that narrows a list to the elements that it names.
-func choiceFlag[T any](f *flag.FlagSet, flagName string, list *[]T, nameOf func(T) string) {
+// choiceFlag defines a flag that narrows a list to the elements that it names. If describe is not nil, a part of the elements' descriptions
+// selects them too.
+func choiceFlag[T any](f *flag.FlagSet, flagName string, list *[]T, nameOf, describe func(T) string) {
 	var names []string
 	for _, element := range *list {
 		names = append(names, nameOf(element))
 	}
 	f.Func(flagName, "measure only these, separated by commas: "+strings.Join(names, ", "), func(value string) error {
+		isDescribed := func(element T) bool { return describe != nil && strings.Contains(describe(element), value) }
+		if slices.ContainsFunc(*list, isDescribed) {
+			*list = slices.DeleteFunc(*list, func(element T) bool { return !isDescribed(element) })
+			return nil
+		}
 		chosen := strings.Split(value, ",")
 		for _, name := range chosen {
 			if !slices.Contains(names, name) {
@@ -110,8 +128,8 @@ func choiceFlag[T any](f *flag.FlagSet, flagName string, list *[]T, nameOf func(
 func benchResults(ctx context.Context, args []string, out io.Writer) error {
 	s, chosen, ways := newSuite(out), workloads(), resultWays()
 	f := flag.NewFlagSet("sallyport-bench results", flag.ContinueOnError)
-	choiceFlag(f, "only", &chosen, func(w workload) string { return w.name })
-	choiceFlag(f, "ways", &ways, func(w resultWay) string { return w.name })
+	choiceFlag(f, "only", &chosen, func(w workload) string { return w.name }, workload.description)
+	choiceFlag(f, "ways", &ways, func(w resultWay) string { return w.name }, nil)
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures every target once")
 	f.DurationVar(&s.length, "length", 0, "how long a target is measured in each round (default: 2s for 400 bytes, otherwise 1s)")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for a CPU and an allocation profile of each figure")
