@@ -31,15 +31,20 @@ func (e *Engine) MayUse(r Request) bool {
 	})
 }
 
-// MayUseSoon is MayUse for a call that has not been made yet. The call may come from any address, with any headers and MCP version, at any
-// hour of the week after r.Time. A permit for office hours therefore counts at night, and a permit that has expired does not.
-func (e *Engine) MayUseSoon(r Request) bool {
+// MayUseSoon is MayUse for a call that has not been made yet. The call may come from any address, with any headers and MCP version, in the
+// week after r.Time. A permit for office hours therefore counts at night, and a permit that has expired does not.
+func (e *Engine) MayUseSoon(r Request) bool { return e.reachSoon(r, principals(r)) }
+
+// UserMayUseSoon is the half of MayUseSoon that concerns r.User. If it is false, no agent may use the upstream for that user.
+func (e *Engine) UserMayUseSoon(r Request) bool { return e.reachSoon(r, principals(r)[1:]) }
+
+func (e *Engine) reachSoon(r Request, all []principal) bool {
 	c := e.load(&r)
 	if c.broken != nil {
 		return false
 	}
 	q := c.query(r)
-	for _, who := range principals(r) {
+	for _, who := range all {
 		held := q.heldBy(who.uid).enforced(false)
 		q.unknown = []types.String{attrNetwork, attrHeaders, attrEra, attrTime}
 		if !q.reachesAny(who, held) {
@@ -49,13 +54,25 @@ func (e *Engine) MayUseSoon(r Request) bool {
 			continue
 		}
 		q.unknown = []types.String{attrNetwork, attrHeaders, attrEra}
-		for q.Time = r.Time; !q.reachesAny(who, held); q.Time = q.Time.Add(time.Hour) {
-			if q.Time.Sub(r.Time) >= 7*24*time.Hour {
-				return false
-			}
+		if !slices.ContainsFunc(sampleWeek(r.Time), func(at time.Time) bool {
+			q.Time = at
+			return q.reachesAny(who, held)
+		}) {
+			return false
 		}
 	}
 	return true
+}
+
+// sampleWeek returns every hour of the first day, and one time of each later day. Cedar knows dates and times of day, but no weekdays.
+// Every hour of the week would cost the leader over half a second for a catalogue of 400 servers.
+func sampleWeek(from time.Time) (times []time.Time) {
+	for hours := 0; hours < 7*24; hours++ {
+		if hours < 24 || hours%24 == 0 {
+			times = append(times, from.Add(time.Duration(hours)*time.Hour))
+		}
+	}
+	return times
 }
 
 func (q *query) reachesAny(who principal, held sources) bool {

@@ -84,3 +84,13 @@ func TestMayUseSoonAssumesAnyCircumstancesOfTheNextWeek(t *testing.T) {
 		}
 	}
 }
+
+func TestUserMayUseSoonIgnoresTheAgent(t *testing.T) {
+	e := New(newStore(t, map[string]string{"p": `permit (principal == User::"corp#ada", action, resource);`}))
+	for user, want := range map[string]bool{"corp#ada": true, "corp#bob": false} {
+		r := Request{Agent: "Unpermitted", User: user, Upstream: "crm", Time: time.Now()}
+		if got := e.UserMayUseSoon(r); got != want || e.MayUseSoon(r) {
+			t.Errorf("%s: UserMayUseSoon = %v and MayUseSoon = %v, want %v and false", user, got, e.MayUseSoon(r), want)
+		}
+	}
+}

@@ -100,6 +100,32 @@ func (a Access) Connected(ctx context.Context, user, name string) {
 
 // Usable implements userpages.Access.
 func (a Access) Usable(user, agent string) func(upstream string) bool {
+	r := a.requestOf(user, agent)
+	return func(upstream string) bool {
+		r.Upstream = upstream
+		return a.Policies.MayUseSoon(r)
+	}
+}
+
+// IsUsableByAnyAgent implements userpages.Access. Policies may keep apps from an upstream that the user reaches through an agent.
+func (a Access) IsUsableByAnyAgent(user, upstream string) bool {
+	r := a.requestOf(user, raftfsm.AgentInteractive)
+	if r.Upstream = upstream; !a.Policies.UserMayUseSoon(r) { // a refused user must not cost the leader one decision for each agent
+		return false
+	}
+	if a.Policies.MayUseSoon(r) {
+		return true
+	}
+	for agent := range a.Cluster.Read().Agents() {
+		if a.Usable(user, agent.Name)(upstream) {
+			return true
+		}
+	}
+	return false
+}
+
+// requestOf describes to the policies an agent that acts for a user.
+func (a Access) requestOf(user, agent string) policy.Request {
 	view, now := a.Cluster.Read(), time.Now()
 	r := policy.Request{Agent: agent, User: user, Time: now}
 	if stored, ok := view.Agent(agent); ok {
@@ -109,23 +135,7 @@ func (a Access) Usable(user, agent string) func(upstream string) bool {
 	if u, ok := view.User(user); ok {
 		r.Email, r.Claims = u.Email, u.Claims
 	}
-	return func(upstream string) bool {
-		r.Upstream = upstream
-		return a.Policies.MayUseSoon(r)
-	}
-}
-
-// IsUsableByAnyAgent implements userpages.Access. Policies may keep apps from an upstream that the user reaches through an agent.
-func (a Access) IsUsableByAnyAgent(user, upstream string) bool {
-	if a.Usable(user, raftfsm.AgentInteractive)(upstream) {
-		return true
-	}
-	for agent := range a.Cluster.Read().Agents() {
-		if a.Usable(user, agent.Name)(upstream) {
-			return true
-		}
-	}
-	return false
+	return r
 }
 
 // IsInvited implements userpages.Access.
