@@ -17,7 +17,7 @@ func (s *Server) serveQUIC(w http.ResponseWriter, r *http.Request) {
 
 	filtered := &quicResponseWriter{ResponseWriter: w}
 	if expect := r.Header["Expect"]; expect != nil && httpguts.HeaderValuesContainsToken(expect, "100-continue") {
-		r.Body = &invitedBody{ReadCloser: r.Body, writer: filtered}
+		r.Body = &expectContinueBody{ReadCloser: r.Body, writer: filtered}
 	}
 	s.handler.ServeHTTP(filtered, r)
 	// Filter once more: if the handler wrote nothing, quic-go sends the header only after this function returns.
@@ -34,19 +34,19 @@ func (s *Server) serveTCP(w http.ResponseWriter, r *http.Request) {
 	s.handler.ServeHTTP(w, r)
 }
 
-// invitedBody answers "Expect: 100-continue" when the handler first reads (RFC 9110 section 10.1.1). net/http does so itself, but quic-go
-// would leave the client waiting.
-type invitedBody struct {
+// expectContinueBody answers "Expect: 100-continue" when the handler first reads (RFC 9110 section 10.1.1). net/http does so itself,
+// but quic-go would leave the client waiting.
+type expectContinueBody struct {
 	io.ReadCloser
-	writer    *quicResponseWriter
-	isInvited bool
+	writer  *quicResponseWriter
+	wasRead bool
 }
 
-func (b *invitedBody) Read(p []byte) (int, error) {
-	if !b.isInvited && !b.writer.sent {
+func (b *expectContinueBody) Read(p []byte) (int, error) {
+	if !b.wasRead && !b.writer.sent {
 		b.writer.WriteHeader(http.StatusContinue)
 	}
-	b.isInvited = true
+	b.wasRead = true
 	return b.ReadCloser.Read(p)
 }
 

@@ -181,20 +181,20 @@ func (s *Blocks) askUntilAnswered(request Request) (Reply, error) {
 	defer cancel()
 	for {
 		reply, err := s.ask(ctx, request)
-		if !mayPass(err) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
+		if !isLeaderChange(err) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
 			return reply, err
 		}
 	}
 }
 
-// mayPass reports whether an error is one that a change of leader causes.
-func mayPass(err error) bool {
+// isLeaderChange reports whether an error is one that a change of leader causes.
+func isLeaderChange(err error) bool {
 	return errors.Is(err, cluster.ErrUnknownOutcome) || errors.Is(err, cluster.ErrNotLeader) || errors.Is(err, cluster.ErrStale)
 }
 
-// isLeaderMissing reports whether a request failed as any other would have.
+// isLeaderMissing reports whether a request failed because no leader answered, so that another call's request would fail too.
 func isLeaderMissing(err error) bool {
-	isUnanswered := mayPass(err) || errors.Is(err, cluster.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
+	isUnanswered := isLeaderChange(err) || errors.Is(err, cluster.ErrNoLeader) || errors.Is(err, context.DeadlineExceeded)
 	return isUnanswered && !errors.Is(err, cluster.ErrRefused)
 }
 

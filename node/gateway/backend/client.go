@@ -57,8 +57,8 @@ type Client struct {
 	suspended *session.Waiting[*Exchange]
 	shared    sharedStreams
 	cleanup   *cleanup
-	// streamsCalls says of a session-based upstream whether it has answered a call with an event stream.
-	streamsCalls *lru.Cache[pipeline.UpstreamVersion, bool]
+	// usesEventStreams records whether a session-based upstream has ever answered a call with an event stream.
+	usesEventStreams *lru.Cache[pipeline.UpstreamVersion, bool]
 }
 
 // New returns a Client. version is the program's version.
@@ -68,7 +68,7 @@ func New(t Transport, observer Observer, retries *pacing.Retries, version string
 		breaker: newBreaker(), eras: lru.New[erasKey, Eras](lru.Limits{Entries: maxCachedEras}),
 		sessions: session.NewPool[*Session](), suspended: session.NewWaiting[*Exchange](),
 		shared: sharedStreams{streams: map[sharedKey]*sharedStream{}}, cleanup: newCleanup(),
-		streamsCalls: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams}),
+		usesEventStreams: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams}),
 	}
 }
 

@@ -22,7 +22,7 @@ func (c *Client) mayCompress(req *pipeline.Request, out *Request) bool {
 	if !mayBringRequests(out) {
 		return true
 	}
-	streams, isKnown := c.streamsCalls.Get(pipeline.VersionOf(req.Upstream))
+	streams, isKnown := c.usesEventStreams.Get(pipeline.VersionOf(req.Upstream))
 	return isKnown && !streams
 }
 
@@ -37,8 +37,8 @@ func (c *Client) noteFraming(version pipeline.UpstreamVersion, out *Request, res
 		return
 	}
 	if IsEventStream(resp) {
-		c.streamsCalls.Put(version, true)
+		c.usesEventStreams.Put(version, true)
 	} else {
-		c.streamsCalls.GetOrPut(version, func() bool { return false })
+		c.usesEventStreams.GetOrPut(version, func() bool { return false })
 	}
 }

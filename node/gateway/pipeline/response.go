@@ -81,7 +81,7 @@ type Sink interface {
 	// Reply writes the response message, and must not keep its data. If the event has none, the HTTP status is the whole response.
 	Reply(httpStatus int, e mcp.Event) error
 	// BeginBody starts a reply that is then written in parts with WriteBody. It returns false, and writes nothing, if the sink needs the whole
-	// reply at once. event has the fields for an open event stream. It is nil unless the reply is known to be one line.
+	// reply at once. event holds the type and id to use on an open event stream. It is nil if the reply may contain a line break.
 	BeginBody(httpStatus int, event *mcp.Event) bool
 	WriteBody([]byte) error
 	EndBody() error
@@ -177,7 +177,7 @@ func (r *Response) ReplyEvent(httpStatus int, e mcp.Event) error {
 	return r.write(func(s Sink) error { return s.Reply(httpStatus, e) })
 }
 
-// replyInParts writes a large reply without copying it, if the sink can take it so.
+// replyInParts writes a large reply without copying it. It returns false if the sink needs the whole reply at once.
 func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (inParts bool, err error) {
 	head := &e
 	if slices.ContainsFunc(parts, func(part []byte) bool { return !mcp.IsOneLine(part) }) {

@@ -132,7 +132,7 @@ func (w *rewriter) value(as role) {
 		w.at = m.to
 		w.stringValue(*m.inner, as)
 	case first == '"':
-		if t := w.quoted(); as == asData && isProse(t.text) {
+		if t := w.quoted(); as == asData && cannotBeJSON(t.text) {
 			w.writeString(t, w.hide(t.text, inText))
 		} else {
 			w.stringValue(markedString{token: t}, as)

@@ -52,8 +52,8 @@ func (s *scanner) nested(text string) (scanner, bool) {
 	return inner, (first == '{' || first == '[') && s.nesting < maxNesting
 }
 
-// isProse rules out, much faster than nested, that most strings contain JSON as a whole.
-func isProse(text string) bool {
+// cannotBeJSON reports from the first byte that a string is no JSON object or array. It is much faster than nested.
+func cannotBeJSON(text string) bool {
 	return text == "" || text[0] > ' ' && text[0] != '{' && text[0] != '['
 }
 

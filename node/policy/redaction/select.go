@@ -232,7 +232,7 @@ func (s *selector) item(parent *cursor, name string, index int) {
 
 func (s *selector) stringValue(t token, hiddenBy claim, isFreeText bool) {
 	s.remember(t.text, hiddenBy)
-	if (isProse(t.text) || !s.jsonText(t, hiddenBy)) && hiddenBy.field == nil {
+	if (cannotBeJSON(t.text) || !s.jsonText(t, hiddenBy)) && hiddenBy.field == nil {
 		s.mixedText(t, isFreeText)
 	}
 }
