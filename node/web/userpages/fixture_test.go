@@ -334,3 +334,15 @@ func (f *fixture) signIn(b *browser, subject string) {
 	f.provider.Behave(oauthtest.Behaviour{Subject: subject})
 	b.get(f.gateway.URL+"/login").wants(f.t, http.StatusOK, "Your connections", subject)
 }
+
+// link finds where a link of a page leads.
+func (v *view) link(t *testing.T, text string) string {
+	t.Helper()
+	for n := range v.root.Descendants() {
+		if n.Data == "a" && n.FirstChild != nil && strings.Contains(n.FirstChild.Data, text) {
+			return attribute(n, "href")
+		}
+	}
+	t.Fatalf("there is no link %q:\n%s", text, v.body)
+	return ""
+}

@@ -1,0 +1,204 @@
+package gateway
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// caller is an MCP client at one endpoint. It is modern until it initializes.
+type caller struct {
+	*rig
+	token, tokenID, upstream, capabilities, session, tenant string
+	// prepare, if set, may change each request before it is sent.
+	prepare func(*http.Request)
+}
+
+// agent declares an agent of the role r, and returns its client at an upstream, or at /mcp if that is empty.
+func (r *rig) agent(name, upstream string) caller {
+	r.t.Helper()
+	r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: []string{"r"}}})
+	return r.agentToken(name, upstream)
+}
+
+// agentToken returns a client of an existing agent, with a new token.
+func (r *rig) agentToken(name, upstream string) caller {
+	r.t.Helper()
+	token, hash, err := crypto.NewToken(crypto.GatewayToken)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	c := caller{rig: r, token: token.ExposeString(), tokenID: rand.Text(), upstream: upstream, capabilities: `{"elicitation":{},"roots":{}}`}
+	expires := time.Now().Add(tokenLifetime).UnixMilli()
+	r.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: c.tokenID, Agent: name, Hash: hash, ExpireTime: expires}})
+	return c
+}
+
+// tokenLifetime is shorter than the time for which a suspended call waits.
+const tokenLifetime = 5 * time.Minute
+
+// eachWay runs a test with a server u and a client of each era, at /mcp/u and at /mcp.
+func eachWay(t *testing.T, test func(*testing.T, *server, caller)) {
+	for _, way := range []string{"modern to modern", "modern to legacy", "legacy to modern", "legacy to legacy"} {
+		for _, upstream := range []string{"u", ""} {
+			t.Run(way+" at mcp "+upstream, func(t *testing.T) {
+				withRig(t, func(t *testing.T, r *rig) {
+					s, c := r.upstream("u", &server{modern: strings.HasSuffix(way, "modern")}), r.agent("A", upstream)
+					if strings.HasPrefix(way, "legacy") {
+						c = c.initialize()
+					}
+					test(t, s, c)
+				})
+			})
+		}
+	}
+}
+
+func (c caller) initialize() caller {
+	c.t.Helper()
+	params := `{"protocolVersion":"2025-11-25","capabilities":` + c.capabilities + `,"clientInfo":{"name":"t","version":"1"}}`
+	a := c.send(http.MethodPost, `{"jsonrpc":"2.0","id":0,"method":"initialize","params":`+params+`}`, http.Header{})
+	if c.session = a.header.Get(mcp.HeaderSession); c.session == "" {
+		c.t.Fatalf("initialize returned no session: %s", a.read())
+	}
+	return c
+}
+
+// ask sends a request. params are members, without braces.
+func (c caller) ask(method, params string) *received {
+	body, header := c.request(`"`+rand.Text()+`"`, method, params)
+	return c.send(http.MethodPost, body, header)
+}
+
+func (c caller) request(id, method, params string) (body string, _ http.Header) {
+	header := http.Header{}
+	if c.session == "" {
+		var named struct{ Name, URI string }
+		if _ = json.Unmarshal([]byte("{"+params+"}"), &named); named.Name+named.URI != "" {
+			header.Set(mcp.HeaderName, named.Name+named.URI)
+		}
+		header.Set(mcp.HeaderVersion, mcp.LatestModern)
+		header.Set(mcp.HeaderMethod, method)
+		meta := fmt.Sprintf(`"_meta":{%q:%q,%q:%s}`, mcp.MetaProtocolVersion, mcp.LatestModern, mcp.MetaClientCaps, c.capabilities)
+		params = strings.TrimPrefix(params+","+meta, ",")
+	}
+	return fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"method":%q,"params":{%s}}`, id, method, params), header
+}
+
+// call calls a tool of upstream u.
+func (c caller) call(tool string, params ...string) *received {
+	if c.upstream == "" {
+		tool = "u__" + tool
+	}
+	return c.ask("tools/call", strings.Join(append(params, `"name":"`+tool+`"`), ","))
+}
+
+// listen opens the stream for changes of the tools.
+func (c caller) listen() *received {
+	if c.session == "" {
+		return c.ask("subscriptions/listen", `"notifications":{"toolsListChanged":true}`)
+	}
+	return c.send(http.MethodGet, "", http.Header{})
+}
+
+// send returns when everything that can happen without time passing has happened.
+func (c caller) send(method, body string, header http.Header) *received {
+	request := httptest.NewRequestWithContext(c.t.Context(), method, "/mcp/"+c.upstream, strings.NewReader(body))
+	request.SetPathValue("upstream", c.upstream)
+	request.Header = header
+	header.Set("Authorization", "Bearer "+c.token)
+	header.Set("Content-Type", "application/json")
+	header.Set("Accept", "application/json, text/event-stream")
+	if c.tenant != "" {
+		header.Set("X-Tenant", c.tenant)
+	}
+	if c.session != "" {
+		header.Set(mcp.HeaderSession, c.session)
+		header.Set(mcp.HeaderVersion, mcp.LatestLegacy)
+	}
+	if c.prepare != nil {
+		c.prepare(request)
+	}
+	a := &received{t: c.t, header: http.Header{}}
+	go func() {
+		defer a.ended.Store(true)
+		c.gateway.ServeHTTP(a, request)
+	}()
+	synctest.Wait()
+	return a
+}
+
+// received is a response, as far as it has arrived.
+type received struct {
+	t      *testing.T
+	header http.Header
+	status atomic.Int32
+	ended  atomic.Bool
+
+	mu   sync.Mutex // protects text
+	text bytes.Buffer
+}
+
+func (a *received) Header() http.Header    { return a.header }
+func (a *received) WriteHeader(status int) { a.status.Store(int32(status)) }
+func (a *received) Flush()                 {}
+
+func (a *received) Write(p []byte) (int, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.text.Write(p)
+}
+
+// read returns what has arrived since the last read, and arrives within the next second.
+func (a *received) read() string {
+	time.Sleep(time.Second)
+	synctest.Wait()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return string(a.text.Next(a.text.Len()))
+}
+
+// wants requires the next read to contain the texts, and not to contain those that begin with an exclamation mark.
+func (a *received) wants(texts ...string) {
+	a.t.Helper()
+	got := a.read()
+	for _, text := range texts {
+		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(got, text) == absent {
+			a.t.Errorf("received %q, want %q", got, texts)
+			return
+		}
+	}
+}
+
+func (a *received) wantsStatus(want int) *received {
+	a.t.Helper()
+	if got := a.status.Load(); int(got) != want {
+		a.t.Errorf("status is %d, want %d", got, want)
+	}
+	return a
+}
+
+// member returns the first string member with the given name in the next read.
+func (a *received) member(name string) string {
+	a.t.Helper()
+	text := a.read()
+	_, rest, found := strings.Cut(text, `"`+name+`":"`)
+	if !found {
+		a.t.Fatalf("received %q, want a member %s", text, name)
+	}
+	value, _, _ := strings.Cut(rest, `"`)
+	return value
+}
