@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -28,5 +29,25 @@ func TestOnlyOwnersLengthenAnAllowance(t *testing.T) {
 		{RoleSecurity, cluster, `{"onStale":"refuse"}`, http.StatusOK, "keep their own, longer spec.onStale: u"},
 	} {
 		b.wants(b.do(step.role, http.MethodPut, step.path, document(step.path, step.spec)), step.status, step.says)
+	}
+}
+
+func TestCombiningADailyCapWithAnAllowanceGetsAWarning(t *testing.T) {
+	type write struct{ path, spec string }
+	const url, allowance = `{"url":"https://u.example/mcp",`, `"onStale":{"serve":"1m"}}`
+	cluster, upstream := write{"/v1/clusters/default", "{" + allowance}, write{"/v1/upstreams/u", url + allowance}
+	cappedAgent := write{"/v1/agents/A", `{"limits":{"perDay":5}}`}
+	cappedUpstream := write{"/v1/upstreams/u", url + `"limits":{"perDay":5}}`}
+	cappedTool := write{"/v1/upstreams/u", url + `"toolLimits":{"t":{"perDay":5}}}`}
+	for _, pair := range [][]write{{cluster, cappedAgent}, {cluster, cappedUpstream}, {cluster, cappedTool}, {upstream, cappedAgent}} {
+		for _, order := range [][]write{pair, {pair[1], pair[0]}} {
+			b := newBench(t)
+			for i, w := range order {
+				body := b.do(RoleOwner, http.MethodPut, w.path, document(w.path, w.spec)).body
+				if got, want := strings.Contains(body, "onStale does not apply to perDay"), i == 1; got != want {
+					t.Errorf("write %d of %v has the warning: %t, want %t: %s", i+1, order, got, want, body)
+				}
+			}
+		}
 	}
 }

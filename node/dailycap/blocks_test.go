@@ -137,8 +137,8 @@ func TestConcurrentCallsShareReservationsAndASpentCapCostsNothing(t *testing.T) 
 		}
 		writes, requests := w.writes.Load(), w.requests.Load()
 		want(t, "calls at a restarted node", calls(w.node("a"), "A", 100), 0)
-		want(t, "its requests", w.requests.Load()-requests, 1)
-		want(t, "its writes", w.writes.Load()-writes, 0)
+		want(t, "requests of the restarted node", w.requests.Load()-requests, 1)
+		want(t, "writes for the restarted node", w.writes.Load()-writes, 0)
 	})
 }
 
@@ -193,6 +193,45 @@ func TestALostReplyCostsNoCall(t *testing.T) {
 			want(t, "writes", w.writes.Load(), 5)
 		})
 	}
+}
+
+func TestACallWaitsForANewLeader(t *testing.T) {
+	for _, failure := range []error{cluster.ErrNotLeader, cluster.ErrUnknownOutcome, cluster.ErrStale} {
+		withWorld(t, func(t *testing.T, w *world) {
+			w.agent("A", 10)
+			elected := time.Now().Add(leaderTimeout / 2)
+			w.before = func(Request) error {
+				if time.Now().Before(elected) {
+					return failure
+				}
+				return nil
+			}
+			want(t, "calls after "+failure.Error(), calls(w.node("a"), "A", 1), 1)
+		})
+	}
+}
+
+func TestACancelledCallStopsWaitingAndLeavesItsBlockToTheNext(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 1)
+		w.before = func(Request) error { time.Sleep(2 * time.Second); return nil }
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		node := w.node("a")
+		_, err := node.Take(ctx, []raftfsm.CapKey{{Kind: raftfsm.CapAgent, Name: "A"}}, callOf("A"))
+		want(t, "error of the cancelled call", err, context.DeadlineExceeded)
+		want(t, "later calls", calls(node, "A", 2), 1)
+		want(t, "requests", w.requests.Load(), 1)
+	})
+}
+
+func TestALeaderThatLagsBehindTheNodeReservesNothing(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 10)
+		_, err := w.node("a").ask(t.Context(), Request{Call: callOf("A"), Kind: raftfsm.CapAgent, Name: "A", ID: 1, Index: w.Read().Index() + 1})
+		want(t, "the error is ErrStale", errors.Is(err, cluster.ErrStale), true)
+		want(t, "writes", w.writes.Load(), 0)
+	})
 }
 
 func TestWithoutALeaderANodeSpendsItsBlockAndThenRefuses(t *testing.T) {
@@ -268,7 +307,7 @@ func TestACallSpendsFromAllCapsOrNone(t *testing.T) {
 	})
 }
 
-func TestOneCallersTroubleStaysItsOwn(t *testing.T) {
+func TestASlowOrRefusedCallerDoesNotHoldUpOthers(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("slow", 10)
 		w.agent("A", 10)

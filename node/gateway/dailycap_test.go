@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -182,5 +183,20 @@ func TestACallOverItsDailyCapCostsOthersNothing(t *testing.T) {
 		}
 		c.agent("B", "u").call("t").wants(`"result"`, "!isError")
 		wantCalls(t, s, 2)
+	})
+}
+
+func TestAnIdleGatewayGivesItsBlockBackWhenTheCapIsLowered(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true})
+		c := r.agent("A", "u")
+		r.capAgent(100_000)
+		c.call("t").wants(`"result"`)
+		r.capAgent(20)
+		time.Sleep(2 * time.Minute)
+		key := raftfsm.CapKey{Kind: raftfsm.CapAgent, Name: "A"}
+		if got := r.Read().DailyCount(key, raftfsm.DayOf(time.Now())).Reserved; got != 1 {
+			t.Errorf("%d calls are reserved, want only the one that was made", got)
+		}
 	})
 }
