@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -258,6 +259,12 @@ func TestUpstreamIsAskedForCompressionOnlyIfNoEventIsExpected(t *testing.T) {
 		call("after a JSON response", true)
 		if c.session != "" {
 			call("with a progress token", false, `"_meta":{"progressToken":1}`)
+		} else if c.upstream != "" {
+			body, header := c.request("1", "tools/call", `"name":"t"`)
+			body = strings.Replace(body, `"_meta":{`, `"_meta":{"`+mcp.MetaLogLevel+`":"info",`, 1)
+			if c.send(http.MethodPost, body, header).wants("done"); asked.Load() {
+				t.Error("asked for gzip although the call has a log level")
+			}
 		}
 		answer("text/event-stream")
 		c.call("t").wants("done")

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -67,4 +68,28 @@ func TestAModernClientHasNoTasksResult(t *testing.T) {
 			r.agent("A", upstream).ask("tasks/result", `"taskId":"7"`).wants(fmt.Sprint(mcp.CodeMethodNotFound))
 		})
 	}
+}
+
+func TestALargeReplyOnAnOpenStreamIsOneWholeEvent(t *testing.T) {
+	text := strings.Repeat("x", 2*pipeline.BodyChunk)
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		for _, space := range []string{"", "\n", "\r"} {
+			var upstream server
+			replyInPieces(&upstream, "application/json", `"content":[`+space+`{"type":"text","text":"`+text+`"}]`, 1<<20)
+			s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+				if m.Method == "tools/call" {
+					time.Sleep(20 * time.Second) // a keep-alive opens the stream meanwhile
+				}
+				return upstream.intercept(w, r, m)
+			}
+			call := c.call("t")
+			time.Sleep(20 * time.Second)
+			got := strings.ReplaceAll(call.read(), text, "TEXT")
+			_, data, _ := strings.Cut(got, "data: ")
+			data, isEnded := strings.CutSuffix(strings.ReplaceAll(data, "\ndata: ", ""), mcp.EndOfEvent)
+			if !isEnded || strings.ContainsAny(data, "\r\n") || !strings.Contains(data, "TEXT") {
+				t.Errorf("with %q in the result, received %.300q, want one whole event", space, got)
+			}
+		}
+	})
 }
