@@ -53,7 +53,7 @@ func (a *access) Usable(_, _ string) func(string) bool {
 func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user, "")(upstream) }
 
 // IsInvited implements Access.
-func (a *access) IsInvited(_, _, _ string) bool { return false }
+func (a *access) IsInvited(_, _, invitation string) bool { return invitation == "valid" }
 
 // EndAll implements Access.
 func (a *access) EndAll(ctx context.Context, user string) error {

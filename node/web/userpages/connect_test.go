@@ -116,6 +116,18 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	}
 }
 
+func TestAnInvitationLastsThroughSignInAndTheFormForAKey(t *testing.T) {
+	f := newFixture(t)
+	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
+		Name: "forbidden", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Api-Key", EachUser: true,
+	}})
+	const path = "/connect/forbidden"
+	page := f.browser.get(f.gateway.URL + path + "?invitation=valid")
+	f.browser.get(f.gateway.URL+path+"?invitation=other").wants(t, http.StatusNotFound, "nothing to connect")
+	f.browser.get(f.gateway.URL+path+"?invitation="+strings.Repeat("a", maxTokenIDBytes+1)).wants(t, http.StatusBadRequest, "not complete")
+	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).wants(t, http.StatusOK, "forbidden is connected")
+}
+
 func TestUserEntersSeveralKeys(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
