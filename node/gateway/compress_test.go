@@ -272,6 +272,11 @@ func TestUpstreamIsAskedForCompressionOnlyIfNoEventIsExpected(t *testing.T) {
 		for range 2 {
 			call("after an event stream", s.modern)
 		}
+		if c.session != "" && s.modern {
+			c.ask("logging/setLevel", `"level":"info"`).wants(`"result"`)
+			call("with a log level in the session", false)
+			c.session = "" // so that the level is not the reason below
+		}
 		c.edit(func(u *raftfsm.Upstream) { u.NoCompression = true })
 		for range 2 {
 			call("switched off", false)

@@ -91,6 +91,8 @@ type Request struct {
 	// IsCall is true for the request that the client asked for, and false for the gateway's own, such as initialize. Only the former can run
 	// a tool.
 	IsCall bool
+
+	wantsLogs bool // the gateway has put a log level into a stateless request
 }
 
 // Header values that many requests share. They are never modified.
@@ -106,7 +108,7 @@ func jsonHeader() http.Header { return http.Header{"Content-Type": contentJSON, 
 func ModernRequest(envelope mcp.Envelope, id jsontext.Value, method string, params mcp.Object) Request {
 	header, body := envelope.Request(id, method, params)
 	header["Content-Type"], header["Accept"] = contentJSON, acceptBoth
-	return Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: body}
+	return Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: body, wantsLogs: envelope.LogLevel != ""}
 }
 
 // Do sends a request and returns the response, whatever its status. If the credential is refused, it renews that and tries once more,

@@ -16,7 +16,7 @@ func (c *Client) mayCompress(req *pipeline.Request, out *Request) bool {
 		return false
 	}
 	meta := &req.Message.Meta
-	if meta.ProgressToken != nil || meta.LogLevel != "" || req.SessionState != nil && req.SessionState.Level() != "" {
+	if meta.ProgressToken != nil || meta.LogLevel != "" || out.wantsLogs {
 		return false
 	}
 	if !mayBringRequests(out) {
