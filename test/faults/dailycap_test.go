@@ -21,7 +21,7 @@ const (
 // Two agents send 3,000 calls each through three nodes, under a cap of 1,000. The second does so while nodes are killed and cut off.
 func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 	s := settings(t)
-	if untilReset := time.Until(time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)); untilReset < 2*time.Minute {
+	if untilReset := time.Until(time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)); untilReset < 5*time.Minute {
 		time.Sleep(untilReset) // the cap would reset during the test
 	}
 	c, err := NewCluster(s.Dir, s.Program, 3, 0)
