@@ -63,7 +63,7 @@ type mergeReader struct {
 
 // newMergeReader returns a reader that calls merge on its first Read, once the state has caught up with the log. after is the index of a
 // committed raftfsm.Barrier. Earlier entries may be Raft's no-ops, which the state never sees and so cannot be waited for.
-func newMergeReader(ctx context.Context, state *raftfsm.State, r *raft.Raft, after uint64,
+func newMergeReader(ctx context.Context, state *raftfsm.State, r *raftInstance, after uint64,
 	merge func() (*raftfsm.Snapshot, error),
 ) *mergeReader {
 	out, in := io.Pipe()

@@ -133,7 +133,7 @@ func (ls *logServer) openSnapshot() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	r := ls.currentRaft()
 	ls.snapshotting.Lock()
 	meta := ls.runner.newestSnapshot()
-	if meta == nil && r.Snapshot().Error() == nil {
+	if meta == nil && r.await(r.Snapshot()) == nil {
 		meta = ls.runner.newestSnapshot()
 	}
 	ls.snapshotting.Unlock()

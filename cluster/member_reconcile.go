@@ -95,11 +95,11 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 		suffrage, is := present[m.ID]
 		if !is {
 			mb.log.Info("a node enters the Raft group as a non-voter", "node", m.ID)
-			return awaitChange("add the non-voter "+m.ID, r.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, configTimeout))
+			return awaitChange(r, "add the non-voter "+m.ID, r.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, configTimeout))
 		}
 		if suffrage != raft.Voter && m.Role == raftfsm.RoleVoter && m.CertRole == raftfsm.RoleVoter && mb.isStable(healthy, m.ID) {
 			mb.log.Info("a node becomes a voter", "node", m.ID)
-			return awaitChange("add the voter "+m.ID, r.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, configTimeout))
+			return awaitChange(r, "add the voter "+m.ID, r.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, configTimeout))
 		}
 	}
 	return mb.demoteDead(r, present, began)
@@ -137,8 +137,8 @@ func (mb *membership) isClockOff(present map[string]raft.ServerSuffrage) bool {
 	return disagree > 1 && disagree > others/2
 }
 
-func awaitChange(what string, f raft.IndexFuture) error {
-	if err := f.Error(); err != nil {
+func awaitChange(r *raftInstance, what string, f raft.IndexFuture) error {
+	if err := r.await(f); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	return nil
@@ -146,7 +146,7 @@ func awaitChange(what string, f raft.IndexFuture) error {
 
 // dismiss removes a node from the Raft configuration, or demotes it to a non-voter if it should stay in the group. If id is this node,
 // dismiss transfers leadership instead, and the next leader makes the change.
-func (mb *membership) dismiss(r *raft.Raft, view raftfsm.View, id string) error {
+func (mb *membership) dismiss(r *raftInstance, view raftfsm.View, id string) error {
 	if id == mb.id {
 		if err := mb.writer.handOver(r, ""); err != nil {
 			return fmt.Errorf("transfer leadership before this node leaves: %w", err)
@@ -155,10 +155,10 @@ func (mb *membership) dismiss(r *raft.Raft, view raftfsm.View, id string) error 
 	}
 	if m, ok := view.Node(id); ok && !m.Removed() && !mb.tree.isFollower(id) {
 		mb.log.Info("a node loses its vote", "node", id)
-		return awaitChange("demote the voter "+id, r.DemoteVoter(raft.ServerID(id), 0, configTimeout))
+		return awaitChange(r, "demote the voter "+id, r.DemoteVoter(raft.ServerID(id), 0, configTimeout))
 	}
 	mb.log.Info("a node leaves the Raft group", "node", id)
-	return awaitChange("remove "+id, r.RemoveServer(raft.ServerID(id), 0, configTimeout))
+	return awaitChange(r, "remove "+id, r.RemoveServer(raft.ServerID(id), 0, configTimeout))
 }
 
 // trackHealth records since when a node has been alive and caught up.
@@ -181,7 +181,7 @@ func (mb *membership) isStable(healthy map[string]time.Duration, id string) bool
 
 // demoteDead takes the vote from a voter that has been unreachable for too long, so that it no longer counts towards the quorum. The voter
 // gets its vote back when it returns. At least minVoters must remain, and a majority of them must be alive.
-func (mb *membership) demoteDead(r *raft.Raft, present map[string]raft.ServerSuffrage, began time.Duration) error {
+func (mb *membership) demoteDead(r *raftInstance, present map[string]raft.ServerSuffrage, began time.Duration) error {
 	if mb.deadVoterAfter <= 0 {
 		return nil
 	}
@@ -207,7 +207,7 @@ func (mb *membership) demoteDead(r *raft.Raft, present map[string]raft.ServerSuf
 		return nil
 	}
 	mb.log.Warn("a voter has been unreachable for too long: it loses its vote until it returns", "node", dead, "limit", mb.deadVoterAfter)
-	return awaitChange("demote the voter "+dead, r.DemoteVoter(raft.ServerID(dead), 0, configTimeout))
+	return awaitChange(r, "demote the voter "+dead, r.DemoteVoter(raft.ServerID(dead), 0, configTimeout))
 }
 
 // reconcileSoon wakes reconcileLoop.

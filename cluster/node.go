@@ -302,7 +302,7 @@ func (n *Node) Identity() *pki.NodeIdentity { return n.identity }
 func (n *Node) Shutdown() error {
 	n.cancel()
 	n.healing.Wait() // healLivelock may be about to replace the Raft instance
-	err := n.currentRaft().Shutdown().Error()
+	err := n.currentRaft().stop()
 	return errors.Join(err, n.closeFiles())
 }
 

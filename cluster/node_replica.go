@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
 	"github.com/sallyport-gateway/sallyport/cluster/freshness"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
@@ -33,7 +31,7 @@ type replica struct {
 	fresh   *freshness.Tracker
 	proofs  *freshness.Store
 	disk    *storage.Disk
-	raft    atomic.Pointer[raft.Raft] // replaced when Raft is restarted
+	raft    atomic.Pointer[raftInstance] // replaced when Raft is restarted
 
 	dataDir  *DataDir
 	identity *pki.NodeIdentity
@@ -89,7 +87,7 @@ func (rp *replica) fail(err error) {
 }
 
 // currentRaft returns the running Raft instance, which restartRaft may replace.
-func (rp *replica) currentRaft() *raft.Raft { return rp.raft.Load() }
+func (rp *replica) currentRaft() *raftInstance { return rp.raft.Load() }
 
 // isVoter reports whether a node is known to have the role voter, with or without a vote.
 func (rp *replica) isVoter(id string) bool {

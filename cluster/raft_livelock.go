@@ -54,7 +54,7 @@ func (rr *raftRunner) healLivelock() {
 
 // restartRaft replaces the running Raft instance with a new one on the same files.
 func (rr *raftRunner) restartRaft() error {
-	err := rr.currentRaft().Shutdown().Error()
+	err := rr.currentRaft().stop()
 	if rr.ctx.Err() != nil {
 		return err
 	}

@@ -154,7 +154,7 @@ func (rr *raftRunner) startRaft() error {
 	}
 	started = true
 	rr.leadership.changes.observe(r)
-	rr.raft.Store(r)
+	rr.raft.Store(newRaftInstance(r))
 	return nil
 }
 

@@ -73,7 +73,7 @@ func (lt *logTrimmer) snapshot(keep uint64) {
 	_ = r.ReloadConfig(short) // Raft accepts any number of trailing entries
 	defer func() { _ = r.ReloadConfig(usual) }()
 	taken := make(chan error, 1)
-	go func() { taken <- r.Snapshot().Error() }() // never returns if a write to the log fails; see storage.Log
+	go func() { taken <- r.await(r.Snapshot()) }() // never returns if a write to the log fails; see storage.Log
 	select {
 	case <-taken:
 	case <-lt.ctx.Done():

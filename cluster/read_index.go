@@ -173,7 +173,7 @@ func (ri *readIndexer) triggerHeartbeats() {
 	}
 }
 
-func votersOf(r *raft.Raft) (voters []raft.ServerID, err error) {
+func votersOf(r *raftInstance) (voters []raft.ServerID, err error) {
 	conf := r.GetConfiguration()
 	if err := conf.Error(); err != nil {
 		return nil, fmt.Errorf("read the Raft configuration: %w", err)

@@ -68,10 +68,11 @@ func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.Reque
 		return raftfsm.Result{}, fmt.Errorf("%w: %w", ErrNotLeader, raft.ErrLeadershipTransferInProgress)
 	}
 	defer w.writes.Release(1)
-	future := w.currentRaft().Apply(data, applyTimeout)
+	r := w.currentRaft()
+	future := r.Apply(data, applyTimeout)
 	committed := make(chan error, 1)
 	go func() {
-		err := future.Error()
+		err := r.await(future)
 		if res, ok := future.Response().(raftfsm.Result); err == nil && ok && !res.Repeated {
 			w.announce(ctx, c, author, res) // run the callbacks even if the caller has stopped waiting
 		}
@@ -166,7 +167,7 @@ func (w *writer) Transfer(id string) error {
 }
 
 // handOver blocks new writes and briefly waits for those in flight, whose outcome Raft would leave unknown, then transfers leadership.
-func (w *writer) handOver(r *raft.Raft, to string) error {
+func (w *writer) handOver(r *raftInstance, to string) error {
 	w.transfers.Add(1)
 	defer w.transfers.Add(-1)
 	ctx, cancel := context.WithTimeout(w.ctx, w.timing.election)
@@ -175,7 +176,7 @@ func (w *writer) handOver(r *raft.Raft, to string) error {
 		defer w.writes.Release(allWrites)
 	}
 	if to == "" {
-		return r.LeadershipTransfer().Error()
+		return r.await(r.LeadershipTransfer())
 	}
-	return r.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)).Error()
+	return r.await(r.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)))
 }
