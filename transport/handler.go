@@ -11,7 +11,6 @@ import (
 
 // serveQUIC handles a request that came over HTTP/3.
 func (s *Server) serveQUIC(w http.ResponseWriter, r *http.Request) {
-	growStack(0)
 	s.quicCalls.begin()
 	defer s.quicCalls.end()
 
@@ -130,9 +129,16 @@ func (c *callCounter) wait(ctx context.Context) error {
 	return nil
 }
 
-// growStack grows the goroutine's stack in one step to the size that most calls need. quic-go starts a new goroutine for each request, and
-// its stack would otherwise be copied four times, which is a tenth of the cost of a call.
-//
+// grownStack is a handler that first grows the goroutine's stack in one step to the size that most calls need. quic-go starts a new
+// goroutine for each request, and its stack would otherwise be copied four times, which is a tenth of the cost of a call. Each frame on
+// the stack adds to the cost of a copy, so this must be the outermost handler.
+type grownStack struct{ next http.Handler }
+
+func (h *grownStack) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	growStack(0)
+	h.next.ServeHTTP(w, r)
+}
+
 //go:noinline
 func growStack(i int) byte {
 	var room [10 << 10]byte

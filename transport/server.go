@@ -202,6 +202,7 @@ func newQUICServer(handle http.HandlerFunc, config ServerConfig, limits Limits) 
 		Logger: slog.New(warnHandler{config.Logger.Handler()}),
 	}
 	tuneQUICUploads(server)
+	server.Handler = &grownStack{server.Handler}
 	return server
 }
 

@@ -209,12 +209,14 @@ func concealHeader(header http.Header, secrets *conceal.Secrets) {
 	if secrets == nil {
 		return
 	}
+	text := make([]byte, 0, 64) // one buffer for all values
 	for name, values := range header {
 		if name == mcp.HeaderSession || name == "Www-Authenticate" {
 			continue
 		}
 		for i, value := range values {
-			if masked := secrets.Mask([]byte(value)); string(masked) != value {
+			text = append(text[:0], value...)
+			if masked := secrets.Mask(text); string(masked) != value {
 				values[i] = string(masked)
 			}
 		}

@@ -89,8 +89,7 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	if err := d.chargeDailyCaps(ctx); err != nil {
 		return nil, err
 	}
-	_, _ = d.out.Guard.Check() // only to learn whether the call relies on an allowance: Attempt.Authorize refuses it
-	p.record.Stale = d.out.Guard.HasUsedAllowance()
+	p.record.Stale = d.out.Guard.ReliesOnAllowance()
 	if err := a.cfg.Auditor.recordUse(ctx, p.record); err != nil {
 		return nil, err
 	}
