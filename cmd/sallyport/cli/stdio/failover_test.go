@@ -239,6 +239,7 @@ func TestDrainingNodeHandsOverToAnother(t *testing.T) {
 	for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 		t.Run(way, func(t *testing.T) {
 			c := newCluster(t)
+			c.probeTimeout = testTime // as in TestSlowCallIsNotCancelled
 			first, second := c.pair(noUDP)
 			client := c.start("legacy", first, second)
 			client.send(eras["legacy"]("1", "tools/call", `,"name":"write"`))
@@ -258,7 +259,8 @@ func TestDrainingNodeHandsOverToAnother(t *testing.T) {
 				}
 			}
 			second.seen.waitFor(t, map[bool]string{false: "HTTP/3.0", true: "HTTP/2.0"}[noUDP]+" GET session-1")
-			time.Sleep(2 * (callSilence + defaultProbeTimeout)) // in which the call must not be cut off
+			before := c.pings.Load()
+			waitUntil(t, "the third ping of the draining node", func() bool { return c.pings.Load() >= before+3 })
 			first.tools <- "slow"
 			client.expect(`{"jsonrpc":"2.0","id":1,"result":{"by":"first","session":"session-1","is":"slow"}}`)
 			client.send(eras["legacy"]("9", "ping", ""))
