@@ -39,12 +39,19 @@ func TestCombiningADailyCapWithAnAllowanceGetsAWarning(t *testing.T) {
 	cappedAgent := write{"/v1/agents/A", `{"limits":{"perDay":5}}`}
 	cappedUpstream := write{"/v1/upstreams/u", url + `"limits":{"perDay":5}}`}
 	cappedTool := write{"/v1/upstreams/u", url + `"toolLimits":{"t":{"perDay":5}}}`}
-	for _, pair := range [][]write{{cluster, cappedAgent}, {cluster, cappedUpstream}, {cluster, cappedTool}, {upstream, cappedAgent}} {
+	cappedUsers := write{"/v1/identityproviders/corp", `{"issuer":"https://idp.example","clientID":"c","userLimits":{"perDay":5}}`}
+	const warning = "onStale does not apply to perDay"
+	for _, pair := range [][]write{
+		{cluster, cappedAgent}, {cluster, cappedUpstream}, {cluster, cappedTool}, {cluster, cappedUsers}, {upstream, cappedAgent},
+	} {
+		together := changeBody("", document(pair[0].path, pair[0].spec), document(pair[1].path, pair[1].spec))
+		b := newBench(t)
+		b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, together), http.StatusOK, warning)
 		for _, order := range [][]write{pair, {pair[1], pair[0]}} {
 			b := newBench(t)
 			for i, w := range order {
 				body := b.do(RoleOwner, http.MethodPut, w.path, document(w.path, w.spec)).body
-				if got, want := strings.Contains(body, "onStale does not apply to perDay"), i == 1; got != want {
+				if got, want := strings.Contains(body, warning), i == 1; got != want {
 					t.Errorf("write %d of %v has the warning: %t, want %t: %s", i+1, order, got, want, body)
 				}
 			}

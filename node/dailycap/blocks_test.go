@@ -279,6 +279,15 @@ func TestAnIdleNodeGivesItsBlockBackWhenTheCapIsLowered(t *testing.T) {
 	})
 }
 
+func TestARequestWithoutAnIDReservesNothing(t *testing.T) {
+	withWorld(t, func(t *testing.T, w *world) {
+		w.agent("A", 10)
+		_, err := w.node("a").ask(t.Context(), Request{Call: callOf("A"), Kind: raftfsm.CapAgent, Name: "A"})
+		want(t, "the error is ErrInvalid", errors.Is(err, raftfsm.ErrInvalid), true)
+		want(t, "writes", w.writes.Load(), 0)
+	})
+}
+
 func TestARequestWithoutATokenReservesNothing(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)

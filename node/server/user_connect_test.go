@@ -284,6 +284,33 @@ func TestConnectPageExistsOnlyForUsersWhomSomeAgentMayServe(t *testing.T) {
 	b.shows(b.open("/connect/crm"), http.StatusOK, "Connect crm")
 }
 
+func TestConnectPageConsidersTheRolesOfEachAgent(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal is Agent, action, resource) unless { principal in Role::\"sales\" };"}`)
+	b := newBrowser(t, p.idp, f)
+	b.shows(b.open("/connect/crm"), http.StatusNotFound, "There is nothing to connect")
+	p.apply("Agent", "agents/seller", `{"roles":["sales"]}`)
+	p.apply("Policy", "policies/sales", `{"cedar":"permit (principal in Role::\"sales\", action, resource);"}`)
+	b.shows(b.open("/connect/crm"), http.StatusOK, "Connect crm")
+}
+
+func TestSpentDailyCapLeavesTheConnectToolWorking(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	p.apply("Upstream", "upstreams/crm",
+		`{"url":"`+p.crm.URL+`/mcp","userData":true,"credential":{"grant":"authorization_code"},"limits":{"perDay":1}}`)
+	alice, bob := p.token("corp#alice"), p.token("corp#bob")
+	newBrowser(t, p.idp, f).connect(p.refused(alice))
+	p.served(alice.Token)
+	body := p.call(f, bob.Token, "t")
+	hold(t, "a refusal by the cap", strings.Contains(body, "has reached its cap"), body)
+	body = p.call(f, bob.Token, "connect_crm")
+	hold(t, "the connect link", strings.Contains(body, "/connect/crm?token="+bob.ID), body)
+}
+
 func TestUserWithAPermitForOneNetworkFindsAndConnectsTheServer(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -30,6 +31,13 @@ func TestLogoutReturnsCommandsToTheDataDirectory(t *testing.T) {
 	}
 
 	logIn(n.url)
+	other := newNode(t)
+	other.start()
+	trusting := env
+	env = append(slices.Clone(env), "SALLYPORT_CACERT="+filepath.Join(other.dir, "ca.pem"))
+	wants(1, "certificate", "logout") // the node has not heard of it, so the token is kept for another try
+	env = trusting
+	wants(0, "leader", "node", "list", "--addr", n.url)
 	wants(0, "signed out", "logout")
 	wants(0, "leader", "node", "list")
 	wants(1, "no token is known", "node", "list", "--addr", n.url)
