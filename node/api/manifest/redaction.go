@@ -26,9 +26,9 @@ type RedactionSpec struct {
 	Tools []string `json:"tools,omitempty" maxItems:"1024" nullable:"false"`
 	// Of is the direction to redact.
 	Of RedactionTarget `json:"of,omitempty" enum:"results,arguments" default:"results"`
-	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. They also apply inside the Python SDK's wrapper
-	// `{"result": ...}`. In JSON amid other text, a field hides every member with its last name. Prose passes only beside a
-	// `structuredContent`, and only if it names no field.
+	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. They also apply to the value that the Python SDK
+	// wraps in `{"result": ...}`. Where a text mixes JSON and prose, only the last name of a query counts: `$.customer.ssn` hides every
+	// `ssn`. A text without JSON is refused, unless the result also has `structuredContent` and the text mentions no field's name.
 	Fields []string `json:"fields,omitempty" maxItems:"1024" nullable:"false"`
 	// Classes are built-in patterns. They are found in strings, member names, numbers, and JSON nested in strings up to three levels deep.
 	Classes []string `json:"classes,omitempty" maxItems:"64" enum:"card,email,iban,national-id,phone" nullable:"false"`
