@@ -72,9 +72,6 @@ func TestGuardAppliesTheAllowanceOfItsUpstream(t *testing.T) {
 			if test.serves {
 				refusal = nil
 			}
-			if relies := g.ReliesOnAllowance(); relies != test.serves {
-				t.Errorf("%s at age %s: ReliesOnAllowance() = %v, want %v", name, at.age, relies, test.serves)
-			}
 			if _, err := g.Check(); err != refusal || g.HasUsedAllowance() != test.serves {
 				t.Errorf("%s at age %s: got %v, allowance used %v; want %v, %v", name, at.age, err, g.HasUsedAllowance(), refusal, test.serves)
 			}

@@ -146,15 +146,6 @@ func (g *Guard) Check() (staleness time.Duration, err error) {
 // HasUsedAllowance reports whether a check so far has succeeded only because of an allowance.
 func (g *Guard) HasUsedAllowance() bool { return g.usedAllowance.Load() }
 
-// ReliesOnAllowance is HasUsedAllowance after one more check, whose failure it leaves to the next Check. Without an allowance it skips the
-// check, which costs a system call.
-func (g *Guard) ReliesOnAllowance() bool {
-	if currentAllowance(g.monitor.state.Read(), g.Terms().Upstream) > 0 {
-		_, _ = g.Check()
-	}
-	return g.HasUsedAllowance()
-}
-
 // Wait is Check for output to a client. If the node is stale, it holds the response to a call until the node is fresh again.
 func (g *Guard) Wait() error {
 	if g.Terms().Kind == Stream {

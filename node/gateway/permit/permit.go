@@ -89,7 +89,8 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	if err := d.chargeDailyCaps(ctx); err != nil {
 		return nil, err
 	}
-	p.record.Stale = d.out.Guard.ReliesOnAllowance()
+	_, _ = d.out.Guard.Check() // only to learn whether the call relies on an allowance: Attempt.Authorize refuses it
+	p.record.Stale = d.out.Guard.HasUsedAllowance()
 	if err := a.cfg.Auditor.recordUse(ctx, p.record); err != nil {
 		return nil, err
 	}
