@@ -12,24 +12,19 @@ import (
 // acmeProtocol is the only protocol that an ACME server offers when it validates a name (RFC 8737).
 const acmeProtocol = "acme-tls/1"
 
-// challengeConfig returns a tls.Config.GetConfigForClient function that serves ACME's TLS-ALPN-01 challenge with the certificate from
-// answer. net/http closes such a connection after the handshake.
-func challengeConfig(answer func(*tls.ClientHelloInfo) (*tls.Certificate, error)) func(*tls.ClientHelloInfo) (*tls.Config, error) {
-	return func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if answer == nil || !slices.Equal(hello.SupportedProtos, []string{acmeProtocol}) {
-			return nil, nil
-		}
-		return &tls.Config{
-			GetCertificate: answer, NextProtos: []string{acmeProtocol}, MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true,
-		}, nil
+// challengeConfig returns the configuration that serves ACME's TLS-ALPN-01 challenge with the certificate from answer, or nil for any other
+// client. net/http closes such a connection after the handshake.
+func challengeConfig(hello *tls.ClientHelloInfo, answer func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *tls.Config {
+	if answer == nil || !slices.Equal(hello.SupportedProtos, []string{acmeProtocol}) {
+		return nil
 	}
+	return &tls.Config{GetCertificate: answer, NextProtos: []string{acmeProtocol}, MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true}
 }
 
 // authorityHint returns the ALPN entry by which a Client tells a node that it trusts the cluster CA with this subject. A node may have two
 // certificates for one name, from a public CA and from the cluster CA, and the Client may trust only the second. TLS has the
 // certificate_authorities extension for this, but crypto/tls cannot send it in a ClientHello. No server ever selects the entry as a
 // protocol.
-
 func authorityHint(subject []byte) string {
 	sum := sha256.Sum256(subject)
 	return fmt.Sprintf("sallyport-ca/%x", sum[:8])

@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"sync"
 	"syscall"
@@ -38,8 +37,8 @@ func tcpContext(ctx context.Context, conn net.Conn) context.Context {
 
 // tcpRoundTrip returns the kernel's estimate for a connection, or 0.
 func tcpRoundTrip(conn net.Conn) (rtt time.Duration) {
-	if secured, ok := conn.(*tls.Conn); ok {
-		return tcpRoundTrip(secured.NetConn())
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return tcpRoundTrip(wrapper.NetConn())
 	}
 	if socket, ok := conn.(syscall.Conn); ok {
 		if raw, err := socket.SyscallConn(); err == nil {

@@ -123,6 +123,7 @@ func (s *Server) Open() error {
 	if s.accepting != nil {
 		s.tcp = s.accepting(s.tcp)
 	}
+	s.tcp = newBatchingListener(s.tcp)
 	s.open.Store(true)
 	return nil
 }
@@ -215,7 +216,12 @@ func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *
 	server := &http.Server{
 		Handler: handle,
 		TLSConfig: &tls.Config{
-			GetCertificate: config.GetCertificate, GetConfigForClient: challengeConfig(config.GetChallenge), MinVersion: tls.VersionTLS12,
+			GetCertificate: config.GetCertificate,
+			MinVersion:     tls.VersionTLS12,
+			GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+				batchIfHTTP2(hello)
+				return challengeConfig(hello, config.GetChallenge), nil
+			},
 		},
 		MaxHeaderBytes:    limits.HeaderBytes,
 		ReadHeaderTimeout: limits.ReadHeaderTimeout,

@@ -22,7 +22,7 @@ func (l yieldingListener) Accept() (net.Conn, error) {
 	return conn, err
 }
 
-// yieldingConn embeds the concrete type, so that net/http still finds CloseWrite, and tcpRoundTrip the socket.
+// yieldingConn embeds the concrete type, so that tcpRoundTrip still finds the socket.
 type yieldingConn struct {
 	*net.TCPConn
 	sinceYield atomic.Int64

@@ -1,0 +1,111 @@
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// maxBatch is how many bytes a connection holds before Write waits for the socket.
+const maxBatch = 64 << 10
+
+// batchingListener accepts connections that can combine their writes. They share the buffers, so that an idle connection has none.
+type batchingListener struct {
+	net.Listener
+	buffers *sync.Pool
+}
+
+func newBatchingListener(l net.Listener) batchingListener {
+	return batchingListener{Listener: l, buffers: &sync.Pool{New: func() any { return new(bytes.Buffer) }}}
+}
+
+// Accept implements net.Listener.
+func (l batchingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &batchingConn{Conn: conn, buffers: l.buffers}, nil
+}
+
+// batchIfHTTP2 enables batching for a client that offers HTTP/2. An HTTP/1.1 response is mostly one write, and would gain nothing.
+func batchIfHTTP2(hello *tls.ClientHelloInfo) {
+	if conn, ok := hello.Conn.(*batchingConn); ok && slices.Contains(hello.SupportedProtos, "h2") {
+		conn.isEnabled.Store(true)
+	}
+}
+
+// batchingConn lies below TLS and sends consecutive writes with one system call. Go's HTTP/2 server writes a response's header, each TLS
+// record of its body and its end separately. No timer delays a batch: it is sent as soon as a processor is free.
+//
+// A write that has a deadline returns only when the socket has taken all bytes. TLS sets one for its closing alert, so closing the TLS
+// connection delivers the last batch. Closing this connection directly may drop it.
+type batchingConn struct {
+	net.Conn
+	buffers     *sync.Pool
+	isEnabled   atomic.Bool
+	hasDeadline atomic.Bool
+
+	mu    sync.Mutex    // protects the following, and is held while writing to the socket
+	batch *bytes.Buffer // nil if empty
+	err   error         // why a batch was lost
+}
+
+// Write implements net.Conn.
+func (c *batchingConn) Write(p []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	isDirect := !c.isEnabled.Load() || c.hasDeadline.Load() || len(p) > maxBatch
+	if isDirect || c.batch != nil && c.batch.Len()+len(p) > maxBatch {
+		c.flushLocked()
+	}
+	if c.err != nil {
+		return 0, c.err
+	}
+	if isDirect {
+		return c.Conn.Write(p)
+	}
+	if c.batch == nil {
+		c.batch = c.buffers.Get().(*bytes.Buffer)
+		go c.flush()
+	}
+	return c.batch.Write(p)
+}
+
+func (c *batchingConn) flush() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.flushLocked()
+}
+
+func (c *batchingConn) flushLocked() {
+	if c.batch == nil {
+		return
+	}
+	_, c.err = c.Conn.Write(c.batch.Bytes())
+	if c.err != nil {
+		_ = c.Close() // the server may not write again for a long time, so let its read fail
+	}
+	c.batch.Reset()
+	c.buffers.Put(c.batch)
+	c.batch = nil
+}
+
+// SetDeadline implements net.Conn.
+func (c *batchingConn) SetDeadline(t time.Time) error {
+	c.hasDeadline.Store(!t.IsZero())
+	return c.Conn.SetDeadline(t)
+}
+
+// SetWriteDeadline implements net.Conn.
+func (c *batchingConn) SetWriteDeadline(t time.Time) error {
+	c.hasDeadline.Store(!t.IsZero())
+	return c.Conn.SetWriteDeadline(t)
+}
+
+// NetConn returns the underlying connection, as tls.Conn does.
+func (c *batchingConn) NetConn() net.Conn { return c.Conn }

@@ -1,0 +1,127 @@
+package transport
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"runtime"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// batchingPipe returns a connection that batches, and its other end. A write to the socket blocks until that end reads.
+func batchingPipe(t *testing.T) (*batchingConn, net.Conn) {
+	near, far := net.Pipe()
+	t.Cleanup(func() { _ = far.Close() })
+	if err := far.SetDeadline(time.Now().Add(patience)); err != nil {
+		t.Fatal(err)
+	}
+	conn := &batchingConn{Conn: near, buffers: newBatchingListener(nil).buffers}
+	conn.isEnabled.Store(true)
+	return conn, far
+}
+
+func TestBatchesKeepTheOrderAndHoldALimitedAmount(t *testing.T) {
+	source := rand.NewChaCha8([32]byte{})
+	random := rand.New(source)
+	want := make([]byte, 4<<20)
+	_, _ = source.Read(want)
+	conn, far := batchingPipe(t)
+	var accepted atomic.Int64
+	go func() {
+		for rest := want; len(rest) > 0; {
+			part := bytes.Clone(rest[:min(len(rest), 1+random.IntN(2*maxBatch>>random.IntN(8)))])
+			n, err := conn.Write(part)
+			if err != nil {
+				return
+			}
+			clear(part) // TLS reuses its buffer
+			accepted.Add(int64(n))
+			rest = rest[n:]
+		}
+	}()
+	got := make([]byte, 4<<10)
+	for at := 0; at < len(want); at += len(got) {
+		if held := accepted.Load() - int64(at); held > maxBatch {
+			t.Fatalf("the connection holds %d bytes, want at most %d", held, maxBatch)
+		}
+		if _, err := io.ReadFull(far, got); err != nil || !bytes.Equal(got, want[at:at+len(got)]) {
+			t.Fatalf("the bytes at %d differ from those that were written (error %v)", at, err)
+		}
+	}
+}
+
+func TestClosingTLSDeliversTheLastBatch(t *testing.T) {
+	pair := newTestPair(t, "test")
+	conn, far := batchingPipe(t)
+	server := tls.Server(conn, &tls.Config{GetCertificate: pair.always(t), SessionTicketsDisabled: true})
+	go func() {
+		_, _ = io.WriteString(server, "last words")
+		_ = server.Close()
+	}()
+	got, err := io.ReadAll(tls.Client(far, &tls.Config{RootCAs: pair.pool(t), ServerName: "127.0.0.1"}))
+	if string(got) != "last words" || err != nil {
+		t.Errorf("the client read %q with error %v, want all that was written", got, err)
+	}
+}
+
+func TestLostBatchEndsTheConnection(t *testing.T) {
+	conn, _ := batchingPipe(t)
+	if _, err := io.WriteString(conn, "never read"); err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(conn.SetReadDeadline(time.Now().Add(patience)), conn.SetWriteDeadline(time.Now())); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("Read returned %v, want a closed connection", err)
+	}
+	_ = conn.SetWriteDeadline(time.Time{})
+	if _, err := io.WriteString(conn, "more"); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("Write returned %v, want the error of the lost batch", err)
+	}
+}
+
+// writeCounter is a listener that counts the writes to all its connections.
+type writeCounter struct {
+	net.Listener
+	writes atomic.Int64
+}
+
+func (l *writeCounter) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return countedWrites{conn, &l.writes}, err
+}
+
+type countedWrites struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func (c countedWrites) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
+}
+
+func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // an idle processor would send each write at once
+	const records, recordSize = 256, 16 << 10
+	body := bytes.Repeat([]byte("x"), records*recordSize)
+	var counter writeCounter
+	server := startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(body) }, func(c *ServerConfig) {
+		c.Accepting = func(l net.Listener) net.Listener {
+			counter.Listener = l
+			return &counter
+		}
+	})
+	get(t, server.client(t, "HTTP/2.0"), server.url, string(body))
+	if got := counter.writes.Load(); got >= records {
+		t.Errorf("%d TLS records took %d writes, want fewer", records, got)
+	}
+}
