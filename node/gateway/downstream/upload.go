@@ -28,8 +28,9 @@ type Gate interface {
 // Upload reads the body of one request. The zero value is ready to use.
 type Upload struct {
 	// Charge holds the body's part of the memory budget. It must be released when the request ends.
-	Charge budget.Reader
-	source uploadSource
+	Charge   budget.Reader
+	source   uploadSource
+	watchdog watchdog
 }
 
 // uploadSource implements budget.Source.
@@ -72,12 +73,15 @@ func (s *uploadSource) drain() {
 
 func (u *Upload) read(w http.ResponseWriter, r *http.Request, account budget.Account, gate Gate) ([]byte, error) {
 	u.source = uploadSource{request: r, writer: w, gate: gate}
-	u.source.setDeadline(time.Now().Add(bodyReadTimeout))
+	u.watchdog.start(bodyReadTimeout, &u.source)
 	u.Charge.ReadUpload(r.Context(), account, &u.source, r.ContentLength)
 	body, err := mcp.ReadBody(&u.Charge, r.ContentLength, maxBody)
+	hasExpired := u.watchdog.stop()
 	if err == nil {
 		// After a failed read the deadline stays, so that net/http closes the connection, whose context that read has cancelled for good.
-		u.source.setDeadline(time.Time{})
+		if hasExpired {
+			u.source.setDeadline(time.Time{})
+		}
 		return body, nil
 	}
 	u.Charge.Release()
@@ -94,6 +98,9 @@ func (u *Upload) read(w http.ResponseWriter, r *http.Request, account budget.Acc
 		return nil, pipeline.Problem(http.StatusServiceUnavailable, "unavailable", err.Error()).WithHeader("Retry-After", "1")
 	default:
 		return nil, pipeline.Problem(http.StatusBadRequest, "unreadable", "the body ended before it was complete")
+	}
+	if !hasExpired {
+		u.source.setDeadline(time.Now().Add(bodyReadTimeout)) // net/http may read on after the handler has returned
 	}
 	u.source.drain()
 	return nil, refusal

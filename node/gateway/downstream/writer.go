@@ -63,8 +63,7 @@ type Writer struct {
 	isInEvent bool // the partial message is an event
 	keepAlive *time.Timer
 	written   int64
-	watchdog  *time.Timer // ends a write that takes too long
-	expiring  sync.WaitGroup
+	watchdog  watchdog
 	pace      *budget.Pace // nil until the response is long
 	isLarge   bool         // the present message is large enough to have been charged
 
@@ -280,16 +279,15 @@ func (w *Writer) writeEventLocked(event []byte, compress bool) error {
 	return w.writePartLocked(event, compress, true)
 }
 
-// writeLocked writes p to the client, and breaks the write off after writeTimeout. It uses a timer of its own, because setting and clearing
-// a deadline on an HTTP/2 stream costs as much as the write.
+// writeLocked writes p to the client, and breaks the write off after writeTimeout.
 func (w *Writer) writeLocked(p []byte, flush bool) error {
 	control := http.NewResponseController(w.http)
 	if flush || len(p) > bufferedSize || w.state == partial || w.gzip != nil {
-		w.startWatchdog()
-		defer w.stopWatchdog()
+		w.watchdog.start(writeTimeout, w)
+		defer w.watchdog.stop()
 	}
 	if w.pace == nil && w.guarded != nil && w.written+int64(len(p)) >= pipeline.BodyChunk {
-		w.pace = w.account.NewPace(w.interrupt)
+		w.pace = w.account.NewPace(w.Interrupt)
 	}
 	if w.pace != nil {
 		w.pace.Begin(w.isLarge || w.state != streaming)
@@ -323,26 +321,7 @@ func (w *Writer) writeFrames(p []byte) (written int, err error) {
 	return written, nil
 }
 
-func (w *Writer) startWatchdog() {
-	if w.expiring.Add(1); w.watchdog != nil {
-		w.watchdog.Reset(writeTimeout)
-		return
-	}
-	w.watchdog = time.AfterFunc(writeTimeout, func() {
-		defer w.expiring.Done()
-		w.interrupt()
-	})
-}
-
-// interrupt makes a write that is in progress fail. On a connection that does not support deadlines, the idle timeout applies.
-func (w *Writer) interrupt() {
+// Interrupt makes a write that is in progress fail. On a connection that does not support deadlines, the idle timeout applies.
+func (w *Writer) Interrupt() {
 	_ = http.NewResponseController(w.http).SetWriteDeadline(time.Now().Add(-time.Second))
-}
-
-// stopWatchdog waits for a watchdog that has fired, since the response must not be touched after the handler has returned.
-func (w *Writer) stopWatchdog() {
-	if w.watchdog.Stop() {
-		w.expiring.Done()
-	}
-	w.expiring.Wait()
 }
