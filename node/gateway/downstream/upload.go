@@ -73,15 +73,9 @@ func (s *uploadSource) drain() {
 
 func (u *Upload) read(w http.ResponseWriter, r *http.Request, account budget.Account, gate Gate) ([]byte, error) {
 	u.source = uploadSource{request: r, writer: w, gate: gate}
-	u.watchdog.start(bodyReadTimeout, &u.source)
 	u.Charge.ReadUpload(r.Context(), account, &u.source, r.ContentLength)
-	body, err := mcp.ReadBody(&u.Charge, r.ContentLength, maxBody)
-	hasExpired := u.watchdog.stop()
+	body, err := u.readWithTimeout(r)
 	if err == nil {
-		// After a failed read the deadline stays, so that net/http closes the connection, whose context that read has cancelled for good.
-		if hasExpired {
-			u.source.setDeadline(time.Time{})
-		}
 		return body, nil
 	}
 	u.Charge.Release()
@@ -99,9 +93,22 @@ func (u *Upload) read(w http.ResponseWriter, r *http.Request, account budget.Acc
 	default:
 		return nil, pipeline.Problem(http.StatusBadRequest, "unreadable", "the body ended before it was complete")
 	}
-	if !hasExpired {
-		u.source.setDeadline(time.Now().Add(bodyReadTimeout)) // net/http may read on after the handler has returned
-	}
 	u.source.drain()
 	return nil, refusal
+}
+
+// readWithTimeout limits the read by the cheaper means: a watchdog on HTTP/2, and otherwise a deadline.
+func (u *Upload) readWithTimeout(r *http.Request) ([]byte, error) {
+	if r.ProtoMajor == 2 {
+		u.watchdog.start(bodyReadTimeout, &u.source)
+		defer u.watchdog.stop()
+		return mcp.ReadBody(&u.Charge, r.ContentLength, maxBody)
+	}
+	u.source.setDeadline(time.Now().Add(bodyReadTimeout))
+	body, err := mcp.ReadBody(&u.Charge, r.ContentLength, maxBody)
+	// After a failed read the deadline stays, so that net/http closes the connection, whose context that read has cancelled for good.
+	if err == nil {
+		u.source.setDeadline(time.Time{})
+	}
+	return body, err
 }

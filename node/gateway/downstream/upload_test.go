@@ -16,13 +16,20 @@ type openGate struct{}
 func (openGate) AdmitLargeBody() error { return nil }
 
 func TestUploadThatStallsIsBrokenOff(t *testing.T) {
-	for name, length := range map[string]int64{"small": 100, "of unknown length": -1, "refused as too large": 2 * maxBody} {
+	for name, r := range map[string]*http.Request{
+		"HTTP/1.1":                  {ProtoMajor: 1, ContentLength: 100},
+		"HTTP/1.1, too large":       {ProtoMajor: 1, ContentLength: 2 * maxBody},
+		"HTTP/2":                    {ProtoMajor: 2, ContentLength: 100},
+		"HTTP/2, of unknown length": {ProtoMajor: 2, ContentLength: -1},
+		"HTTP/3":                    {ProtoMajor: 3, ContentLength: 100},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			here, there := net.Pipe()
 			defer here.Close()
 			go func() { _, _ = io.WriteString(there, "{") }()
 			var u Upload
-			began, r := time.Now(), &http.Request{ProtoMajor: 1, ContentLength: length, Body: here}
+			r.Body = here
+			began := time.Now()
 			_, err := u.read(wire{here}, r, budget.New(0).Account("agent", ""), openGate{})
 			if took := time.Since(began); err == nil || took != bodyReadTimeout {
 				t.Errorf("%s: got error %v after %s, want an error after %s", name, err, took, bodyReadTimeout)
@@ -31,20 +38,21 @@ func TestUploadThatStallsIsBrokenOff(t *testing.T) {
 	}
 }
 
-// net/http reads on during a call over HTTP/1.1, and cancels the call if that read fails.
 func TestCompleteUploadLeavesNoDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		here, there := net.Pipe()
-		defer here.Close()
-		go func() { _, _ = io.WriteString(there, "{}next") }()
-		var u Upload
-		r := &http.Request{ProtoMajor: 1, ContentLength: 2, Body: io.NopCloser(io.LimitReader(here, 2))}
-		if _, err := u.read(wire{here}, r, budget.New(0).Account("agent", ""), openGate{}); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(2 * bodyReadTimeout)
-		if _, err := here.Read(make([]byte, 1)); err != nil {
-			t.Errorf("a later read failed: %v", err)
-		}
-	})
+	for _, version := range []int{1, 2, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			here, there := net.Pipe()
+			defer here.Close()
+			go func() { _, _ = io.WriteString(there, "{}next") }()
+			var u Upload
+			r := &http.Request{ProtoMajor: version, ContentLength: 2, Body: io.NopCloser(io.LimitReader(here, 2))}
+			if _, err := u.read(wire{here}, r, budget.New(0).Account("agent", ""), openGate{}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(2 * bodyReadTimeout)
+			if _, err := here.Read(make([]byte, 1)); err != nil {
+				t.Errorf("HTTP/%d: a later read failed: %v", version, err)
+			}
+		})
+	}
 }

@@ -28,11 +28,9 @@ func (d *watchdog) start(timeout time.Duration, target interrupter) {
 }
 
 // stop waits for an interruption that has begun, since the response must not be touched after the handler has returned.
-func (d *watchdog) stop() (hasExpired bool) {
+func (d *watchdog) stop() {
 	if d.timer.Stop() {
 		d.expiring.Done()
-		return false
 	}
 	d.expiring.Wait()
-	return true
 }
