@@ -483,3 +483,16 @@ func TestNewStreamHearsOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) 
 		stream.wants("tools/list_changed")
 	})
 }
+
+func TestNewStreamHearsOfAPolicyChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
+	eachEra(t, func(t *testing.T, r *rig, modern bool) {
+		r.upstream("u", listing(modern, func(*http.Request, int32) string { return tool("kept") + "," + tool("hidden") }))
+		c := r.lastingAgent("A")
+		c.ask("tools/list", "").wants("hidden")
+		stream := c.listen()
+		r.policy("hide", `forbid (principal, action, resource == Tool::"u/hidden");`)
+		c.ask("tools/list", "").wants("!hidden")
+		time.Sleep(time.Second)
+		stream.wants("tools/list_changed")
+	})
+}

@@ -123,7 +123,11 @@ func (f *Follower) addNews(s Served) {
 		if earlier.IsMissed {
 			return
 		}
-		s.IsGuess = earlier.IsGuess || earlier.Digest != s.Digest
+		s.IsGuess = earlier.IsGuess
+		if earlier.Digest != s.Digest { // only the earlier basis shows that the configuration or the account has changed
+			s = earlier
+			s.IsGuess = true
+		}
 	}
 	f.news.Put(s)
 }
