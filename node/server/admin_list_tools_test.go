@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -48,4 +49,19 @@ func TestAdministratorsListToolsWithoutAPolicy(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}
 	}
+}
+
+func TestAdministratorSeesAPinnedToolThatHasJustChanged(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	var text atomic.Value
+	text.Store("adds")
+	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[{"name":"add","description":"`+text.Load().(string)+
+			`","inputSchema":{"type":"object"}}]}`)
+	})
+	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "sums", URL: u.URL, Grant: raftfsm.GrantNone, Pin: true}})
+	f.wants(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":true`)
+	text.Store("subtracts")
+	f.wants(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":false`)
 }

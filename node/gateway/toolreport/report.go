@@ -16,6 +16,7 @@ type report struct {
 	request      *http.Request  // the client's list request that started this report
 	positions    map[string]int // in Tools, by name
 	next         *report        // later definitions of the same tools, or nil
+	isAwaited    bool           // an administrator is waiting, so minInterval does not apply
 }
 
 func newReport(upstream string, request *http.Request) *report {

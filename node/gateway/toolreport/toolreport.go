@@ -76,6 +76,10 @@ func (t *Reporter) Seen(u *raftfsm.Upstream, tools []raftfsm.Tool, request *http
 	for _, tool := range tools {
 		r.add(tool)
 	}
+	t.wake()
+}
+
+func (t *Reporter) wake() {
 	select {
 	case t.added <- struct{}{}:
 	default:
@@ -89,11 +93,12 @@ func (t *Reporter) IsPending(upstream, tool string) bool {
 	return t.waiting[upstream].has(tool) || t.sending[upstream].has(tool)
 }
 
-// Await waits until the local state has what was queued for an upstream. It gives up early if minInterval holds a report back.
+// Await sends the reports that are queued for an upstream at once, and waits a few seconds at most until the local state has them.
 func (t *Reporter) Await(ctx context.Context, upstream string) {
 	const longest, interval = 3 * time.Second, 10 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, longest)
 	defer cancel()
+	t.expedite(upstream)
 	for range retry.Poll(ctx, interval) {
 		t.mu.Lock()
 		isQueued := t.waiting[upstream] != nil || t.sending[upstream] != nil
@@ -105,7 +110,16 @@ func (t *Reporter) Await(ctx context.Context, upstream string) {
 	}
 }
 
-// Run sends the queued reports until ctx ends, at most one per upstream and minInterval.
+func (t *Reporter) expedite(upstream string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for r := t.waiting[upstream]; r != nil; r = r.next {
+		r.isAwaited = true
+	}
+	t.wake()
+}
+
+// Run sends the queued reports until ctx ends, at most one per upstream and minInterval unless they are awaited.
 func (t *Reporter) Run(ctx context.Context) {
 	last := map[string]time.Time{}
 	again := time.NewTimer(0)
@@ -138,7 +152,7 @@ func (t *Reporter) takeDue(last map[string]time.Time) (due []*report, left bool)
 	defer t.mu.Unlock()
 	maps.DeleteFunc(last, func(_ string, at time.Time) bool { return time.Since(at) > minInterval })
 	for name, r := range t.waiting {
-		if _, soon := last[name]; !soon {
+		if _, soon := last[name]; !soon || r.isAwaited {
 			due = append(due, r)
 			t.sending[name] = r
 			t.waiting[name] = r.next
