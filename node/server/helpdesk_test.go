@@ -45,7 +45,7 @@ func TestHelpdeskExplainsAUsersTroubleOnOnePage(t *testing.T) {
 			return strings.Contains(o.open(o.base+"find?q="+url.QueryEscape("Alice@corp.example")).text, text)
 		})
 	}
-	explains(`not in the group <code class="name">corp#finance`, func() { call("ledger") })
+	explains(`Membership in the group <code class="name">corp#finance`, func() { call("ledger") })
 	explains("No account is connected yet at crm", func() {})
 	explains("Upstream wiki needs attention", func() { call("wiki") })
 	changed.UserLimits.PerDay = 1

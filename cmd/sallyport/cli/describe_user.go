@@ -142,9 +142,10 @@ func problemCallLines(t *table, calls []api.ProblemCall) {
 	}
 }
 
+// missingGroupsText does not say that the user is no member, because their groups may be unknown.
 func missingGroupsText(groups []string) string {
 	if len(groups) == 1 {
-		return "the user is not in the group " + groups[0] + ", which would permit it"
+		return "membership in the group " + groups[0] + " would permit it"
 	}
-	return "the user is in none of the groups that would permit it: " + strings.Join(groups, ", ")
+	return "membership in any of these groups would permit it: " + strings.Join(groups, ", ")
 }
