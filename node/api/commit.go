@@ -124,7 +124,7 @@ func (a *api) auditFailure(ctx context.Context, c change, failed error) error {
 	if err := a.audit(context.WithoutCancel(ctx), c, failed); err != nil {
 		a.Log.WarnContext(ctx, "cannot audit a failed admin change", "method", c.method, "kind", c.kind, "name", c.name, "error", err)
 	}
-	return fmt.Errorf("%s %s %s: %w", c.method, c.kind, c.name, failed)
+	return fmt.Errorf("%s %s: %w", c.method, strings.TrimSpace(c.kind+" "+c.name), failed)
 }
 
 // now returns the current time in Unix milliseconds, the form that commands carry.
