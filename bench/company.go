@@ -24,12 +24,14 @@ func benchCompany(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("sallyport-bench company", flag.ContinueOnError)
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for the profiles of the user's calls")
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures the user and the agent once")
+	s.againstFlag(f)
 	if err := s.parse(f, args); err != nil {
 		return err
 	}
 	if err := s.company(ctx); err != nil {
 		return err
 	}
+	s.compareWithEarlier()
 	return s.finish(s.callOptions.report)
 }
 
@@ -45,9 +47,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	agent, user := subjectOf(c.Server, s.protocol), subjectOf(c.Server, s.protocol)
-	agent.name, user.name = "plain agent", "user"
-	user.targets[0].URL, user.targets[0].Token = c.UserURL, c.UserToken
+	agent, user := s.callersOf(c)
 
 	began := time.Now()
 	listed, err := countTools(ctx, atMergedEndpoint(user).targets[0])
@@ -68,12 +68,32 @@ func (s *suite) company(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := s.interleave(ctx, o.rounds, calls, []server{agent, user}); err != nil {
+	subjects := []server{agent, user}
+	if s.earlier != "" {
+		earlier, startErr := peer.StartCompany(ctx, s.earlier, upstream)
+		if startErr != nil {
+			return startErr
+		}
+		defer func() { err = errors.Join(err, earlier.Close()) }()
+		earlierAgent, earlierUser := s.callersOf(earlier)
+		if _, err := countTools(ctx, atMergedEndpoint(earlierUser).targets[0]); err != nil { // so that both nodes know the same tools
+			return fmt.Errorf("list the user's tools at %s: %w", s.earlier, err)
+		}
+		subjects = append(subjects, asEarlier(earlierAgent, earlierUser)...)
+	}
+	if err := s.interleave(ctx, o.rounds, calls, subjects); err != nil {
 		return err
 	}
 	ratio := s.Ratio(calls.name, user.name, agent.name, report.CPU)
 	s.goal("CPU of that user's call, relative to a plain agent's", times, ratio, 1.3, false)
 	return nil
+}
+
+func (s *suite) callersOf(c *peer.Company) (agent, user server) {
+	agent, user = subjectOf(c.Server, s.protocol), subjectOf(c.Server, s.protocol)
+	agent.name, user.name = "plain agent", "user"
+	user.targets[0].URL, user.targets[0].Token = c.UserURL, c.UserToken
+	return agent, user
 }
 
 // countTools returns the number of tools on all pages of a target's list.

@@ -132,7 +132,7 @@ func benchResults(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("sallyport-bench results", flag.ContinueOnError)
 	choiceFlag(f, "only", &chosen, func(w workload) string { return w.name }, workload.description)
 	choiceFlag(f, "ways", &ways, func(w resultWay) string { return w.name }, nil)
-	f.StringVar(&s.earlier, "against", "", "path of another sallyport binary, such as the last release, to measure in the same rounds")
+	s.againstFlag(f)
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures every target once")
 	f.DurationVar(&s.length, "length", 0, "how long a target is measured in each round (default: 2s for 400 bytes, otherwise 1s)")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for a CPU and an allocation profile of each figure")
@@ -145,6 +145,7 @@ func benchResults(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.results(ctx, chosen, ways, s.callOptions.report); err != nil {
 		return err
 	}
+	s.compareWithEarlier()
 	return s.finish(s.callOptions.report)
 }
 
@@ -177,25 +178,7 @@ func (s *suite) results(ctx context.Context, all []workload, ways []resultWay, p
 		}
 		table.Rows = append(table.Rows, row)
 	}
-	if s.earlier != "" {
-		s.compareWithEarlier(all, ways)
-	}
 	return nil
-}
-
-// earlierSuffix marks the ways of the program that -against names.
-const earlierSuffix = " (earlier)"
-
-func (s *suite) compareWithEarlier(all []workload, ways []resultWay) {
-	table := &report.Table{Title: "CPU per call, relative to " + s.earlier, Columns: []string{"CALL", "WAY", "RATIO"}}
-	for _, w := range all {
-		for _, way := range ways {
-			if ratio := s.Ratio(w.name, way.name, way.name+earlierSuffix, report.CPU); ratio > 0 {
-				table.Rows = append(table.Rows, []string{w.name, way.name, fmt.Sprintf(times, ratio)})
-			}
-		}
-	}
-	s.Tables = append(s.Tables, table)
 }
 
 func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWay, profileDir string) (err error) {
@@ -225,10 +208,7 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 			return startErr
 		}
 		defer func() { err = errors.Join(err, earlier.Close()) }()
-		for _, way := range earlierWays {
-			way.name += earlierSuffix
-			baselines = append(baselines, way)
-		}
+		baselines = append(baselines, asEarlier(earlierWays...)...)
 	}
 	calls := w.scenario(s.length)
 	if err := s.interleave(ctx, s.rounds, calls, append(baselines, subjects...)); err != nil {

@@ -34,6 +34,7 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	s := newSuite(out)
 	f := flag.NewFlagSet("sallyport-bench suite", flag.ContinueOnError)
 	f.StringVar(&s.callOptions.report, "report", "bin/bench", "folder for the report")
+	s.againstFlag(f)
 	if err := s.parse(f, args); err != nil {
 		return err
 	}
@@ -66,6 +67,7 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	}
 	s.clear()
 	fmt.Fprintln(s.out)
+	s.compareWithEarlier()
 	return s.finish(s.callOptions.report)
 }
 
@@ -175,7 +177,13 @@ func (s *suite) single(ctx context.Context) (err error) {
 	if _, err := s.profile(ctx, load, subjects[0]); err != nil {
 		return err
 	}
-	if err := s.interleave(ctx, o.rounds, load, append(subjects, atMergedEndpoint(subjects[0]))); err != nil {
+	earlier, stopEarlier, err := s.startEarlier(ctx)
+	defer func() { err = errors.Join(err, stopEarlier()) }()
+	if err != nil {
+		return err
+	}
+	subjects = append(subjects, atMergedEndpoint(subjects[0]))
+	if err := s.interleave(ctx, o.rounds, load, append(subjects, earlier...)); err != nil {
 		return err
 	}
 	beside := func(target string, percent float64) float64 {
@@ -194,6 +202,15 @@ func (s *suite) others(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	earlier, stopEarlier, err := s.startEarlier(ctx)
+	defer func() { err = errors.Join(err, stopEarlier()) }()
+	if err != nil {
+		return err
+	}
+	rounds := 1
+	if len(earlier) > 0 {
+		subjects, rounds = append(subjects, earlier...), s.rounds
+	}
 	for _, c := range []struct {
 		era, request string
 		rate         float64
@@ -208,7 +225,7 @@ func (s *suite) others(ctx context.Context) (err error) {
 		if c.rate > 0 {
 			load.name += fmt.Sprintf(", %.0f/s", c.rate)
 		}
-		if _, err := s.measure(ctx, load, subjects[0]); err != nil {
+		if err := s.interleave(ctx, rounds, load, subjects); err != nil {
 			return err
 		}
 	}
