@@ -3,12 +3,14 @@ package main
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -29,11 +31,13 @@ const (
 // writeImage writes a multi-platform OCI archive, with one image for each program.
 func (r release) writeImage(w io.Writer, programs []program) error {
 	var index v1.ImageIndex = empty.Index
+	var images []v1.Image
 	for _, p := range programs {
 		image, err := r.image(p)
 		if err != nil {
 			return err
 		}
+		images = append(images, image)
 		descriptor := v1.Descriptor{Platform: &v1.Platform{OS: p.os, Architecture: p.arch}}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{Add: image, Descriptor: descriptor})
 	}
@@ -46,6 +50,11 @@ func (r release) writeImage(w io.Writer, programs []program) error {
 	names := map[string]string{"org.opencontainers.image.ref.name": name, "io.containerd.image.name": name}
 	if err := dir.AppendIndex(index, layout.WithAnnotations(names)); err != nil {
 		return err
+	}
+	if len(images) == 1 {
+		if err := writeDockerManifest(dir, name, images[0]); err != nil {
+			return err
+		}
 	}
 	var entries []entry
 	files := os.DirFS(string(dir))
@@ -61,6 +70,25 @@ func (r release) writeImage(w io.Writer, programs []program) error {
 		return err
 	}
 	return r.writeTar(w, entries)
+}
+
+// writeDockerManifest adds the file without which Docker's classic image store cannot load the archive. That format has no way to give the
+// images of several platforms one name.
+func writeDockerManifest(dir layout.Path, name string, image v1.Image) error {
+	manifest, err := image.Manifest()
+	if err != nil {
+		return err
+	}
+	blob := func(d v1.Descriptor) string { return path.Join("blobs", d.Digest.Algorithm, d.Digest.Hex) }
+	described := tarball.Descriptor{Config: blob(manifest.Config), RepoTags: []string{name}}
+	for _, layer := range manifest.Layers {
+		described.Layers = append(described.Layers, blob(layer))
+	}
+	text, err := json.Marshal(tarball.Manifest{described})
+	if err != nil {
+		return err
+	}
+	return dir.WriteFile("manifest.json", text, 0o644)
 }
 
 func (r release) image(p program) (v1.Image, error) {

@@ -12,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/google/go-containerregistry/pkg/v1/validate"
 )
 
 // buildStandIn builds a release from a new source tree, whose files have the given mode.
@@ -113,6 +116,13 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 			t.Errorf("want an archive, its SBOM, the schema and 4 deployment files, got:\n%s", sums)
 		}
 	})
+}
+
+func TestImageForOnePlatformIsAlsoADockerArchive(t *testing.T) {
+	r := buildStandIn(t, "linux/amd64", 0o644)
+	image, err := tarball.ImageFromPath(filepath.Join(r.out, "sallyport_1.2.3-rc.1_image.oci.tar"), nil)
+	check(t, err)
+	check(t, validate.Image(image))
 }
 
 func TestUnknownPlatformsAreRefused(t *testing.T) {
