@@ -47,7 +47,7 @@ func (js *joinService) podJoinToken(ctx context.Context, in JoinRequest) (*raftf
 	view := js.Read()
 	if view.PodBarred(pod) {
 		return nil, fmt.Errorf("%w: pod %s is barred, because its node was removed as compromised: "+
-			"delete the pod and its volume, then run `sallyport admit pod %[2]s`", ErrRefused, pod)
+			"delete its PVC with --wait=false, delete the pod, and run `sallyport admit pod %[2]s`", ErrRefused, pod)
 	}
 	for t := range view.JoinTokens() {
 		if t.Admitted(in.Node) && t.Role == role {

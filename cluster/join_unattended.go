@@ -88,7 +88,8 @@ func (j *joiner) checkMayBootstrap(ctx context.Context) error {
 		if authority, err := j.Pods.Authority(ctx); err != nil {
 			return err
 		} else if len(authority) > 0 {
-			return fmt.Errorf("%w: its CA certificate is published (to start over, delete ca.pem from the ConfigMap)", errClusterExists)
+			return fmt.Errorf("%w: its CA certificate is published (only if that cluster is lost, delete ca.pem from the ConfigMap)",
+				errClusterExists)
 		}
 	}
 	addresses, doubt := seeds.Resolve(ctx, net.DefaultResolver, j.Addresses)

@@ -47,7 +47,7 @@ func (r Removal) Lines() (lines []string) {
 	add("join token %s is still valid, so the machine can join again: `sallyport node token delete %[1]s` revokes it", r.JoinToken)
 	add("pod %s can join again with its service account token", r.Pod)
 	add("revoked join token %s", r.RevokedJoinToken)
-	add("barred pod %s: delete the pod and its volume, then run `sallyport admit pod %[1]s`", r.BarredPod)
+	add("barred pod %s: delete its PVC with --wait=false, delete the pod, and run `sallyport admit pod %[1]s`", r.BarredPod)
 	if r.RevokedJoinToken != "" {
 		add("check that these nodes, which joined with the same token, are yours: %s", strings.Join(r.JoinedAlso, ", "))
 	}
