@@ -73,6 +73,8 @@ type Server struct {
 	accepting func(net.Listener) net.Listener // may be nil
 	released  bool                            // Reserve has closed tcp
 	open      atomic.Bool
+	aborted   context.Context // ends when closeTCP is called
+	abort     context.CancelFunc
 
 	udp          *net.UDPConn
 	quic         *quic.Transport
@@ -123,7 +125,7 @@ func (s *Server) Open() error {
 	if s.accepting != nil {
 		s.tcp = s.accepting(s.tcp)
 	}
-	s.tcp = newBatchingListener(s.tcp)
+	s.tcp = newBatchingListener(s.aborted, s.tcp)
 	s.open.Store(true)
 	return nil
 }
@@ -156,6 +158,7 @@ func bind(config ServerConfig) (*Server, error) {
 		quicCalls:  newCallCounter(),
 		quicServed: make(chan struct{}),
 	}
+	s.aborted, s.abort = context.WithCancel(context.Background())
 	s.tcpServer = newTCPServer(s.serveTCP, config, limits)
 	s.quicServer = newQUICServer(s.serveQUIC, config, limits)
 
@@ -307,7 +310,7 @@ func (s *Server) drain(ctx context.Context, serving bool) (cutOff int64) {
 	both.Go(func() {
 		if s.tcpServer.Shutdown(ctx) != nil {
 			tcp = s.tcpCalls.inFlight.Load()
-			_ = s.tcpServer.Close()
+			s.closeTCP()
 		}
 		_ = s.tcpCalls.wait(context.Background())
 	})
@@ -355,9 +358,15 @@ func (s *Server) CallsInFlight() int64 {
 	return s.tcpCalls.inFlight.Load() + s.quicCalls.inFlight.Load()
 }
 
+// closeTCP closes the TCP connections without waiting for clients to read.
+func (s *Server) closeTCP() {
+	s.abort()
+	_ = s.tcpServer.Close()
+}
+
 // closeHard closes every socket and connection without notifying QUIC clients. It may be called more than once.
 func (s *Server) closeHard() {
-	_ = s.tcpServer.Close()
+	s.closeTCP()
 	_ = s.tcp.Close() // tcpServer closes the listener only if Serve has run
 	_ = s.quicListener.Close()
 	_ = s.quic.Close()

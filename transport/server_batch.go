@@ -2,7 +2,9 @@ package transport
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"slices"
 	"sync"
@@ -10,17 +12,23 @@ import (
 	"time"
 )
 
-// maxBatch is how many bytes a connection holds before Write waits for the socket.
-const maxBatch = 64 << 10
+const (
+	// maxBatch is how many bytes a connection holds before Write waits for the socket.
+	maxBatch = 64 << 10
+	// lastBatchTimeout gives a client as long to take the last batch as it may stay silent on an open connection.
+	lastBatchTimeout = keepAlive + pingTimeout
+)
 
 // batchingListener accepts connections that can combine their writes. They share the buffers, so that an idle connection has none.
 type batchingListener struct {
 	net.Listener
 	buffers *sync.Pool
+	aborted context.Context
 }
 
-func newBatchingListener(l net.Listener) batchingListener {
-	return batchingListener{Listener: l, buffers: &sync.Pool{New: func() any { return new(bytes.Buffer) }}}
+// newBatchingListener returns a listener whose connections stop waiting for their last batches when aborted ends.
+func newBatchingListener(aborted context.Context, l net.Listener) batchingListener {
+	return batchingListener{Listener: l, aborted: aborted, buffers: &sync.Pool{New: func() any { return new(bytes.Buffer) }}}
 }
 
 // Accept implements net.Listener.
@@ -29,7 +37,7 @@ func (l batchingListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &batchingConn{Conn: conn, buffers: l.buffers}, nil
+	return &batchingConn{Conn: conn, buffers: l.buffers, aborted: l.aborted}, nil
 }
 
 // batchIfHTTP2 enables batching for a client that offers HTTP/2. An HTTP/1.1 response is mostly one write, and would gain nothing.
@@ -47,6 +55,7 @@ func batchIfHTTP2(hello *tls.ClientHelloInfo) {
 type batchingConn struct {
 	net.Conn
 	buffers     *sync.Pool
+	aborted     context.Context
 	isEnabled   atomic.Bool
 	hasDeadline atomic.Bool
 
@@ -82,6 +91,14 @@ func (c *batchingConn) flush() {
 	c.flushLocked()
 }
 
+func (c *batchingConn) flushOrClose() {
+	ctx, cancel := context.WithTimeout(c.aborted, lastBatchTimeout)
+	defer cancel()
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	defer stop()
+	c.flush()
+}
+
 func (c *batchingConn) flushLocked() {
 	if c.batch == nil {
 		return
@@ -97,12 +114,15 @@ func (c *batchingConn) flushLocked() {
 
 // SetDeadline implements net.Conn.
 func (c *batchingConn) SetDeadline(t time.Time) error {
-	c.hasDeadline.Store(!t.IsZero())
-	return c.Conn.SetDeadline(t)
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// SetWriteDeadline implements net.Conn.
+// SetWriteDeadline implements net.Conn. A future deadline does not apply to earlier writes, which have already reported success. TLS allows
+// its closing alert only five seconds, which would cost a client that pauses the end of its response.
 func (c *batchingConn) SetWriteDeadline(t time.Time) error {
+	if c.isEnabled.Load() && time.Until(t) > 0 {
+		c.flushOrClose()
+	}
 	c.hasDeadline.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)
 }

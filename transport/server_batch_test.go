@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -22,7 +23,7 @@ func batchingPipe(t *testing.T) (*batchingConn, net.Conn) {
 	if err := far.SetDeadline(time.Now().Add(patience)); err != nil {
 		t.Fatal(err)
 	}
-	conn := &batchingConn{Conn: near, buffers: newBatchingListener(nil).buffers}
+	conn := &batchingConn{Conn: near, buffers: newBatchingListener(t.Context(), nil).buffers, aborted: t.Context()}
 	conn.isEnabled.Store(true)
 	return conn, far
 }
@@ -68,6 +69,34 @@ func TestClosingTLSDeliversTheLastBatch(t *testing.T) {
 	got, err := io.ReadAll(tls.Client(far, &tls.Config{RootCAs: pair.pool(t), ServerName: "127.0.0.1"}))
 	if string(got) != "last words" || err != nil {
 		t.Errorf("the client read %q with error %v, want all that was written", got, err)
+	}
+}
+
+func TestLastBatchOutlastsTheDeadlineOfTheClosingAlert(t *testing.T) {
+	conn, far := batchingPipe(t)
+	_, _ = io.WriteString(conn, "last words")
+	deadline := time.Now().Add(time.Second)
+	go func() {
+		_ = conn.SetWriteDeadline(deadline)
+		_, _ = io.WriteString(conn, "alert")
+		_ = conn.Close()
+	}()
+	time.Sleep(2 * time.Until(deadline)) // virtual time would stand still while a goroutine waits for the mutex
+	if got, err := io.ReadAll(far); string(got) != "last words" {
+		t.Errorf("after a pause, the client read %q with error %v, want the last batch", got, err)
+	}
+}
+
+func TestAbortEndsTheWaitForTheLastBatch(t *testing.T) {
+	conn, _ := batchingPipe(t)
+	aborted, abort := context.WithCancel(t.Context())
+	conn.aborted = aborted
+	_, _ = io.WriteString(conn, "never read")
+	_ = conn.SetReadDeadline(time.Now().Add(lastBatchTimeout / 2))
+	go func() { _ = conn.SetWriteDeadline(time.Now().Add(time.Hour)) }()
+	abort()
+	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("Read returned %v, want a closed connection", err)
 	}
 }
 
