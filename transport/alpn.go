@@ -12,8 +12,8 @@ import (
 // acmeProtocol is the only protocol that an ACME server offers when it validates a name (RFC 8737).
 const acmeProtocol = "acme-tls/1"
 
-// challengeConfig returns the configuration that serves ACME's TLS-ALPN-01 challenge with the certificate from answer, or nil for any other
-// client. net/http closes such a connection after the handshake.
+// challengeConfig returns the configuration that serves ACME's TLS-ALPN-01 challenge with the certificate from answer, or nil for any
+// other client. net/http closes such a connection after the handshake.
 func challengeConfig(hello *tls.ClientHelloInfo, answer func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *tls.Config {
 	if answer == nil || !slices.Equal(hello.SupportedProtos, []string{acmeProtocol}) {
 		return nil

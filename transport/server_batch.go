@@ -117,8 +117,8 @@ func (c *batchingConn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// SetWriteDeadline implements net.Conn. A future deadline does not apply to earlier writes, which have already reported success. TLS allows
-// its closing alert only five seconds, which would cost a client that pauses the end of its response.
+// SetWriteDeadline implements net.Conn. A future deadline does not apply to earlier writes, which have already reported success. TLS
+// allows its closing alert only five seconds, which would cost a client that pauses the end of its response.
 func (c *batchingConn) SetWriteDeadline(t time.Time) error {
 	if c.isEnabled.Load() && time.Until(t) > 0 {
 		c.flushOrClose()
