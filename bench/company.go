@@ -31,7 +31,6 @@ func benchCompany(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.company(ctx); err != nil {
 		return err
 	}
-	s.compareWithEarlier()
 	return s.finish(s.callOptions.report)
 }
 
@@ -79,7 +78,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 		if _, err := countTools(ctx, atMergedEndpoint(earlierUser).targets[0]); err != nil { // so that both nodes know the same tools
 			return fmt.Errorf("list the user's tools at %s: %w", s.earlier, err)
 		}
-		subjects = append(subjects, asEarlier(earlierAgent, earlierUser)...)
+		s.compareWithEarlier(ctx, calls, subjects, []server{earlierAgent, earlierUser})
 	}
 	if err := s.interleave(ctx, o.rounds, calls, subjects); err != nil {
 		return err

@@ -2,27 +2,28 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
-	"slices"
-	"strings"
+	"math"
+	"math/rand/v2"
+	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/report"
 )
 
-// earlierSuffix marks the targets of the program that -against names.
-const earlierSuffix = " (earlier)"
+// The speed of a shared machine changes from one second to the next by more than two builds differ. So within each round of a comparison,
+// the programs take many short turns.
+const (
+	turnLength    = 80 * time.Millisecond
+	turnsPerRound = 20
+)
+
+var errNoCPUTime = errors.New("the nodes' CPU time cannot be read: run the comparison on Linux")
 
 func (s *suite) againstFlag(f *flag.FlagSet) {
-	f.StringVar(&s.earlier, "against", "", "path of another sallyport binary, such as the last release, to measure in the same rounds")
-}
-
-func asEarlier(subjects ...server) (marked []server) {
-	for _, one := range subjects {
-		one.name += earlierSuffix
-		marked = append(marked, one)
-	}
-	return marked
+	f.StringVar(&s.earlier, "against", "", "path of another sallyport binary, such as the last release, to compare CPU per call with")
 }
 
 // startEarlier starts a node of the program that -against names. Without that flag, it returns no node.
@@ -32,24 +33,99 @@ func (s *suite) startEarlier(ctx context.Context) (nodes []server, stop func() e
 	}
 	o := s.callOptions
 	o.program = s.earlier
-	nodes, stop, err = o.start(ctx, s.bench, []string{"sallyport"})
-	return asEarlier(nodes...), stop, err
+	return o.start(ctx, s.bench, []string{"sallyport"})
 }
 
-// compareWithEarlier adds a table of all figures that were measured with both programs.
-func (s *suite) compareWithEarlier() {
-	table := &report.Table{Title: "CPU per call, relative to " + s.earlier, Columns: []string{"CALL", "WAY", "RATIO"}}
-	for _, run := range s.Runs {
-		target, isEarlier := strings.CutSuffix(run.Target, earlierSuffix)
-		isListed := slices.ContainsFunc(table.Rows, func(row []string) bool { return row[0] == run.Scenario && row[1] == target })
-		if !isEarlier || isListed {
+// compareWithEarlier reports the CPU per call of current[i] relative to earlier[i], for each element of earlier. A failure does not
+// stop the other measurements, but fails the benchmark at its end.
+func (s *suite) compareWithEarlier(ctx context.Context, calls scenario, current, earlier []server) {
+	for i := range earlier {
+		ratios, err := cpuRatios(ctx, s.rounds, calls, current[i], earlier[i])
+		if err != nil {
+			s.problems = append(s.problems, fmt.Errorf("compare %s, %s with %s: %w", calls.name, current[i].name, s.earlier, err))
 			continue
 		}
-		if ratio := s.Ratio(run.Scenario, target, run.Target, report.CPU); ratio > 0 {
-			table.Rows = append(table.Rows, []string{run.Scenario, target, fmt.Sprintf(times, ratio)})
+		if s.comparison == nil {
+			s.comparison = &report.Table{Title: "CPU per call, relative to " + s.earlier}
+			s.comparison.Columns = []string{"CALL", "WAY", "RATIO", "STANDARD ERROR"}
+			s.Tables = append(s.Tables, s.comparison)
 		}
+		mean, standardError := meanAndError(ratios)
+		row := []string{calls.name, current[i].name, fmt.Sprintf("%.3fx", mean), fmt.Sprintf("%.3f", standardError)}
+		if len(ratios) == 1 {
+			row[len(row)-1] = "-"
+		}
+		s.comparison.Rows = append(s.comparison.Rows, row)
 	}
-	if len(table.Rows) > 0 {
-		s.Tables = append(s.Tables, table)
+}
+
+// cpuRatios gives two servers the same calls, and returns the first one's CPU time relative to the second one's for each round.
+func cpuRatios(ctx context.Context, rounds int, calls scenario, of, to server) (ratios []float64, err error) {
+	of.kept, to.kept = new(load.Kept), new(load.Kept)
+	defer of.kept.Close()
+	defer to.kept.Close()
+	pair := []server{of, to}
+	turn, err := warmUp(ctx, calls, pair)
+	if err != nil {
+		return nil, err
 	}
+	for range rounds {
+		// CPU time is read around the whole round, so that it includes the work that a server does after its turn.
+		ofBefore, toBefore := of.used().CPU, to.used().CPU
+		for range turnsPerRound {
+			for _, i := range rand.Perm(len(pair)) {
+				if _, err := runWithoutFailures(ctx, turn, pair[i]); err != nil {
+					return nil, err
+				}
+			}
+		}
+		ofSpent, toSpent := of.used().CPU-ofBefore, to.used().CPU-toBefore
+		if ofSpent <= 0 || toSpent <= 0 {
+			return nil, errNoCPUTime
+		}
+		ratios = append(ratios, float64(ofSpent)/float64(toSpent))
+	}
+	return ratios, nil
+}
+
+// warmUp runs the calls on each server, and returns a scenario with a fixed number of them that takes about turnLength.
+func warmUp(ctx context.Context, calls scenario, servers []server) (turn scenario, err error) {
+	turn = calls
+	for _, on := range servers {
+		o, err := runWithoutFailures(ctx, calls, on)
+		if err != nil {
+			return turn, err
+		}
+		turn.calls = max(1, o.Requests*int64(turnLength)/int64(o.Took)/int64(calls.workers))
+	}
+	turn.length = time.Minute // reached only if a server hangs
+	return turn, nil
+}
+
+func runWithoutFailures(ctx context.Context, calls scenario, on server) (*load.Outcome, error) {
+	o, err := load.Run(ctx, calls.plan(on))
+	switch {
+	case err != nil:
+		return nil, err
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case o.Failed() > 0:
+		return nil, fmt.Errorf("%w: %v", errFailures, o.Examples)
+	case o.Requests == 0, o.Requests < calls.calls*int64(calls.workers):
+		return nil, fmt.Errorf("%w: no response within %s", errFailures, calls.length)
+	}
+	return o, nil
+}
+
+// meanAndError returns the mean of values and its standard error, which is NaN for a single value.
+func meanAndError(values []float64) (mean, standardError float64) {
+	n := float64(len(values))
+	for _, v := range values {
+		mean += v / n
+	}
+	var squares float64
+	for _, v := range values {
+		squares += (v - mean) * (v - mean)
+	}
+	return mean, math.Sqrt(squares / (n - 1) / n)
 }

@@ -1,25 +1,66 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/bench/load"
+	"github.com/sallyport-gateway/sallyport/bench/peer"
 )
 
-func TestComparisonHasOneRowForEachFigureOfBothPrograms(t *testing.T) {
-	s := newSuite(io.Discard)
-	for _, cpu := range []time.Duration{900, 1100, 5000} {
-		s.Runs = append(s.Runs,
-			&report.Run{Scenario: "call", Target: "mcp", CPU: cpu},
-			&report.Run{Scenario: "call", Target: "mcp" + earlierSuffix, CPU: 1000},
-			&report.Run{Scenario: "soak", Target: "mcp", CPU: cpu},
-		)
+// meteredServer reports a fixed CPU time for each request, and fails all requests beyond limit.
+func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
+	var requests atomic.Int64
+	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) > limit {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{}}`)
+	}))
+	t.Cleanup(target.Close)
+	return server{
+		name:    "mcp",
+		targets: []load.Target{{URL: target.URL, Protocol: "h1"}},
+		usage:   func() (peer.Usage, error) { return peer.Usage{CPU: time.Duration(requests.Load()) * cost}, nil },
 	}
-	s.compareWithEarlier()
-	if got, want := fmt.Sprint(s.Tables[0].Rows), "[[call mcp 1.10x]]"; got != want {
-		t.Errorf("the rows are %s, want %s", got, want)
+}
+
+func TestComparisonGivesBothProgramsTheSameCalls(t *testing.T) {
+	// The rate makes a turn one call long.
+	calls := scenario{
+		name: "list", request: load.Request{Method: "tools/list"}, connections: 1, workers: 1, rate: 10, calls: 2, length: time.Minute,
+	}
+	for name, test := range map[string]struct {
+		earlier server
+		rows    string
+		err     error
+	}{
+		"a cheaper program":        {earlier: meteredServer(t, 100, math.MaxInt64), rows: "[[list mcp 1.100x 0.000]]"},
+		"a program that fails":     {earlier: meteredServer(t, 100, 10), err: errFailures},
+		"a system without a meter": {earlier: meteredServer(t, 0, math.MaxInt64), err: errNoCPUTime},
+	} {
+		s := newSuite(io.Discard)
+		s.compareWithEarlier(t.Context(), calls, []server{meteredServer(t, 110, math.MaxInt64)}, []server{test.earlier})
+		rows := ""
+		for _, table := range s.Tables {
+			rows += fmt.Sprint(table.Rows)
+		}
+		if err := s.verdict(); rows != test.rows || !errors.Is(err, test.err) {
+			t.Errorf("%s: got the rows %q and error %v, want %q and %v", name, rows, err, test.rows, test.err)
+		}
+	}
+}
+
+func TestStandardErrorOfTheRounds(t *testing.T) {
+	if mean, standardError := meanAndError([]float64{1, 1, 1, 5}); mean != 2 || standardError != 1 {
+		t.Errorf("got a mean of %v with a standard error of %v, want 2 and 1", mean, standardError)
 	}
 }

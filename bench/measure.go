@@ -70,6 +70,8 @@ type bench struct {
 	report.Report
 	out  io.Writer
 	live bool // out is a terminal
+	// problems are failures that none of the report's runs shows.
+	problems []error
 }
 
 func newBench(out io.Writer) *bench {
@@ -221,7 +223,7 @@ func (b *bench) finish(dir string) error {
 }
 
 func (b *bench) verdict() error {
-	var errs []error
+	errs := slices.Clone(b.problems)
 	if failures := b.Failures(); len(failures) > 0 {
 		var list []string
 		for class, n := range failures {

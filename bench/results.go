@@ -145,7 +145,6 @@ func benchResults(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.results(ctx, chosen, ways, s.callOptions.report); err != nil {
 		return err
 	}
-	s.compareWithEarlier()
 	return s.finish(s.callOptions.report)
 }
 
@@ -202,15 +201,15 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 	if err != nil {
 		return err
 	}
+	calls := w.scenario(s.length)
 	if s.earlier != "" {
 		earlier, earlierWays, startErr := startWays(ctx, s.earlier, upstream, ways, w.protocol)
 		if startErr != nil {
 			return startErr
 		}
 		defer func() { err = errors.Join(err, earlier.Close()) }()
-		baselines = append(baselines, asEarlier(earlierWays...)...)
+		s.compareWithEarlier(ctx, calls, subjects, earlierWays)
 	}
-	calls := w.scenario(s.length)
 	if err := s.interleave(ctx, s.rounds, calls, append(baselines, subjects...)); err != nil {
 		return err
 	}

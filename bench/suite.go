@@ -19,8 +19,9 @@ import (
 type suite struct {
 	*bench
 	callOptions
-	profileSummary string // the CPU profile summary of the current step, if it has one
-	earlier        string // the path of a second sallyport binary to compare with, if any
+	profileSummary string        // the CPU profile summary of the current step, if it has one
+	earlier        string        // the path of a second sallyport binary to compare with, if any
+	comparison     *report.Table // the table of that comparison, once it has a row
 }
 
 func newSuite(out io.Writer) *suite {
@@ -67,7 +68,6 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	}
 	s.clear()
 	fmt.Fprintln(s.out)
-	s.compareWithEarlier()
 	return s.finish(s.callOptions.report)
 }
 
@@ -183,9 +183,10 @@ func (s *suite) single(ctx context.Context) (err error) {
 		return err
 	}
 	subjects = append(subjects, atMergedEndpoint(subjects[0]))
-	if err := s.interleave(ctx, o.rounds, load, append(subjects, earlier...)); err != nil {
+	if err := s.interleave(ctx, o.rounds, load, subjects); err != nil {
 		return err
 	}
+	s.compareWithEarlier(ctx, load, subjects, earlier)
 	beside := func(target string, percent float64) float64 {
 		return s.Ratio(load.name, target, "reverse proxy", report.Latency(percent))
 	}
@@ -207,10 +208,6 @@ func (s *suite) others(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	rounds := 1
-	if len(earlier) > 0 {
-		subjects, rounds = append(subjects, earlier...), s.rounds
-	}
 	for _, c := range []struct {
 		era, request string
 		rate         float64
@@ -225,9 +222,10 @@ func (s *suite) others(ctx context.Context) (err error) {
 		if c.rate > 0 {
 			load.name += fmt.Sprintf(", %.0f/s", c.rate)
 		}
-		if err := s.interleave(ctx, rounds, load, subjects); err != nil {
+		if _, err := s.measure(ctx, load, subjects[0]); err != nil {
 			return err
 		}
+		s.compareWithEarlier(ctx, load, subjects, earlier)
 	}
 	return nil
 }
