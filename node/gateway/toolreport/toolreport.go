@@ -27,7 +27,9 @@ const path = "/tools/seen"
 
 const (
 	// minInterval is the time between two reports for one upstream, so that an upstream whose tools keep changing cannot fill the Raft log.
-	minInterval     = 10 * time.Second
+	minInterval = 10 * time.Second
+	// awaitedInterval replaces minInterval while an administrator waits. It is not zero, because a team may list its own upstream in a loop.
+	awaitedInterval = time.Second
 	timeout         = 10 * time.Second
 	maxSchemas      = 512 << 10 // bytes in one report
 	maxDescriptions = 512 << 10 // bytes in one report
@@ -93,7 +95,7 @@ func (t *Reporter) IsPending(upstream, tool string) bool {
 	return t.waiting[upstream].has(tool) || t.sending[upstream].has(tool)
 }
 
-// Await sends the reports that are queued for an upstream at once, and waits a few seconds at most until the local state has them.
+// Await hastens the reports that are queued for an upstream, and waits a few seconds at most until the local state has them.
 func (t *Reporter) Await(ctx context.Context, upstream string) {
 	const longest, interval = 3 * time.Second, 10 * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, longest)
@@ -119,7 +121,7 @@ func (t *Reporter) expedite(upstream string) {
 	t.wake()
 }
 
-// Run sends the queued reports until ctx ends, at most one per upstream and minInterval unless they are awaited.
+// Run sends the queued reports until ctx ends, at most one per upstream and minInterval, or awaitedInterval.
 func (t *Reporter) Run(ctx context.Context) {
 	last := map[string]time.Time{}
 	again := time.NewTimer(0)
@@ -141,7 +143,7 @@ func (t *Reporter) Run(ctx context.Context) {
 			t.mu.Unlock()
 		}
 		if left {
-			again.Reset(minInterval / 10)
+			again.Reset(awaitedInterval / 10)
 		}
 	}
 }
@@ -152,7 +154,7 @@ func (t *Reporter) takeDue(last map[string]time.Time) (due []*report, left bool)
 	defer t.mu.Unlock()
 	maps.DeleteFunc(last, func(_ string, at time.Time) bool { return time.Since(at) > minInterval })
 	for name, r := range t.waiting {
-		if _, soon := last[name]; !soon || r.isAwaited {
+		if at, soon := last[name]; !soon || r.isAwaited && time.Since(at) >= awaitedInterval {
 			due = append(due, r)
 			t.sending[name] = r
 			t.waiting[name] = r.next

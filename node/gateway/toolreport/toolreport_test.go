@@ -2,6 +2,7 @@ package toolreport
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -36,4 +37,20 @@ func TestReportsAreDelayedAndKeepTheFirstAndLatestDefinition(t *testing.T) {
 	if !r.IsPending("u", "pay") || r.IsPending("u", "other") {
 		t.Error("want only the tool whose report is being sent to be pending")
 	}
+}
+
+func TestAwaitedReportsKeepAShortInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Reporter{waiting: map[string]*report{}, sending: map[string]*report{}}
+		r.Seen(&raftfsm.Upstream{Name: "u"}, []raftfsm.Tool{{Name: "pay"}}, nil)
+		r.expedite("u")
+		last := map[string]time.Time{"u": time.Now()}
+		if due, _ := r.takeDue(last); len(due) != 0 {
+			t.Errorf("right after a report, %d reports are due, want none", len(due))
+		}
+		time.Sleep(awaitedInterval)
+		if due, _ := r.takeDue(last); len(due) != 1 {
+			t.Errorf("after awaitedInterval, %d reports are due, want one", len(due))
+		}
+	})
 }
