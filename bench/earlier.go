@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
 // The speed of a shared machine changes from one second to the next by more than two builds differ. So within each round of a comparison,
@@ -92,6 +93,9 @@ func cpuRatios(ctx context.Context, rounds int, calls scenario, of, to server) (
 func warmUp(ctx context.Context, calls scenario, servers []server) (turn scenario, err error) {
 	turn = calls
 	for _, on := range servers {
+		if err := awaitIdle(ctx, on); err != nil {
+			return turn, err
+		}
 		o, err := runWithoutFailures(ctx, calls, on)
 		if err != nil {
 			return turn, err
@@ -100,6 +104,22 @@ func warmUp(ctx context.Context, calls scenario, servers []server) (turn scenari
 	}
 	turn.length = time.Minute // reached only if a server hangs
 	return turn, nil
+}
+
+// awaitIdle waits until a server has finished the work of its setup, such as storing tools, which would count as the cost of calls.
+func awaitIdle(ctx context.Context, on server) error {
+	const interval, patience = 250 * time.Millisecond, time.Minute
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	before := on.used().CPU
+	for range retry.Ticks(ctx, interval) {
+		now := on.used().CPU
+		if now-before < interval/20 {
+			return nil
+		}
+		before = now
+	}
+	return fmt.Errorf("wait until the node is idle: %w", ctx.Err())
 }
 
 func runWithoutFailures(ctx context.Context, calls scenario, on server) (*load.Outcome, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/load"
@@ -63,4 +65,14 @@ func TestStandardErrorOfTheRounds(t *testing.T) {
 	if mean, standardError := meanAndError([]float64{1, 1, 1, 5}); mean != 2 || standardError != 1 {
 		t.Errorf("got a mean of %v with a standard error of %v, want 2 and 1", mean, standardError)
 	}
+}
+
+func TestComparisonRefusesAServerThatStaysBusy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		busy := server{usage: func() (peer.Usage, error) { return peer.Usage{CPU: time.Since(began)}, nil }}
+		if _, err := cpuRatios(t.Context(), 1, scenario{}, busy, busy); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want a timeout of the wait for an idle server", err)
+		}
+	})
 }
