@@ -10,9 +10,8 @@ import (
 // minGCInterval is the number of bytes that may always be allocated between two garbage collections.
 const minGCInterval = 32 << 20
 
-// paceCollector adjusts the GC percentage so that a collection starts after minGCInterval bytes of allocation or, once the live heap
-// exceeds twice that, after the live size minus minGCInterval. With Go's default, a busy node with a small heap collects dozens of times
-// per second, and each open stream costs twice its size. A GOGC other than the default is respected. stop restores the default.
+// paceCollector raises the GC percentage while the live heap is smaller than minGCInterval. With Go's default, a busy node with a small
+// heap collects dozens of times per second. A GOGC other than the default is respected. stop restores the default.
 func paceCollector() (stop func()) {
 	const goDefault = 100
 	if before := debug.SetGCPercent(goDefault); before != goDefault {
@@ -62,5 +61,5 @@ func (p *pacer) afterGC() {
 // percentFor returns the GC percentage for this many live bytes. Go treats a heap below 4 MiB as 4 MiB.
 func percentFor(used uint64) int {
 	used = max(used, 4<<20)
-	return int(max(minGCInterval, used-min(used, minGCInterval)) * 100 / used)
+	return int(max(minGCInterval, used) * 100 / used)
 }

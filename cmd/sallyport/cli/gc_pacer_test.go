@@ -8,7 +8,7 @@ import (
 )
 
 func TestGCPacerRaisesThePercentage(t *testing.T) {
-	for used, want := range map[uint64]int{0: 800, 8 << 20: 400, 64 << 20: 50, 128 << 20: 75, 1 << 40: 99} {
+	for used, want := range map[uint64]int{0: 800, 8 << 20: 400, 32 << 20: 100, 64 << 20: 100, 1 << 40: 100} {
 		if got := percentFor(used); got != want {
 			t.Errorf("%d%% of %d bytes, want %d%%", got, used, want)
 		}
