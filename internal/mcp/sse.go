@@ -204,10 +204,15 @@ func AppendEventHead(dst []byte, e Event) []byte {
 	return append(dst, "data: "...)
 }
 
+// EncodedSize returns a capacity that is enough for AppendEvent if the event's data is one line.
+func (e Event) EncodedSize() int {
+	const syntax = 64
+	return len(e.Type) + len(e.ID) + len(e.Retry) + len(e.Data) + syntax
+}
+
 // AppendEvent appends the encoded event to dst.
 func AppendEvent(dst []byte, e Event) []byte {
-	const syntax = 64
-	dst = AppendEventHead(slices.Grow(dst, len(e.Type)+len(e.ID)+len(e.Retry)+len(e.Data)+syntax), e)
+	dst = AppendEventHead(slices.Grow(dst, e.EncodedSize()), e)
 	data := e.Data
 	if bytes.IndexByte(data, '\r') >= 0 { // a client also ends a line at CR, so an upstream could otherwise start an event of its own
 		data = bytes.ReplaceAll(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -31,7 +32,13 @@ const (
 )
 
 // Header values that many responses share. They are never modified.
-var contentJSON, noStore = []string{"application/json"}, []string{"no-store"}
+var (
+	contentJSON   = []string{"application/json"}
+	contentEvents = []string{"text/event-stream"}
+	noStore       = []string{"no-store"}
+	noCache       = []string{"no-cache, no-store"}
+	noBuffering   = []string{"no"}
+)
 
 type writerState int
 
@@ -148,9 +155,9 @@ func (w *Writer) openLocked() {
 		return
 	}
 	h := w.http.Header()
-	h.Set("Content-Type", "text/event-stream")
-	h.Set("Cache-Control", "no-cache, no-store")
-	h.Set("X-Accel-Buffering", "no")
+	h["Content-Type"] = contentEvents
+	h["Cache-Control"] = noCache
+	h["X-Accel-Buffering"] = noBuffering
 	w.beginGzipLocked() // the size of the result is not known yet
 	if w.http.WriteHeader(http.StatusOK); w.IsGET {
 		_ = w.writePartLocked([]byte(": open\n\n"), false, false)
@@ -181,7 +188,7 @@ func (w *Writer) Reply(httpStatus int, e mcp.Event) error {
 func (w *Writer) replyLocked(httpStatus int, contentType []string, e mcp.Event) (err error) {
 	switch {
 	case w.state == streaming && len(e.Data) > 0:
-		err = w.writeEventLocked(mcp.AppendEvent(nil, e), w.mayCompress && len(e.Data) >= compression.MinSize)
+		err = w.replyAsEventLocked(e)
 	case w.state != unwritten:
 	case len(e.Data) == 0:
 		w.http.WriteHeader(httpStatus)
@@ -196,6 +203,19 @@ func (w *Writer) replyLocked(httpStatus int, contentType []string, e mcp.Event) 
 		w.state = complete
 	}
 	return err
+}
+
+func (w *Writer) replyAsEventLocked(e mcp.Event) error {
+	var encoded buffer.Buffer
+	if len(e.Data) <= pipeline.BodyChunk { // the pool rounds sizes up, which the memory budget does not allow for
+		encoded.Grow(e.EncodedSize())
+	}
+	compress := w.mayCompress && len(e.Data) >= compression.MinSize
+	if err := w.writeEventLocked(mcp.AppendEvent(encoded.Bytes, e), compress); err != nil {
+		return err // keep the buffer out of the pool, because Go's HTTP/2 server may still be reading it after a failed write
+	}
+	encoded.Release()
+	return nil
 }
 
 func (w *Writer) writeHeaderLocked(httpStatus int, contentType []string) {

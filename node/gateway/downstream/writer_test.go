@@ -1,6 +1,7 @@
 package downstream
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net"
@@ -9,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -63,6 +65,36 @@ func TestLargeReplyIsAbortedIfTheClientStallsOrAccessEnds(t *testing.T) {
 					t.Errorf("%s: got %v after %d bytes and %v, want %v within two chunks", name, err, w.Written(), time.Since(began), test.want)
 				}
 			})
+		}
+	}
+}
+
+// retaining is an http.ResponseWriter that keeps the slice of its last write, as Go's HTTP/2 server may after an error.
+type retaining struct {
+	wire
+	err          error
+	kept, copied []byte
+}
+
+func (r *retaining) Write(p []byte) (int, error) {
+	r.kept, r.copied = p, bytes.Clone(p)
+	return len(p), r.err
+}
+
+func TestReplyEventIsRecycledOnlyAfterASuccessfulWrite(t *testing.T) {
+	reply := mcp.Event{Type: "message", Data: bytes.Repeat([]byte("x"), 20_000)}
+	for _, failure := range []error{nil, io.ErrClosedPipe} {
+		client := &retaining{err: failure}
+		var w Writer
+		w.Init(client, nil)
+		_ = w.Open()
+		_ = w.Reply(http.StatusOK, reply)
+		w.Close()
+		if !bytes.Equal(client.copied, mcp.AppendEvent(nil, reply)) {
+			t.Errorf("the client got %.40q, want the encoded reply", client.copied)
+		}
+		if isErased := !bytes.Contains(client.kept, []byte("x")); isErased != (failure == nil) {
+			t.Errorf("after a write with error %v, the buffer was recycled: %t", failure, isErased)
 		}
 	}
 }
