@@ -192,7 +192,10 @@ type Request struct {
 
 // AllUpstreams returns the placeholder upstream for a request that /mcp answers itself. Its name is empty, which no real upstream's is. Its
 // URL must not change, because encrypted session ids and cursors are bound to it.
-func AllUpstreams() *raftfsm.Upstream { return &raftfsm.Upstream{URL: "mcp"} }
+func AllUpstreams() *raftfsm.Upstream { return &allUpstreams }
+
+// allUpstreams is shared by all requests. Like the records of the replicated state, it is never modified.
+var allUpstreams = raftfsm.Upstream{URL: "mcp"}
 
 // IsAggregate reports whether /mcp answers the request itself, by merging upstreams, instead of routing it to one upstream.
 func (r *Request) IsAggregate() bool { return r.Upstream != nil && r.Upstream.Name == "" }
