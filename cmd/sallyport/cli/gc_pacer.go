@@ -7,18 +7,21 @@ import (
 	"sync"
 )
 
-// minGCInterval is the number of bytes that may always be allocated between two garbage collections.
-const minGCInterval = 32 << 20
+const (
+	// minGCInterval is the number of bytes that may always be allocated between two garbage collections.
+	minGCInterval = 32 << 20
+	// defaultGCPercent is Go's default for GOGC.
+	defaultGCPercent = 100
+)
 
 // paceCollector raises the GC percentage while the live heap is smaller than minGCInterval. With Go's default, a busy node with a small
 // heap collects dozens of times per second. A GOGC other than the default is respected. stop restores the default.
 func paceCollector() (stop func()) {
-	const goDefault = 100
-	if before := debug.SetGCPercent(goDefault); before != goDefault {
+	if before := debug.SetGCPercent(defaultGCPercent); before != defaultGCPercent {
 		debug.SetGCPercent(before)
 		return func() {}
 	}
-	p := &pacer{percent: goDefault, used: []metrics.Sample{
+	p := &pacer{percent: defaultGCPercent, used: []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/stack:bytes"}, {Name: "/gc/scan/globals:bytes"},
 	}}
 	p.afterGC()
@@ -26,7 +29,7 @@ func paceCollector() (stop func()) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.stopped = true
-		debug.SetGCPercent(goDefault)
+		debug.SetGCPercent(defaultGCPercent)
 	}
 }
 
@@ -49,8 +52,7 @@ func (p *pacer) afterGC() {
 	for _, s := range p.used {
 		used += s.Value.Uint64()
 	}
-	// SetGCPercent briefly stops the world, so ignore changes of up to 10%.
-	if percent := percentFor(used); percent < p.percent*9/10 || percent > p.percent*11/10 {
+	if percent := nextPercent(p.percent, used); percent != p.percent {
 		p.percent = percent
 		debug.SetGCPercent(percent)
 	}
@@ -58,8 +60,15 @@ func (p *pacer) afterGC() {
 	runtime.AddCleanup(new(garbage), (*pacer).afterGC, p)
 }
 
-// percentFor returns the GC percentage for this many live bytes. Go treats a heap below 4 MiB as 4 MiB.
-func percentFor(used uint64) int {
-	used = max(used, 4<<20)
-	return int(max(minGCInterval, used) * 100 / used)
+// nextPercent returns the GC percentage for this many live bytes. SetGCPercent briefly stops the world, so a change of up to a tenth is
+// skipped. The return to the default is never skipped, because the excess would then grow with the heap.
+func nextPercent(current int, used uint64) int {
+	if used >= minGCInterval {
+		return defaultGCPercent
+	}
+	percent := int(minGCInterval * 100 / max(used, 4<<20)) // Go treats a heap below 4 MiB as 4 MiB
+	if percent < current*9/10 || percent > current*11/10 {
+		return percent
+	}
+	return current
 }

@@ -7,13 +7,25 @@ import (
 	"testing"
 )
 
-func TestGCPacerRaisesThePercentage(t *testing.T) {
-	for used, want := range map[uint64]int{0: 800, 8 << 20: 400, 32 << 20: 100, 64 << 20: 100, 1 << 40: 100} {
-		if got := percentFor(used); got != want {
-			t.Errorf("%d%% of %d bytes, want %d%%", got, used, want)
+func TestGCPercentageFollowsTheLiveHeap(t *testing.T) {
+	for name, c := range map[string]struct {
+		current int
+		used    uint64
+		want    int
+	}{
+		"an empty heap":                {current: 100, used: 0, want: 800},
+		"a small heap":                 {current: 800, used: 8 << 20, want: 400},
+		"a small change is skipped":    {current: 420, used: 8 << 20, want: 420},
+		"never below the default":      {current: 400, used: 64 << 20, want: 100},
+		"a heap that has grown slowly": {current: 110, used: 1 << 30, want: 100},
+	} {
+		if got := nextPercent(c.current, c.used); got != c.want {
+			t.Errorf("%s: got %d%%, want %d%%", name, got, c.want)
 		}
 	}
+}
 
+func TestGCPacerRaisesThePercentage(t *testing.T) {
 	room := func() uint64 {
 		s := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"}}
 		metrics.Read(s)
