@@ -176,9 +176,15 @@ func (c choice) Set(word string) error {
 // withAdvice adds a suggested next step to common network errors.
 func withAdvice(err error) error {
 	var authority x509.UnknownAuthorityError
+	var hostname x509.HostnameError
+	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.As(err, &authority):
-		return fmt.Errorf("%w; set SALLYPORT_CACERT to ca.pem from the data directory of the node", err)
+		return fmt.Errorf("%w; set SALLYPORT_CACERT to ca.pem from the node's data directory, or to the CA that issued its --tls-cert", err)
+	case errors.As(err, &hostname):
+		return fmt.Errorf("%w; use an address that the node's certificate covers, or add this name to it (--tls-names or --tls-cert)", err)
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w; check this machine's clock, and whether the node's certificate needs renewing", err)
 	case transport.IsRefused(err):
 		return fmt.Errorf("%w; check that the node is running and that the address is correct", err)
 	case errors.Is(err, context.Canceled):

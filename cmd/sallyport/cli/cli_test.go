@@ -3,6 +3,8 @@ package cli
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"os"
 	"path/filepath"
@@ -189,6 +191,18 @@ func TestAge(t *testing.T) {
 	} {
 		if got := age(time.Now().Add(-ago)); got != want {
 			t.Errorf("%s ago is %s, want %s", ago, got, want)
+		}
+	}
+}
+
+func TestCertificateErrorsNameTheirRemedy(t *testing.T) {
+	for remedy, cause := range map[string]error{
+		"the CA that issued its --tls-cert": x509.UnknownAuthorityError{},
+		"--tls-names":                       x509.HostnameError{Certificate: new(x509.Certificate), Host: "gateway.example"},
+		"this machine's clock":              x509.CertificateInvalidError{Reason: x509.Expired},
+	} {
+		if got := withAdvice(&tls.CertificateVerificationError{Err: cause}); !strings.Contains(got.Error(), remedy) {
+			t.Errorf("the message %q does not mention %s", got, remedy)
 		}
 	}
 }
