@@ -154,3 +154,57 @@ func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
 		t.Errorf("%d TLS records took %d writes, want fewer", records, got)
 	}
 }
+
+// stallingListener accepts connections whose writes, once isStalled is set, block until the connection is closed.
+type stallingListener struct {
+	net.Listener
+	isStalled atomic.Bool
+	blocked   chan context.Context // receives a context that ends when the connection is closed
+}
+
+func (l *stallingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	open, markClosed := context.WithCancel(context.Background())
+	return stallingConn{Conn: conn, listener: l, open: open, markClosed: markClosed}, err
+}
+
+type stallingConn struct {
+	net.Conn
+	listener   *stallingListener
+	open       context.Context
+	markClosed context.CancelFunc
+}
+
+func (c stallingConn) Write(p []byte) (int, error) {
+	if c.listener.isStalled.Load() {
+		c.listener.blocked <- c.open
+		<-c.open.Done()
+	}
+	return c.Conn.Write(p)
+}
+
+func (c stallingConn) Close() error {
+	defer c.markClosed()
+	return c.Conn.Close()
+}
+
+func TestShutdownPastItsDeadlineDoesNotWaitForTheLastBatch(t *testing.T) {
+	stalling := stallingListener{blocked: make(chan context.Context, 1)}
+	server := startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }, func(c *ServerConfig) {
+		c.Accepting = func(l net.Listener) net.Listener {
+			stalling.Listener = l
+			return &stalling
+		}
+	})
+	get(t, server.client(t, "HTTP/2.0"), server.url, "ok")
+	stalling.isStalled.Store(true)
+	ctx, giveUp := context.WithCancel(t.Context())
+	go func() { _ = server.Shutdown(ctx) }()
+	open := <-stalling.blocked
+	giveUp()
+	select {
+	case <-open.Done():
+	case <-time.After(lastBatchTimeout / 2):
+		t.Error("the connection is still open after the shutdown was cut short")
+	}
+}
