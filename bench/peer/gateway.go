@@ -190,7 +190,7 @@ func (s *Server) start(program string, args ...string) (err error) {
 	cmd.Stderr = &s.output
 	s.process, err = testnode.Start(cmd)
 	if err != nil {
-		return fmt.Errorf("start %s: %w: build it with make build, or say where it is with -program", program, err)
+		return fmt.Errorf("start %s: %w: build it with make build, or correct the path in -program or -against", program, err)
 	}
 	return nil
 }
