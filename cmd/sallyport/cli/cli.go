@@ -182,7 +182,7 @@ func withAdvice(err error) error {
 	case errors.As(err, &authority):
 		return fmt.Errorf("%w; set SALLYPORT_CACERT to ca.pem from the node's data directory, or to the CA that issued its --tls-cert", err)
 	case errors.As(err, &hostname):
-		return fmt.Errorf("%w; use an address that the node's certificate covers, or add this name to it (--tls-names or --tls-cert)", err)
+		return fmt.Errorf("%w; use a name that the certificate covers, or add this one: with --tls-names, or by reissuing a --tls-cert", err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fmt.Errorf("%w; check this machine's clock, and whether the node's certificate needs renewing", err)
 	case transport.IsRefused(err):
