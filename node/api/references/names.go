@@ -29,6 +29,8 @@ type index struct {
 	servers    func() map[string][]*raftfsm.Upstream // by ServerOf
 	forbids    func() []policy.Prohibition           // the central ones
 	guards     map[*raftfsm.Upstream][]guard
+
+	representatives map[string][]*raftfsm.Upstream // by ServerOf
 }
 
 func newIndex(v raftfsm.View) *index {
@@ -46,6 +48,7 @@ func newIndex(v raftfsm.View) *index {
 			}
 			return roles
 		}),
+		representatives: map[string][]*raftfsm.Upstream{},
 	}
 	x.servers, x.forbids = sync.OnceValue(x.upstreamsByServer), sync.OnceValue(x.centralForbids)
 	return x

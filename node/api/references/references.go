@@ -98,6 +98,9 @@ func OfChange(ctx context.Context, before, after raftfsm.View, written func(mani
 func (x *index) keepsNamesOf(before raftfsm.View) bool {
 	c, old := checker{index: x}, checker{index: newIndex(before)}
 	for a := range before.Agents() {
+		if now, _ := x.view.Agent(a.Name); now == a {
+			continue // an unchanged agent still has its roles
+		}
 		if c.agent(a.Name) != "" || slices.ContainsFunc(a.Roles, func(role string) bool { return c.role(role) != "" }) {
 			return false
 		}

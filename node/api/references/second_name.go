@@ -168,15 +168,37 @@ func (x *index) upstreamsByServer() map[string][]*raftfsm.Upstream {
 	return servers
 }
 
+// representativesOf returns enough of a server's upstreams to find every loss, so that a server with hundreds of names needs no comparison
+// of each pair. Of those with equal guards it keeps two, because an edited upstream is not compared with its own stored version.
+func (x *index) representativesOf(server string) []*raftfsm.Upstream {
+	twins := x.servers()[server]
+	if len(twins) < 2 {
+		return twins // looking up guards would parse every stored forbid
+	}
+	if known, ok := x.representatives[server]; ok {
+		return known
+	}
+	isStopped := func(twin *raftfsm.Upstream) bool { _, ok := x.view.Stopped(twin.Name); return ok }
+	if i := slices.IndexFunc(twins, isStopped); i >= 0 {
+		twins = slices.Concat(twins[i:i+1], twins[:i], twins[i+1:]) // only the first loss is reported
+	}
+	var chosen []*raftfsm.Upstream
+	seen := map[string]int{}
+	for _, twin := range twins {
+		guards := fmt.Sprintf("%q", x.guardsOf(twin))
+		seen[guards]++
+		if seen[guards] <= 2 {
+			chosen = append(chosen, twin)
+		}
+	}
+	x.representatives[server] = chosen
+	return chosen
+}
+
 // secondName reports an upstream that lacks a guard of another at its URL. Administrators may well give one server two names with different
 // rules, so for their upstreams this is a note, unless it gets round an emergency stop.
 func (x *index) secondName(u *raftfsm.Upstream) (w Warning, found bool) {
-	twins := x.servers()[ServerOf(u.URL)]
-	isStopped := func(twin *raftfsm.Upstream) bool { _, ok := x.view.Stopped(twin.Name); return ok }
-	if i := slices.IndexFunc(twins, isStopped); i >= 0 {
-		twins = slices.Concat(twins[i:i+1], twins) // only the first loss is reported
-	}
-	loss := x.lostGuards(u, twins)
+	loss := x.lostGuards(u, x.representativesOf(ServerOf(u.URL)))
 	if loss == nil {
 		return w, false
 	}

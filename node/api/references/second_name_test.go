@@ -1,0 +1,50 @@
+package references
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const sharedURL = "https://shared.example/mcp"
+
+// newSharedServer returns a state with many upstreams at one URL. Each has a pin, a redaction, both or neither.
+func newSharedServer(t *testing.T, seed uint64, upstreams int) raftfsm.View {
+	state, random := newState(t), rand.New(rand.NewPCG(seed, 0))
+	redaction := raftfsm.Redaction{Name: "emails", Classes: []string{"email"}}
+	for i := range upstreams {
+		u := raftfsm.Upstream{Name: fmt.Sprint("u", i), URL: sharedURL, Pin: random.IntN(2) == 0}
+		apply(t, state, &raftfsm.PutUpstream{Upstream: u})
+		if random.IntN(2) == 0 {
+			redaction.Upstreams = append(redaction.Upstreams, u.Name)
+		}
+	}
+	return apply(t, state, &raftfsm.PutRedaction{Redaction: redaction})
+}
+
+func TestRepresentativesShowTheSameLossAsAllUpstreams(t *testing.T) {
+	for seed := range uint64(50) {
+		view := newSharedServer(t, seed, 12)
+		x := newIndex(view)
+		for stored := range view.Upstreams() {
+			edited := *stored
+			edited.URL, edited.Pin = sharedURL, !stored.Pin
+			for _, u := range []*raftfsm.Upstream{stored, &edited} {
+				got, want := x.lostGuards(u, x.representativesOf(ServerOf(u.URL))), LostGuards(view, u, nil)
+				if !reflect.DeepEqual(got, want) {
+					t.Fatalf("seed %d: %s with pin %t is %v, want %v", seed, u.Name, u.Pin, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestRepresentativesDoNotGrowWithTheUpstreams(t *testing.T) {
+	x := newIndex(newSharedServer(t, 1, 400))
+	if got := len(x.representativesOf(ServerOf(sharedURL))); got != 8 {
+		t.Errorf("400 upstreams with four sets of guards have %d representatives, want 8", got)
+	}
+}
