@@ -177,7 +177,8 @@ func (g *group) revocations(ctx context.Context, tokens int) (times []time.Durat
 			return nil, err
 		}
 		if len(p.Missing) > 0 {
-			return nil, fmt.Errorf("the revocation of %s was not confirmed by %v", id, p.Missing)
+			return nil, fmt.Errorf("%d nodes did not confirm a revocation within %v: if they use all of this machine's CPU, measure fewer",
+				len(p.Missing), time.Since(began).Round(time.Second))
 		}
 		times = append(times, time.Since(began))
 	}
