@@ -36,7 +36,7 @@ func (f Prohibition) Reach(u *raftfsm.Upstream) (canMatch, singlesOut bool) { re
 
 // TextFor returns the statement without the name of an upstream, so that equal statements about different upstreams compare equal.
 func (f Prohibition) TextFor(upstream string) string {
-	return strings.NewReplacer(`"`+upstream+`"`, `"@"`, `"`+upstream+`/`, `"github.com/sallyport-gateway/sallyport/`).Replace(f.text)
+	return strings.NewReplacer(`"`+upstream+`"`, `"@"`, `"`+upstream+`/`, `"@/`).Replace(f.text)
 }
 
 func reach(n ast.IsNode, u *raftfsm.Upstream) (canMatch, singlesOut bool) {
