@@ -177,8 +177,8 @@ func (g *group) revocations(ctx context.Context, tokens int) (times []time.Durat
 			return nil, err
 		}
 		if len(p.Missing) > 0 {
-			return nil, fmt.Errorf("%d nodes did not confirm a revocation within %v: if they use all of this machine's CPU, measure fewer",
-				len(p.Missing), time.Since(began).Round(time.Second))
+			return nil, fmt.Errorf("%d of the nodes, such as %s, did not confirm a revocation within %v: if the CPU is saturated, run fewer nodes",
+				len(p.Missing), p.Missing[0], time.Since(began).Round(time.Second))
 		}
 		times = append(times, time.Since(began))
 	}

@@ -15,6 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
+const defaultMemoryMB = 1500
+
 // populationOptions are the flags of the scenario "population".
 type populationOptions struct {
 	editors, upstreams, accounts, parallel int
@@ -41,7 +43,7 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	f.IntVar(&o.upstreams, "upstreams", 40, "number of upstreams; half of them keep sessions")
 	f.IntVar(&o.accounts, "accounts", 4, "number of those upstreams at which each person connects an account")
 	f.IntVar(&o.parallel, "parallel", 16, "number of people who sign in, or start their editor, at the same time")
-	f.Int64Var(&o.memoryMB, "memory", 1500, "the memory limit of which each node is told, in MB, as in a container; 0 for none")
+	f.Int64Var(&o.memoryMB, "memory", defaultMemoryMB, "the memory limit of which each node is told, in MB, as in a container; 0 for none")
 	f.DurationVar(&o.idle, "idle", 30*time.Second, "how long all editors stay idle")
 	f.DurationVar(&o.length, "length", 10*time.Second, "how long the latency of calls is measured, before and after the editors start")
 	f.StringVar(&o.kill, "kill", "leader", "the node to kill at the end: leader, follower or none")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -183,5 +184,5 @@ func (p *population) reportLatency(alone, inCrowd time.Duration) {
 
 func (p *population) reportTotals() {
 	p.ceiling(fmt.Sprintf("incomplete lists, of %d", p.crowd.lists.Load()), float64(p.crowd.partialLists.Load()), 0, 0, "")
-	p.ceiling("peak RSS of any node", float64(p.peakMemory)/megabyte, 1500, 0, " MB")
+	p.ceiling("peak RSS of any node", float64(p.peakMemory)/megabyte, float64(cmp.Or(p.options.memoryMB, defaultMemoryMB)), 0, " MB")
 }
