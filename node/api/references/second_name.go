@@ -168,8 +168,8 @@ func (x *index) upstreamsByServer() map[string][]*raftfsm.Upstream {
 	return servers
 }
 
-// representativesOf returns enough of a server's upstreams to find every loss, so that a server with hundreds of names needs no comparison
-// of each pair. Of those with equal guards it keeps two, because an edited upstream is not compared with its own stored version.
+// representativesOf returns up to two of a server's upstreams for each distinct set of guards, which avoids comparing every pair.
+// One would not be enough, because lostGuards skips the stored version of the upstream that is being edited.
 func (x *index) representativesOf(server string) []*raftfsm.Upstream {
 	twins := x.servers()[server]
 	if len(twins) < 2 {

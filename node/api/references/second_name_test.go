@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -44,7 +45,21 @@ func TestRepresentativesShowTheSameLossAsAllUpstreams(t *testing.T) {
 
 func TestRepresentativesDoNotGrowWithTheUpstreams(t *testing.T) {
 	x := newIndex(newSharedServer(t, 1, 400))
-	if got := len(x.representativesOf(ServerOf(sharedURL))); got != 8 {
+	x.secondName(&raftfsm.Upstream{Name: "new", URL: sharedURL})
+	if got := len(x.representatives[ServerOf(sharedURL)]); got != 8 {
 		t.Errorf("400 upstreams with four sets of guards have %d representatives, want 8", got)
+	}
+}
+
+func TestABypassedStopIsReportedBeforeOtherLostGuards(t *testing.T) {
+	state := newState(t)
+	for _, name := range []string{"a", "b", "stopped"} {
+		apply(t, state, &raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: name, URL: sharedURL, Pin: true}})
+	}
+	stop := raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUpstream, Subject: "stopped", OriginIndex: state.Applied()}
+	view := apply(t, state, &raftfsm.Revoke{Revocation: stop})
+	got, _ := newIndex(view).secondName(&raftfsm.Upstream{Name: "new", URL: sharedURL})
+	if got.IsNote || !strings.Contains(got.Message, stopName) {
+		t.Errorf("got %q (only a note: %t), want a warning about the emergency stop", got.Message, got.IsNote)
 	}
 }
