@@ -11,10 +11,10 @@ LDFLAGS  := -w -X main.version=$(VERSION) $(COMMIT)
 FUZZTIME ?= 60s
 DURATION ?= 5m
 ARGS     ?=
-RELEASE  := 08ce1e20
+RELEASE  := becfa175
 RELEASED := bin/_$(RELEASE)
 # EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
-EARLIER  := bin/_d9c4b41 bin/_396e3517
+EARLIER  := bin/_d9c4b41 bin/_396e3517 bin/_08ce1e20
 NODEJS   := 24
 
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.
@@ -96,7 +96,7 @@ test-faults: build ## Run clusters of processes under faults for DURATION (5m) a
 	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
 	DURATION=$(DURATION) go test -tags faults -count 1 -timeout 60m -v ./test/faults
 
-test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(EARLIER:=/sallyport) ## Test upgrades: a rolling one under load, and two with a stop
+test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(EARLIER:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
 	RELEASED=$(CURDIR)/$(RELEASED) EARLIER='$(abspath $(EARLIER))' \
 		go test -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
 

@@ -10,7 +10,7 @@ import (
 // downgrade restarts a node as one of the previous release.
 func (n *simNode) downgrade() {
 	n.stop()
-	n.self.Level, n.self.Version = raftfsm.ReleasedLevel, "0.3.0"
+	n.self.Level, n.self.Version = raftfsm.ReleasedLevel, "0.4.0"
 	n.start()
 }
 

@@ -25,14 +25,23 @@ func checkMemberVersions(pn *peerNet, known uint16) error {
 	asking, ctx := errgroup.WithContext(ctx)
 	for _, id := range pn.dir.OtherVoters() {
 		asking.Go(func() error {
-			if !pn.lacksRoute(ctx, id, pathLevel) {
+			if !pn.isBelowReleasedLevel(ctx, id) {
 				return nil
 			}
-			return fmt.Errorf("node %s runs a release older than 0.3.0, which cannot share a cluster with this one: "+
-				"upgrade all nodes through each release up to 0.3.0 first, or stop all nodes and then start them with this version", id)
+			return fmt.Errorf("node %s runs a release older than 0.4.0, which cannot share a cluster with this one: "+
+				"upgrade all nodes through each release up to 0.4.0 first, or stop all nodes and then start them with this version", id)
 		})
 	}
 	return asking.Wait()
+}
+
+// isBelowReleasedLevel reports whether a member says that it is older than the previous release. It is false for an unreachable member.
+func (pn *peerNet) isBelowReleasedLevel(ctx context.Context, id string) bool {
+	level, err := ask[uint16](ctx, pn.peer, id, pathLevel, struct{}{})
+	if err != nil {
+		return pn.lacksRoute(ctx, id, pathLevel)
+	}
+	return level < raftfsm.ReleasedLevel
 }
 
 // lacksRoute reports whether a member says that it has no such path. An existing route refuses the method, and so does no work.

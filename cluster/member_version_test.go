@@ -3,17 +3,33 @@ package cluster
 import (
 	"net/http"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestOnlyAVoterOfAnOldReleaseBlocksAStart(t *testing.T) {
-	simulate(t, func(t *testing.T, s *sim) {
-		voters, edges := s.form(2, 1)
-		claimOldRelease := func(n *simNode) {
-			n.peerNet.members.mux.HandleFunc("GET "+pathLevel, http.NotFound)
-		}
-		claimOldRelease(edges[0])
-		comesTo(t, checkMemberVersions(voters[0].peerNet, 0), "")
-		claimOldRelease(voters[1])
-		comesTo(t, checkMemberVersions(voters[0].peerNet, 0), "node "+voters[1].id+" runs a release older")
-	})
+	claimLevel := func(n *simNode, level uint16) {
+		self := *n.Node.self.Load()
+		self.Level = level
+		n.Node.self.Store(&self)
+	}
+	for name, claimOldRelease := range map[string]func(*simNode){
+		"low level": func(n *simNode) { claimLevel(n, raftfsm.ReleasedLevel-1) },
+		"no route": func(n *simNode) {
+			for _, method := range []string{"GET ", "POST "} { // a pattern with a host takes precedence
+				n.peerNet.members.mux.HandleFunc(method+n.id+pathLevel, http.NotFound)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				voters, edges := s.form(2, 1)
+				claimLevel(voters[1], raftfsm.ReleasedLevel)
+				claimOldRelease(edges[0])
+				comesTo(t, checkMemberVersions(voters[0].peerNet, 0), "")
+				claimOldRelease(voters[1])
+				comesTo(t, checkMemberVersions(voters[0].peerNet, 0), "node "+voters[1].id+" runs a release older")
+			})
+		})
+	}
 }

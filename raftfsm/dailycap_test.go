@@ -79,15 +79,3 @@ func TestRestoreKeepsTheLargerDailyCount(t *testing.T) {
 		}
 	}
 }
-
-func TestDailyCapsNeedLevel10(t *testing.T) {
-	limits := Limits{PerDay: 1}
-	for _, c := range []Command{
-		reserve("a", 1, 1, 1), &PutAgent{Agent: Agent{Limits: limits}}, &PutIdentityProvider{Provider: IdentityProvider{UserLimits: limits}},
-		&PutUpstream{Upstream: Upstream{Limits: limits}}, &PutUpstream{Upstream: Upstream{ToolLimits: map[string]Limits{"send": limits}}},
-	} {
-		if got := LevelOf(c); got != 10 {
-			t.Errorf("%T has level %d, want 10", c, got)
-		}
-	}
-}

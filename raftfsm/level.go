@@ -10,16 +10,16 @@ import (
 // A node stops at a command or field that it does not know, so the leader commits a command only when every member has its level.
 //
 //   - A new command gets Level in the list of commands.
-//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"11".
+//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"12".
 //   - A type that gains a value, such as a new grant, implements leveled.
 //
 // After a release, record its format (go test ./raftfsm -run Released -record-format), and raise Level, ReleasedLevel and the
 // levels in the list of commands.
 const (
 	// Level is the highest command level that this version supports.
-	Level uint16 = 11
+	Level uint16 = 12
 	// ReleasedLevel is the level of the previous release, the only one from which a rolling upgrade is possible.
-	ReleasedLevel uint16 = 10
+	ReleasedLevel uint16 = 11
 	// AnyLevel is the level of the first release. Only the commands that a cluster needs to elect a leader, record an upgrade, remove an
 	// old member and revoke access have it. All other released commands have ReleasedLevel, so their fields need no tags.
 	AnyLevel uint16 = 4

@@ -31,13 +31,6 @@ func (b *bench) wantsAccount(want raftfsm.CredentialState) {
 	}
 }
 
-func (b *bench) downgradeNode() {
-	n, _ := b.store.Read().Node("n1")
-	old := *n
-	old.Level = raftfsm.ReleasedLevel
-	b.apply(&raftfsm.PutNode{Node: old})
-}
-
 func TestStrictChangeSetsAccountsAsideAndRollbackBringsThemBack(t *testing.T) {
 	for name, body := range map[string]string{
 		"an edit": changeBody(`"strict":true,`, movedUpstream()),
@@ -122,8 +115,6 @@ func TestChangesAnnounceTheBlocksThatTheyDestroy(t *testing.T) {
 	}
 	b := blocked()
 	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges+"?dryRun=true", deletion), http.StatusOK, lost)
-	b.downgradeNode()
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody("", movedProvider())), http.StatusOK, lost)
 
 	b = blocked()
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
@@ -175,19 +166,6 @@ func TestOnlyOwnersKeepAccountsAndOnlyForAMove(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestEditsDestroyAccountsAndSaySoUntilEveryNodeIsUpgraded(t *testing.T) {
-	b := newBench(t)
-	b.connect("rt")
-	b.downgradeNode()
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(keepUpstream, movedUpstream())), http.StatusConflict, "upgrade")
-	b.wants(b.do(RoleOwner, http.MethodDelete, "/v1/users/corp%23alice?block=true", ""), http.StatusConflict, "upgrade")
-	b.wantsAccount(raftfsm.CredentialActive)
-	b.wants(b.put("/v1/teams/a", `{"owns":["a-*"]}`), http.StatusCreated, "")
-	b.wants(b.put("/v1/teams/b", `{"owns":["a-b"]}`), http.StatusUnprocessableEntity, "overlaps")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(`"strict":true,`, movedUpstream())), http.StatusOK, "destroyed at once")
-	b.wantsAccount(raftfsm.CredentialEmpty)
 }
 
 func TestNewPublicURLCountsTheAccountsOfMetadataDocuments(t *testing.T) {

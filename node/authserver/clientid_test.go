@@ -123,32 +123,20 @@ func TestDisablingRegistrationKeepsOnlyAuthorizedClients(t *testing.T) {
 
 func TestRegistrationsThatMustBeStoredAreBounded(t *testing.T) {
 	large := strings.Replace(publicClient, `["`, `["`+callback+strings.Repeat("x", 900)+`", "`, 1)
-	for name, c := range map[string]struct {
-		metadata string
-		level    uint16
-	}{
-		"large metadata": {large, raftfsm.Level},
-		"an old node":    {publicClient, raftfsm.ReleasedLevel},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := withRegistration(t)
-			f.setLevel(c.level)
-			used, unused := f.registered(c.metadata), f.registered(c.metadata)
-			for range registrationBurst - 2 {
-				f.registered(c.metadata)
-			}
-			got := f.register(c.metadata)
-			if got.ResponseRecorder.Code != http.StatusTooManyRequests || got.Header().Get("Retry-After") == "" {
-				t.Errorf("status = %d, want 429 with Retry-After", got.ResponseRecorder.Code)
-			}
-			f.setLevel(raftfsm.Level)
-			f.registered(publicClient) // the limit keeps no ordinary client out
-			refresh := f.redeem(f.approve(used), used).wants(t, "").RefreshToken
-			f.wait(unusedRegistrationTTL + time.Second)
-			f.renew(refresh, used).wants(t, "")
-			if f.isKnown(unused) {
-				t.Error("a stored client that no user authorized is still registered after a day")
-			}
-		})
+	f := withRegistration(t)
+	used, unused := f.registered(large), f.registered(large)
+	for range registrationBurst - 2 {
+		f.registered(large)
+	}
+	got := f.register(large)
+	if got.ResponseRecorder.Code != http.StatusTooManyRequests || got.Header().Get("Retry-After") == "" {
+		t.Errorf("status = %d, want 429 with Retry-After", got.ResponseRecorder.Code)
+	}
+	f.registered(publicClient) // the limit keeps no ordinary client out
+	refresh := f.redeem(f.approve(used), used).wants(t, "").RefreshToken
+	f.wait(unusedRegistrationTTL + time.Second)
+	f.renew(refresh, used).wants(t, "")
+	if f.isKnown(unused) {
+		t.Error("a stored client that no user authorized is still registered after a day")
 	}
 }

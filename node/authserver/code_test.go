@@ -147,15 +147,6 @@ func TestRefreshIsRepeatedAfterALostResponse(t *testing.T) {
 	f.renew(next, nil).wants(t, invalidGrant)
 }
 
-func TestRefreshKeepsTheOldRuleWhileANodeIsOld(t *testing.T) {
-	f := newFixture(t)
-	f.setLevel(raftfsm.ReleasedLevel)
-	held := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
-	f.renew(held, nil).wants(t, "")
-	f.wait(time.Minute)
-	f.renew(held, nil).wants(t, invalidGrant)
-}
-
 func TestInvalidRefreshRequestsAreRefused(t *testing.T) {
 	f := newFixture(t)
 	f.document("/other.json", map[string]any{"client_id": "https://example.com/other.json", "redirect_uris": []string{callback}})

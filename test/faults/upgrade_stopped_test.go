@@ -95,7 +95,7 @@ func (u *upgrade) refusesToStart(ctx context.Context, n *Node) {
 	cmd.Env = testnode.Environ()
 	u.must(u.Network.Start(n.node, cmd))
 	err := cmd.Wait()
-	if err == nil || !strings.Contains(out.String(), "older than 0.3.0") || !strings.Contains(out.String(), "stop all nodes") {
+	if err == nil || !strings.Contains(out.String(), "older than 0.4.0") || !strings.Contains(out.String(), "stop all nodes") {
 		u.t.Errorf("the start ended with %v and %q, want a refusal that names the way out", err, &out)
 	}
 	if after := u.digests(n.place().Dir); !maps.Equal(before, after) {
