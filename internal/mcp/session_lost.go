@@ -19,7 +19,9 @@ func SessionLost(status int, start []byte, id jsontext.Value) (gone, answered bo
 	}
 	if at := bytes.IndexByte(start, '{'); at >= 0 { // skips "data:" in a server-sent event
 		o, err := ParseObject(start[at:])
-		answered = err != nil && status == http.StatusBadRequest || id != nil && SameID(o.Get("id"), id)
+		// The braces of a 404 page in HTML belong to its styles or scripts.
+		isTruncated := err != nil && (status == http.StatusBadRequest || bytes.Contains(start, []byte(`"jsonrpc"`)))
+		answered = isTruncated || id != nil && SameID(o.Get("id"), id)
 	}
 	return gone || !answered, answered
 }

@@ -94,7 +94,10 @@ func (r *relay) forwardRequest(c *call) {
 	r.log.Error("request failed", "method", c.label(), "error", err)
 	var f *failure
 	if !errors.As(err, &f) {
-		f = newFailure(codeBroken, "%v", err)
+		f = unknownOutcome("%v", err)
+	}
+	if f.mayHaveRun && (c.Method == "tools/call" || !r.isIdempotent(c.message)) {
+		f.message = mcp.WarnMayHaveRun(f.message)
 	}
 	r.deliver(c, f.response(c.ID))
 }

@@ -103,8 +103,8 @@ func TestFailoverRetriesOnlyIdempotentCalls(t *testing.T) {
 					if lines[0] != want {
 						t.Errorf("response to the reading call = %s\nwant %s", lines[0], want)
 					}
-					if !strings.Contains(lines[1], `"id":2,"error":{"code":1104`) || !strings.Contains(lines[1], "may have been executed") {
-						t.Errorf("response to the writing call = %s, want an error that says it may have been executed", lines[1])
+					if !strings.Contains(lines[1], `"id":2,"error":{"code":1104`) || !strings.Contains(lines[1], "may have run") {
+						t.Errorf("response to the writing call = %s, want an error that says it may have run", lines[1])
 					}
 					t.Logf("answered after %v", took)
 					if took > deadline {
@@ -204,8 +204,8 @@ func TestRestartedNodeIsReconnected(t *testing.T) {
 	if want := `{"jsonrpc":"2.0","id":1,"result":{"by":"next","session":"","is":"done"}}`; lines[0] != want {
 		t.Errorf("response to the reading call = %s, want %s", lines[0], want)
 	}
-	if !strings.Contains(lines[1], "may have been executed") {
-		t.Errorf("response to the writing call = %s, want an error that says it may have been executed", lines[1])
+	if !strings.Contains(lines[1], "may have run") {
+		t.Errorf("response to the writing call = %s, want an error that says it may have run", lines[1])
 	}
 	client.end()
 }

@@ -19,18 +19,15 @@ const (
 	codeNotConfigured = 1105 // the command was started without something it needs, such as a token
 )
 
-// Advice that several errors end with.
-const (
-	mayHaveRun  = "the request may have been executed: check its effect before you repeat it"
-	tokenAdvice = "issue a token with `sallyport token issue`, set SALLYPORT_TOKEN to it or store it with `sallyport connect --save`, " +
-		"and start the client again"
-)
+const tokenAdvice = "issue a token with `sallyport token issue`, set SALLYPORT_TOKEN to it or store it with `sallyport connect --save`, " +
+	"and start the client again"
 
 // failure explains why a message got no response from a node. For a request it becomes a JSON-RPC error; otherwise it is only logged.
 type failure struct {
 	code            int
 	message         string
 	data            mcp.Object
+	mayHaveRun      bool // the request was sent, and nothing shows that it was refused
 	connectionBroke bool // the connection broke, so an idempotent request can be retried
 }
 
@@ -38,9 +35,16 @@ func newFailure(code int, format string, args ...any) *failure {
 	return &failure{code: code, message: fmt.Sprintf(format, args...)}
 }
 
+// unknownOutcome returns the failure of a request that was sent and got no usable response.
+func unknownOutcome(format string, args ...any) *failure {
+	f := newFailure(codeBroken, format, args...)
+	f.mayHaveRun = true
+	return f
+}
+
 // brokenConnection returns a failure caused by a broken connection, as opposed to an error from the node.
 func brokenConnection(format string, args ...any) *failure {
-	f := newFailure(codeBroken, format, args...)
+	f := unknownOutcome(format, args...)
 	f.connectionBroke = true
 	return f
 }

@@ -245,7 +245,7 @@ func TestSentRequestIsNotRetried(t *testing.T) {
 	}
 	client := connect(t, node("a"), node("b"))
 	client.send(`{"jsonrpc":"2.0","id":1,"method":"tools/call"}`)
-	client.expectFailure("1", codeBroken, "may have been executed")
+	client.expectFailure("1", codeBroken, "may have run")
 	client.send(`{"jsonrpc":"2.0","id":2,"method":"tools/call"}`)
 	client.expect(`{"jsonrpc":"2.0","id":2,"result":"` + *first.Load() + `"}`)
 	client.end()

@@ -156,7 +156,7 @@ func (n *nodes) send(ctx context.Context, req request) (*http.Response, error) {
 		}
 		if unsent := (*unsentError)(nil); !errors.As(err, &unsent) || ctx.Err() != nil {
 			n.requestScan()
-			return nil, brokenConnection("the connection to %s broke before the response (%v); %s", node.URL, err, mayHaveRun)
+			return nil, brokenConnection("the connection to %s broke before the response (%v)", node.URL, err)
 		}
 		n.markUnreachable(node, err)
 		dialErrors = append(dialErrors, fmt.Sprintf("%s: %v", node.URL, err))

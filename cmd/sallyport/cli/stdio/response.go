@@ -63,10 +63,10 @@ func readResponse(resp *http.Response, at *cursor, each func(message) bool) erro
 	}
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(limit)+1))
 	if err != nil && succeeded {
-		return brokenConnection("the response from %s was cut off (%v); %s", resp.Request.URL, err, mayHaveRun)
+		return brokenConnection("the response from %s was cut off (%v)", resp.Request.URL, err)
 	}
 	if len(body) > limit && succeeded {
-		return newFailure(codeBroken, "the response from %s is longer than %d bytes", resp.Request.URL, limit)
+		return unknownOutcome("the response from %s is longer than %d bytes", resp.Request.URL, limit)
 	}
 	if m, err := parseMessage(body); err == nil && m.Kind == mcp.Response && each(m) {
 		return nil
@@ -82,7 +82,7 @@ func readStream(resp *http.Response, at *cursor, each func(message) bool) error 
 	for {
 		event, err := events.Next()
 		if errors.Is(err, mcp.ErrEventSize) {
-			return newFailure(codeBroken, "%s sent an event longer than %d bytes", resp.Request.URL, maxMessage)
+			return unknownOutcome("%s sent an event longer than %d bytes", resp.Request.URL, maxMessage)
 		}
 		if err != nil {
 			at.broken = !errors.Is(err, io.EOF) && !errors.Is(err, mcp.ErrEventCut)
@@ -102,7 +102,7 @@ func readStream(resp *http.Response, at *cursor, each func(message) bool) error 
 		}
 		m, err := parseMessage(event.Data)
 		if err != nil {
-			return newFailure(codeBroken, "%s sent an event that is not an MCP message: %v", resp.Request.URL, err)
+			return unknownOutcome("%s sent an event that is not an MCP message: %v", resp.Request.URL, err)
 		}
 		if each(m) {
 			return nil
@@ -121,6 +121,24 @@ func drain(resp *http.Response) {
 	defer deadline.Stop()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxErrorBody))
 	_ = resp.Body.Close()
+}
+
+// peek returns the start of an error body without consuming it.
+func peek(resp *http.Response) []byte {
+	const enough = 4 << 10
+	body := &resp.Body
+	if tracked, ok := resp.Body.(*trackedBody); ok { // it stays outermost, where drain looks for it
+		body = &tracked.ReadCloser
+	}
+	rest := *body
+	deadline := time.AfterFunc(errorBodyTimeout, func() { _ = rest.Close() })
+	defer deadline.Stop()
+	start, _ := io.ReadAll(io.LimitReader(resp.Body, enough)) // the next Read returns the error again
+	*body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(start), rest), rest}
+	return start
 }
 
 // httpFailure describes an HTTP response that contains no JSON-RPC response.
@@ -155,6 +173,7 @@ func httpFailure(resp *http.Response, body []byte) *failure {
 	default:
 		f = newFailure(codeHTTP, "%s returned %s", url, status)
 	}
+	f.mayHaveRun = !mcp.IsRefusal(resp, body)
 	f.data = mcp.Object{}.Set("status", jsontext.Value(strconv.Itoa(resp.StatusCode))).Set("url", mcp.Quote(url))
 	if detail != "" {
 		f.data = f.data.Set("detail", mcp.Quote(detail))

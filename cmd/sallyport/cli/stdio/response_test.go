@@ -82,7 +82,7 @@ func TestResponsesAreRelayedOrExplained(t *testing.T) {
 			answerJSON(w, 200, answer)
 		}, code: codeBroken, part: "was cut off"},
 		"hung up": {
-			answer: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, code: codeBroken, part: "may have been executed",
+			answer: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, code: codeBroken, part: "broke before the response",
 		},
 
 		"stream":       {answer: stream("event: message\ndata: " + answer + "\n\n"), lines: []string{answer}},

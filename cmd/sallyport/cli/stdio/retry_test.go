@@ -73,7 +73,7 @@ func TestRetriesAreLimited(t *testing.T) {
 				})
 				client := connect(t, node.URL)
 				client.send(request("1", method, ""))
-				client.expectFailure("1", codeBroken, "may have been executed")
+				client.expectFailure("1", codeBroken, "broke before the response")
 				client.end()
 				if got := asked.Load(); got != want {
 					t.Errorf("the node was asked %d times, want %d", got, want)

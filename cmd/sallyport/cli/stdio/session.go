@@ -113,7 +113,7 @@ func (r *relay) follow(ctx context.Context, state sessionState, resp *http.Respo
 
 // streamEndedEarly returns the failure for a request whose stream ended before the response and cannot be resumed.
 func streamEndedEarly(url fmt.Stringer, err error, broken bool) *failure {
-	f := newFailure(codeBroken, "the stream from %s broke (%v); %s", url, err, mayHaveRun)
+	f := unknownOutcome("the stream from %s broke (%v)", url, err)
 	f.connectionBroke = broken
 	return f
 }

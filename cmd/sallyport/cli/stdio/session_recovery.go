@@ -1,12 +1,9 @@
 package stdio
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net/http"
-	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -16,42 +13,26 @@ import (
 // errSessionLost is returned for a message sent in a session that the server no longer knows.
 var errSessionLost = errors.New("the session has expired")
 
-// isLostIn reports whether resp shows that the server no longer knows the session. answered is true if resp is also a JSON-RPC response to
-// id, in which case the request may have run.
-func (s sessionState) isLostIn(resp *http.Response, id jsontext.Value) (lost, answered bool) {
-	if s.id == "" {
+// isLostIn reports whether resp shows that the server no longer knows the session. mayHaveRun is true if the request with this id
+// may have run nevertheless.
+func (s sessionState) isLostIn(resp *http.Response, id jsontext.Value) (lost, mayHaveRun bool) {
+	if s.id == "" || resp.StatusCode != http.StatusBadRequest && resp.StatusCode != http.StatusNotFound {
 		return false, false
 	}
-	var start []byte
-	if body, ok := resp.Body.(*trackedBody); ok && resp.StatusCode == http.StatusBadRequest {
-		start = body.peek()
-	}
-	return mcp.SessionLost(resp.StatusCode, start, id)
-}
-
-// peek returns the start of an error body without consuming it.
-func (b *trackedBody) peek() []byte {
-	const enough = 4 << 10
-	rest := b.ReadCloser
-	deadline := time.AfterFunc(errorBodyTimeout, func() { _ = rest.Close() })
-	defer deadline.Stop()
-	start, _ := io.ReadAll(io.LimitReader(b, enough)) // the next Read returns the error again
-	b.ReadCloser = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(start), rest), rest}
-	return start
+	start := peek(resp)
+	lost, answered := mcp.SessionLost(resp.StatusCode, start, id)
+	return lost, answered || !mcp.IsRefusal(resp, start)
 }
 
 // recoverSession replaces the session if resp shows that it was lost, and resends c if c did not run or is idempotent. It returns the
 // response to use and the session which that response belongs to.
 func (r *relay) recoverSession(c *call, state sessionState, resp *http.Response) (sessionState, *http.Response, error) {
-	lost, answered := state.isLostIn(resp, c.ID)
-	if !lost || answered && r.sessionExists(c.ctx, state) {
+	lost, mayHaveRun := state.isLostIn(resp, c.ID)
+	if !lost || mayHaveRun && r.sessionExists(c.ctx, state) {
 		return state, resp, nil
 	}
 	next, err := r.session.reopen(c.ctx, state)
-	if answered && !r.isIdempotent(c.message) {
+	if mayHaveRun && !r.isIdempotent(c.message) {
 		if err != nil {
 			r.log.Warn("the session has expired and could not be replaced", "error", err)
 		}
