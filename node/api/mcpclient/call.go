@@ -11,7 +11,9 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
+	"sync/atomic"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -45,10 +47,18 @@ func (e *rpcError) Error() string {
 		Advice string `json:"advice"`
 	}
 	// Errors from upstreams can have any data, so ignore a decoding failure.
-	if json.Unmarshal(e.Data, &data) == nil && data.Advice != "" {
+	if json.Unmarshal(e.Data, &data) == nil && data.Advice != "" && !strings.Contains(e.Message, data.Advice) {
 		return e.Message + "; " + data.Advice
 	}
 	return e.Message
+}
+
+// unknownOutcome is the failure of a request that was sent, and neither answered nor refused.
+func unknownOutcome(method string, err error) error {
+	if method != "tools/call" || strings.Contains(err.Error(), mcp.MayHaveRun) {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, mcp.AdviceMayHaveRun)
 }
 
 // CallTool calls a tool. Some tools require arguments to be mirrored in HTTP headers. CallTool looks those up and retries only after a
@@ -105,6 +115,8 @@ func (m Client) roundTrip(ctx context.Context, method string, params mcp.Object,
 		{Name: mcp.MetaClientCaps, Value: jsontext.Value("{}")},
 	}
 	body := mcp.RequestBody(jsontext.Value("1"), method, params.Set("_meta", meta.JSON()).JSON())
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, m.Endpoint, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("build the request: %w", err)
@@ -120,6 +132,9 @@ func (m Client) roundTrip(ctx context.Context, method string, params mcp.Object,
 		r.Header.Set(mcp.HeaderWantRequestID, "1")
 	}
 	resp, err := m.Transport.RoundTrip(r)
+	if err != nil && connected.Load() {
+		return nil, unknownOutcome(method, fmt.Errorf("no response from the node at %s: %w", m.Endpoint, err))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("reach the node at %s: %w", m.Endpoint, err)
 	}
@@ -128,6 +143,9 @@ func (m Client) roundTrip(ctx context.Context, method string, params mcp.Object,
 	result, err := readResponse(resp)
 	if m.RequestID != nil {
 		*m.RequestID = cmp.Or(resp.Header.Get(mcp.HeaderRequestID), requestIDIn(err), *m.RequestID)
+	}
+	if _, isAnswered := errors.AsType[*rpcError](err); err != nil && !isAnswered && !mcp.IsRefusal(resp, nil) {
+		return nil, unknownOutcome(method, err)
 	}
 	return result, err
 }
@@ -153,7 +171,7 @@ func readResponse(resp *http.Response) (jsontext.Value, error) {
 			event, err := events.Next()
 			switch {
 			case errors.Is(err, io.EOF):
-				return nil, errors.New("the stream ended without a response; the request may have been carried out")
+				return nil, errors.New("the stream ended without a response")
 			case err != nil:
 				return nil, fmt.Errorf("read the response: %w", err)
 			}

@@ -1,8 +1,10 @@
 package mcpclient
 
 import (
+	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -75,6 +77,39 @@ func TestCallToolReadsResponses(t *testing.T) {
 			}
 			if test.wantErr != "" && (err == nil || !strings.Contains(err.Error(), test.wantErr)) {
 				t.Errorf("got %s, %v, want an error with %q", got, err, test.wantErr)
+			}
+		})
+	}
+}
+
+func TestCallToolWarnsOnceIfTheCallMayHaveRun(t *testing.T) {
+	failure := func(message string) string {
+		return string(mcp.ErrorBody(jsontext.Value("1"), mcp.CodeUpstream, message, jsontext.Value(`{"advice":"`+mcp.AdviceMayHaveRun+`"}`)))
+	}
+	const problem = "application/problem+json"
+	for name, test := range map[string]struct {
+		answer   func(http.ResponseWriter, *http.Request, *mcp.Message) // nil if no node listens
+		warnings int
+	}{
+		"in message and advice": {fixedAnswer(200, "application/json", failure(mcp.WarnMayHaveRun("timeout"))), 1},
+		"in the advice only":    {fixedAnswer(200, "application/json", failure("timeout")), 1},
+		"in a problem":          {fixedAnswer(502, problem, `{"detail":"`+mcp.AdviceMayHaveRun+`"}`), 1},
+		"broken connection":     {func(http.ResponseWriter, *http.Request, *mcp.Message) { panic(http.ErrAbortHandler) }, 1},
+		"empty stream":          {fixedAnswer(200, "text/event-stream", ""), 1},
+		"invalid response":      {fixedAnswer(200, "application/json", "{"), 1},
+		"504 of a proxy":        {fixedAnswer(504, "text/html", ""), 1},
+		"token refused":         {fixedAnswer(401, problem, `{"detail":"expired"}`), 0},
+		"node overloaded":       {fixedAnswer(503, problem, `{"detail":"busy"}`), 0},
+		"no connection":         {nil, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			caller := endpointOf(t, test.answer)
+			if test.answer == nil {
+				caller.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }}
+			}
+			_, err := caller.CallTool(t.Context(), "tool", jsontext.Value("{}"))
+			if err == nil || strings.Count(err.Error(), mcp.MayHaveRun) != test.warnings {
+				t.Errorf("got %v, want an error with %d warnings", err, test.warnings)
 			}
 		})
 	}
