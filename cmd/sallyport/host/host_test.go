@@ -123,6 +123,29 @@ func TestProgressAndCancellation(t *testing.T) {
 	modern.waitFor("the closed connection cancels the call", func() bool { return modern.call("cancelled") == "1" })
 }
 
+func TestInterruptedCallSaysThatItMayHaveRun(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		server    Server
+		interrupt func(*client)
+	}{
+		"timeout":      {Server{Timeout: Duration(time.Second)}, func(*client) {}},
+		"session ends": {Server{}, func(c *client) { c.send(http.MethodDelete, "").next() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			caller := start(t, "legacy", c.server).open("ada")
+			r := caller.begin("wait")
+			c.interrupt(caller)
+			last := r.next()
+			if strings.Contains(last, "progressToken") {
+				last = r.next()
+			}
+			wantIn(t, last, `"id":7`, mcp.AdviceMayHaveRun)
+		})
+	}
+}
+
 func TestRequestsReachOnlyTheClientOfTheCall(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})

@@ -179,7 +179,7 @@ func (r *router) cancel(s *session, id jsontext.Value) {
 	for _, c := range slices.Clone(r.calls) {
 		if c.session == s && (id == nil || mcp.SameID(c.clientID, id)) {
 			r.cancelLocked(c)
-			c.finish(errorResponse(mcp.CodeInternal, "the request was cancelled"))
+			c.finish(errorResponse(mcp.CodeInternal, "the request was cancelled; "+mcp.AdviceMayHaveRun))
 		}
 	}
 }

@@ -365,7 +365,7 @@ func (r *request) relay(p *process, s *session) error {
 	for {
 		wait := min(keepAliveInterval, timeout-time.Since(lastMessage))
 		if wait <= 0 {
-			return fmt.Errorf("sent neither a response nor progress for %s (timeout), so the call was cancelled; it may have run", timeout)
+			return fmt.Errorf("sent neither a response nor progress for %s (timeout), so the call was cancelled; %s", timeout, mcp.AdviceMayHaveRun)
 		}
 		select {
 		case <-c.events.wake:
@@ -384,7 +384,7 @@ func (r *request) relay(p *process, s *session) error {
 			if s != nil && mcp.MayAskForInput(c.method) {
 				s.forget(p)
 			}
-			return fmt.Errorf("%w; the call may have run", context.Cause(p.ctx))
+			return fmt.Errorf("%w; %s", context.Cause(p.ctx), mcp.AdviceMayHaveRun)
 		case <-r.ctx.Done():
 			return nil
 		case <-time.After(wait):
