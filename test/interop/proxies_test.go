@@ -5,6 +5,7 @@ package interop
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"html"
 	"net"
@@ -13,13 +14,17 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
 )
 
 // clientAddress is the source address of the tests' clients, which differs from the proxy's.
@@ -29,6 +34,8 @@ const clientAddress = "127.0.0.7"
 type proxied struct {
 	voter, edge  *node
 	address, url string // of the proxy
+	bank         *bank
+	release      func() // lets the bank's calls finish
 }
 
 func startProxied(t *testing.T, flags ...string) *proxied {
@@ -37,6 +44,8 @@ func startProxied(t *testing.T, flags ...string) *proxied {
 	p.voter = launchNode(t, "start", "--bootstrap", "--advertise", p.url)
 	p.voter.readAdmin(t)
 	p.voter.serve(t, startEcho(t))
+	held, release := context.WithCancel(t.Context())
+	p.bank, p.release = startBank(t, p.voter, func() { <-held.Done() }), release
 	p.voter.issue(t)
 	ticket := strings.TrimSpace(p.voter.sallyport(t, "node", "token", "create", "--role", "edge"))
 	p.edge = launchNode(t, "join", "--token", ticket, "--advertise", p.url, p.voter.Cluster)
@@ -82,7 +91,7 @@ func (p *proxied) sallyport(t *testing.T, args ...string) string {
 	return printed
 }
 
-// checkCalls checks a large call, a streamed response, the client's address, and calls after one node has stopped.
+// checkCalls checks a large call, a streamed response, the client's address, and calls while and after one node dies.
 func (p *proxied) checkCalls(t *testing.T, proxy *process) {
 	proxy.await(t, "a node behind the proxy", p.ready)
 	progress := make(chan struct{}, 1)
@@ -106,7 +115,7 @@ func (p *proxied) checkCalls(t *testing.T, proxy *process) {
 	receive(ctx, t, progress, "the progress of a call that is still running")
 	cancel()
 
-	p.edge.end(t, syscall.SIGKILL)
+	p.killEdgeDuringCalls(t)
 	for range 4 {
 		echo("after the loss of a node")
 	}
@@ -114,6 +123,46 @@ func (p *proxied) checkCalls(t *testing.T, proxy *process) {
 	if n := strings.Count(got, `"`+clientAddress+`"`); n < 4 {
 		t.Errorf("%d records have the client's address %s, want at least 4: %s", n, clientAddress, got)
 	}
+}
+
+// killEdgeDuringCalls checks that the proxy does not give the voter the calls that the edge was running. Some of the calls use connections
+// that earlier requests have left open, whose failure a proxy may take for an idle close, and the others use new ones.
+func (p *proxied) killEdgeDuringCalls(t *testing.T) {
+	const calls = 12
+	caller := mcpclient.Client{Transport: p.transport(), Endpoint: p.url + "/mcp/bank", Token: crypto.SecretString(p.voter.token)}
+	for range 4 {
+		await(t, "a node behind the proxy", p.ready)
+	}
+	var callers sync.WaitGroup
+	var failed atomic.Int32
+	defer callers.Wait()
+	defer p.release()
+	for i := range calls {
+		callers.Go(func() {
+			if _, err := caller.CallTool(t.Context(), "pay", fmt.Appendf(nil, `{"text":"%d"}`, i)); err != nil {
+				failed.Add(1)
+				if !strings.Contains(err.Error(), "the call may have run") {
+					t.Errorf("call %d failed with %q, want the warning that it may have run", i, err)
+				}
+			}
+		})
+	}
+	await(t, "all calls to run", func() error {
+		if n := p.bank.total(); n < calls {
+			return fmt.Errorf("%d of %d run", n, calls)
+		}
+		return nil
+	})
+	p.edge.end(t, syscall.SIGKILL)
+	await(t, "the proxy to notice the loss", func() error {
+		if failed.Load() == 0 && p.bank.total() == calls {
+			return errors.New("no call has failed or been repeated")
+		}
+		return nil
+	})
+	p.release()
+	callers.Wait()
+	p.bank.wantEachOnce(t, calls)
 }
 
 func TestHAProxy(t *testing.T) {
@@ -130,12 +179,14 @@ func TestHAProxy(t *testing.T) {
 }
 
 // nginxFrame takes a directory and the manual's configuration. It keeps nginx in one process, and its files in the directory.
+// Its proxy_next_upstream stands for a site-wide setting, which the manual's configuration must override.
 const nginxFrame = `
 daemon off; master_process off; pid %[1]s/pid; error_log stderr;
 events {}
 http {
     access_log off; client_body_temp_path %[1]s; proxy_temp_path %[1]s;
     fastcgi_temp_path %[1]s; uwsgi_temp_path %[1]s; scgi_temp_path %[1]s;
+    proxy_next_upstream error timeout non_idempotent;
     %[2]s
 }`
 
