@@ -48,7 +48,9 @@ func ModernError(code int) (status, modern int) {
 		return http.StatusOK, CodeInvalidParams
 	case CodeMethodNotFound:
 		return http.StatusNotFound, code
-	case CodeHeaderMismatch, CodeMissingCapability, CodeUnsupportedVersion:
+	case CodeHeaderMismatch: // it is the server's own code in earlier revisions, but a modern client would repeat the call
+		return http.StatusOK, CodeInternal
+	case CodeMissingCapability, CodeUnsupportedVersion:
 		return http.StatusBadRequest, code
 	}
 	return http.StatusOK, code

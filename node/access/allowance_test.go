@@ -50,7 +50,7 @@ func newAgedNode(t *testing.T, age, cluster time.Duration, upstreams ...raftfsm.
 
 type expiringHolder time.Time
 
-func (h expiringHolder) CheckAccess() (time.Time, error) { return time.Time(h), nil }
+func (h expiringHolder) CheckAccess(time.Duration) (time.Time, error) { return time.Time(h), nil }
 
 func TestGuardAppliesTheAllowanceOfItsUpstream(t *testing.T) {
 	for name, test := range map[string]struct {

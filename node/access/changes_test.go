@@ -14,7 +14,7 @@ type countingHolder struct {
 	checks atomic.Int32
 }
 
-func (h *countingHolder) CheckAccess() (time.Time, error) {
+func (h *countingHolder) CheckAccess(time.Duration) (time.Time, error) {
 	h.checks.Add(1)
 	return time.Time{}, nil
 }

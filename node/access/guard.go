@@ -29,6 +29,10 @@ var (
 	ErrStayedStale       = errors.New("this node could not prove that its state is fresh, so it withholds the response")
 )
 
+// ExpiryGrace is how long a tool call that has been sent may outlive its caller's token. Ending the call would not undo its effects, and
+// would only lose its result.
+const ExpiryGrace = time.Hour
+
 const (
 	// freshnessGrace is the age up to which a call is answered without a second freshness check. A fresh node takes as long to end it.
 	freshnessGrace = time.Second
@@ -40,9 +44,15 @@ const (
 
 // Holder is the caller or administrator on whose behalf work runs.
 type Holder interface {
-	// CheckAccess returns an error if the holder's access has ended. Otherwise it returns the time at which to ask again although the
-	// state has not changed, or the zero time. A time in the past means that the holder has expired, but Expiry.IsExtended.
-	CheckAccess() (validUntil time.Time, err error)
+	// CheckAccess returns an error if the holder's access has been revoked, or has been expired for grace. Otherwise it returns the time of
+	// the expiry, or the zero time. That time lies further back than grace only if Expiry.IsExtended.
+	CheckAccess(grace time.Duration) (validUntil time.Time, err error)
+}
+
+// ToolCalls are the tool calls that a piece of work serves.
+type ToolCalls interface {
+	// MayBeRunning reports whether one of the calls has been sent to its upstream.
+	MayBeRunning() bool
 }
 
 // Kind decides which changes end a piece of work. Revocations end every kind.
@@ -67,8 +77,17 @@ type Terms struct {
 	Forwarded bool
 	// Session is the key by which Monitor.EndSession finds the work. It may be empty.
 	Session string
+	// Serves gives the work ExpiryGrace while a tool call may be running. It may be nil.
+	Serves ToolCalls
 	// Permitted evaluates the policies again. It is not called for a Call, and may be nil.
 	Permitted func() error
+}
+
+func (t *Terms) expiryGrace() time.Duration {
+	if t.Serves != nil && t.Serves.MayBeRunning() {
+		return ExpiryGrace
+	}
+	return 0
 }
 
 // CredentialUse identifies the credentials that were read for a request.
@@ -106,7 +125,7 @@ type Guard struct {
 	mu    sync.Mutex // protects the following
 	terms Terms
 	ended error
-	// The last evaluation holds while the state is at version, and until validUntil unless that is zero.
+	// The last evaluation holds while the state is at version, and until isDueLocked.
 	evaluated  bool
 	version    raftfsm.Version
 	validUntil time.Time
@@ -236,18 +255,25 @@ func (g *Guard) checkAccess(force bool) error {
 	return nil
 }
 
-func (g *Guard) isDueLocked() bool { return !g.validUntil.IsZero() && !time.Now().Before(g.validUntil) }
+// isDueLocked reports whether the holder has expired, and no grace is left. A call that its upstream refuses unread loses its grace again.
+func (g *Guard) isDueLocked() bool {
+	if g.validUntil.IsZero() {
+		return false
+	}
+	expiredFor := time.Since(g.validUntil)
+	return expiredFor >= 0 && expiredFor >= g.terms.expiryGrace()
+}
 
 // evaluate is the one list of everything that ends open work, apart from staleness.
 func (g *Guard) evaluate(view raftfsm.View) (err error) {
-	now := time.Now()
-	g.validUntil, err = g.holder.CheckAccess()
+	now, grace := time.Now(), g.terms.expiryGrace()
+	g.validUntil, err = g.holder.CheckAccess(grace)
 	if err != nil {
 		return err
 	}
 	terms := &g.terms
 	if terms.Upstream != nil {
-		if !g.validUntil.IsZero() && !now.Before(g.validUntil) {
+		if !g.validUntil.IsZero() && now.Sub(g.validUntil) >= grace {
 			if currentAllowance(view, terms.Upstream) == 0 {
 				return ErrExpired
 			}

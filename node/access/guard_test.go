@@ -10,7 +10,7 @@ import (
 
 type fixedHolder struct{ err error }
 
-func (h *fixedHolder) CheckAccess() (time.Time, error) { return time.Time{}, h.err }
+func (h *fixedHolder) CheckAccess(time.Duration) (time.Time, error) { return time.Time{}, h.err }
 
 // The audit record of a subrequest must name the revocation, whichever guard the monitor reaches first.
 func TestGuardNamesARevocationThatEndedItsParentFirst(t *testing.T) {

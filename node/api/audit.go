@@ -352,7 +352,7 @@ type auditReader struct {
 }
 
 // CheckAccess implements access.Holder.
-func (r *auditReader) CheckAccess() (validUntil time.Time, err error) {
+func (r *auditReader) CheckAccess(time.Duration) (validUntil time.Time, err error) {
 	if r.who.tokenID == "" {
 		return validUntil, nil
 	}

@@ -48,7 +48,7 @@ func newFixture(t *testing.T) *fixture {
 	f.putUpstream(func(*raftfsm.Upstream) {})
 	f.issuer = &Issuer{
 		Keys: NewKeys(f.state, f.state.Control, f.state.CatchUp), CheckFresh: func() error { return nil },
-		Authenticate: func(_ context.Context, h http.Header, path string) (identity.Caller, error) {
+		Authenticate: func(_ context.Context, h http.Header, path string, _ time.Duration) (identity.Caller, error) {
 			if f.isRevoked.Load() || h.Get("Authorization") != "Bearer valid" || path != "/mcp/crm" {
 				return identity.Caller{}, identity.ErrRevoked
 			}

@@ -64,12 +64,13 @@ type entry struct {
 	audience string
 	asking   chan struct{} // a lock, held during a request to a voter
 
-	mu      sync.Mutex // protects the following
-	token   *Token
-	call    Call      // the latest one, whose token is the least likely to have expired
-	used    time.Time // zero once a voter has refused, so that the assertion is not renewed any more
-	failure error     // of the last request to a voter
-	asked   time.Time // when that request ended
+	mu          sync.Mutex // protects the following
+	token       *Token
+	call        Call      // the latest one, unless its token has expired and that of an earlier one has not
+	callExpires time.Time // of the token in call, or zero
+	used        time.Time // zero once a voter has refused, so that the assertion is not renewed any more
+	failure     error     // of the last request to a voter
+	asked       time.Time // when that request ended
 }
 
 // NewCache returns an empty cache. ask sends a Request to a voter.
@@ -89,13 +90,18 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 		return nil, ErrNoIssuer
 	}
 	now := time.Now()
-	e := c.entries.GetOrPut(key, func() *entry { return &entry{audience: to.Audience, asking: make(chan struct{}, 1), used: now} })
+	e := c.entries.GetOrPut(key, func() *entry {
+		return &entry{audience: to.Audience, asking: make(chan struct{}, 1), call: call, callExpires: caller.Expires, used: now}
+	})
 	e.mu.Lock()
 	if e.token != nil && signing.Assertions.Find(view, e.token.signingKey) == nil { // the key was withdrawn, or is not replicated yet
 		e.token = &Token{JWT: e.token.JWT} // it counts as expired, but becomes the next token's Previous
 	}
 	token, wasActive := e.token, now.Sub(e.used) < activeFor
-	e.call, e.used = call, now
+	e.used = now
+	if !hasExpired(caller.Expires, now) || hasExpired(e.callExpires, now) {
+		e.call, e.callExpires = call, caller.Expires
+	}
 	e.mu.Unlock()
 	if token.lasts(renewBefore) || wasActive && token.lasts(minRemaining) { // Run is trying to renew it
 		return token, nil
@@ -106,6 +112,8 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 	}
 	return nil, err
 }
+
+func hasExpired(expires, now time.Time) bool { return !expires.IsZero() && !now.Before(expires) }
 
 func detailsOf(caller identity.Caller, wanted raftfsm.Assertion) (digest [sha256.Size]byte) {
 	if len(caller.Act) == 0 && !wanted.Email && !wanted.Groups {

@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
@@ -112,7 +113,7 @@ type Issuer struct {
 	Keys *Keys
 	// CheckFresh fails unless the node's state is within --max-staleness. No allowance applies.
 	CheckFresh   func() error
-	Authenticate func(ctx context.Context, h http.Header, path string) (identity.Caller, error)
+	Authenticate func(ctx context.Context, h http.Header, path string, grace time.Duration) (identity.Caller, error)
 	// MayUse reports whether the token, the policies and emergency stops let the caller use anything of the upstream.
 	MayUse func(identity.Caller, *raftfsm.Upstream, Call) bool
 }
@@ -176,7 +177,13 @@ func HasTooManyGroups(caller identity.Caller, wanted raftfsm.Assertion) bool {
 
 // Issue answers a Request of the node from. A refusal wraps cluster.ErrRefused.
 func (i *Issuer) Issue(ctx context.Context, from cluster.Peer, r Request) (Response, error) {
-	u, caller, err := i.Verify(ctx, from, r.Call, r.Index)
+	// The result of a call that has outlived its token must still be checked. An assertion for an upstream gets no grace, because an edge
+	// could begin new calls with it.
+	var grace time.Duration
+	if strings.HasPrefix(r.Audience, checkAudience) {
+		grace = access.ExpiryGrace
+	}
+	u, caller, err := i.verifyWithin(ctx, from, r.Call, r.Index, grace)
 	if err != nil {
 		return Response{}, err
 	}
@@ -195,6 +202,12 @@ func (i *Issuer) Issue(ctx context.Context, from cluster.Peer, r Request) (Respo
 // Verify authenticates and authorizes a call again that the node from serves, whose state has the given Raft index. The caller is zero
 // for an administrator's call. A refusal wraps cluster.ErrRefused.
 func (i *Issuer) Verify(ctx context.Context, from cluster.Peer, call Call, index uint64) (*raftfsm.Upstream, identity.Caller, error) {
+	return i.verifyWithin(ctx, from, call, index, 0)
+}
+
+func (i *Issuer) verifyWithin(
+	ctx context.Context, from cluster.Peer, call Call, index uint64, grace time.Duration,
+) (*raftfsm.Upstream, identity.Caller, error) {
 	if i.Keys.Store.Read().Index() < index { // the token, or the policy that permits the call, may be new
 		if err := i.Keys.CatchUp(ctx); err != nil {
 			return nil, identity.Caller{}, fmt.Errorf("%w: %w", cluster.ErrStale, err)
@@ -207,14 +220,16 @@ func (i *Issuer) Verify(ctx context.Context, from cluster.Peer, call Call, index
 	if !ok {
 		return nil, identity.Caller{}, fmt.Errorf("%w: upstream %s no longer exists", cluster.ErrRefused, call.Upstream)
 	}
-	caller, err := i.authorize(ctx, from, u, call)
+	caller, err := i.authorize(ctx, from, u, call, grace)
 	if err != nil && !errors.Is(err, identity.ErrUnavailable) {
 		err = fmt.Errorf("%w: %w", cluster.ErrRefused, err)
 	}
 	return u, caller, err
 }
 
-func (i *Issuer) authorize(ctx context.Context, from cluster.Peer, u *raftfsm.Upstream, call Call) (identity.Caller, error) {
+func (i *Issuer) authorize(
+	ctx context.Context, from cluster.Peer, u *raftfsm.Upstream, call Call, grace time.Duration,
+) (identity.Caller, error) {
 	view := i.Keys.Store.Read()
 	if _, isStopped := view.Stopped(u.Name); isStopped {
 		return identity.Caller{}, fmt.Errorf("an operator has stopped the use of upstream %s", u.Name)
@@ -232,7 +247,7 @@ func (i *Issuer) authorize(ctx context.Context, from cluster.Peer, u *raftfsm.Up
 	if set, ok := view.Toolset(call.Toolset); ok && toolset.Covers(set, u) {
 		path = "/mcp/sets/" + set.Name
 	}
-	caller, err := i.Authenticate(ctx, call.Header, path)
+	caller, err := i.Authenticate(ctx, call.Header, path, grace)
 	if err != nil {
 		return identity.Caller{}, err
 	}

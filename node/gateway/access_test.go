@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"crypto/sha256"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +19,8 @@ type ending struct {
 	reason string
 }
 
+func (e ending) sparesSentCalls() bool { return e.reason == "expired" }
+
 func endings() []ending {
 	revoke := func(kind raftfsm.SubjectKind, subject string) func(caller) {
 		return func(c caller) { c.revoke(kind, subject) }
@@ -25,6 +28,7 @@ func endings() []ending {
 	return []ending{
 		{"token revoked", func(c caller) { c.revoke(raftfsm.RevokeToken, c.tokenID) }, "revoked"},
 		{"token expired", func(caller) { time.Sleep(tokenLifetime) }, "expired"},
+		{"agent revoked after the token expired", func(c caller) { time.Sleep(tokenLifetime); c.revoke(raftfsm.RevokeAgent, "A") }, "token"},
 		{"agent revoked", revoke(raftfsm.RevokeAgent, "A"), "revoked"},
 		{"agent deleted", func(c caller) { c.apply(&raftfsm.DeleteAgent{Name: "A", RevocationID: "r"}) }, "revoked"},
 		{"credential revoked", revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway)), "revoked"},
@@ -76,6 +80,9 @@ func TestEndOfAccessStopsACallInFlight(t *testing.T) {
 		for timing, delay := range map[string]time.Duration{"idle": time.Second, "result arrives at once": 0} {
 			t.Run(tool+", "+timing, func(t *testing.T) {
 				eachEnding(t, func(t *testing.T, s *server, c caller, e ending) {
+					if e.sparesSentCalls() {
+						return
+					}
 					call := c.call(tool)
 					e.end(c)
 					if time.Sleep(delay); delay > 0 && !call.ended.Load() {
@@ -110,7 +117,7 @@ func TestEndOfAccessStopsAStream(t *testing.T) {
 }
 
 func TestEndOfAccessStopsASuspendedCall(t *testing.T) {
-	for _, e := range endings() {
+	for _, e := range slices.DeleteFunc(endings(), ending.sparesSentCalls) {
 		for _, endpoint := range []string{"u", ""} {
 			t.Run(e.name+" at mcp "+endpoint, func(t *testing.T) {
 				withRig(t, func(t *testing.T, r *rig) {

@@ -112,7 +112,7 @@ func (r *rig) inAnotherRegion() {
 	cfg.Hosts = inRegion{r}
 	far, mux := New(cfg), http.NewServeMux()
 	r.t.Cleanup(far.Close)
-	for _, pattern := range []string{"/mcp/", "/mcp/{upstream}"} {
+	for _, pattern := range []string{"/mcp/", "/mcp/{upstream}", "/mcp/sets/{set}"} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, request *http.Request) {
 			far.ServeForwarded(w, request.WithContext(withRoundTrip(request.Context(), distant)), "")
 		})

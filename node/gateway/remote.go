@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -16,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
@@ -129,17 +131,24 @@ type remote struct {
 
 // Handle implements pipeline.Handler.
 func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	terms := req.BaseTerms()
+	terms := req.BaseTerms(&out.Delivery)
 	terms.Forwarded, terms.Upstream = true, req.Upstream
 	out.Guard.SetTerms(terms)
 	for nodes := h.nodes; ; nodes = nodes[1:] {
 		if _, err := out.Guard.Check(); err != nil {
 			return err
 		}
+		if err := out.Delivery.Begin(); err != nil {
+			return err
+		}
 		out.Outcome.Status = pipeline.Forwarded
 		node, isLast := nodes[0], len(nodes) == 1
 		resp, err := h.peers.RoundTrip(node, req.HTTPRequest(ctx))
 		_, isUnreachable := errors.AsType[*transport.PeerDialError](err)
+		isRefused := err == nil && wasRefusedUnsent(resp)
+		if isUnreachable || isRefused {
+			out.Delivery.Retract()
+		}
 		switch {
 		case isUnreachable && ctx.Err() == nil:
 			h.peers.Avoid(node)
@@ -149,8 +158,8 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 		case isUnreachable:
 			return nodeFailure(node, "cannot be reached", err)
 		case err != nil:
-			return pipeline.AfterSending(nodeFailure(node, "did not respond", err))
-		case !isLast && wasNotServed(req, resp):
+			return nodeFailure(node, "did not respond", err)
+		case isRefused && !isLast && mayTryNextNode(req, resp):
 			_ = resp.Body.Close()
 			if resp.Header.Get(pipeline.HeaderNotServed) != "" { // a 503 alone may concern only this caller's token
 				h.peers.Avoid(node)
@@ -161,9 +170,21 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	}
 }
 
-// wasNotServed reports whether a node has refused a request for a reason of its own, before anything reached the upstream. The JSON-RPC
-// code would not show that, because an upstream can send any code. A node answers a JSON-RPC request with 503 only before authorizing it.
-func wasNotServed(req *pipeline.Request, resp *http.Response) bool {
+// warningOf040 ends the detail of the problem documents with which a node of 0.4.0 answers a call that may have run.
+const warningOf040 = "; the call may have run: check its effects before you repeat it"
+
+// wasRefusedUnsent reports whether another node's response shows that the upstream has not processed the request. The JSON-RPC code would
+// not show that, because an upstream can send any code. The body can still be read afterwards.
+func wasRefusedUnsent(resp *http.Response) bool {
+	if resp.StatusCode/100 != 4 && resp.StatusCode != http.StatusServiceUnavailable {
+		return resp.Header.Get(pipeline.HeaderNotServed) != ""
+	}
+	start, err := backend.Peek(resp, maxProblem)
+	return err == nil && !bytes.Contains(start, []byte(warningOf040))
+}
+
+// mayTryNextNode reports whether a node has refused a request for a reason of its own.
+func mayTryNextNode(req *pipeline.Request, resp *http.Response) bool {
 	return resp.Header.Get(pipeline.HeaderNotServed) != "" || resp.StatusCode == http.StatusServiceUnavailable && req.WantsResponse()
 }
 
@@ -197,12 +218,10 @@ func relayResponse(ctx context.Context, node string, resp *http.Response, req *p
 		return nodeFailure(node, "refused the request", fmt.Errorf("status %d", resp.StatusCode))
 	}
 	switch {
-	case err == nil, errors.Is(err, pipeline.ErrClientGone):
+	case err == nil, errors.Is(err, pipeline.ErrClientGone), errors.Is(err, budget.ErrDropped), errors.Is(err, budget.ErrTooSlow):
 		return err
-	case errors.Is(err, budget.ErrDropped), errors.Is(err, budget.ErrTooSlow):
-		return pipeline.AfterSending(err)
 	}
-	return pipeline.AfterSending(nodeFailure(node, "broke off its response", err))
+	return nodeFailure(node, "broke off its response", err)
 }
 
 // relayedBody is another node's response as a budget.Source.
@@ -226,6 +245,7 @@ func readProblem(resp *http.Response, req *pipeline.Request) error {
 	document := mcp.ObjectOrEmpty(text)
 	kind, _ := document.Text("type")
 	detail, _ := document.Text("detail")
+	detail = strings.TrimSuffix(detail, warningOf040)
 	if kind = strings.TrimPrefix(kind, downstream.ProblemTypePrefix); kind == "" {
 		kind = "unavailable"
 	}

@@ -266,6 +266,13 @@ func roundTrip(h http.Handler, request *http.Request) *http.Response {
 	context.AfterFunc(ctx, func() { _ = to.CloseWithError(ctx.Err()) })
 	w := &pipeWriter{PipeWriter: to, header: http.Header{}, response: make(chan *http.Response, 1)}
 	go func() {
+		defer func() {
+			if reason := recover(); reason == http.ErrAbortHandler {
+				_ = to.CloseWithError(io.ErrUnexpectedEOF)
+			} else if reason != nil {
+				panic(reason)
+			}
+		}()
 		h.ServeHTTP(w, request.WithContext(ctx))
 		w.WriteHeader(http.StatusOK)
 		_ = to.Close()

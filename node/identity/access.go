@@ -64,15 +64,16 @@ const callerTTL = time.Minute
 const clockSkew = time.Minute
 
 // resolveCaller checks a token that a client has just presented against the current state, and returns the caller that it stands for.
-func (a *Authenticator) resolveCaller(t *verifiedToken) (Caller, error) {
-	c, err := a.resolveCallerAt(a.State.Read(), t)
+func (a *Authenticator) resolveCaller(t *verifiedToken, grace time.Duration) (Caller, error) {
+	c, err := a.resolveCallerAt(a.State.Read(), t, grace)
 	if err == nil {
 		a.reportUse(t, a.now())
 	}
 	return c, err
 }
 
-func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken) (Caller, error) {
+// resolveCallerAt accepts a token for grace after its expiry. Everything else, revocations above all, is judged by the present.
+func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken, grace time.Duration) (Caller, error) {
 	now := a.now()
 	if last := t.cached.Load(); last != nil && last.version == view.Version() && now.Sub(last.at) < callerTTL && now.After(last.at) &&
 		(last.caller.Expires.IsZero() || now.Before(last.caller.Expires)) {
@@ -80,11 +81,12 @@ func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken) (Ca
 	}
 	c := Caller{Token: t.id, Scoped: t.scoped, Scopes: t.scopes, Act: t.act, Expires: t.expires, verified: t, index: view.Index()}
 	c.Presented = t.presented
-	since, err := checkOrigins(view, t, now, &c)
+	validAt := now.Add(-grace)
+	since, err := checkOrigins(view, t, validAt, &c)
 	if err != nil {
 		return Caller{}, err
 	}
-	if !c.Expires.IsZero() && !now.Before(c.Expires) && !a.outlivesExpiry(view, t, now) {
+	if !c.Expires.IsZero() && !validAt.Before(c.Expires) && !a.outlivesExpiry(view, t, validAt) {
 		return Caller{}, ErrExpired
 	}
 	c.Agent, err = resolveAgent(view, t, since)
@@ -131,11 +133,11 @@ func isSignedOut(view raftfsm.View, t *verifiedToken) bool {
 
 // checkOrigins verifies that no gateway token, authorization or agent from which the token derives is revoked, and applies their expiry and
 // upstream restrictions to c. It returns the Raft index of the oldest of those records: a revocation after that index applies to the token.
-func checkOrigins(view raftfsm.View, t *verifiedToken, now time.Time, c *Caller) (since uint64, err error) {
+func checkOrigins(view raftfsm.View, t *verifiedToken, validAt time.Time, c *Caller) (since uint64, err error) {
 	since = cmp.Or(t.index, math.MaxUint64)
 	for _, id := range t.origins {
 		if record, ok := view.GatewayToken(id); ok {
-			if err := c.applyGatewayToken(view, record, now); err != nil {
+			if err := c.applyGatewayToken(view, record, validAt); err != nil {
 				return 0, err
 			}
 			since = min(since, record.CreateIndex)
@@ -165,8 +167,8 @@ func checkOrigins(view raftfsm.View, t *verifiedToken, now time.Time, c *Caller)
 }
 
 // applyGatewayToken checks a gateway token, and limits the caller to its lifetime and its upstreams.
-func (c *Caller) applyGatewayToken(view raftfsm.View, record *raftfsm.GatewayToken, now time.Time) error {
-	if err := view.CheckGatewayToken(record, now.UnixMilli()); errors.Is(err, raftfsm.ErrExpired) {
+func (c *Caller) applyGatewayToken(view raftfsm.View, record *raftfsm.GatewayToken, validAt time.Time) error {
+	if err := view.CheckGatewayToken(record, validAt.UnixMilli()); errors.Is(err, raftfsm.ErrExpired) {
 		return ErrExpired
 	} else if err != nil {
 		return ErrRevoked

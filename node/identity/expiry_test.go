@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
@@ -46,4 +48,29 @@ func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestGraceCoversAnExpiryButNoRevocation(t *testing.T) {
+	s, a, provider := company(t)
+	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, ClientID: "sallyport", Introspect: true}})
+	provider.introspectionErr = errors.New("an expired token must not be introspected")
+	tokens := map[string]http.Header{
+		"gateway token":    s.issue("t", time.Now().Add(time.Hour)),
+		"provider's token": token(t, map[string]string{"sub": "alice", "sid": "one"}),
+	}
+	a.now = func() time.Time { return time.Now().Add(90 * time.Minute) }
+	expect := func(grace time.Duration, want error) {
+		t.Helper()
+		for name, header := range tokens {
+			if _, err := a.AuthenticateWithin(t.Context(), header, "/mcp/x", grace); !errors.Is(err, want) {
+				t.Errorf("%s with a grace of %v: got %v, want %v", name, grace, err, want)
+			}
+		}
+	}
+	expect(time.Hour, nil)
+	expect(0, ErrExpired) // no cache may remember the grace
+	expect(time.Minute, ErrExpired)
+	s.do(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "of t", Kind: raftfsm.RevokeToken, Subject: "t"}})
+	signOut(s, "corp#one")
+	expect(time.Hour, ErrRevoked)
 }

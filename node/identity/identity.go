@@ -55,7 +55,7 @@ type Source interface{ Read() raftfsm.View }
 
 // Providers verifies the tokens of identity providers.
 type Providers interface {
-	Verify(context.Context, *raftfsm.IdentityProvider, string) (*issuer.Token, error)
+	VerifyWithin(ctx context.Context, p *raftfsm.IdentityProvider, raw string, grace time.Duration) (*issuer.Token, error)
 	// Active introspects an access token (RFC 7662).
 	Active(context.Context, *raftfsm.IdentityProvider, string) (bool, error)
 }
@@ -107,7 +107,7 @@ type Caller struct {
 	Scopes []string
 	// Act is the delegation chain of agents, the calling agent first. It is empty without delegation.
 	Act     []string
-	Expires time.Time // zero if the access does not expire; in the past if Config.IsExtended
+	Expires time.Time // zero if the access does not expire; in the past within a grace, or if Config.IsExtended
 	// Presented is nil unless the call has brought the user's access token from an identity provider.
 	Presented *PresentedToken
 
@@ -173,14 +173,19 @@ func New(c Config) *Authenticator {
 // Authenticate identifies the caller by the Authorization header (RFC 6750 section 2.1). Tokens in the query or body are ignored. The
 // audience of a JWT must cover path, the path of the request.
 func (a *Authenticator) Authenticate(ctx context.Context, h http.Header, path string) (Caller, error) {
+	return a.AuthenticateWithin(ctx, h, path, 0)
+}
+
+// AuthenticateWithin is like Authenticate, but accepts a token for grace after its expiry. It must not be used to begin a call.
+func (a *Authenticator) AuthenticateWithin(ctx context.Context, h http.Header, path string, grace time.Duration) (Caller, error) {
 	raw, err := BearerToken(h)
 	if err != nil {
 		return Caller{}, err
 	}
 	if strings.Count(raw, ".") == 2 {
-		return a.authenticateJWT(ctx, raw, path)
+		return a.authenticateJWT(ctx, raw, path, grace)
 	}
-	return a.AuthenticateAgent(raw)
+	return a.authenticateGatewayToken(raw, grace)
 }
 
 // BearerToken returns the token in a request's Authorization header, unverified.
@@ -201,6 +206,10 @@ func BearerToken(h http.Header) (string, error) {
 
 // AuthenticateAgent identifies the caller by a gateway token.
 func (a *Authenticator) AuthenticateAgent(raw string) (Caller, error) {
+	return a.authenticateGatewayToken(raw, 0)
+}
+
+func (a *Authenticator) authenticateGatewayToken(raw string, grace time.Duration) (Caller, error) {
 	kind, hash, err := crypto.ParseToken(raw)
 	if err != nil {
 		return Caller{}, fmt.Errorf("%w: it was mistyped or cut off, or belongs to another service", ErrToken)
@@ -209,7 +218,7 @@ func (a *Authenticator) AuthenticateAgent(raw string) (Caller, error) {
 		return Caller{}, fmt.Errorf("%w: admin tokens work on /v1 only; use a gateway token", ErrToken)
 	}
 	if t, ok := a.gatewayTokens.Get(hash); ok {
-		if c, err := a.resolveCaller(t); err == nil {
+		if c, err := a.resolveCaller(t, grace); err == nil {
 			return c, nil
 		}
 	}
@@ -218,7 +227,7 @@ func (a *Authenticator) AuthenticateAgent(raw string) (Caller, error) {
 		return Caller{}, ErrUnknown
 	}
 	t := &verifiedToken{id: record.ID, origins: []string{record.ID}, agent: record.Agent, user: record.User}
-	c, err := a.resolveCaller(t)
+	c, err := a.resolveCaller(t, grace)
 	if err == nil {
 		a.gatewayTokens.Put(hash, t)
 	}
@@ -226,15 +235,15 @@ func (a *Authenticator) AuthenticateAgent(raw string) (Caller, error) {
 }
 
 // Current returns the caller with the agent, user, groups and expiry of the current state. It returns an error if the caller's access has
-// been revoked or has expired since Authenticate.
-func (a *Authenticator) Current(c Caller) (Caller, error) {
-	return a.resolveCallerAt(a.State.Read(), c.verified)
+// been revoked or has been expired for grace or longer.
+func (a *Authenticator) Current(c Caller, grace time.Duration) (Caller, error) {
+	return a.resolveCallerAt(a.State.Read(), c.verified, grace)
 }
 
-// At is like Current for a given view of the state.
+// At is like Current, without grace, for a given view of the state.
 func (a *Authenticator) At(view raftfsm.View, c Caller) (Caller, error) {
 	if c.index == view.Index() {
 		return c, nil
 	}
-	return a.resolveCallerAt(view.With(a.State.Read().PendingSubjects()), c.verified)
+	return a.resolveCallerAt(view.With(a.State.Read().PendingSubjects()), c.verified, 0)
 }

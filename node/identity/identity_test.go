@@ -76,7 +76,7 @@ func (a *Authenticator) mustAuthenticate(t *testing.T, h http.Header) Caller {
 }
 
 func (a *Authenticator) currentErr(c Caller) error {
-	_, err := a.Current(c)
+	_, err := a.Current(c, 0)
 	return err
 }
 
@@ -186,7 +186,7 @@ func TestCurrentShortensTheExpiryOfAReplacedToken(t *testing.T) {
 		a := New(Config{State: s})
 		c, end := a.mustAuthenticate(t, s.issue("t1", time.Now().Add(24*time.Hour))), time.Now().Add(time.Minute)
 		s.do(&raftfsm.RotateGatewayToken{Time: time.Now().UnixMilli(), Old: "t1", EndTime: end.UnixMilli(), ID: "t2", Hash: [32]byte{1}})
-		if now, err := a.Current(c); err != nil || !now.Expires.Equal(end) {
+		if now, err := a.Current(c, 0); err != nil || !now.Expires.Equal(end) {
 			t.Errorf("after the rotation, the caller expires at %s (error %v), want %s", now.Expires, err, end)
 		}
 		time.Sleep(time.Minute)
@@ -233,7 +233,7 @@ func TestCheckingACallerAgainIsNotAUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * UseEvery)
-		if _, err := a.Current(c); err != nil || uses != 1 {
+		if _, err := a.Current(c, 0); err != nil || uses != 1 {
 			t.Errorf("got %d reported uses and the error %v, want 1 and none", uses, err)
 		}
 	})

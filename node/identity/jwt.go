@@ -34,7 +34,7 @@ const (
 )
 
 // authenticateJWT identifies the caller by an access token of this gateway or of an identity provider.
-func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string) (Caller, error) {
+func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string, grace time.Duration) (Caller, error) {
 	view := a.State.Read()
 	settings, ok := view.Settings()
 	if !ok || settings.PublicURL == "" || a.Own == nil {
@@ -44,7 +44,7 @@ func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string) (
 	jwt, ok := a.jwts.Get(hash)
 	if !ok || !jwt.isCurrent(view, a.now()) {
 		var err error
-		if jwt, err = a.verifyJWT(ctx, view, settings.PublicURL, raw); err != nil {
+		if jwt, err = a.verifyJWT(ctx, view, settings.PublicURL, raw, grace); err != nil {
 			return Caller{}, err
 		}
 		a.jwts.Put(hash, jwt)
@@ -52,7 +52,7 @@ func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string) (
 	if !jwt.wholeGateway && !slices.ContainsFunc(jwt.audience, func(aud string) bool { return coversPath(aud, settings.PublicURL, path) }) {
 		return Caller{}, fmt.Errorf("%w: it is for another resource than %s", ErrToken, settings.PublicURL+path)
 	}
-	caller, err := a.resolveCaller(jwt.token)
+	caller, err := a.resolveCaller(jwt.token, grace)
 	return caller, jwt.token.wrapRefusal(err)
 }
 
@@ -71,11 +71,13 @@ func (j *verifiedJWT) isCurrent(view raftfsm.View, now time.Time) bool {
 	return now.Before(j.validUntil)
 }
 
-func (a *Authenticator) verifyJWT(ctx context.Context, view raftfsm.View, publicURL, raw string) (*verifiedJWT, error) {
+func (a *Authenticator) verifyJWT(
+	ctx context.Context, view raftfsm.View, publicURL, raw string, grace time.Duration,
+) (*verifiedJWT, error) {
 	if issuer.IssuerOf(raw) == publicURL {
 		return a.verifyOwnJWT(raw)
 	}
-	p, t, err := a.verifyProviderJWT(ctx, view, raw)
+	p, t, err := a.verifyProviderJWT(ctx, view, raw, grace)
 	switch {
 	case errors.Is(err, issuer.ErrUnavailable):
 		return nil, fmt.Errorf("%w: %w", ErrUnavailable, err)
@@ -119,7 +121,7 @@ func (a *Authenticator) verifyOwnJWT(raw string) (*verifiedJWT, error) {
 
 // verifyProviderJWT finds the identity provider by the token's iss claim, and verifies the token with that provider's keys.
 func (a *Authenticator) verifyProviderJWT(
-	ctx context.Context, view raftfsm.View, raw string,
+	ctx context.Context, view raftfsm.View, raw string, grace time.Duration,
 ) (*raftfsm.IdentityProvider, *issuer.Token, error) {
 	p := providerByIssuer(view, issuer.IssuerOf(raw))
 	if p == nil {
@@ -127,7 +129,7 @@ func (a *Authenticator) verifyProviderJWT(
 			"%w: its issuer is not an identity provider of this gateway: its iss claim must equal spec.issuer of an IdentityProvider", ErrToken,
 		)
 	}
-	t, err := a.Providers.Verify(ctx, p, raw)
+	t, err := a.Providers.VerifyWithin(ctx, p, raw, grace)
 	return p, t, err
 }
 
@@ -160,8 +162,10 @@ func (a *Authenticator) checkAccessToken(
 	case len(t.Audience) == 0:
 		return nil, fmt.Errorf("%w: it has no aud claim", ErrToken)
 	}
-	if err := a.introspect(ctx, p, raw); err != nil {
-		return nil, err
+	if a.now().Before(t.Expires) { // a provider calls every expired token inactive, and resolveCaller judges those
+		if err := a.introspect(ctx, p, raw); err != nil {
+			return nil, err
+		}
 	}
 	token, err := readProviderToken(p, t)
 	if err != nil {

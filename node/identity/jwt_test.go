@@ -25,7 +25,7 @@ type signed struct {
 	introspectionErr error
 }
 
-func (s *signed) Verify(_ context.Context, _ *raftfsm.IdentityProvider, raw string) (*issuer.Token, error) {
+func (s *signed) VerifyWithin(_ context.Context, _ *raftfsm.IdentityProvider, raw string, _ time.Duration) (*issuer.Token, error) {
 	s.asked++
 	var claims struct {
 		Subject string `json:"sub"`
@@ -104,11 +104,11 @@ func TestSignOutRevokesTheTokensOfTheSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	delegated := &verifiedToken{id: "t", origins: nil, session: "corp#one", agent: "A", user: "corp#alice", index: s.Read().Index()}
-	if _, err := a.resolveCaller(delegated); err != nil {
+	if _, err := a.resolveCaller(delegated, 0); err != nil {
 		t.Fatalf("a delegated token got %v, want no error", err)
 	}
 	signOut(s, "corp#one")
-	if _, err := a.resolveCaller(delegated); !errors.Is(err, ErrRevoked) {
+	if _, err := a.resolveCaller(delegated, 0); !errors.Is(err, ErrRevoked) {
 		t.Errorf("a delegated token of the ended session got %v, want ErrRevoked", err)
 	}
 	if s.Read().Index() == delegated.index {
@@ -151,17 +151,17 @@ func signOut(s *store, session string) {
 func TestDelegatedTokensOfUnknownUsersCanBeRevoked(t *testing.T) {
 	s, a, _ := company(t)
 	delegated := &verifiedToken{id: "t", agent: "A", user: "corp#carol", index: s.Read().Index()}
-	c, err := a.resolveCaller(delegated)
+	c, err := a.resolveCaller(delegated, 0)
 	if err != nil || c.UserID() != "corp#carol" {
 		t.Fatalf("got the user %q (error %v), want the token's user", c.UserID(), err)
 	}
 	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://other.example"}})
-	if _, err := a.resolveCaller(delegated); !errors.Is(err, ErrRevoked) {
+	if _, err := a.resolveCaller(delegated, 0); !errors.Is(err, ErrRevoked) {
 		t.Errorf("a token from before the issuer changed got %v, want ErrRevoked", err)
 	}
 	delegated = &verifiedToken{id: "t", agent: "A", user: "corp#carol", index: s.Read().Index()}
 	s.do(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#carol"}})
-	if _, err := a.resolveCaller(delegated); !errors.Is(err, ErrRevoked) {
+	if _, err := a.resolveCaller(delegated, 0); !errors.Is(err, ErrRevoked) {
 		t.Errorf("a token from before the revocation got %v, want ErrRevoked", err)
 	}
 }
@@ -283,7 +283,7 @@ func TestRevokingADelegatingAgentRevokesDerivedTokens(t *testing.T) {
 		} else {
 			p.user = "corp#alice"
 		}
-		c, err := a.resolveCaller(p)
+		c, err := a.resolveCaller(p, 0)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -43,7 +43,7 @@ func (a *Authenticator) Subject(ctx context.Context, raw string) (Subject, error
 	if issuer.IssuerOf(raw) == settings.PublicURL {
 		return a.ownSubject(raw)
 	}
-	p, t, err := a.verifyProviderJWT(ctx, view, raw)
+	p, t, err := a.verifyProviderJWT(ctx, view, raw, 0)
 	if err != nil {
 		return Subject{}, err
 	}
@@ -89,7 +89,7 @@ func (a *Authenticator) Assertion(ctx context.Context, raw string) (Subject, err
 	if !ok {
 		return Subject{}, errNoPublicURL
 	}
-	p, t, err := a.verifyProviderJWT(ctx, view, raw)
+	p, t, err := a.verifyProviderJWT(ctx, view, raw, 0)
 	if err != nil {
 		return Subject{}, err
 	}
@@ -133,7 +133,7 @@ func (a *Authenticator) ownSubject(raw string) (Subject, error) {
 	if !a.now().Before(t.expires) { // a token that outlives its expiry cannot be exchanged
 		return Subject{}, ErrExpired
 	}
-	if _, err := a.resolveCaller(t); err != nil {
+	if _, err := a.resolveCaller(t, 0); err != nil {
 		return Subject{}, err
 	}
 	return Subject{

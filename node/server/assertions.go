@@ -11,7 +11,7 @@ import (
 
 func newAssertionIssuer(c *cluster.Node, keys *assertion.Keys, auth *identity.Authenticator, policies *policy.Engine) *assertion.Issuer {
 	return &assertion.Issuer{
-		Keys: keys, CheckFresh: c.Freshness().Check, Authenticate: auth.Authenticate,
+		Keys: keys, CheckFresh: c.Freshness().Check, Authenticate: auth.AuthenticateWithin,
 		MayUse: (&permit.Policies{State: c, Decider: policies}).MayUseInCall,
 	}
 }

@@ -176,7 +176,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	out.Cookies.addTo(out.Header)
 	t.call = transport.Call{Method: out.HTTPMethod, URL: req.Upstream.URL, Header: out.Header, Body: out.Body, Authorizer: t}
 	t.call.MayCompress = c.mayCompress(req, &out)
-	wasSent := p.WasSent()
+	isFirstRound := out.IsCall && !p.Delivery().MayBeRunning() // the refusal of a later round does not undo the earlier ones
 	resp, err := c.transport.Do(ctx, req.Upstream, &t.call)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // drop the URL from the error, because the URL may contain a credential
@@ -184,8 +184,8 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	secrets := t.attempt.Secrets()
 	err = secrets.InError(err)
 	connected := t.connected && !isConnectFailure(err)
-	if out.IsCall && (!connected || err == nil && wasRefusedUnread(resp.StatusCode)) {
-		p.SetSent(wasSent)
+	if isFirstRound && (!connected || err == nil && wasRefusedUnread(resp.StatusCode)) {
+		p.Delivery().Retract()
 	}
 	c.breaker.record(version, err, !connected && ctx.Err() == nil, time.Now())
 	if err != nil {

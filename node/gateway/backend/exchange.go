@@ -108,6 +108,10 @@ func (x *Exchange) bind(ctx context.Context) {
 	x.unbind = context.AfterFunc(ctx, func() { x.cancel(context.Cause(ctx)) })
 }
 
+func (x *Exchange) mayRunTool() bool {
+	return x.permit.Request().Is("tools/call") && x.permit.Delivery().MayBeRunning()
+}
+
 // Context returns a context that is cancelled when the exchange ends.
 func (x *Exchange) Context() context.Context { return x.ctx }
 
@@ -138,7 +142,7 @@ func (x *Exchange) run(out Request) {
 		return
 	}
 	x.Finish()
-	if _, isStatus := errors.AsType[StatusError](err); isStatus && !x.Session.announces(out.Method) {
+	if _, isStatus := errors.AsType[StatusError](err); isStatus && !x.Session.announces(out.Method) && !x.mayRunTool() {
 		// Some servers answer an unknown method with an HTTP error. Convert that to the JSON-RPC error that clients expect.
 		x.emit(messageEvent(mcp.ErrorBody(x.ID, mcp.CodeMethodNotFound, "the upstream does not know the method", nil)), nil)
 	}
@@ -171,13 +175,14 @@ func (x *Exchange) receive(out Request) error {
 	}
 	// The state that a host's process has lost belongs to sessions. A client without one only needs its call repeated.
 	if resp.Header.Get(mcp.HeaderStateLost) != "" && p.Request().Client.SessionName == "" {
+		p.Delivery().Retract()
 		Discard(resp)
 		return errSessionGone
 	}
 	if gone, mayHaveRun := IsSessionGone(resp, x.ID); gone {
 		s.client.sessions.Drop(s)
 		if !mayHaveRun {
-			p.SetSent(false)
+			p.Delivery().Retract()
 			Discard(resp)
 			return errSessionGone
 		}
@@ -244,7 +249,7 @@ func (x *Exchange) End() {
 	x.cancel(nil)
 	x.permit.Close()
 	x.upload.Release()
-	if !x.finished.Load() && x.permit.WasSent() {
+	if !x.finished.Load() && x.permit.Delivery().MayBeRunning() {
 		params := mcp.Object{{Name: "requestId", Value: x.ID}, {Name: "reason", Value: mcp.Quote("the caller went away")}}
 		go x.Session.cleanUp(&x.permit.Permit, x.Session.request(nil, "notifications/cancelled", params.JSON()))
 	}
@@ -256,7 +261,7 @@ func (s *Session) cleanUp(p *permit.Permit, requests ...Request) {
 	if len(requests) == 0 {
 		return
 	}
-	own, err := p.Background(requests[0].Method)
+	own, err := p.Background(requests[0].Method, p.Request().ToolCall(p.Delivery()))
 	if err != nil {
 		return
 	}

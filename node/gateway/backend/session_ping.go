@@ -58,7 +58,7 @@ func (c *Client) PingIfAsked(req *pipeline.Request, replacement *Session, respon
 func (s *Session) ping(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
-	own, err := s.lease.Load().Permit(ctx, "ping")
+	own, err := s.lease.Load().Permit(ctx, "ping", nil)
 	if err != nil {
 		return 0, err
 	}

@@ -65,6 +65,14 @@ func (r *requestRouter) removeExchange(x *Exchange) {
 	r.exchanges = slices.DeleteFunc(r.exchanges, func(other *Exchange) bool { return other == x })
 }
 
+// MayBeRunning implements access.ToolCalls. A running tool may depend on the answers to its requests, and some servers end a session whose
+// pings go unanswered.
+func (r *requestRouter) MayBeRunning() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.exchanges, (*Exchange).mayRunTool)
+}
+
 func (r *requestRouter) addSubscription(sub *subscription) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -228,7 +236,7 @@ func (s *Session) sendAlone(method string, send func(context.Context, *permit.Pe
 	}
 	ctx, cancel := context.WithTimeout(s.requests.ctx, cleanupTimeout)
 	defer cancel()
-	own, err := lease.Permit(ctx, method)
+	own, err := lease.Permit(ctx, method, &s.requests)
 	if err != nil {
 		return err
 	}

@@ -87,7 +87,7 @@ func (s *sessionStream) watchForRequests(ctx context.Context, p *permit.Permit) 
 }
 
 func (s *sessionStream) addWatcher(p *permit.Permit) {
-	own, err := p.Background(http.MethodGet)
+	own, err := p.Background(http.MethodGet, &s.session.requests)
 	if err != nil {
 		return // the caller's access has ended or auditing failed, which the call itself will report
 	}

@@ -111,7 +111,7 @@ func (m *member) leave() {
 // Once it is open, the stream lasts as long as any member, each of which has a permit and a guard of its own. If it ended with the access
 // of m, all others would have to list again, in case they had missed a notification.
 func (m *member) run(s *sharedStream) error {
-	own, err := m.permit.Background("subscriptions/listen")
+	own, err := m.permit.Background("subscriptions/listen", nil)
 	if err != nil {
 		return &openerError{err, m}
 	}

@@ -269,13 +269,22 @@ func IsSessionGone(resp *http.Response, id jsontext.Value) (gone, mayHaveRun boo
 	if resp.StatusCode != http.StatusBadRequest && resp.StatusCode != http.StatusNotFound {
 		return false, false
 	}
-	const peek = 4 << 10
-	start, _ := io.ReadAll(io.LimitReader(resp.Body, peek)) // ignore a read error, and judge by the bytes that arrived
+	// An error's id may follow a long message or stack trace. A body that cannot be read whole may hold it too.
+	const maxError = 64 << 10
+	start, err := Peek(resp, maxError)
+	gone, mayHaveRun = mcp.SessionLost(resp.StatusCode, start, id)
+	isCutOff := (err != nil || len(start) == maxError) && mcp.MediaType(resp.Header) != "text/html"
+	return gone, mayHaveRun || gone && isCutOff
+}
+
+// Peek returns up to limit bytes from the start of a response's body, without consuming them.
+func Peek(resp *http.Response, limit int64) ([]byte, error) {
+	start, err := io.ReadAll(io.LimitReader(resp.Body, limit))
 	resp.Body = struct {
 		io.Reader
 		io.Closer
 	}{io.MultiReader(bytes.NewReader(start), resp.Body), resp.Body}
-	return mcp.SessionLost(resp.StatusCode, start, id)
+	return start, err
 }
 
 // retryDelay parses the retry field of a server-sent event, which says how long to wait before reconnecting. It caps the delay at a minute.

@@ -44,11 +44,13 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 		}
 	}
 	if errors.Is(e, pipeline.ErrClientGone) { // the client may still be reading, if only the request's context has ended
-		e = pipeline.Failure(e.Status, mcp.CodeInternal, "the request has ended with its connection", cmp.Or(e.Advice, "try again"))
+		ended := pipeline.Failure(e.Status, mcp.CodeInternal, "the request has ended with its connection", cmp.Or(e.Advice, "try again"))
+		ended.MayHaveRun = e.MayHaveRun
+		e = ended
 	}
 	switch {
 	case errors.Is(e, pipeline.ErrCancelled) && w.OnlyJSON: // without a stream, the HTTP response needs a message
-		reply(http.StatusOK, contentJSON, mcp.ErrorBody(req.Message.ID, mcp.CodeInternal, e.Message, nil))
+		reply(http.StatusOK, contentJSON, mcp.ErrorBody(req.Message.ID, mcp.CodeInternal, e.ClientMessage(), nil))
 	case errors.Is(e, pipeline.ErrCancelled): // a cancelled request gets no response (MCP 2025-11-25, Cancellation)
 		w.openLocked()
 		_ = w.writeEventLocked([]byte(": cancelled\n\n"), false)
@@ -98,15 +100,11 @@ func problemOf(e *pipeline.Error) (httpStatus int, kind string) {
 
 // problemDocument returns the JSON body of an HTTP error response (RFC 9457).
 func problemDocument(httpStatus int, kind string, e *pipeline.Error) []byte {
-	detail := e.Message
-	if e.MayHaveRun {
-		detail += "; " + e.Advice
-	}
 	return mcp.Object{
 		{Name: "type", Value: mcp.Quote(ProblemTypePrefix + kind)},
 		{Name: "title", Value: mcp.Quote(http.StatusText(httpStatus))},
 		{Name: "status", Value: jsontext.Value(strconv.Itoa(httpStatus))},
-		{Name: "detail", Value: mcp.Quote(detail)},
+		{Name: "detail", Value: mcp.Quote(e.Message)},
 	}.JSON()
 }
 
@@ -145,7 +143,7 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 		}
 		return mcp.ErrorBody(id, code, e.Message, nil)
 	case e.IsForModel:
-		return failedTool(req, e.Code, e.Message)
+		return failedTool(req, e.Code, e.ClientMessage())
 	case e.Advice == "":
 		return mcp.ErrorBody(id, e.Code, e.Message, e.Data)
 	case req.Is("tools/call") && req.Caller.Agent.RefusalsAsResults && e.Code != mcp.CodeStale:
@@ -155,7 +153,7 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 	if requestID != "" {
 		data = data.Set("requestId", mcp.Quote(requestID))
 	}
-	return mcp.ErrorBody(id, e.Code, e.Message, data.JSON())
+	return mcp.ErrorBody(id, e.Code, e.ClientMessage(), data.JSON())
 }
 
 // failedTool returns a failure in the form that reaches the model. A session-based client that has asked for a task accepts only a task or

@@ -27,8 +27,8 @@ func (wire) Flush()              {}
 // valid stands for a fresh node and a caller whose access lasts.
 type valid struct{}
 
-func (valid) Within(time.Duration) (time.Duration, error) { return 0, nil }
-func (valid) CheckAccess() (time.Time, error)             { return time.Time{}, nil }
+func (valid) Within(time.Duration) (time.Duration, error)  { return 0, nil }
+func (valid) CheckAccess(time.Duration) (time.Time, error) { return time.Time{}, nil }
 
 func TestLargeReplyIsAbortedIfTheClientStallsOrAccessEnds(t *testing.T) {
 	for name, test := range map[string]struct {

@@ -69,6 +69,9 @@ func (f *Filter) Reply(m *mcp.Message, body []byte) ([]byte, error) {
 	return mcp.ResultBody(f.req.Message.ID, result.JSON()), nil
 }
 
+// Request returns the request whose response is filtered.
+func (f *Filter) Request() *pipeline.Request { return f.req }
+
 // Error returns the response that carries an upstream's error unchanged.
 func (f *Filter) Error(m *mcp.Message) []byte {
 	f.NoteReply(mcp.Reply{IsError: true, Code: strconv.Itoa(pipeline.ParseReplyError(m.Error).Code)})

@@ -90,7 +90,7 @@ func (p *Permit) ReportOutcome(out *pipeline.Response, failure error) {
 	}
 	report := approval.Report{ID: held.use.ID, Attempt: held.use.Attempt}
 	switch status := out.Outcome.Status; {
-	case !p.WasSent() && held.use.Round == 0:
+	case !p.Delivery().Settle() && held.use.Round == 0:
 		report.Outcome = approval.NotSent
 	case failure != nil, !out.HasReplied(), status == pipeline.InputRequired:
 		return

@@ -126,7 +126,7 @@ func (d *Authorized) applyRules() error {
 	if d.req.IsStream() {
 		d.bound.ForgetVersions()
 	}
-	d.out.Guard.SetTerms(d.authority.terms(d.req))
+	d.out.Guard.SetTerms(d.authority.terms(d.req, d.out))
 	if d.req.IsAggregate() { // a request to /mcp has no single upstream; each of its subrequests is checked separately
 		return nil
 	}
@@ -167,8 +167,8 @@ func (a *Authority) CheckStored(guard *access.Guard, req *pipeline.Request, u *r
 }
 
 // terms returns the conditions under which the request's guard ends an authorized request. Authorized.Permit adds the credential later.
-func (a *Authority) terms(req *pipeline.Request) access.Terms {
-	terms := req.BaseTerms()
+func (a *Authority) terms(req *pipeline.Request, out *pipeline.Response) access.Terms {
+	terms := req.BaseTerms(&out.Delivery)
 	terms.Upstream = req.Upstream
 	if terms.Kind == access.Stream && !req.IsAggregate() {
 		terms.Permitted = func() error { return a.cfg.Policies.recheck(req) }

@@ -80,8 +80,7 @@ func (p *Permit) BeginSending() error {
 	if !p.progress.charge.Spend() {
 		return pipeline.ErrClientGone
 	}
-	p.SetSent(true)
-	return nil
+	return p.Delivery().Begin()
 }
 
 // MayUseInCappedCall implements dailycap.Leader.MayUse. The leader does not get a call's arguments, so it asks whether any would do.

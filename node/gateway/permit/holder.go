@@ -15,12 +15,12 @@ type Holder struct {
 }
 
 // CheckAccess implements access.Holder.
-func (h *Holder) CheckAccess() (validUntil time.Time, err error) {
+func (h *Holder) CheckAccess(grace time.Duration) (validUntil time.Time, err error) {
 	if h.Request.Watch.IsOpen() { // each member has a guard of its own, and the watcher ends with the last
 		return validUntil, nil
 	}
 	if !h.Request.Admin {
-		current, err := h.Policies.Callers.Current(h.Request.Caller)
+		current, err := h.Policies.Callers.Current(h.Request.Caller, grace)
 		return current.Expires, err
 	}
 	view := h.Policies.State.Read()

@@ -57,14 +57,14 @@ func (l *Lease) isUserRevoked(view raftfsm.View) bool {
 	return l.req.Caller.User != nil && view.Revoked(raftfsm.RevokeUser, l.req.Caller.User.ID, l.use.Since)
 }
 
-// Permit returns a permit for a message in the session, which is authorized and audited under the given method.
-func (l *Lease) Permit(ctx context.Context, method string) (*Owned, error) {
-	req, err := l.authority.cfg.Policies.Refresh(l.req)
+// Permit returns a permit for a message in the session, which is authorized and audited under the given method. serves may be nil.
+func (l *Lease) Permit(ctx context.Context, method string, serves access.ToolCalls) (*Owned, error) {
+	req, err := l.authority.cfg.Policies.refreshGuarded(l.req)
 	if err != nil {
 		return nil, err
 	}
 	req.HTTPMethod = method
-	o, err := l.issue(ctx, req, &Holder{l.authority.cfg.Policies, req}, l.authority.backgroundTerms(req, l.use))
+	o, err := l.issue(ctx, req, &Holder{l.authority.cfg.Policies, req}, l.authority.backgroundTerms(req, l.use, serves))
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func (l *Lease) Permit(ctx context.Context, method string) (*Owned, error) {
 func (l *Lease) PermitDelete(ctx context.Context) (*Owned, error) {
 	req := *l.req
 	req.HTTPMethod, req.Began = http.MethodDelete, time.Now()
-	terms := l.authority.backgroundTerms(&req, l.use)
+	terms := l.authority.backgroundTerms(&req, l.use, nil)
 	terms.Permitted = nil
 	o, err := l.issue(ctx, &req, closer{l}, terms)
 	if err != nil {
@@ -90,7 +90,7 @@ func (l *Lease) PermitDelete(ctx context.Context) (*Owned, error) {
 type closer struct{ *Lease }
 
 // CheckAccess implements access.Holder. A revoked user's own account counts as a revoked credential.
-func (c closer) CheckAccess() (validUntil time.Time, err error) {
+func (c closer) CheckAccess(time.Duration) (validUntil time.Time, err error) {
 	if c.req.Upstream.PerUser() && c.isUserRevoked(c.authority.cfg.State.Read()) {
 		err = access.ErrCredentialRevoked
 	}

@@ -45,7 +45,7 @@ type Permit struct {
 
 // progress records whether a request was sent and how old the node's state was at that moment, for the audit log and for error messages.
 type progress struct {
-	sent            atomic.Bool
+	delivery        *pipeline.Delivery
 	stalenessMillis atomic.Int64
 	approval        *heldApproval    // nil if the call needs none
 	charge          *dailycap.Charge // nil if no daily cap applies
@@ -107,6 +107,7 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	p.use = use
 	p.credential = credential
 	p.progress = &p.own
+	p.own.delivery = &d.out.Delivery
 	if p.own.approval != nil && req.Modern {
 		d.out.RewriteReply = p.sealContinuation
 	}
@@ -151,11 +152,8 @@ func (p *Permit) HasSameAccount(generation uint64) bool {
 	return p.req.HasSameAccount(p.authority.cfg.State.Read(), generation)
 }
 
-// SetSent records whether the client's own request could have been processed by the upstream.
-func (p *Permit) SetSent(sent bool) { p.progress.sent.Store(sent) }
-
-// WasSent returns what SetSent recorded.
-func (p *Permit) WasSent() bool { return p.progress.sent.Load() }
+// Delivery returns the record of whether the client's own request has been sent. It is nil in a permit for background work.
+func (p *Permit) Delivery() *pipeline.Delivery { return p.progress.delivery }
 
 // RecordRepeat audits one more request under the same permit, such as a retry with a renewed credential.
 func (p *Permit) RecordRepeat(ctx context.Context) error {
@@ -220,21 +218,21 @@ func (p *Permit) Detach() *Owned {
 
 // Background returns a permit for work that the gateway starts by itself for the same caller, such as reading a session's GET stream. The
 // work is authorized and audited under the given method. It counts against no rate limit, because the request that caused it was counted.
-// Background can be called even after p's request has ended.
-func (p *Permit) Background(method string) (*Owned, error) {
+// Background can be called even after p's request has ended. serves may be nil.
+func (p *Permit) Background(method string, serves access.ToolCalls) (*Owned, error) {
 	a := p.authority
-	req, err := a.cfg.Policies.Refresh(p.req.WithoutMessage())
+	req, err := a.cfg.Policies.refreshGuarded(p.req.WithoutMessage())
 	if err != nil {
 		return nil, err
 	}
 	req.HTTPMethod = method
-	background := p.derive(req, a.backgroundTerms(req, p.use))
+	background := p.derive(req, a.backgroundTerms(req, p.use, serves))
 	return background.begin(p.record.Trace)
 }
 
-func (a *Authority) backgroundTerms(req *pipeline.Request, use access.CredentialUse) access.Terms {
+func (a *Authority) backgroundTerms(req *pipeline.Request, use access.CredentialUse, serves access.ToolCalls) access.Terms {
 	return access.Terms{
-		Kind: access.Background, Upstream: req.Upstream, Credentials: use,
+		Kind: access.Background, Upstream: req.Upstream, Credentials: use, Serves: serves,
 		Permitted: func() error { return a.cfg.Policies.recheck(req) },
 	}
 }

@@ -28,8 +28,8 @@ type Decider interface {
 
 // Callers looks up the current roles, groups and validity of a caller that was authenticated earlier.
 type Callers interface {
-	// Current returns the caller as the state describes it now, or an error if its access has ended.
-	Current(identity.Caller) (identity.Caller, error)
+	// Current returns the caller as the state describes it now, or an error if its access has ended. An expiry counts after grace.
+	Current(c identity.Caller, grace time.Duration) (identity.Caller, error)
 	At(raftfsm.View, identity.Caller) (identity.Caller, error)
 }
 
@@ -87,13 +87,22 @@ func (p *Policies) MayRead(req *pipeline.Request, u *raftfsm.Upstream, uri strin
 
 // Refresh returns a copy of a long-lived request with the caller's current roles and groups, and the current policies and time.
 func (p *Policies) Refresh(req *pipeline.Request) (*pipeline.Request, error) {
+	return p.refreshWithin(req, 0)
+}
+
+// refreshGuarded is Refresh for work whose guard decides whether it outlives the caller's token.
+func (p *Policies) refreshGuarded(req *pipeline.Request) (*pipeline.Request, error) {
+	return p.refreshWithin(req, access.ExpiryGrace)
+}
+
+func (p *Policies) refreshWithin(req *pipeline.Request, grace time.Duration) (*pipeline.Request, error) {
 	current := *req
 	current.Began, current.Policies = time.Now(), policy.Version{}
 	if req.Admin {
 		return &current, nil
 	}
 	var err error
-	current.Caller, err = p.Callers.Current(req.Caller)
+	current.Caller, err = p.Callers.Current(req.Caller, grace)
 	return &current, err
 }
 
@@ -102,7 +111,7 @@ func (p *Policies) recheck(req *pipeline.Request) error {
 	if req.Watch.IsOpen() { // a member that is no longer permitted leaves the watcher
 		return nil
 	}
-	current, err := p.Refresh(req)
+	current, err := p.refreshGuarded(req)
 	if err != nil {
 		return err
 	}

@@ -68,6 +68,15 @@ func (p *ConnectPrompt) Text() string { return p.Reason + ": open " + p.URL }
 
 func (e *Error) Error() string { return e.Message }
 
+// ClientMessage returns the message for the client. It repeats the warning that the call may have run, because agent frameworks do not show
+// an error's data to the model.
+func (e *Error) ClientMessage() string {
+	if e.MayHaveRun {
+		return withWarning(e.Message)
+	}
+	return e.Message
+}
+
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
@@ -169,21 +178,11 @@ var (
 const (
 	AdviceAskOperator = "try again later; if the problem persists, ask an operator of this gateway"
 	adviceReconfigure = "ask an operator of this gateway to correct the upstream; repeating the request will not help"
-	adviceMayHaveRun  = "the call may have run: check its effects before you repeat it"
 )
-
-// sentError marks a failure of a request that could have reached the upstream.
-type sentError struct{ error }
-
-func (e sentError) Unwrap() error { return e.error }
-
-// AfterSending marks err as the failure of a request that could have reached the upstream.
-func AfterSending(err error) error { return sentError{err} }
 
 // classify turns any failure into an Error. If the request's guard has cancelled it, for example because of a revocation, that reason
 // replaces err, which is then only a consequence of the cancellation.
-func classify(req *Request, guard *access.Guard, err error) *Error {
-	_, wasSent := errors.AsType[sentError](err)
+func classify(req *Request, guard *access.Guard, err error, wasSent bool) *Error {
 	if guard != nil && guard.Context().Err() != nil {
 		if !errors.Is(err, ErrClientGone) { // otherwise err may say why the write was broken off
 			err = ErrClientGone
@@ -193,13 +192,7 @@ func classify(req *Request, guard *access.Guard, err error) *Error {
 	e := *describe(req, err) // modify a copy, because requests that waited for the same session share one error
 	e.MayTryElsewhere = e.Code == mcp.CodeStale && !wasSent
 	if wasSent && req.Is("tools/call") {
-		e.MayHaveRun = true
-		if e.Code == mcp.CodeStale { // change the code, because clients would retry a call that may already have run
-			e.Code = mcp.CodeUpstream
-		}
-		if e.Connect == nil {
-			e.Advice = adviceMayHaveRun
-		}
+		e.markMayHaveRun()
 	}
 	return &e
 }

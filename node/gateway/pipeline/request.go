@@ -415,10 +415,10 @@ func Truncate(text string, maxBytes int) string {
 	return text
 }
 
-// BaseTerms returns the conditions for the request's guard that are known before authorization: whether the request is a stream, and the
-// session whose end cancels it.
-func (r *Request) BaseTerms() access.Terms {
-	var terms access.Terms
+// BaseTerms returns the conditions for the request's guard that are known before authorization: whether the request is a stream or a
+// tool call, and the session whose end cancels it.
+func (r *Request) BaseTerms(delivery *Delivery) access.Terms {
+	terms := access.Terms{Serves: r.ToolCall(delivery)}
 	if r.IsStream() {
 		terms.Kind = access.Stream
 	}

@@ -95,6 +95,8 @@ type Sink interface {
 // goroutine that serves the request may use it.
 type Response struct {
 	Outcome Outcome
+	// Delivery is shared with the goroutines that send the request.
+	Delivery Delivery
 	// Guard watches for the end of the caller's access. It is nil until the caller is authenticated, and only Fail may be called until then.
 	Guard *access.Guard
 
@@ -219,7 +221,7 @@ func (r *Response) Fail(req *Request, err error) *Error {
 	if r.failure != nil {
 		return r.failure
 	}
-	e := classify(req, r.Guard, err)
+	e := classify(req, r.Guard, err, r.Delivery.Settle())
 	r.failure = e
 	if r.Outcome.Status != Forwarded && e.Status != OK {
 		r.Outcome.Status = e.Status
@@ -246,7 +248,7 @@ func (r *Response) Finish(req *Request) error {
 	if err := r.Guard.Err(); err != nil || !req.WantsResponse() || r.isResumable {
 		return err
 	}
-	return AfterSending(ErrNoReply)
+	return ErrNoReply
 }
 
 // HasReplied reports whether the handler has written its response.

@@ -59,6 +59,12 @@ func (p permitted) isSessionAlive(ctx context.Context, req *pipeline.Request, re
 	return !gone
 }
 
+// replaceSession makes the client's further requests use a session that the gateway opens. previous is an earlier replacement, or nil.
+func (p permitted) replaceSession(req *pipeline.Request, previous *backend.Session) {
+	p.backend.UntrackSession(req)
+	p.backend.Replace(req.Client.SessionName, previous)
+}
+
 func (p permitted) ownRequest(req *pipeline.Request, replacement *backend.Session, method string, body []byte) backend.Request {
 	header := http.Header{}
 	p.fillHeader(header, req)

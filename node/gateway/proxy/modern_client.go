@@ -169,13 +169,15 @@ func (p permitted) resume(ctx context.Context, req *pipeline.Request, f *filter.
 	if !ok {
 		return pipeline.Invalid(mcp.CodeInvalidParams, "requestState is not valid: "+pipeline.ErrNotOurs.Error()+": call again without it")
 	}
+	if err := p.permit.Delivery().Begin(); err != nil { // the client's earlier request has already reached the upstream
+		return err
+	}
 	x, ok := p.backend.Resume(ctx, at.Key)
 	if !ok {
 		return pipeline.Invalid(
-			mcp.CodeInvalidParams, "the upstream no longer waits for this input: call again, without requestState and inputResponses",
+			mcp.CodeInvalidParams, "the upstream no longer waits for this input, and a new call must have no requestState or inputResponses",
 		)
 	}
-	p.permit.SetSent(true)                              // the client's earlier request has already reached the upstream
 	if err := p.permit.SpendApproval(ctx); err != nil { // the call is running, so no request of its own follows
 		x.End()
 		return err

@@ -102,7 +102,7 @@ func (p permitted) upstreamBody(req *pipeline.Request) ([]byte, error) {
 // sendInClientSession sends the request, in the client's own upstream session if it has one. If the upstream has lost that session, it
 // retries once in a session that the gateway opens, because clients built on the official SDKs never start a new session by themselves.
 func (p permitted) sendInClientSession(ctx context.Context, req *pipeline.Request, body []byte, lastEvent string) (*http.Response, error) {
-	for mayRetry := req.Session.IsAtUpstream() && req.HTTPMethod != http.MethodDelete; ; mayRetry = false {
+	for isRetry := false; ; isRetry = true {
 		replacement, err := p.backend.Replacement(ctx, p.permit)
 		if err != nil {
 			return nil, err
@@ -119,14 +119,26 @@ func (p permitted) sendInClientSession(ctx context.Context, req *pipeline.Reques
 		if err == nil {
 			p.backend.PingIfAsked(req, replacement, resp.Header)
 		}
-		if err != nil || !mayRetry {
+		if err != nil || !req.Session.IsAtUpstream() || req.HTTPMethod == http.MethodDelete {
 			return resp, err
 		}
 		var id jsontext.Value
 		if req.Message != nil {
 			id = req.IDs().Upstream
 		}
-		if gone, mayHaveRun := backend.IsSessionGone(resp, id); !gone || mayHaveRun {
+		gone, mayHaveRun := backend.IsSessionGone(resp, id)
+		if !gone {
+			return resp, nil
+		}
+		if mayHaveRun {
+			// The client of a tool call is not told to start a new session. The ping rules out an error about a session inside the tool.
+			if req.Is("tools/call") && !p.isSessionAlive(ctx, req, replacement) {
+				p.replaceSession(req, replacement)
+			}
+			return resp, nil
+		}
+		p.permit.Delivery().Retract()
+		if isRetry {
 			return resp, nil
 		}
 		// The session exists, so the 404 only means that the upstream has no GET stream.
@@ -135,9 +147,7 @@ func (p permitted) sendInClientSession(ctx context.Context, req *pipeline.Reques
 			return resp, nil
 		}
 		backend.Discard(resp)
-		p.permit.SetSent(false)
-		p.backend.UntrackSession(req)
-		p.backend.Replace(req.Client.SessionName, replacement)
+		p.replaceSession(req, replacement)
 	}
 }
 
@@ -274,7 +284,7 @@ func (p permitted) passSessionStream(ctx context.Context, resp *http.Response, r
 	// error, the client may still get the response by resuming again.
 	_, isRefused := errors.AsType[*check.Error](err)
 	if _, isWithheld := errors.AsType[*redaction.Error](err); isWithheld || isRefused || errors.Is(err, mcp.ErrReply) {
-		return out.Fail(answers, pipeline.AfterSending(err))
+		return out.Fail(answers, err)
 	}
 	return err
 }

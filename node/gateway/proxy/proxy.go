@@ -101,9 +101,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	}
 	err = permitted{p, granted}.Handle(ctx, req, out)
 	p.noteServed(req, out, granted)
-	if granted.ReportOutcome(out, err); err != nil && granted.WasSent() {
-		return pipeline.AfterSending(err)
-	}
+	granted.ReportOutcome(out, err)
 	return err
 }
 
@@ -257,6 +255,9 @@ func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) er
 		// are applied.
 		if err := out.Guard.Wait(); err != nil {
 			return err
+		}
+		if e.HTTPStatus > http.StatusOK {
+			e.HTTPStatus, e.Data = out.UpstreamErrorReply(f.Request(), in.awaited, e.HTTPStatus, e.Data)
 		}
 		message, err := f.Parse(e.Data)
 		switch {

@@ -71,6 +71,11 @@ func New(c Config) *Issuers {
 // Verify checks the signature, issuer and times of an access token or ID token. The caller must check the audience. An error is ctx's
 // error, or wraps ErrToken or ErrUnavailable.
 func (i *Issuers) Verify(ctx context.Context, p *raftfsm.IdentityProvider, raw string) (*Token, error) {
+	return i.VerifyWithin(ctx, p, raw, 0)
+}
+
+// VerifyWithin is like Verify, but accepts a token for grace after its expiry.
+func (i *Issuers) VerifyWithin(ctx context.Context, p *raftfsm.IdentityProvider, raw string, grace time.Duration) (*Token, error) {
 	signed, token, err := parse(raw)
 	if err != nil {
 		return nil, err
@@ -86,7 +91,7 @@ func (i *Issuers) Verify(ctx context.Context, p *raftfsm.IdentityProvider, raw s
 	if token.Expires.IsZero() {
 		return nil, fmt.Errorf("%w: it has no exp claim", ErrToken)
 	}
-	return i.check(ctx, p, p.Issuer, signed, token)
+	return i.check(ctx, p, p.Issuer, signed, token, grace)
 }
 
 // VerifyEvent checks the signature, issuer and times of a security event token or logout token. Its issuer may be p.EventIssuer, and it
@@ -99,14 +104,14 @@ func (i *Issuers) VerifyEvent(ctx context.Context, p *raftfsm.IdentityProvider, 
 	if token.Issuer == "" || token.Issuer != p.Issuer && token.Issuer != p.EventIssuer {
 		return nil, fmt.Errorf("%w: its iss claim is neither spec.issuer nor spec.events.issuer of identity provider %s", ErrToken, p.Name)
 	}
-	return i.check(ctx, p, token.Issuer, signed, token)
+	return i.check(ctx, p, token.Issuer, signed, token, 0)
 }
 
 // check verifies a token with the keys of issuer. It checks the times first, so that an expired token never causes a key fetch.
 func (i *Issuers) check(
-	ctx context.Context, p *raftfsm.IdentityProvider, issuer string, signed *jose.JSONWebSignature, token *Token,
+	ctx context.Context, p *raftfsm.IdentityProvider, issuer string, signed *jose.JSONWebSignature, token *Token, grace time.Duration,
 ) (*Token, error) {
-	if err := token.checkTimes(i.now()); err != nil {
+	if err := token.checkTimes(i.now(), grace); err != nil {
 		return nil, err
 	}
 	s, err := i.source(p, issuer)

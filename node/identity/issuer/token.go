@@ -160,9 +160,9 @@ func (t *Token) readRegistered() error {
 	return nil
 }
 
-func (t *Token) checkTimes(now time.Time) error {
+func (t *Token) checkTimes(now time.Time, grace time.Duration) error {
 	switch {
-	case !t.Expires.IsZero() && !now.Before(t.Expires.Add(leeway)):
+	case !t.Expires.IsZero() && !now.Before(t.Expires.Add(leeway+grace)):
 		return fmt.Errorf("%w: it has expired", ErrToken)
 	case t.NotBefore.After(now.Add(leeway)):
 		return fmt.Errorf("%w: it is not valid yet", ErrToken)

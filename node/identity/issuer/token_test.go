@@ -176,6 +176,16 @@ func TestVerifyEventNeedsNoExpiry(t *testing.T) {
 	}
 }
 
+func TestGraceAppliesOnlyToTheExpiry(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	for expiredFor, want := range map[time.Duration]error{time.Hour: nil, 2 * time.Hour: ErrToken} {
+		token := Token{NotBefore: now, Expires: now.Add(-expiredFor)}
+		if err := token.checkTimes(now, time.Hour); !errors.Is(err, want) {
+			t.Errorf("expired for %v: error %v, want %v", expiredFor, err, want)
+		}
+	}
+}
+
 func TestClockSkewIsTolerated(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	at := func(d time.Duration) time.Time { return now.Add(d) }
@@ -190,7 +200,7 @@ func TestClockSkewIsTolerated(t *testing.T) {
 		"issued in advance": {Token{Issued: at(time.Minute)}, nil},
 		"issued later":      {Token{Issued: at(61 * time.Second)}, ErrToken},
 	} {
-		if err := c.token.checkTimes(now); !errors.Is(err, c.want) {
+		if err := c.token.checkTimes(now, 0); !errors.Is(err, c.want) {
 			t.Errorf("%s: error %v, want %v", name, err, c.want)
 		}
 	}

@@ -1,0 +1,267 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// briefLifetime ends before a slow call becomes an event stream, whose status could no longer invite a repeat.
+const briefLifetime = 3 * time.Second
+
+// callStage is where a call is held while it is disturbed.
+type callStage string
+
+const (
+	beforeSending  callStage = "before sending"
+	whileRunning   callStage = "while the tool runs"
+	duringResponse callStage = "during the response"
+)
+
+// verdict is what a client tells its model in the end.
+type verdict string
+
+const (
+	succeeded verdict = "a result"
+	warned    verdict = "a warning that the call may have run"
+	refused   verdict = "a failure without a warning"
+)
+
+// disturbance is something that happens during a call.
+type disturbance struct {
+	name   string
+	happen func(*refund)
+	// The verdicts if it happens before the call is sent, and after.
+	before, after verdict
+	// endsForward is set if a node that has forwarded the call may give it up before the other node says that it was not sent.
+	endsForward bool
+}
+
+func (d disturbance) verdicts(stage callStage, isForwarded bool) []verdict {
+	switch {
+	case stage != beforeSending:
+		return []verdict{d.after}
+	case isForwarded && d.endsForward:
+		return []verdict{d.before, d.after}
+	}
+	return []verdict{d.before}
+}
+
+func disturbances(isForwarded bool) []disturbance {
+	all := []disturbance{
+		{"expiry", (*refund).expire, succeeded, succeeded, false},
+		{"revocation", (*refund).revokeToken, succeeded, warned, true},
+		{"revocation after expiry", func(r *refund) { r.expire(); r.revokeToken() }, succeeded, warned, true},
+		{"staleness", func(r *refund) { r.stale.Store(true); time.Sleep(time.Second) }, refused, warned, false},
+		{"shutdown", func(r *refund) { r.monitor.Stop() }, refused, warned, true},
+		{"overload", (*refund).exhaustMemory, warned, warned, false},
+		{"lost upstream session", (*refund).loseSession, succeeded, warned, false},
+	}
+	if isForwarded {
+		all = append(all, disturbance{"failed forward", func(r *refund) { r.cutLink() }, warned, warned, true})
+	}
+	return all
+}
+
+func TestACallRunsAtMostOnce(t *testing.T) {
+	for name, kind := range tokenKinds() {
+		if testing.Short() && name != "signed-in" {
+			continue
+		}
+		for place, isForwarded := range map[string]bool{"local": false, "forwarded": true} {
+			t.Run(name+" token, "+place, func(t *testing.T) {
+				eachRoute(t, func(t *testing.T, s *server, c caller, params func(tool, arguments string) string) {
+					desk := newRefundDesk(s, c, kind, params("t", "{}"), isForwarded)
+					for _, d := range disturbances(isForwarded) {
+						for _, stage := range []callStage{beforeSending, whileRunning, duringResponse} {
+							reply, runs := desk.try(stage, d.happen)
+							got, want := verdictOf(reply), d.verdicts(stage, isForwarded)
+							if !slices.Contains(want, got) || runs > 1 || got == succeeded && runs == 0 || got == refused && runs > 0 {
+								t.Errorf("%s %s: the tool ran %d times and the model got %s, want %q: %.300s", d.name, stage, runs, got, want, reply)
+							}
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// verdictOf reads only what frameworks show to a model, which excludes an error's data.
+func verdictOf(reply string) verdict {
+	m, err := mcp.ParseLenient([]byte(reply[max(strings.Index(reply, "{"), 0):]))
+	switch {
+	case err != nil:
+		return "no response"
+	case strings.Contains(string(m.Result), "refunded"):
+		return succeeded
+	case strings.Contains(pipeline.ParseReplyError(m.Error).Message, "the call may have run"):
+		return warned
+	}
+	return refused
+}
+
+// refundDesk is a client that repeats requests as the SDKs do, and a tool that counts its runs.
+type refundDesk struct {
+	caller
+	server  *server
+	mint    *mint
+	kind    tokenKind
+	params  string
+	subject raftfsm.Subject // of the client's token
+	current atomic.Pointer[refund]
+}
+
+// refund is one call that the model makes at a refundDesk.
+type refund struct {
+	*refundDesk
+	stage   callStage
+	runs    atomic.Int32
+	proceed chan struct{}
+	link    context.Context // ends the connections between the nodes
+	cutLink context.CancelFunc
+
+	// The tool reads these after proceed is closed.
+	isSessionLost bool
+	memory        *budget.Hold // if it is set, the result is large
+}
+
+func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForwarded bool) *refundDesk {
+	d := &refundDesk{caller: c, server: s, mint: c.newMint(), kind: kind, params: params}
+	c.gateway.node.Memory = budget.New(budget.Small)
+	s.intercept = func(w http.ResponseWriter, request *http.Request, m serverMessage) bool {
+		r := d.current.Load()
+		isRun := r != nil && m.Method == "tools/call" && s.knows(request.Header.Get(mcp.HeaderSession))
+		if isRun {
+			r.run(w, m)
+		}
+		return isRun
+	}
+	if isForwarded {
+		c.inAnotherRegion()
+		forward := c.peer
+		c.peer = func(request *http.Request) (*http.Response, error) {
+			ctx, cancel := context.WithCancel(request.Context())
+			context.AfterFunc(c.t.Context(), cancel)
+			if r := d.current.Load(); r != nil {
+				context.AfterFunc(r.link, cancel)
+			}
+			resp, _ := forward(request.WithContext(ctx))
+			return resp, ctx.Err()
+		}
+	}
+	return d
+}
+
+// try makes a call, holds it at a stage while something happens, and returns the client's last response.
+func (d *refundDesk) try(stage callStage, happen func(*refund)) (reply string, runs int32) {
+	d.renewToken()
+	d.renewSession()
+	d.ask("tools/call", d.params).wants(`"result"`, "!isError") // so that the refund itself is the first request to wait
+
+	r := &refund{refundDesk: d, stage: stage, proceed: make(chan struct{})}
+	r.link, r.cutLink = context.WithCancel(d.t.Context())
+	d.current.Store(r)
+	defer d.current.Store(nil)
+	if stage == beforeSending {
+		d.connectionGate.lock()
+	}
+	call := d.ask("tools/call", d.params)
+	happen(r)
+	synctest.Wait()
+	close(r.proceed)
+	d.connectionGate.unlock()
+	reply = readAll(call)
+	r.memory.Release()
+	d.stale.Store(false)
+
+	if invitesRepeat(call, reply) {
+		d.renewToken()
+		d.renewSession()
+		reply = readAll(d.ask("tools/call", d.params))
+	}
+	return reply, r.runs.Load()
+}
+
+// invitesRepeat covers the answers at which the official SDKs or mcp-remote send a request again, and those at which proxies may.
+func invitesRepeat(call *received, reply string) bool {
+	return call.status.Load() != http.StatusOK || call.header.Get("WWW-Authenticate") != "" || strings.Contains(reply, "input_required") ||
+		slices.ContainsFunc([]int{mcp.CodeHeaderMismatch, mcp.CodeElicitationNeeded}, func(code int) bool {
+			return strings.Contains(reply, fmt.Sprintf(`"code":%d`, code))
+		})
+}
+
+func readAll(call *received) string {
+	reply := call.read()
+	for deadline := time.Now().Add(2 * time.Minute); !call.ended.Load() && time.Now().Before(deadline); {
+		reply += call.read()
+	}
+	return reply
+}
+
+func (d *refundDesk) renewToken() { d.token, d.subject = d.kind(d.mint, time.Now().Add(briefLifetime)) }
+
+func (d *refundDesk) renewSession() {
+	if d.session != "" {
+		d.send(http.MethodDelete, "", http.Header{})
+		d.caller = d.initialize()
+	}
+}
+
+func (r *refund) run(w http.ResponseWriter, m serverMessage) {
+	r.runs.Add(1)
+	w.Header().Set("Content-Type", "application/json")
+	if r.stage != duringResponse {
+		<-r.proceed
+		if r.isSessionLost {
+			writeSessionLost(w, m)
+			return
+		}
+	}
+	fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":{"resultType":"complete","content":[{"type":"text","text":"`, m.ID)
+	<-r.proceed
+	if r.memory != nil {
+		_, _ = io.WriteString(w, strings.Repeat(" ", 2*budget.Small))
+	}
+	if !r.isSessionLost {
+		_, _ = io.WriteString(w, `refunded"}]}}`)
+	}
+}
+
+func writeSessionLost(w http.ResponseWriter, m serverMessage) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusNotFound)
+	fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"error":{"code":-32001,"message":"Session not found"}}`, m.ID)
+}
+
+func (*refund) expire() { time.Sleep(briefLifetime) }
+
+func (r *refund) revokeToken() {
+	r.pushed.Store(&raftfsm.PendingSubjects{r.subject: {}})
+	r.onPush()
+}
+
+func (r *refund) loseSession() {
+	r.server.restart()
+	r.isSessionLost = r.stage != beforeSending
+}
+
+func (r *refund) exhaustMemory() {
+	var err error
+	r.memory, err = r.gateway.Memory().Account("another agent", "").Await(r.t.Context(), budget.Small, 2)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
