@@ -51,6 +51,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 		{"d9c4b41", time.Date(2026, 12, 26, 5, 30, 0, 0, time.UTC), "at-KNAneX1Rik4Ly7J0pZoXu4H-"},
 		{"396e3517", time.Date(2026, 12, 26, 17, 15, 0, 0, time.UTC), "at-OqO-5U4ynZqUZYTq9D3ZzhR7"},
 		{"08ce1e20", time.Date(2026, 12, 27, 9, 50, 0, 0, time.UTC), "at-d2pnlj3m5L3BvILHwbdNqEs5"},
+		{"becfa175", time.Date(2026, 12, 29, 3, 50, 0, 0, time.UTC), "at-bAweH5VHeqPg_x1mrEA9ZuyM"},
 	} {
 		t.Run(r.commit, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
