@@ -28,14 +28,6 @@ type AdminToken struct {
 	Team string `cbor:"13,keyasint,omitempty" since:"10"`
 }
 
-// level implements leveled. A node that does not know the role auditor would refuse the token everything.
-func (t AdminToken) level() uint16 {
-	if t.Role == "auditor" {
-		return 11
-	}
-	return AnyLevel
-}
-
 // EndsAtLogout reports whether the token is the direct result of a sign-in, as the console's and that of `sallyport login` are.
 func (t *AdminToken) EndsAtLogout() bool {
 	return t.IssuedBy == "" && (t.SignIn != "" || t.Session != "")

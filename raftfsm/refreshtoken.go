@@ -121,7 +121,7 @@ func (c *RotateRefreshToken) dropOldest(tokens []RefreshToken, count int) (kept 
 	return kept
 }
 
-// rotateWithoutRetry is the rule of nodes below level 11. It applies to their logs, and as long as one of them is a member.
+// rotateWithoutRetry is the rule of nodes below level 11. It applies to their logs.
 func (c *RotateRefreshToken) rotateWithoutRetry(tokens []RefreshToken, presented int) ([]RefreshToken, error) {
 	token := &tokens[presented]
 	if c.isPastGrace(*token) {

@@ -83,14 +83,3 @@ func TestAuditorsAndOperatorsDoNotGainEachOthersRights(t *testing.T) {
 		})
 	}
 }
-
-func TestAuditorRoleWaitsForTheUpgradeOfAllNodes(t *testing.T) {
-	for _, c := range []raftfsm.Command{
-		&raftfsm.PutAdminToken{Token: raftfsm.AdminToken{Role: string(RoleAuditor)}},
-		&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Admins: &raftfsm.Admins{Auditor: []string{"user:ada"}}}},
-	} {
-		if got := raftfsm.LevelOf(c); got != 11 {
-			t.Errorf("%T with the role auditor has level %d, want 11", c, got)
-		}
-	}
-}

@@ -42,16 +42,8 @@ func (r *ChangedResource) DestroysAtOnce() []string {
 	return slices.DeleteFunc(slices.Clone(r.Destroys), func(lost string) bool { return strings.HasSuffix(lost, afterAsidePeriod) })
 }
 
-// canSetAside reports whether every node can set accounts aside and keep them.
-func canSetAside(v raftfsm.View) bool {
-	return v.AllNodesSupport(&raftfsm.DeleteUpstream{AsideUntil: 1})
-}
-
 // spareAccounts makes a command set aside the accounts that it would otherwise destroy.
-func (a *api) spareAccounts(v raftfsm.View, c raftfsm.Command) {
-	if !canSetAside(v) {
-		return
-	}
+func (a *api) spareAccounts(c raftfsm.Command) {
 	until := a.Clock().Add(asidePeriod).UnixMilli()
 	switch c := c.(type) {
 	case *raftfsm.PutUpstream:
@@ -137,9 +129,6 @@ func (e *edit) countAccounts(before, after raftfsm.View) {
 	}
 	if n := e.Accounts.SetAside; n > 0 {
 		e.Destroys = slices.Insert(e.Destroys, 0, count(n, "connected account")+afterAsidePeriod)
-	}
-	if destroyed > 0 && !e.isFinal && !canSetAside(before) {
-		e.addNotes("its users' accounts are destroyed at once: they can be set aside only when every node has been upgraded")
 	}
 }
 

@@ -221,7 +221,7 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 		err = limitRollback(v, e, err)
 	}
 	if !e.isFinal {
-		p.api.spareAccounts(v, e.command)
+		p.api.spareAccounts(e.command)
 	}
 	if e.isPostponed && e.command != nil {
 		p.postponePrune(v, e)

@@ -235,7 +235,7 @@ func (r resource[D]) write(ctx context.Context, a *api, in *putInput, planned *[
 			out.ETag = etag(p.current)
 			return out, nil
 		}
-		a.spareAccounts(view, p.command)
+		a.spareAccounts(p.command)
 		e := &edit{
 			ChangedResource: ChangedResource{ResourceName: ResourceName{r.kind, in.Name}, Outcome: p.outcome(), SecretChanged: p.secretChanged},
 			command:         p.command, version: p.current,

@@ -19,7 +19,6 @@ func (a *api) teams() resource[manifest.Team] {
 		writers: ownerOnly,
 		plan: func(_ context.Context, v raftfsm.View, d *manifest.Team) (plan[manifest.Team], error) {
 			command := &raftfsm.PutTeam{Time: a.now(), Team: d.Record(), ExactNamesWin: true}
-			command.ExactNamesWin = v.AllNodesSupport(command)
 			return planned(v, manifest.TeamOf(&command.Team), command)
 		},
 		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteTeam{Time: a.now(), Name: name} },

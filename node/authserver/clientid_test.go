@@ -20,14 +20,6 @@ func withRegistration(t *testing.T) *fixture {
 	return f
 }
 
-// setLevel records the command level of the cluster's only node.
-func (f *fixture) setLevel(level uint16) {
-	n, _ := f.state.Read().Node("n1")
-	next := *n
-	next.Level = level
-	f.state.Must(&raftfsm.PutNode{Node: next})
-}
-
 // registered registers a client, and returns the parameter that names it.
 func (f *fixture) registered(metadata string) map[string]string {
 	f.t.Helper()

@@ -88,7 +88,6 @@ func newFixture(t testing.TB) *fixture {
 		&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent", Clients: []string{signerID}}},
 		&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "gt-1", Hash: hash, Agent: "FinanceAgent"}},
 	)
-	f.setLevel(raftfsm.Level)
 	f.state.Must(statetest.SignIn("https://login.test", "corp#alice", "corp#session", f.millis())...)
 	f.document("/app.json", map[string]any{"client_id": appID, "client_name": "An App", "redirect_uris": []string{
 		callback, "http://127.0.0.1/cb",

@@ -31,9 +31,8 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	next := newRefreshToken(id, family)
 	rotate := &raftfsm.RotateRefreshToken{
 		Time: now.UnixMilli(), Authorization: id, Old: hashOf(old), New: hashOf(next), Family: hashOf(family),
-		ExpireTime: now.Add(authorizationIdleTimeout).UnixMilli(),
+		ExpireTime: now.Add(authorizationIdleTimeout).UnixMilli(), AllowsRetry: true,
 	}
-	rotate.AllowsRetry = r.view.AllNodesSupport(&raftfsm.RotateRefreshToken{AllowsRetry: true})
 	_, err = s.store.Apply(ctx, rotate)
 	switch {
 	case errors.Is(err, raftfsm.ErrUsed):

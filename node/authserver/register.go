@@ -117,9 +117,6 @@ func (s *Server) issueClientID(ctx context.Context, n *registration) (err error)
 		n.SecretExpiresAt = new(int64)
 		metadata.SecretHash = hashOf(n.Secret)
 	}
-	if !s.store.Read().AllNodesSupport(&raftfsm.PutClientIDKey{}) {
-		return s.storeRegistration(ctx, n, metadata)
-	}
 	key, err := s.ensureClientIDKey(ctx)
 	if err != nil {
 		return err

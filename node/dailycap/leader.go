@@ -38,7 +38,7 @@ type Call struct {
 type Request struct {
 	// Call is nil if the node only gives its own unused calls back, which needs no token.
 	Call *Call `json:"call,omitempty"`
-	// Want is the first cap, and More has the others. Nodes of 0.3.0 know only the first.
+	// Want is the first cap, and More has the others.
 	Want
 	More []Want `json:"more,omitempty"`
 	// Index is the Raft index of the asking node's state.

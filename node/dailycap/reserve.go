@@ -94,7 +94,6 @@ func (s *Blocks) reserve(view raftfsm.View, blocks []*block, call *Call) *reserv
 			r.err = fmt.Errorf("reserve calls under the daily cap of %s: %w", blocks[0].key, err)
 			return
 		}
-		// A leader of 0.3.0 answers only for the first block. The others stay empty, so the waiting calls ask for them next.
 		replies := append([]Reply{reply}, reply.More...)
 		for i := range min(len(blocks), len(replies)) {
 			blocks[i].refill(replies[i], sent)

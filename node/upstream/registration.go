@@ -33,9 +33,6 @@ const teamKeySeparator = "#team/"
 // remember consent by client, so with a shared one a team's server would get tokens that users have agreed to only for other servers.
 func (r registrar) key() string {
 	view, issuer := r.store.Read(), r.target.server.Issuer
-	if view.RequireLevel(teamClientsLevel) != nil {
-		return issuer
-	}
 	for t := range view.Teams() {
 		if t.OwnsName("upstream", r.target.upstream.Name) {
 			return issuer + teamKeySeparator + t.Name
@@ -43,9 +40,6 @@ func (r registrar) key() string {
 	}
 	return issuer
 }
-
-// teamClientsLevel is the level from which nodes know teams' clients. An older leader would end the accounts that have one.
-const teamClientsLevel = 11
 
 // clientID returns the configured client id, the URL of the gateway's metadata document, or a dynamically registered client id.
 func (r registrar) clientID(ctx context.Context) (string, error) {

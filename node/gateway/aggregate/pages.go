@@ -30,7 +30,7 @@ type List struct {
 	// verdicts covers the items that the policies hide too, unless lacksVerdicts is set.
 	verdicts      []filter.Verdict
 	lacksVerdicts bool
-	// hash identifies the upstream's own tools, whoever has asked. It is empty for other lists, and if a node of version 0.3 has answered.
+	// hash identifies the upstream's own tools, whoever has asked. It is empty for other lists.
 	hash string
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -107,6 +106,9 @@ func open[T Session | expiring | Task | Event](s Sealer, id Identity, kind, deta
 }
 
 // Session is the data that the gateway encrypts into the Mcp-Session-Id that it gives a client.
+//
+// A session id does not expire, because the official SDKs do not recover from the 404, and no node can know whether the session is in use
+// at another. It grants nothing without a token. The ids of earlier releases have a field "e", which is ignored.
 type Session struct {
 	// UpstreamID is the upstream's own session id, if the upstream keeps the session.
 	UpstreamID string `json:"u,omitempty"`
@@ -118,9 +120,6 @@ type Session struct {
 	Capabilities jsontext.Value `json:"c,omitempty"`
 	// Index is the Raft log index at which the session began. The session is invalid if its caller was revoked at a later index.
 	Index uint64 `json:"i"`
-	// Expires, in Unix seconds, is written only for nodes of version 0.3. A session id does not expire, because the official SDKs do not
-	// recover from the 404, and no node can know whether the session is in use at another. It grants nothing without a token.
-	Expires int64 `json:"e"`
 }
 
 // IsLocal reports whether the gateway keeps the session. s may be nil.
@@ -136,7 +135,6 @@ func (s Sealer) SealSession(req *Request, view raftfsm.View, session Session) (s
 	}
 	session.Capabilities = req.Capabilities()
 	session.Index = view.Index()
-	session.Expires = math.MaxInt64
 	// Bind the id to the forwarded headers only if it contains an upstream's session. For a session that the gateway keeps, the pool of
 	// upstream sessions already separates requests by those headers.
 	return seal(s, req.Identity(req.Upstream), "session", "", session, session.IsAtUpstream())

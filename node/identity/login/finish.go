@@ -212,9 +212,6 @@ func (l *Login) storeSession(
 	command := &raftfsm.PutSession{
 		Time: now.UnixMilli(), Session: s, IDToken: sealed, Flow: callback, Attempt: newAttemptID(), User: user, MatchByName: true,
 	}
-	if !l.store.Read().AllNodesSupport(command) { // a sign-in must not wait for an upgrade
-		command.User.EmailVerified = false
-	}
 	kept, err := l.sealTokens(granted)
 	if err != nil {
 		return nil, fmt.Errorf("seal the identity provider's tokens: %w", err)

@@ -86,10 +86,6 @@ func TestUnprintableAndUnverifiedClaimsAreDropped(t *testing.T) {
 func TestEmailAddressIsVerifiedOnlyIfTheProviderSaysSo(t *testing.T) {
 	for claim, want := range map[any]bool{true: true, "true": true, nil: false, false: false} {
 		f := newFixture(t)
-		node, _ := f.state.Read().Node("n1")
-		upgraded := *node
-		upgraded.Level = raftfsm.Level
-		f.state.Must(&raftfsm.PutNode{Node: upgraded})
 		f.provider.Behave(oauthtest.Behaviour{Claims: func(c map[string]any) { c["email_verified"] = claim }})
 		f.signIn(f.browser)
 		if _, user, err := f.who(f.browser); err != nil || user.EmailVerified != want {

@@ -142,8 +142,7 @@ func (g groups) remove(r *request) (*response, error) {
 	} else if _, _, err := g.record(r); err != nil {
 		return nil, err
 	}
-	command := &raftfsm.DeleteGroup{Time: g.now().UnixMilli(), ID: r.id}
-	command.Remember = g.store.Read().AllNodesSupport(&raftfsm.DeleteGroup{Remember: true}) // an older node must not block a removal
+	command := &raftfsm.DeleteGroup{Time: g.now().UnixMilli(), ID: r.id, Remember: true}
 	err := g.apply(r.Context(), "delete group "+r.id, command)
 	if err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 		return nil, err
