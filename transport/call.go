@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptrace"
 	"slices"
 	"strings"
 
@@ -29,7 +27,7 @@ type Call struct {
 }
 
 // Authorizer supplies the credential of a call. It is invoked once the connection is established, just before the first byte is written. If
-// it returns an error, nothing is sent.
+// it returns an error, nothing is sent. It is invoked again if the call moves to another connection before the upstream has processed it.
 type Authorizer interface {
 	Authorize() (Authorization, error)
 }
@@ -75,34 +73,35 @@ func joinQuery(one, other string) string {
 
 // doByNetHTTP sends a call with http.Transport. It is used for calls that CallTransport cannot write itself: HTTP/2, large bodies, and
 // methods other than POST.
-func (t *CallTransport) doByNetHTTP(parent context.Context, call *Call) (*http.Response, error) {
-	ctx, cancel := context.WithCancelCause(parent)
+func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, call.Method, call.URL, nil)
 	if err != nil {
-		cancel(nil)
 		return nil, err
 	}
 	if call.Body != nil {
 		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(call.Body)), int64(len(call.Body))
 		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(call.Body)), nil }
 	}
-	r.Header = call.Header.Clone()
+	r.Header = call.Header // each attempt has its own copy
 	pool := cmp.Or(t.withoutHTTP2.Load(), t.netHTTP)
-	resp, err := pool.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, t.trace(call, r, cancel))))
+	resp, err := pool.send(r, func(attempt *http.Request, conn net.Conn) error {
+		a, err := call.authorize(tcpRoundTrip(conn) >= t.limits.DistantRoundTrip)
+		if err != nil {
+			return err
+		}
+		for _, f := range a.Header {
+			attempt.Header[f.Name] = []string{f.Value}
+		}
+		attempt.URL.RawQuery = joinQuery(r.URL.RawQuery, a.Query)
+		return nil
+	})
 	if pool == t.netHTTP && t.fallBackToHTTP1(err) {
-		defer cancel(nil)
-		return t.doByNetHTTP(parent, call)
+		return t.doByNetHTTP(ctx, call)
 	}
 	if err != nil {
-		if ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
-		cancel(nil)
 		return nil, err
 	}
 	t.noteProtocol(call.URL, resp)
-	// The context must stay alive until the body is closed.
-	resp.Body = &cancellingBody{resp.Body, cancel}
 	return resp, nil
 }
 
@@ -112,53 +111,9 @@ func (t *CallTransport) fallBackToHTTP1(err error) bool {
 	if err == nil || t.limits.ClientCertificate == nil || !strings.Contains(err.Error(), "HTTP_1_1_REQUIRED") { // net/http exports no type
 		return false
 	}
-	pool := NewUpstreamTransport(t.limits)
-	pool.Protocols = new(http.Protocols)
-	pool.Protocols.SetHTTP1(true)
-	t.withoutHTTP2.CompareAndSwap(nil, pool)
+	http1 := NewUpstreamTransport(t.limits)
+	http1.pool.Protocols = new(http.Protocols)
+	http1.pool.Protocols.SetHTTP1(true)
+	t.withoutHTTP2.CompareAndSwap(nil, http1)
 	return true
-}
-
-// trace returns hooks that invoke the Authorizer once the connection is established, and add its credential to r. If the Authorizer fails,
-// nothing may be sent. On HTTP/2 it is enough to cancel the context, which is checked before writing. On HTTP/1.1 it is not, so the
-// connection is closed.
-func (t *CallTransport) trace(call *Call, r *http.Request, cancel context.CancelCauseFunc) *httptrace.ClientTrace {
-	query := r.URL.RawQuery
-	return &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		a, err := call.authorize(t.isDistant(got.Conn))
-		if err != nil {
-			cancel(err)
-			if !isMultiplexed(got.Conn) {
-				_ = got.Conn.Close()
-			}
-			return
-		}
-		for _, f := range a.Header {
-			r.Header[f.Name] = []string{f.Value}
-		}
-		r.URL.RawQuery = joinQuery(query, a.Query)
-	}}
-}
-
-func (t *CallTransport) isDistant(conn net.Conn) bool {
-	return tcpRoundTrip(conn) >= t.limits.DistantRoundTrip
-}
-
-// isMultiplexed reports whether conn uses HTTP/2, and so may carry other calls.
-func isMultiplexed(conn net.Conn) bool {
-	secured, ok := conn.(*tls.Conn)
-	return ok && secured.ConnectionState().NegotiatedProtocol == "h2"
-}
-
-// cancellingBody is a response body that cancels the request's context when it is closed.
-type cancellingBody struct {
-	io.ReadCloser
-	cancel context.CancelCauseFunc
-}
-
-// Close implements io.Closer.
-func (b *cancellingBody) Close() error {
-	err := b.ReadCloser.Close()
-	b.cancel(nil)
-	return err
 }

@@ -30,9 +30,9 @@ import (
 // request and reads the response itself (RFC 9112). net/http hands each request to two other goroutines, which makes a small call about a
 // fifth more expensive. All other requests use net/http.
 type CallTransport struct {
-	netHTTP *http.Transport // for calls that cannot take the direct path
+	netHTTP *UpstreamTransport // for calls that cannot take the direct path
 	// withoutHTTP2 replaces netHTTP once a server has demanded HTTP/1.1.
-	withoutHTTP2 atomic.Pointer[http.Transport]
+	withoutHTTP2 atomic.Pointer[UpstreamTransport]
 	limits       UpstreamLimits
 	// http1 holds the https URLs that net/http has found to speak only HTTP/1.1, and that need no proxy.
 	http1 *lru.Cache[string, struct{}]
@@ -86,7 +86,7 @@ func (t *CallTransport) send(ctx context.Context, call *Call) (*http.Response, e
 		}
 		resp, err := c.exchange(ctx, call)
 		if errors.Is(err, errNotWritten) && c.reused && ctx.Err() == nil {
-			continue // the upstream had closed the idle connection
+			continue // the upstream had closed the idle connection, or was about to
 		}
 		return resp, err
 	}
@@ -108,7 +108,7 @@ func (t *CallTransport) noteProtocol(url string, resp *http.Response) {
 	if _, err := parseTarget(url); err != nil {
 		return // for example an international host name, which only net/http converts to Punycode
 	}
-	if proxy, err := t.netHTTP.Proxy(resp.Request); proxy == nil && err == nil {
+	if proxy, err := t.netHTTP.pool.Proxy(resp.Request); proxy == nil && err == nil {
 		t.http1.Put(url, struct{}{})
 	}
 }
@@ -116,16 +116,17 @@ func (t *CallTransport) noteProtocol(url string, resp *http.Response) {
 // directConn is an HTTP/1.1 connection that CallTransport reads and writes without net/http. It carries one call at a time.
 type directConn struct {
 	net.Conn
-	transport   *CallTransport
-	url         string
-	target      *target
-	in          *bufio.Reader
-	peek        *peeker
-	headerLimit io.LimitedReader // enforces the size limit of the response header
-	reused      bool             // true if the connection came from the idle pool
-	idleSince   time.Time        // when the connection became idle
-	isDistant   bool
-	abort       func()
+	transport     *CallTransport
+	url           string
+	target        *target
+	in            *bufio.Reader
+	peek          *peeker
+	headerLimit   io.LimitedReader // enforces the size limit of the response header
+	reused        bool             // true if the connection came from the idle pool
+	idle          idleTimer
+	checked       time.Time // when the connection was last found to be reusable
+	roundTripTime time.Duration
+	abort         func()
 }
 
 // connect returns an idle connection to url, or dials a new one.
@@ -137,7 +138,7 @@ func (t *CallTransport) connect(ctx context.Context, url string) (*directConn, e
 	if err != nil {
 		return nil, err
 	}
-	conn, err := t.netHTTP.DialContext(ctx, "tcp", to.address)
+	conn, err := t.netHTTP.dialer.DialContext(ctx, "tcp", to.address)
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +151,9 @@ func (t *CallTransport) connect(ctx context.Context, url string) (*directConn, e
 			return nil, err
 		}
 	}
-	c.headerLimit.R, c.isDistant = c.Conn, t.isDistant(conn)
+	c.headerLimit.R, c.roundTripTime = c.Conn, tcpRoundTrip(conn)
+	now := t.limits.now()
+	c.idle = idleTimer{earliest: now, latest: now}
 	const short = 2 << 10 // the read buffer's size; small because many connections may be open, and large reads bypass it anyway
 	c.in = bufio.NewReaderSize(&c.headerLimit, short)
 	return c, nil
@@ -172,6 +175,17 @@ func (t *CallTransport) handshake(ctx context.Context, conn net.Conn, name strin
 func (c *directConn) Close() error {
 	c.abort()
 	return nil
+}
+
+// isReusable reports whether an idle connection is open, and not about to be closed by the upstream.
+func (c *directConn) isReusable(now time.Time) bool {
+	return c.idle.allowsReuse(now, c.roundTripTime) && c.isQuiet()
+}
+
+// isStillReusable repeats isReusable if the Authorizer was slow. Other calls are spared the system call.
+func (c *directConn) isStillReusable(now time.Time) bool {
+	const negligible = 10 * time.Millisecond
+	return now.Sub(c.checked) < negligible || c.isReusable(now)
 }
 
 // isQuiet reports whether the upstream has neither closed an idle connection nor sent anything on it.
@@ -208,7 +222,7 @@ func parseTarget(text string) (*target, error) {
 	return to, nil
 }
 
-// takeIdle returns an idle connection that the upstream has not closed, or nil.
+// takeIdle returns a reusable idle connection, or nil.
 func (t *CallTransport) takeIdle(url string) *directConn {
 	for {
 		t.mu.Lock()
@@ -222,8 +236,8 @@ func (t *CallTransport) takeIdle(url string) *directConn {
 		to.idle[last] = nil
 		to.idle = to.idle[:last]
 		t.mu.Unlock()
-		if c.isQuiet() {
-			c.reused = true
+		if now := t.limits.now(); c.isReusable(now) {
+			c.reused, c.checked = true, now
 			return c
 		}
 		_ = c.Close()
@@ -243,7 +257,6 @@ func (t *CallTransport) putIdle(c *directConn) {
 		_ = c.Close()
 		return
 	}
-	c.idleSince = time.Now()
 	to.idle = append(to.idle, c)
 	if !t.sweeping {
 		t.sweeping = true
@@ -257,7 +270,7 @@ func (t *CallTransport) sweep(maxIdle time.Duration) {
 	defer t.mu.Unlock()
 	for url, to := range t.targets {
 		to.idle = slices.DeleteFunc(to.idle, func(c *directConn) bool {
-			old := time.Since(c.idleSince) >= maxIdle
+			old := t.limits.now().Sub(c.idle.latest) >= maxIdle
 			if old {
 				_ = c.Close()
 			}
@@ -295,13 +308,18 @@ var errNotWritten = errors.New("the connection was closed before the request was
 
 // exchange sends one request and returns its response. The connection stays in use until the body is fully read or closed.
 func (c *directConn) exchange(ctx context.Context, call *Call) (*http.Response, error) {
-	a, err := call.authorize(c.isDistant)
+	a, err := call.authorize(c.roundTripTime >= c.transport.limits.DistantRoundTrip)
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	if err != nil {
 		c.transport.putIdle(c) // nothing was written, so the connection is reusable
 		return nil, err
+	}
+	now := c.transport.limits.now
+	if c.reused && !c.isStillReusable(now()) {
+		_ = c.Close()
+		return nil, errNotWritten
 	}
 	stop := context.AfterFunc(ctx, c.abort)
 	resp, err := c.roundTrip(call, a)
@@ -313,7 +331,7 @@ func (c *directConn) exchange(ctx context.Context, call *Call) (*http.Response, 
 		}
 		return nil, err
 	}
-	answer := &directBody{ReadCloser: resp.Body, ctx: ctx, conn: c, stop: stop, reusable: !resp.Close}
+	answer := &directBody{ReadCloser: resp.Body, ctx: ctx, conn: c, stop: stop, reusable: !resp.Close, idle: newIdleTimer(resp, now())}
 	if resp.Body == http.NoBody {
 		answer.end(true)
 	} else {
@@ -415,12 +433,13 @@ type directBody struct {
 	conn     *directConn
 	stop     func() bool
 	reusable bool
+	idle     idleTimer
 	once     sync.Once
 }
 
 // Read implements io.Reader.
 func (b *directBody) Read(p []byte) (int, error) {
-	n, err := b.ReadCloser.Read(p)
+	n, err := b.idle.readBody(b.ReadCloser, p, b.conn.transport.limits.now)
 	if err != nil {
 		b.end(err == io.EOF)
 		if err != io.EOF && b.ctx.Err() != nil {
@@ -440,6 +459,7 @@ func (b *directBody) Close() error {
 func (b *directBody) end(whole bool) {
 	b.once.Do(func() {
 		if b.stop() && whole && b.reusable {
+			b.conn.idle = b.idle
 			b.conn.transport.putIdle(b.conn)
 			return
 		}

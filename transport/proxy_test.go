@@ -19,7 +19,7 @@ func TestRefusingProxyIsNamed(t *testing.T) {
 	via := &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String(), User: url.UserPassword("gateway", "s3cret")}
 	client := NewClient(ClientConfig{})
 	defer client.Close()
-	for name, network := range map[string]*http.Transport{"upstreams": NewUpstreamTransport(UpstreamLimits{}), "nodes": client.tcp} {
+	for name, network := range map[string]*http.Transport{"upstreams": NewUpstreamTransport(UpstreamLimits{}).pool, "nodes": client.tcp} {
 		network.Proxy = http.ProxyURL(via)
 		_, err := (&http.Client{Transport: network}).Get("https://crm.example/mcp")
 		want := "the outbound proxy " + via.Host + " refused the tunnel to crm.example:443 with 403"

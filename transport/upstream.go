@@ -31,6 +31,8 @@ type UpstreamLimits struct {
 	RootCAs *x509.CertPool
 	// ClientCertificate, if it is not nil, is called in each handshake in which the upstream asks for a certificate.
 	ClientCertificate func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
+
+	now func() time.Time // the clock of idle timers, which tests replace
 }
 
 func (l *UpstreamLimits) setDefaults() {
@@ -41,6 +43,9 @@ func (l *UpstreamLimits) setDefaults() {
 	setDefault(&l.IdleConnsPerHost, 256)
 	setDefault(&l.DecompressedBytes, 16<<20)
 	setDefault(&l.DistantRoundTrip, compression.MinRoundTrip)
+	if l.now == nil {
+		l.now = time.Now
+	}
 }
 
 const (
@@ -53,14 +58,23 @@ const (
 	upstreamWindow = 1 << 30
 )
 
-// NewUpstreamTransport returns a connection pool for upstreams, which uses HTTP/2 where available. It neither requests nor decodes
-// compression.
-func NewUpstreamTransport(limits UpstreamLimits) *http.Transport {
+// UpstreamTransport is a connection pool for upstreams, which uses HTTP/2 where available. It neither requests nor decodes compression.
+// Unlike http.Transport, it avoids idle connections that the server may be closing, and does not repeat a request with a body that the
+// server may have processed. A request can allow repeats with an Idempotency-Key header whose value is nil.
+type UpstreamTransport struct {
+	pool   *http.Transport
+	dialer net.Dialer
+	now    func() time.Time
+}
+
+// NewUpstreamTransport returns an empty pool.
+func NewUpstreamTransport(limits UpstreamLimits) *UpstreamTransport {
 	limits.setDefaults()
-	return &http.Transport{
+	t := &UpstreamTransport{dialer: net.Dialer{Timeout: limits.DialTimeout}, now: limits.now}
+	t.pool = &http.Transport{
 		Proxy:                  ProxyOf,
 		OnProxyConnectResponse: CheckProxyResponse,
-		DialContext:            (&net.Dialer{Timeout: limits.DialTimeout}).DialContext,
+		DialContext:            t.dialPooled,
 		TLSClientConfig:        upstreamTLS(limits),
 		TLSHandshakeTimeout:    limits.HandshakeTimeout,
 		ResponseHeaderTimeout:  limits.ResponseHeaderTimeout,
@@ -75,7 +89,11 @@ func NewUpstreamTransport(limits UpstreamLimits) *http.Transport {
 			MaxReceiveBufferPerStream: responseWindow, MaxReceiveBufferPerConnection: upstreamWindow,
 		},
 	}
+	return t
 }
+
+// CloseIdleConnections closes the connections that no request is using.
+func (t *UpstreamTransport) CloseIdleConnections() { t.pool.CloseIdleConnections() }
 
 func upstreamTLS(limits UpstreamLimits) *tls.Config {
 	conf := &tls.Config{RootCAs: limits.RootCAs, MinVersion: tls.VersionTLS12}

@@ -32,7 +32,7 @@ func (u *distantUpstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func newDistantUpstream(t *testing.T) *distantUpstream {
-	u := &distantUpstream{t: t, client: NewUpstreamTransport(UpstreamLimits{})}
+	u := &distantUpstream{t: t, client: NewUpstreamTransport(UpstreamLimits{}).pool}
 	config, trust := uploadServerConfig(t)
 	near, nearWire := net.Pipe()
 	far, farWire := net.Pipe()

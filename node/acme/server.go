@@ -22,7 +22,7 @@ const maxDocumentBytes = 1 << 20
 // server is the connection to the ACME server. One goroutine at a time uses it.
 type server struct {
 	*acme.Client
-	network *http.Transport
+	network *transport.UpstreamTransport
 	eabKey  crypto.Secret
 	// retryAfter is the wait that the last refusal asked for, which acme.Problem does not carry.
 	retryAfter time.Duration
