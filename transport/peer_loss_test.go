@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -100,6 +101,9 @@ func (k *killable) WriteTo(p []byte, addr net.Addr) (int, error) {
 	return k.PacketConn.WriteTo(p, addr)
 }
 
+// Close leaves the socket open for the next process.
+func (k *killable) Close() error { return nil }
+
 // These keep quic-go from logging that it cannot.
 func (k *killable) SetReadBuffer(int) error  { return nil }
 func (k *killable) SetWriteBuffer(int) error { return nil }
@@ -108,39 +112,38 @@ func (k *killable) SetWriteBuffer(int) error { return nil }
 func TestPeerRestartIsDetectedByStatelessReset(t *testing.T) {
 	for name, restartDialler := range map[string]bool{"the dialler": true, "the accepter": false} {
 		t.Run(name, func(t *testing.T) {
-			c := newTestCluster(t)
-			key := [32]byte{1}
-			withKey := func(config *PeerConfig, _ *http.ServeMux) { config.ResetKey = &key }
-			conn := &killable{PacketConn: listenLoopback(t)}
-			a := c.start(t, "node-a", conn, withKey)
-			b := c.start(t, "node-b", listenLoopback(t), nil)
-			addr := conn.LocalAddr().(*net.UDPAddr)
+			synctest.Test(t, func(t *testing.T) {
+				c := newTestCluster(t)
+				key := [32]byte{1}
+				withKey := func(config *PeerConfig, _ *http.ServeMux) { config.ResetKey = &key }
+				_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)
+				conn := &killable{PacketConn: conns[0]}
+				a := c.start(t, "node-a", conn, withKey)
+				b := c.start(t, "node-b", conns[1], nil)
 
-			var survivor net.Conn // the end at node-b
-			if restartDialler {
-				_, survivor = a.open(t, b)
-			} else {
-				survivor, _ = b.open(t, a)
-			}
-			conn.dead.Store(true)
-			a.stop(t)
-			again, err := net.ListenUDP("udp", addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			a = c.start(t, "node-a", again, withKey)
+				var survivor net.Conn // the end at node-b
+				if restartDialler {
+					_, survivor = a.open(t, b)
+				} else {
+					survivor, _ = b.open(t, a)
+				}
+				time.Sleep(peerKeepAlive / 4) // the reset tokens arrive after the handshake
+				conn.dead.Store(true)
+				a.stop(t)
+				a = c.start(t, "node-a", conns[0], withKey)
 
-			begun := time.Now()
-			exchange(t, survivor, nil, "are you there?")
-			_, err = survivor.Read(make([]byte, 1))
-			mustFail(t, "read from a peer that restarted", err, "stateless reset")
-			if errors.Is(err, net.ErrClosed) {
-				t.Error("the error matches net.ErrClosed, which must mean that the local socket is closed")
-			}
-			if took := time.Since(begun); took > peerKeepAlive/2 {
-				t.Errorf("the restart was detected after %s, want less than half the keep-alive interval", took)
-			}
-			b.open(t, a)
+				begun := time.Now()
+				exchange(t, survivor, nil, strings.Repeat("x", 100)) // quic-go answers no packet of up to 42 bytes with a reset
+				_, err := survivor.Read(make([]byte, 1))
+				mustFail(t, "read from a peer that restarted", err, "stateless reset")
+				if errors.Is(err, net.ErrClosed) {
+					t.Error("the error matches net.ErrClosed, which must mean that the local socket is closed")
+				}
+				if took := time.Since(begun); took > peerKeepAlive/2 {
+					t.Errorf("the restart was detected after %s, want less than half the keep-alive interval", took)
+				}
+				b.open(t, a)
+			})
 		})
 	}
 }
