@@ -24,11 +24,11 @@ func testContext(t testing.TB) context.Context {
 	return ctx
 }
 
-// tempDir uses a file system in memory if there is one, because these tests sync often and never lose power.
+// tempDir uses a file system in memory if it has room, because these tests sync often and never lose power.
 func tempDir(t testing.TB) string {
 	t.Helper()
-	const memory = "/dev/shm"
-	if st, err := os.Stat(memory); err != nil || !st.IsDir() {
+	const memory, needed = "/dev/shm", 1 << 30 // a container has only 64 MB by default
+	if usable, err := storage.NewDisk(memory).Usable(); err != nil || usable < needed {
 		return t.TempDir()
 	}
 	dir, err := os.MkdirTemp(memory, "sallyport-test-")
