@@ -384,8 +384,8 @@ func TestEventsWithoutAnEndAreLimited(t *testing.T) {
 	}
 }
 
+// The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
 func TestAListHasALimitOverAllItsPages(t *testing.T) {
-	t.Parallel()
 	f := launch(t)
 	description := strings.Repeat("x", 20e3)
 	var page int

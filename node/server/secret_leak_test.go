@@ -254,7 +254,8 @@ func readFiles(t *testing.T, dir string, into map[string][]byte) {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		into[path], err = os.ReadFile(path)
+		content, err := os.ReadFile(path)
+		into[path] = bytes.TrimRight(content, "\x00") // searching the 20 MiB of reserved space for each secret takes seconds
 		return err
 	})
 	if err != nil {

@@ -75,8 +75,8 @@ func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *seen) {
 }
 
 // The error says what is wrong, and contains nothing else that the upstream sent.
+// The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
 func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
-	t.Parallel()
 	f := launch(t)
 	var strayed atomic.Int32
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { strayed.Add(1) }))
