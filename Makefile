@@ -29,20 +29,25 @@ VULNDB            ?= https://vuln.go.dev
 export CGO_ENABLED := 0
 export GOFLAGS     += -trimpath
 
+# With Go's default of 100, the compiler, the linker and the tests spend much of their time on collecting garbage.
+LESS_GC := GOGC=300
+
+# GO_TEST is go test with progress reports and a list of the skipped tests. It leaves vet to make check.
+GO_TEST := go run ./internal/testreport
+
 # Property tests use a fixed seed. Set RAPID_SEED=0 to try new random cases.
 export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: nodejs test-kubernetes build-windows test-windows
+.PHONY: check-format nodejs test-kubernetes build-windows test-windows
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-# With Go's default of 100, the compiler spends much of a first build on collecting garbage.
 build: ## Build the static binary bin/sallyport
 	@test -e bin/sallyport || echo 'The first build takes a few minutes.'
-	GOGC=300 go build -ldflags '$(LDFLAGS)' -o bin/sallyport ./cmd/sallyport
+	$(LESS_GC) go build -ldflags '$(LDFLAGS)' -o bin/sallyport ./cmd/sallyport
 
 build-windows: ## Build bin/sallyport.exe, which has the client commands for Windows
 	GOOS=windows GOARCH=amd64 go build -ldflags '$(LDFLAGS)' -o bin/sallyport.exe ./cmd/sallyport
@@ -63,16 +68,20 @@ docs: ## Regenerate the reference pages in docs/ from the code
 # enough space. The other test targets use the disk.
 IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "TMPDIR=/dev/shm" }')
 
-# The slowest packages start first, so that the others run while these wait on timers.
-SLOWEST := ./node/server ./cmd/sallyport/demo
+# Packages start in this order. Those that wait on timers come early, so that others compile meanwhile. The many processes of
+# cmd/sallyport/cli come long after node/server, whose voters would miss their heartbeats beside them.
+PACKAGES ?= ./node/server ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./node/... \
+	./cmd/sallyport/cli ./cluster ./cmd/... ./raftfsm ./...
 
-# With more packages than cores, the tests' clusters miss heartbeats and lose their leaders.
-AT_ONCE ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+# One package more than there are cores uses the time in which tests wait. With many more, the tests' clusters lose their leaders.
+CORES   := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+AT_ONCE ?= $(shell expr $(CORES) + 1)
+PARALLEL = $(if $(filter 1 2,$(CORES)),4,8)
 
-test: ## Run all tests, AT_ONCE packages at a time (one for each core)
-	$(IN_MEMORY) go test -p $(AT_ONCE) -parallel 8 -timeout 20m $(SLOWEST) ./...
+test: ## Run the tests of PACKAGES (all), with the flags of go test in ARGS
+	$(IN_MEMORY) $(LESS_GC) $(GO_TEST) -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m $(PACKAGES) $(ARGS)
 
-# Linking dominates test-short, so it raises GOGC and skips the packages that are tested mostly with running nodes or outside services.
+# Linking dominates test-short, so it skips the packages that are tested mostly with running nodes or outside services.
 # transport and node/upstream start first, because they wait on real timers.
 NOT_SHORT := cmd/sallyport/(cli|demo)|node/(server|acme|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
 NOT_SHORT := $(NOT_SHORT)|internal/(manual|testnode|[a-z]+test)
@@ -80,29 +89,27 @@ SHORT      = $(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')
 
 test-short: export RAPID_CHECKS ?= 50
 test-short: ## Run the quick tests of the core packages, which start no node
-	@$(IN_MEMORY) GOGC=400 go test -vet=off -p 8 -short -skip '^Fuzz' -parallel 8 ./transport ./node/upstream $(SHORT)
-
-PACKAGES ?= ./...
+	@$(IN_MEMORY) $(LESS_GC) $(GO_TEST) -p 8 -short -skip '^Fuzz' -parallel 8 ./transport ./node/upstream $(SHORT)
 
 test-race: ## Run the tests of PACKAGES (all) under the race detector
-	CGO_ENABLED=1 go test -race -parallel 4 -timeout 40m $(PACKAGES)
+	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES)
 
 test-interop: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 test-interop: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
 test-interop: nodejs build test/interop/node_modules/.package-lock.json ## Test third-party clients, servers and services with a node
-	go test -tags interop -count 1 -timeout 40m ./test/interop
+	$(GO_TEST) -tags interop -count 1 -timeout 40m ./test/interop
 
 test-faults: build ## Run clusters of processes under faults for DURATION (5m) and check their responses
 	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
-	DURATION=$(DURATION) go test -tags faults -count 1 -timeout 60m -v ./test/faults
+	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -timeout 60m -v ./test/faults
 
 test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(EARLIER:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
 	RELEASED=$(CURDIR)/$(RELEASED) EARLIER='$(abspath $(EARLIER))' \
 		go test -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
 
 test-dist: dist build ## Install what dist built, run the chart and the Compose file, and make a first call with each
-	go -C deploy/release test -count 1 ./...
-	go -C deploy test -count 1 -parallel 8 ./...
+	$(GO_TEST) -C deploy/release -count 1 ./...
+	$(GO_TEST) -C deploy -count 1 -parallel 8 ./...
 
 # test-kubernetes needs root on Debian 12 or later, 2 GB of memory and 4 GB of disk. It downloads a Debian root file system with containerd
 # into bin/, and installs Kubernetes there with micromamba, unless KUBE_BIN names a directory that has the programs.
@@ -141,11 +148,13 @@ $(RELEASED)/replay: raftfsm/testdata/replay.go.txt $(RELEASED)/go.mod
 	sed "s|\"sallyport/|\"$$(sed -n 's/^module //p' $(RELEASED)/go.mod)/|" $< >$(RELEASED)/cmd/replay/main.go
 	cd $(RELEASED) && go build -o replay ./cmd/replay
 
-check: ## Check format, vet, staticcheck, import rules and go.mod, in every module
+check-format: ## Check only format and layout, which is quick
 	@files=$$(go tool gofumpt -l .); test -z "$$files" || { echo "not formatted (go tool gofumpt -w .):"; echo "$$files"; exit 1; }
+	go test -vet=off -run Layout -count 1 .
+
+check: check-format ## Check format, vet, staticcheck, import rules and go.mod, in every module
 	go vet -tags interop,faults,upgrade,kubernetes,wine ./...
 	go tool staticcheck -tags interop,faults,upgrade,kubernetes,wine ./...
-	go test -run Layout -count 1 .
 	go mod tidy -diff
 	staticcheck=$$(go tool -n staticcheck) && for module in $(MODULES); do \
 		(echo "== $$module" && cd $$module && go vet ./... && "$$staticcheck" ./... && go mod tidy -diff) || exit 1; done

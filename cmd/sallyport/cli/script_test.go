@@ -34,6 +34,7 @@ func TestScripts(t *testing.T) {
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("SALLYPORT_CONFIG_DIR", filepath.Join(e.WorkDir, "config"))
+			e.Setenv("GOGC", os.Getenv("GOGC")) // make test raises it, which spares each short command its collections
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
