@@ -170,9 +170,6 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	}
 }
 
-// warningOf040 ends the detail of the problem documents with which a node of 0.4.0 answers a call that may have run.
-const warningOf040 = "; the call may have run: check its effects before you repeat it"
-
 // wasRefusedUnsent reports whether another node's response shows that the upstream has not processed the request. The JSON-RPC code would
 // not show that, because an upstream can send any code. The body can still be read afterwards.
 func wasRefusedUnsent(resp *http.Response) bool {
@@ -180,7 +177,7 @@ func wasRefusedUnsent(resp *http.Response) bool {
 		return resp.Header.Get(pipeline.HeaderNotServed) != ""
 	}
 	start, err := backend.Peek(resp, maxProblem)
-	return err == nil && !bytes.Contains(start, []byte(warningOf040))
+	return err == nil && !bytes.Contains(start, []byte(mcp.MayHaveRun)) // a node of 0.4.0 also ends running calls with these statuses
 }
 
 // mayTryNextNode reports whether a node has refused a request for a reason of its own.
@@ -245,7 +242,6 @@ func readProblem(resp *http.Response, req *pipeline.Request) error {
 	document := mcp.ObjectOrEmpty(text)
 	kind, _ := document.Text("type")
 	detail, _ := document.Text("detail")
-	detail = strings.TrimSuffix(detail, warningOf040)
 	if kind = strings.TrimPrefix(kind, downstream.ProblemTypePrefix); kind == "" {
 		kind = "unavailable"
 	}

@@ -52,7 +52,9 @@ func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
 
 func TestGraceCoversAnExpiryButNoRevocation(t *testing.T) {
 	s, a, provider := company(t)
-	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, ClientID: "sallyport", Introspect: true}})
+	s.do(&raftfsm.PutIdentityProvider{
+		Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, ClientID: "sallyport", Introspect: true},
+	})
 	provider.introspectionErr = errors.New("an expired token must not be introspected")
 	tokens := map[string]http.Header{
 		"gateway token":    s.issue("t", time.Now().Add(time.Hour)),

@@ -269,7 +269,7 @@ func IsSessionGone(resp *http.Response, id jsontext.Value) (gone, mayHaveRun boo
 	if resp.StatusCode != http.StatusBadRequest && resp.StatusCode != http.StatusNotFound {
 		return false, false
 	}
-	// An error's id may follow a long message or stack trace. A body that cannot be read whole may hold it too.
+	// An error's id may follow a long message or stack trace, so a body that is cut off may have had one.
 	const maxError = 64 << 10
 	start, err := Peek(resp, maxError)
 	gone, mayHaveRun = mcp.SessionLost(resp.StatusCode, start, id)

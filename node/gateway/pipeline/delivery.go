@@ -13,11 +13,6 @@ import (
 // A tool call runs at most once. This file records whether a call may have run, and keeps the answers to such a call free of everything at
 // which clients and proxies send a request again: a status other than 200, a challenge, Retry-After, code 1002, and a link to open first.
 
-// adviceMayHaveRun is the advice in every failure of a tool call that may have run. Programs look for its first words.
-const adviceMayHaveRun = "the call may have run: check its effects before you repeat it"
-
-func withWarning(message string) string { return message + "; " + adviceMayHaveRun }
-
 // Delivery records whether a client's request may have reached its upstream. It is safe for concurrent use.
 type Delivery struct{ state atomic.Int32 }
 
@@ -67,7 +62,7 @@ func (e *Error) markMayHaveRun() {
 		code = mcp.CodeUpstream
 	}
 	*e = Error{
-		Status: e.Status, Code: code, Message: e.Message, Advice: adviceMayHaveRun, MayHaveRun: true, Err: e.Err,
+		Status: e.Status, Code: code, Message: e.Message, Advice: mcp.AdviceMayHaveRun, MayHaveRun: true, Err: e.Err,
 		IsForModel: e.IsForModel || e.Connect != nil, // the message has the link
 	}
 }
@@ -81,7 +76,7 @@ func (r *Response) UpstreamErrorReply(req *Request, id jsontext.Value, httpStatu
 	reply := mcp.ObjectOrEmpty(body)
 	failure := ParseReplyError(reply.Get("error"))
 	if isLost, _ := mcp.SessionLost(httpStatus, body, id); isLost {
-		warned := mcp.ObjectOrEmpty(reply.Get("error")).Set("message", mcp.Quote(withWarning(failure.Message)))
+		warned := mcp.ObjectOrEmpty(reply.Get("error")).Set("message", mcp.Quote(mcp.WarnMayHaveRun(failure.Message)))
 		return http.StatusOK, reply.SetObject("error", warned).JSON()
 	}
 	if req.Modern && isRefusalBeforeDispatch(failure.Code) {

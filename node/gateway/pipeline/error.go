@@ -68,11 +68,11 @@ func (p *ConnectPrompt) Text() string { return p.Reason + ": open " + p.URL }
 
 func (e *Error) Error() string { return e.Message }
 
-// ClientMessage returns the message for the client. It repeats the warning that the call may have run, because agent frameworks do not show
-// an error's data to the model.
+// ClientMessage returns the message for the client. It repeats the warning that the call may have run, because agent frameworks do not
+// show an error's data to the model.
 func (e *Error) ClientMessage() string {
 	if e.MayHaveRun {
-		return withWarning(e.Message)
+		return mcp.WarnMayHaveRun(e.Message)
 	}
 	return e.Message
 }
