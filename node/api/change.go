@@ -110,8 +110,9 @@ type ChangedResource struct {
 	// Before and After hold the resource without secrets, timestamps and status. They are set in dry runs and in the history.
 	Before json.RawMessage `json:"before,omitempty"`
 	After  json.RawMessage `json:"after,omitempty"`
-	// Destroys lists what is lost permanently, such as tokens and connected accounts. Accounts that are set aside are marked "after 7 days".
-	Destroys []string `json:"destroys,omitempty" nullable:"false"`
+	// Destroys has one text for each of the Losses, such as tokens and connected accounts. Nodes up to 0.4.0 send only Destroys.
+	Destroys []string `json:"destroys,omitempty" nullable:"false" doc:"The losses as texts."`
+	Losses   Losses   `json:"losses,omitempty" nullable:"false" doc:"What the change destroys or sets aside."`
 	// Accounts is not set in the history.
 	Accounts AccountChanges `json:"accounts,omitzero" required:"false"`
 	// NotRestored lists what a rollback cannot bring back.

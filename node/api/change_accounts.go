@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,11 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// asidePeriod is how long an edit can be undone with users' accounts. afterAsidePeriod marks those accounts in ChangedResource.Destroys.
-const (
-	asidePeriod      = 7 * 24 * time.Hour
-	afterAsidePeriod = " after 7 days"
-)
+// asidePeriod is how long an edit can be undone with users' accounts.
+const asidePeriod = 7 * 24 * time.Hour
 
 // AccountChanges counts what a change does to users' accounts, apart from those that it destroys at once.
 type AccountChanges struct {
@@ -27,19 +22,6 @@ type AccountChanges struct {
 	Restored    int `json:"restored,omitempty" doc:"Accounts that were set aside and work again."`
 	AfterSignIn int `json:"afterSignIn,omitempty" doc:"Accounts that were set aside, and work again after their user's next sign-in."`
 	Kept        int `json:"kept,omitempty" doc:"Accounts that stay in use because of keepAccounts."`
-}
-
-// accountsOrUsers matches the entries of ChangedResource.Destroys that count accounts or users.
-var accountsOrUsers = regexp.MustCompile(`^\d+ (connected account|user)`)
-
-// CostsAccounts reports whether a list of the form of ChangedResource.Destroys has accounts or users, which no administrator can restore.
-func CostsAccounts(destroys []string) bool {
-	return slices.ContainsFunc(destroys, accountsOrUsers.MatchString)
-}
-
-// DestroysAtOnce returns Destroys without the accounts that are only set aside.
-func (r *ChangedResource) DestroysAtOnce() []string {
-	return slices.DeleteFunc(slices.Clone(r.Destroys), func(lost string) bool { return strings.HasSuffix(lost, afterAsidePeriod) })
 }
 
 // spareAccounts makes a command set aside the accounts that it would otherwise destroy.
@@ -120,33 +102,15 @@ func compareAccounts(e *edit, before, after raftfsm.View) (changes AccountChange
 	return changes, destroyed
 }
 
-// countAccounts sets e.Accounts, and adds the accounts that the edit costs to e.Destroys.
+// countAccounts sets e.Accounts, and adds the accounts that the edit costs to e.Losses.
 func (e *edit) countAccounts(before, after raftfsm.View) {
 	var destroyed int
 	e.Accounts, destroyed = compareAccounts(e, before, after)
 	if destroyed > 0 {
-		e.Destroys = slices.Insert(e.Destroys, 0, count(destroyed, "connected account"))
+		e.Losses = slices.Insert(e.Losses, 0, Loss{Kind: LostConnectedAccount, Count: destroyed})
 	}
 	if n := e.Accounts.SetAside; n > 0 {
-		e.Destroys = slices.Insert(e.Destroys, 0, count(n, "connected account")+afterAsidePeriod)
-	}
-}
-
-// listUnrestoredAccounts replaces the accounts that the undone edit set aside, in e.NotRestored, with those that do not return.
-func (e *edit) listUnrestoredAccounts() {
-	i := slices.IndexFunc(e.NotRestored, func(lost string) bool { return strings.HasSuffix(lost, afterAsidePeriod) })
-	if i < 0 {
-		return
-	}
-	number, _, _ := strings.Cut(e.NotRestored[i], " ")
-	setAside, _ := strconv.Atoi(number) // countAccounts wrote it
-	switch missing := setAside - e.Accounts.Restored - e.Accounts.AfterSignIn; {
-	case e.command == nil:
-		e.NotRestored[i] = count(setAside, "connected account") + ", unless you apply its earlier state within 7 days of that revision"
-	case missing > 0:
-		e.NotRestored[i] = count(missing, "connected account")
-	default:
-		e.NotRestored = slices.Delete(e.NotRestored, i, i+1)
+		e.Losses = slices.Insert(e.Losses, 0, Loss{Kind: LostConnectedAccount, Count: n, SetAside: true})
 	}
 }
 

@@ -151,7 +151,7 @@ func splitIntoParts(steps []*edit, preconditions []raftfsm.Precondition) ([]raft
 		part.Steps = append(part.Steps, raftfsm.Step{Command: command, Version: e.version})
 		record := raftfsm.Edit{
 			Kind: string(e.Kind), Name: e.Name, Outcome: string(e.Outcome), Before: e.Before, After: e.After, SecretChanged: e.SecretChanged,
-			Destroyed: e.Destroys, Revoked: e.revoked,
+			Destroyed: e.Losses.Texts(), Revoked: e.revoked,
 		}
 		if record.Size() > raftfsm.MaxPartBytes {
 			record.Before, record.After = nil, nil

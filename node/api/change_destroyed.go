@@ -9,14 +9,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// destroyedBy describes what an edit destroys permanently, apart from users' accounts, by comparing the states before and after it.
-func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost []string) {
+// destroyedBy counts what an edit destroys permanently, apart from users' accounts, by comparing the states before and after it.
+func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost Losses) {
 	if e.Outcome == Created {
 		return nil
 	}
-	compare := func(what string, number func(raftfsm.View) int) {
+	compare := func(kind LossKind, number func(raftfsm.View) int) {
 		if n := number(before) - number(after); n > 0 {
-			lost = append(lost, count(n, what))
+			lost = append(lost, Loss{Kind: kind, Count: n})
 		}
 	}
 	isActive := func(v raftfsm.View) func(*raftfsm.GatewayToken) bool {
@@ -24,27 +24,27 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost []str
 	}
 	switch {
 	case e.Kind == manifest.KindAgent && e.Outcome == Deleted:
-		compare("gateway token", func(v raftfsm.View) int { return countIf(v.GatewayTokensOf(e.Name), isActive(v)) })
+		compare(LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokensOf(e.Name), isActive(v)) })
 	case e.Kind == manifest.KindUpstream:
-		compare("tool approval", func(v raftfsm.View) int {
+		compare(LostToolApproval, func(v raftfsm.View) int {
 			u, _ := before.Upstream(e.Name)
 			return countIf(v.Tools(e.Name), func(t *raftfsm.Tool) bool { return u.Pin && len(t.Approved) > 0 })
 		})
 	case e.Kind == manifest.KindIdentityProvider:
-		compare("user", func(v raftfsm.View) int { return countIf(v.Users(), func(*raftfsm.User) bool { return true }) })
-		compare("user block", func(v raftfsm.View) int { return countBlocks(v, e.Name) })
-		compare("session", func(v raftfsm.View) int { return countIf(v.Sessions(), func(*raftfsm.Session) bool { return true }) })
-		compare("gateway token", func(v raftfsm.View) int { return countIf(v.GatewayTokens(), isActive(v)) })
-		compare("admin token", func(v raftfsm.View) int {
+		compare(LostUser, func(v raftfsm.View) int { return countIf(v.Users(), func(*raftfsm.User) bool { return true }) })
+		compare(LostUserBlock, func(v raftfsm.View) int { return countBlocks(v, e.Name) })
+		compare(LostSession, func(v raftfsm.View) int { return countIf(v.Sessions(), func(*raftfsm.Session) bool { return true }) })
+		compare(LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokens(), isActive(v)) })
+		compare(LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.RevokedIndex == 0 })
 		})
-		compare("provisioned account", func(v raftfsm.View) int { return countIf(v.Accounts(), func(*raftfsm.Account) bool { return true }) })
+		compare(LostProvisionedAccount, func(v raftfsm.View) int { return countIf(v.Accounts(), func(*raftfsm.Account) bool { return true }) })
 	case e.Kind == manifest.KindTeam:
-		compare("admin token", func(v raftfsm.View) int {
+		compare(LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.Team == e.Name && t.RevokedIndex == 0 })
 		})
 	case e.Kind == manifest.KindRedaction:
-		compare("hash key", func(v raftfsm.View) int {
+		compare(LostHashKey, func(v raftfsm.View) int {
 			if r, ok := v.Redaction(e.Name); ok && len(r.HashKey) > 0 {
 				return 1
 			}
@@ -52,7 +52,7 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost []str
 		})
 	}
 	if n := countSecrets(e.Kind, e.Before) - countSecrets(e.Kind, e.After); n > 0 {
-		lost = append(lost, count(n, "stored secret"))
+		lost = append(lost, Loss{Kind: LostStoredSecret, Count: n})
 	}
 	return lost
 }

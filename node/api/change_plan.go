@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 	"golang.org/x/sync/errgroup"
@@ -154,15 +153,14 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dry
 		queue = queue[n:]
 	}
 	for _, e := range edits {
-		e.listUnrestoredAccounts()
 		if e.keepsAccounts && hasAccountsAside(p.draft.Read(), e.ResourceName) {
 			e.addNotes("accounts that an earlier change has set aside are not kept: undo that change, then repeat this one")
 		}
 	}
 	after := p.draft.Read()
 	for _, e := range p.steps {
-		if dryRun && e.isUnconfirmed && len(e.Destroys) > 0 {
-			e.addNotes("pruning it needs --yes, because that destroys " + strings.Join(e.Destroys, " and "))
+		if dryRun && e.isUnconfirmed && len(e.Losses) > 0 {
+			e.addNotes("pruning it needs --yes, because that destroys " + e.Losses.Join(" and "))
 		}
 		e.addNotes(noteCapsUnderAllowance(after, e.command)...)
 		if e.Kind == manifest.KindTeam && e.err == nil {
@@ -269,7 +267,7 @@ func (p *changePlan) try(e *edit) (err error) {
 	if err == nil && e.After == nil {
 		e.After, err = kind.declared(after, e.Name)
 	}
-	e.Destroys, e.revoked = destroyedBy(e, before, after, p.api.Clock()), erasesRevocation(e, before, after)
+	e.Losses, e.revoked = destroyedBy(e, before, after, p.api.Clock()), erasesRevocation(e, before, after)
 	e.countAccounts(before, after)
 	e.noteBlocksAside(before, after)
 	p.steps = append(p.steps, e)
@@ -324,6 +322,8 @@ func (p *changePlan) answer(ctx context.Context, dryRun bool) ChangeAnswer {
 	for i, e := range p.edits {
 		written[e.ResourceName] = &answer.Items[i]
 		answer.Items[i] = e.ChangedResource
+		answer.Items[i].Destroys = e.Losses.Texts()
+		answer.Items[i].NotRestored = append(e.describeUnrestoredLosses(), e.NotRestored...)
 		if !dryRun {
 			answer.Items[i].Before, answer.Items[i].After = nil, nil
 		}

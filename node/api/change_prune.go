@@ -97,8 +97,8 @@ func keepReadOnly(v raftfsm.View, e *edit) bool {
 func (p *changePlan) postponePrune(v raftfsm.View, e *edit) {
 	trial, text := *e, "is not pruned yet, because a team owned it until now: the next prune deletes it"
 	_ = (&changePlan{api: p.api, draft: v.Draft()}).try(&trial) // a command that fails destroys nothing
-	if len(trial.Destroys) > 0 {
-		text += " and destroys " + strings.Join(trial.Destroys, " and ")
+	if len(trial.Losses) > 0 {
+		text += " and destroys " + trial.Losses.Join(" and ")
 	}
 	e.Outcome, e.command, e.Forbidden = Unchanged, nil, ""
 	e.addNotes(text + ", unless these files or a team take it over")
@@ -108,8 +108,8 @@ func (p *changePlan) postponePrune(v raftfsm.View, e *edit) {
 func checkConfirmed(steps []*edit) error {
 	var lost []string
 	for _, e := range steps {
-		if e.isUnconfirmed && len(e.Destroys) > 0 {
-			lost = append(lost, strings.Join(e.Destroys, " and ")+" of "+e.String())
+		if e.isUnconfirmed && len(e.Losses) > 0 {
+			lost = append(lost, e.Losses.Join(" and ")+" of "+e.String())
 		}
 	}
 	if len(lost) == 0 {

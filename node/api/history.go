@@ -119,7 +119,7 @@ func revisionOf(v raftfsm.View, r *raftfsm.Revision, withDocuments bool) *Revisi
 func changedResourceOf(e *raftfsm.Edit, withDocuments bool) ChangedResource {
 	out := ChangedResource{
 		ResourceName: ResourceName{manifest.Kind(e.Kind), e.Name}, Outcome: Outcome(e.Outcome), SecretChanged: e.SecretChanged,
-		Destroys: e.Destroyed,
+		Destroys: e.Destroyed, Losses: ParseLosses(e.Destroyed),
 	}
 	if withDocuments {
 		out.Before, out.After = e.Before, e.After

@@ -48,9 +48,17 @@ type Applied[D any] struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Calls, in a dry run of a policy, lists the last day's audited calls that it would decide differently.
 	Calls []CallChange `json:"calls,omitempty"`
-	// Destroys is as in ChangedResource.
+	// Destroys and Losses are as in ChangedResource.
 	Destroys []string `json:"destroys,omitempty"`
+	Losses   Losses   `json:"losses,omitempty" nullable:"false"`
 	Resource *D       `json:"resource"`
+}
+
+// addEffects adds the losses and notes of an edit that has been tried.
+func (a *Applied[D]) addEffects(e *edit) {
+	a.Losses = e.Losses
+	a.Destroys = e.Losses.Texts()
+	a.Warnings = append(a.Warnings, e.Notes...)
 }
 
 // plan is a prepared write: the command that would store a document, and the resulting resource.
@@ -242,7 +250,7 @@ func (r resource[D]) write(ctx context.Context, a *api, in *putInput, planned *[
 		}
 		if in.DryRun {
 			_ = (&changePlan{api: a, draft: view.Draft()}).try(e) // a command that fails destroys nothing
-			out.Body.Destroys, out.Body.Warnings = e.Destroys, append(out.Body.Warnings, e.Notes...)
+			out.Body.addEffects(e)
 		}
 		if in.DryRun && !writers.permits(caller(ctx).role) {
 			return out, nil
@@ -264,7 +272,7 @@ func (r resource[D]) write(ctx context.Context, a *api, in *putInput, planned *[
 			out.Status = http.StatusCreated
 		}
 		out.ETag = etag(index)
-		out.Body.Destroys, out.Body.Warnings = e.Destroys, append(out.Body.Warnings, e.Notes...)
+		out.Body.addEffects(e)
 		if now, _, ok := r.find(a.Store.Read(), in.Name); ok {
 			out.Body.Resource = now
 		}

@@ -94,7 +94,7 @@ func (a *api) isAsLeft(v raftfsm.View, r *raftfsm.Revision, done *raftfsm.Edit) 
 	return bytes.Equal(now, then), err
 }
 
-// limitRollback keeps a planned edit of a rollback from restoring a secret or lifting a revocation, and lists what does not come back.
+// limitRollback keeps a planned edit of a rollback from restoring a secret or lifting a revocation, and lists what it leaves out.
 // planErr is the result of planning the edit.
 func limitRollback(v raftfsm.View, e *edit, planErr error) error {
 	leaveOut := func(why string) error {
@@ -107,7 +107,6 @@ func limitRollback(v raftfsm.View, e *edit, planErr error) error {
 		e.NotRestored = append(e.NotRestored, "its earlier state, because "+why)
 		return nil
 	}
-	e.NotRestored = slices.Clone(e.undoes.Destroyed)
 	if e.undoes.SecretChanged && e.undoes.Outcome == string(Changed) {
 		e.NotRestored = append(e.NotRestored, "its earlier secret")
 	}
@@ -136,4 +135,24 @@ func limitRollback(v raftfsm.View, e *edit, planErr error) error {
 		return leaveOut(lifts)
 	}
 	return planErr
+}
+
+// describeUnrestoredLosses lists the losses of the undone edit that a rollback does not bring back.
+func (e *edit) describeUnrestoredLosses() (texts []string) {
+	if e.undoes == nil {
+		return nil
+	}
+	returning := e.Accounts.Restored + e.Accounts.AfterSignIn
+	for _, lost := range ParseLosses(e.undoes.Destroyed) {
+		switch {
+		case !lost.SetAside:
+			texts = append(texts, lost.amount())
+		case e.command == nil:
+			texts = append(texts, lost.amount()+", unless you apply its earlier state within 7 days of that revision")
+		case lost.Count > returning:
+			lost.Count -= returning
+			texts = append(texts, lost.amount())
+		}
+	}
+	return texts
 }

@@ -50,7 +50,7 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 		return false, err
 	}
 	needsConsent := func(item api.ChangedResource) bool {
-		return api.CostsAccounts(item.Destroys) || change.Prune && item.Outcome == api.Deleted && len(item.Destroys) > 0
+		return item.Losses.HasAccountsOrUsers() || change.Prune && item.Outcome == api.Deleted && len(item.Losses) > 0
 	}
 	if !slices.ContainsFunc(planned.Items, needsConsent) {
 		return false, nil
@@ -58,8 +58,8 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 	verb, listed := "delete ", 0
 	for _, item := range planned.Items {
 		switch {
-		case len(item.Destroys) > 0:
-			note(c, "%s would be %s, which destroys permanently: %s", item.ResourceName, item.Outcome, strings.Join(item.Destroys, ", "))
+		case len(item.Losses) > 0:
+			note(c, "%s would be %s, which %s", item.ResourceName, item.Outcome, strings.Join(item.Losses.Effects(), " and "))
 		case item.Outcome == api.Deleted:
 			note(c, "%s would be deleted", item.ResourceName)
 		default:

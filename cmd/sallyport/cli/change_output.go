@@ -22,10 +22,11 @@ type applyResult struct {
 	Revision string        `json:"revision,omitempty"`
 	Error    string        `json:"error,omitempty"`
 	Diff     string        `json:"diff,omitempty"`
-	// Destroys is what the change destroys permanently. NotRestored is what a rollback cannot bring back.
-	Destroys    []string `json:"destroys,omitempty"`
-	NotRestored []string `json:"notRestored,omitempty"`
-	Warnings    []string `json:"warnings,omitempty"`
+	// Destroys has one text for each of the Losses. NotRestored is what a rollback cannot bring back.
+	Destroys    []string   `json:"destroys,omitempty"`
+	Losses      api.Losses `json:"losses,omitempty"`
+	NotRestored []string   `json:"notRestored,omitempty"`
+	Warnings    []string   `json:"warnings,omitempty"`
 	// Accounts counts the users' accounts that are set aside, brought back or kept.
 	Accounts api.AccountChanges `json:"accounts,omitzero"`
 	// Calls and Unexamined are about the whole change. They are attached to its last changed policy, or else its last changed resource.
@@ -36,7 +37,7 @@ type applyResult struct {
 func newApplyResult(item api.ChangedResource) applyResult {
 	r := applyResult{
 		Kind: item.Kind, Name: item.Name, Outcome: string(item.Outcome), Destroys: item.Destroys, NotRestored: item.NotRestored,
-		Warnings: item.Warnings, Accounts: item.Accounts,
+		Warnings: item.Warnings, Accounts: item.Accounts, Losses: item.Losses,
 	}
 	if item.Outcome == api.Changed {
 		r.Outcome = "configured"
@@ -68,10 +69,10 @@ func resultsOf(change api.ChangeAnswer) []applyResult {
 
 func (r applyResult) reference() string { return api.ResourceName{Kind: r.Kind, Name: r.Name}.String() }
 
-// losses returns one line for what is destroyed, and one for each thing that is not restored.
-func (r applyResult) losses() (lines []string) {
-	if len(r.Destroys) > 0 {
-		lines = append(lines, "! "+r.reference()+": destroys permanently: "+strings.Join(r.Destroys, ", "))
+// lossLines returns one line each for what is set aside and what is destroyed, and one for each thing that is not restored.
+func (r applyResult) lossLines() (lines []string) {
+	for _, effect := range r.Losses.Effects() {
+		lines = append(lines, "! "+r.reference()+": "+effect)
 	}
 	for _, lost := range r.NotRestored {
 		lines = append(lines, "! "+r.reference()+": cannot come back: "+lost)
@@ -84,7 +85,7 @@ func (r applyResult) printDetails(t *table) {
 	if r.Diff != "" {
 		t.diff(r.Diff)
 	}
-	for _, line := range r.losses() {
+	for _, line := range r.lossLines() {
 		t.line(line)
 	}
 	for _, c := range r.Calls {
@@ -135,8 +136,8 @@ func noteChange(c *cobra.Command, change api.ChangeAnswer, strict bool) error {
 		note(c, "warning: %s", gap)
 	}
 	for _, item := range change.Items {
-		if lost := item.DestroysAtOnce(); len(lost) > 0 && change.Revision != "" {
-			note(c, "%s: destroyed permanently: %s", item.ResourceName, strings.Join(lost, ", "))
+		if lost := item.Losses.Permanent(); len(lost) > 0 && change.Revision != "" {
+			note(c, "%s: destroyed permanently: %s", item.ResourceName, lost.Join(", "))
 		}
 	}
 	noteAccounts(c, change)

@@ -52,7 +52,22 @@ func (c *Client) Change(ctx context.Context, change Change) (result api.ChangeAn
 		method: http.MethodPost, path: api.PathChanges, query: modeQuery(change.ChangeMode), body: body.Bytes(),
 		header: http.Header{"Content-Encoding": {"gzip"}},
 	})
+	completeLosses(result.Items)
 	return result, explainMissingRoute(err)
+}
+
+// lossesOf returns the losses of a response. A node up to 0.4.0 sends only their texts.
+func lossesOf(values api.Losses, texts []string) api.Losses {
+	if len(values) > 0 {
+		return values
+	}
+	return api.ParseLosses(texts)
+}
+
+func completeLosses(items []api.ChangedResource) {
+	for i, item := range items {
+		items[i].Losses = lossesOf(item.Losses, item.Destroys)
+	}
 }
 
 // explainMissingRoute replaces the error of a node that has neither changes nor revisions.
@@ -85,12 +100,17 @@ func (c *Client) Revisions(ctx context.Context, q RevisionQuery, p Page) (api.Li
 	list, err := page[api.Revision](ctx, c, api.PathRevisions, p, map[string]string{
 		"kind": string(q.Resource.Kind), "name": q.Resource.Name, "documents": strconv.FormatBool(q.Documents),
 	})
+	for _, r := range list.Items {
+		completeLosses(r.Changes)
+	}
 	return list, explainMissingRoute(err)
 }
 
 // Revision reads one revision with its documents.
 func (c *Client) Revision(ctx context.Context, id string) (api.Revision, error) {
-	return get[api.Revision](ctx, c, api.PathRevisions+"/"+url.PathEscape(id), nil)
+	r, err := get[api.Revision](ctx, c, api.PathRevisions+"/"+url.PathEscape(id), nil)
+	completeLosses(r.Changes)
+	return r, err
 }
 
 // Rollback undoes one revision as a new revision.
@@ -102,5 +122,7 @@ func (c *Client) Rollback(ctx context.Context, id string, terms api.ChangeTerms,
 		return api.ChangeAnswer{}, err
 	}
 	path := api.PathRevisions + "/" + url.PathEscape(id) + "/rollback"
-	return fetch[api.ChangeAnswer](ctx, c, request{method: http.MethodPost, path: path, query: modeQuery(mode), body: body})
+	result, err := fetch[api.ChangeAnswer](ctx, c, request{method: http.MethodPost, path: path, query: modeQuery(mode), body: body})
+	completeLosses(result.Items)
+	return result, err
 }

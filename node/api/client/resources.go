@@ -27,7 +27,7 @@ type Applied struct {
 	SecretChanged bool
 	Warnings      []string
 	Calls         []api.CallChange
-	Destroys      []string
+	Losses        api.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
 }
 
@@ -56,7 +56,7 @@ func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (
 	resource, err := decodeResource(r.Head().Kind, answer.Resource)
 	return Applied{
 		Outcome: answer.Outcome, SecretChanged: answer.SecretChanged, Warnings: answer.Warnings, Calls: answer.Calls, Resource: resource,
-		Destroys: answer.Destroys,
+		Losses: lossesOf(answer.Losses, answer.Destroys),
 	}, err
 }
 

@@ -96,7 +96,7 @@ func (e editor) apply(q *request) error {
 		if err != nil {
 			return e.refused(q, err)
 		}
-		if lost := strings.Join(planned.Destroys, ", "); api.CostsAccounts(planned.Destroys) && q.Value("accepted") != lost {
+		if lost := planned.Losses.Join(", "); planned.Losses.HasAccountsOrUsers() && q.Value("accepted") != lost {
 			return e.show(q, data{"Checked": planned, "Losses": lost})
 		}
 	}
