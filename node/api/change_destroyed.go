@@ -38,7 +38,7 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost Losse
 		compare(LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.RevokedIndex == 0 })
 		})
-		compare(LostProvisionedAccount, func(v raftfsm.View) int { return countIf(v.Accounts(), func(*raftfsm.Account) bool { return true }) })
+		compare(LostProvisionedAccount, func(v raftfsm.View) int { return countProvisioned(v, e.Name) })
 	case e.Kind == manifest.KindTeam:
 		compare(LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.Team == e.Name && t.RevokedIndex == 0 })
@@ -94,6 +94,12 @@ func countBlocks(v raftfsm.View, idp string) int {
 		countIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser)
 }
 
+// countProvisioned counts the SCIM records of an identity provider, with the inactive ones that are set aside.
+func countProvisioned(v raftfsm.View, idp string) int {
+	return countIf(v.Accounts(), func(a *raftfsm.Account) bool { return a.IdP == idp }) +
+		countIf(v.BlocksAsideAt(idp), func(b *raftfsm.BlockAside) bool { return b.Account != nil })
+}
+
 // noteBlocksAside says that blocks stop applying, because the new issuer or name may let the same people sign in.
 func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	if e.Kind != manifest.KindIdentityProvider {
@@ -105,5 +111,8 @@ func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	}
 	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }); n > 0 {
 		e.addNotes("the change sets aside " + count(n, "user block") + " until it is undone: blocks do not apply at another issuer or name")
+	}
+	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.Account != nil && !known[b.ID] }); n > 0 {
+		e.addNotes("the change sets aside " + count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
 	}
 }
