@@ -137,8 +137,7 @@ func teamMayChange(v raftfsm.View, t *raftfsm.Team, name ResourceName, next mani
 // resource that fits has only labels that an owner has given to the team.
 func readOnlyReason(v raftfsm.View, t *raftfsm.Team, name ResourceName) string {
 	if stored := name.Kind.Info().StoredFits(v, t, name.Name); len(stored) > 0 {
-		problem, _, _ := strings.Cut(stored[0].Message, ": ") // the advice is for a new document
-		return "its stored " + stored[0].Field() + " " + problem
+		return "its stored " + stored[0].Field() + " " + stored[0].Fault
 	}
 	if name.Kind == manifest.KindAgent {
 		if role := protectedRoleOf(v, agentNamed(v, name.Name)); role != "" {

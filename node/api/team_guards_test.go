@@ -202,13 +202,14 @@ func TestTeamGetsNoTokenForABlockedAgent(t *testing.T) {
 
 func TestNarrowedTeamIsWarnedOfAndCanCorrectItself(t *testing.T) {
 	b := company(t, "fin")
-	wide := putting("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#staff"],"tools":["fin-a/*"]}]}`)
+	wide := putting("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#EU: staff"],"tools":["fin-a/*"]}]}`)
 	b.wants(b.ask("fin", wide), http.StatusOK, "")
 	narrow := strings.Replace(teamSpec("fin", ""), `"agent/shared-*","group/corp#*"`, `"group/corp#finance"`, 1)
 	const says = "corrects or deletes them: role/fin-a, policy/fin-a"
 	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(`"strict":true,`, document("/v1/teams/fin", narrow))), 422, says)
 	b.wants(b.put("/v1/teams/fin", narrow), http.StatusOK, says)
 	b.wantsWarning("but still has effect", true)
+	b.wantsWarning("corp#EU: staff", true)
 
 	wide.body = strings.Replace(wide.body, "fin-a/*", "fin-*/*", 1)
 	b.wants(b.ask("fin", wide), http.StatusForbidden, "spec.callers")

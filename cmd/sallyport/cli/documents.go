@@ -159,14 +159,13 @@ func orNil(p manifest.Problems) error {
 // findDuplicates reports resources that are declared in more than one file. The parser finds duplicates within a file.
 func findDuplicates(all []*manifest.Document) manifest.Problems {
 	var problems manifest.Problems
-	first := map[string]string{}
+	first := map[string]*manifest.Document{}
 	for _, d := range all {
 		id := reference(d)
-		file := d.At[:strings.LastIndexByte(d.At, ':')+1]
-		if at, ok := first[id]; ok && !strings.HasPrefix(at, file) {
-			problems = append(problems, manifest.Problem{At: d.At, Message: fmt.Sprintf("%s is declared at %s already", id, at)})
+		if earlier, ok := first[id]; ok && earlier.File != d.File {
+			problems = append(problems, manifest.Problem{At: d.At, Message: fmt.Sprintf("%s is declared at %s already", id, earlier.At)})
 		}
-		first[id] = d.At
+		first[id] = d
 	}
 	return problems
 }

@@ -9,9 +9,13 @@ import (
 type Problem struct {
 	// At is the position as file:line:column, if the document was read from a file.
 	At string
+	// Line is the line in At, or 0.
+	Line int
 	// Pointer names the field (RFC 6901), empty for the whole document.
 	Pointer string
 	Message string
+	// Fault is Message without the advice to the document's author, for reports about a stored resource. Only Fits sets it.
+	Fault string
 	// NeedsSecret is set if the document refers to a stored secret that is missing or may not be used.
 	NeedsSecret bool
 }

@@ -71,20 +71,20 @@ func Fits[R any](t *raftfsm.Team, record *R) Problems {
 	switch r := any(record).(type) {
 	case *raftfsm.Policy:
 		if len(r.Rules) == 0 {
-			p.add("/spec/cedar", "is closed to teams: write the policy with spec.allow")
+			p.addMisfit("/spec/cedar", "is closed to teams", "write the policy with spec.allow")
 		}
 	case *raftfsm.Redaction:
 		if len(r.Upstreams) == 0 {
-			p.add("/spec/upstreams", "is empty, which means all upstreams: list upstreams of team %s", t.Name)
+			p.addMisfit("/spec/upstreams", "is empty, which means all upstreams", "list upstreams of team "+t.Name)
 		}
 	case *raftfsm.Upstream:
 		if open := TeamGrants(); !slices.Contains(open, r.Grant) {
-			p.add("/spec/credential/grant", "%s is closed to teams: use %s", r.Grant, oneOf(open))
+			p.addMisfit("/spec/credential/grant", string(r.Grant)+" is closed to teams", "use "+oneOf(open))
 		}
 		// Otherwise the upstream would name the server to which the gateway sends token requests.
 		isCode, isClient := r.Grant == raftfsm.GrantAuthorizationCode, r.Grant == raftfsm.GrantClientCredentials
 		if r.Issuer == "" && (isCode && r.AuthorizeURL == "" || isClient && r.TokenURL == "") {
-			p.add("/spec/credential/issuer", "is missing: name an authorization server from spec.issuers of team %s", t.Name)
+			p.addMisfit("/spec/credential/issuer", "is missing", "name an authorization server from spec.issuers of team "+t.Name)
 		}
 	}
 	return p
@@ -111,7 +111,7 @@ func valueFits(t *raftfsm.Team, at, tag string, value reflect.Value) (p Problems
 	switch {
 	case tag == "free":
 	case tag == "":
-		p.add(at, "has a setting that is closed to teams: remove it, or have an administrator apply this resource")
+		p.addMisfit(at, "has a setting that is closed to teams", "remove it, or have an administrator apply this resource")
 	case value.Kind() == reflect.Slice:
 		for i := 0; i < value.Len() && p == nil; i++ {
 			p = valueFits(t, fmt.Sprint(at, "/", i), tag, value.Index(i))
@@ -120,12 +120,12 @@ func valueFits(t *raftfsm.Team, at, tag string, value reflect.Value) (p Problems
 		return fieldsFit(t, at, reflect.Indirect(value))
 	case tag == "refuse":
 		if value.Int() != raftfsm.StaleRefuse {
-			p.add(at, "is an allowance, which is closed to teams: write refuse, or have an owner apply this resource")
+			p.addMisfit(at, "is an allowance, which is closed to teams", "write refuse, or have an owner apply this resource")
 		}
 	case tag == "prompt":
 		for _, name := range slices.Sorted(maps.Keys(value.Interface().(map[string]string))) {
 			if !slices.Contains(TeamAuthorizeParams(), name) {
-				p.add(at, "has the parameter %q, which is closed to teams: use %s", name, oneOf(TeamAuthorizeParams()))
+				p.addMisfit(at, fmt.Sprintf("has the parameter %q, which is closed to teams", name), "use "+oneOf(TeamAuthorizeParams()))
 				break
 			}
 		}
@@ -167,13 +167,19 @@ func textFits(t *raftfsm.Team, at, tag, text string) Problems {
 			return notListed(t, at, address, rule+"s")
 		}
 	default:
-		return Problems{{Pointer: at, Message: "is closed to teams"}}
+		const closed = "is closed to teams"
+		return Problems{{Pointer: at, Message: closed, Fault: closed}}
 	}
 	return nil
 }
 
-func notListed(t *raftfsm.Team, at, value, list string) Problems {
-	return Problems{{Pointer: at, Message: fmt.Sprintf("%q is not in spec.%s of team %s: ask an owner to add it", value, list, t.Name)}}
+func notListed(t *raftfsm.Team, at, value, list string) (p Problems) {
+	p.addMisfit(at, fmt.Sprintf("%q is not in spec.%s of team %s", value, list, t.Name), "ask an owner to add it")
+	return p
+}
+
+func (p *Problems) addMisfit(pointer, fault, advice string) {
+	*p = append(*p, Problem{Pointer: pointer, Message: fault + ": " + advice, Fault: fault})
 }
 
 // CoversURL reports whether an address has the origin of a pattern without a path, or else is the pattern's whole URL.

@@ -11,19 +11,20 @@ import (
 type Document struct {
 	Resource
 	// At is file:line of the document's beginning.
-	At string
+	At   string
+	File string
 
-	file string
 	text *yamltext.Document
 }
 
 // Position returns file:line:column of the field at a JSON pointer, or of its nearest enclosing field.
 func (d *Document) Position(pointer string) string {
-	return d.file + ":" + d.text.Place(pointer).String()
+	return d.File + ":" + d.text.Place(pointer).String()
 }
 
 func (d *Document) locate(p Problem) Problem {
 	p.At = d.Position(p.Pointer)
+	p.Line = d.text.Place(p.Pointer).Line
 	return p
 }
 
@@ -45,7 +46,7 @@ func (d *Document) Locate(err error) error {
 func ParseYAML(file string, data []byte) ([]*Document, error) {
 	texts, err := yamltext.Parse(data)
 	if wrong, ok := errors.AsType[*yamltext.Error](err); ok {
-		return nil, Problems{{At: file + ":" + wrong.Place.String(), Pointer: wrong.Pointer, Message: wrong.Message}}
+		return nil, Problems{{At: file + ":" + wrong.Place.String(), Line: wrong.Place.Line, Pointer: wrong.Pointer, Message: wrong.Message}}
 	}
 	var documents []*Document
 	var problems Problems
@@ -84,7 +85,7 @@ func flattenLists(texts []*yamltext.Document) (all []*yamltext.Document) {
 }
 
 func readDocument(file string, text *yamltext.Document) (*Document, Problems) {
-	document := &Document{At: fmt.Sprintf("%s:%d", file, text.Place("").Line), file: file, text: text}
+	document := &Document{At: fmt.Sprintf("%s:%d", file, text.Place("").Line), File: file, text: text}
 	r, err := decode(text, newResourceOrTest)
 	if err == nil {
 		document.Resource = r

@@ -102,7 +102,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 			c.checkBounds(pointerTo(at+"/arguments", name), rule.Arguments[name])
 		}
 		if a := rule.Approval; a != nil {
-			c.reportName(at+"/approval/by", a.By, c.approver(a.By))
+			c.addWarning(Warning{Pointer: at + "/approval/by", Message: c.approver(a.By), IsNote: c.needsAdministrator(a.By), about: a.By})
 			for _, name := range slices.Sorted(maps.Keys(a.Unless)) {
 				c.checkBounds(pointerTo(at+"/approval/unless", name), a.Unless[name])
 			}
@@ -133,7 +133,8 @@ func (c *checker) checkCedar(text string) {
 		}
 		position := fmt.Sprintf("%s:%d:%d: ", c.head.Metadata.Name, r.Line, r.Column)
 		if problem := c.entity(r); problem != "" {
-			c.report("/spec/cedar", position+problem)
+			isNote := r.Type == policy.TypeApprover && c.needsAdministrator(r.ID)
+			c.addWarning(Warning{Pointer: "/spec/cedar", Message: position + problem, IsNote: isNote})
 		} else if r.InForbid {
 			c.checkForbiddenGroups(position, r)
 		}

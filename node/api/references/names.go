@@ -75,11 +75,14 @@ func (c *checker) report(pointer, problem string) { c.reportName(pointer, "", pr
 
 // reportName reports a problem with the name that a field holds.
 func (c *checker) reportName(pointer, name, problem string) {
-	if problem != "" && !c.mustStop() {
-		c.warnings = append(c.warnings, Warning{
-			Kind: c.head.Kind, Name: c.head.Metadata.Name, Pointer: pointer, Message: problem, IsNote: strings.HasSuffix(problem, askToProtect),
-			about: name,
-		})
+	c.addWarning(Warning{Pointer: pointer, Message: problem, about: name})
+}
+
+// addWarning adds a warning about the resource that is being checked, unless its message is empty.
+func (c *checker) addWarning(w Warning) {
+	if w.Message != "" && !c.mustStop() {
+		w.Kind, w.Name = c.head.Kind, c.head.Metadata.Name
+		c.warnings = append(c.warnings, w)
 	}
 }
 
@@ -117,16 +120,20 @@ func (c *checker) approver(name string) string {
 		return missing("role", name)
 	case len(role.Users)+len(role.Groups) == 0:
 		return "role " + name + " has no users or groups, so no call can be approved"
-	case !role.Protected && c.isTeams():
-		return "role " + name + " approves calls but is not protected, so an operator can act as its members: " + askToProtect
+	case c.needsAdministrator(name):
+		return "role " + name + " approves calls but is not protected, so an operator can act as its members: an administrator can protect it"
 	case !role.Protected:
 		return "role " + name + " approves calls but is not protected, so an operator can act as its members: set spec.protected in the role"
 	}
 	return ""
 }
 
-// askToProtect is advice that a team cannot follow by itself, so a warning with it is a note.
-const askToProtect = "an administrator can protect it"
+// needsAdministrator reports whether the only problem of a team's approver is that the role is not protected. A team cannot correct that,
+// so the warning is a note.
+func (c *checker) needsAdministrator(approver string) bool {
+	role, exists := c.view.Role(approver)
+	return exists && len(role.Users)+len(role.Groups) > 0 && !role.Protected && c.isTeams()
+}
 
 // isTeams reports whether a team owns the resource that is being checked.
 func (c *checker) isTeams() bool {

@@ -16,8 +16,7 @@ func (c *checker) checkTeamResource(r manifest.Resource) {
 		return
 	}
 	for _, p := range manifest.UnlistedCallers(c.view, t, r) {
-		problem, _, _ := strings.Cut(p.Message, ": ")
-		c.report(p.Pointer, problem+", but still has effect: have the team correct this resource, or add the caller to the team")
+		c.report(p.Pointer, p.Fault+", but still has effect: have the team correct this resource, or add the caller to the team")
 	}
 	var probes manifest.Problems
 	switch r := r.(type) {

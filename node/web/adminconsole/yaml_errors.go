@@ -2,7 +2,6 @@ package adminconsole
 
 import (
 	"errors"
-	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -38,14 +37,13 @@ func annotate(text string, problems manifest.Problems) (lines []line) {
 		lines = append(lines, line{Text: one})
 	}
 	for _, p := range problems {
-		n := 1
-		_, _ = fmt.Sscanf(p.At, ":%d", &n)
-		if inner := innerPosition.FindStringSubmatch(p.Message); inner != nil && 0 < n && n < len(lines) &&
+		n := max(p.Line, 1)
+		if inner := innerPosition.FindStringSubmatch(p.Message); inner != nil && n < len(lines) &&
 			strings.Contains(lines[n-1].Text, ": |") {
 			offset, _ := strconv.Atoi(inner[1])
 			n += offset
 		}
-		at := &lines[min(max(n, 1), len(lines))-1]
+		at := &lines[min(n, len(lines))-1]
 		p.At = ""
 		at.Problems = append(at.Problems, p.Error())
 	}
