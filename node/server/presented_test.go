@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/presented"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -247,6 +248,64 @@ func TestSessionAtTheUpstreamOutlivesTheCallersToken(t *testing.T) {
 	x.with(func() { clear(x.results) })
 	x.reaches("files", x.userToken("bob", nil), "bob")
 	hold(t, "one session", len(x.files.got("initialize")) == 1, len(x.files.got("initialize")))
+}
+
+func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
+	t.Parallel()
+	n := launch(t)
+	x := newTenant(t, onlyLegacyEra, n)
+	tools := map[string]string{x.userToken("bob", nil): "read", x.userToken("bob", nil): "write"}
+	// The server chooses a session's tool by the token that opens the session.
+	x.files = scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+		switch s.Method {
+		case "initialize":
+			bearer := strings.TrimPrefix(s.Header.Get("Authorization"), "Bearer ")
+			x.with(func() { w.Header().Set("Mcp-Session-Id", "may-"+tools[x.results[bearer].subject]) })
+			reply(w, s, `{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"files","version":"1"}}`)
+		case "tools/list":
+			tool := strings.TrimPrefix(s.Header.Get("Mcp-Session-Id"), "may-")
+			reply(w, s, `{"tools":[{"name":"`+tool+`","inputSchema":{"type":"object"}}]}`)
+		default:
+			finished(w, s)
+		}
+	})
+	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
+	for token, tool := range tools {
+		var list string
+		n.reached("a list with a tool of files", func() bool { // /mcp does not wait long for a slow upstream
+			_, list = n.do(x.rt, n.message("", "1", "tools/list", "", "Authorization", "Bearer "+token))
+			return strings.Contains(list, `"files__`)
+		})
+		if !strings.Contains(list, `"files__`+tool+`"`) || strings.Count(list, `"files__`) != 1 {
+			t.Errorf("the token that may %s gets the list %s, want only its own tool", tool, list)
+		}
+	}
+}
+
+func TestTradedTokenIsExchangedOnlyWhileTheTokenInsideIsValid(t *testing.T) {
+	x, n := withPresentedTokens(t, onlyModernEra)
+	chat := x.newPlatform("chat")
+	// Without a record of the user, any change of the provider ends the traded token itself.
+	n.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
+	for _, c := range []struct {
+		provider      string // members of the provider's spec after the trade
+		introspection any
+		status        int
+		says          string
+	}{
+		{`,"audiences":["sallyport"],"claims":{"user":"uti"}`, nil, http.StatusUnauthorized, "trade a new one"}, // it now names another user
+		{`,"audiences":["another"]`, nil, http.StatusUnauthorized, "trade a new one"},
+		{`,"audiences":["sallyport"],"introspect":true`, map[string]any{"active": false}, http.StatusUnauthorized, "trade a new one"},
+		{`,"audiences":["sallyport"],"introspect":true`, nil, http.StatusOK, identity.ErrUnavailable.Error()},
+	} {
+		x.provider("corp", x.company, `,"audiences":["sallyport"]`)
+		traded := x.traded(chat, x.userToken("bob", nil), "")
+		x.company.Put("/introspect", c.introspection)
+		x.provider("corp", x.company, c.provider)
+		x.opens("notes", traded) // the traded token itself is still valid
+		x.answers("files", traded, c.status, c.says)
+	}
+	hold(t, "no exchange", len(x.exchanged()) == 0, len(x.exchanged()))
 }
 
 func TestTradedTokenThatCannotBeExchangedSaysWhatToDo(t *testing.T) {
