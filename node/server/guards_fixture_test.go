@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,9 @@ type stage struct {
 	providers                  map[string]*company
 	modernServer, legacyServer *script
 	scanner                    *httptest.Server // denies a call that contains the word in its URL's path
+	accounts                   *issuer          // the authorization server at which users connect accounts
+	exchange                   *httptest.Server // exchanges a token for itself with exchangedPrefix
+	editor                     *app             // the client that employees sign in with, which belongs to no agent
 	teamToken                  string           // of the team that owns the names team-*
 	yesterday                  int64            // more than a day ago, in Unix milliseconds
 
@@ -60,9 +64,11 @@ func newStage(t *testing.T) *stage {
 		writeJSON(w, http.StatusOK, `{"decision":"`+decision+`"}`)
 	}))
 	cleanUp(t, s.scanner.Close)
+	s.startAuthorizationServers(t)
 
 	c := s.callers
-	c.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`","approvalWait":"1s"}`)
+	s.editor = c.newApp(s.leader)
+	c.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`","registration":true,"approvalWait":"1s"}`)
 	s.providers = map[string]*company{"corp": c.company, withEvents: newCompany(t), withUsers: newCompany(t), withGroups: newCompany(t)}
 	for name, at := range s.providers {
 		scim := `,"provisioning":{"token":"` + provisioningToken + name + `"}`
@@ -87,6 +93,8 @@ func newStage(t *testing.T) *stage {
 func (st *stage) serve(w http.ResponseWriter, request *seen) {
 	found, ok := st.scenes.Load(request.URL.Path)
 	switch {
+	case ok && !found.(*scene).acceptsCredential(request.Header):
+		w.WriteHeader(http.StatusUnauthorized)
 	case ok && request.Method == "tools/list":
 		reply(w, request, fmt.Sprintf(`{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[`+
 			`{"name":"pay","description":"version %d","inputSchema":{"type":"object"}}]}`, found.(*scene).toolVersion.Load()))
@@ -108,10 +116,12 @@ type scene struct {
 	t            *testing.T
 	leader, node *fixture // node is the one that the client calls
 	isGuarded    bool
+	isGuardLate  bool // the guard is declared only after the client has listed and called
 
 	name, agent, upstream string
 	agentLimits           string
 	server                *script
+	grant                 raftfsm.Grant // of the upstream's credential, if it has one
 	region                string
 	pin                   bool
 	perDay                int
@@ -128,8 +138,9 @@ type scene struct {
 	session  string
 	account  string // the argument
 
-	toolVersion atomic.Int64
-	received    atomic.Pointer[string]
+	providerToken atomic.Pointer[string] // which the client presents or has traded
+	toolVersion   atomic.Int64
+	received      atomic.Pointer[string]
 }
 
 // played is what became of a call.
@@ -159,10 +170,17 @@ func (st *stage) play(t *testing.T, g guard, c circumstance, isGuarded bool) pla
 	}
 	run(c.arrange)
 	s.group = s.provider + "#" + s.groupName
-	if isGuarded {
+	if isGuarded && !s.isGuardLate {
 		run(g.declare)
 	}
 	s.setUp()
+	if s.isGuardLate {
+		s.listAndCall()
+		if isGuarded {
+			run(g.declare)
+		}
+		s.applyDeclared()
+	}
 	if isGuarded {
 		run(g.impose)
 	}
@@ -189,8 +207,8 @@ var kindAndName = regexp.MustCompile(`"kind":"(\w+)","metadata":\{"name":"([^"]+
 func (s *scene) change(token string, documents ...string) answer {
 	body := `{"documents":[` + strings.Join(documents, ",") + `]}`
 	for _, m := range kindAndName.FindAllStringSubmatch(body, -1) {
-		if m[1] != "Agent" {
-			s.applied = append(s.applied, fmt.Sprintf(`{"kind":%q,"name":%q}`, m[1], m[2]))
+		if name := fmt.Sprintf(`{"kind":%q,"name":%q}`, m[1], m[2]); m[1] != "Agent" && !slices.Contains(s.applied, name) {
+			s.applied = append(s.applied, name)
 		}
 	}
 	return s.leader.admin(http.MethodPost, "/v1/changes", body, "Authorization", "Bearer "+token)
@@ -223,7 +241,13 @@ func (s *scene) upstreamSpec() string {
 	if s.perDay != 0 {
 		spec += fmt.Sprintf(`,"limits":{"perDay":%d}`, s.perDay)
 	}
-	return spec + "}"
+	return spec + s.credentialSpec() + "}"
+}
+
+// applyDeclared applies the upstream, and the resources that have been declared since the last time.
+func (s *scene) applyDeclared() {
+	s.mustChange(s.leader.owner, append(s.documents, document("Upstream", s.upstream, s.upstreamSpec()))...)
+	s.documents = nil
 }
 
 // setUp applies the resources, and connects the client.
@@ -232,9 +256,13 @@ func (s *scene) setUp() {
 	if s.source == providersToken {
 		clients = fmt.Sprintf(`"%s#app-%s"`, s.provider, s.name)
 	}
-	s.add("Policy", "permit", `{"allow":[{"agents":[%q],"tools":["%s/*"]}]}`, s.agent, s.upstream)
-	agent := document("Agent", s.agent, `{"clients":[`+clients+`]`+s.agentLimits+`}`)
-	s.mustChange(s.leader.owner, append(s.documents, agent, document("Upstream", s.upstream, s.upstreamSpec()))...)
+	if s.source == ownToken {
+		s.add("Policy", "permit", `{"allow":[{"users":["%s#%s"],"tools":["%s/*"]}]}`, s.provider, s.name, s.upstream)
+	} else {
+		s.add("Policy", "permit", `{"allow":[{"agents":[%q],"tools":["%s/*"]}]}`, s.agent, s.upstream)
+	}
+	s.documents = append(s.documents, document("Agent", s.agent, `{"clients":[`+clients+`]`+s.agentLimits+`}`))
+	s.applyDeclared()
 	s.signIn()
 	if s.hasAccount {
 		s.provision(true)
@@ -247,6 +275,9 @@ func (s *scene) setUp() {
 	s.node.catchesUp(s.leader)
 	if s.isLegacy {
 		s.session = s.node.open(s.rt, s.path())
+	}
+	if s.grant == raftfsm.GrantAuthorizationCode {
+		s.connectAccount()
 	}
 }
 
@@ -263,10 +294,11 @@ func (s *scene) signIn() {
 	flow := raftfsm.Flow{ID: s.name, Kind: raftfsm.FlowLogin, IdP: s.provider, Issuer: issuer, ExpireTime: now + 60_000}
 	s.write(&raftfsm.PutFlow{Time: now, Flow: flow, Sealed: sealed})
 	s.write(&raftfsm.TakeFlow{Time: now, ID: s.name, Attempt: raftfsm.Attempt{ID: s.name, Node: s.leader.ID()}})
-	hash, upstream := sha256.Sum256([]byte(id)), raftfsm.IdentityUpstream(s.provider)
+	hash, upstream := sha256.Sum256([]byte(s.sessionCookie())), raftfsm.IdentityUpstream(s.provider)
+	end := now + time.Hour.Milliseconds()
 	s.write(&raftfsm.PutSession{
 		Time: then, Flow: s.name, Attempt: s.name, User: s.user, IdentityTokens: sealed, RefreshToken: sealed,
-		Session: raftfsm.Session{ID: s.name, Hash: hash, User: id, IdleTime: now, ExpireTime: now},
+		Session: raftfsm.Session{ID: s.name, Hash: hash, User: id, IdleTime: end, ExpireTime: end},
 		Identity: &raftfsm.Credential{
 			ID: raftfsm.CredentialID(upstream, raftfsm.UserSubject(id)), Upstream: upstream, Subject: raftfsm.UserSubject(id), Generation: 1,
 			State: raftfsm.CredentialActive, Scope: raftfsm.ScopeOffline, RefreshHash: hash[:], ObtainTime: then,
@@ -294,14 +326,16 @@ func (s *scene) issueToken() string {
 		_, token := s.leader.issueFor(s.agent, s.user.ID)
 		return token
 	}
+	if s.source == ownToken {
+		return s.authorizeEditor()
+	}
 	token := s.providers[s.provider].access(s.name, map[string]any{"azp": "app-" + s.name, "groups": []string{groupID}})
+	s.providerToken.Store(&token)
 	if s.source == providersToken {
 		return token
 	}
 	_, secret := s.leader.issue(s.agent)
-	c := s.callers.in(s.t)
-	c.rt = &transcript{RoundTripper: s.rt}
-	_, got := c.post(s.leader, "/oauth/token", url.Values{
+	_, got := s.ownCallers().post(s.leader, "/oauth/token", url.Values{
 		"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "client_id": {s.agent}, "client_secret": {secret},
 		"subject_token": {token}, "subject_token_type": {"urn:ietf:params:oauth:token-type:access_token"},
 	})
@@ -317,6 +351,7 @@ func (s *scene) path() string { return strings.ReplaceAll(s.endpoint.path, "UP",
 // changeTool lets the gateway see the tool, and then another definition of it.
 func (s *scene) changeTool() {
 	list := func() { s.node.do(s.rt, s.node.message(s.upstream, "1", "tools/list", "")) }
+	s.node.catchesUp(s.leader)
 	list()
 	if s.pin {
 		s.leader.reached("the cluster to record the tool", func() bool {
@@ -352,11 +387,25 @@ func (s *scene) callOnce() (got played) {
 	s.received.Store(new(""))
 	arguments := fmt.Sprintf(`{"account":%q,"to":%q}`, s.account, payee)
 	params := strings.NewReplacer("UP", s.upstream, "ARGUMENTS", arguments).Replace(s.endpoint.params)
-	request := s.node.message(s.path(), "1", "tools/call", params)
-	if s.isLegacy {
-		request = s.node.legacy(s.path(), s.session, "1", "tools/call", "{"+params+"}")
-	}
-	_, got.response = s.node.do(s.rt, request)
+	got.response = s.send("tools/call", params)
 	got.received = *s.received.Load()
 	return got
+}
+
+// send makes a request at the client's endpoint. params are members, without braces.
+func (s *scene) send(method, params string) (response string) {
+	request := s.node.message(s.path(), "1", method, params)
+	if s.isLegacy {
+		request = s.node.legacy(s.path(), s.session, "1", method, "{"+params+"}")
+	}
+	_, response = s.node.do(s.rt, request)
+	return response
+}
+
+// listAndCall leaves in the nodes whatever they keep for a client that is at work.
+func (s *scene) listAndCall() {
+	s.node.reached("a list with the tool pay", func() bool { return strings.Contains(s.send("tools/list", ""), `pay"`) })
+	if got := s.call(); !got.passed() {
+		s.t.Fatalf("before the guard: %s, want the call to pass", got)
+	}
 }

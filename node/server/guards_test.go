@@ -14,7 +14,7 @@ import (
 func TestEveryGuardHoldsInEveryCircumstance(t *testing.T) {
 	stage, cells := newStage(t), 0
 	for _, g := range guards() {
-		for _, c := range slices.Concat(endpoints(), places(), identities(), teamRules(), otherGuards()) {
+		for _, c := range slices.Concat(endpoints(), places(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()) {
 			if slices.Contains(c.without, g.name) {
 				continue
 			}
@@ -97,11 +97,13 @@ type circumstance struct {
 	without []string     // the guards that do not exist in this circumstance
 }
 
+var mergedEndpoint = endpoint{"", `"name":"UP__pay","arguments":ARGUMENTS`}
+
 func endpoints() (all []circumstance) {
 	for _, era := range []string{"modern", "legacy"} {
 		for name, e := range map[string]endpoint{
 			"its own endpoint": {"UP", `"name":"pay","arguments":ARGUMENTS`},
-			"merged":           {"", `"name":"UP__pay","arguments":ARGUMENTS`},
+			"merged":           mergedEndpoint,
 			"tool set":         {"sets/UP", `"name":"renamed","arguments":ARGUMENTS`},
 			"search":           {"?tools=search", `"name":"call_tool","arguments":{"name":"UP__pay","arguments":ARGUMENTS}`},
 		} {
@@ -127,10 +129,16 @@ func places() []circumstance {
 	}
 }
 
-func identities() []circumstance {
+var (
 	// A valid token of the provider is itself the provider's word that the user has not left.
-	noPause := []string{"leaver"}
+	noPause = []string{"leaver"}
+	// An employee's own client has no agent of its own.
+	noAgent = []string{"revoked agent"}
+)
+
+func identities() []circumstance {
 	return []circumstance{
+		{name: "employee's own client", without: noAgent, arrange: func(s *scene) { s.source = ownToken }},
 		{name: "token of the provider", without: noPause, arrange: func(s *scene) { s.source = providersToken }},
 		{name: "exchanged token", arrange: func(s *scene) { s.source = delegatedToken }},
 		{name: "provider with events", arrange: func(s *scene) { s.provider = withEvents }},
@@ -143,6 +151,31 @@ func identities() []circumstance {
 		{name: "SCIM group by id", arrange: func(s *scene) { s.provider, s.hasAccount = withGroups, true }},
 		{name: "SCIM group by id, token of the provider", arrange: func(s *scene) {
 			s.provider, s.hasAccount, s.source = withGroups, true, providersToken
+		}},
+	}
+}
+
+// credentials are the ways in which a call reaches the upstream as its user.
+func credentials() []circumstance {
+	return []circumstance{
+		{name: "connected account", arrange: func(s *scene) { s.grant = raftfsm.GrantAuthorizationCode }},
+		{name: "presented token", without: noPause, arrange: func(s *scene) { s.grant, s.source = raftfsm.GrantTokenExchange, providersToken }},
+		{name: "traded token", arrange: func(s *scene) { s.grant, s.source = raftfsm.GrantTokenExchange, delegatedToken }},
+	}
+}
+
+// lateGuards adds the guard when the nodes already have lists, sessions, credentials and decisions for the client.
+func lateGuards() []circumstance {
+	return []circumstance{
+		{name: "added after a call", arrange: func(s *scene) { s.isGuardLate = true }},
+		{name: "added after a call with a traded token at an edge", arrange: func(s *scene) {
+			s.isGuardLate, s.node = true, s.edge
+			s.grant, s.source = raftfsm.GrantTokenExchange, delegatedToken
+		}},
+		{name: "added during an employee's session with a connected account", without: noAgent, arrange: func(s *scene) {
+			s.isGuardLate, s.endpoint = true, mergedEndpoint
+			s.server, s.isLegacy = s.legacyServer, true
+			s.grant, s.source = raftfsm.GrantAuthorizationCode, ownToken
 		}},
 	}
 }
