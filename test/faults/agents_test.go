@@ -190,8 +190,8 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// begin registers a call with the oracle and builds its request.
-func (a *agents) begin(node int, t token, tool string) (id string, body []byte, header http.Header) {
+// begin names a call, registers it with the oracle and builds its request.
+func (a *agents) begin(c Call, tool string) (id string, body []byte, header http.Header) {
 	id = fmt.Sprintf("call-%d", a.calledSoFar.Add(1))
 	body = fmt.Appendf(nil, `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":%q,"arguments":{"call":%q},`+
 		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`, tool, id)
@@ -199,7 +199,8 @@ func (a *agents) begin(node int, t token, tool string) (id string, body []byte, 
 		"Accept": {"application/json, text/event-stream"}, "Mcp-Protocol-Version": {"2026-07-28"}, "Mcp-Method": {"tools/call"},
 		"Mcp-Name": {tool},
 	}
-	a.oracle.Called(Call{ID: id, Token: t.id, Node: node, Start: a.clock.now()})
+	c.ID, c.Start = id, a.clock.now()
+	a.oracle.Called(c)
 	return id, body, header
 }
 
@@ -207,7 +208,7 @@ func (a *agents) begin(node int, t token, tool string) (id string, body []byte, 
 func (a *agents) call(node int, t token) string {
 	told := a.callOnce(node, t)
 	if told == "refused" && a.lives(t.id) {
-		a.odd.Add("call refused (401) by " + a.cluster.Nodes[node].Role + ", with a token that nobody has revoked")
+		a.odd.Add("call refused by " + a.cluster.Nodes[node].Role + ", with a token that nobody has revoked")
 	}
 	a.calls.Add(told)
 	if told == "done" {
@@ -226,7 +227,7 @@ func (a *agents) lives(id string) bool {
 func (a *agents) callOnce(node int, t token) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
-	_, body, header := a.begin(node, t, "note")
+	id, body, header := a.begin(Call{Token: t.id, Node: node}, "note")
 	// A connection that is still being set up when its node closes the listener is reset. No request was sent, as with a refused dial.
 	var sent atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
@@ -242,6 +243,7 @@ func (a *agents) callOnce(node int, t token) string {
 	if err != nil {
 		return a.noteFailure(node, err)
 	}
+	a.oracle.Answered(id, resp.StatusCode, text)
 	return a.told(resp.StatusCode, text)
 }
 
@@ -256,16 +258,9 @@ func (a *agents) noteFailure(node int, err error) string {
 
 // told classifies a response in one word, for the tally.
 func (a *agents) told(status int, body []byte) string {
-	var answer struct {
-		Result json.RawMessage
-		Error  struct {
-			Code    int
-			Message string
-		}
-	}
-	_ = json.Unmarshal(body, &answer) // problem documents have neither
+	answer := parseReply(body)
 	switch {
-	case status == http.StatusUnauthorized:
+	case status == http.StatusUnauthorized, answer.Error.Code == 1001 && strings.Contains(answer.Error.Message, mayHaveRun):
 		return "refused"
 	case status == http.StatusOK && answer.Result != nil:
 		return "done"
@@ -297,7 +292,7 @@ func (a *agents) watchOnAndOn(ctx context.Context, r *rand.Rand) {
 func (a *agents) watch(ctx context.Context, node int, t token) {
 	ctx, cancel := context.WithTimeout(ctx, a.watchTime)
 	defer cancel()
-	id, body, header := a.begin(node, t, "watch")
+	id, body, header := a.begin(Call{Token: t.id, Node: node}, "watch")
 	resp, err := a.cluster.do(ctx, node, http.MethodPost, "/mcp/"+upstreamName, t.text, header, body)
 	if err != nil {
 		return
@@ -310,6 +305,8 @@ func (a *agents) watch(ctx context.Context, node int, t token) {
 		data, ok := bytes.CutPrefix(lines.Bytes(), []byte("data: "))
 		if ok && json.Unmarshal(data, &event) == nil && event.Params.Data.Sent > 0 {
 			a.oracle.Received(id, event.Params.Data.Sent)
+		} else if ok {
+			a.oracle.Answered(id, resp.StatusCode, data)
 		}
 	}
 }

@@ -6,7 +6,8 @@
 //
 //   - acknowledged writes and consistent reads are linearizable,
 //   - reads from a node's local state are no older than --max-staleness allows,
-//   - no node has lost an acknowledged write, and
+//   - no node has lost an acknowledged write,
+//   - no tool call ran twice, although clients repeat as the SDKs do, or ran although its error said that it was safe to repeat, and
 //   - no node accepted a revoked token.
 //
 // A second test has a cluster refresh the single-use refresh tokens of many users. The nodes' binary is also built with the tag faults,

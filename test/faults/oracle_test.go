@@ -16,6 +16,8 @@ type Call struct {
 	Token string // id of the gateway token
 	Node  int
 	Start time.Duration
+	// RepeatOf is the ID of the call that this one repeats, if any.
+	RepeatOf string
 }
 
 // Ending is what the revoking client knows about a token's revocation. A zero time means that the event did not happen.
@@ -43,19 +45,24 @@ type Use struct {
 	Staleness time.Duration
 }
 
-// Oracle checks that revoked tokens are refused. It relies on what reached the upstream, not on the responses to callers.
+// Oracle checks that revoked tokens are refused, and that calls run at most once. It relies on what reached the upstream.
 type Oracle struct {
 	mu       sync.Mutex
 	calls    map[string]Call
 	arrivals map[string]time.Duration
 	streamed map[string]time.Duration // when the last event was sent that the caller received
 	endings  map[string]*Ending
+
+	runs         map[string]int
+	safeToRepeat map[string]string // the failures that did not say that the call may have run
+	warned       int               // the number of those that did
 }
 
 // NewOracle returns an empty Oracle.
 func NewOracle() *Oracle {
 	return &Oracle{
 		calls: map[string]Call{}, arrivals: map[string]time.Duration{}, streamed: map[string]time.Duration{}, endings: map[string]*Ending{},
+		runs: map[string]int{}, safeToRepeat: map[string]string{},
 	}
 }
 
@@ -70,7 +77,8 @@ func (o *Oracle) Called(c Call) {
 func (o *Oracle) Arrived(id string, at time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, again := o.arrivals[id]; !again {
+	o.runs[id]++
+	if o.runs[id] == 1 {
 		o.arrivals[id] = at
 	}
 }

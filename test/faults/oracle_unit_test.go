@@ -90,3 +90,32 @@ func TestOracleFindsCallsWithoutAuditRecords(t *testing.T) {
 		}
 	}
 }
+
+func TestOracleFindsCallsThatRanTwiceOrWithoutWarning(t *testing.T) {
+	const stale, warning = `{"error":{"code":1002}}`, `{"error":{"code":1003,"message":"` + mayHaveRun + `"}}`
+	for name, c := range map[string]struct {
+		status           int
+		body, runs, want string
+	}{
+		"success":                 {200, `{"result":{}}`, "first", ""},
+		"refused and repeated":    {401, `{}`, "repeat", ""},
+		"warned":                  {200, warning, "first", ""},
+		"stream without response": {200, ": waiting\n\n", "first", ""},
+		"repeated by the gateway": {200, `{"result":{}}`, "first first", "ran 2 times"},
+		"repeated by the client":  {401, warning, "first repeat", "ran 2 times"},
+		"status without warning":  {503, `{}`, "first", "answered 503"},
+		"error without warning":   {200, stale, "first", "answered 200"},
+		"event without warning":   {200, "event: message\ndata: " + stale + "\n\n", "first", "answered 200"},
+	} {
+		o := NewOracle()
+		o.Called(Call{ID: "first"})
+		o.Called(Call{ID: "repeat", RepeatOf: "first"})
+		o.Answered("first", c.status, []byte(c.body))
+		for id := range strings.FieldsSeq(c.runs) {
+			o.Arrived(id, time.Second)
+		}
+		if got := strings.Join(o.RunViolations(), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: violations = %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -102,6 +102,7 @@ func (r *Run) Do(ctx context.Context) error {
 	r.load.progress.made(r.clock.now())
 	busy.Go(func() { r.load.run(working) })
 	busy.Go(func() { r.agents.run(working) })
+	busy.Go(func() { r.agents.pay(working) })
 	r.nemesis.run(ctx, faults)
 	wait(ctx, r.Length+r.formed-r.clock.now())
 
@@ -146,7 +147,7 @@ func (r *Run) Verify(ctx context.Context, recovered bool) {
 		r.compared = true
 	}
 	r.checkHistory()
-	r.checkRevocations()
+	r.checkCalls()
 	for _, n := range r.Nodes {
 		r.Findings.All("node fell over", n.fell())
 	}
@@ -268,7 +269,8 @@ func (r *Run) checkHistory() {
 	}
 }
 
-func (r *Run) checkRevocations() {
+func (r *Run) checkCalls() {
+	r.Findings.All("calls that ran twice or without warning", r.oracle.RunViolations())
 	r.Findings.All("revoked tokens accepted", r.oracle.Violations(maxStaleness))
 	for i, n := range r.Nodes {
 		uses, _, err := readAudit(i, n.Dir)

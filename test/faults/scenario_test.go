@@ -61,7 +61,7 @@ func TestClusterSurvivesScriptedFaultScenarios(t *testing.T) {
 		})
 	}
 	r.checkHistory()
-	r.checkRevocations()
+	r.checkCalls()
 	for _, n := range r.Nodes {
 		r.Findings.All("node fell over", n.fell())
 	}

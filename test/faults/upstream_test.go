@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// upstream is an MCP server (2026-07-28) that notes which calls reach it. Its tool note answers at once, watch sends an event now and then
-// until the caller is gone.
+// upstream is an MCP server (2026-07-28) that notes which calls reach it. Its tool note answers at once, and pay after payTime. watch
+// sends an event now and then until the caller is gone.
 type upstream struct {
 	oracle   *Oracle
 	clock    clock
@@ -78,7 +78,10 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if m.Method == "tools/call" {
 		u.oracle.Arrived(m.Params.Arguments.Call, at)
-		if m.Params.Name == "watch" {
+		switch m.Params.Name {
+		case "pay":
+			wait(r.Context(), payTime)
+		case "watch":
 			u.watch(w, r)
 			return
 		}
@@ -89,7 +92,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		result = `{"resultType":"complete","supportedVersions":["2026-07-28"],"capabilities":{"tools":{}}}`
 	case "tools/list":
 		const tool = `{"name":%q,"inputSchema":{"type":"object","properties":{"call":{"type":"string"}}}}`
-		result = `{"resultType":"complete","tools":[` + fmt.Sprintf(tool, "note") + `,` + fmt.Sprintf(tool, "watch") + `]}`
+		result = fmt.Sprintf(`{"resultType":"complete","tools":[`+tool+`,`+tool+`,`+tool+`]}`, "note", "pay", "watch")
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":%s}`, m.ID, result)

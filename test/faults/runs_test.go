@@ -1,0 +1,125 @@
+//go:build faults
+
+package faults
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// payTime is how long the tool pay runs. Most faults and revocations meet such a call before its response has begun.
+	payTime = 1500 * time.Millisecond
+	// mayHaveRun are the words without which docs/errors.md calls a failure safe to repeat.
+	mayHaveRun = "the call may have run"
+)
+
+// reply holds the fields of a JSON-RPC response that the test reads.
+type reply struct {
+	Result json.RawMessage
+	Error  struct {
+		Code    int
+		Message string
+	}
+}
+
+// parseReply reads a JSON body, or the last event of a stream. The reply is zero if that is no JSON-RPC response.
+func parseReply(body []byte) (r reply) {
+	_ = json.Unmarshal(bytes.TrimPrefix([]byte(lastLine(body)), []byte("data: ")), &r)
+	return r
+}
+
+// invitesRepeat reports whether one of the official SDKs or mcp-remote sends a request again by itself after this response.
+func invitesRepeat(status int, body []byte) bool {
+	const headerMismatch = -32020
+	return slices.Contains([]int{307, 308, 401, 403, 404, 421}, status) || parseReply(body).Error.Code == headerMismatch ||
+		status >= 300 && bytes.Contains(body, []byte("Unauthorized"))
+}
+
+// pay makes slow calls at every node until ctx ends.
+func (a *agents) pay(ctx context.Context) {
+	var busy sync.WaitGroup
+	for node := range a.cluster.Nodes {
+		r := rand.New(rand.NewPCG(a.seed, uint64(3000+node)))
+		busy.Go(func() {
+			for ; ctx.Err() == nil; wait(ctx, rand64(r, callPause)) {
+				a.payAsSDK(ctx, node, r)
+			}
+		})
+	}
+	busy.Wait()
+}
+
+// payAsSDK makes one call, and repeats it once with a valid token if the response invites that.
+func (a *agents) payAsSDK(ctx context.Context, node int, r *rand.Rand) {
+	first := ""
+	for _, isRepeat := range []bool{false, true} {
+		t, ok := a.pick(r, isRepeat)
+		if !ok {
+			return
+		}
+		id, body, header := a.begin(Call{Token: t.id, Node: node, RepeatOf: first}, "pay")
+		resp, err := a.cluster.do(ctx, node, http.MethodPost, "/mcp/"+upstreamName, t.text, header, body)
+		if err != nil {
+			return
+		}
+		text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+		_ = resp.Body.Close()
+		if err != nil {
+			return
+		}
+		a.oracle.Answered(id, resp.StatusCode, text)
+		if !invitesRepeat(resp.StatusCode, text) {
+			return
+		}
+		first = id
+	}
+}
+
+// Answered notes the complete response to a call.
+func (o *Oracle) Answered(id string, status int, body []byte) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case bytes.Contains(body, []byte(mayHaveRun)):
+		o.warned++
+	case status != http.StatusOK || parseReply(body).Error.Code != 0:
+		o.safeToRepeat[id] = fmt.Sprintf("%d %.300s", status, lastLine(body))
+	}
+}
+
+// RunViolations lists the calls that ran more than once, counting their repeats, or that ran although they were said to be safe to repeat.
+func (o *Oracle) RunViolations() (wrong []string) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	totals := map[string]int{}
+	for id, runs := range o.runs {
+		totals[cmp.Or(o.calls[id].RepeatOf, id)] += runs
+		if response, ok := o.safeToRepeat[id]; ok {
+			wrong = append(wrong, fmt.Sprintf("%s ran at %.3fs, but node %d answered %s", id, o.arrivals[id].Seconds(), o.calls[id].Node, response))
+		}
+	}
+	for id, runs := range totals {
+		if runs > 1 {
+			wrong = append(wrong, fmt.Sprintf("%s ran %d times, first at %.3fs", id, runs, o.arrivals[id].Seconds()))
+		}
+	}
+	slices.Sort(wrong)
+	return wrong
+}
+
+// describeFailures tells how many failures RunViolations had to judge.
+func (o *Oracle) describeFailures() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return fmt.Sprintf("%d failed calls may have run, %d were safe to repeat", o.warned, len(o.safeToRepeat))
+}
