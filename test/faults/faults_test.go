@@ -18,7 +18,7 @@ import (
 // Clients write, read, call tools and revoke tokens while nodes are killed, paused, partitioned and lose power.
 func TestClusterStaysConsistentUnderFaults(t *testing.T) {
 	s := settings(t)
-	t.Logf("seed %d; logs are in %s", s.Seed, s.Dir)
+	t.Logf("seed %d", s.Seed)
 	r, err := NewRun(s)
 	if err != nil {
 		t.Fatal(err)
@@ -94,24 +94,4 @@ func number(t *testing.T, variable string, otherwise uint64) uint64 {
 		t.Fatalf("parse %s: %v", variable, err)
 	}
 	return n
-}
-
-// workFolder makes a folder that stays if the test fails.
-func workFolder(t *testing.T) string {
-	t.Helper()
-	base := os.Getenv("FAULTS_DIR")
-	dir, err := os.MkdirTemp(base, "faults-"+strconv.Itoa(os.Getppid())+"-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if t.Failed() || base != "" {
-			t.Logf("%s is left to be looked at", dir)
-			return
-		}
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
 }

@@ -22,5 +22,8 @@ func TestMain(m *testing.M) {
 		}
 		fmt.Fprintln(os.Stderr, "faults: without namespaces:", err)
 	}
-	os.Exit(m.Run())
+	m.Run()
+	for _, line := range keptFolders {
+		fmt.Println(line)
+	}
 }

@@ -39,13 +39,13 @@ func TestEveryUpstreamCallHasAnAuditRecordDespiteKills(t *testing.T) {
 	arrived := &arrivals{m: map[string]int{}}
 	upstream := httptest.NewServer(arrived)
 	defer upstream.Close()
-	dir, program := workFolder(t), settings(t).Program
+	s := settings(t)
 	var all sync.WaitGroup
 	var surplus, records atomic.Int64
 	for i := range nodes {
 		all.Go(func() {
-			n := &lone{t: t, dir: filepath.Join(dir, fmt.Sprint(i)), callers: callers, random: rand.New(rand.NewPCG(uint64(i), 1))}
-			if err := n.open(program, upstream.URL); err != nil {
+			n := &lone{t: t, dir: filepath.Join(s.Dir, fmt.Sprint(i)), callers: callers, random: rand.New(rand.NewPCG(uint64(i), 1))}
+			if err := n.open(s.Program, upstream.URL); err != nil {
 				t.Errorf("node %d failed: %v", i, err)
 				return
 			}
@@ -164,7 +164,7 @@ func (n *lone) open(program, upstream string) error {
 	}
 	n.process = &process{
 		name: n.dir, program: program, first: n.node.Args("start", "--bootstrap"), again: n.node.Args("start"), network: network,
-		logPath: filepath.Join(n.dir, "log"), findings: NewFindings(),
+		logPath: n.dir + ".log", findings: NewFindings(),
 	}
 	n.t.Cleanup(func() {
 		if err := n.process.close(); err != nil {

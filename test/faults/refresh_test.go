@@ -18,7 +18,7 @@ import (
 func TestRefreshTokensAreSentOnceUnderFaults(t *testing.T) {
 	s := settings(t)
 	s.Program = steppedProgram(t)
-	t.Logf("seed %d; logs are in %s", s.Seed, s.Dir)
+	t.Logf("seed %d", s.Seed)
 	users := int(number(t, "FAULTS_USERS", 500))
 	r, err := NewRefreshRun(s, users)
 	if err != nil {
