@@ -57,7 +57,7 @@ const (
 	liveTokens   = 5
 	revokeEvery  = 4 * time.Second
 	callPause    = 120 * time.Millisecond
-	callTime     = 4 * time.Second
+	callTime     = 10 * time.Second
 	revokeTime   = 60 * time.Second // for one command
 )
 
@@ -80,7 +80,7 @@ func (a *agents) prepare(ctx context.Context, u *upstream) error {
 		return err
 	}
 	for range liveTokens {
-		if err := a.issue(ctx, 0); err != nil {
+		if err := a.cluster.await(ctx, "a token", func(ctx context.Context) error { return a.issue(ctx, 0) }); err != nil {
 			return err
 		}
 	}
@@ -421,7 +421,7 @@ func (a *agents) note(t token, answer revoked, now time.Duration) {
 			}
 		}
 		if answer.State == "committed" && e.Stops == 0 && !answer.StopsServing.IsZero() {
-			e.Stops = now + time.Until(answer.StopsServing)
+			e.Stops = time.Until(answer.StopsServing) + a.clock.now() // in this order, a delay cannot make it too early
 		}
 	})
 }

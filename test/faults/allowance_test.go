@@ -61,7 +61,7 @@ func TestEdgeServesThroughAPartitionUnderAnAllowance(t *testing.T) {
 	},
 	) {
 		t.Helper()
-		got, err := c.Ask(ctx, voter, http.MethodPost, "/v1/revocations", nil, fmt.Appendf(nil, `{"kind":"token","id":%q}`, with.id))
+		got, err := c.askUntilAnswered(ctx, voter, http.MethodPost, "/v1/revocations", nil, fmt.Appendf(nil, `{"kind":"token","id":%q}`, with.id))
 		must("revoke "+with.id, err)
 		must("revoke "+with.id, got.decode(&answer))
 		return answer

@@ -44,8 +44,8 @@ func TestApplyIsAtomicWhenTheLeaderDies(t *testing.T) {
 	}
 	a := &applyRun{t: t, cluster: c, served: make([]atomic.Int64, len(c.Nodes))}
 	a.startUpstream()
-	if out, err := c.CLI(ctx, 0, "apply", "-f", a.writeConfiguration(0)); err != nil {
-		t.Fatalf("apply the first configuration: %v: %s", err, out.stderr)
+	if _, err := c.setUp(ctx, "apply", "-f", a.writeConfiguration(0)); err != nil {
+		t.Fatalf("apply the first configuration: %v", err)
 	}
 	before := a.awaitOneGeneration(ctx)
 	stop := a.startCalls(ctx)
@@ -55,11 +55,15 @@ func TestApplyIsAtomicWhenTheLeaderDies(t *testing.T) {
 		throughLeader bool
 		logLine       string // the leader is killed as soon as it logs this
 	}{{true, staged}, {false, staged}, {false, committed}} {
-		err := a.applyAndKillLeader(ctx, i+1, round.throughLeader, round.logLine)
+		began := time.Now()
+		wasLogged, err := a.applyAndKillLeader(ctx, i+1, round.throughLeader, round.logLine)
 		after := a.awaitOneGeneration(ctx)
 		t.Logf("%+v: generation %d became %d (error: %v)", round, before, after, err)
-		if mayBeLost := err != nil && round.logLine == staged; after != i+1 && !(mayBeLost && after == before) {
+		if mayBeLost := err != nil && (round.logLine == staged || !wasLogged); after != i+1 && !(mayBeLost && after == before) {
 			t.Errorf("the cluster has generation %d after the apply of %d ended with the error %v", after, i+1, err)
+		}
+		if after != i+1 && round.logLine == committed && !wasLogged {
+			failUnlessStalled(t, began, "the apply of %d failed before the leader was killed: %v", i+1, err)
 		}
 		a.awaitCalls(ctx)
 		before = after
@@ -127,7 +131,7 @@ func (a *applyRun) writeConfiguration(generation int) string {
 
 // startCalls calls both tools at every node until stop is called.
 func (a *applyRun) startCalls(ctx context.Context) (stop func()) {
-	issued, err := a.cluster.CLI(ctx, 0, "token", "issue", "--agent", "caller")
+	issued, err := a.cluster.setUp(ctx, "token", "issue", "--agent", "caller")
 	a.must(err)
 	ctx, cancel := context.WithCancel(ctx)
 	var callers sync.WaitGroup
@@ -184,7 +188,7 @@ func (a *applyRun) awaitCalls(ctx context.Context) {
 }
 
 // applyAndKillLeader applies a generation, kills the leader once it logs a line, and starts it again. It returns the command's error.
-func (a *applyRun) applyAndKillLeader(ctx context.Context, generation int, throughLeader bool, logLine string) error {
+func (a *applyRun) applyAndKillLeader(ctx context.Context, generation int, throughLeader bool, logLine string) (wasLogged bool, err error) {
 	c, path := a.cluster, a.writeConfiguration(generation)
 	var leader int
 	a.must(c.await(ctx, "a leader", func(ctx context.Context) error {
@@ -215,10 +219,11 @@ func (a *applyRun) applyAndKillLeader(ctx context.Context, generation int, throu
 		wait(ctx, 2*time.Millisecond)
 	}
 	a.must(c.Nodes[leader].kill())
-	err := <-done
+	wasLogged = logged() > before // otherwise an election that the test did not plan has come first
+	err = <-done
 	a.must(c.Nodes[leader].start())
 	a.must(c.await(ctx, "the former leader to be ready", func(ctx context.Context) error { return c.ready(ctx, leader) }))
-	return err
+	return wasLogged, err
 }
 
 // awaitOneGeneration returns the generation of the configuration, and fails unless all resources on all nodes have it.

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-const approvedPerRound = 12
+const approvedPerRound, leastRounds = 12, 4
 
 // In each round a user approves some calls, denies one and ignores one. Every call is then retried at all three nodes at once. The leader
 // is killed or paused as soon as the first calls have reached the upstream, while the others are spending their approvals.
@@ -39,7 +39,6 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 	r.users, err = newPeople(c, h, 1)
 	r.must(err)
 	defer r.users.close()
-	const rounds = 4
 	r.must(errors.Join(
 		h.configure(ctx, c),
 		c.put(ctx, "upstreams", "Upstream", "bank", object{"url": r.startUpstream(), "insecure": true}),
@@ -47,8 +46,9 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 		c.put(ctx, "policies", "Policy", "all", object{"cedar": `permit (principal, action, resource);`}),
 		c.put(ctx, "policies", "Policy", "ask", object{"cedar": `@approval("leads") forbid (principal, action, resource == Tool::"bank/pay");`}),
 	))
-	for round := range rounds {
-		r.runRound(ctx, round)
+	rounds := 0
+	for ; rounds < leastRounds || r.afterFault == 0 && rounds < 4*leastRounds; rounds++ { // on a busy machine, a fault can come too late
+		r.runRound(ctx, rounds)
 	}
 	ran := 0
 	for call, times := range r.arrivals {
@@ -110,7 +110,7 @@ func (r *approvalRun) startUpstream() (address string) {
 func (r *approvalRun) runRound(ctx context.Context, round int) {
 	c, agent := r.cluster, fmt.Sprint("payer-", round) // the requests that losing retries file count against an agent's limit
 	r.must(c.await(ctx, "the agent", func(ctx context.Context) error { return c.put(ctx, "agents", "Agent", agent, object{}) }))
-	issued, err := c.CLI(ctx, 0, "token", "issue", "--agent", agent)
+	issued, err := c.setUp(ctx, "token", "issue", "--agent", agent)
 	r.must(err)
 	token, links := strings.TrimSpace(issued.stdout), map[string]string{}
 	for i := range approvedPerRound + 2 {
@@ -130,7 +130,8 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 			return nil
 		}))
 		if decision != "" {
-			r.must(c.await(ctx, "the decision", func(ctx context.Context) error { return r.decide(ctx, i%len(c.Nodes), links[call], decision) }))
+			// A decision gets more time than one poll, because its form is gone if it is abandoned and succeeds.
+			r.must(c.await(ctx, "the decision", func(context.Context) error { return r.decide(ctx, i%len(c.Nodes), links[call], decision) }))
 		}
 	}
 
@@ -141,7 +142,7 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 			retries.Go(func() { r.retry(ctx, node, token, call, link) })
 		}
 	}
-	for range 1 + round {
+	for range 1 + round%leastRounds {
 		select {
 		case <-r.arrived:
 		case <-ctx.Done():

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"strconv"
@@ -95,6 +96,20 @@ func (c *Cluster) Ask(ctx context.Context, node int, method, path string, header
 		return nil, fmt.Errorf("read the answer: %w", err)
 	}
 	return &Answer{Status: resp.StatusCode, Header: resp.Header, Body: text}, nil
+}
+
+// askUntilAnswered repeats a request under one id while the node is unavailable, as it is after an election that the test did not plan.
+func (c *Cluster) askUntilAnswered(ctx context.Context, node int, method, path string, header http.Header, body []byte) (*Answer, error) {
+	withID := http.Header{requestIDHeader: {newRequestID()}}
+	maps.Copy(withID, header)
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for ; ; wait(ctx, 200*time.Millisecond) {
+		answer, err := c.Ask(ctx, node, method, path, withID, body)
+		if ctx.Err() != nil || err == nil && answer.Status <= http.StatusInternalServerError {
+			return answer, err
+		}
+	}
 }
 
 const requestIDHeader = "Sallyport-Request-Id"

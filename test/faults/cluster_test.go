@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
@@ -30,6 +31,8 @@ type Node struct {
 	Dir     string
 
 	web *http.Transport
+	// faulted is held during a fault of the process. The plan keeps those apart, but a busy machine can delay one into the next.
+	faulted sync.Mutex
 }
 
 // Cluster is nodes that run as processes.
@@ -134,9 +137,9 @@ func (c *Cluster) join(ctx context.Context, n *Node) error {
 	if n.Role == "edge" {
 		create = append(create, "--region", n.Region)
 	}
-	said, err := c.CLI(ctx, 0, create...)
+	said, err := c.setUp(ctx, create...)
 	if err != nil {
-		return fmt.Errorf("a join token for %s: %w: %s", n.ID, err, said.all())
+		return fmt.Errorf("a join token for %s: %w", n.ID, err)
 	}
 	join := n.args("join", "--token", strings.TrimSpace(said.stdout), c.Nodes[0].reachedAt())
 	n.first = join
@@ -264,7 +267,7 @@ func (c *Cluster) put(ctx context.Context, path, kind, name string, spec object)
 	if err != nil {
 		return err
 	}
-	answer, err := c.Ask(ctx, 0, http.MethodPut, "/v1/"+path+"/"+name, nil, body)
+	answer, err := c.askUntilAnswered(ctx, 0, http.MethodPut, "/v1/"+path+"/"+name, nil, body)
 	if err != nil {
 		return err
 	}
@@ -364,6 +367,18 @@ func (c *Cluster) CLI(ctx context.Context, node int, args ...string) (said, erro
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
 	return said{stdout.String(), stderr.String()}, err
+}
+
+// setUp runs a command that prepares a test, at the first node, until it succeeds.
+func (c *Cluster) setUp(ctx context.Context, args ...string) (output said, err error) {
+	err = c.await(ctx, "sallyport "+args[0], func(context.Context) error { // a command may take longer than one poll
+		output, err = c.CLI(ctx, 0, args...)
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, output.stderr)
+		}
+		return nil
+	})
+	return output, err
 }
 
 // Close stops all processes and removes everything except the logs.

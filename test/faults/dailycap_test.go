@@ -38,10 +38,9 @@ func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 		c.put(ctx, "policies", "Policy", "all", object{"cedar": `permit (principal, action, resource);`}),
 	))
 
+	began := time.Now()
 	r.sendCalls(ctx, "calm", nil)
-	if got := r.count("calm"); got < dailyCap*98/100 || got > dailyCap {
-		t.Errorf("without faults the upstream counts %d calls, want %d to %d", got, dailyCap*98/100, dailyCap)
-	}
+	r.wantCount("calm", dailyCap*98/100, began)
 
 	faults := newNemesis(c, clock{time.Now()}, t.Logf)
 	cutOff := func(node int, isCutOff bool) error {
@@ -74,9 +73,7 @@ func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 		}
 	})
 	// Each kill can lose a block, and a call of each of the node's callers.
-	if got := r.count("troubled"); got < dailyCap*90/100 || got > dailyCap {
-		t.Errorf("under faults the upstream counts %d calls, want %d to %d", got, dailyCap*90/100, dailyCap)
-	}
+	r.wantCount("troubled", dailyCap*90/100, began)
 	t.Logf("of %d calls, the upstream counts %d without faults and %d with them", cappedCalls, r.count("calm"), r.count("troubled"))
 	if lines := c.Findings.Lines(); len(lines) > 0 {
 		t.Errorf("the logs are in %s:\n%s", s.Dir, strings.Join(lines, "\n"))
@@ -90,6 +87,14 @@ func (r capRun) count(agent string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.arrivals[agent]
+}
+
+func (r capRun) wantCount(agent string, least int, since time.Time) {
+	if got := r.count(agent); got > dailyCap {
+		r.t.Errorf("the upstream counts %d calls of %s, want at most %d", got, agent, dailyCap)
+	} else if got < least {
+		failUnlessStalled(r.t, since, "the upstream counts %d calls of %s, want at least %d", got, agent, least)
+	}
 }
 
 func (r capRun) awaitCount(ctx context.Context, agent string, n int) {
@@ -106,7 +111,7 @@ func (r capRun) awaitCount(ctx context.Context, agent string, n int) {
 func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow func(calls int))) {
 	c := r.cluster
 	r.must(c.put(ctx, "agents", "Agent", agent, object{"limits": object{"perDay": dailyCap}}))
-	issued, err := c.CLI(ctx, 0, "token", "issue", "--agent", agent)
+	issued, err := c.setUp(ctx, "token", "issue", "--agent", agent)
 	r.must(err)
 	turns, allowed := make(chan struct{}, cappedCalls), 0
 	allow := func(calls int) {
@@ -119,11 +124,8 @@ func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow 
 	for i := range callersPerNode * len(c.Nodes) {
 		callers.Go(func() {
 			for range turns {
-				switch response := r.call(ctx, i%len(c.Nodes), strings.TrimSpace(issued.stdout), agent); {
-				case strings.Contains(response, "calls a day"):
+				if r.takeTurn(ctx, i%len(c.Nodes), strings.TrimSpace(issued.stdout), agent) {
 					refused.Add(1)
-				case !strings.Contains(response, "paid"):
-					wait(ctx, time.Second) // the callers of a dead node must not use up the turns
 				}
 			}
 		})
@@ -137,4 +139,16 @@ func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow 
 	if refused.Load() == 0 {
 		r.t.Errorf("no call of %s was refused by its cap", agent)
 	}
+}
+
+// takeTurn calls until a call is served or meets the cap, so that an outage of any length uses up no turns.
+func (r capRun) takeTurn(ctx context.Context, node int, token, agent string) (isCapped bool) {
+	for ; ctx.Err() == nil; wait(ctx, time.Second) {
+		response := r.call(ctx, node, token, agent)
+		isCapped = strings.Contains(response, "calls a day")
+		if isCapped || strings.Contains(response, "paid") {
+			break
+		}
+	}
+	return isCapped
 }

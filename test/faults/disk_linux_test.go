@@ -99,7 +99,7 @@ func (d *loopDisks) Restore(node int) error {
 
 // unmount waits for the files of a process that has just ended to be closed.
 func (d *loopDisks) unmount(node int) error {
-	const attempts = 100
+	const attempts = 1500
 	for i := 0; ; i++ {
 		err := unix.Unmount(d.mountPoint(node), 0)
 		switch {

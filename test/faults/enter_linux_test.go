@@ -46,10 +46,13 @@ func runInside() (status int, err error) {
 	if err := cmd.Wait(); err != nil && !errors.As(err, &exit) {
 		return 0, err
 	}
+	if cmd.ProcessState.ExitCode() == statusUnsettled {
+		return 0, errors.New("this user may make namespaces, but not set them up")
+	}
 	return cmd.ProcessState.ExitCode(), nil
 }
 
-// settle prepares the new namespaces: mounts become private, and /proc shows this PID namespace.
+// settle prepares the new namespaces: mounts become private, /proc shows this PID namespace, and loopback works.
 func settle() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("keep mounts inside: %w", err)
@@ -57,7 +60,7 @@ func settle() error {
 	if err := unix.Mount("proc", "/proc", "proc", 0, ""); err != nil {
 		return fmt.Errorf("mount /proc: %w", err)
 	}
-	return nil
+	return ip("link set lo up")
 }
 
 // needIP installs ip(8) if it is missing and that is possible.

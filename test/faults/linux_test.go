@@ -122,9 +122,9 @@ func TestNamespacesIsolateNodes(t *testing.T) {
 	want := func(what string, from, to int, arrives bool) {
 		t.Helper()
 		ok := false
-		for deadline := time.Now().Add(10 * time.Second); ; { // the kernel takes a moment to notice a link
+		for deadline := time.Now().Add(time.Minute); ; { // the kernel takes a moment to notice a link
 			send(t, sockets[from], what, sockets[to].LocalAddr().String())
-			if _, ok = hears(t, sockets[to], ""); ok == arrives || time.Now().After(deadline) {
+			if _, ok = hears(t, sockets[to], "", false); ok == arrives || time.Now().After(deadline) {
 				break
 			}
 		}

@@ -8,12 +8,15 @@ import (
 	"testing"
 )
 
+// statusUnsettled is the exit status of a process that got its namespaces but may not use them, as for ordinary users on Ubuntu 24.04.
+const statusUnsettled = 77
+
 func TestMain(m *testing.M) {
 	switch {
 	case insideNamespaces():
 		if err := settle(); err != nil {
 			fmt.Fprintln(os.Stderr, "faults:", err)
-			os.Exit(1)
+			os.Exit(statusUnsettled)
 		}
 	case os.Getenv("FAULTS_NETWORK") != "proxy":
 		status, err := runInside()
@@ -22,6 +25,7 @@ func TestMain(m *testing.M) {
 		}
 		fmt.Fprintln(os.Stderr, "faults: without namespaces:", err)
 	}
+	go machine.watch()
 	m.Run()
 	for _, line := range keptFolders {
 		fmt.Println(line)

@@ -49,7 +49,6 @@ func newNamespaces(nodes int) (*namespaces, error) {
 
 func (n *namespaces) build(nodes int) error {
 	hub := []string{
-		"link set lo up",
 		"link add " + bridge + " type bridge",
 		"link set " + bridge + " address " + hubMAC + " up",
 		"addr add " + hubHost + "/24 dev " + bridge,

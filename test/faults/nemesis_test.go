@@ -55,6 +55,12 @@ func (n *nemesis) carryOut(ctx context.Context, f Fault) error {
 		}
 		f.Nodes = []int{leader}
 	}
+	if f.onProcess() {
+		for _, i := range f.Nodes { // they are sorted, so two faults cannot deadlock
+			n.cluster.Nodes[i].faulted.Lock()
+			defer n.cluster.Nodes[i].faulted.Unlock()
+		}
+	}
 	n.note(f)
 	var begin, end error
 	switch f.Kind {

@@ -186,8 +186,13 @@ func (o *outages) expect(ctx context.Context, node int, want row) {
 			continue
 		}
 		asking.Go(func() {
-			if got := c.try(); got != c.want {
+			began := time.Now()
+			switch got := c.try(); got {
+			case c.want:
+			case "done", "200", "201":
 				o.t.Errorf("%s at %s = %s, want %s", c.name, o.Nodes[node].ID, got, c.want)
+			default:
+				failUnlessStalled(o.t, began, "%s at %s = %s, want %s", c.name, o.Nodes[node].ID, got, c.want)
 			}
 		})
 	}

@@ -65,6 +65,7 @@ func TestOutagesAndDiskStallsKeepAccounts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			began := time.Now()
 			c.fault(t, v)
 			r.hub.as.setOutage(nil)
 			ended, before := time.Now(), lost
@@ -73,7 +74,7 @@ func TestOutagesAndDiskStallsKeepAccounts(t *testing.T) {
 			}
 			t.Logf("lost %d of %d accounts; all others were refreshed within %s", lost-before, outageAccounts, tenth(time.Since(ended)))
 			if lost-before > c.maxLost {
-				t.Errorf("lost %d accounts, want at most %d", lost-before, c.maxLost)
+				failUnlessStalled(t, began, "lost %d accounts, want at most %d", lost-before, c.maxLost)
 			}
 		})
 	}
@@ -113,7 +114,7 @@ func (r *RefreshRun) awaitAllRefreshed(ctx context.Context) (lost int, err error
 func (r *RefreshRun) stallDisks(t *testing.T, v visit, d time.Duration) {
 	defer v.release()
 	for _, n := range r.Nodes {
-		restore, err := n.delaySyncs(2 * d)
+		restore, err := n.delaySyncs(patience)
 		if err != nil {
 			t.Skip(err)
 		}

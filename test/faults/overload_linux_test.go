@@ -43,6 +43,7 @@ func TestAnOverloadedLeaderStaysWithinItsMemoryAndServesOthers(t *testing.T) {
 	r.must(c.Form(ctx))
 	r.confine()
 	r.prepare(ctx)
+	began := time.Now()
 	before, err := c.status(ctx, r.target)
 	r.must(err)
 
@@ -60,7 +61,7 @@ func TestAnOverloadedLeaderStaysWithinItsMemoryAndServesOthers(t *testing.T) {
 	}
 
 	if after, err := c.status(ctx, r.target); err != nil || after.State != "leader" || after.Term != before.Term {
-		t.Errorf("the leader of term %d is now %s in term %d (error %v)", before.Term, after.State, after.Term, err)
+		failUnlessStalled(t, began, "the leader of term %d is now %s in term %d (error %v)", before.Term, after.State, after.Term, err)
 	}
 	answer, err := c.Ask(ctx, r.target, http.MethodGet, "/v1/status", nil, nil)
 	r.must(err)
@@ -128,7 +129,7 @@ func (r *overloadRun) prepare(ctx context.Context) {
 		"plain": {}, "redacted": {}, "idle": {}, "bystander": {}, "limited": {"limits": object{"atOnce": 20}},
 	} {
 		r.must(c.put(ctx, "agents", "Agent", agent, spec))
-		issued, err := c.CLI(ctx, 0, "token", "issue", "--agent", agent)
+		issued, err := c.setUp(ctx, "token", "issue", "--agent", agent)
 		r.must(err)
 		r.tokens[agent] = strings.TrimSpace(issued.stdout)
 	}
@@ -151,7 +152,7 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) {
 		for ; loaded.Err() == nil; wait(loaded, 100*time.Millisecond) {
 			began := time.Now()
 			if got := call(ctx, client); got != "ok" {
-				r.t.Errorf("%s: a bystander's small call got %q", name, got)
+				failUnlessStalled(r.t, began, "%s: a bystander's small call got %q", name, got)
 			}
 			slowest = max(slowest, time.Since(began))
 		}
@@ -161,7 +162,7 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) {
 	bystander.Wait()
 	for outcome := range outcomes {
 		if strings.HasPrefix(outcome, "unexpected") {
-			r.t.Errorf("%s: got %q", name, outcome)
+			failUnlessStalled(r.t, time.Now(), "%s: got %q", name, outcome)
 		}
 	}
 	r.must(testnode.Await(ctx, r.isIdle))

@@ -27,10 +27,14 @@ func peer(t *testing.T, addr string) *net.UDPConn {
 	return c
 }
 
-// hears reports whether a packet arrives, and answers it if asked to.
-func hears(t *testing.T, c *net.UDPConn, reply string) (text string, ok bool) {
+// hears reports whether a packet arrives, and answers it if asked to. It waits only briefly unless the packet is sure to come.
+func hears(t *testing.T, c *net.UDPConn, reply string, isExpected bool) (text string, ok bool) {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(300 * time.Millisecond)); err != nil {
+	limit := 300 * time.Millisecond
+	if isExpected {
+		limit = patience
+	}
+	if err := c.SetReadDeadline(time.Now().Add(limit)); err != nil {
 		t.Fatal(err)
 	}
 	buffer := make([]byte, 100)
@@ -78,19 +82,19 @@ func TestProxiesInjectNetworkFaults(t *testing.T) {
 	}
 	stranger := peer(t, "127.0.0.1:0")
 	// exchange sends from one node to another and back, and tells how far that comes.
-	exchange := func(from *net.UDPConn, to int) string {
+	exchange := func(from *net.UDPConn, to int, want string) string {
 		send(t, from, "question", p.Address(to).AdvertiseCluster)
-		if _, ok := hears(t, nodes[to], "answer"); !ok {
+		if _, ok := hears(t, nodes[to], "answer", want != "lost"); !ok {
 			return "lost"
 		}
-		if text, ok := hears(t, from, ""); !ok || text != "answer" {
+		if text, ok := hears(t, from, "", want == "answered"); !ok || text != "answer" {
 			return "unanswered"
 		}
 		return "answered"
 	}
 	want := func(what string, from *net.UDPConn, to int, want string) {
 		t.Helper()
-		if got := exchange(from, to); got != want {
+		if got := exchange(from, to, want); got != want {
 			t.Errorf("%s: %s, want %s", what, got, want)
 		}
 	}

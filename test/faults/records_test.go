@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -30,11 +29,6 @@ import (
 // that reached the upstream has exactly one record of its use; records of calls that did not are at most those under way at the kills.
 func TestEveryUpstreamCallHasAnAuditRecordDespiteKills(t *testing.T) {
 	const nodes, callers = 4, 8
-	if insideNamespaces() {
-		if err := exec.Command("ip", "link", "set", "lo", "up").Run(); err != nil {
-			t.Fatal(err)
-		}
-	}
 	kills := int(number(t, "FAULTS_KILLS", 200))
 	arrived := &arrivals{m: map[string]int{}}
 	upstream := httptest.NewServer(arrived)

@@ -107,9 +107,15 @@ func (r *RefreshRun) Do(ctx context.Context) error {
 	var busy sync.WaitGroup
 	busy.Go(func() { r.watcher.run(looking) })
 	r.began = r.clock.now()
-	during, end := context.WithTimeout(ctx, r.Length)
+	during, end := context.WithTimeout(ctx, r.Length+patience)
+	busy.Go(func() { // a busy machine needs longer for the same faults
+		defer end()
+		wait(during, r.Length)
+		for during.Err() == nil && r.checkCoverage() != nil {
+			wait(during, time.Second)
+		}
+	})
 	r.placer.run(during, place(r.Seed, r.kinds()))
-	end()
 	r.Say("%7.1fs all faults have ended", r.clock.now().Seconds())
 	stop()
 	busy.Wait()
@@ -117,6 +123,23 @@ func (r *RefreshRun) Do(ctx context.Context) error {
 		return err
 	}
 	return r.rest(ctx)
+}
+
+// checkCoverage fails while the run has had too few faults and refreshes to be meaningful.
+func (r *RefreshRun) checkCoverage() error {
+	if len(r.Kinds) > 0 {
+		return nil
+	}
+	if n, least := len(r.placer.faults()), share(100, r.Length); n < least {
+		return fmt.Errorf("only %d faults, want %d", n, least)
+	}
+	if n, least := r.hub.recorder.values(), share(10*r.users, r.Length); n < least {
+		return fmt.Errorf("only %d refreshes, want %d", n, least)
+	}
+	if deliveredLate(r.placer.faults(), r.hub.recorder.presented) == 0 {
+		return errors.New("no deposed leader delivered a refresh result, so that case was not tested")
+	}
+	return nil
 }
 
 // rest waits until every credential has a long-lived token and no attempt is in flight.

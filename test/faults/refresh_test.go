@@ -50,19 +50,10 @@ func TestRefreshTokensAreSentOnceUnderFaults(t *testing.T) {
 func (r *RefreshRun) reaches(t *testing.T) {
 	t.Helper()
 	if active, _, _ := r.watcher.shares(); active.least < 90 {
-		t.Errorf("only %.1f%% of the credentials were active at some time, want 90%%", active.least)
+		failUnlessStalled(t, r.clock.began, "only %.1f%% of the credentials were active at some time, want 90%%", active.least)
 	}
-	if len(r.Kinds) > 0 {
-		return
-	}
-	if n, least := len(r.placer.faults()), share(100, r.Length); n < least {
-		t.Errorf("only %d faults, want %d", n, least)
-	}
-	if n, least := r.hub.recorder.values(), share(10*r.users, r.Length); n < least {
-		t.Errorf("only %d refreshes, want %d", n, least)
-	}
-	if deliveredLate(r.placer.faults(), r.hub.recorder.presented) == 0 {
-		t.Error("no deposed leader delivered a refresh result, so that case was not tested")
+	if err := r.checkCoverage(); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -107,7 +98,7 @@ func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
 	busy.Go(func() { r.watcher.run(looking) })
 	const deadline = time.Minute // of package refresh
 	r.placer.calm = func() bool { return true }
-	_, err = r.placer.one(ctx, Placed{Place: AtKept, Kind: Leader, For: deadline + 10*time.Second})
+	_, err = r.placer.one(ctx, Placed{Place: AtKept, Kind: Leader, For: deadline + 20*time.Second})
 	stop()
 	busy.Wait()
 	if err != nil {

@@ -205,9 +205,7 @@ func (r *Run) contents(ctx context.Context, path string) map[string][]string {
 
 // content returns a node's list, sorted by ids and names.
 func (r *Run) content(ctx context.Context, node int, path string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-	answer, err := r.Ask(ctx, node, http.MethodGet, path, nil, nil)
+	answer, err := r.askUntilAnswered(ctx, node, http.MethodGet, path, nil, nil)
 	if err != nil {
 		return "", err
 	}
@@ -227,9 +225,7 @@ func (r *Run) readAll(ctx context.Context) {
 			for action, query := range map[Action]url.Values{Read: r.load.linearizable, LocalRead: {}} {
 				o := Op{Client: -1, Node: i, Action: action, Key: key, Call: r.clock.now(), Outcome: Done}
 				o.After = o.Call // the replicas have all reached the last index
-				bounded, cancel := context.WithTimeout(ctx, 10*time.Second)
-				answer, err := r.Ask(bounded, i, http.MethodGet, "/v1/agents/"+key+"?"+query.Encode(), nil, nil)
-				cancel()
+				answer, err := r.askUntilAnswered(ctx, i, http.MethodGet, "/v1/agents/"+key+"?"+query.Encode(), nil, nil)
 				if err == nil && answer.Status == http.StatusOK {
 					o.Value, err = registerOf(answer.Body)
 				} else if err == nil && answer.Status != http.StatusNotFound {

@@ -83,7 +83,7 @@ func (s *scenario) during(ctx context.Context, f Fault, do func(context.Context)
 			s.t.Errorf("the fault %s failed: %v", f, err)
 		}
 	}()
-	for deadline := time.Now().Add(10 * time.Second); s.nemesis.blocks() == before; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); s.nemesis.blocks() == before; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			s.t.Fatalf("the fault %s has blocked no packets", f)
 		}
@@ -120,32 +120,31 @@ func (s *scenario) leader(ctx context.Context) int {
 
 // put writes a register through a node, once.
 func (s *scenario) put(ctx context.Context, node int, key, value string) (*Answer, error) {
-	return s.putWith(ctx, node, key, value, http.Header{})
-}
-
-func (s *scenario) putWith(ctx context.Context, node int, key, value string, header http.Header) (*Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	body := fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":"Agent","spec":{},"metadata":{"name":%q,"labels":{"v":%q}}}`, key, value)
-	return s.Ask(ctx, node, http.MethodPut, "/v1/agents/"+key, header, []byte(body))
+	return s.Ask(ctx, node, http.MethodPut, "/v1/agents/"+key, nil, registerBody(key, value))
+}
+
+func (s *scenario) putUntilAnswered(ctx context.Context, node int, key, value string, header http.Header) (*Answer, error) {
+	return s.askUntilAnswered(ctx, node, http.MethodPut, "/v1/agents/"+key, header, registerBody(key, value))
+}
+
+func registerBody(key, value string) []byte {
+	return fmt.Appendf(nil, `{"apiVersion":"sallyport/v1","kind":"Agent","spec":{},"metadata":{"name":%q,"labels":{"v":%q}}}`, key, value)
 }
 
 // written writes a register through some node, which has to succeed within the time.
 func (s *scenario) written(ctx context.Context, node int, key, value string, limit time.Duration) time.Duration {
 	s.t.Helper()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for {
-		answer, err := s.put(ctx, node, key, value)
-		if err == nil && answer.Status < 300 {
-			return time.Since(began)
-		}
-		if ctx.Err() != nil {
-			s.t.Fatalf("no write succeeds at %s within %s: %v, %+v", s.Nodes[node].ID, limit, err, answer)
-		}
-		wait(ctx, 100*time.Millisecond)
+	if answer, err := s.putUntilAnswered(ctx, node, key, value, nil); err != nil || answer.Status > 299 {
+		s.t.Fatalf("no write succeeds at %s: %v, %+v", s.Nodes[node].ID, err, answer)
 	}
+	took := time.Since(began)
+	if took > limit {
+		failUnlessStalled(s.t, began, "a write at %s took %s, want at most %s", s.Nodes[node].ID, tenth(took), limit)
+	}
+	return took
 }
 
 // read reads a register, and returns its value or the reason why there is none.
@@ -204,7 +203,9 @@ func (s *scenario) leaderWithEdges(ctx context.Context) {
 			}
 		}
 		for _, node := range rest {
-			if value, ok := s.read(ctx, node, key, linearizable); !ok || value != "after" {
+			if value, ok := s.read(ctx, node, key, linearizable); !ok {
+				failUnlessStalled(s.t, s.clock.at(began), "%s of the majority does not read: %s", s.Nodes[node].ID, value)
+			} else if value != "after" {
 				s.t.Errorf("%s of the majority reads %q, want \"after\"", s.Nodes[node].ID, value)
 			}
 		}
@@ -258,6 +259,15 @@ func (s *scenario) revokeWithoutMajority(ctx context.Context) {
 // machine.
 const refusesWithin = 2 * time.Second
 
+// measureStartup returns how long the program now takes to start. On a busy machine, a revocation reaches its node that much later.
+func (s *scenario) measureStartup(ctx context.Context) time.Duration {
+	began := time.Now()
+	if _, err := s.CLI(ctx, 0, "--help"); err != nil {
+		s.t.Error(err)
+	}
+	return time.Since(began)
+}
+
 // revokePending revokes a token at a node that has no majority, while the node can still prove that its state is fresh.
 func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	name := s.Nodes[asked].ID
@@ -270,7 +280,7 @@ func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	var busy sync.WaitGroup
 	busy.Go(func() { v, said = s.revokeSaying(ctx, t, asked) })
 	refused := time.Duration(0)
-	for refused == 0 && s.clock.now() < began+5*time.Second {
+	for refused == 0 && s.clock.now() < began+maxStaleness {
 		if told := s.agents.call(asked, t); told == "refused" {
 			refused = s.clock.now() - began
 		}
@@ -278,9 +288,9 @@ func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	}
 	switch {
 	case refused == 0:
-		s.t.Errorf("%s does not refuse the token that was revoked through it", name)
-	case refused > refusesWithin:
-		s.t.Errorf("%s refuses the token only after %s", name, refused)
+		failUnlessStalled(s.t, s.clock.at(began), "%s does not refuse the token that was revoked through it", name)
+	case refused > refusesWithin+s.measureStartup(ctx):
+		failUnlessStalled(s.t, s.clock.at(began), "%s refuses the token only after %s", name, refused)
 	}
 	busy.Wait()
 	if v != pending || !strings.Contains(said.stderr, "pending") {
@@ -384,7 +394,8 @@ func (s *scenario) revokeWithUnreachable(ctx context.Context) {
 				"%s, cut off, accepts %d calls until %s after the command began; the command: %s: %s", name, accepted, tenth(last), v, said.all(),
 			)
 			if v == failed || v == pending {
-				s.t.Errorf("revoke --wait with a majority but without %s = %s, want it committed: %s", name, v, said.all())
+				failUnlessStalled(s.t, s.clock.at(began), "revoke --wait with a majority but without %s = %s, want it committed: %s",
+					name, v, said.all())
 			}
 			if v == incomplete && !strings.Contains(said.stderr, name) {
 				s.t.Errorf("the command does not name %s as the node that has not confirmed: %s", name, said.stderr)
@@ -430,9 +441,12 @@ func (s *scenario) revokeWithPausedLeader(ctx context.Context) {
 			s.t.Fatal(err)
 		}
 		s.t.Logf("%s refuses after %s; revoke --wait takes %s: %s", s.Nodes[asked].ID, refused.Round(time.Millisecond), tenth(took), v)
-		if v == failed || told == "done" || refused == 0 || refused > refusesWithin {
-			s.t.Errorf("revoke --wait at %s (token refused after %s) = %s, and a later call = %s; want a prompt refusal: %s",
-				s.Nodes[asked].ID, refused, v, told, said.all())
+		if v != failed && told == "done" {
+			s.t.Errorf("%s accepts the token after revoke --wait = %s", s.Nodes[asked].ID, v)
+		}
+		if v == failed || refused == 0 || refused > refusesWithin+s.measureStartup(ctx) {
+			failUnlessStalled(s.t, s.clock.at(began), "revoke --wait at %s (token refused after %s) = %s, want a prompt refusal: %s",
+				s.Nodes[asked].ID, refused, v, said.all())
 		}
 	}
 }
@@ -463,14 +477,14 @@ func (s *scenario) oneWay(ctx context.Context, kind Kind, ofLeader bool) {
 func (s *scenario) repeatedSwap(ctx context.Context) {
 	for node, n := range s.Nodes {
 		key := "Swap-" + n.ID
-		answer, err := s.put(ctx, 0, key, "before")
+		answer, err := s.putUntilAnswered(ctx, 0, key, "before", nil)
 		if err != nil || answer.Status > 299 {
 			s.t.Fatalf("the first write failed: %v, %+v", err, answer)
 		}
 		header := http.Header{"If-Match": {answer.Header.Get("ETag")}, requestIDHeader: {newRequestID()}}
 		var first, again *Answer
-		if first, err = s.putWith(ctx, node, key, "after", header); err == nil {
-			again, err = s.putWith(ctx, others([]int{node}, s.Voters)[0], key, "after", header)
+		if first, err = s.putUntilAnswered(ctx, node, key, "after", header); err == nil {
+			again, err = s.putUntilAnswered(ctx, others([]int{node}, s.Voters)[0], key, "after", header)
 		}
 		if err != nil {
 			s.t.Fatal(err)

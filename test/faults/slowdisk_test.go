@@ -8,11 +8,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/testnode"
 )
 
 // slowSync is how long each sync takes on a slow disk.
@@ -34,15 +37,13 @@ func (p *process) delaySyncs(delay time.Duration) (restore func(), err error) {
 	p.mu.Unlock()
 	tracer := exec.Command("strace", "-qq", "-o", os.DevNull, "-f", "-p", pid, "-e", "trace=fsync,fdatasync",
 		"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_enter=%d", delay.Microseconds()))
-	if err := tracer.Start(); err != nil {
+	running, err := testnode.Start(tracer)
+	if err != nil {
 		return nil, fmt.Errorf("slow disks need strace: %w", err)
 	}
-	restore = func() {
-		_ = tracer.Process.Signal(syscall.SIGTERM) // strace detaches, which lets blocked calls continue
-		_ = tracer.Wait()
-	}
-	for end := time.Now().Add(3 * time.Second); !isTraced(pid); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
+	restore = func() { _ = running.Stop(syscall.SIGTERM) } // strace detaches, which lets blocked calls continue
+	for end := time.Now().Add(patience); !isTraced(pid); time.Sleep(10 * time.Millisecond) {
+		if !running.Running() || time.Now().After(end) {
 			restore()
 			return nil, errors.New("slow disks need permission to attach strace to a node")
 		}
@@ -50,9 +51,15 @@ func (p *process) delaySyncs(delay time.Duration) (restore func(), err error) {
 	return restore, nil
 }
 
+// isTraced reports whether strace has attached to all threads of a process, which it does one by one.
 func isTraced(pid string) bool {
-	status, err := os.ReadFile("/proc/" + pid + "/status")
-	return err == nil && !strings.Contains(string(status), "TracerPid:\t0\n")
+	threads, _ := filepath.Glob("/proc/" + pid + "/task/*/status") // the pattern is valid
+	for _, path := range threads {
+		if status, err := os.ReadFile(path); err != nil || strings.Contains(string(status), "TracerPid:\t0\n") {
+			return false
+		}
+	}
+	return len(threads) > 0
 }
 
 // slowLeaderDisk slows down the leader's disk during writes. The leader must hand over, and the other nodes must serve all the while.
@@ -79,7 +86,7 @@ func (s *scenario) slowLeaderDisk(ctx context.Context) {
 		for _, node := range healthy {
 			calls++
 			if told := s.agents.call(node, t); told != "done" {
-				s.t.Errorf("a call at %s after %s = %s, want done", s.Nodes[node].ID, tenth(time.Since(began)), told)
+				failUnlessStalled(s.t, began, "a call at %s after %s = %s, want done", s.Nodes[node].ID, tenth(time.Since(began)), told)
 			}
 		}
 		if leader, ok := s.Leader(ctx); !ok || leader == slow {

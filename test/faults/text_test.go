@@ -17,3 +17,5 @@ func lastLine(text []byte) string {
 type clock struct{ began time.Time }
 
 func (c clock) now() time.Duration { return time.Since(c.began) }
+
+func (c clock) at(elapsed time.Duration) time.Time { return c.began.Add(elapsed) }
