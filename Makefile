@@ -29,7 +29,7 @@ VULNDB            ?= https://vuln.go.dev
 export CGO_ENABLED := 0
 export GOFLAGS     += -trimpath
 
-# With Go's default of 100, the compiler, the linker and the tests spend much of their time on collecting garbage.
+# With Go's default of 100, the compiler and the tests spend much of their time on collecting garbage.
 LESS_GC := GOGC=300
 
 # GO_TEST is go test with progress reports and a list of the skipped tests. It leaves vet to make check.
@@ -68,6 +68,8 @@ docs: ## Regenerate the reference pages in docs/ from the code
 # enough space. The other test targets use the disk.
 IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "TMPDIR=/dev/shm" }')
 
+QUICK_TEST = $(IN_MEMORY) $(LESS_GC) $(GO_TEST) -toolexec 'sh "$(CURDIR)/test/toolexec.sh"'
+
 # Packages start in this order. Those that wait on timers come early, so that others compile meanwhile. The many processes of
 # cmd/sallyport/cli come long after node/server, whose voters would miss their heartbeats beside them.
 PACKAGES ?= ./node/server ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./node/... \
@@ -79,7 +81,7 @@ AT_ONCE ?= $(shell expr $(CORES) + 1)
 PARALLEL = $(if $(filter 1 2,$(CORES)),4,8)
 
 test: ## Run the tests of PACKAGES (all), with the flags of go test in ARGS
-	$(IN_MEMORY) $(LESS_GC) $(GO_TEST) -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m $(PACKAGES) $(ARGS)
+	$(QUICK_TEST) -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m $(PACKAGES) $(ARGS)
 
 # Linking dominates test-short, so it skips the packages that are tested mostly with running nodes or outside services.
 # transport and node/upstream start first, because they wait on real timers.
@@ -89,7 +91,7 @@ SHORT      = $(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')
 
 test-short: export RAPID_CHECKS ?= 50
 test-short: ## Run the quick tests of the core packages, which start no node
-	@$(IN_MEMORY) $(LESS_GC) $(GO_TEST) -p 8 -short -skip '^Fuzz' -parallel 8 ./transport ./node/upstream $(SHORT)
+	@$(QUICK_TEST) -p 8 -short -skip '^Fuzz' -parallel 8 ./transport ./node/upstream $(SHORT)
 
 test-race: ## Run the tests of PACKAGES (all) under the race detector
 	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES)

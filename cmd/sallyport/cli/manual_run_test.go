@@ -245,6 +245,6 @@ func (w *walkthrough) shell(ctx context.Context, machine, code string) *exec.Cmd
 	code = strings.ReplaceAll(code, "/var/lib/sallyport", w.machines[machine].Dir)
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", "[ ! -f ~/.exported ] || . ~/.exported\n"+code)
 	cmd.Dir, cmd.WaitDelay = w.dir, time.Second
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + w.dir, "GORACE=atexit_sleep_ms=0"}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + w.dir, "GORACE=atexit_sleep_ms=0", "GOGC=" + os.Getenv("GOGC")}
 	return cmd
 }
