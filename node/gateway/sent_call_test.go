@@ -36,6 +36,7 @@ func TestCallThatWasRefusedUnreadIsNotSentAgainAfterTheExpiry(t *testing.T) {
 		}
 		s.intercept = onCall(func(w http.ResponseWriter, r *http.Request, _ serverMessage) {
 			time.Sleep(3 * time.Second)
+			s.restart()
 			http.NotFound(w, r)
 		})
 		time.Sleep(tokenLifetime - time.Second)
@@ -137,6 +138,33 @@ func TestUpstreamsErrorInvitesARepeatOnlyIfNothingRan(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestToolsOwnHTTPErrorIsNotTakenForARefusal(t *testing.T) {
+	for status, body := range map[int]string{
+		http.StatusNotFound: `{"detail":"Order not found"}`, http.StatusBadRequest: "The checkout session has expired", http.StatusSeeOther: "",
+	} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				s.intercept = onCall(func(w http.ResponseWriter, _ *http.Request, _ serverMessage) { http.Error(w, body, status) })
+				c.call("t").wantsStatus(http.StatusOK).wants("may have run")
+				if got := s.count("tools/call"); got != 1 {
+					t.Errorf("the upstream received %d calls, want 1", got)
+				}
+			})
+		})
+	}
+}
+
+func TestRefusalOfALaterRoundWarnsOfTheEarlierOnes(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "u")
+		call := c.call("streaming")
+		s.send("running", question)
+		state := `"requestState":"` + call.member("requestState") + `"`
+		r.policy("no", `forbid (principal, action, resource == Tool::"u/streaming");`)
+		c.call("streaming", state).wants(`"code":1001`, "may have run")
+	})
 }
 
 func TestProblemFromANodeOfThePreviousReleaseInvitesNoRepeat(t *testing.T) {

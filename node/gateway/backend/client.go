@@ -184,7 +184,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	secrets := t.attempt.Secrets()
 	err = secrets.InError(err)
 	connected := t.connected && !isConnectFailure(err)
-	if isFirstRound && (!connected || err == nil && wasRefusedUnread(resp.StatusCode)) {
+	if isFirstRound && (!connected || err == nil && (wasRefusedUnread(resp.StatusCode) || attempt.IsRefused(resp))) {
 		p.Delivery().Retract()
 	}
 	c.breaker.record(version, err, !connected && ctx.Err() == nil, time.Now())
@@ -251,7 +251,8 @@ func isConnectFailure(err error) bool {
 
 // wasRefusedUnread reports whether an HTTP status says that the server did not process the request.
 func wasRefusedUnread(status int) bool {
-	return status/100 == 3 || status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusTooManyRequests
+	isRedirect := status/100 == 3 && status != http.StatusSeeOther // 303 names the result of a request (RFC 9110 section 15.4.4)
+	return isRedirect || status == http.StatusUnauthorized || status == http.StatusForbidden || status == http.StatusTooManyRequests
 }
 
 // roundTrip is the state of one HTTP request to an upstream. It also serves as the response's body, which masks the credential if

@@ -179,7 +179,8 @@ func (x *Exchange) receive(out Request) error {
 		Discard(resp)
 		return errSessionGone
 	}
-	if gone, mayHaveRun := IsSessionGone(resp, x.ID); gone {
+	ping := func(id jsontext.Value) Request { return s.request(id, "ping", nil) }
+	if gone, mayHaveRun := s.client.IsSessionGone(x.ctx, p, resp, x.ID, ping); gone {
 		s.client.sessions.Drop(s)
 		if !mayHaveRun {
 			p.Delivery().Retract()

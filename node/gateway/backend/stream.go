@@ -263,20 +263,6 @@ func readReply(resp *http.Response, id jsontext.Value) (*mcp.Message, error) {
 	}
 }
 
-// IsSessionGone reports whether a response says that the upstream no longer knows the session. mayHaveRun is true if the upstream may
-// nevertheless have processed the request, which must then not be repeated. The response's body can still be read afterwards.
-func IsSessionGone(resp *http.Response, id jsontext.Value) (gone, mayHaveRun bool) {
-	if resp.StatusCode != http.StatusBadRequest && resp.StatusCode != http.StatusNotFound {
-		return false, false
-	}
-	// An error's id may follow a long message or stack trace, so a body that is cut off may have had one.
-	const maxError = 64 << 10
-	start, err := Peek(resp, maxError)
-	gone, mayHaveRun = mcp.SessionLost(resp.StatusCode, start, id)
-	isCutOff := (err != nil || len(start) == maxError) && mcp.MediaType(resp.Header) != "text/html"
-	return gone, mayHaveRun || gone && isCutOff
-}
-
 // Peek returns up to limit bytes from the start of a response's body, without consuming them.
 func Peek(resp *http.Response, limit int64) ([]byte, error) {
 	start, err := io.ReadAll(io.LimitReader(resp.Body, limit))

@@ -50,7 +50,7 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 	}
 	switch {
 	case errors.Is(e, pipeline.ErrCancelled) && w.OnlyJSON: // without a stream, the HTTP response needs a message
-		reply(http.StatusOK, contentJSON, mcp.ErrorBody(req.Message.ID, mcp.CodeInternal, e.ClientMessage(), nil))
+		reply(http.StatusOK, contentJSON, mcp.ErrorBody(req.Message.ID, mcp.CodeInternal, e.WithWarning(e.Message), nil))
 	case errors.Is(e, pipeline.ErrCancelled): // a cancelled request gets no response (MCP 2025-11-25, Cancellation)
 		w.openLocked()
 		_ = w.writeEventLocked([]byte(": cancelled\n\n"), false)
@@ -141,19 +141,19 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 		if e.HTTPStatus == http.StatusUnauthorized || e.HTTPStatus == http.StatusForbidden {
 			code = mcp.CodeDenied
 		}
-		return mcp.ErrorBody(id, code, e.Message, nil)
+		return mcp.ErrorBody(id, code, e.WithWarning(e.Message), nil)
 	case e.IsForModel:
-		return failedTool(req, e.Code, e.ClientMessage())
+		return failedTool(req, e.Code, e.WithWarning(e.Message))
 	case e.Advice == "":
-		return mcp.ErrorBody(id, e.Code, e.Message, e.Data)
+		return mcp.ErrorBody(id, e.Code, e.WithWarning(e.Message), e.Data)
 	case req.Is("tools/call") && req.Caller.Agent.RefusalsAsResults && e.Code != mcp.CodeStale:
-		return failedTool(req, e.Code, e.Message+". "+e.Advice)
+		return failedTool(req, e.Code, e.WithWarning(e.Message+". "+e.Advice))
 	}
 	data := mcp.Object{{Name: "advice", Value: mcp.Quote(e.Advice)}}
 	if requestID != "" {
 		data = data.Set("requestId", mcp.Quote(requestID))
 	}
-	return mcp.ErrorBody(id, e.Code, e.ClientMessage(), data.JSON())
+	return mcp.ErrorBody(id, e.Code, e.WithWarning(e.Message), data.JSON())
 }
 
 // failedTool returns a failure in the form that reaches the model. A session-based client that has asked for a task accepts only a task or

@@ -68,13 +68,13 @@ func (p *ConnectPrompt) Text() string { return p.Reason + ": open " + p.URL }
 
 func (e *Error) Error() string { return e.Message }
 
-// ClientMessage returns the message for the client. It repeats the warning that the call may have run, because agent frameworks do not
-// show an error's data to the model.
-func (e *Error) ClientMessage() string {
+// WithWarning completes a text for the client with the warning that the call may have run, if it applies. The advice is not enough,
+// because agent frameworks do not show an error's data to the model.
+func (e *Error) WithWarning(text string) string {
 	if e.MayHaveRun {
-		return mcp.WarnMayHaveRun(e.Message)
+		return mcp.WarnMayHaveRun(text)
 	}
-	return e.Message
+	return text
 }
 
 // Unwrap returns the cause.
@@ -191,8 +191,12 @@ func classify(req *Request, guard *access.Guard, err error, wasSent bool) *Error
 	}
 	e := *describe(req, err) // modify a copy, because requests that waited for the same session share one error
 	e.MayTryElsewhere = e.Code == mcp.CodeStale && !wasSent
-	if wasSent && req.Is("tools/call") {
+	switch {
+	case !req.Is("tools/call"):
+	case wasSent:
 		e.markMayHaveRun()
+	case req.Message.HasState: // the client may safely repeat this round, but the model would repeat the earlier rounds too
+		e.MayHaveRun = true
 	}
 	return &e
 }

@@ -47,18 +47,6 @@ func (p permitted) post(ctx context.Context, req *pipeline.Request, body []byte)
 	return backend.CheckResponse(resp)
 }
 
-// isSessionAlive pings the upstream to see whether it still knows the client's session. If the ping cannot be sent, it returns true.
-func (p permitted) isSessionAlive(ctx context.Context, req *pipeline.Request, replacement *backend.Session) bool {
-	id := jsontext.Value(`"sallyport-ping"`)
-	resp, err := p.backend.Do(ctx, p.permit, p.ownRequest(req, replacement, "ping", mcp.RequestBody(id, "ping", nil)))
-	if err != nil {
-		return true
-	}
-	defer backend.Discard(resp)
-	gone, _ := backend.IsSessionGone(resp, id)
-	return !gone
-}
-
 // replaceSession makes the client's further requests use a session that the gateway opens. previous is an earlier replacement, or nil.
 func (p permitted) replaceSession(req *pipeline.Request, previous *backend.Session) {
 	p.backend.UntrackSession(req)

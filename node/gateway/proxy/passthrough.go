@@ -126,13 +126,15 @@ func (p permitted) sendInClientSession(ctx context.Context, req *pipeline.Reques
 		if req.Message != nil {
 			id = req.IDs().Upstream
 		}
-		gone, mayHaveRun := backend.IsSessionGone(resp, id)
+		ping := func(id jsontext.Value) backend.Request {
+			return p.ownRequest(req, replacement, "ping", mcp.RequestBody(id, "ping", nil))
+		}
+		gone, mayHaveRun := p.backend.IsSessionGone(ctx, p.permit, resp, id, ping)
 		if !gone {
 			return resp, nil
 		}
 		if mayHaveRun {
-			// The client of a tool call is not told to start a new session. The ping rules out an error about a session inside the tool.
-			if req.Is("tools/call") && !p.isSessionAlive(ctx, req, replacement) {
+			if req.Is("tools/call") { // its client gets no 404, and so will not start a new session
 				p.replaceSession(req, replacement)
 			}
 			return resp, nil
@@ -142,7 +144,7 @@ func (p permitted) sendInClientSession(ctx context.Context, req *pipeline.Reques
 			return resp, nil
 		}
 		// The session exists, so the 404 only means that the upstream has no GET stream.
-		if req.HTTPMethod == http.MethodGet && p.isSessionAlive(ctx, req, replacement) {
+		if req.HTTPMethod == http.MethodGet && p.backend.IsSessionAlive(ctx, p.permit, ping) {
 			resp.StatusCode = http.StatusMethodNotAllowed
 			return resp, nil
 		}
