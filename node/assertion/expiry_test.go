@@ -16,6 +16,7 @@ import (
 func TestOnlyChecksGetAssertionsForAnExpiredToken(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutCheck{Check: raftfsm.Check{Name: "scan"}})
+	f.issuer.CallGrace = time.Hour
 	f.issuer.Authenticate = func(_ context.Context, _ http.Header, _ string, grace time.Duration) (identity.Caller, error) {
 		if grace < time.Hour {
 			return identity.Caller{}, identity.ErrExpired

@@ -21,7 +21,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
@@ -114,6 +113,8 @@ type Issuer struct {
 	// CheckFresh fails unless the node's state is within --max-staleness. No allowance applies.
 	CheckFresh   func() error
 	Authenticate func(ctx context.Context, h http.Header, path string, grace time.Duration) (identity.Caller, error)
+	// CallGrace is how long a running call may outlive its token.
+	CallGrace time.Duration
 	// MayUse reports whether the token, the policies and emergency stops let the caller use anything of the upstream.
 	MayUse func(identity.Caller, *raftfsm.Upstream, Call) bool
 }
@@ -181,7 +182,7 @@ func (i *Issuer) Issue(ctx context.Context, from cluster.Peer, r Request) (Respo
 	// could begin new calls with it.
 	var grace time.Duration
 	if strings.HasPrefix(r.Audience, checkAudience) {
-		grace = access.ExpiryGrace
+		grace = i.CallGrace
 	}
 	u, caller, err := i.verifyWithin(ctx, from, r.Call, r.Index, grace)
 	if err != nil {

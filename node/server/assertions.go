@@ -3,6 +3,7 @@ package server
 import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -11,7 +12,7 @@ import (
 
 func newAssertionIssuer(c *cluster.Node, keys *assertion.Keys, auth *identity.Authenticator, policies *policy.Engine) *assertion.Issuer {
 	return &assertion.Issuer{
-		Keys: keys, CheckFresh: c.Freshness().Check, Authenticate: auth.AuthenticateWithin,
+		Keys: keys, CheckFresh: c.Freshness().Check, Authenticate: auth.AuthenticateWithin, CallGrace: access.ExpiryGrace,
 		MayUse: (&permit.Policies{State: c, Decider: policies}).MayUseInCall,
 	}
 }
