@@ -94,7 +94,7 @@ test-short: ## Run the quick tests of the core packages, which start no node
 	@$(QUICK_TEST) -p 8 -short -skip '^Fuzz' -parallel 8 ./transport ./node/upstream $(SHORT)
 
 test-race: ## Run the tests of PACKAGES (all) under the race detector
-	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES)
+	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES) $(ARGS)
 
 test-interop: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 test-interop: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
