@@ -29,6 +29,7 @@ func newDisks(dir string, nodes int) (Disks, error) {
 		if err == nil {
 			return disks, nil
 		}
+		reportUntested("power loss: %v", err)
 		return folders{dir, fmt.Sprintf("folders, without loss of power (%v)", err)}, nil
 	}
 	return folders{dir, "folders, without loss of power"}, nil

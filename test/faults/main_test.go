@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 		if err == nil {
 			os.Exit(status)
 		}
-		fmt.Fprintln(os.Stderr, "faults: without namespaces:", err)
+		reportUntested("power loss and the other faults that need namespaces: %v", err)
 	}
 	go machine.watch()
 	m.Run()

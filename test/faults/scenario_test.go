@@ -288,11 +288,14 @@ func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	}
 	switch {
 	case refused == 0:
-		failUnlessStalled(s.t, s.clock.at(began), "%s does not refuse the token that was revoked through it", name)
+		failUnlessStalled(s.t, s.clock.at(began), "%s does not refuse the token within %s", name, maxStaleness)
 	case refused > refusesWithin+s.measureStartup(ctx):
 		failUnlessStalled(s.t, s.clock.at(began), "%s refuses the token only after %s", name, refused)
 	}
 	busy.Wait()
+	if s.agents.call(asked, t) == "done" {
+		s.t.Errorf("%s accepts the token that was revoked through it", name)
+	}
 	if v != pending || !strings.Contains(said.stderr, "pending") {
 		s.t.Errorf("revoke --wait at %s, which has no majority = %s, want pending: %s", name, v, said.all())
 	}

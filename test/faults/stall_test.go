@@ -43,12 +43,17 @@ func (s *stalls) tick() (ended time.Time, length time.Duration) {
 	return s.ended, s.length
 }
 
+// reportUntested prints a gap in the form that .ci/run lists at its end.
+func reportUntested(format string, args ...any) {
+	fmt.Println("NOT TESTED:", fmt.Sprintf(format, args...))
+}
+
 // failUnlessStalled reports a broken promise of speed or availability, which holds only on a machine that runs. since is when the
 // observation began. Promises of safety hold through a stall, and must not be reported with it.
 func failUnlessStalled(t *testing.T, since time.Time, format string, args ...any) {
 	t.Helper()
 	if ended, length := machine.tick(); ended.Add(stallAftermath).After(since) {
-		t.Logf("NOT TESTED, because the machine stalled for %s: %s", tenth(length), fmt.Sprintf(format, args...))
+		reportUntested("%s, because the machine stalled for %s: %s", t.Name(), tenth(length), fmt.Sprintf(format, args...))
 		return
 	}
 	t.Errorf(format, args...)
