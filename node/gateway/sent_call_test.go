@@ -116,7 +116,7 @@ func TestUpstreamsErrorInvitesARepeatOnlyIfNothingRan(t *testing.T) {
 		isRefusal bool
 	}{
 		"the tool found nothing":        {http.StatusNotFound, -32000, "no such order", false},
-		"the tool quotes another error": {http.StatusBadRequest, -32000, "Unauthorized", false},
+		"the tool quotes another error": {http.StatusBadRequest, mcp.CodeInvalidParams, "Unauthorized", false},
 		"the id follows a stack trace":  {http.StatusNotFound, -32000, strings.Repeat("at refund ", 8000), false},
 		"header mismatch":               {http.StatusBadRequest, mcp.CodeHeaderMismatch, "no", true},
 	} {

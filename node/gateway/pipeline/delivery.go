@@ -86,9 +86,10 @@ func (r *Response) UpstreamErrorReply(req *Request, id jsontext.Value, httpStatu
 }
 
 // isRefusalBeforeDispatch reports whether an error code says that no tool was started. Stateless MCP prescribes the statuses of those.
+// Invalid params are not among them, because tools raise that error too.
 func isRefusalBeforeDispatch(code int) bool {
 	switch code {
-	case mcp.CodeParse, mcp.CodeInvalidRequest, mcp.CodeMethodNotFound, mcp.CodeInvalidParams,
+	case mcp.CodeParse, mcp.CodeInvalidRequest, mcp.CodeMethodNotFound,
 		mcp.CodeHeaderMismatch, mcp.CodeMissingCapability, mcp.CodeUnsupportedVersion:
 		return true
 	}
