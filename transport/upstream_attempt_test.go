@@ -80,8 +80,8 @@ func startFramedUpstream(t *testing.T, requests *atomic.Int32, fail func(*http2.
 			case requests.Add(1) == 1:
 				err = fail(framer, data.StreamID)
 			default:
-				status200 := []byte{0x88} // RFC 7541 appendix A
-				err = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: data.StreamID, BlockFragment: status200, EndStream: true, EndHeaders: true})
+				status := []byte{0x88} // 200, by RFC 7541 appendix A
+				err = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: data.StreamID, BlockFragment: status, EndStream: true, EndHeaders: true})
 			}
 		}
 	}}

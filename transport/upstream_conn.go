@@ -49,7 +49,7 @@ func http1ConnOf(conn net.Conn) *pooledConn {
 	return conn.(*pooledConn)
 }
 
-// pooledBody is a response body that gives its connection the idle timer when it ends, and cancels the request's context when it is closed.
+// pooledBody is a response body. Its end gives the connection its idle timer, and Close cancels the request's context.
 type pooledBody struct {
 	io.ReadCloser
 	cancel context.CancelCauseFunc
