@@ -105,6 +105,9 @@ test-faults: build ## Run clusters of processes under faults for DURATION (5m) a
 	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
 	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -timeout 60m -v ./test/faults
 
+# The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.
+$(EARLIER:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
+
 test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(EARLIER:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
 	RELEASED=$(CURDIR)/$(RELEASED) EARLIER='$(abspath $(EARLIER))' \
 		go test -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
