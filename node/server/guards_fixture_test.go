@@ -55,6 +55,9 @@ func newStage(t *testing.T) *stage {
 	s.leader, s.edge = withEdge(t)
 	s.callers, s.rt = newCallers(t, s.leader, s.edge), s.leader.protocols()["HTTP/2.0"]
 	s.modernServer, s.legacyServer = scripted(t, onlyModernEra, s.serve), scripted(t, onlyLegacyEra, s.serve)
+	// Every scene has its own upstream, whose idle connection would outlast it. Together they would exceed a limit of 1,024 open files.
+	s.modernServer.Config.SetKeepAlivesEnabled(false)
+	s.legacyServer.Config.SetKeepAlivesEnabled(false)
 	s.scanner = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		decision := "allow"
