@@ -110,7 +110,7 @@ $(EARLIER:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 
 test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(EARLIER:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
 	RELEASED=$(CURDIR)/$(RELEASED) EARLIER='$(abspath $(EARLIER))' \
-		go test -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
+		$(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
 
 test-dist: dist build ## Install what dist built, run the chart and the Compose file, and make a first call with each
 	$(GO_TEST) -C deploy/release -count 1 ./...
