@@ -115,7 +115,9 @@ func TestSessionsAreReplacedAfterARestart(t *testing.T) {
 			w.Header().Set("Mcp-Session-Id", id)
 			reply(w, s, `{"protocolVersion":"2025-11-25","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`)
 		case s.Header.Get("Mcp-Session-Id") != id:
-			calls.Add(1)
+			if s.Method == "tools/call" {
+				calls.Add(1)
+			}
 			writeJSON(w, http.StatusBadRequest, strings.ReplaceAll(refusal.Load().(string), "$id", string(s.ID)))
 		default:
 			finished(w, s)

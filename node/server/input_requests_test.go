@@ -91,7 +91,7 @@ func TestRetriedCallsLeakNothing(t *testing.T) {
 	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
 		switch {
 		case s.Method == "tools/call" && gone.CompareAndSwap(true, false):
-			http.NotFound(w, s.Request)
+			writeJSON(w, http.StatusNotFound, `{"jsonrpc":"2.0","id":null,"error":{"code":-32001,"message":"Session not found"}}`)
 		case s.Method == "tools/call":
 			events(w)(`{"jsonrpc":"2.0","id":"q","method":"elicitation/create","params":{"message":"Who?","requestedSchema":{"type":"object"}}}`)
 		default:

@@ -194,7 +194,11 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken(t *testing.T) {
 	} {
 		token := c.token()
 		x.reaches("files", token, c.user)
-		s := n.stream(n.protocols()["HTTP/2.0"], n.modern("files", "1", "slow", "{}", "Authorization", "Bearer "+token))
+		method := "tools/call"
+		if c.name == "expiry" { // a tool call would outlive its token
+			method = "prompts/get"
+		}
+		s := n.stream(x.rt, n.message("files", "1", method, `"name":"slow"`, "Mcp-Name", "slow", "Authorization", "Bearer "+token))
 		hold(t, c.name+": an open stream", s.next() == note)
 		c.end()
 		last := strings.Join(s.rest(), "")

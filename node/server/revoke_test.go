@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -199,26 +198,31 @@ func TestRevocationEndsOpenStreams(t *testing.T) {
 	}
 }
 
-func TestExpiryEndsOpenStreams(t *testing.T) {
+func TestExpiryEndsStreamsButNoRunningCall(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := openStreams(t, onlyModernEra)
 	f.upstream("new", u.URL)
-	secret, hash, err := crypto.NewToken(crypto.GatewayToken)
-	if err != nil {
-		t.Fatal(err)
-	}
-	expires := time.Now().Add(2 * time.Second)
-	f.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: rand.Text(), Agent: "A", Hash: hash, ExpireTime: expires.UnixMilli()}})
+	id, token := f.issue("A")
+	f.token = token
 	rt := f.protocols()["HTTP/3.0"]
-	s := f.stream(rt, f.modern("new", "1", "slow", "{}", "Authorization", "Bearer "+secret.ExposeString()))
-	hold(t, "the stream's first event", s.next() == note)
+	call := f.stream(rt, f.modern("new", "1", "slow", "{}"))
+	s := f.stream(rt, f.message("new", "2", "subscriptions/listen", `"notifications":{"resourceSubscriptions":["test://r"]}`))
+	hold(t, "the first events", call.next() == note && s.next() == note)
+
+	// A rotation sets the expiry only now, so that a slow machine cannot miss it.
+	expires := time.Now().Add(time.Second)
+	f.apply(&raftfsm.RotateGatewayToken{Time: time.Now().UnixMilli(), Old: id, EndTime: expires.UnixMilli(), ID: "next", Hash: [32]byte{1}})
 	a := decode(t, strings.Join(s.rest(), ""))
 	hold(t, "the stream to end with error 1001 \"expired\"", a.Error.Code == 1001 && strings.Contains(a.text(), "expired"), a)
 	hold(t, "the stream to last until the token expires", !time.Now().Before(expires.Add(-time.Millisecond)))
-	hold(t, "the upstream's call to be cancelled", u.cancelled(t) == "tools/call")
-	resp, body := f.do(rt, f.modern("new", "1", "t", "{}", "Authorization", "Bearer "+secret.ExposeString()))
+	hold(t, "the upstream's stream to be cancelled", u.cancelled(t) == "subscriptions/listen")
+	resp, body := f.do(rt, f.modern("new", "3", "t", "{}"))
 	want(t, resp, body, http.StatusUnauthorized, 0, "sallyport token issue")
+
+	close(u.finish)
+	last := strings.Join(call.rest(), "")
+	hold(t, "the running call's result", strings.Contains(last, done), last)
 }
 
 func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
@@ -241,7 +245,7 @@ func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
 			}})
 		}()
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
-		want(t, resp, body, http.StatusUnauthorized, 0, "revoked")
+		want(t, resp, body, http.StatusOK, 1001, "revoked; the call may have run")
 		select {
 		case <-gone:
 		case <-time.After(patience):
