@@ -70,8 +70,7 @@ IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END {
 
 QUICK_TEST = $(IN_MEMORY) $(LESS_GC) $(GO_TEST) -toolexec 'sh "$(CURDIR)/test/toolexec.sh"'
 
-# Packages start in this order. Those that wait on timers come early, so that others compile meanwhile. The many processes of
-# cmd/sallyport/cli come long after node/server, whose voters would miss their heartbeats beside them.
+# Packages start in this order. Those that wait on timers come early, so that others compile meanwhile.
 PACKAGES ?= ./node/server ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./node/... \
 	./cmd/sallyport/cli ./cluster ./cmd/... ./raftfsm ./...
 
