@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Account is a user record that an identity provider provisions by SCIM (RFC 7643 section 4.1). It decides whether a User has access.
@@ -56,17 +58,17 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 	if !isValidName(a.ID) || !isValidName(a.IdP) || !isValidName(a.UserName) || a.User != "" && !strings.HasPrefix(a.User, UserID(a.IdP, "")) {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", a.IdP); !ok {
+	if _, ok := store.Get(tx.db, tableProviders, a.IdP); !ok {
 		return nil, ErrNotFound
 	}
-	if other, ok := get[Account](tx.Txn, tableAccounts, "name", accountName(a.IdP, a.UserName)); ok && other.ID != a.ID {
+	if other, ok := store.First(tx.db, accountsByName, accountName(a.IdP, a.UserName)); ok && other.ID != a.ID {
 		return nil, ErrExists
 	}
-	if other, ok := get[Account](tx.Txn, tableAccounts, "user", a.User); ok && a.User != "" && other.ID != a.ID {
+	if other, ok := store.First(tx.db, accountsByUser, a.User); ok && a.User != "" && other.ID != a.ID {
 		return nil, ErrExists
 	}
 	var before *Meta
-	old, exists := get[Account](tx.Txn, tableAccounts, "id", a.ID)
+	old, exists := store.Get(tx.db, tableAccounts, a.ID)
 	a.Groups, a.EndIndex = nil, 0
 	if exists {
 		if old.IdP != a.IdP {
@@ -97,7 +99,7 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteAccount) apply(tx *txn) (any, error) {
-	a, ok := get[Account](tx.Txn, tableAccounts, "id", c.ID)
+	a, ok := store.Get(tx.db, tableAccounts, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -112,7 +114,7 @@ func setAccess(tx *txn, now int64, id string, enabled bool) error {
 	if id == "" {
 		return nil
 	}
-	u, ok := get[User](tx.Txn, tableUsers, "id", id)
+	u, ok := store.Get(tx.db, tableUsers, id)
 	switch {
 	case ok && u.Disabled && !enabled && u.BarredBy != "": // the user's own account is now the reason for the block
 		next := *u
@@ -124,7 +126,7 @@ func setAccess(tx *txn, now int64, id string, enabled bool) error {
 		if err := revokeUser(tx, now, id); err != nil {
 			return err
 		}
-		u, _ = get[User](tx.Txn, tableUsers, "id", id)
+		u, _ = store.Get(tx.db, tableUsers, id)
 	case !ok:
 		u = newUser(id)
 	}
@@ -143,21 +145,21 @@ func newUser(id string) *User {
 
 // Account finds an account by id.
 func (v View) Account(id string) (*Account, bool) {
-	return get[Account](v.txn, tableAccounts, "id", id)
+	return store.Get(v.db, tableAccounts, id)
 }
 
 // AccountOf finds the account that is linked to a user.
 func (v View) AccountOf(user string) (*Account, bool) {
-	return get[Account](v.txn, tableAccounts, "user", user)
+	return store.First(v.db, accountsByUser, user)
 }
 
 // AccountNamed finds an account by its UserName, ignoring case.
 func (v View) AccountNamed(idp, userName string) (*Account, bool) {
-	return get[Account](v.txn, tableAccounts, "name", accountName(idp, userName))
+	return store.First(v.db, accountsByName, accountName(idp, userName))
 }
 
 // Accounts lists all accounts by id.
-func (v View) Accounts() iter.Seq[*Account] { return all[Account](v.txn, tableAccounts) }
+func (v View) Accounts() iter.Seq[*Account] { return store.All(v.db, tableAccounts) }
 
 // accounts keeps the current accounts and groups, because they reflect who has left since the backup. It restores those in the archive only
 // for identity providers that the current state lacks.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // A user is identified by the subject of their tokens, but some identity providers provision accounts without that subject. Microsoft Entra
@@ -33,10 +33,10 @@ func buildMatchKeys(idp string, names []string) []string {
 	return slices.Compact(keys)
 }
 
-// findByMatchKeys returns the records of a table that have any of the match keys, without duplicates.
-func findByMatchKeys[T any](tx *memdb.Txn, table string, names []string) (found []*T) {
+// findByMatchKeys returns the records that an index lists under any of the match keys, without duplicates.
+func findByMatchKeys[T any](db *store.DB, index store.Index[T], names []string) (found []*T) {
 	for _, name := range names {
-		for r := range lookup[T](tx, table, "alike", name) {
+		for r := range store.Lookup(db, index, name) {
 			if !slices.Contains(found, r) {
 				found = append(found, r)
 			}
@@ -47,12 +47,12 @@ func findByMatchKeys[T any](tx *memdb.Txn, table string, names []string) (found 
 
 // matchingUsers returns the users who match an account by email or login. It omits users who have their own account or match another active
 // one, because a new employee may have been given the address of a former one.
-func matchingUsers(tx *memdb.Txn, a *Account) []*User {
-	return slices.DeleteFunc(findByMatchKeys[User](tx, tableUsers, a.matchKeys()), func(u *User) bool {
-		if _, own := get[Account](tx, tableAccounts, "user", u.ID); own {
+func matchingUsers(db *store.DB, a *Account) []*User {
+	return slices.DeleteFunc(findByMatchKeys(db, usersByMatchKey, a.matchKeys()), func(u *User) bool {
+		if _, own := store.First(db, accountsByUser, u.ID); own {
 			return true
 		}
-		return slices.ContainsFunc(findByMatchKeys[Account](tx, tableAccounts, u.matchKeys()), func(o *Account) bool {
+		return slices.ContainsFunc(findByMatchKeys(db, accountsByMatchKey, u.matchKeys()), func(o *Account) bool {
 			return o.ID != a.ID &&
 				o.Active
 		})
@@ -60,12 +60,12 @@ func matchingUsers(tx *memdb.Txn, a *Account) []*User {
 }
 
 // blockingAccount finds an inactive account that blocks a user by matching their email or login. Users with their own account are exempt.
-func blockingAccount(tx *memdb.Txn, u *User) (*Account, bool) {
-	if _, own := get[Account](tx, tableAccounts, "user", u.ID); own {
+func blockingAccount(db *store.DB, u *User) (*Account, bool) {
+	if _, own := store.First(db, accountsByUser, u.ID); own {
 		return nil, false
 	}
 	var found *Account
-	for _, a := range findByMatchKeys[Account](tx, tableAccounts, u.matchKeys()) {
+	for _, a := range findByMatchKeys(db, accountsByMatchKey, u.matchKeys()) {
 		if a.Active {
 			return nil, false
 		}
@@ -79,7 +79,7 @@ func blockingAccount(tx *memdb.Txn, u *User) (*Account, bool) {
 // updateMatchingUsers blocks the matching users when an account is deactivated, and unblocks them when it is reactivated.
 func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account) error {
 	if a.Active {
-		for _, u := range usersBlockedBy(tx.Txn, a.ID) {
+		for _, u := range usersBlockedBy(tx.db, a.ID) {
 			if err := u.enable(tx, now); err != nil {
 				return err
 			}
@@ -90,7 +90,7 @@ func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account) error {
 		return nil // already inactive: a user who matches only now is a different person
 	}
 	a.EndIndex = tx.index
-	for _, u := range matchingUsers(tx.Txn, a) {
+	for _, u := range matchingUsers(tx.db, a) {
 		if u.Disabled {
 			continue
 		}
@@ -101,8 +101,8 @@ func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account) error {
 	return nil
 }
 
-func usersBlockedBy(tx *memdb.Txn, account string) []*User {
-	return slices.Collect(lookup[User](tx, tableUsers, "barred", account))
+func usersBlockedBy(db *store.DB, account string) []*User {
+	return slices.Collect(store.Lookup(db, usersByBlockingAccount, account))
 }
 
 // blockUser revokes and disables a user. account is the matching account that causes the block, or empty if an operator does.
@@ -110,7 +110,7 @@ func blockUser(tx *txn, now int64, id, account string) error {
 	if err := revokeUser(tx, now, id); err != nil {
 		return err
 	}
-	u, _ := get[User](tx.Txn, tableUsers, "id", id)
+	u, _ := store.Get(tx.db, tableUsers, id)
 	next := *u
 	next.Disabled, next.BarredBy = true, account
 	return next.save(tx, now)
@@ -125,10 +125,10 @@ func (u *User) enable(tx *txn, now int64) error {
 }
 
 func (c *PutAccess) apply(tx *txn) (any, error) {
-	if own, ok := get[Account](tx.Txn, tableAccounts, "user", c.User); ok && own.Active == c.Barred {
+	if own, ok := store.First(tx.db, accountsByUser, c.User); ok && own.Active == c.Barred {
 		return nil, ErrConflict
 	}
-	u, ok := get[User](tx.Txn, tableUsers, "id", c.User)
+	u, ok := store.Get(tx.db, tableUsers, c.User)
 	if c.Barred {
 		if ok && u.Disabled {
 			return nil, nil
@@ -137,7 +137,7 @@ func (c *PutAccess) apply(tx *txn) (any, error) {
 	}
 	if !ok {
 		u = newUser(c.User)
-		if _, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", u.IdP); !ok || !isValidName(u.Subject) {
+		if _, ok := store.Get(tx.db, tableProviders, u.IdP); !ok || !isValidName(u.Subject) {
 			return nil, ErrNotFound
 		}
 	}
@@ -147,7 +147,7 @@ func (c *PutAccess) apply(tx *txn) (any, error) {
 }
 
 // BlockingAccount finds an inactive account that blocks a user by matching their email or login. The user does not need to have a record.
-func (v View) BlockingAccount(u *User) (*Account, bool) { return blockingAccount(v.txn, u) }
+func (v View) BlockingAccount(u *User) (*Account, bool) { return blockingAccount(v.db, u) }
 
 // AffectedUsers lists the ids of the users whom an account affects: the linked user, and matching users whom it blocks or would block if
 // it were deactivated. Users who began to match after the deactivation are different people and are not listed.
@@ -155,9 +155,9 @@ func (v View) AffectedUsers(a *Account) (users []string) {
 	if a.User != "" {
 		users = append(users, a.User)
 	}
-	others := usersBlockedBy(v.txn, a.ID)
+	others := usersBlockedBy(v.db, a.ID)
 	if old, ok := v.Account(a.ID); !ok || old.Active {
-		others = append(others, matchingUsers(v.txn, a)...)
+		others = append(others, matchingUsers(v.db, a)...)
 	}
 	for _, u := range others {
 		if !slices.Contains(users, u.ID) {
@@ -169,11 +169,11 @@ func (v View) AffectedUsers(a *Account) (users []string) {
 
 // MatchingAccounts returns the accounts at the user's identity provider that match the user's subject, email or login.
 func (v View) MatchingAccounts(u *User) []*Account {
-	return findByMatchKeys[Account](v.txn, tableAccounts, u.matchKeys())
+	return findByMatchKeys(v.db, accountsByMatchKey, u.matchKeys())
 }
 
 // Named returns the users and accounts of an identity provider with the given subject, email or login, ignoring case.
 func (v View) Named(idp, name string) ([]*User, []*Account) {
 	names := buildMatchKeys(idp, []string{name})
-	return findByMatchKeys[User](v.txn, tableUsers, names), findByMatchKeys[Account](v.txn, tableAccounts, names)
+	return findByMatchKeys(v.db, usersByMatchKey, names), findByMatchKeys(v.db, accountsByMatchKey, names)
 }

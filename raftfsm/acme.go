@@ -1,6 +1,10 @@
 package raftfsm
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
 
 // ACMEAccount is the cluster's account at one ACME server. Its key is the Secret ACMESecret(Directory).
 type ACMEAccount struct {
@@ -74,7 +78,7 @@ type DeleteACMEOrder struct {
 }
 
 func (c *PutACMEAccount) apply(tx *txn) (any, error) {
-	_, exists := get[ACMEAccount](tx.Txn, tableACMEAccounts, "id", c.Account.Directory)
+	_, exists := store.Get(tx.db, tableACMEAccounts, c.Account.Directory)
 	switch {
 	case !isValidName(c.Account.Directory):
 		return nil, ErrInvalid
@@ -89,38 +93,38 @@ func (c *PutACMEAccount) apply(tx *txn) (any, error) {
 }
 
 func (c *PutACMEOrder) apply(tx *txn) (any, error) {
-	if _, ok := get[Node](tx.Txn, tableNodes, "id", c.Order.Node); !ok {
+	if _, ok := store.Get(tx.db, tableNodes, c.Order.Node); !ok {
 		return nil, ErrNotFound
 	}
 	return nil, replace(tx, tableACMEOrders, c.Order.Node, &c.Order, func(o *ACMEOrder) *Meta { return &o.Meta }, c.Time, c.Expect)
 }
 
 func (c *DeleteACMEOrder) apply(tx *txn) (any, error) {
-	return nil, removeNamed[ACMEOrder](tx, tableACMEOrders, c.Node)
+	return nil, removeNamed(tx, tableACMEOrders, c.Node)
 }
 
 // ACMEAccount finds the account at a server.
 func (v View) ACMEAccount(directory string) (*ACMEAccount, bool) {
-	return get[ACMEAccount](v.txn, tableACMEAccounts, "id", directory)
+	return store.Get(v.db, tableACMEAccounts, directory)
 }
 
 // ACMEOrder finds the order of a node.
 func (v View) ACMEOrder(node string) (*ACMEOrder, bool) {
-	return get[ACMEOrder](v.txn, tableACMEOrders, "id", node)
+	return store.Get(v.db, tableACMEOrders, node)
 }
 
 // ACMEOrders lists all orders by node.
-func (v View) ACMEOrders() iter.Seq[*ACMEOrder] { return all[ACMEOrder](v.txn, tableACMEOrders) }
+func (v View) ACMEOrders() iter.Seq[*ACMEOrder] { return store.All(v.db, tableACMEOrders) }
 
 // WatchACMEOrders fires when any order changes.
-func (v View) WatchACMEOrders() Watch { return v.watchTable(tableACMEOrders) }
+func (v View) WatchACMEOrders() Watch { return watchTable(v, tableACMEOrders) }
 
 // acmeOrders keeps the current orders: they belong to the nodes, which a restore keeps too.
 func (m *merge) acmeOrders() error { return putAll(m.tx, tableACMEOrders, m.current.ACMEOrders()) }
 
 // acmeAccounts keeps registered accounts and restores the others: CAA records and external account bindings refer to an account.
 func (m *merge) acmeAccounts() error {
-	for a := range all[ACMEAccount](m.current.txn, tableACMEAccounts) {
+	for a := range store.All(m.current.db, tableACMEAccounts) {
 		if s, ok := m.current.Secret(ACMESecret(a.Directory)); ok {
 			if err := put(m.tx, tableSecrets, s); err != nil {
 				return err
@@ -130,7 +134,7 @@ func (m *merge) acmeAccounts() error {
 			return err
 		}
 	}
-	for a := range all[ACMEAccount](m.archive.txn, tableACMEAccounts) {
+	for a := range store.All(m.archive.db, tableACMEAccounts) {
 		if here, ok := m.current.ACMEAccount(a.Directory); ok && here.URL != "" {
 			continue
 		}

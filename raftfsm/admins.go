@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Admins assigns admin roles to users of an identity provider. Each entry is AdminUser or AdminGroup followed by an id.
@@ -57,12 +59,12 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 	if c.Token.User == "" {
 		return nil
 	}
-	u, ok := get[User](tx.Txn, tableUsers, "id", c.Token.User)
+	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
 	if !ok || u.Disabled || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
 		c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex) {
 		return ErrRevoked
 	}
-	if _, ok := get[Session](tx.Txn, tableSessions, "id", c.Token.SignIn); !ok && c.Token.SignIn != "" && c.Token.EndsAtLogout() {
+	if _, ok := store.Get(tx.db, tableSessions, c.Token.SignIn); !ok && c.Token.SignIn != "" && c.Token.EndsAtLogout() {
 		return ErrRevoked
 	}
 	return nil

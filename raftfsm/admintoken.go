@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // AdminToken grants access to the admin API with one role.
@@ -49,10 +51,10 @@ func (c *PutAdminToken) apply(tx *txn) (any, error) {
 	if authorizationExists(tx, t.ID) {
 		return nil, ErrExists
 	}
-	if _, ok := get[AdminToken](tx.Txn, tableAdminTokens, "hash", t.Hash[:]); ok {
+	if _, ok := store.First(tx.db, adminTokensByHash, string(t.Hash[:])); ok {
 		return nil, ErrExists
 	}
-	if _, ok := get[Team](tx.Txn, tableTeams, "id", t.Team); !ok && t.Team != "" {
+	if _, ok := store.Get(tx.db, tableTeams, t.Team); !ok && t.Team != "" {
 		return nil, ErrNotFound
 	}
 	if err := c.checkUser(tx); err != nil {
@@ -67,16 +69,16 @@ func (c *PutAdminToken) apply(tx *txn) (any, error) {
 
 // AdminToken finds an admin token by id.
 func (v View) AdminToken(id string) (*AdminToken, bool) {
-	return get[AdminToken](v.txn, tableAdminTokens, "id", id)
+	return store.Get(v.db, tableAdminTokens, id)
 }
 
 // AdminTokenByHash finds an admin token by the SHA-256 of its text.
 func (v View) AdminTokenByHash(hash [32]byte) (*AdminToken, bool) {
-	return get[AdminToken](v.txn, tableAdminTokens, "hash", hash[:])
+	return store.First(v.db, adminTokensByHash, string(hash[:]))
 }
 
 // AdminTokens lists all admin tokens by id.
-func (v View) AdminTokens() iter.Seq[*AdminToken] { return all[AdminToken](v.txn, tableAdminTokens) }
+func (v View) AdminTokens() iter.Seq[*AdminToken] { return store.All(v.db, tableAdminTokens) }
 
 // adminTokens keeps the current admin tokens, because the operator who restores needs one, and adds those in the archive.
 func (m *merge) adminTokens() error {

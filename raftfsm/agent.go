@@ -1,8 +1,9 @@
 package raftfsm
 
 import (
-	"fmt"
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Agent is a workload that calls tools.
@@ -72,7 +73,7 @@ func (c *PutAgent) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	var before *Meta
-	old, ok := get[Agent](tx.Txn, tableAgents, "id", c.Agent.Name)
+	old, ok := store.Get(tx.db, tableAgents, c.Agent.Name)
 	c.Agent.RevokedIndex = 0
 	c.Agent.RevokedTime = 0
 	c.Agent.AdmitIndex = 0
@@ -89,7 +90,7 @@ func (c *PutAgent) apply(tx *txn) (any, error) {
 		c.Agent.AdmitIndex = tx.index
 	}
 	for _, id := range c.Agent.Clients {
-		if other, ok := get[Agent](tx.Txn, tableAgents, "client", id); !isValidName(id) || ok && other.Name != c.Agent.Name {
+		if other, ok := store.First(tx.db, agentsByClient, id); !isValidName(id) || ok && other.Name != c.Agent.Name {
 			return nil, ErrExists
 		}
 	}
@@ -100,34 +101,30 @@ func (c *PutAgent) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteAgent) apply(tx *txn) (any, error) {
-	a, ok := get[Agent](tx.Txn, tableAgents, "id", c.Name)
+	a, ok := store.Get(tx.db, tableAgents, c.Name)
 	if !ok {
 		return nil, ErrNotFound
 	}
 	if !isValidName(c.RevocationID) {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Revocation](tx.Txn, tableRevocations, "id", c.RevocationID); ok {
+	if _, ok := store.Get(tx.db, tableRevocations, c.RevocationID); ok {
 		return nil, ErrExists
 	}
-	if _, err := tx.DeleteAll(tableGatewayTokens, "agent", c.Name); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
-	}
-	if err := tx.Delete(tableAgents, a); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
-	}
+	removeEach(tx, tableGatewayTokens, store.Lookup(tx.db, gatewayTokensByAgent, c.Name))
+	store.Delete(tx.db, tableAgents, a)
 	r := Revocation{ID: c.RevocationID, Kind: RevokeAgent, Subject: c.Name, Reason: "agent deleted", By: c.By}
 	return nil, putRevocation(tx, c.Time, r)
 }
 
 // Agent finds an agent by name.
-func (v View) Agent(name string) (*Agent, bool) { return get[Agent](v.txn, tableAgents, "id", name) }
+func (v View) Agent(name string) (*Agent, bool) { return store.Get(v.db, tableAgents, name) }
 
 // Agents lists all agents by name.
-func (v View) Agents() iter.Seq[*Agent] { return all[Agent](v.txn, tableAgents) }
+func (v View) Agents() iter.Seq[*Agent] { return store.All(v.db, tableAgents) }
 
 // WatchAgents fires when any agent changes.
-func (v View) WatchAgents() Watch { return v.watchTable(tableAgents) }
+func (v View) WatchAgents() Watch { return watchTable(v, tableAgents) }
 
 // OwnerLeft returns when the agent's owner lost access, in Unix milliseconds. It returns 0 if there is no owner or the owner has access.
 func (v View) OwnerLeft(a *Agent) int64 {
@@ -139,7 +136,7 @@ func (v View) OwnerLeft(a *Agent) int64 {
 
 // AgentOfClient finds the agent that an OAuth client id belongs to.
 func (v View) AgentOfClient(id string) (*Agent, bool) {
-	return get[Agent](v.txn, tableAgents, "client", id)
+	return store.First(v.db, agentsByClient, id)
 }
 
 // agents restores the agents. Raising an agent's RevokedIndex invalidates its tokens and sessions from before the restore.

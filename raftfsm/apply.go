@@ -6,7 +6,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Errors with which a command is rejected, leaving the state unchanged. Every replica gets the same one, so they are results and not
@@ -54,9 +54,12 @@ type Result struct {
 
 // txn is the write transaction of the command at one log index.
 type txn struct {
-	*memdb.Txn
+	db    *store.DB
 	index uint64
 }
+
+// view lets a command use the lookups of View. They see its writes.
+func (tx *txn) view() View { return View{db: tx.db} }
 
 // Apply applies one log entry and returns the command's outcome in the Result. An error, which wraps format.ErrVersion or ErrPast, means
 // that this replica must stop because it would diverge from the others.
@@ -65,55 +68,62 @@ func (s *State) Apply(index uint64, data []byte) (Result, error) {
 	if err != nil {
 		return Result{}, fmt.Errorf("apply log entry %d: %w", index, err)
 	}
-	s.mu.RLock()
-	db, applied := s.db, s.applied
-	s.mu.RUnlock()
-	if index <= applied {
-		return Result{}, fmt.Errorf("apply log entry %d after %d: %w", index, applied, ErrPast)
+	s.writer.Lock()
+	defer s.writer.Unlock()
+	v := s.Read()
+	if index <= v.index {
+		return Result{}, fmt.Errorf("apply log entry %d after %d: %w", index, v.index, ErrPast)
 	}
-	res, tx := runCommand(db, index, e)
-	// Commit and advance under one lock, so that no view shows this entry's changes under the previous index.
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.current.Store(nil)
-	tx.Commit()
-	s.advance(index)
+	res, tx := runCommand(v.db, index, e)
+	s.publish(tx.db, index)
 	return res, nil
 }
 
 // runCommand runs a command and returns its result and the transaction to commit. If the command fails, only its request id is recorded.
-func runCommand(db *memdb.MemDB, index uint64, e logEntry) (Result, *txn) {
-	tx := &txn{Txn: db.Txn(true), index: index}
+func runCommand(db *store.DB, index uint64, e logEntry) (Result, *txn) {
+	tx := &txn{db: db.Fork(), index: index}
 	if first, ok := tx.repeated(e.id); ok {
 		return first, tx
 	}
-	if (View{txn: tx.Txn}).AuthorRevoked(e.author) {
+	if tx.view().AuthorRevoked(e.author) {
 		tx.remember(e.id, ErrAuthorRevoked)
 		return Result{Index: index, Err: ErrAuthorRevoked}, tx
 	}
 	value, err := e.command.apply(tx)
 	if err != nil {
-		tx.Abort()
-		tx = &txn{Txn: db.Txn(true), index: index}
+		tx = &txn{db: db.Fork(), index: index}
 	}
 	tx.remember(e.id, err)
 	return Result{Index: index, Value: value, Err: err}, tx
 }
 
-// isValidName reports whether name is usable as a record's key. NUL terminates index keys, so a name containing it could match another
-// name.
+// isValidName reports whether name is usable as a record's key. NUL separates the parts of index keys, so a name containing it could
+// match another name.
 func isValidName(name string) bool { return name != "" && !strings.Contains(name, "\x00") }
 
-// put inserts or replaces a record. It fails only if the record does not fit the fixed schema.
-func put[T any](tx *txn, table string, r *T) error {
-	if err := tx.Insert(table, r); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+// put inserts or replaces a record.
+func put[T any](tx *txn, table store.Table[T], r *T) error {
+	store.Put(tx.db, table, r)
+	return nil
+}
+
+// remove deletes a record that exists.
+func remove[T any](tx *txn, table store.Table[T], r *T) error {
+	if !store.Delete(tx.db, table, r) {
+		return fmt.Errorf("%w: the table %s lacks the record to delete", ErrInvalid, table.Schema.Name)
 	}
 	return nil
 }
 
+// removeEach deletes the listed records.
+func removeEach[T any](tx *txn, table store.Table[T], records iter.Seq[*T]) {
+	for r := range records {
+		store.Delete(tx.db, table, r)
+	}
+}
+
 // putAll stores records unchanged.
-func putAll[T any](tx *txn, table string, records iter.Seq[*T]) error {
+func putAll[T any](tx *txn, table store.Table[T], records iter.Seq[*T]) error {
 	for r := range records {
 		if err := put(tx, table, r); err != nil {
 			return err
@@ -140,12 +150,12 @@ func stamp(tx *txn, now int64, m, old *Meta, expect Expect) error {
 }
 
 // replace creates or replaces the named record. It is for record types on which no other record depends.
-func replace[T any](tx *txn, table, name string, next *T, meta func(*T) *Meta, now int64, expect Expect) error {
+func replace[T any](tx *txn, table store.Table[T], name string, next *T, meta func(*T) *Meta, now int64, expect Expect) error {
 	if !isValidName(name) {
 		return ErrInvalid
 	}
 	var before *Meta
-	if old, ok := get[T](tx.Txn, table, "id", name); ok {
+	if old, ok := store.Get(tx.db, table, name); ok {
 		before = meta(old)
 	}
 	if err := stamp(tx, now, meta(next), before, expect); err != nil {
@@ -154,8 +164,8 @@ func replace[T any](tx *txn, table, name string, next *T, meta func(*T) *Meta, n
 	return put(tx, table, next)
 }
 
-func removeNamed[T any](tx *txn, table, name string) error {
-	r, ok := get[T](tx.Txn, table, "id", name)
+func removeNamed[T any](tx *txn, table store.Table[T], name string) error {
+	r, ok := store.Get(tx.db, table, name)
 	if !ok {
 		return ErrNotFound
 	}

@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // ApprovalState is how far a request for approval has come.
@@ -115,19 +117,19 @@ func purgeApprovals(tx *txn, now int64) (int, error) {
 
 // Approval finds an approval by id.
 func (v View) Approval(id string) (*Approval, bool) {
-	return get[Approval](v.txn, tableApprovals, "id", id)
+	return store.Get(v.db, tableApprovals, id)
 }
 
 // Approvals lists all approvals by id.
-func (v View) Approvals() iter.Seq[*Approval] { return all[Approval](v.txn, tableApprovals) }
+func (v View) Approvals() iter.Seq[*Approval] { return store.All(v.db, tableApprovals) }
 
 // ApprovalsOf lists the approvals that an agent has requested for one user, or for none if user is empty.
 func (v View) ApprovalsOf(agent, user string) iter.Seq[*Approval] {
-	return lookup[Approval](v.txn, tableApprovals, "caller", callerKey(agent, user))
+	return store.Lookup(v.db, approvalsByCaller, callerKey(agent, user))
 }
 
 // callerKey joins the names with a line break, which no agent's name has. It avoids NUL, because that ends an index key.
 func callerKey(agent, user string) string { return agent + "\n" + user }
 
 // WatchApprovals fires when any approval changes.
-func (v View) WatchApprovals() Watch { return v.watchTable(tableApprovals) }
+func (v View) WatchApprovals() Watch { return watchTable(v, tableApprovals) }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Aside is the record of a user's account that an edit of the configuration has made unusable. The account keeps its tokens and its
@@ -81,7 +83,7 @@ func (r *Credential) asideDeadline() int64 {
 // providerOf finds the identity provider of a user's credential.
 func providerOf(tx *txn, c *Credential) (*IdentityProvider, bool) {
 	name, _, _ := strings.Cut(c.User(), "#")
-	return get[IdentityProvider](tx.Txn, tableProviders, "id", name)
+	return store.Get(tx.db, tableProviders, name)
 }
 
 // setAside sets the listed accounts aside until a deadline, unless that is 0. Call it before the edited record is written. It skips
@@ -95,7 +97,7 @@ func setAside(tx *txn, list []*Credential, now, until int64) error {
 		if !old.IsAccount() || old.State != CredentialActive || old.Attempt != nil {
 			continue
 		}
-		u, hasUpstream := get[Upstream](tx.Txn, tableUpstreams, "id", old.Upstream)
+		u, hasUpstream := store.Get(tx.db, tableUpstreams, old.Upstream)
 		p, hasProvider := providerOf(tx, old)
 		if !hasUpstream || !hasProvider {
 			continue
@@ -140,7 +142,7 @@ func reactivateAt(tx *txn, u *Upstream, now int64) error {
 
 // reactivateFor brings back the accounts that waited for a user's sign-in.
 func reactivateFor(tx *txn, user string, now int64) error {
-	for _, c := range slices.Collect(lookup[Credential](tx.Txn, tableCredentials, "subject", UserSubject(user))) {
+	for _, c := range slices.Collect(store.Lookup(tx.db, credentialsBySubject, UserSubject(user))) {
 		if c.Aside == nil || !c.Aside.NeedsSignIn {
 			continue
 		}
@@ -151,7 +153,7 @@ func reactivateFor(tx *txn, user string, now int64) error {
 		if err != nil {
 			return err
 		}
-		u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Upstream)
+		u, ok := store.Get(tx.db, tableUpstreams, c.Upstream)
 		if !ok || !c.mayReturn(u.recipientDigest(), now) {
 			continue
 		}
@@ -201,7 +203,7 @@ func dropAside(tx *txn, list []*Credential, state CredentialState, now int64) (d
 
 // saveDropped stores a credential whose tokens were dropped. It deletes one that had outlived its upstream only by being set aside.
 func (r *Credential) saveDropped(tx *txn, now int64) error {
-	if _, ok := get[Upstream](tx.Txn, tableUpstreams, "id", r.Upstream); !ok && !r.IsIdentity() {
+	if _, ok := store.Get(tx.db, tableUpstreams, r.Upstream); !ok && !r.IsIdentity() {
 		return remove(tx, tableCredentials, r)
 	}
 	return r.save(tx, now)
@@ -209,17 +211,13 @@ func (r *Credential) saveDropped(tx *txn, now int64) error {
 
 // AccountsAside lists the accounts that are set aside, with the earliest deadline first.
 func (v View) AccountsAside() iter.Seq[*Credential] {
-	return func(yield func(*Credential) bool) {
-		if it, err := v.txn.LowerBound(tableCredentials, "aside", indexKey(0)); err == nil {
-			each(it, yield)
-		}
-	}
+	return store.Ascend(v.db, credentialsByAsideDeadline, "")
 }
 
 // dropOverdueAccounts drops the tokens of the accounts whose deadline has passed, and returns their number.
 func dropOverdueAccounts(tx *txn, now int64) (int, error) {
 	var overdue []*Credential
-	for c := range (View{txn: tx.Txn}).AccountsAside() {
+	for c := range tx.view().AccountsAside() {
 		if c.Aside.Until > now {
 			break
 		}

@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"iter"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // AuditHead is the latest position in a node's audit log that the node has reported to the cluster.
@@ -58,11 +60,11 @@ func (c *PutAuditHead) apply(tx *txn) (any, error) {
 	if len(c.Head.Chain) != sha256.Size || len(c.Head.Start) != 0 && len(c.Head.Start) != sha256.Size {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Node](tx.Txn, tableNodes, "id", c.Head.Node); !ok {
+	if _, ok := store.Get(tx.db, tableNodes, c.Head.Node); !ok {
 		return nil, ErrNotFound
 	}
 	c.Head.Past = nil
-	if old, ok := get[AuditHead](tx.Txn, tableAuditHeads, "id", c.Head.Node); ok {
+	if old, ok := store.Get(tx.db, tableAuditHeads, c.Head.Node); ok {
 		if old.StartTime > c.Head.StartTime {
 			c.Head.Start, c.Head.StartTime = old.Start, old.StartTime // the start never moves back: deleted records do not return
 		}
@@ -125,7 +127,7 @@ func pastHeads(old, next *AuditHead, broken bool) []PastHead {
 }
 
 // AuditHeads lists the reported audit heads, ordered by node.
-func (v View) AuditHeads() iter.Seq[*AuditHead] { return all[AuditHead](v.txn, tableAuditHeads) }
+func (v View) AuditHeads() iter.Seq[*AuditHead] { return store.All(v.db, tableAuditHeads) }
 
 // auditHeads merges the audit heads of both states. The current state wins for nodes that are in both.
 func (m *merge) auditHeads() error {

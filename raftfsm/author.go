@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+
 // AuthorLevel is the command level at which a log entry can name its author: the admin token that requested the command. See EncodeBy.
 const AuthorLevel uint16 = 9
 
@@ -23,7 +25,7 @@ func (v View) AuthorRevoked(id string) bool {
 
 // signOut invalidates an admin token without marking it as an untrusted author. It never weakens an earlier revocation.
 func signOut(tx *txn, now int64, id string) error {
-	t, ok := get[AdminToken](tx.Txn, tableAdminTokens, "id", id)
+	t, ok := store.Get(tx.db, tableAdminTokens, id)
 	if !ok {
 		return ErrNotFound
 	}

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"crypto/sha256"
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Code is a single-use authorization code that this gateway issued (RFC 6749 section 4.1.2). Its ID is the code's SHA-256 in hex.
@@ -75,17 +77,17 @@ func (c *PutCode) apply(tx *txn) (any, error) {
 		len(a.RefreshTokens) > 0 {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Code](tx.Txn, tableCodes, "id", n.ID); ok || authorizationExists(tx, a.ID) {
+	if _, ok := store.Get(tx.db, tableCodes, n.ID); ok || authorizationExists(tx, a.ID) {
 		return nil, ErrExists
 	}
-	u, ok := get[User](tx.Txn, tableUsers, "id", a.User)
+	u, ok := store.Get(tx.db, tableUsers, a.User)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
 	case u.Disabled:
 		return nil, ErrRevoked
 	}
-	if _, ok := get[Session](tx.Txn, tableSessions, "provider", a.Session); !ok && a.Session != "" {
+	if _, ok := store.First(tx.db, sessionsBySignIn, a.Session); !ok && a.Session != "" {
 		return nil, ErrRevoked
 	}
 	if err := stamp(tx, c.Time, &n.Meta, nil, nil); err != nil {
@@ -96,12 +98,12 @@ func (c *PutCode) apply(tx *txn) (any, error) {
 
 // authorizationExists reports whether an authorization or a token has this id. They share a namespace: a revocation holds only the id.
 func authorizationExists(tx *txn, id string) bool {
-	_, ok := get[Authorization](tx.Txn, tableAuthorized, "id", id)
+	_, ok := store.Get(tx.db, tableAuthorized, id)
 	return ok || tokenExists(tx, id)
 }
 
 func (c *TakeCode) apply(tx *txn) (any, error) {
-	old, ok := get[Code](tx.Txn, tableCodes, "id", c.ID)
+	old, ok := store.Get(tx.db, tableCodes, c.ID)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
@@ -138,57 +140,54 @@ func (c *UseOnce) apply(tx *txn) (any, error) {
 	if !isValidName(c.Used.ID) || c.Used.ExpireTime <= 0 {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Used](tx.Txn, tableUsed, "id", c.Used.ID); ok {
+	if _, ok := store.Get(tx.db, tableUsed, c.Used.ID); ok {
 		return nil, ErrUsed
 	}
 	return nil, put(tx, tableUsed, &c.Used)
 }
 
 // Code finds an authorization code by its hash in hex.
-func (v View) Code(id string) (*Code, bool) { return get[Code](v.txn, tableCodes, "id", id) }
+func (v View) Code(id string) (*Code, bool) { return store.Get(v.db, tableCodes, id) }
 
 // Codes lists all authorization codes.
-func (v View) Codes() iter.Seq[*Code] { return all[Code](v.txn, tableCodes) }
+func (v View) Codes() iter.Seq[*Code] { return store.All(v.db, tableCodes) }
 
 // Authorization finds an authorization by id.
 func (v View) Authorization(id string) (*Authorization, bool) {
-	return get[Authorization](v.txn, tableAuthorized, "id", id)
+	return store.Get(v.db, tableAuthorized, id)
 }
 
 // Authorizations lists all authorizations by id.
 func (v View) Authorizations() iter.Seq[*Authorization] {
-	return all[Authorization](v.txn, tableAuthorized)
+	return store.All(v.db, tableAuthorized)
 }
 
 // AuthorizationsOf lists the authorizations that a user has given.
 func (v View) AuthorizationsOf(user string) iter.Seq[*Authorization] {
-	return lookup[Authorization](v.txn, tableAuthorized, "user", user)
+	return store.Lookup(v.db, authorizationsByUser, user)
 }
 
 // Authorized reports whether any user has authorized the client.
 func (v View) Authorized(client string) bool {
-	_, ok := get[Authorization](v.txn, tableAuthorized, "client", client)
+	_, ok := store.First(v.db, authorizationsByClient, client)
 	return ok
 }
 
 // Used reports whether a single-use value has been consumed.
 func (v View) Used(id string) bool {
-	_, ok := get[Used](v.txn, tableUsed, "id", id)
+	_, ok := store.Get(v.db, tableUsed, id)
 	return ok
 }
 
 // HasUsed reports whether there are any Used records, which Purge has to delete eventually.
 func (v View) HasUsed() bool {
-	for range all[Used](v.txn, tableUsed) {
-		return true
-	}
-	return false
+	return store.Len(v.db, tableUsed) > 0
 }
 
 // used keeps the consumed single-use values of both states.
 func (m *merge) used() error {
-	if err := putAll(m.tx, tableUsed, all[Used](m.archive.txn, tableUsed)); err != nil {
+	if err := putAll(m.tx, tableUsed, store.All(m.archive.db, tableUsed)); err != nil {
 		return err
 	}
-	return putAll(m.tx, tableUsed, all[Used](m.current.txn, tableUsed))
+	return putAll(m.tx, tableUsed, store.All(m.current.db, tableUsed))
 }

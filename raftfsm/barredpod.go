@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+
 // BarPod stops the pod in which a node ran from joining with its service account token. An empty Pod lifts the node's bar. The bar is on
 // the pod's name and not its UID, because a node keeps its identity when its pod is recreated on the same volume.
 type BarPod struct {
@@ -8,7 +10,7 @@ type BarPod struct {
 }
 
 func (c *BarPod) apply(tx *txn) (any, error) {
-	old, ok := get[Node](tx.Txn, tableNodes, "id", c.Node)
+	old, ok := store.Get(tx.db, tableNodes, c.Node)
 	if !ok {
 		return nil, ErrNotFound
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // BlockAside keeps a person out after an edit or prune of their identity provider has been undone. It has no effect meanwhile, because the
@@ -34,14 +36,14 @@ func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
 		return &BlockAside{ID: fmt.Sprintf("%s#%q %s %s", p.Name, p.Issuer, kind, id), IdP: p.Name, Issuers: issuers, Until: until}
 	}
 	var blocks []*BlockAside
-	for u := range all[User](tx.Txn, tableUsers) {
+	for u := range store.All(tx.db, tableUsers) {
 		if u.IdP != p.Name || !u.Disabled && u.RevokedIndex == 0 && u.AdmitIndex == 0 {
 			continue
 		}
 		b := newBlock("user", u.Subject)
 		b.User = u.withoutPersonalData()
 		b.User.BarredBy = u.BarredBy
-		if _, isMatched := blockingAccount(tx.Txn, u); isMatched || u.Disabled {
+		if _, isMatched := blockingAccount(tx.db, u); isMatched || u.Disabled {
 			b.User.AdmitIndex = 0 // an account was deactivated after the admission
 		}
 		if u.Disabled {
@@ -49,7 +51,7 @@ func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
 		}
 		blocks = append(blocks, b)
 	}
-	for a := range all[Account](tx.Txn, tableAccounts) {
+	for a := range store.All(tx.db, tableAccounts) {
 		if a.IdP != p.Name || a.Active {
 			continue
 		}
@@ -63,7 +65,7 @@ func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
 
 // returnBlocks puts the blocks back into force that were set aside from the issuer that a stored provider now has again.
 func returnBlocks(tx *txn, p *IdentityProvider, now int64) error {
-	for _, b := range slices.Collect((View{txn: tx.Txn}).BlocksAsideAt(p.Name)) {
+	for _, b := range slices.Collect(tx.view().BlocksAsideAt(p.Name)) {
 		if !slices.ContainsFunc(b.Issuers, p.HasUsersOf) {
 			continue
 		}
@@ -88,12 +90,12 @@ func returnBlocks(tx *txn, p *IdentityProvider, now int64) error {
 
 // returnAccount stores an inactive account. It replaces the accounts that conflict with it, which a restore or KeepAccounts can have left.
 func returnAccount(tx *txn, a Account, now int64) error {
-	for _, key := range [][2]string{{"id", a.ID}, {"name", accountName(a.IdP, a.UserName)}, {"user", a.User}} {
-		if other, ok := get[Account](tx.Txn, tableAccounts, key[0], key[1]); ok && key[1] != "" {
-			if err := remove(tx, tableAccounts, other); err != nil {
-				return err
-			}
-		}
+	store.Delete(tx.db, tableAccounts, &a)
+	if other, ok := tx.view().AccountNamed(a.IdP, a.UserName); ok {
+		store.Delete(tx.db, tableAccounts, other)
+	}
+	if other, ok := tx.view().AccountOf(a.User); ok {
+		store.Delete(tx.db, tableAccounts, other)
 	}
 	a.Meta = Meta{CreateIndex: tx.index, CreateTime: a.CreateTime, ModifyIndex: tx.index, ModifyTime: now}
 	a.EndIndex = tx.index
@@ -102,13 +104,13 @@ func returnAccount(tx *txn, a Account, now int64) error {
 
 // returnDisabledUser stores a disabled user. After a restore or with KeepAccounts, the user may have access, which then ends.
 func returnDisabledUser(tx *txn, u User, now int64) error {
-	if current, ok := get[User](tx.Txn, tableUsers, "id", u.ID); ok && !current.Disabled {
+	if current, ok := store.Get(tx.db, tableUsers, u.ID); ok && !current.Disabled {
 		if err := revokeUser(tx, now, u.ID); err != nil {
 			return err
 		}
 		u.RevokedTime = now
 	}
-	if own, ok := get[Account](tx.Txn, tableAccounts, "user", u.ID); ok && own.Active {
+	if own, ok := store.First(tx.db, accountsByUser, u.ID); ok && own.Active {
 		if err := remove(tx, tableAccounts, own); err != nil {
 			return err
 		}
@@ -126,7 +128,7 @@ func returnEnabledUser(tx *txn, old User, now int64) error {
 	if old.GrantIndex > old.RevokedIndex {
 		next.GrantIndex = tx.index
 	}
-	if current, ok := get[User](tx.Txn, tableUsers, "id", old.ID); ok {
+	if current, ok := store.Get(tx.db, tableUsers, old.ID); ok {
 		next = *current
 	}
 	next.RevokedTime = max(next.RevokedTime, old.RevokedTime)
@@ -143,14 +145,14 @@ func purgeBlocksAside(tx *txn, now int64) (int, error) {
 
 // BlocksAsideAt lists the blocks that are set aside under the name of an identity provider, which need not exist.
 func (v View) BlocksAsideAt(idp string) iter.Seq[*BlockAside] {
-	return lookup[BlockAside](v.txn, tableBlocksAside, "provider", idp)
+	return store.Lookup(v.db, blocksAsideByProvider, idp)
 }
 
 // blocksAside keeps the blocks of both states. Restoring a backup from before an edit undoes that edit, so its blocks return. This step
 // must follow those for providers, users and everything that users hold.
 func (m *merge) blocksAside() error {
 	for _, v := range []View{m.archive, m.current} {
-		if err := putAll(m.tx, tableBlocksAside, all[BlockAside](v.txn, tableBlocksAside)); err != nil {
+		if err := putAll(m.tx, tableBlocksAside, store.All(v.db, tableBlocksAside)); err != nil {
 			return err
 		}
 	}

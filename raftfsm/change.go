@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"fmt"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 const (
@@ -69,8 +71,10 @@ type StagedPart struct {
 	Part       Part   `cbor:"4,keyasint"`
 }
 
-func positionKey(revision string, number uint64) []byte {
-	return append(terminate([]byte(revision)), indexKey(number)...)
+func (p *StagedPart) id() string { return positionKey(p.Revision, p.Number) }
+
+func positionKey(revision string, number uint64) string {
+	return revision + "\x00" + numberKey(number)
 }
 
 // StageChange stores one part of a change that is too large for one log entry. It replaces an earlier part with the same number.
@@ -89,7 +93,7 @@ func (c *StageChange) apply(tx *txn) (any, error) {
 	if err := put(tx, tableStagedParts, &c.Staged); err != nil {
 		return nil, err
 	}
-	if len(slices.Collect(all[StagedPart](tx.Txn, tableStagedParts))) > maxStagedParts {
+	if store.Len(tx.db, tableStagedParts) > maxStagedParts {
 		return nil, fmt.Errorf("%w: too many large changes are in flight", ErrConflict)
 	}
 	return nil, nil
@@ -101,10 +105,7 @@ func dropExpiredParts(tx *txn, now int64) (int, error) {
 
 // HasStagedParts reports whether any part of a change waits for its commit or its expiry.
 func (v View) HasStagedParts() bool {
-	for range all[StagedPart](v.txn, tableStagedParts) {
-		return true
-	}
-	return false
+	return store.Len(v.db, tableStagedParts) > 0
 }
 
 // CommitChange applies all steps of a change at one log index, or none, and records the change as a revision. It fails with ErrConflict if
@@ -122,7 +123,7 @@ func (c *CommitChange) apply(tx *txn) (any, error) {
 	}
 	var parts []*Part
 	for number := range c.StagedParts {
-		staged, ok := get[StagedPart](tx.Txn, tableStagedParts, "id", positionKey(c.Revision.ID, number))
+		staged, ok := store.Get(tx.db, tableStagedParts, positionKey(c.Revision.ID, number))
 		if !ok || staged.ExpireTime < c.Revision.Time {
 			return nil, ErrExpired
 		}
@@ -130,7 +131,7 @@ func (c *CommitChange) apply(tx *txn) (any, error) {
 	}
 	parts = append(parts, &c.Part)
 	for _, p := range parts {
-		if slices.ContainsFunc(p.Preconditions, func(want Precondition) bool { return want != want.observe(tx.Txn) }) {
+		if slices.ContainsFunc(p.Preconditions, func(want Precondition) bool { return want != want.observe(tx.db) }) {
 			return nil, ErrConflict
 		}
 	}
@@ -158,7 +159,7 @@ func (p *Part) applySteps(tx *txn, now int64) error {
 		if !ok {
 			return ErrInvalid
 		}
-		if target.observe(tx.Txn).Version != p.Steps[i].Version {
+		if target.observe(tx.db).Version != p.Steps[i].Version {
 			return ErrConflict
 		}
 		if deletion, ok := c.(*DeleteAgent); ok {

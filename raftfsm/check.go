@@ -1,6 +1,10 @@
 package raftfsm
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
 
 // Check sends the arguments or the results of calls to an external service, which allows or denies them. It selects calls as a Redaction
 // does.
@@ -47,16 +51,16 @@ func (c *PutCheck) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteCheck) apply(tx *txn) (any, error) {
-	return nil, removeNamed[Check](tx, tableChecks, c.Name)
+	return nil, removeNamed(tx, tableChecks, c.Name)
 }
 
 // Check finds a check by name.
-func (v View) Check(name string) (*Check, bool) { return get[Check](v.txn, tableChecks, "id", name) }
+func (v View) Check(name string) (*Check, bool) { return store.Get(v.db, tableChecks, name) }
 
 // Checks lists all checks by name.
-func (v View) Checks() iter.Seq[*Check] { return all[Check](v.txn, tableChecks) }
+func (v View) Checks() iter.Seq[*Check] { return store.All(v.db, tableChecks) }
 
 // WatchChecks fires when any check changes.
-func (v View) WatchChecks() Watch { return v.watchTable(tableChecks) }
+func (v View) WatchChecks() Watch { return watchTable(v, tableChecks) }
 
 func (m *merge) checks() error { return restoreAll[Check](m) }

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"crypto/sha256"
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Client is an OAuth client that registered itself at this gateway (RFC 7591).
@@ -30,7 +32,7 @@ func (c *PutClient) apply(tx *txn) (any, error) {
 	if !isValidName(n.ID) || n.ExpireTime <= c.Time || len(n.SecretHash) != 0 && len(n.SecretHash) != sha256.Size {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Client](tx.Txn, tableClients, "id", n.ID); ok {
+	if _, ok := store.Get(tx.db, tableClients, n.ID); ok {
 		return nil, ErrExists
 	}
 	if err := stamp(tx, c.Time, &n.Meta, nil, nil); err != nil {
@@ -48,7 +50,7 @@ type PutClientIDKey struct {
 }
 
 func (c *PutClientIDKey) apply(tx *txn) (any, error) {
-	if _, ok := get[Secret](tx.Txn, tableSecrets, "id", ClientIDKeySecret); ok {
+	if _, ok := store.Get(tx.db, tableSecrets, ClientIDKeySecret); ok {
 		return nil, ErrExists
 	}
 	return nil, putSecret(tx, ClientIDKeySecret, 1, c.Sealed)
@@ -56,7 +58,7 @@ func (c *PutClientIDKey) apply(tx *txn) (any, error) {
 
 // extendClient extends a client's registration so that it lasts as long as the client's authorizations.
 func extendClient(tx *txn, now int64, id string, until int64) error {
-	old, ok := get[Client](tx.Txn, tableClients, "id", id)
+	old, ok := store.Get(tx.db, tableClients, id)
 	if !ok || old.ExpireTime >= until {
 		return nil
 	}
@@ -68,10 +70,10 @@ func extendClient(tx *txn, now int64, id string, until int64) error {
 }
 
 // Client finds a client that registered itself.
-func (v View) Client(id string) (*Client, bool) { return get[Client](v.txn, tableClients, "id", id) }
+func (v View) Client(id string) (*Client, bool) { return store.Get(v.db, tableClients, id) }
 
 // Clients lists the clients that registered themselves by id.
-func (v View) Clients() iter.Seq[*Client] { return all[Client](v.txn, tableClients) }
+func (v View) Clients() iter.Seq[*Client] { return store.All(v.db, tableClients) }
 
 // clients keeps the registered clients of both states, so that their client ids stay valid. The current state wins.
 func (m *merge) clients() error {

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"bytes"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Cluster identifies the cluster and holds its certificate authority. There is exactly one, written at bootstrap.
@@ -64,7 +66,7 @@ type PutCluster struct {
 }
 
 func (c *SetCluster) apply(tx *txn) (any, error) {
-	for range all[Cluster](tx.Txn, tableCluster) {
+	for range store.All(tx.db, tableCluster) {
 		return nil, ErrExists
 	}
 	if !isValidName(c.Cluster.ID) || !isValidName(c.Node.ID) || c.Node.Role != RoleVoter {
@@ -87,7 +89,7 @@ func (c *SetCluster) apply(tx *txn) (any, error) {
 }
 
 func (c *PutCluster) apply(tx *txn) (any, error) {
-	old, ok := get[Cluster](tx.Txn, tableCluster, "id", c.Cluster.ID)
+	old, ok := store.Get(tx.db, tableCluster, c.Cluster.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -114,7 +116,7 @@ func (c *Barrier) apply(tx *txn) (any, error) {
 	if c.Recovered == 0 {
 		return nil, nil
 	}
-	for old := range all[Cluster](tx.Txn, tableCluster) {
+	for old := range store.All(tx.db, tableCluster) {
 		next := *old
 		next.RecoveredIndex, next.ModifyIndex = max(old.RecoveredIndex, min(c.Recovered, tx.index)), tx.index
 		return nil, put(tx, tableCluster, &next)
@@ -189,14 +191,14 @@ func (c *PutCluster) resolveGossipKeys(tx *txn, old *Cluster) error {
 
 // Cluster returns the cluster record, which does not exist before the bootstrap.
 func (v View) Cluster() (*Cluster, bool) {
-	for c := range all[Cluster](v.txn, tableCluster) {
+	for c := range store.All(v.db, tableCluster) {
 		return c, true
 	}
 	return nil, false
 }
 
 // WatchCluster fires when the cluster's record changes.
-func (v View) WatchCluster() Watch { return v.watchTable(tableCluster) }
+func (v View) WatchCluster() Watch { return watchTable(v, tableCluster) }
 
 func (m *merge) cluster() error {
 	here, _ := m.current.Cluster()

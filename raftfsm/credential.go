@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // CredentialState is the lifecycle state of a credential.
@@ -118,27 +120,40 @@ func CredentialID(upstream, subject string) string { return upstream + ":" + sub
 
 // Credential finds a credential by id.
 func (v View) Credential(id string) (*Credential, bool) {
-	return get[Credential](v.txn, tableCredentials, "id", id)
+	return store.Get(v.db, tableCredentials, id)
 }
 
 // Credentials lists all credentials by id.
-func (v View) Credentials() iter.Seq[*Credential] { return all[Credential](v.txn, tableCredentials) }
+func (v View) Credentials() iter.Seq[*Credential] { return store.All(v.db, tableCredentials) }
 
 // WatchCredential fires when the credential with this id is created, changed or deleted.
-func (v View) WatchCredential(id string) Watch { return v.watch(tableCredentials, "id", id) }
+func (v View) WatchCredential(id string) Watch {
+	return Watch{store.WatchRecord(v.db, tableCredentials, id)}
+}
+
+// WatchAccounts fires when one of a user's credentials is created, changed or deleted.
+func (v View) WatchAccounts(user string) Watch {
+	return Watch{store.WatchKey(v.db, credentialsBySubject, UserSubject(user))}
+}
 
 // CredentialsOf lists the credentials of a subject.
 func (v View) CredentialsOf(subject string) iter.Seq[*Credential] {
-	return lookup[Credential](v.txn, tableCredentials, "subject", subject)
+	return store.Lookup(v.db, credentialsBySubject, subject)
 }
 
 // CredentialsAt lists the credentials for an upstream.
 func (v View) CredentialsAt(upstream string) iter.Seq[*Credential] {
-	return lookup[Credential](v.txn, tableCredentials, "upstream", upstream)
+	return func(yield func(*Credential) bool) {
+		for c := range store.WithPrefix(v.db, tableCredentials, CredentialID(upstream, "")) {
+			if c.Upstream == upstream && !yield(c) { // only the API, and no command, refuses a name with a colon
+				return
+			}
+		}
+	}
 }
 
 // WatchCredentials fires when any credential changes.
-func (v View) WatchCredentials() Watch { return v.watchTable(tableCredentials) }
+func (v View) WatchCredentials() Watch { return watchTable(v, tableCredentials) }
 
 // Connecting reports whether d's user is about to receive new tokens from the same issuer and client: an authorization code arrived at or
 // after since, in Unix milliseconds, and its flow has not finished.

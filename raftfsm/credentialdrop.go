@@ -41,7 +41,7 @@ func dropUserCredentials(tx *txn, upstream string, now, asideUntil int64) error 
 }
 
 func credentialsOf(tx *txn, upstream string) []*Credential {
-	return slices.Collect(lookup[Credential](tx.Txn, tableCredentials, "upstream", upstream))
+	return slices.Collect(tx.view().CredentialsAt(upstream))
 }
 
 // emptyCredentials drops the tokens of the listed credentials. Those that are revoked, empty or set aside stay unchanged.

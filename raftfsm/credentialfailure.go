@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+
 // FailureReason classifies why the gateway has no working credential for an upstream, so that failures can be counted by cause.
 type FailureReason string
 
@@ -30,7 +32,7 @@ type NoteFailures struct {
 }
 
 func (c *NoteFailures) apply(tx *txn) (any, error) {
-	u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Upstream)
+	u, ok := store.Get(tx.db, tableUpstreams, c.Upstream)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -40,7 +42,7 @@ func (c *NoteFailures) apply(tx *txn) (any, error) {
 	if c.User != "" {
 		return nil, c.markUserCredential(tx)
 	}
-	old, exists := get[Credential](tx.Txn, tableCredentials, "id", CredentialID(u.Name, SubjectGateway))
+	old, exists := store.Get(tx.db, tableCredentials, CredentialID(u.Name, SubjectGateway))
 	switch {
 	case c.UpstreamIndex != u.ModifyIndex, exists && old.State == CredentialRevoked:
 		return nil, ErrConflict
@@ -71,7 +73,7 @@ func (c *NoteFailures) apply(tx *txn) (any, error) {
 
 // markUserCredential leaves the record's ModifyIndex and its count of failures unchanged, because these pace its refreshes.
 func (c *NoteFailures) markUserCredential(tx *txn) error {
-	old, ok := get[Credential](tx.Txn, tableCredentials, "id", CredentialID(c.Upstream, UserSubject(c.User)))
+	old, ok := store.Get(tx.db, tableCredentials, CredentialID(c.Upstream, UserSubject(c.User)))
 	switch {
 	case c.Reason != "" && c.Reason != FailureRejected:
 		return ErrInvalid

@@ -2,9 +2,8 @@ package raftfsm
 
 import (
 	"bytes"
-	"strings"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // PutCredential stores an obtained token, or a value that a user entered. Users may enter a value even after a revocation. The command
@@ -33,7 +32,7 @@ type ConnectCredential struct {
 
 func (c *PutCredential) apply(tx *txn) (any, error) {
 	n := &c.Credential
-	u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", n.Upstream)
+	u, ok := store.Get(tx.db, tableUpstreams, n.Upstream)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -52,7 +51,7 @@ func (c *PutCredential) apply(tx *txn) (any, error) {
 	if own := u.Grant.OnBehalf() || u.EachUser; own != (n.Subject != SubjectGateway) {
 		return nil, ErrInvalid // a user's credential needs a per-user grant; authorization codes use ConnectCredential
 	}
-	if old, ok := get[Credential](tx.Txn, tableCredentials, "id", n.ID); ok {
+	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
 		if old.State == CredentialRevoked && !u.EachUser && !signedInAfter(tx, n.Subject, old.RevokedIndex) {
 			return nil, ErrConflict
 		}
@@ -82,7 +81,7 @@ func (c *PutCredential) apply(tx *txn) (any, error) {
 
 func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	n := &c.Credential
-	f, ok := get[Flow](tx.Txn, tableFlows, "id", c.Flow)
+	f, ok := store.Get(tx.db, tableFlows, c.Flow)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -92,7 +91,7 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if f.Done {
 		return nil, nil // duplicate delivery
 	}
-	u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", f.Upstream)
+	u, ok := store.Get(tx.db, tableUpstreams, f.Upstream)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -107,9 +106,9 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	var before *Meta
-	generation := nextGeneration(tx.Txn, n.ID)
+	generation := nextGeneration(tx.db, n.ID)
 	n.RevokedIndex = 0
-	if old, ok := get[Credential](tx.Txn, tableCredentials, "id", n.ID); ok {
+	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
 		if old.RevokedIndex > f.CreateIndex {
 			return nil, ErrNotFound // revoked after the user started to connect
 		}
@@ -168,9 +167,9 @@ func (r *Credential) canKeepRefreshToken(next *Credential, f *Flow) bool {
 
 // nextGeneration returns a generation above every known one for a credential id. Pending token revocations count too: their ids contain the
 // generation, and they can outlive a deleted credential or be newer than a restored one.
-func nextGeneration(tx *memdb.Txn, credential string) uint64 {
+func nextGeneration(db *store.DB, credential string) uint64 {
 	var newest uint64
-	if c, ok := get[Credential](tx, tableCredentials, "id", credential); ok {
+	if c, ok := store.Get(db, tableCredentials, credential); ok {
 		newest = c.Generation
 		if c.Aside != nil {
 			newest++ // one step would look like a refresh, although the account may now be another person's
@@ -178,18 +177,13 @@ func nextGeneration(tx *memdb.Txn, credential string) uint64 {
 	}
 	prefix := RefreshSecret(credential, 0)
 	prefix = prefix[:len(prefix)-1]
-	it, err := tx.LowerBound(tablePendingTokenRevocations, "id", prefix)
-	if err != nil {
-		return newest + 1
-	}
-	each(it, func(d *PendingTokenRevocation) bool {
+	for d := range store.WithPrefix(db, tablePendingTokenRevocations, prefix) {
 		if d.ID == RefreshSecret(credential, d.Generation) {
 			newest = max(newest, d.Generation)
 		}
-		return strings.HasPrefix(d.ID, prefix)
-	})
+	}
 	return newest + 1
 }
 
 // NextGeneration returns the generation that ConnectCredential requires for this credential id.
-func (v View) NextGeneration(credential string) uint64 { return nextGeneration(v.txn, credential) }
+func (v View) NextGeneration(credential string) uint64 { return nextGeneration(v.db, credential) }

@@ -4,6 +4,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // CapKind says whose calls a daily cap counts.
@@ -58,9 +60,9 @@ type Reservation struct {
 }
 
 // dayPrefix begins the ids of a day's counts of one kind.
-func dayPrefix(day Day, kind CapKind) string { return string(indexKey(uint64(day))) + string(kind) }
+func dayPrefix(day Day, kind CapKind) string { return numberKey(uint64(day)) + string(kind) }
 
-func (c *DailyCount) id() []byte { return []byte(dayPrefix(c.Day, c.Key.Kind) + "/" + c.Key.Name) }
+func (c *DailyCount) id() string { return dayPrefix(c.Day, c.Key.Kind) + "/" + c.Key.Name }
 
 // LatestOf returns a node's latest reservation, or the zero value.
 func (c *DailyCount) LatestOf(node string) Reservation {
@@ -112,7 +114,7 @@ func (c *ReserveCalls) apply(tx *txn) (any, error) {
 	if !isValidName(c.Key.Name) || !isValidName(c.Wanted.Node) || c.Wanted.ID == 0 {
 		return nil, ErrInvalid
 	}
-	if count := c.next(View{txn: tx.Txn}); count != nil {
+	if count := c.next(tx.view()); count != nil {
 		return nil, put(tx, tableDailyCounts, count)
 	}
 	return nil, nil
@@ -121,7 +123,7 @@ func (c *ReserveCalls) apply(tx *txn) (any, error) {
 // DailyCount returns a day's count under a cap. The count is zero if no node has reserved a call.
 func (v View) DailyCount(key CapKey, day Day) *DailyCount {
 	none := &DailyCount{Key: key, Day: day}
-	if count, ok := get[DailyCount](v.txn, tableDailyCounts, "id", none.id()); ok {
+	if count, ok := store.Get(v.db, tableDailyCounts, none.id()); ok {
 		return count
 	}
 	return none
@@ -129,7 +131,7 @@ func (v View) DailyCount(key CapKey, day Day) *DailyCount {
 
 // DailyCounts lists a day's counts of one kind.
 func (v View) DailyCounts(kind CapKind, day Day) iter.Seq[*DailyCount] {
-	return lookup[DailyCount](v.txn, tableDailyCounts, "day", dayPrefix(day, kind))
+	return store.Lookup(v.db, dailyCountsByDay, dayPrefix(day, kind))
 }
 
 // dailyCounts keeps the larger of the two states' counts, so that a restore gives no call back. Reservations come only from the current

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"errors"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // request records an applied write, so that a retry can be recognized.
@@ -21,7 +23,7 @@ func (tx *txn) repeated(id RequestID) (Result, bool) {
 	if id == (RequestID{}) {
 		return Result{}, false
 	}
-	return View{txn: tx.Txn}.Repeated(id)
+	return tx.view().Repeated(id)
 }
 
 func outcomeNumber(err error) uint8 {
@@ -43,23 +45,21 @@ func (tx *txn) remember(id RequestID, result error) {
 		return
 	}
 	r := &request{ID: id, Index: tx.index, Seq: 1, Error: outcomeNumber(result)}
-	if raw, err := tx.Last(tableRequests, "seq"); err == nil && raw != nil {
-		if last, ok := raw.(*request); ok {
-			r.Seq = last.Seq + 1
-		}
+	for last := range store.Descend(tx.db, requestsBySeq) {
+		r.Seq = last.Seq + 1
+		break
 	}
-	// The put and the delete cannot fail, because the schema is fixed and r fits it.
-	_ = put(tx, tableRequests, r)
+	store.Put(tx.db, tableRequests, r)
 	if r.Seq > maxRequests {
-		if old, ok := get[request](tx.Txn, tableRequests, "seq", indexKey(r.Seq-maxRequests)); ok {
-			_ = tx.Delete(tableRequests, old)
+		if old, ok := store.First(tx.db, requestsBySeq, numberKey(r.Seq-maxRequests)); ok {
+			store.Delete(tx.db, tableRequests, old)
 		}
 	}
 }
 
 // Repeated returns the original result if a write with this request id has been applied.
 func (v View) Repeated(id RequestID) (Result, bool) {
-	r, ok := get[request](v.txn, tableRequests, "id", id[:])
+	r, ok := store.Get(v.db, tableRequests, string(id[:]))
 	if !ok {
 		return Result{}, false
 	}

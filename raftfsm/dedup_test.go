@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 func requestID(n uint64) (id RequestID) {
@@ -56,7 +58,7 @@ func TestZeroRequestIDIsNotRemembered(t *testing.T) {
 			t.Fatalf("got %+v, want a write without a request id to be applied again", res)
 		}
 	}
-	if _, ok := r.Read().Repeated(RequestID{}); ok || count(all[request](r.Read().txn, tableRequests)) != 0 {
+	if _, ok := r.Read().Repeated(RequestID{}); ok || count(store.All(r.Read().db, tableRequests)) != 0 {
 		t.Fatal("the zero request id was remembered")
 	}
 }
@@ -91,7 +93,7 @@ func TestOldestRequestIDsAreEvicted(t *testing.T) {
 		v := r.Read()
 		_, oldest := v.Repeated(requestID(1))
 		_, second := v.Repeated(requestID(2))
-		if n := count(all[request](v.txn, tableRequests)); oldest || !second || n != maxRequests {
+		if n := count(store.All(v.db, tableRequests)); oldest || !second || n != maxRequests {
 			t.Fatalf("%s: oldest remembered = %v, second = %v, %d kept; want false, true, maxRequests", name, oldest, second, n)
 		}
 	}

@@ -1,6 +1,10 @@
 package raftfsm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
 
 // EraseUser removes the personal data of a disabled user, with the inactive accounts that their identity provider has provisioned. The
 // id, Sub and the marks of revocations stay, so that the user remains blocked. It fails with ErrConflict if the user is not disabled.
@@ -10,7 +14,7 @@ type EraseUser struct {
 }
 
 func (c *EraseUser) apply(tx *txn) (any, error) {
-	old, ok := get[User](tx.Txn, tableUsers, "id", c.User)
+	old, ok := store.Get(tx.db, tableUsers, c.User)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
@@ -20,7 +24,7 @@ func (c *EraseUser) apply(tx *txn) (any, error) {
 	if err := removeInactiveAccounts(tx, old); err != nil {
 		return nil, err
 	}
-	for _, held := range slices.Collect(lookup[Credential](tx.Txn, tableCredentials, "subject", UserSubject(c.User))) {
+	for _, held := range slices.Collect(store.Lookup(tx.db, credentialsBySubject, UserSubject(c.User))) {
 		next := *held
 		next.Account, next.Claims, next.Problem = "", "", "" // the last two can quote the authorization server
 		if err := put(tx, tableCredentials, &next); err != nil {
@@ -40,9 +44,9 @@ func (u *User) withoutPersonalData() *User {
 
 // removeInactiveAccounts deletes the inactive accounts that are linked to a user, block them or have their name.
 func removeInactiveAccounts(tx *txn, u *User) error {
-	accounts := findByMatchKeys[Account](tx.Txn, tableAccounts, u.matchKeys())
-	own, _ := get[Account](tx.Txn, tableAccounts, "user", u.ID)
-	barring, _ := get[Account](tx.Txn, tableAccounts, "id", u.BarredBy)
+	accounts := findByMatchKeys(tx.db, accountsByMatchKey, u.matchKeys())
+	own, _ := store.First(tx.db, accountsByUser, u.ID)
+	barring, _ := store.Get(tx.db, tableAccounts, u.BarredBy)
 	for _, a := range []*Account{own, barring} {
 		if a != nil && !slices.Contains(accounts, a) {
 			accounts = append(accounts, a)

@@ -118,7 +118,7 @@ func contents(t testing.TB, v View) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return written(t, &Snapshot{codec: m, view: View{txn: v.txn}})
+	return written(t, &Snapshot{codec: m, view: View{db: v.db}})
 }
 
 func restored(t testing.TB, snapshot []byte) *replica {

@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // FlowKind is the purpose of a redirect to an authorization server.
@@ -62,7 +64,7 @@ func (c *PutFlow) apply(tx *txn) (any, error) {
 	if !isValidName(f.ID) || !f.hasRequiredFields() || f.Attempt != nil || f.Done || f.ExpireTime <= 0 {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Flow](tx.Txn, tableFlows, "id", f.ID); ok {
+	if _, ok := store.Get(tx.db, tableFlows, f.ID); ok {
 		return nil, ErrExists
 	}
 	if !f.ownerExists(tx) {
@@ -90,7 +92,7 @@ func (f *Flow) hasRequiredFields() bool {
 }
 
 func (c *TakeFlow) apply(tx *txn) (any, error) {
-	old, ok := get[Flow](tx.Txn, tableFlows, "id", c.ID)
+	old, ok := store.Get(tx.db, tableFlows, c.ID)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
@@ -110,10 +112,10 @@ func (c *TakeFlow) apply(tx *txn) (any, error) {
 // ownerExists reports whether the flow's user or identity provider still exists. The node that began the flow may have seen an older state.
 func (f *Flow) ownerExists(tx *txn) bool {
 	if f.Kind == FlowConnect {
-		_, ok := get[User](tx.Txn, tableUsers, "id", f.User)
+		_, ok := store.Get(tx.db, tableUsers, f.User)
 		return ok
 	}
-	p, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", f.IdP)
+	p, ok := store.Get(tx.db, tableProviders, f.IdP)
 	return ok && p.Issuer == f.Issuer
 }
 
@@ -140,7 +142,7 @@ func (f *Flow) delete(tx *txn) error {
 const flowGrace = 60_000 // milliseconds
 
 // Flow finds a flow by id.
-func (v View) Flow(id string) (*Flow, bool) { return get[Flow](v.txn, tableFlows, "id", id) }
+func (v View) Flow(id string) (*Flow, bool) { return store.Get(v.db, tableFlows, id) }
 
 // Flows lists all flows by id.
-func (v View) Flows() iter.Seq[*Flow] { return all[Flow](v.txn, tableFlows) }
+func (v View) Flows() iter.Seq[*Flow] { return store.All(v.db, tableFlows) }

@@ -259,13 +259,7 @@ func sameValue(v SealedValue) (map[string][]byte, error) {
 func countRecords(t testing.TB, v View) (n int) {
 	t.Helper()
 	for _, s := range tables {
-		it, err := v.txn.Get(s.Name, "id")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for r := it.Next(); r != nil; r = it.Next() {
-			n++
-		}
+		n += v.db.Len(s.Schema)
 	}
 	return n
 }

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"cmp"
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // GatewayToken is the token with which an agent authenticates to the gateway. Only its SHA-256 is stored.
@@ -40,13 +42,13 @@ func (c *PutGatewayToken) apply(tx *txn) (any, error) {
 	if authorizationExists(tx, t.ID) {
 		return nil, ErrExists
 	}
-	if _, ok := get[GatewayToken](tx.Txn, tableGatewayTokens, "hash", t.Hash[:]); ok {
+	if _, ok := store.First(tx.db, gatewayTokensByHash, string(t.Hash[:])); ok {
 		return nil, ErrExists
 	}
-	if _, ok := get[Agent](tx.Txn, tableAgents, "id", t.Agent); !ok {
+	if _, ok := store.Get(tx.db, tableAgents, t.Agent); !ok {
 		return nil, ErrNotFound
 	}
-	if u, ok := get[User](tx.Txn, tableUsers, "id", t.User); t.User != "" && !ok {
+	if u, ok := store.Get(tx.db, tableUsers, t.User); t.User != "" && !ok {
 		return nil, ErrNotFound
 	} else if ok && u.Disabled {
 		return nil, ErrRevoked
@@ -77,8 +79,8 @@ func (v View) CheckGatewayToken(t *GatewayToken, now int64) error {
 
 // tokenExists reports whether a gateway token or an admin token has this id. They share a namespace: a revocation holds only the id.
 func tokenExists(tx *txn, id string) bool {
-	_, gateway := get[GatewayToken](tx.Txn, tableGatewayTokens, "id", id)
-	_, admin := get[AdminToken](tx.Txn, tableAdminTokens, "id", id)
+	_, gateway := store.Get(tx.db, tableGatewayTokens, id)
+	_, admin := store.Get(tx.db, tableAdminTokens, id)
 	return gateway || admin
 }
 
@@ -107,11 +109,11 @@ type TokenUse struct {
 }
 
 func (c *RotateGatewayToken) apply(tx *txn) (any, error) {
-	old, ok := get[GatewayToken](tx.Txn, tableGatewayTokens, "id", c.Old)
+	old, ok := store.Get(tx.db, tableGatewayTokens, c.Old)
 	if !ok {
 		return nil, ErrNotFound
 	}
-	view := View{txn: tx.Txn}
+	view := tx.view()
 	switch {
 	case old.ReplacedBy != "":
 		return nil, ErrConflict
@@ -143,7 +145,7 @@ func earlierExpiry(a, b int64) int64 {
 
 func (c *UseGatewayTokens) apply(tx *txn) (any, error) {
 	for _, use := range c.Uses {
-		t, ok := get[GatewayToken](tx.Txn, tableGatewayTokens, "id", use.Token)
+		t, ok := store.Get(tx.db, tableGatewayTokens, use.Token)
 		if !ok || use.Time <= t.UseTime {
 			continue
 		}
@@ -159,7 +161,7 @@ func (c *UseGatewayTokens) apply(tx *txn) (any, error) {
 // markTokensSeenBy sets SeenBy on the tokens of all agents whose owner is leaving.
 func markTokensSeenBy(tx *txn, now int64, owner string) error {
 	owned := map[string]bool{}
-	for a := range all[Agent](tx.Txn, tableAgents) {
+	for a := range store.All(tx.db, tableAgents) {
 		owned[a.Name] = a.Owner == owner
 	}
 	for _, t := range matching(tx, tableGatewayTokens, func(t *GatewayToken) bool { return owned[t.Agent] }) {
@@ -182,26 +184,28 @@ func (t *GatewayToken) mergeCurrent(now *GatewayToken) {
 
 // GatewayToken finds a gateway token by id.
 func (v View) GatewayToken(id string) (*GatewayToken, bool) {
-	return get[GatewayToken](v.txn, tableGatewayTokens, "id", id)
+	return store.Get(v.db, tableGatewayTokens, id)
 }
 
 // GatewayTokenByHash finds a gateway token by the SHA-256 of its text.
 func (v View) GatewayTokenByHash(hash [32]byte) (*GatewayToken, bool) {
-	return get[GatewayToken](v.txn, tableGatewayTokens, "hash", hash[:])
+	return store.First(v.db, gatewayTokensByHash, string(hash[:]))
 }
 
 // GatewayTokens lists all gateway tokens by id.
 func (v View) GatewayTokens() iter.Seq[*GatewayToken] {
-	return all[GatewayToken](v.txn, tableGatewayTokens)
+	return store.All(v.db, tableGatewayTokens)
 }
 
 // GatewayTokensOf lists the gateway tokens of an agent.
 func (v View) GatewayTokensOf(agent string) iter.Seq[*GatewayToken] {
-	return lookup[GatewayToken](v.txn, tableGatewayTokens, "agent", agent)
+	return store.Lookup(v.db, gatewayTokensByAgent, agent)
 }
 
 // WatchReplacedTokens fires when a gateway token is rotated, which can bring its expiry forward.
-func (v View) WatchReplacedTokens() Watch { return v.watchIndex(tableGatewayTokens, "replaced") }
+func (v View) WatchReplacedTokens() Watch {
+	return Watch{store.WatchKey(v.db, replacedGatewayTokens, flagKey(true))}
+}
 
 func (m *merge) gatewayTokens() error {
 	for t := range m.archive.GatewayTokens() {

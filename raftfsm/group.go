@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Group is a group that an identity provider provisions by SCIM (RFC 7643 section 4.2). Membership is stored in Account.Groups.
@@ -16,11 +16,11 @@ type Group struct {
 	ExternalID string `cbor:"5,keyasint,omitempty"`
 }
 
-func (g *Group) externalKey() []byte {
+func (g *Group) externalKey() string {
 	if g.ExternalID == "" {
-		return nil
+		return ""
 	}
-	return []byte(UserID(g.IdP, g.ExternalID))
+	return UserID(g.IdP, g.ExternalID)
 }
 
 // PutGroup creates or replaces a group. It fails with ErrExists if another group has the same name.
@@ -53,14 +53,14 @@ func (c *PutGroup) apply(tx *txn) (any, error) {
 	if !isValidName(g.ID) || !isValidName(g.IdP) || !isValidName(g.Name) {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", g.IdP); !ok {
+	if _, ok := store.Get(tx.db, tableProviders, g.IdP); !ok {
 		return nil, ErrNotFound
 	}
-	if other, ok := get[Group](tx.Txn, tableGroups, "name", UserID(g.IdP, g.Name)); ok && other.ID != g.ID {
+	if other, ok := store.First(tx.db, groupsByName, UserID(g.IdP, g.Name)); ok && other.ID != g.ID {
 		return nil, ErrExists
 	}
 	var before *Meta
-	if old, ok := get[Group](tx.Txn, tableGroups, "id", g.ID); ok {
+	if old, ok := store.Get(tx.db, tableGroups, g.ID); ok {
 		if old.IdP != g.IdP {
 			return nil, ErrExists
 		}
@@ -73,11 +73,11 @@ func (c *PutGroup) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteGroup) apply(tx *txn) (any, error) {
-	g, ok := get[Group](tx.Txn, tableGroups, "id", c.ID)
+	g, ok := store.Get(tx.db, tableGroups, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
-	for _, a := range membersOf(tx.Txn, g.ID) {
+	for _, a := range membersOf(tx.db, g.ID) {
 		if err := a.setMembership(tx, c.Time, g.ID, false); err != nil {
 			return nil, err
 		}
@@ -85,8 +85,8 @@ func (c *DeleteGroup) apply(tx *txn) (any, error) {
 	if err := remove(tx, tableGroups, g); err != nil {
 		return nil, err
 	}
-	p, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", g.IdP)
-	if !c.Remember || !ok || (View{txn: tx.Txn}).ProvisionsGroups(p) {
+	p, ok := store.Get(tx.db, tableProviders, g.IdP)
+	if !c.Remember || !ok || tx.view().ProvisionsGroups(p) {
 		return nil, nil
 	}
 	next := *p
@@ -95,7 +95,7 @@ func (c *DeleteGroup) apply(tx *txn) (any, error) {
 }
 
 func (c *PutMembers) apply(tx *txn) (any, error) {
-	old, ok := get[Group](tx.Txn, tableGroups, "id", c.Group)
+	old, ok := store.Get(tx.db, tableGroups, c.Group)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -106,7 +106,7 @@ func (c *PutMembers) apply(tx *txn) (any, error) {
 			stay[id] = true
 		}
 		leaving = nil
-		for _, a := range membersOf(tx.Txn, old.ID) {
+		for _, a := range membersOf(tx.db, old.ID) {
 			if !stay[a.ID] {
 				leaving = append(leaving, a.ID)
 			}
@@ -117,7 +117,7 @@ func (c *PutMembers) apply(tx *txn) (any, error) {
 		in       bool
 	}{{leaving, false}, {c.Add, true}} {
 		for _, id := range change.accounts {
-			a, ok := get[Account](tx.Txn, tableAccounts, "id", id)
+			a, ok := store.Get(tx.db, tableAccounts, id)
 			if !ok || a.IdP != old.IdP {
 				continue
 			}
@@ -148,27 +148,27 @@ func (a *Account) setMembership(tx *txn, now int64, group string, in bool) error
 	return put(tx, tableAccounts, &next)
 }
 
-func membersOf(tx *memdb.Txn, group string) []*Account {
-	return slices.Collect(lookup[Account](tx, tableAccounts, "group", group))
+func membersOf(db *store.DB, group string) []*Account {
+	return slices.Collect(store.Lookup(db, accountsByGroup, group))
 }
 
 // Members lists the accounts in a group.
-func (v View) Members(group string) []*Account { return membersOf(v.txn, group) }
+func (v View) Members(group string) []*Account { return membersOf(v.db, group) }
 
 // Group finds a group by id.
-func (v View) Group(id string) (*Group, bool) { return get[Group](v.txn, tableGroups, "id", id) }
+func (v View) Group(id string) (*Group, bool) { return store.Get(v.db, tableGroups, id) }
 
 // Groups lists all groups by id.
-func (v View) Groups() iter.Seq[*Group] { return all[Group](v.txn, tableGroups) }
+func (v View) Groups() iter.Seq[*Group] { return store.All(v.db, tableGroups) }
 
 // GroupsAt lists the groups of one identity provider.
 func (v View) GroupsAt(idp string) iter.Seq[*Group] {
-	return lookup[Group](v.txn, tableGroups, "provider", idp)
+	return store.Lookup(v.db, groupsByProvider, idp)
 }
 
 // GroupByExternalID finds a group by the id that it has at its identity provider.
 func (v View) GroupByExternalID(idp, id string) (*Group, bool) {
-	return get[Group](v.txn, tableGroups, "external", UserID(idp, id))
+	return store.First(v.db, groupsByExternalID, UserID(idp, id))
 }
 
 // ProvisionsGroups reports whether SCIM is the source of a provider's groups. It is from the first group on, because many providers
@@ -177,6 +177,6 @@ func (v View) ProvisionsGroups(p *IdentityProvider) bool {
 	if !p.Provisions() {
 		return false
 	}
-	_, hasGroup := get[Group](v.txn, tableGroups, "provider", p.Name)
+	_, hasGroup := store.First(v.db, groupsByProvider, p.Name)
 	return hasGroup || p.HadGroups
 }

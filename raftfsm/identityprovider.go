@@ -4,6 +4,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // IdentityProvider is an OpenID Connect provider at which users sign in.
@@ -113,7 +115,7 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	var before *Meta
-	old, exists := get[IdentityProvider](tx.Txn, tableProviders, "id", p.Name)
+	old, exists := store.Get(tx.db, tableProviders, p.Name)
 	p.ChecksSince = 0
 	if exists {
 		before, p.ChecksSince = &old.Meta, old.ChecksSince
@@ -177,7 +179,7 @@ func updateSecret(tx *txn, id string, stored, next uint64, sealed []byte) error 
 }
 
 func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
-	p, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", c.Name)
+	p, ok := store.Get(tx.db, tableProviders, c.Name)
 	if c.AsideUntil == 0 {
 		dropped, err := dropAside(tx, credentialsOfUsersAt(tx, c.Name), CredentialEmpty, c.Time)
 		if err != nil {
@@ -205,16 +207,16 @@ func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
 
 // IdentityProvider finds an identity provider by name.
 func (v View) IdentityProvider(name string) (*IdentityProvider, bool) {
-	return get[IdentityProvider](v.txn, tableProviders, "id", name)
+	return store.Get(v.db, tableProviders, name)
 }
 
 // IdentityProviders lists all identity providers by name.
 func (v View) IdentityProviders() iter.Seq[*IdentityProvider] {
-	return all[IdentityProvider](v.txn, tableProviders)
+	return store.All(v.db, tableProviders)
 }
 
 // WatchIdentityProviders fires when any identity provider changes.
-func (v View) WatchIdentityProviders() Watch { return v.watchTable(tableProviders) }
+func (v View) WatchIdentityProviders() Watch { return watchTable(v, tableProviders) }
 
 // sameIssuer reports whether an identity provider's user ids refer to the same users in both states: it has the same issuer, or has moved
 // with its users.

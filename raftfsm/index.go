@@ -2,112 +2,86 @@ package raftfsm
 
 import (
 	"encoding/binary"
-	"fmt"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// index is a memdb indexer that avoids reflection. key returns the indexed bytes of a record.
-type index[T any] struct{ key func(*T) []byte }
+// Indexes are not stored, so a new one changes no format. An entry takes about 50 bytes on every node, and more if its key is not a string
+// that the record holds anyway. No index enforces unique keys: commands check that before they write.
+var (
+	agentsByClient = store.NewMultiIndex(tableAgents, func(a *Agent) []string { return a.Clients })
 
-// FromObject implements memdb.SingleIndexer.
-func (i index[T]) FromObject(raw any) (bool, []byte, error) {
-	r, ok := raw.(*T)
-	if !ok {
-		return false, nil, fmt.Errorf("an index for records of type %T cannot index a value of type %T", (*T)(nil), raw)
+	gatewayTokensByHash   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return string(t.Hash[:]) })
+	gatewayTokensByAgent  = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Agent })
+	replacedGatewayTokens = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return flagKey(t.ReplacedBy != "") })
+
+	adminTokensByHash = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })
+
+	credentialsBySubject       = store.NewIndex(tableCredentials, func(c *Credential) string { return c.Subject })
+	credentialsByRefreshHash   = store.NewIndex(tableCredentials, func(c *Credential) string { return string(c.RefreshHash) })
+	credentialsByRefreshTime   = store.NewIndex(tableCredentials, func(c *Credential) string { return timeKey(c.RefreshTime) })
+	credentialsByAsideDeadline = store.NewIndex(tableCredentials, func(c *Credential) string { return timeKey(c.asideDeadline()) })
+
+	pendingTokenRevocationsByDueTime = store.NewIndex(tablePendingTokenRevocations, func(d *PendingTokenRevocation) string {
+		return timeKey(d.DueTime)
+	})
+
+	revocationsByIndex = store.NewIndex(tableRevocations, func(r *Revocation) string { return numberKey(r.CreateIndex) })
+
+	requestsBySeq = store.NewIndex(tableRequests, func(r *request) string { return numberKey(r.Seq) })
+
+	usersByMatchKey        = store.NewMultiIndex(tableUsers, (*User).matchKeys)
+	usersByBlockingAccount = store.NewIndex(tableUsers, func(u *User) string { return u.BarredBy })
+
+	sessionsByHash   = store.NewIndex(tableSessions, func(s *Session) string { return string(s.Hash[:]) })
+	sessionsByUser   = store.NewIndex(tableSessions, func(s *Session) string { return s.User })
+	sessionsBySignIn = store.NewIndex(tableSessions, func(s *Session) string { return s.Provider })
+
+	accountsByName     = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
+	accountsByUser     = store.NewIndex(tableAccounts, func(a *Account) string { return a.User })
+	accountsByMatchKey = store.NewMultiIndex(tableAccounts, (*Account).matchKeys)
+	accountsByGroup    = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
+
+	groupsByName       = store.NewIndex(tableGroups, func(g *Group) string { return UserID(g.IdP, g.Name) })
+	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })
+	groupsByExternalID = store.NewIndex(tableGroups, (*Group).externalKey)
+
+	authorizationsByUser   = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.User })
+	authorizationsByClient = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.Client })
+	authorizationsBySignIn = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.Session })
+
+	toolsByUpstream = store.NewIndex(tableTools, func(t *Tool) string { return t.Upstream })
+
+	revisionsByStart = store.NewIndex(tableRevisions, func(r *Revision) string { return numberKey(r.Start) })
+	editsByRevision  = store.NewIndex(tableEdits, func(e *Edit) string { return e.Revision })
+	editsByResource  = store.NewIndex(tableEdits, func(e *Edit) string { return editedResource(e.Kind, e.Name) })
+
+	approvalsByCaller = store.NewIndex(tableApprovals, func(a *Approval) string { return callerKey(a.Agent, a.User) })
+
+	dailyCountsByDay = store.NewIndex(tableDailyCounts, func(c *DailyCount) string { return dayPrefix(c.Day, c.Key.Kind) })
+
+	blocksAsideByProvider = store.NewIndex(tableBlocksAside, func(b *BlockAside) string { return b.IdP })
+)
+
+// numberKey returns a key that sorts as the number does.
+func numberKey(n uint64) string {
+	var key [8]byte
+	binary.BigEndian.PutUint64(key[:], n)
+	return string(key[:])
+}
+
+// timeKey is numberKey for a time in Unix milliseconds. It leaves a record whose time is unset out of the index.
+func timeKey(t int64) string {
+	if t <= 0 {
+		return ""
 	}
-	return true, terminate(i.key(r)), nil
+	return numberKey(uint64(t))
 }
 
-// FromArgs implements memdb.Indexer.
-func (i index[T]) FromArgs(args ...any) ([]byte, error) {
-	if len(args) != 1 {
-		return nil, fmt.Errorf("index wants one argument, got %d", len(args))
+// flagKey puts all records that have a property under one key, and leaves the others out of the index.
+func flagKey(isSet bool) string {
+	if isSet {
+		return "set"
 	}
-	switch a := args[0].(type) {
-	case string:
-		return terminate([]byte(a)), nil
-	case []byte:
-		return terminate(a), nil
-	default:
-		return nil, fmt.Errorf("index wants a string or bytes, got %T", a)
-	}
+	return ""
 }
-
-// terminate appends a NUL byte, so that no key is a prefix of another.
-func terminate(key []byte) []byte {
-	out := make([]byte, len(key)+1)
-	copy(out, key)
-	return out
-}
-
-func indexKey(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
-
-func unique[T any](name string, key func(*T) []byte) *memdb.IndexSchema {
-	return &memdb.IndexSchema{Name: name, Unique: true, Indexer: index[T]{key}}
-}
-
-func nonUnique[T any](name string, key func(*T) []byte) *memdb.IndexSchema {
-	return &memdb.IndexSchema{Name: name, Indexer: index[T]{key}}
-}
-
-// optional returns a non-unique index that omits records whose key is empty.
-func optional[T any](name string, key func(*T) []byte) *memdb.IndexSchema {
-	return &memdb.IndexSchema{Name: name, AllowMissing: true, Indexer: presentIndex[T]{index[T]{key}}}
-}
-
-// presentIndex leaves out records without a key.
-type presentIndex[T any] struct{ index[T] }
-
-// FromObject implements memdb.SingleIndexer.
-func (i presentIndex[T]) FromObject(raw any) (bool, []byte, error) {
-	if r, ok := raw.(*T); ok && len(i.key(r)) == 0 {
-		return false, nil, nil
-	}
-	return i.index.FromObject(raw)
-}
-
-// multiKey returns an index that lists each record under every one of its keys.
-func multiKey[T any](name string, keys func(*T) []string) *memdb.IndexSchema {
-	return &memdb.IndexSchema{Name: name, AllowMissing: true, Indexer: listIndex[T]{keys}}
-}
-
-// listIndex is a memdb indexer for records with several keys.
-type listIndex[T any] struct{ keys func(*T) []string }
-
-// FromObject implements memdb.MultiIndexer.
-func (i listIndex[T]) FromObject(raw any) (bool, [][]byte, error) {
-	r, ok := raw.(*T)
-	if !ok {
-		return false, nil, fmt.Errorf("index of %T was given a %T", (*T)(nil), raw)
-	}
-	var out [][]byte
-	for _, key := range i.keys(r) {
-		out = append(out, terminate([]byte(key)))
-	}
-	return len(out) > 0, out, nil
-}
-
-// FromArgs implements memdb.Indexer.
-func (i listIndex[T]) FromArgs(args ...any) ([]byte, error) { return index[T]{}.FromArgs(args...) }
-
-// ordered returns an index sorted by a time in Unix milliseconds. It omits records whose time is unset.
-func ordered[T any](name string, time func(*T) int64) *memdb.IndexSchema {
-	return &memdb.IndexSchema{Name: name, AllowMissing: true, Indexer: timeIndex[T]{time}}
-}
-
-// timeIndex is a memdb indexer that sorts records by time.
-type timeIndex[T any] struct{ time func(*T) int64 }
-
-// FromObject implements memdb.SingleIndexer.
-func (i timeIndex[T]) FromObject(raw any) (bool, []byte, error) {
-	r, ok := raw.(*T)
-	if !ok {
-		return false, nil, fmt.Errorf("index of %T was given a %T", (*T)(nil), raw)
-	}
-	t := i.time(r)
-	return t > 0, indexKey(uint64(max(t, 0))), nil
-}
-
-// FromArgs implements memdb.Indexer.
-func (i timeIndex[T]) FromArgs(args ...any) ([]byte, error) { return index[T]{}.FromArgs(args...) }

@@ -4,6 +4,8 @@ import (
 	"crypto/ed25519"
 	"iter"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // JoinToken lets one node, or several edges, join the cluster. Only its public key is stored.
@@ -57,7 +59,7 @@ func (c *PutJoinToken) apply(tx *txn) (any, error) {
 	if t.Uses < 0 || t.Uses > 0 && t.Role != RoleEdge {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[JoinToken](tx.Txn, tableJoinTokens, "id", t.ID); ok {
+	if _, ok := store.Get(tx.db, tableJoinTokens, t.ID); ok {
 		return nil, ErrExists
 	}
 	t.UsedBy = ""
@@ -70,7 +72,7 @@ func (c *PutJoinToken) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteJoinToken) apply(tx *txn) (any, error) {
-	t, ok := get[JoinToken](tx.Txn, tableJoinTokens, "id", c.ID)
+	t, ok := store.Get(tx.db, tableJoinTokens, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -92,11 +94,11 @@ func isCancelled(t *JoinToken) bool { return t.UsedIndex != 0 && t.UsedBy == "" 
 
 // JoinToken finds a join token by id.
 func (v View) JoinToken(id string) (*JoinToken, bool) {
-	return get[JoinToken](v.txn, tableJoinTokens, "id", id)
+	return store.Get(v.db, tableJoinTokens, id)
 }
 
 // JoinTokens lists the join tokens by id.
-func (v View) JoinTokens() iter.Seq[*JoinToken] { return all[JoinToken](v.txn, tableJoinTokens) }
+func (v View) JoinTokens() iter.Seq[*JoinToken] { return store.All(v.db, tableJoinTokens) }
 
 // joinTokens keeps the current join tokens. From the archive it takes only those that were used or cancelled.
 func (m *merge) joinTokens() error {

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Keyring is a set of sealing keys, encrypted separately for each node that may hold it.
@@ -54,7 +56,7 @@ type PutKeyring struct {
 
 func putNewKeyrings(tx *txn, now int64, list []Keyring) error {
 	for i := range list {
-		if _, ok := get[Keyring](tx.Txn, tableKeyrings, "id", list[i].Name); ok {
+		if _, ok := store.Get(tx.db, tableKeyrings, list[i].Name); ok {
 			return ErrConflict
 		}
 		if err := putKeyring(tx, now, &list[i], nil); err != nil {
@@ -66,7 +68,7 @@ func putNewKeyrings(tx *txn, now int64, list []Keyring) error {
 
 // withdrawKeyrings removes a node from each keyring for which keeps returns false, and marks those keyrings as exposed.
 func withdrawKeyrings(tx *txn, now int64, node string, keeps func(keyring string) bool) error {
-	for k := range all[Keyring](tx.Txn, tableKeyrings) {
+	for k := range store.All(tx.db, tableKeyrings) {
 		if _, has := k.Wrapped[node]; !has || keeps(k.Name) {
 			continue
 		}
@@ -91,7 +93,7 @@ func putKeyring(tx *txn, now int64, k *Keyring, expect Expect) error {
 	if err := checkKeyring(tx, k); err != nil {
 		return err
 	}
-	old, ok := get[Keyring](tx.Txn, tableKeyrings, "id", k.Name)
+	old, ok := store.Get(tx.db, tableKeyrings, k.Name)
 	if !ok {
 		old = &Keyring{}
 	}
@@ -142,7 +144,7 @@ func checkKeyring(tx *txn, k *Keyring) error {
 		if len(wrapped) == 0 {
 			return ErrInvalid
 		}
-		if n, ok := get[Node](tx.Txn, tableNodes, "id", id); !ok || n.Removed() || !MayHold(k.Name, n.Role, n.Region) {
+		if n, ok := store.Get(tx.db, tableNodes, id); !ok || n.Removed() || !MayHold(k.Name, n.Role, n.Region) {
 			failed = ErrConflict
 		}
 	}
@@ -173,11 +175,11 @@ func totalBytes(values map[string][]byte) (total int) {
 
 // Keyring finds a keyring by name.
 func (v View) Keyring(name string) (*Keyring, bool) {
-	return get[Keyring](v.txn, tableKeyrings, "id", name)
+	return store.Get(v.db, tableKeyrings, name)
 }
 
 // Keyrings lists the keyrings by name.
-func (v View) Keyrings() iter.Seq[*Keyring] { return all[Keyring](v.txn, tableKeyrings) }
+func (v View) Keyrings() iter.Seq[*Keyring] { return store.All(v.db, tableKeyrings) }
 
 // WatchKeyrings fires when any keyring changes.
-func (v View) WatchKeyrings() Watch { return v.watchTable(tableKeyrings) }
+func (v View) WatchKeyrings() Watch { return watchTable(v, tableKeyrings) }

@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+
 // LastError is the latest error from the OAuth endpoints of an upstream or identity provider. It is informational: a later success does
 // not clear it, but a change of the resource does.
 type LastError struct {
@@ -18,12 +20,12 @@ type PutLastError struct {
 }
 
 func (c *PutLastError) apply(tx *txn) (any, error) {
-	if u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Upstream); ok && u.ModifyIndex == c.Index {
+	if u, ok := store.Get(tx.db, tableUpstreams, c.Upstream); ok && u.ModifyIndex == c.Index {
 		next := *u
 		next.LastError = &c.Error
 		return nil, put(tx, tableUpstreams, &next)
 	}
-	if p, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", c.Provider); ok && p.ModifyIndex == c.Index {
+	if p, ok := store.Get(tx.db, tableProviders, c.Provider); ok && p.ModifyIndex == c.Index {
 		next := *p
 		next.LastError = &c.Error
 		return nil, put(tx, tableProviders, &next)

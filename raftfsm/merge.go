@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // MergeOptions configures the restore of a backup.
@@ -50,7 +50,6 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("restore a backup: %w", err)
 	}
-	defer m.tx.Abort()
 	for _, step := range []func() error{
 		m.cluster, m.nodes, m.auditHeads, m.joinTokens, m.keyringsAndRequests, m.revocations, m.acmeOrders, // cluster membership and bookkeeping
 		m.pendingTokenRevocations, m.users, m.stalenessBounds, m.revokedValues, // from the current state, or from both
@@ -62,8 +61,8 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 			return nil, fmt.Errorf("restore a backup: %w", err)
 		}
 	}
-	m.tx.Commit()
-	return &Snapshot{codec: current.codec, view: newView(m.db, m.tx.index, nil, nil)}, nil
+	m.tx.db.Freeze()
+	return &Snapshot{codec: current.codec, view: newView(m.tx.db, m.tx.index)}, nil
 }
 
 // subject identifies the target of a revocation.
@@ -81,7 +80,6 @@ type merge struct {
 	sameCluster, sameLog bool
 	// revoked holds the subjects that were revoked after the backup.
 	revoked map[subject]bool
-	db      *memdb.MemDB
 	tx      *txn
 }
 
@@ -125,11 +123,7 @@ func newMerge(current, archive View, opts MergeOptions) (*merge, error) {
 	if opts.rolledBack {
 		index += RollbackGap(opts.Time)
 	}
-	db, err := newDB()
-	if err != nil {
-		return nil, err
-	}
-	m.db, m.tx = db, &txn{Txn: db.Txn(true), index: index}
+	m.tx = &txn{db: newDB(), index: index}
 	return m, nil
 }
 
@@ -152,7 +146,7 @@ func (m *merge) keyringsAndRequests() error {
 	if err := putAll(m.tx, tableKeyrings, m.current.Keyrings()); err != nil {
 		return err
 	}
-	return putAll(m.tx, tableRequests, all[request](m.current.txn, tableRequests))
+	return putAll(m.tx, tableRequests, store.All(m.current.db, tableRequests))
 }
 
 // restoreAll restores the archived records of a type that need no change except to their Meta and their sealed values.

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // resealing fakes the keys of both clusters. It returns a copy for each region that has a keyring, and records the requests.
@@ -118,7 +120,7 @@ func checkKept(t *rapid.T, before, old, after View) {
 			t.Fatalf("admin token after the merge = %+v, want it unchanged: %+v", now, a)
 		}
 	}
-	if a, b := count(all[request](before.txn, tableRequests)), count(all[request](after.txn, tableRequests)); a != b {
+	if a, b := count(store.All(before.db, tableRequests)), count(store.All(after.db, tableRequests)); a != b {
 		t.Fatalf("%d remembered requests after the merge, want %d as before", b, a)
 	}
 }
@@ -313,7 +315,7 @@ func checkIndexes(t *rapid.T, v View) {
 		check("revocation "+r.ID, r.CreateIndex, r.ModifyIndex)
 		byIndex++
 	}
-	if n := count(all[Revocation](v.txn, tableRevocations)); n != byIndex {
+	if n := count(store.All(v.db, tableRevocations)); n != byIndex {
 		t.Fatalf("of %d revocations only %d have a unique index", n, byIndex)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"maps"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // NodeRole is the role of a node in its cluster.
@@ -90,11 +92,11 @@ func (c *AdmitNode) apply(tx *txn) (any, error) {
 	if !isValidName(n.ID) || !isValidName(n.Region) || n.ClusterAddr == "" || len(n.WrapKey) == 0 || n.KeyHash == ([32]byte{}) {
 		return nil, ErrInvalid
 	}
-	t, ok := get[JoinToken](tx.Txn, tableJoinTokens, "id", c.TokenID)
+	t, ok := store.Get(tx.db, tableJoinTokens, c.TokenID)
 	if !ok {
 		return nil, ErrNotFound
 	}
-	existing, known := get[Node](tx.Txn, tableNodes, "id", n.ID)
+	existing, known := store.Get(tx.db, tableNodes, n.ID)
 	switch {
 	case t.Admitted(n.ID) && known && existing.sameMember(n):
 		return nil, nil // a retry: the first response was lost
@@ -104,7 +106,7 @@ func (c *AdmitNode) apply(tx *txn) (any, error) {
 		return nil, ErrExpired
 	case known:
 		return nil, ErrExists
-	case (View{txn: tx.Txn}).PodBarred(n.Pod):
+	case tx.view().PodBarred(n.Pod):
 		return nil, ErrRemoved
 	case n.Role != t.Role, len(t.Regions) > 0 && !slices.Contains(t.Regions, n.Region):
 		return nil, ErrInvalid
@@ -148,7 +150,7 @@ func (n *Node) sameMember(asks *Node) bool {
 // checkKeysUnique rejects keys that belong or belonged to another node. They indicate a copied data directory, whose original has the keys
 // too.
 func checkKeysUnique(tx *txn, n *Node) error {
-	for other := range all[Node](tx.Txn, tableNodes) {
+	for other := range store.All(tx.db, tableNodes) {
 		if other.ID != n.ID && (other.KeyHash == n.KeyHash || bytes.Equal(other.WrapKey, n.WrapKey)) {
 			return fmt.Errorf("%w: node %s has the same keys as node %s: start it with an empty data directory", ErrInvalid, n.ID, other.ID)
 		}
@@ -160,7 +162,7 @@ func checkKeysUnique(tx *txn, n *Node) error {
 // outdated.
 func (c *AdmitNode) giveKeyrings(tx *txn) error {
 	for _, name := range slices.Sorted(maps.Keys(c.Wrapped)) {
-		k, ok := get[Keyring](tx.Txn, tableKeyrings, "id", name)
+		k, ok := store.Get(tx.db, tableKeyrings, name)
 		switch {
 		case !MayHold(name, c.Node.Role, c.Node.Region), len(c.Wrapped[name]) == 0:
 			return ErrInvalid
@@ -185,7 +187,7 @@ func (c *AdmitNode) giveKeyrings(tx *txn) error {
 }
 
 func (c *PutNode) apply(tx *txn) (any, error) {
-	old, ok := get[Node](tx.Txn, tableNodes, "id", c.Node.ID)
+	old, ok := store.Get(tx.db, tableNodes, c.Node.ID)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
@@ -223,7 +225,7 @@ func clearsIdentity(old, next *Node) bool {
 }
 
 func (c *RemoveNode) apply(tx *txn) (any, error) {
-	old, ok := get[Node](tx.Txn, tableNodes, "id", c.ID)
+	old, ok := store.Get(tx.db, tableNodes, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -241,13 +243,13 @@ func (c *RemoveNode) apply(tx *txn) (any, error) {
 }
 
 // Node finds a node by id, even if it was removed.
-func (v View) Node(id string) (*Node, bool) { return get[Node](v.txn, tableNodes, "id", id) }
+func (v View) Node(id string) (*Node, bool) { return store.Get(v.db, tableNodes, id) }
 
 // Nodes lists all nodes by id, including removed ones.
-func (v View) Nodes() iter.Seq[*Node] { return all[Node](v.txn, tableNodes) }
+func (v View) Nodes() iter.Seq[*Node] { return store.All(v.db, tableNodes) }
 
 // WatchNodes fires when any node changes.
-func (v View) WatchNodes() Watch { return v.watchTable(tableNodes) }
+func (v View) WatchNodes() Watch { return watchTable(v, tableNodes) }
 
 // nodes keeps the current members and all former ones, so that no id is reused. A node that appears only in this cluster's own archive is
 // marked as removed.

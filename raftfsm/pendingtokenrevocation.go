@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // PendingTokenRevocation is a token that the gateway no longer uses and has yet to revoke at its authorization server (RFC 7009). It is a
@@ -60,7 +62,7 @@ func (c *AddPendingTokenRevocation) apply(tx *txn) (any, error) {
 	if d.ID != StrayToken(d.Credential(), stray) || !isValidName(stray) || d.RevocationURL == "" {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[PendingTokenRevocation](tx.Txn, tablePendingTokenRevocations, "id", d.ID); ok {
+	if _, ok := store.Get(tx.db, tablePendingTokenRevocations, d.ID); ok {
 		return nil, nil // duplicate delivery
 	}
 	if err := putSecret(tx, d.ID, d.Generation, c.Token); err != nil {
@@ -74,7 +76,7 @@ func (c *AddPendingTokenRevocation) apply(tx *txn) (any, error) {
 }
 
 func (c *PutPendingTokenRevocation) apply(tx *txn) (any, error) {
-	old, ok := get[PendingTokenRevocation](tx.Txn, tablePendingTokenRevocations, "id", c.ID)
+	old, ok := store.Get(tx.db, tablePendingTokenRevocations, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -94,7 +96,7 @@ func (c *PutPendingTokenRevocation) apply(tx *txn) (any, error) {
 }
 
 func (c *EndPendingTokenRevocation) apply(tx *txn) (any, error) {
-	d, ok := get[PendingTokenRevocation](tx.Txn, tablePendingTokenRevocations, "id", c.ID)
+	d, ok := store.Get(tx.db, tablePendingTokenRevocations, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -110,7 +112,7 @@ func (d *PendingTokenRevocation) delete(tx *txn) error {
 
 // PendingTokenRevocations lists the tokens that await revocation at their authorization servers, ordered by DueTime.
 func (v View) PendingTokenRevocations() iter.Seq[*PendingTokenRevocation] {
-	return byDueTime(v, tablePendingTokenRevocations, func(*PendingTokenRevocation) bool { return true })
+	return store.Ascend(v.db, pendingTokenRevocationsByDueTime, "")
 }
 
 // pendingTokenRevocations keeps the current ones with their tokens. Those in the archive may have been completed since the backup.

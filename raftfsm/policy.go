@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Policy is a named Cedar policy text.
@@ -69,18 +71,18 @@ func (c *PutPolicy) apply(tx *txn) (any, error) {
 }
 
 func (c *DeletePolicy) apply(tx *txn) (any, error) {
-	return nil, removeNamed[Policy](tx, tablePolicies, c.Name)
+	return nil, removeNamed(tx, tablePolicies, c.Name)
 }
 
 // Policy finds a policy by name.
 func (v View) Policy(name string) (*Policy, bool) {
-	return get[Policy](v.txn, tablePolicies, "id", name)
+	return store.Get(v.db, tablePolicies, name)
 }
 
 // Policies lists all policies by name.
-func (v View) Policies() iter.Seq[*Policy] { return all[Policy](v.txn, tablePolicies) }
+func (v View) Policies() iter.Seq[*Policy] { return store.All(v.db, tablePolicies) }
 
 // WatchPolicies fires when any policy changes.
-func (v View) WatchPolicies() Watch { return v.watchTable(tablePolicies) }
+func (v View) WatchPolicies() Watch { return watchTable(v, tablePolicies) }
 
 func (m *merge) policies() error { return restoreAll[Policy](m) }

@@ -1,6 +1,6 @@
 package raftfsm
 
-import "github.com/hashicorp/go-memdb"
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
 // Precondition is a fact on which a change was planned, and which none of its steps checks.
 type Precondition struct {
@@ -15,13 +15,13 @@ type Precondition struct {
 // Unchanged returns the precondition that the resource which c writes or deletes is still as it is in v.
 func (v View) Unchanged(c Command) Precondition {
 	target, _ := resourceOf(c)
-	return target.observe(v.txn)
+	return target.observe(v.db)
 }
 
 // SameCount returns the precondition that there are still as many resources of the kind that c writes or deletes as there are in v.
 func (v View) SameCount(c Command) Precondition {
 	target, _ := resourceOf(c)
-	return Precondition{Table: target.Table}.observe(v.txn)
+	return Precondition{Table: target.Table}.observe(v.db)
 }
 
 // resourceOf returns the table and name of the resource that c writes or deletes. ok is false for every other command.
@@ -31,25 +31,22 @@ func resourceOf(c Command) (_ Precondition, ok bool) {
 			continue
 		}
 		if name, ok := t.target(c); ok {
-			return Precondition{Table: t.number, Name: name}, true
+			return Precondition{Table: t.Number, Name: name}, true
 		}
 	}
 	return Precondition{}, false
 }
 
-// observe returns the precondition about the same resource or table that holds in txn.
-func (p Precondition) observe(txn *memdb.Txn) Precondition {
+// observe returns the precondition about the same resource or table that holds in db.
+func (p Precondition) observe(db *store.DB) Precondition {
 	found := Precondition{Table: p.Table, Name: p.Name}
 	for _, t := range tables {
-		switch { // memdb cannot fail here, because the table and the index exist
-		case t.number != p.Table:
+		switch {
+		case t.Number != p.Table:
 		case p.Name == "":
-			for it, _ := txn.Get(t.Name, "id"); it.Next() != nil; {
-				found.Records++
-			}
+			found.Records = uint64(db.Len(t.Schema))
 		default:
-			raw, _ := txn.First(t.Name, "id", p.Name)
-			if record, ok := raw.(interface{ RecordMeta() *Meta }); ok {
+			if record, ok := db.Get(t.Schema, p.Name).(interface{ RecordMeta() *Meta }); ok {
 				found.Version = record.RecordMeta().ModifyIndex
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // holds reports whether a credential has a token.
@@ -48,7 +50,7 @@ func (h *history) checkSecrets(v View) {
 	for k := range v.SigningKeys() {
 		own(SigningSecret(k.ID), 1, true)
 	}
-	for a := range all[ACMEAccount](v.txn, tableACMEAccounts) {
+	for a := range store.All(v.db, tableACMEAccounts) {
 		own(ACMESecret(a.Directory), 1, true)
 	}
 	hashes := map[string]*Credential{}
@@ -71,7 +73,7 @@ func (h *history) checkSecrets(v View) {
 		}
 		hashes[string(c.RefreshHash)] = c
 	}
-	for d := range all[PendingTokenRevocation](v.txn, tablePendingTokenRevocations) {
+	for d := range store.All(v.db, tablePendingTokenRevocations) {
 		own(d.ID, d.Generation, true)
 	}
 	for s := range v.Secrets() {
@@ -303,7 +305,7 @@ func (h *history) checkDue(v View) {
 	for d := range v.PendingTokenRevocations() {
 		revocations = append(revocations, d.DueTime)
 	}
-	if !slices.IsSorted(revocations) || len(revocations) != count(all[PendingTokenRevocation](v.txn, tablePendingTokenRevocations)) {
+	if !slices.IsSorted(revocations) || len(revocations) != count(store.All(v.db, tablePendingTokenRevocations)) {
 		h.t.Fatalf("due times of pending revocations = %v, want all of them in order", revocations)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // history is a log, its results, and the invariants that follow from them.
@@ -87,31 +89,14 @@ func (h *history) check(before, after View, c Command, res Result) {
 
 // recordsOf encodes a view without its index and its record of requests.
 func recordsOf(t *rapid.T, v View) []byte {
-	db, err := newDB()
-	if err != nil {
-		t.Fatal(err)
-	}
 	m, err := newCodec()
 	if err != nil {
 		t.Fatal(err)
 	}
-	tx := db.Txn(true)
-	for _, s := range tables {
-		if s.Name == tableRequests {
-			continue
-		}
-		it, err := v.txn.Get(s.Name, "id")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for r := it.Next(); r != nil; r = it.Next() {
-			if err := tx.Insert(s.Name, r); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	tx := &txn{db: v.db.Fork()}
+	removeEach(tx, tableRequests, store.All(v.db, tableRequests))
 	var out bytes.Buffer
-	if err := (&Snapshot{codec: m, view: View{txn: tx}}).Write(&out); err != nil {
+	if err := (&Snapshot{codec: m, view: tx.view()}).Write(&out); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()
@@ -307,7 +292,7 @@ func (h *history) checkKeyrings(before, after View) {
 func (h *history) checkCluster(before, after View) {
 	old, ok := before.Cluster()
 	now, still := after.Cluster()
-	if !ok || !still || count(all[Cluster](after.txn, tableCluster)) != 1 {
+	if !ok || !still || count(store.All(after.db, tableCluster)) != 1 {
 		h.t.Fatal("the state does not have exactly one cluster record")
 	}
 	if now.CAGeneration < old.CAGeneration || now.Incarnation < old.Incarnation || len(now.CAKey) == 0 {

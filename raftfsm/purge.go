@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"fmt"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Purge deletes tokens, sessions and daily counts that expired before ExpiredBefore, and revocations recorded before RecordedBefore (Unix
@@ -15,32 +17,26 @@ type Purge struct {
 }
 
 func (c *Purge) apply(tx *txn) (any, error) {
-	var gone []any
-	var tables []string
-	for t := range all[GatewayToken](tx.Txn, tableGatewayTokens) {
-		if t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore {
-			gone, tables = append(gone, t), append(tables, tableGatewayTokens)
+	gone := 0
+	for _, drop := range []func() (int, error){
+		func() (int, error) {
+			return removeAll(tx, tableGatewayTokens, func(t *GatewayToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
+		},
+		func() (int, error) {
+			return removeAll(tx, tableAdminTokens, func(t *AdminToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
+		},
+		func() (int, error) {
+			return removeAll(tx, tableJoinTokens, func(t *JoinToken) bool { return t.ExpireTime < c.ExpiredBefore })
+		},
+		func() (int, error) {
+			return removeAll(tx, tableRevocations, func(r *Revocation) bool { return r.CreateTime < c.RecordedBefore })
+		},
+	} {
+		n, err := drop()
+		if err != nil {
+			return nil, err
 		}
-	}
-	for t := range all[AdminToken](tx.Txn, tableAdminTokens) {
-		if t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore {
-			gone, tables = append(gone, t), append(tables, tableAdminTokens)
-		}
-	}
-	for t := range all[JoinToken](tx.Txn, tableJoinTokens) {
-		if t.ExpireTime < c.ExpiredBefore {
-			gone, tables = append(gone, t), append(tables, tableJoinTokens)
-		}
-	}
-	for r := range all[Revocation](tx.Txn, tableRevocations) {
-		if r.CreateTime < c.RecordedBefore {
-			gone, tables = append(gone, r), append(tables, tableRevocations)
-		}
-	}
-	for i, r := range gone {
-		if err := tx.Delete(tables[i], r); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
-		}
+		gone += n
 	}
 	people, err := c.purgeSessionsAndFlows(tx)
 	if err != nil {
@@ -67,7 +63,7 @@ func (c *Purge) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	access, err := c.purgeOAuthRecords(tx)
-	return len(gone) + people + parts + approvals + counts + accounts + blocks + access, err
+	return gone + people + parts + approvals + counts + accounts + blocks + access, err
 }
 
 // purgeOAuthRecords deletes expired signing keys, authorization codes, single-use values, authorizations and client registrations.
@@ -100,7 +96,7 @@ func (c *Purge) purgeOAuthRecords(tx *txn) (count int, err error) {
 }
 
 // removeAll deletes the records of a table that match.
-func removeAll[T any](tx *txn, table string, wanted func(*T) bool) (int, error) {
+func removeAll[T any](tx *txn, table store.Table[T], wanted func(*T) bool) (int, error) {
 	found := matching(tx, table, wanted)
 	for _, r := range found {
 		if err := remove(tx, table, r); err != nil {

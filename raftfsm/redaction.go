@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Redaction is a rule that hides data from some callers. An empty Agents, Groups, Upstreams or Tools list matches everything. If both
@@ -67,19 +69,19 @@ func (c *PutRedaction) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteRedaction) apply(tx *txn) (any, error) {
-	return nil, removeNamed[Redaction](tx, tableRedactions, c.Name)
+	return nil, removeNamed(tx, tableRedactions, c.Name)
 }
 
 // Redaction finds a redaction by name.
 func (v View) Redaction(name string) (*Redaction, bool) {
-	return get[Redaction](v.txn, tableRedactions, "id", name)
+	return store.Get(v.db, tableRedactions, name)
 }
 
 // Redactions lists all redactions by name.
-func (v View) Redactions() iter.Seq[*Redaction] { return all[Redaction](v.txn, tableRedactions) }
+func (v View) Redactions() iter.Seq[*Redaction] { return store.All(v.db, tableRedactions) }
 
 // WatchRedactions fires when any redaction changes.
-func (v View) WatchRedactions() Watch { return v.watchTable(tableRedactions) }
+func (v View) WatchRedactions() Watch { return watchTable(v, tableRedactions) }
 
 // redactions restores the redaction rules. A rule whose hash key is lost masks instead of hashing until it is applied again.
 func (m *merge) redactions() error { return restoreAll[Redaction](m) }

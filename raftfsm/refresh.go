@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Attempt is a committed permission to send one request to a token endpoint. No other request may start while it may be in flight.
@@ -101,7 +103,7 @@ type RequestRefresh struct {
 // the generation that holds the token. The attempt that consumes the token ends that generation.
 
 func (c *BeginRefresh) apply(tx *txn) (any, error) {
-	old, ok := get[Credential](tx.Txn, tableCredentials, "id", c.Credential)
+	old, ok := store.Get(tx.db, tableCredentials, c.Credential)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -131,7 +133,7 @@ func (r *Credential) save(tx *txn, now int64) error {
 }
 
 func (c *CompleteRefresh) apply(tx *txn) (any, error) {
-	old, ok := get[Credential](tx.Txn, tableCredentials, "id", c.Credential)
+	old, ok := store.Get(tx.db, tableCredentials, c.Credential)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
@@ -192,7 +194,7 @@ func revokeRejectedUser(tx *txn, now int64, identity *Credential) error {
 		ID: "idp-" + strings.ToLower(identity.LastAttempt), Kind: RevokeUser, Subject: user,
 		Reason: "the identity provider has ended the user's sign-in",
 	}
-	if _, ok := get[Revocation](tx.Txn, tableRevocations, "id", r.ID); ok {
+	if _, ok := store.Get(tx.db, tableRevocations, r.ID); ok {
 		return nil
 	}
 	return putRevocation(tx, now, r)
@@ -207,7 +209,7 @@ func (c *CompleteRefresh) renew(tx *txn, next *Credential) error {
 		return ErrConflict
 	}
 	var regions []string
-	if u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", next.Upstream); ok {
+	if u, ok := store.Get(tx.db, tableUpstreams, next.Upstream); ok {
 		regions = u.Regions
 	} else if !next.IsIdentity() {
 		return ErrNotFound
@@ -239,7 +241,7 @@ func (c *CompleteRefresh) renew(tx *txn, next *Credential) error {
 }
 
 func (c *RequestRefresh) apply(tx *txn) (any, error) {
-	old, ok := get[Credential](tx.Txn, tableCredentials, "id", c.Credential)
+	old, ok := store.Get(tx.db, tableCredentials, c.Credential)
 	switch {
 	case !ok:
 		return nil, ErrNotFound
@@ -294,7 +296,7 @@ func storeRefreshToken(tx *txn, c *Credential, sealed []byte) error {
 
 // otherRefreshTokenHolder finds another credential that holds r's refresh token and cannot share it.
 func otherRefreshTokenHolder(tx *txn, r *Credential) (other *Credential, ok bool) {
-	for c := range lookup[Credential](tx.Txn, tableCredentials, "refresh", r.RefreshHash) {
+	for c := range store.Lookup(tx.db, credentialsByRefreshHash, string(r.RefreshHash)) {
 		if c.ID != r.ID && !(c.Repeatable && r.Repeatable) {
 			return c, true
 		}
@@ -322,7 +324,13 @@ func deleteRefreshToken(tx *txn, c *Credential) error {
 
 // CredentialsDue lists the credentials whose RefreshTime is at or before now, in Unix milliseconds, earliest first.
 func (v View) CredentialsDue(now int64) iter.Seq[*Credential] {
-	return byDueTime(v, tableCredentials, func(c *Credential) bool { return c.RefreshTime <= now })
+	return func(yield func(*Credential) bool) {
+		for c := range store.Ascend(v.db, credentialsByRefreshTime, "") {
+			if c.RefreshTime > now || !yield(c) {
+				return
+			}
+		}
+	}
 }
 
 // SiblingCredential finds a usable credential of d's user with the same issuer and client. Many authorization servers would revoke it
@@ -339,17 +347,6 @@ func (v View) SiblingCredential(d *PendingTokenRevocation, now int64) (credentia
 
 // HoldsRefreshToken reports whether any credential holds the refresh token with this SHA-256.
 func (v View) HoldsRefreshToken(hash []byte) bool {
-	found, err := v.txn.First(tableCredentials, "refresh", hash)
-	return err == nil && found != nil
-}
-
-// byDueTime yields a table's records in the order of its "due" index, and stops at the first one for which holds returns false.
-func byDueTime[T any](v View, table string, holds func(*T) bool) iter.Seq[*T] {
-	return func(yield func(*T) bool) {
-		it, err := v.txn.LowerBound(table, "due", indexKey(0))
-		if err != nil {
-			return
-		}
-		each(it, func(r *T) bool { return holds(r) && yield(r) })
-	}
+	_, ok := store.First(v.db, credentialsByRefreshHash, string(hash))
+	return ok
 }

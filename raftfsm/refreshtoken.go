@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // RefreshToken is the SHA-256 of a refresh token that this gateway issued.
@@ -38,7 +40,7 @@ const (
 )
 
 func (c *RotateRefreshToken) apply(tx *txn) (any, error) {
-	old, ok := get[Authorization](tx.Txn, tableAuthorized, "id", c.Authorization)
+	old, ok := store.Get(tx.db, tableAuthorized, c.Authorization)
 	switch {
 	case !ok:
 		return nil, ErrNotFound

@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Registration is this gateway's dynamic client registration at an authorization server (RFC 7591).
@@ -41,7 +43,7 @@ func (c *PutRegistration) apply(tx *txn) (any, error) {
 	}
 	var before *Meta
 	var generation uint64
-	if old, ok := get[Registration](tx.Txn, tableRegistrations, "id", r.Issuer); ok {
+	if old, ok := store.Get(tx.db, tableRegistrations, r.Issuer); ok {
 		before, generation = &old.Meta, old.SecretGeneration
 	}
 	if err := stamp(tx, c.Time, &r.Meta, before, c.Expect); err != nil {
@@ -54,7 +56,7 @@ func (c *PutRegistration) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteRegistration) apply(tx *txn) (any, error) {
-	r, ok := get[Registration](tx.Txn, tableRegistrations, "id", c.Issuer)
+	r, ok := store.Get(tx.db, tableRegistrations, c.Issuer)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -69,12 +71,12 @@ func (c *DeleteRegistration) apply(tx *txn) (any, error) {
 
 // Registration finds the gateway's client registration at an issuer.
 func (v View) Registration(issuer string) (*Registration, bool) {
-	return get[Registration](v.txn, tableRegistrations, "id", issuer)
+	return store.Get(v.db, tableRegistrations, issuer)
 }
 
 // Registrations lists all registrations by issuer.
 func (v View) Registrations() iter.Seq[*Registration] {
-	return all[Registration](v.txn, tableRegistrations)
+	return store.All(v.db, tableRegistrations)
 }
 
 // registrations restores the registrations whose client secret is still usable. For the others, the gateway registers again.

@@ -47,7 +47,7 @@ func currentFormat() map[string]formatEntry {
 		add(fmt.Sprint("command ", number), formatEntry{field: reflect.StructField{Type: reflect.TypeOf(newCommand(number)).Elem()}})
 	}
 	for _, s := range tables {
-		add(fmt.Sprint("record ", s.number), formatEntry{field: reflect.StructField{Type: s.record}})
+		add(fmt.Sprint("record ", s.Number), formatEntry{field: reflect.StructField{Type: s.Type}})
 	}
 	return entries
 }

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Reseal replaces a sealed value with the same plaintext sealed under another key. It fails with ErrConflict if the SHA-256 of the stored
@@ -45,18 +47,19 @@ func (c *Reseal) replace(tx *txn, keyring string, sealed *[]byte) error {
 
 // resealRecord stores a changed copy of the record that c names.
 func resealRecord[T any](c *Reseal, tx *txn, change func(next *T) error) error {
-	table, id := tableOf[T](), []any{c.ID}
-	if table == tableCluster {
-		id = nil
+	table, id := tableOf[T](), c.ID
+	if cluster, ok := tx.view().Cluster(); ok && table.Schema == tableCluster.Schema {
+		id = cluster.ID
 	}
-	for old := range lookup[T](tx.Txn, table, "id", id...) {
-		next := *old
-		if err := change(&next); err != nil {
-			return err
-		}
-		return put(tx, table, &next)
+	old, ok := store.Get(tx.db, table, id)
+	if !ok {
+		return ErrNotFound
 	}
-	return ErrNotFound
+	next := *old
+	if err := change(&next); err != nil {
+		return err
+	}
+	return put(tx, table, &next)
 }
 
 func (c *Reseal) gossipKey(tx *txn) error {
@@ -72,7 +75,7 @@ func (c *Reseal) gossipKey(tx *txn) error {
 }
 
 func (c *Reseal) credential(tx *txn) error {
-	old, ok := get[Credential](tx.Txn, tableCredentials, "id", c.ID)
+	old, ok := store.Get(tx.db, tableCredentials, c.ID)
 	if !ok {
 		return ErrNotFound
 	}
@@ -102,7 +105,7 @@ func (c *Reseal) credential(tx *txn) error {
 
 // addRegion adds a copy for the region in Slot, if the upstream allows that region.
 func (c *Reseal) addRegion(tx *txn, next *Credential) error {
-	if u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", next.Upstream); !ok || !mayOpen(u.Regions, c.Slot) {
+	if u, ok := store.Get(tx.db, tableUpstreams, next.Upstream); !ok || !mayOpen(u.Regions, c.Slot) {
 		return ErrConflict
 	}
 	next.Sealed[c.Slot] = c.New

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"strconv"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 const (
@@ -65,7 +67,7 @@ func editedResource(kind, name string) string { return kind + "/" + name }
 
 // appendRevision adds r as the newest revision, and evicts old revisions to stay within MaxHistoryBytes.
 func appendRevision(tx *txn, r Revision, edits []Edit) error {
-	view := View{txn: tx.Txn}
+	view := tx.view()
 	if _, exists := view.Revision(r.ID); exists {
 		return ErrConflict
 	}
@@ -96,16 +98,18 @@ func appendRevision(tx *txn, r Revision, edits []Edit) error {
 	return evictRevisions(tx, r.End)
 }
 
+func (e *Edit) id() string { return positionKey(e.Revision, e.Number) }
+
 func evictRevisions(tx *txn, end uint64) error {
 	var evicted []*Revision
-	for r := range lookup[Revision](tx.Txn, tableRevisions, "order") {
+	for r := range store.Ascend(tx.db, revisionsByStart, "") {
 		if end-r.Start <= MaxHistoryBytes {
 			break
 		}
 		evicted = append(evicted, r)
 	}
 	for _, r := range evicted {
-		for _, e := range slices.Collect(View{txn: tx.Txn}.Edits(r.ID)) {
+		for _, e := range slices.Collect(tx.view().Edits(r.ID)) {
 			if err := remove(tx, tableEdits, e); err != nil {
 				return err
 			}
@@ -119,26 +123,22 @@ func evictRevisions(tx *txn, end uint64) error {
 
 // Revision finds a revision by id.
 func (v View) Revision(id string) (*Revision, bool) {
-	return get[Revision](v.txn, tableRevisions, "id", id)
+	return store.Get(v.db, tableRevisions, id)
 }
 
 // Revisions lists the revisions, newest first.
 func (v View) Revisions() iter.Seq[*Revision] {
-	return func(yield func(*Revision) bool) {
-		if it, err := v.txn.GetReverse(tableRevisions, "order"); err == nil {
-			each(it, yield)
-		}
-	}
+	return store.Descend(v.db, revisionsByStart)
 }
 
 // Edits lists the edits of a revision, in their order.
 func (v View) Edits(revision string) iter.Seq[*Edit] {
-	return lookup[Edit](v.txn, tableEdits, "revision", revision)
+	return store.Lookup(v.db, editsByRevision, revision)
 }
 
 // EditsOf lists the edits of one resource, in no particular order.
 func (v View) EditsOf(kind, name string) iter.Seq[*Edit] {
-	return lookup[Edit](v.txn, tableEdits, "resource", editedResource(kind, name))
+	return store.Lookup(v.db, editsByResource, editedResource(kind, name))
 }
 
 // revisions keeps the history of both states, and adds a revision without edits that marks the restore.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"iter"
 	"math"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // SubjectKind is the kind of thing that a revocation applies to.
@@ -60,7 +62,7 @@ func (c *Revoke) apply(tx *txn) (any, error) {
 	if !isValidName(r.ID) {
 		return nil, ErrInvalid
 	}
-	if first, ok := get[Revocation](tx.Txn, tableRevocations, "id", r.ID); ok {
+	if first, ok := store.Get(tx.db, tableRevocations, r.ID); ok {
 		if first.Kind != r.Kind || first.Subject != r.Subject {
 			return nil, fmt.Errorf("%w: another revocation has the same id", ErrInvalid)
 		}
@@ -88,7 +90,7 @@ func superseded(tx *txn, r Revocation) bool {
 	}
 	switch r.Kind {
 	case RevokeAgent:
-		a, ok := get[Agent](tx.Txn, tableAgents, "id", r.Subject)
+		a, ok := store.Get(tx.db, tableAgents, r.Subject)
 		switch {
 		case ok && a.RevokedIndex > r.OriginIndex:
 			return a.AdmitIndex > a.RevokedIndex || hasTokenAfter(tx, r.Subject, a.RevokedIndex)
@@ -96,20 +98,20 @@ func superseded(tx *txn, r Revocation) bool {
 			return revokedAfter(tx, r.Kind, r.Subject, r.OriginIndex) // the agent was deleted and created again
 		}
 	case RevokeCredential:
-		c, ok := get[Credential](tx.Txn, tableCredentials, "id", r.Subject)
+		c, ok := store.Get(tx.db, tableCredentials, r.Subject)
 		return ok && c.State != CredentialRevoked && c.RevokedIndex > r.OriginIndex
 	case RevokeUser:
-		u, ok := get[User](tx.Txn, tableUsers, "id", r.Subject)
+		u, ok := store.Get(tx.db, tableUsers, r.Subject)
 		return ok && u.RevokedIndex > r.OriginIndex && u.GrantIndex > u.RevokedIndex
 	case RevokeUpstream, RevokeEverything:
-		s, ok := get[Stop](tx.Txn, tableStops, "id", stopID(r.Kind, r.Subject))
+		s, ok := store.Get(tx.db, tableStops, stopID(r.Kind, r.Subject))
 		return ok && s.RevokedIndex > r.OriginIndex && !s.inEffect()
 	}
 	return false
 }
 
 func hasTokenAfter(tx *txn, agent string, index uint64) bool {
-	for t := range lookup[GatewayToken](tx.Txn, tableGatewayTokens, "agent", agent) {
+	for t := range store.Lookup(tx.db, gatewayTokensByAgent, agent) {
 		if t.CreateIndex > index {
 			return true
 		}
@@ -120,7 +122,7 @@ func hasTokenAfter(tx *txn, agent string, index uint64) bool {
 // revokedAfter reports whether a revocation of the subject was committed after index. It scans all revocations since then, which are few
 // unless the origin was cut off for long.
 func revokedAfter(tx *txn, kind SubjectKind, subject string, index uint64) bool {
-	for r := range (View{txn: tx.Txn}).RevocationsAfter(index) {
+	for r := range tx.view().RevocationsAfter(index) {
 		if r.Kind == kind && r.Subject == subject && !r.Superseded {
 			return true
 		}
@@ -132,14 +134,14 @@ func revokedAfter(tx *txn, kind SubjectKind, subject string, index uint64) bool 
 func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 	switch kind {
 	case RevokeToken:
-		if t, ok := get[GatewayToken](tx.Txn, tableGatewayTokens, "id", subject); ok {
+		if t, ok := store.Get(tx.db, tableGatewayTokens, subject); ok {
 			next := *t
 			next.RevokedIndex = tx.index
 			next.ModifyIndex = tx.index
 			next.ModifyTime = now
 			return put(tx, tableGatewayTokens, &next)
 		}
-		if t, ok := get[AdminToken](tx.Txn, tableAdminTokens, "id", subject); ok {
+		if t, ok := store.Get(tx.db, tableAdminTokens, subject); ok {
 			next := *t
 			next.SignedOut = false
 			next.RevokedIndex = tx.index
@@ -147,11 +149,11 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			next.ModifyTime = now
 			return put(tx, tableAdminTokens, &next)
 		}
-		if a, ok := get[Authorization](tx.Txn, tableAuthorized, "id", subject); ok {
+		if a, ok := store.Get(tx.db, tableAuthorized, subject); ok {
 			return remove(tx, tableAuthorized, a)
 		}
 	case RevokeAgent:
-		a, ok := get[Agent](tx.Txn, tableAgents, "id", subject)
+		a, ok := store.Get(tx.db, tableAgents, subject)
 		if !ok && subject == AgentInteractive {
 			a, ok = &Agent{Meta: Meta{CreateIndex: tx.index, CreateTime: now}, Name: AgentInteractive}, true
 		}
@@ -164,7 +166,7 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			return put(tx, tableAgents, &next)
 		}
 	case RevokeCredential:
-		if cr, ok := get[Credential](tx.Txn, tableCredentials, "id", subject); ok {
+		if cr, ok := store.Get(tx.db, tableCredentials, subject); ok {
 			next := *cr
 			if err := next.dropTokens(tx, CredentialRevoked); err != nil {
 				return err
@@ -273,21 +275,15 @@ func (v View) tokenRevoked(id string) uint64 {
 
 // RevocationsAfter lists the revocations that were committed after index, oldest first.
 func (v View) RevocationsAfter(index uint64) iter.Seq[*Revocation] {
-	return func(yield func(*Revocation) bool) {
-		it, err := v.txn.LowerBound(tableRevocations, "index", indexKey(index+1))
-		if err != nil {
-			return
-		}
-		each(it, yield)
-	}
+	return store.Ascend(v.db, revocationsByIndex, numberKey(index+1))
 }
 
 // WatchRevocations fires when a revocation is recorded.
-func (v View) WatchRevocations() Watch { return v.watchTable(tableRevocations) }
+func (v View) WatchRevocations() Watch { return watchTable(v, tableRevocations) }
 
 // Revocation finds a revocation by id.
 func (v View) Revocation(id string) (*Revocation, bool) {
-	return get[Revocation](v.txn, tableRevocations, "id", id)
+	return store.Get(v.db, tableRevocations, id)
 }
 
 func (m *merge) revocations() error {

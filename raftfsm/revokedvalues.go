@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // RevokedValuesSecret is the id of the digests of the values that a shared credential had when it was revoked. That secret outlasts the
@@ -21,7 +23,7 @@ func (c *PutRevokedValues) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	id, next := RevokedValuesSecret(c.Credential), uint64(1)
-	if old, ok := get[Secret](tx.Txn, tableSecrets, "id", id); ok {
+	if old, ok := store.Get(tx.db, tableSecrets, id); ok {
 		next = old.Generation + 1
 	}
 	if c.Generation != next {
@@ -34,14 +36,11 @@ func (c *PutRevokedValues) apply(tx *txn) (any, error) {
 func (v View) RevokedValues() iter.Seq2[string, *Secret] {
 	return func(yield func(string, *Secret) bool) {
 		prefix := RevokedValuesSecret("")
-		it, err := v.txn.LowerBound(tableSecrets, "id", []byte(prefix))
-		if err != nil {
-			return
+		for s := range store.WithPrefix(v.db, tableSecrets, prefix) {
+			if !yield(strings.TrimPrefix(s.ID, prefix), s) {
+				return
+			}
 		}
-		each(it, func(s *Secret) bool {
-			credential, ok := strings.CutPrefix(s.ID, prefix)
-			return ok && yield(credential, s)
-		})
 	}
 }
 

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Role is a named set of agents, groups and users that policies can refer to. An agent can also be given a role through Agent.Roles.
@@ -40,7 +42,7 @@ type DeleteRole struct {
 
 func (c *PutRole) apply(tx *txn) (any, error) {
 	var generation uint64
-	if old, ok := get[Role](tx.Txn, tableRoles, "id", c.Role.Name); ok {
+	if old, ok := store.Get(tx.db, tableRoles, c.Role.Name); ok {
 		generation = old.WebhookGeneration
 	}
 	if err := updateSecret(tx, RoleWebhookSecret(c.Role.Name), generation, c.Role.WebhookGeneration, c.Webhook); err != nil {
@@ -53,17 +55,17 @@ func (c *DeleteRole) apply(tx *txn) (any, error) {
 	if err := deleteSecret(tx, RoleWebhookSecret(c.Name)); err != nil {
 		return nil, err
 	}
-	return nil, removeNamed[Role](tx, tableRoles, c.Name)
+	return nil, removeNamed(tx, tableRoles, c.Name)
 }
 
 // Role finds a role by name.
-func (v View) Role(name string) (*Role, bool) { return get[Role](v.txn, tableRoles, "id", name) }
+func (v View) Role(name string) (*Role, bool) { return store.Get(v.db, tableRoles, name) }
 
 // Roles lists all roles by name.
-func (v View) Roles() iter.Seq[*Role] { return all[Role](v.txn, tableRoles) }
+func (v View) Roles() iter.Seq[*Role] { return store.All(v.db, tableRoles) }
 
 // WatchRoles fires when any role changes.
-func (v View) WatchRoles() Watch { return v.watchTable(tableRoles) }
+func (v View) WatchRoles() Watch { return watchTable(v, tableRoles) }
 
 // roles restores the roles. If the archive is from this cluster, a member that has lost a role since the backup does not regain it,
 // however it was lost. The exception is a deleted agent, whose own role list no longer exists. It is restored with the roles in its

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // maxSealedBytes limits the total size of the sealed copies in one record, because a single command must be able to carry them all.
@@ -26,7 +28,7 @@ func checkSealingKey(tx *txn, keyring string, sealed []byte) error {
 	if !ok {
 		return nil
 	}
-	k, ok := get[Keyring](tx.Txn, tableKeyrings, "id", keyring)
+	k, ok := store.Get(tx.db, tableKeyrings, keyring)
 	if !ok || hasKey(k.Keys, key) {
 		return nil
 	}
@@ -67,7 +69,7 @@ func anyKeyInUse(tx *txn, keyring string, keys []KeyringKey) bool {
 	mayUseKeyring := func(f sealedField) bool {
 		return f.keyring == keyring || f.keyring == "" && strings.HasPrefix(keyring, keyringData)
 	}
-	for value := range (View{txn: tx.Txn}).sealedValues(mayUseKeyring) {
+	for value := range tx.view().sealedValues(mayUseKeyring) {
 		if key, ok := sealingKeyID(value.Sealed); ok && value.Keyring == keyring && hasKey(keys, key) {
 			return true
 		}

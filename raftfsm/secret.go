@@ -1,9 +1,10 @@
 package raftfsm
 
 import (
-	"fmt"
 	"iter"
 	"strconv"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Secret is a value that only voters can decrypt. It is sealed with the control keyring and bound to SecretKind, ID and Generation.
@@ -63,26 +64,18 @@ func putSecret(tx *txn, id string, generation uint64, sealed []byte) error {
 const maxSecretBytes = 64 << 10
 
 func deleteSecret(tx *txn, id string) error {
-	s, ok := get[Secret](tx.Txn, tableSecrets, "id", id)
+	s, ok := store.Get(tx.db, tableSecrets, id)
 	if !ok {
 		return nil
 	}
 	return remove(tx, tableSecrets, s)
 }
 
-// remove deletes a record that exists.
-func remove[T any](tx *txn, table string, r *T) error {
-	if err := tx.Delete(table, r); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
-	}
-	return nil
-}
-
 // Secret finds a secret by id.
-func (v View) Secret(id string) (*Secret, bool) { return get[Secret](v.txn, tableSecrets, "id", id) }
+func (v View) Secret(id string) (*Secret, bool) { return store.Get(v.db, tableSecrets, id) }
 
 // Secrets lists all secrets by id.
-func (v View) Secrets() iter.Seq[*Secret] { return all[Secret](v.txn, tableSecrets) }
+func (v View) Secrets() iter.Seq[*Secret] { return store.All(v.db, tableSecrets) }
 
 // secret restores the secret of an archived record. Generation 0 means that there is none. The result is false if the secret is lost.
 func (m *merge) secret(id string, generation uint64) (bool, error) {

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // SecretRef marks an upstream's secret as a copy of a value in Vault. The copy is sealed in the same place as an inline secret, so calls,
@@ -29,6 +31,6 @@ func (s *Settings) SecretPathListed(upstream, path string) bool {
 
 // keepsRevoked reports whether this is an automatic renewal and a shared credential is revoked, in which case it must stay revoked.
 func (c *PutUpstream) keepsRevoked(tx *txn, subject string) bool {
-	shared, ok := get[Credential](tx.Txn, tableCredentials, "id", CredentialID(c.Upstream.Name, subject))
+	shared, ok := store.Get(tx.db, tableCredentials, CredentialID(c.Upstream.Name, subject))
 	return c.Renewal && ok && shared.State == CredentialRevoked
 }

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"iter"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Session is a signed-in browser, identified by the SHA-256 of its cookie.
@@ -48,17 +50,17 @@ type EndSession struct {
 
 // signedInAfter reports whether the user behind a credential's subject signed in after the given log index.
 func signedInAfter(tx *txn, subject string, index uint64) bool {
-	u, ok := get[User](tx.Txn, tableUsers, "id", strings.TrimPrefix(subject, UserSubject("")))
+	u, ok := store.Get(tx.db, tableUsers, strings.TrimPrefix(subject, UserSubject("")))
 	if !ok {
 		return false
 	}
-	identity, ok := get[Credential](tx.Txn, tableCredentials, "id", CredentialID(IdentityUpstream(u.IdP), subject))
+	identity, ok := store.Get(tx.db, tableCredentials, CredentialID(IdentityUpstream(u.IdP), subject))
 	return ok && identity.UpstreamIndex > index
 }
 
 func (c *PutSession) apply(tx *txn) (any, error) {
 	s := &c.Session
-	f, ok := get[Flow](tx.Txn, tableFlows, "id", c.Flow)
+	f, ok := store.Get(tx.db, tableFlows, c.Flow)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -68,10 +70,10 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if !isValidName(s.ID) || s.Hash == ([32]byte{}) || s.User != c.User.ID || s.IdleTime <= 0 || s.ExpireTime <= 0 {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[Session](tx.Txn, tableSessions, "id", s.ID); ok {
+	if _, ok := store.Get(tx.db, tableSessions, s.ID); ok {
 		return nil, ErrExists
 	}
-	if _, ok := get[Session](tx.Txn, tableSessions, "hash", s.Hash[:]); ok {
+	if _, ok := store.First(tx.db, sessionsByHash, string(s.Hash[:])); ok {
 		return nil, ErrExists
 	}
 	if err := putUser(tx, c.Time, &c.User); err != nil {
@@ -80,7 +82,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if c.User.Disabled {
 		return nil, ErrRevoked
 	}
-	if _, barred := blockingAccount(tx.Txn, &c.User); c.MatchByName && barred {
+	if _, barred := blockingAccount(tx.db, &c.User); c.MatchByName && barred {
 		return nil, ErrRevoked
 	}
 	signedIn := c.User
@@ -111,7 +113,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 }
 
 func (c *TouchSession) apply(tx *txn) (any, error) {
-	old, ok := get[Session](tx.Txn, tableSessions, "id", c.ID)
+	old, ok := store.Get(tx.db, tableSessions, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -125,7 +127,7 @@ func (c *TouchSession) apply(tx *txn) (any, error) {
 }
 
 func (c *EndSession) apply(tx *txn) (any, error) {
-	s, ok := get[Session](tx.Txn, tableSessions, "id", c.ID)
+	s, ok := store.Get(tx.db, tableSessions, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -146,12 +148,12 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 		n.State != CredentialActive || len(n.Sealed) > 0 {
 		return ErrInvalid
 	}
-	if n.Generation != nextGeneration(tx.Txn, n.ID) {
+	if n.Generation != nextGeneration(tx.db, n.ID) {
 		return nil
 	}
 	var before *Meta
 	n.RevokedIndex = 0
-	if old, ok := get[Credential](tx.Txn, tableCredentials, "id", n.ID); ok {
+	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
 		before, n.RevokedIndex = &old.Meta, old.RevokedIndex
 		replaced := *old
 		if err := deleteTokens(tx, &replaced); err != nil {
@@ -178,8 +180,8 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 
 // SessionByHash finds a session by the SHA-256 of its cookie.
 func (v View) SessionByHash(hash [32]byte) (*Session, bool) {
-	return get[Session](v.txn, tableSessions, "hash", hash[:])
+	return store.First(v.db, sessionsByHash, string(hash[:]))
 }
 
 // Sessions lists all sessions by id.
-func (v View) Sessions() iter.Seq[*Session] { return all[Session](v.txn, tableSessions) }
+func (v View) Sessions() iter.Seq[*Session] { return store.All(v.db, tableSessions) }

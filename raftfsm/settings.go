@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"net/url"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Settings holds the cluster-wide settings, which are the resource kind Cluster. There is at most one record.
@@ -70,7 +72,7 @@ func (c *PutSettings) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	var generation uint64
-	if old, ok := get[Settings](tx.Txn, tableSettings, "id", SettingsName); ok {
+	if old, ok := store.Get(tx.db, tableSettings, SettingsName); ok {
 		generation = old.WebhookGeneration
 	}
 	if err := updateSecret(tx, ApprovalWebhookSecret, generation, c.Settings.WebhookGeneration, c.Webhook); err != nil {
@@ -80,7 +82,7 @@ func (c *PutSettings) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteSettings) apply(tx *txn) (any, error) {
-	if err := removeNamed[Settings](tx, tableSettings, c.Name); err != nil {
+	if err := removeNamed(tx, tableSettings, c.Name); err != nil {
 		return nil, err
 	}
 	return nil, deleteSecret(tx, ApprovalWebhookSecret)
@@ -88,11 +90,11 @@ func (c *DeleteSettings) apply(tx *txn) (any, error) {
 
 // Settings returns the cluster-wide settings, if any have been stored.
 func (v View) Settings() (*Settings, bool) {
-	return get[Settings](v.txn, tableSettings, "id", SettingsName)
+	return store.Get(v.db, tableSettings, SettingsName)
 }
 
 // WatchSettings fires when the settings change.
-func (v View) WatchSettings() Watch { return v.watchTable(tableSettings) }
+func (v View) WatchSettings() Watch { return watchTable(v, tableSettings) }
 
 // MCPHost returns the host of Settings.MCPURL in lower case, or "" if there is none.
 func (v View) MCPHost() string {

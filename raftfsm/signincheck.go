@@ -4,6 +4,8 @@ import (
 	"iter"
 	"slices"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // SignInCheckInterval is the longest time between two refreshes of a sign-in. Each refresh checks that the user still has an account.
@@ -32,7 +34,7 @@ type UpdateUserClaims struct {
 }
 
 func (c *StartSignInChecks) apply(tx *txn) (any, error) {
-	old, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", c.Provider)
+	old, ok := store.Get(tx.db, tableProviders, c.Provider)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -40,7 +42,7 @@ func (c *StartSignInChecks) apply(tx *txn) (any, error) {
 		return nil, nil
 	}
 	interval := SignInCheckInterval.Milliseconds()
-	late := slices.DeleteFunc(slices.Collect(View{txn: tx.Txn}.SignIns(c.Provider)), func(r *Credential) bool {
+	late := slices.DeleteFunc(slices.Collect(tx.view().SignIns(c.Provider)), func(r *Credential) bool {
 		return r.Attempt != nil || r.RefreshTime <= c.Time+interval
 	})
 	for i, r := range late {
@@ -56,7 +58,7 @@ func (c *StartSignInChecks) apply(tx *txn) (any, error) {
 }
 
 func (c *UpdateUserClaims) apply(tx *txn) (any, error) {
-	view := View{txn: tx.Txn}
+	view := tx.view()
 	old, ok := view.User(c.User)
 	if !ok {
 		return nil, ErrNotFound
@@ -93,9 +95,5 @@ func (v View) SignInOf(u *User) (*Credential, bool) {
 
 // SignIns lists the credentials that hold the tokens of sign-ins at an identity provider.
 func (v View) SignIns(provider string) iter.Seq[*Credential] {
-	return func(yield func(*Credential) bool) {
-		if it, err := v.txn.Get(tableCredentials, "upstream", IdentityUpstream(provider)); err == nil {
-			each(it, yield)
-		}
-	}
+	return v.CredentialsAt(IdentityUpstream(provider))
 }

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"fmt"
 	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // SigningKey signs the access tokens or the identity assertions that this gateway issues. The private key is the Secret
@@ -36,7 +38,7 @@ func (c *PutSigningKey) apply(tx *txn) (any, error) {
 	if !isValidName(k.ID) || len(k.Public) == 0 || k.ExpireTime <= k.SignTime {
 		return nil, ErrInvalid
 	}
-	if _, ok := get[SigningKey](tx.Txn, tableSigningKeys, "id", k.ID); ok {
+	if _, ok := store.Get(tx.db, tableSigningKeys, k.ID); ok {
 		return nil, ErrExists
 	}
 	isReplaced := func(old *SigningKey) bool { return c.ReplacesAll && old.ForAssertions == k.ForAssertions }
@@ -63,7 +65,7 @@ func deleteSigningKeys(tx *txn, matches func(*SigningKey) bool) (int, error) {
 
 // SigningKey finds a key for either purpose.
 func (v View) SigningKey(id string) (*SigningKey, bool) {
-	return get[SigningKey](v.txn, tableSigningKeys, "id", id)
+	return store.Get(v.db, tableSigningKeys, id)
 }
 
 // SigningKeys lists the keys for access tokens by id.
@@ -74,7 +76,7 @@ func (v View) AssertionKeys() iter.Seq[*SigningKey] { return signingKeysFor(v, t
 
 func signingKeysFor(v View, assertions bool) iter.Seq[*SigningKey] {
 	return func(yield func(*SigningKey) bool) {
-		for k := range all[SigningKey](v.txn, tableSigningKeys) {
+		for k := range store.All(v.db, tableSigningKeys) {
 			if k.ForAssertions == assertions && !yield(k) {
 				return
 			}
@@ -84,7 +86,7 @@ func signingKeysFor(v View, assertions bool) iter.Seq[*SigningKey] {
 
 // signingKeys keeps only the current keys, so that access tokens signed with keys from the archive are refused.
 func (m *merge) signingKeys() error {
-	for k := range all[SigningKey](m.current.txn, tableSigningKeys) {
+	for k := range store.All(m.current.db, tableSigningKeys) {
 		if s, ok := m.current.Secret(SigningSecret(k.ID)); ok {
 			if err := put(m.tx, tableSecrets, s); err != nil {
 				return err

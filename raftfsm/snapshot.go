@@ -13,9 +13,8 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/hashicorp/go-memdb"
-
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // A snapshot consists of the magic string, which ends in the format number, the log index, the records as (table number, length, CBOR), and
@@ -78,15 +77,11 @@ func (s *Snapshot) write(out *writer) error {
 }
 
 func (s *Snapshot) writeTable(out *writer, t table) (uint64, error) {
-	it, err := s.view.txn.Get(t.Name, "id")
-	if err != nil {
-		return 0, err
-	}
 	var count uint64
 	var record bytes.Buffer // reused for the header and body of each record
-	for r := it.Next(); r != nil; r = it.Next() {
+	for r := range s.view.db.All(t.Schema) {
 		record.Reset()
-		record.Write([]byte{t.number, 0, 0, 0, 0})
+		record.Write([]byte{t.Number, 0, 0, 0, 0})
 		if err := s.codec.enc.MarshalToBuffer(r, &record); err != nil {
 			return 0, err
 		}
@@ -119,26 +114,19 @@ func (w *writer) write(p []byte) error {
 
 // Restore replaces the whole state with a snapshot and fires all existing watches. A corrupt snapshot leaves the state unchanged.
 func (s *State) Restore(r io.Reader) error {
-	db, err := newDB()
-	if err != nil {
-		return err
-	}
+	db := newDB()
 	in := &reader{r: bufio.NewReaderSize(r, 64<<10), sum: newSum()}
 	index, err := s.restoreInto(db, in)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrSnapshot, err)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.current.Store(nil)
-	s.db, s.applied = db, index
-	close(s.moved)
-	close(s.replaced)
-	s.moved, s.replaced = make(chan struct{}), make(chan struct{})
+	s.writer.Lock()
+	defer s.writer.Unlock()
+	s.publish(db, index)
 	return nil
 }
 
-func (s *State) restoreInto(db *memdb.MemDB, in *reader) (index uint64, err error) {
+func (s *State) restoreInto(db *store.DB, in *reader) (index uint64, err error) {
 	head := make([]byte, len(snapshotMagic)+8)
 	if err := in.full(head); err != nil {
 		return 0, err
@@ -148,55 +136,34 @@ func (s *State) restoreInto(db *memdb.MemDB, in *reader) (index uint64, err erro
 		return 0, err
 	}
 	index = binary.BigEndian.Uint64(head[len(snapshotMagic):])
-	tx := db.Txn(true)
-	defer tx.Abort()
 	// Decoding takes as long as inserting, so the two run concurrently.
-	batches, stop, failed := make(chan []entry, 2), make(chan struct{}), make(chan error, 1)
+	batches, failed := make(chan []entry, 2), make(chan error, 1)
 	go func() {
 		defer close(batches)
-		failed <- s.decodeRecords(in, func(b []entry) bool {
-			select {
-			case batches <- b:
-				return true
-			case <-stop:
-				return false
-			}
-		})
+		failed <- s.decodeRecords(in, batches)
 	}()
-	err = insertRecords(tx, batches)
-	close(stop)
-	if err = errors.Join(err, <-failed); err != nil {
-		return 0, err
+	for batch := range batches {
+		for _, e := range batch {
+			db.Put(e.table, e.record)
+		}
 	}
-	tx.Commit()
-	return index, nil
+	return index, <-failed
 }
 
 // entry is a decoded record and the table that it belongs in.
 type entry struct {
-	table  string
+	table  *store.Schema
 	record any
 }
 
 const batchEntries = 256
 
-func insertRecords(tx *memdb.Txn, batches <-chan []entry) error {
-	for batch := range batches {
-		for _, e := range batch {
-			if err := tx.Insert(e.table, e.record); err != nil {
-				return fmt.Errorf("%s: %w", e.table, err)
-			}
-		}
-	}
-	return nil
-}
-
-// decodeRecords reads all records and the trailer, and passes batches to emit until it returns false. An undecodable record is reported
+// decodeRecords reads all records and the trailer, and sends the records in batches. An undecodable record is reported
 // only after the trailer, because the checksum shows whether the record is corrupt or comes from a later version.
-func (s *State) decodeRecords(in *reader, emit func([]entry) bool) error {
+func (s *State) decodeRecords(in *reader, batches chan<- []entry) error {
 	byNumber := map[byte]table{}
 	for _, t := range tables {
-		byNumber[t.number] = t
+		byNumber[t.Number] = t
 	}
 	var count uint64
 	var later error
@@ -220,13 +187,11 @@ func (s *State) decodeRecords(in *reader, emit func([]entry) bool) error {
 			continue
 		}
 		if batch = append(batch, e); len(batch) == batchEntries {
-			if !emit(batch) {
-				return nil
-			}
+			batches <- batch
 			batch = make([]entry, 0, batchEntries)
 		}
 	}
-	emit(batch)
+	batches <- batch
 	if err := in.trailer(count); err != nil {
 		return err
 	}
@@ -234,11 +199,11 @@ func (s *State) decodeRecords(in *reader, emit func([]entry) bool) error {
 }
 
 func (s *State) decodeRecord(t table, body []byte) (entry, error) {
-	if t.record == nil {
+	if t.Schema == nil {
 		return entry{}, errors.New("this version has no such table")
 	}
-	r := reflect.New(t.record).Interface()
-	return entry{t.Name, r}, s.codec.dec.Unmarshal(body, r) // Unmarshal copies, so body can be reused
+	r := reflect.New(t.Type).Interface()
+	return entry{t.Schema, r}, s.codec.dec.Unmarshal(body, r) // Unmarshal copies, so body can be reused
 }
 
 // reader computes the checksum of the bytes that it reads.

@@ -18,7 +18,7 @@ func manyCredentials(tb testing.TB, n int) *State {
 		tb.Fatal(err)
 	}
 	random := rand.New(rand.NewPCG(1, 2))
-	tx := &txn{Txn: s.db.Txn(true), index: 1}
+	tx := &txn{db: s.Read().db.Fork(), index: 1}
 	for i := range n {
 		sealed := make([]byte, 1200)
 		for j := range sealed {
@@ -35,8 +35,7 @@ func manyCredentials(tb testing.TB, n int) *State {
 			tb.Fatal(err)
 		}
 	}
-	tx.Commit()
-	s.Advance(uint64(n))
+	s.publish(tx.db, uint64(n))
 	return s
 }
 

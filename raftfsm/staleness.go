@@ -1,6 +1,10 @@
 package raftfsm
 
-import "time"
+import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
 
 // StalenessBound is a node's --max-staleness. A cluster whose nodes have always agreed on that setting has no such records.
 //
@@ -18,7 +22,7 @@ type PutStalenessBounds struct {
 func (c *PutStalenessBounds) apply(tx *txn) (any, error) {
 	for i := range c.Bounds {
 		b := &c.Bounds[i]
-		if _, ok := get[Node](tx.Txn, tableNodes, "id", b.Node); !ok {
+		if _, ok := store.Get(tx.db, tableNodes, b.Node); !ok {
 			return nil, ErrNotFound
 		}
 		if b.Millis <= 0 {
@@ -33,7 +37,7 @@ func (c *PutStalenessBounds) apply(tx *txn) (any, error) {
 
 // StalenessBound returns the bound that is recorded for a node.
 func (v View) StalenessBound(node string) (time.Duration, bool) {
-	b, ok := get[StalenessBound](v.txn, tableStalenessBounds, "id", node)
+	b, ok := store.Get(v.db, tableStalenessBounds, node)
 	if !ok {
 		return 0, false
 	}
@@ -42,10 +46,7 @@ func (v View) StalenessBound(node string) (time.Duration, bool) {
 
 // HasStalenessBounds reports whether any bound is recorded.
 func (v View) HasStalenessBounds() bool {
-	for range all[StalenessBound](v.txn, tableStalenessBounds) {
-		return true
-	}
-	return false
+	return store.Len(v.db, tableStalenessBounds) > 0
 }
 
 // MaxStalenessOf returns for how long a node may serve calls after it is cut off. own is the bound of the node that asks. A node without a
@@ -54,7 +55,7 @@ func (v View) MaxStalenessOf(node string, own time.Duration) time.Duration {
 	if bound, ok := v.StalenessBound(node); ok {
 		return bound
 	}
-	for b := range all[StalenessBound](v.txn, tableStalenessBounds) {
+	for b := range store.All(v.db, tableStalenessBounds) {
 		if n, ok := v.Node(b.Node); ok && n.Role == RoleVoter && !n.Removed() {
 			own = max(own, time.Duration(b.Millis)*time.Millisecond)
 		}
@@ -64,7 +65,7 @@ func (v View) MaxStalenessOf(node string, own time.Duration) time.Duration {
 
 // LongestStaleness returns the largest MaxStalenessOf among the members.
 func (v View) LongestStaleness(own time.Duration) time.Duration {
-	for b := range all[StalenessBound](v.txn, tableStalenessBounds) {
+	for b := range store.All(v.db, tableStalenessBounds) {
 		if n, ok := v.Node(b.Node); ok && !n.Removed() {
 			own = max(own, time.Duration(b.Millis)*time.Millisecond)
 		}
@@ -74,5 +75,5 @@ func (v View) LongestStaleness(own time.Duration) time.Duration {
 
 // stalenessBounds keeps the current bounds, like the nodes to which they belong.
 func (m *merge) stalenessBounds() error {
-	return putAll(m.tx, tableStalenessBounds, all[StalenessBound](m.current.txn, tableStalenessBounds))
+	return putAll(m.tx, tableStalenessBounds, store.All(m.current.db, tableStalenessBounds))
 }

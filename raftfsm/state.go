@@ -12,7 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Meta records when a record was created and last modified. Indexes are Raft log indexes. Times are Unix milliseconds on the clock of the
@@ -37,15 +37,11 @@ type Stamped[T any] interface {
 type State struct {
 	codec codec
 
-	mu      sync.RWMutex // guards the fields below; held only to swap them
-	db      *memdb.MemDB
-	applied uint64
-	// moved is closed and replaced whenever applied grows.
-	moved chan struct{}
-	// current caches the result of Read. It is set under the read lock, and cleared under the write lock before each change.
+	writer sync.Mutex // held from reading the current view until publishing the next
+
+	mu sync.RWMutex // held by publish
+	// current is nil during publish, so readers need the lock only then.
 	current atomic.Pointer[View]
-	// replaced is closed when Restore swaps the database, because memdb watches on the old database would never fire.
-	replaced chan struct{}
 }
 
 // New returns an empty replica.
@@ -54,52 +50,11 @@ func New() (*State, error) {
 	if err != nil {
 		return nil, err
 	}
-	db, err := newDB()
-	if err != nil {
-		return nil, err
-	}
-	return &State{codec: m, db: db, moved: make(chan struct{}), replaced: make(chan struct{})}, nil
-}
-
-// Applied returns the index of the last log entry that this replica has applied.
-func (s *State) Applied() uint64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.applied
-}
-
-// WaitApplied blocks until the replica has applied index or ctx is done.
-func (s *State) WaitApplied(ctx context.Context, index uint64) error {
-	for {
-		s.mu.RLock()
-		applied, moved := s.applied, s.moved
-		s.mu.RUnlock()
-		if applied >= index {
-			return nil
-		}
-		select {
-		case <-moved:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
-// Advance records a log entry that carries no command, so that Applied keeps up with the log.
-func (s *State) Advance(index uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.current.Store(nil)
-	s.advance(index)
-}
-
-func (s *State) advance(index uint64) {
-	if index <= s.applied {
-		return
-	}
-	s.applied = index
-	close(s.moved)
-	s.moved = make(chan struct{})
+	db := newDB()
+	db.Commit(nil)
+	s := &State{codec: m}
+	s.current.Store(new(newView(db, 0)))
+	return s, nil
 }
 
 // Read returns a consistent view of the current state.
@@ -109,34 +64,42 @@ func (s *State) Read() View {
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	v := newView(s.db, s.applied, s.moved, s.replaced)
-	s.current.Store(&v)
-	return v
+	return *s.current.Load()
 }
 
-// Watch fires when the watched records may have changed.
-type Watch struct{ changed, replaced <-chan struct{} }
+// publish commits db as the state at index. Readers wait meanwhile, because caches rely on two things: whoever has the new view finds the
+// watches of its changes fired, and whoever is woken by such a watch gets the new view.
+func (s *State) publish(db *store.DB, index uint64) {
+	next := newView(db, index)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old := s.current.Swap(nil)
+	db.Commit(old.db)
+	old.version.moved.Fire()
+	s.current.Store(&next)
+}
 
-// Wait returns nil after a change, or the context's error.
-func (w Watch) Wait(ctx context.Context) error {
-	select {
-	case <-w.changed:
-	case <-w.replaced:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+// Advance records a log entry that carries no command, so that Applied keeps up with the log.
+func (s *State) Advance(index uint64) {
+	s.writer.Lock()
+	defer s.writer.Unlock()
+	if v := s.Read(); index > v.index {
+		s.publish(v.db.Fork(), index)
 	}
-	return nil
 }
 
-// Fired reports whether the watch has fired, without blocking. It runs several times per call, so it avoids a select over both channels,
-// which would lock them.
-func (w Watch) Fired() bool { return closed(w.changed) || closed(w.replaced) }
+// Applied returns the index of the last log entry that this replica has applied.
+func (s *State) Applied() uint64 { return s.Read().index }
 
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
+// WaitApplied blocks until the replica has applied index or ctx is done.
+func (s *State) WaitApplied(ctx context.Context, index uint64) error {
+	for {
+		v := s.Read()
+		if v.index >= index {
+			return nil
+		}
+		if err := v.WatchAll().Wait(ctx); err != nil {
+			return err
+		}
 	}
 }

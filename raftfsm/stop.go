@@ -1,8 +1,6 @@
 package raftfsm
 
-import (
-	"github.com/hashicorp/go-memdb"
-)
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
 // Everything is the subject of the revocation that stops the use of all upstreams.
 const Everything = "everything"
@@ -29,7 +27,7 @@ type Admit struct {
 }
 
 func (c *Admit) apply(tx *txn) (any, error) {
-	s, ok := get[Stop](tx.Txn, tableStops, "id", stopID(c.Kind, c.Subject))
+	s, ok := store.Get(tx.db, tableStops, stopID(c.Kind, c.Subject))
 	if !ok || !s.inEffect() {
 		return nil, ErrNotFound
 	}
@@ -44,11 +42,11 @@ func (s *Stop) inEffect() bool { return s.RevokedIndex > s.AdmitIndex }
 
 // stop imposes an emergency stop on one upstream or on all of them.
 func stop(tx *txn, now int64, kind SubjectKind, subject string) error {
-	if _, ok := get[Upstream](tx.Txn, tableUpstreams, "id", subject); !ok && (kind == RevokeUpstream || subject != Everything) {
+	if _, ok := store.Get(tx.db, tableUpstreams, subject); !ok && (kind == RevokeUpstream || subject != Everything) {
 		return ErrNotFound
 	}
 	next := Stop{ID: stopID(kind, subject)}
-	if old, ok := get[Stop](tx.Txn, tableStops, "id", next.ID); ok {
+	if old, ok := store.Get(tx.db, tableStops, next.ID); ok {
 		next = *old
 	} else if err := stamp(tx, now, &next.Meta, nil, nil); err != nil {
 		return err
@@ -60,8 +58,8 @@ func stop(tx *txn, now int64, kind SubjectKind, subject string) error {
 }
 
 // anyStop reports whether any Stop is in effect. Views cache the result to save two lookups on every call.
-func anyStop(tx *memdb.Txn) bool {
-	for s := range all[Stop](tx, tableStops) {
+func anyStop(db *store.DB) bool {
+	for s := range store.All(db, tableStops) {
 		if s.inEffect() {
 			return true
 		}
@@ -78,7 +76,7 @@ func (v View) Stopped(upstream string) (SubjectKind, bool) {
 		if v.hasPendingRevocation(s) {
 			return s.Kind, true
 		}
-		if stop, ok := get[Stop](v.txn, tableStops, "id", stopID(s.Kind, s.ID)); ok && stop.inEffect() {
+		if stop, ok := store.Get(v.db, tableStops, stopID(s.Kind, s.ID)); ok && stop.inEffect() {
 			return s.Kind, true
 		}
 	}
@@ -86,11 +84,11 @@ func (v View) Stopped(upstream string) (SubjectKind, bool) {
 }
 
 // WatchStops fires when a stop is imposed or lifted.
-func (v View) WatchStops() Watch { return v.watchTable(tableStops) }
+func (v View) WatchStops() Watch { return watchTable(v, tableStops) }
 
 // stops keeps the stops of both states. The current state wins for those that are in both.
 func (m *merge) stops() error {
-	for s := range all[Stop](m.archive.txn, tableStops) {
+	for s := range store.All(m.archive.db, tableStops) {
 		next := *s
 		next.Meta = m.restored(s.Meta)
 		next.RevokedIndex = m.mapIndex(s.RevokedIndex)
@@ -99,5 +97,5 @@ func (m *merge) stops() error {
 			return err
 		}
 	}
-	return putAll(m.tx, tableStops, all[Stop](m.current.txn, tableStops))
+	return putAll(m.tx, tableStops, store.All(m.current.db, tableStops))
 }

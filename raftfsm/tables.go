@@ -1,175 +1,128 @@
 package raftfsm
 
 import (
-	"fmt"
 	"iter"
 	"reflect"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-const (
-	tableCluster                 = "cluster"
-	tableAgents                  = "agents"
-	tableGatewayTokens           = "gateway_tokens"
-	tableAdminTokens             = "admin_tokens"
-	tableUpstreams               = "upstreams"
-	tableCredentials             = "credentials"
-	tablePolicies                = "policies"
-	tableRevocations             = "revocations"
-	tableNodes                   = "nodes"
-	tableJoinTokens              = "join_tokens"
-	tableKeyrings                = "keyrings"
-	tableRequests                = "requests"
-	tableSettings                = "settings"
-	tableProviders               = "identity_providers"
-	tableUsers                   = "users"
-	tableSessions                = "sessions"
-	tableFlows                   = "flows"
-	tableRegistrations           = "registrations"
-	tableSecrets                 = "secrets"
-	tablePendingTokenRevocations = "disposals"
-	tableRoles                   = "roles"
-	tableAccounts                = "accounts"
-	tableGroups                  = "groups"
-	tableClients                 = "clients"
-	tableCodes                   = "codes"
-	tableAuthorized              = "authorizations"
-	tableUsed                    = "used"
-	tableSigningKeys             = "signing_keys"
-	tableToolsets                = "toolsets"
-	tableRedactions              = "redactions"
-	tableChecks                  = "checks"
-	tableAuditHeads              = "audit_heads"
-	tableTools                   = "tools"
-	tableStops                   = "stops"
-	tableACMEAccounts            = "acme_accounts"
-	tableACMEOrders              = "acme_orders"
-	tableStagedParts             = "staged_parts"
-	tableRevisions               = "revisions"
-	tableEdits                   = "edits"
-	tableTeams                   = "teams"
-	tableApprovals               = "approvals"
-	tableDailyCounts             = "daily_counts"
-	tableStalenessBounds         = "staleness_bounds"
-	tableBlocksAside             = "blocks_aside"
+// The numbers of the tables are part of a snapshot's format, and are never reused.
+var (
+	tableCluster                 = store.NewTable(1, "cluster", func(c *Cluster) string { return c.ID })
+	tableAgents                  = store.NewTable(2, "agents", func(a *Agent) string { return a.Name })
+	tableGatewayTokens           = store.NewTable(3, "gateway_tokens", func(t *GatewayToken) string { return t.ID })
+	tableAdminTokens             = store.NewTable(4, "admin_tokens", func(t *AdminToken) string { return t.ID })
+	tableUpstreams               = store.NewTable(5, "upstreams", func(u *Upstream) string { return u.Name })
+	tableCredentials             = store.NewTable(6, "credentials", func(c *Credential) string { return c.ID })
+	tablePolicies                = store.NewTable(7, "policies", func(p *Policy) string { return p.Name })
+	tableRevocations             = store.NewTable(8, "revocations", func(r *Revocation) string { return r.ID })
+	tableNodes                   = store.NewTable(9, "nodes", func(n *Node) string { return n.ID })
+	tableJoinTokens              = store.NewTable(10, "join_tokens", func(t *JoinToken) string { return t.ID })
+	tableKeyrings                = store.NewTable(11, "keyrings", func(k *Keyring) string { return k.Name })
+	tableRequests                = store.NewTable(12, "requests", func(r *request) string { return string(r.ID[:]) })
+	tableSettings                = store.NewTable(13, "settings", func(s *Settings) string { return s.Name })
+	tableProviders               = store.NewTable(14, "identity_providers", func(p *IdentityProvider) string { return p.Name })
+	tableUsers                   = store.NewTable(15, "users", func(u *User) string { return u.ID })
+	tableSessions                = store.NewTable(16, "sessions", func(s *Session) string { return s.ID })
+	tableFlows                   = store.NewTable(17, "flows", func(f *Flow) string { return f.ID })
+	tableRegistrations           = store.NewTable(18, "registrations", func(r *Registration) string { return r.Issuer })
+	tableSecrets                 = store.NewTable(19, "secrets", func(s *Secret) string { return s.ID })
+	tablePendingTokenRevocations = store.NewTable(20, "disposals", func(d *PendingTokenRevocation) string { return d.ID })
+	tableRoles                   = store.NewTable(21, "roles", func(r *Role) string { return r.Name })
+	tableAccounts                = store.NewTable(22, "accounts", func(a *Account) string { return a.ID })
+	tableGroups                  = store.NewTable(23, "groups", func(g *Group) string { return g.ID })
+	tableClients                 = store.NewTable(24, "clients", func(c *Client) string { return c.ID })
+	tableCodes                   = store.NewTable(25, "codes", func(c *Code) string { return c.ID })
+	tableAuthorized              = store.NewTable(26, "authorizations", func(a *Authorization) string { return a.ID })
+	tableUsed                    = store.NewTable(27, "used", func(u *Used) string { return u.ID })
+	tableSigningKeys             = store.NewTable(28, "signing_keys", func(k *SigningKey) string { return k.ID })
+	tableRedactions              = store.NewTable(29, "redactions", func(r *Redaction) string { return r.Name })
+	tableAuditHeads              = store.NewTable(30, "audit_heads", func(h *AuditHead) string { return h.Node })
+	tableTools                   = store.NewTable(31, "tools", (*Tool).id)
+	tableStops                   = store.NewTable(32, "stops", func(s *Stop) string { return s.ID })
+	tableToolsets                = store.NewTable(33, "toolsets", func(r *Toolset) string { return r.Name })
+	tableACMEAccounts            = store.NewTable(34, "acme_accounts", func(a *ACMEAccount) string { return a.Directory })
+	tableACMEOrders              = store.NewTable(35, "acme_orders", func(o *ACMEOrder) string { return o.Node })
+	tableStagedParts             = store.NewTable(36, "staged_parts", (*StagedPart).id)
+	tableRevisions               = store.NewTable(37, "revisions", func(r *Revision) string { return r.ID })
+	tableEdits                   = store.NewTable(38, "edits", (*Edit).id)
+	tableChecks                  = store.NewTable(39, "checks", func(c *Check) string { return c.Name })
+	tableApprovals               = store.NewTable(40, "approvals", func(a *Approval) string { return a.ID })
+	tableTeams                   = store.NewTable(41, "teams", func(t *Team) string { return t.Name })
+	tableDailyCounts             = store.NewTable(42, "daily_counts", (*DailyCount).id)
+	tableStalenessBounds         = store.NewTable(86, "staleness_bounds", func(b *StalenessBound) string { return b.Node })
+	tableBlocksAside             = store.NewTable(91, "blocks_aside", func(b *BlockAside) string { return b.ID })
 )
 
-// tables describes every table, in the order of a snapshot. The numbers are part of its format, and are never reused.
+// tables lists every table, in the order of a snapshot.
 var tables = []table{
-	define(1, tableCluster, func(c *Cluster) []byte { return []byte(c.ID) }),
-	resource(define(2, tableAgents, func(a *Agent) []byte { return []byte(a.Name) },
-		multiKey("client", func(a *Agent) []string { return a.Clients })),
+	{Schema: tableCluster.Schema},
+	resource(tableAgents.Schema,
 		func(c *PutAgent) string { return c.Agent.Name }, func(c *DeleteAgent) string { return c.Name }),
-	define(3, tableGatewayTokens, func(t *GatewayToken) []byte { return []byte(t.ID) },
-		unique("hash", func(t *GatewayToken) []byte { return t.Hash[:] }),
-		nonUnique("agent", func(t *GatewayToken) []byte { return []byte(t.Agent) }),
-		optional("replaced", func(t *GatewayToken) []byte { return []byte(t.ReplacedBy) })),
-	define(4, tableAdminTokens, func(t *AdminToken) []byte { return []byte(t.ID) },
-		unique("hash", func(t *AdminToken) []byte { return t.Hash[:] })),
-	resource(define(5, tableUpstreams, func(u *Upstream) []byte { return []byte(u.Name) }),
+	{Schema: tableGatewayTokens.Schema},
+	{Schema: tableAdminTokens.Schema},
+	resource(tableUpstreams.Schema,
 		func(c *PutUpstream) string { return c.Upstream.Name }, func(c *DeleteUpstream) string { return c.Name }),
-	define(6, tableCredentials, func(c *Credential) []byte { return []byte(c.ID) },
-		nonUnique("upstream", func(c *Credential) []byte { return []byte(c.Upstream) }),
-		nonUnique("subject", func(c *Credential) []byte { return []byte(c.Subject) }),
-		optional("refresh", func(c *Credential) []byte { return c.RefreshHash }),
-		ordered("aside", (*Credential).asideDeadline),
-		ordered("due", func(c *Credential) int64 { return c.RefreshTime })),
-	resource(define(7, tablePolicies, func(p *Policy) []byte { return []byte(p.Name) }),
+	{Schema: tableCredentials.Schema},
+	resource(tablePolicies.Schema,
 		func(c *PutPolicy) string { return c.Policy.Name }, func(c *DeletePolicy) string { return c.Name }),
-	define(8, tableRevocations, func(r *Revocation) []byte { return []byte(r.ID) },
-		// One change can delete several agents, so revocations can share a log index.
-		unique("index", func(r *Revocation) []byte { return append(indexKey(r.CreateIndex), r.ID...) })),
-	define(9, tableNodes, func(n *Node) []byte { return []byte(n.ID) }),
-	define(10, tableJoinTokens, func(t *JoinToken) []byte { return []byte(t.ID) }),
-	define(11, tableKeyrings, func(k *Keyring) []byte { return []byte(k.Name) }),
-	define(12, tableRequests, func(r *request) []byte { return r.ID[:] },
-		unique("seq", func(r *request) []byte { return indexKey(r.Seq) })),
-	resource(define(13, tableSettings, func(s *Settings) []byte { return []byte(s.Name) }),
+	{Schema: tableRevocations.Schema},
+	{Schema: tableNodes.Schema},
+	{Schema: tableJoinTokens.Schema},
+	{Schema: tableKeyrings.Schema},
+	{Schema: tableRequests.Schema},
+	resource(tableSettings.Schema,
 		func(c *PutSettings) string { return c.Settings.Name }, func(c *DeleteSettings) string { return c.Name }),
-	resource(define(14, tableProviders, func(p *IdentityProvider) []byte { return []byte(p.Name) }),
+	resource(tableProviders.Schema,
 		func(c *PutIdentityProvider) string { return c.Provider.Name }, func(c *DeleteIdentityProvider) string { return c.Name }),
-	define(15, tableUsers, func(u *User) []byte { return []byte(u.ID) },
-		multiKey("alike", (*User).matchKeys),
-		optional("barred", func(u *User) []byte { return []byte(u.BarredBy) })),
-	define(16, tableSessions, func(s *Session) []byte { return []byte(s.ID) },
-		unique("hash", func(s *Session) []byte { return s.Hash[:] }),
-		nonUnique("user", func(s *Session) []byte { return []byte(s.User) }),
-		optional("provider", func(s *Session) []byte { return []byte(s.Provider) })),
-	define(17, tableFlows, func(f *Flow) []byte { return []byte(f.ID) }),
-	define(18, tableRegistrations, func(r *Registration) []byte { return []byte(r.Issuer) }),
-	define(19, tableSecrets, func(s *Secret) []byte { return []byte(s.ID) }),
-	define(20, tablePendingTokenRevocations, func(d *PendingTokenRevocation) []byte { return []byte(d.ID) },
-		ordered("due", func(d *PendingTokenRevocation) int64 { return d.DueTime })),
-	resource(define(21, tableRoles, func(r *Role) []byte { return []byte(r.Name) }),
+	{Schema: tableUsers.Schema},
+	{Schema: tableSessions.Schema},
+	{Schema: tableFlows.Schema},
+	{Schema: tableRegistrations.Schema},
+	{Schema: tableSecrets.Schema},
+	{Schema: tablePendingTokenRevocations.Schema},
+	resource(tableRoles.Schema,
 		func(c *PutRole) string { return c.Role.Name }, func(c *DeleteRole) string { return c.Name }),
-	define(22, tableAccounts, func(a *Account) []byte { return []byte(a.ID) },
-		unique("name", func(a *Account) []byte { return []byte(accountName(a.IdP, a.UserName)) }),
-		optional("user", func(a *Account) []byte { return []byte(a.User) }),
-		multiKey("alike", (*Account).matchKeys),
-		multiKey("group", func(a *Account) []string { return a.Groups })),
-	define(23, tableGroups, func(g *Group) []byte { return []byte(g.ID) },
-		unique("name", func(g *Group) []byte { return []byte(UserID(g.IdP, g.Name)) }),
-		nonUnique("provider", func(g *Group) []byte { return []byte(g.IdP) }),
-		optional("external", (*Group).externalKey)),
-	define(24, tableClients, func(c *Client) []byte { return []byte(c.ID) }),
-	define(25, tableCodes, func(c *Code) []byte { return []byte(c.ID) }),
-	define(26, tableAuthorized, func(a *Authorization) []byte { return []byte(a.ID) },
-		nonUnique("user", func(a *Authorization) []byte { return []byte(a.User) }),
-		optional("client", func(a *Authorization) []byte { return []byte(a.Client) }),
-		optional("provider", func(a *Authorization) []byte { return []byte(a.Session) })),
-	define(27, tableUsed, func(u *Used) []byte { return []byte(u.ID) }),
-	define(28, tableSigningKeys, func(k *SigningKey) []byte { return []byte(k.ID) }),
-	resource(define(29, tableRedactions, func(r *Redaction) []byte { return []byte(r.Name) }),
+	{Schema: tableAccounts.Schema},
+	{Schema: tableGroups.Schema},
+	{Schema: tableClients.Schema},
+	{Schema: tableCodes.Schema},
+	{Schema: tableAuthorized.Schema},
+	{Schema: tableUsed.Schema},
+	{Schema: tableSigningKeys.Schema},
+	resource(tableRedactions.Schema,
 		func(c *PutRedaction) string { return c.Redaction.Name }, func(c *DeleteRedaction) string { return c.Name }),
-	define(30, tableAuditHeads, func(h *AuditHead) []byte { return []byte(h.Node) }),
-	define(31, tableTools, func(t *Tool) []byte { return []byte(ToolID(t.Upstream, t.Name)) },
-		nonUnique("upstream", func(t *Tool) []byte { return []byte(t.Upstream) })),
-	define(32, tableStops, func(s *Stop) []byte { return []byte(s.ID) }),
-	resource(define(33, tableToolsets, func(r *Toolset) []byte { return []byte(r.Name) }),
+	{Schema: tableAuditHeads.Schema},
+	{Schema: tableTools.Schema},
+	{Schema: tableStops.Schema},
+	resource(tableToolsets.Schema,
 		func(c *PutToolset) string { return c.Toolset.Name }, func(c *DeleteToolset) string { return c.Name }),
-	define(34, tableACMEAccounts, func(a *ACMEAccount) []byte { return []byte(a.Directory) }),
-	define(35, tableACMEOrders, func(o *ACMEOrder) []byte { return []byte(o.Node) }),
-	define(36, tableStagedParts, func(p *StagedPart) []byte { return positionKey(p.Revision, p.Number) }),
-	define(37, tableRevisions, func(r *Revision) []byte { return []byte(r.ID) },
-		unique("order", func(r *Revision) []byte { return indexKey(r.Start) })),
-	define(38, tableEdits, func(e *Edit) []byte { return positionKey(e.Revision, e.Number) },
-		nonUnique("revision", func(e *Edit) []byte { return []byte(e.Revision) }),
-		nonUnique("resource", func(e *Edit) []byte { return []byte(editedResource(e.Kind, e.Name)) })),
-	resource(define(39, tableChecks, func(c *Check) []byte { return []byte(c.Name) }),
+	{Schema: tableACMEAccounts.Schema},
+	{Schema: tableACMEOrders.Schema},
+	{Schema: tableStagedParts.Schema},
+	{Schema: tableRevisions.Schema},
+	{Schema: tableEdits.Schema},
+	resource(tableChecks.Schema,
 		func(c *PutCheck) string { return c.Check.Name }, func(c *DeleteCheck) string { return c.Name }),
-	define(40, tableApprovals, func(a *Approval) []byte { return []byte(a.ID) },
-		nonUnique("caller", func(a *Approval) []byte { return []byte(callerKey(a.Agent, a.User)) })),
-	resource(define(41, tableTeams, func(t *Team) []byte { return []byte(t.Name) }),
+	{Schema: tableApprovals.Schema},
+	resource(tableTeams.Schema,
 		func(c *PutTeam) string { return c.Team.Name }, func(c *DeleteTeam) string { return c.Name }),
-	define(42, tableDailyCounts, (*DailyCount).id,
-		nonUnique("day", func(c *DailyCount) []byte { return []byte(dayPrefix(c.Day, c.Key.Kind)) })),
-	define(86, tableStalenessBounds, func(b *StalenessBound) []byte { return []byte(b.Node) }),
-	define(91, tableBlocksAside, func(b *BlockAside) []byte { return []byte(b.ID) },
-		nonUnique("provider", func(b *BlockAside) []byte { return []byte(b.IdP) })),
+	{Schema: tableDailyCounts.Schema},
+	{Schema: tableStalenessBounds.Schema},
+	{Schema: tableBlocksAside.Schema},
 }
 
 // table describes one kind of record.
 type table struct {
-	*memdb.TableSchema
-	number byte
-	record reflect.Type
+	*store.Schema
 	// target is set for the kinds that administrators declare. It names the record that a put or delete command of this table writes.
 	target func(Command) (name string, ok bool)
 }
 
-// define describes a table whose records are identified by id, and have further indexes.
-func define[T any](number byte, name string, id func(*T) []byte, indexes ...*memdb.IndexSchema) table {
-	schema := &memdb.TableSchema{Name: name, Indexes: map[string]*memdb.IndexSchema{"id": unique("id", id)}}
-	for _, i := range indexes {
-		schema.Indexes[i.Name] = i
-	}
-	return table{TableSchema: schema, number: number, record: reflect.TypeFor[T]()}
-}
-
-// resource completes the table of a kind that administrators declare, with the names in its put and delete commands.
-func resource[P, D Command](t table, put func(P) string, remove func(D) string) table {
-	t.target = func(c Command) (string, bool) {
+// resource describes the table of a kind that administrators declare, with the names in its put and delete commands.
+func resource[P, D Command](s *store.Schema, put func(P) string, remove func(D) string) table {
+	return table{Schema: s, target: func(c Command) (string, bool) {
 		switch c := c.(type) {
 		case P:
 			return put(c), true
@@ -177,34 +130,38 @@ func resource[P, D Command](t table, put func(P) string, remove func(D) string) 
 			return remove(c), true
 		}
 		return "", false
-	}
-	return t
+	}}
 }
 
-func newDB() (*memdb.MemDB, error) {
-	schema := &memdb.DBSchema{Tables: map[string]*memdb.TableSchema{}}
+// newDB returns empty, writable tables.
+func newDB() *store.DB {
+	var schemas []*store.Schema
 	for _, t := range tables {
-		schema.Tables[t.Name] = t.TableSchema
+		schemas = append(schemas, t.Schema)
 	}
-	db, err := memdb.NewMemDB(schema)
-	if err != nil {
-		return nil, fmt.Errorf("create the in-memory state: %w", err)
-	}
-	return db, nil
+	return store.New(schemas...)
 }
 
-// tableOf returns the name of the table that holds the records of type T.
-func tableOf[T any]() string {
+// tableOf returns the table that holds the records of type T.
+func tableOf[T any]() store.Table[T] { return store.Table[T]{Schema: schemaOf(reflect.TypeFor[T]())} }
+
+func schemaOf(record reflect.Type) *store.Schema {
 	for _, t := range tables {
-		if t.record == reflect.TypeFor[T]() {
-			return t.Name
+		if t.Type == record {
+			return t.Schema
 		}
 	}
-	return ""
+	panic("raftfsm: no table holds records of type " + record.String())
 }
 
 // Find finds a record by its name or id, for code that handles records of any type.
-func Find[T any](v View, id string) (*T, bool) { return get[T](v.txn, tableOf[T](), "id", id) }
+func Find[T any](v View, id string) (*T, bool) { return store.Get(v.db, tableOf[T](), id) }
 
 // All lists the records of a type by their name or id.
-func All[T any](v View) iter.Seq[*T] { return all[T](v.txn, tableOf[T]()) }
+func All[T any](v View) iter.Seq[*T] { return store.All(v.db, tableOf[T]()) }
+
+// From lists the records of a type whose name or id is not below the given one.
+func From[T any](v View, id string) iter.Seq[*T] { return store.From(v.db, tableOf[T](), id) }
+
+// Count returns the number of records of a type, in constant time.
+func Count[T any](v View) int { return store.Len(v.db, tableOf[T]()) }

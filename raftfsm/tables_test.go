@@ -23,22 +23,19 @@ func fill(v reflect.Value) {
 // stateWithEveryTable returns a state that has one record in each table. change may edit each record.
 func stateWithEveryTable(t *testing.T, change func(record any)) *State {
 	r := newReplica(t)
-	tx := r.db.Txn(true)
+	db := newDB()
 	for _, table := range tables {
-		record := reflect.New(table.record)
+		record := reflect.New(table.Type)
 		fill(record.Elem())
 		change(record.Interface())
-		if err := tx.Insert(table.Name, record.Interface()); err != nil {
-			t.Fatal(err)
-		}
+		db.Put(table.Schema, record.Interface())
 	}
-	tx.Commit()
-	r.Advance(1)
+	r.publish(db, 1)
 	return r.State
 }
 
 func TestEveryTableIsRestoredOrDeliberatelyDropped(t *testing.T) {
-	dropped := []string{tableSessions, tableFlows, tableCodes, tableAuthorized, tableStagedParts, tableApprovals}
+	dropped := []string{"sessions", "flows", "codes", "authorizations", "staged_parts", "approvals"}
 	state := stateWithEveryTable(t, func(record any) {
 		switch r := record.(type) {
 		case *Node:
@@ -62,8 +59,8 @@ func TestEveryTableIsRestoredOrDeliberatelyDropped(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, table := range tables {
-		record, _ := merged.view.txn.First(table.Name, "id")
-		if want := !slices.Contains(dropped, table.Name); (record != nil) != want {
+		isKept := merged.view.db.Len(table.Schema) > 0
+		if want := !slices.Contains(dropped, table.Name); isKept != want {
 			t.Errorf("a restore keeps the table %s: %v, want %v. Give it a step in Merge, or list it here", table.Name, !want, want)
 		}
 	}
@@ -72,8 +69,8 @@ func TestEveryTableIsRestoredOrDeliberatelyDropped(t *testing.T) {
 func TestTablesHaveTheirOwnNumbersNamesAndTypes(t *testing.T) {
 	for i, a := range tables {
 		for _, b := range tables[:i] {
-			if a.number <= b.number || a.Name == b.Name || a.record == b.record {
-				t.Errorf("table %s (%d) collides with %s (%d)", a.Name, a.number, b.Name, b.number)
+			if a.Number <= b.Number || a.Name == b.Name || a.Type == b.Type {
+				t.Errorf("table %s (%d) collides with %s (%d)", a.Name, a.Number, b.Name, b.Number)
 			}
 		}
 	}

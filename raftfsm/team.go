@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Team owns resources by their names, and limits what its administrators may put into them. Only the admin API reads it.
@@ -90,7 +92,7 @@ func (t *Team) CededTo(teams iter.Seq[*Team]) (ceded []NamePattern) {
 
 // updateCeded sets Team.Ceded in the teams that have a prefix for one of names. Their ModifyIndex stays, because nobody has edited them.
 func updateCeded(tx *txn, names []NamePattern) error {
-	teams := slices.Collect(all[Team](tx.Txn, tableTeams))
+	teams := slices.Collect(store.All(tx.db, tableTeams))
 	for _, t := range teams {
 		if !slices.ContainsFunc(names, func(name NamePattern) bool { return slices.ContainsFunc(t.Owns, name.winsOver) }) {
 			continue
@@ -119,7 +121,7 @@ type DeleteTeam struct {
 }
 
 func (c *PutTeam) apply(tx *txn) (any, error) {
-	view := View{txn: tx.Txn}
+	view := tx.view()
 	if _, other := view.TeamOverlapping(c); other != nil {
 		return nil, ErrExists
 	}
@@ -135,7 +137,7 @@ func (c *PutTeam) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteTeam) apply(tx *txn) (any, error) {
-	old, ok := get[Team](tx.Txn, tableTeams, "id", c.Name)
+	old, ok := store.Get(tx.db, tableTeams, c.Name)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -154,10 +156,10 @@ func (c *DeleteTeam) apply(tx *txn) (any, error) {
 }
 
 // Team finds a team by name.
-func (v View) Team(name string) (*Team, bool) { return get[Team](v.txn, tableTeams, "id", name) }
+func (v View) Team(name string) (*Team, bool) { return store.Get(v.db, tableTeams, name) }
 
 // Teams lists all teams by name.
-func (v View) Teams() iter.Seq[*Team] { return all[Team](v.txn, tableTeams) }
+func (v View) Teams() iter.Seq[*Team] { return store.All(v.db, tableTeams) }
 
 // TeamOverlapping finds another team that would also own some of the names in c.Team.Owns[position]. other is nil if there is none.
 func (v View) TeamOverlapping(c *PutTeam) (position int, other *Team) {

@@ -2,10 +2,9 @@ package raftfsm
 
 import (
 	"bytes"
-	"fmt"
 	"iter"
 
-	"github.com/hashicorp/go-memdb"
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // MaxTools limits the number of tools stored per upstream, because a hostile upstream could list any number.
@@ -52,11 +51,11 @@ type ApproveTools struct {
 }
 
 func (c *PutTools) apply(tx *txn) (any, error) {
-	if _, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Upstream); !ok {
+	if _, ok := store.Get(tx.db, tableUpstreams, c.Upstream); !ok {
 		return nil, ErrNotFound
 	}
 	known := 0
-	for range toolsOf(tx.Txn, c.Upstream) {
+	for range toolsOf(tx.db, c.Upstream) {
 		known++
 	}
 	for i := range c.Tools {
@@ -68,7 +67,7 @@ func (c *PutTools) apply(tx *txn) (any, error) {
 		t.Approved = t.Digest
 		t.ApprovedCopy = nil
 		var before *Meta
-		if old, ok := get[Tool](tx.Txn, tableTools, "id", ToolID(c.Upstream, t.Name)); ok {
+		if old, ok := store.Get(tx.db, tableTools, ToolID(c.Upstream, t.Name)); ok {
 			before = &old.Meta
 			t.Approved = old.Approved
 			t.ApprovedCopy = old.ApprovedCopy
@@ -90,7 +89,7 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	for i, name := range c.Names {
-		t, ok := get[Tool](tx.Txn, tableTools, "id", ToolID(c.Upstream, name))
+		t, ok := store.Get(tx.db, tableTools, ToolID(c.Upstream, name))
 		if !ok {
 			return nil, ErrNotFound
 		}
@@ -108,32 +107,32 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 	return nil, nil
 }
 
+func (t *Tool) id() string { return ToolID(t.Upstream, t.Name) }
+
 // dropTools deletes an upstream's tools, after the upstream was deleted or its URL changed.
 func dropTools(tx *txn, upstream string) error {
-	if _, err := tx.DeleteAll(tableTools, "upstream", upstream); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
-	}
+	removeEach(tx, tableTools, toolsOf(tx.db, upstream))
 	return nil
 }
 
-func toolsOf(txn *memdb.Txn, upstream string) iter.Seq[*Tool] {
-	return lookup[Tool](txn, tableTools, "upstream", upstream)
+func toolsOf(db *store.DB, upstream string) iter.Seq[*Tool] {
+	return store.Lookup(db, toolsByUpstream, upstream)
 }
 
 // Tool finds the recorded definition of a tool.
 func (v View) Tool(upstream, name string) (*Tool, bool) {
-	return get[Tool](v.txn, tableTools, "id", ToolID(upstream, name))
+	return store.Get(v.db, tableTools, ToolID(upstream, name))
 }
 
 // Tools lists an upstream's recorded tools by name, or those of all upstreams if upstream is empty.
 func (v View) Tools(upstream string) iter.Seq[*Tool] {
 	if upstream == "" {
-		return all[Tool](v.txn, tableTools)
+		return store.All(v.db, tableTools)
 	}
-	return toolsOf(v.txn, upstream)
+	return toolsOf(v.db, upstream)
 }
 
 // WatchTools fires when any recorded tool changes.
-func (v View) WatchTools() Watch { return v.watchTable(tableTools) }
+func (v View) WatchTools() Watch { return watchTable(v, tableTools) }
 
 func (m *merge) tools() error { return restoreAll[Tool](m) }

@@ -1,5 +1,7 @@
 package raftfsm
 
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+
 // Toolset is a selection of tools, prompts and resources with its own endpoint. It grants no permissions.
 type Toolset struct {
 	Meta    `cbor:"1,keyasint" team:"free"`
@@ -47,15 +49,15 @@ func (c *PutToolset) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteToolset) apply(tx *txn) (any, error) {
-	return nil, removeNamed[Toolset](tx, tableToolsets, c.Name)
+	return nil, removeNamed(tx, tableToolsets, c.Name)
 }
 
 // Toolset finds a tool set by name.
 func (v View) Toolset(name string) (*Toolset, bool) {
-	return get[Toolset](v.txn, tableToolsets, "id", name)
+	return store.Get(v.db, tableToolsets, name)
 }
 
 // WatchToolsets fires when any tool set changes.
-func (v View) WatchToolsets() Watch { return v.watchTable(tableToolsets) }
+func (v View) WatchToolsets() Watch { return watchTable(v, tableToolsets) }
 
 func (m *merge) toolsets() error { return restoreAll[Toolset](m) }

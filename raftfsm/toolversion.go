@@ -48,7 +48,7 @@ type KeepApprovedTools struct {
 }
 
 func (c *KeepApprovedTools) apply(tx *txn) (any, error) {
-	for _, t := range slices.Collect(toolsOf(tx.Txn, c.Upstream)) {
+	for _, t := range slices.Collect(toolsOf(tx.db, c.Upstream)) {
 		if !t.NeedsCopy() {
 			continue
 		}

@@ -2,11 +2,12 @@ package raftfsm
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Grant is the method by which a credential is obtained.
@@ -218,7 +219,7 @@ func (c *PutUpstream) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	var before *Meta
-	old, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Upstream.Name)
+	old, ok := store.Get(tx.db, tableUpstreams, c.Upstream.Name)
 	if ok {
 		before = &old.Meta
 	}
@@ -306,7 +307,7 @@ func (c *PutUpstream) resolveClientSecret(tx *txn, old *Upstream) error {
 // only increases while the record exists, so that an earlier ciphertext cannot pass as the current value.
 func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int64) error {
 	id := CredentialID(u.Name, subject)
-	old, exists := get[Credential](tx.Txn, tableCredentials, "id", id)
+	old, exists := store.Get(tx.db, tableCredentials, id)
 	if c == nil {
 		if !exists {
 			return nil
@@ -356,11 +357,11 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 func (c *DeleteUpstream) apply(tx *txn) (any, error) {
 	if c.AsideUntil == 0 {
 		dropped, err := dropAside(tx, credentialsOf(tx, c.Name), CredentialEmpty, c.Time)
-		if _, exists := get[Upstream](tx.Txn, tableUpstreams, "id", c.Name); err != nil || dropped > 0 && !exists {
+		if _, exists := store.Get(tx.db, tableUpstreams, c.Name); err != nil || dropped > 0 && !exists {
 			return nil, err
 		}
 	}
-	u, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Name)
+	u, ok := store.Get(tx.db, tableUpstreams, c.Name)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -375,22 +376,20 @@ func (c *DeleteUpstream) apply(tx *txn) (any, error) {
 			return nil, err
 		}
 	}
-	if err := tx.Delete(tableUpstreams, u); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
-	}
+	store.Delete(tx.db, tableUpstreams, u)
 	return nil, dropTools(tx, c.Name)
 }
 
 // Upstream finds an upstream by name.
 func (v View) Upstream(name string) (*Upstream, bool) {
-	return get[Upstream](v.txn, tableUpstreams, "id", name)
+	return store.Get(v.db, tableUpstreams, name)
 }
 
 // Upstreams lists all upstreams by name.
-func (v View) Upstreams() iter.Seq[*Upstream] { return all[Upstream](v.txn, tableUpstreams) }
+func (v View) Upstreams() iter.Seq[*Upstream] { return store.All(v.db, tableUpstreams) }
 
 // WatchUpstreams fires when any upstream changes.
-func (v View) WatchUpstreams() Watch { return v.watchTable(tableUpstreams) }
+func (v View) WatchUpstreams() Watch { return watchTable(v, tableUpstreams) }
 
 func (m *merge) upstreams() error {
 	for u := range m.archive.Upstreams() {

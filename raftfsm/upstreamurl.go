@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/url"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Hidden replaces query values when a URL is displayed.
@@ -65,7 +67,7 @@ type SealQuery struct {
 }
 
 func (c *SealQuery) apply(tx *txn) (any, error) {
-	old, ok := get[Upstream](tx.Txn, tableUpstreams, "id", c.Upstream)
+	old, ok := store.Get(tx.db, tableUpstreams, c.Upstream)
 	switch {
 	case !ok:
 		return nil, ErrNotFound

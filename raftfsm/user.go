@@ -5,6 +5,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // User is a person who signs in through an identity provider.
@@ -70,7 +72,7 @@ func putUser(tx *txn, now int64, u *User) error {
 	if !isValidName(u.IdP) || !isValidName(u.Subject) || u.ID != UserID(u.IdP, u.Subject) {
 		return ErrInvalid
 	}
-	if _, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", u.IdP); !ok {
+	if _, ok := store.Get(tx.db, tableProviders, u.IdP); !ok {
 		return ErrNotFound
 	}
 	var before *Meta
@@ -80,7 +82,7 @@ func putUser(tx *txn, now int64, u *User) error {
 	u.BarredBy = ""
 	u.GrantIndex = 0
 	u.AdmitIndex = 0
-	if old, ok := get[User](tx.Txn, tableUsers, "id", u.ID); ok {
+	if old, ok := store.Get(tx.db, tableUsers, u.ID); ok {
 		before = &old.Meta
 		u.RevokedIndex = old.RevokedIndex
 		u.RevokedTime = old.RevokedTime
@@ -174,14 +176,14 @@ func dropCredentialsOfUsersAt(tx *txn, idp string, now, asideUntil int64) error 
 // revokeUser revokes all of a user's sessions, tokens, authorizations and credentials. It creates a record for a user who has never signed
 // in, so that tokens which the identity provider issued earlier are refused.
 func revokeUser(tx *txn, now int64, id string) error {
-	dropped, err := dropAside(tx, slices.Collect((View{txn: tx.Txn}).CredentialsOf(UserSubject(id))), CredentialRevoked, now)
+	dropped, err := dropAside(tx, slices.Collect(tx.view().CredentialsOf(UserSubject(id))), CredentialRevoked, now)
 	if err != nil {
 		return err
 	}
-	u, ok := get[User](tx.Txn, tableUsers, "id", id)
+	u, ok := store.Get(tx.db, tableUsers, id)
 	if !ok {
 		u = newUser(id)
-		_, hasProvider := get[IdentityProvider](tx.Txn, tableProviders, "id", u.IdP)
+		_, hasProvider := store.Get(tx.db, tableProviders, u.IdP)
 		switch {
 		case !hasProvider && dropped > 0:
 			return nil // the provider was pruned, and nothing else is left of the user
@@ -233,7 +235,7 @@ func revokeUser(tx *txn, now int64, id string) error {
 // none, because the provider's own tokens may refer to that session.
 func revokeSignIn(tx *txn, provider string) error {
 	idp, session, _ := strings.Cut(provider, "#")
-	if _, ok := get[IdentityProvider](tx.Txn, tableProviders, "id", idp); !ok || !isValidName(session) {
+	if _, ok := store.Get(tx.db, tableProviders, idp); !ok || !isValidName(session) {
 		return ErrNotFound
 	}
 	sessions := matching(tx, tableSessions, func(s *Session) bool { return s.Provider == provider })
@@ -255,8 +257,8 @@ func deleteAuthorizations(tx *txn, wanted func(*Authorization) bool) error {
 }
 
 // matching collects the wanted records into a slice, so that the caller can modify the table while iterating.
-func matching[T any](tx *txn, table string, wanted func(*T) bool) (found []*T) {
-	for r := range all[T](tx.Txn, table) {
+func matching[T any](tx *txn, table store.Table[T], wanted func(*T) bool) (found []*T) {
+	for r := range store.All(tx.db, table) {
 		if wanted(r) {
 			found = append(found, r)
 		}
@@ -265,10 +267,10 @@ func matching[T any](tx *txn, table string, wanted func(*T) bool) (found []*T) {
 }
 
 // User finds a user by id.
-func (v View) User(id string) (*User, bool) { return get[User](v.txn, tableUsers, "id", id) }
+func (v View) User(id string) (*User, bool) { return store.Get(v.db, tableUsers, id) }
 
 // Users lists all users by id.
-func (v View) Users() iter.Seq[*User] { return all[User](v.txn, tableUsers) }
+func (v View) Users() iter.Seq[*User] { return store.All(v.db, tableUsers) }
 
 // userRevoked reports whether an archived user was revoked after the backup, even if they have regained access since.
 func (m *merge) userRevoked(id string) bool {
@@ -301,7 +303,7 @@ func (m *merge) users() error {
 		}
 	}
 	for u := range m.archive.Users() {
-		if _, kept := get[User](m.tx.Txn, tableUsers, "id", u.ID); kept {
+		if _, kept := store.Get(m.tx.db, tableUsers, u.ID); kept {
 			continue
 		}
 		next := *u

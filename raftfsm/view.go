@@ -1,25 +1,18 @@
 package raftfsm
 
-import (
-	"iter"
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
-	"github.com/hashicorp/go-memdb"
-)
-
-// View is a consistent, immutable view of the state. The records that it returns are shared and must not be modified.
+// View is a consistent, immutable view of the state. The records that it returns are shared and must not be modified. A View keeps its
+// whole version of the state in memory, so work that lasts holds a Version or a Watch instead.
 type View struct {
-	db       *memdb.MemDB // a snapshot that never changes
-	txn      *memdb.Txn
-	index    uint64
-	version  Version
-	replaced chan struct{}
-	hasStop  bool // true if any Stop is in effect
+	db      *store.DB
+	index   uint64
+	version Version
+	hasStop bool // true if any Stop is in effect
 }
 
-func newView(db *memdb.MemDB, index uint64, moved, replaced chan struct{}) View {
-	db = db.Snapshot()
-	txn := db.Txn(false)
-	return View{db: db, txn: txn, index: index, version: Version{moved: moved}, replaced: replaced, hasStop: anyStop(txn)}
+func newView(db *store.DB, index uint64) View {
+	return View{db: db, index: index, version: Version{moved: store.NewSignal()}, hasStop: anyStop(db)}
 }
 
 // Index is the log index that the view reflects.
@@ -27,68 +20,13 @@ func (v View) Index() uint64 { return v.index }
 
 // Version compares equal for views with the same contents. It does not keep their records from being garbage collected.
 type Version struct {
-	moved  <-chan struct{}
+	moved  *store.Signal // fires when the replica has a newer view
 	ending *PendingSubjects
 }
 
 // Version returns a comparable value that identifies the view's contents.
 func (v View) Version() Version { return v.version }
 
-// WatchAll fires when any record changes.
-func (v View) WatchAll() Watch { return Watch{changed: v.version.moved, replaced: v.replaced} }
-
-// WatchAccounts fires when one of a user's credentials is created, changed or deleted. It may also fire for another user's.
-func (v View) WatchAccounts(user string) Watch {
-	return v.watch(tableCredentials, "subject", UserSubject(user))
-}
-
-// get finds one record. It treats memdb errors as "not found": they report unknown tables or wrong argument types, which can only be bugs
-// in this package, and its tests exercise every lookup.
-func get[T any](txn *memdb.Txn, table, index string, key any) (*T, bool) {
-	raw, err := txn.First(table, index, key)
-	if err != nil || raw == nil {
-		return nil, false
-	}
-	r, ok := raw.(*T)
-	return r, ok
-}
-
-// all reads a whole table in key order.
-func all[T any](txn *memdb.Txn, table string) iter.Seq[*T] { return lookup[T](txn, table, "id") }
-
-// lookup yields the records that an index lists under key, or all records in the index if key is omitted.
-func lookup[T any](txn *memdb.Txn, table, index string, key ...any) iter.Seq[*T] {
-	return func(yield func(*T) bool) {
-		it, err := txn.Get(table, index, key...)
-		if err != nil {
-			return
-		}
-		each(it, yield)
-	}
-}
-
-func each[T any](it memdb.ResultIterator, yield func(*T) bool) {
-	for raw := it.Next(); raw != nil; raw = it.Next() {
-		if r, ok := raw.(*T); !ok || !yield(r) {
-			return
-		}
-	}
-}
-
-func (v View) watch(table, index string, key any) Watch {
-	ch, _, err := v.txn.FirstWatch(table, index, key)
-	if err != nil {
-		ch = nil
-	}
-	return Watch{changed: ch, replaced: v.replaced}
-}
-
-func (v View) watchTable(table string) Watch { return v.watchIndex(table, "id") }
-
-func (v View) watchIndex(table, index string) Watch {
-	it, err := v.txn.Get(table, index)
-	if err != nil {
-		return Watch{replaced: v.replaced}
-	}
-	return Watch{changed: it.WatchCh(), replaced: v.replaced}
-}
+// CountReads starts to count the records that commands and views read on this replica, until it restores a snapshot. The returned function
+// reports the counts since its previous call, by table. Tests use it to find work that grows with the number of people.
+func (v View) CountReads() func() map[string]int { return v.db.CountReads() }

@@ -1,0 +1,105 @@
+package store
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidwall/btree"
+)
+
+// degree gives a tree's nodes 15 to 31 items, so that a write copies at most 1 kB for each level.
+const degree = 16
+
+// tableData is one version of a table.
+type tableData struct {
+	schema  *Schema
+	records *btree.Map[string, any]
+	indexes []indexData
+	changed *Signal
+	// loops counts the running loops over the table, while it belongs to a writable version.
+	loops int
+}
+
+// indexData is one version of an index.
+type indexData struct {
+	entries *btree.BTreeG[entry]
+	changed *Signal
+	isOwn   bool // the entries were copied for this version of the table
+}
+
+// entry names a record instead of pointing to it, so that a write leaves the entries of unchanged keys alone.
+type entry struct{ key, id string }
+
+func (e entry) less(other entry) bool {
+	order := strings.Compare(e.key, other.key)
+	return order < 0 || order == 0 && e.id < other.id
+}
+
+func newTableData(s *Schema) *tableData {
+	t := &tableData{schema: s, records: btree.NewMap[string, any](degree), changed: NewSignal()}
+	for range s.indexes {
+		entries := btree.NewBTreeGOptions(entry.less, btree.Options{Degree: degree, NoLocks: true})
+		t.indexes = append(t.indexes, indexData{entries: entries, changed: NewSignal()})
+	}
+	return t
+}
+
+// copy returns the next version of the table. It shares each index until an entry of that index changes.
+func (t *tableData) copy() *tableData {
+	header := *t.records // Copy writes to its receiver, which other goroutines may be reading
+	next := &tableData{schema: t.schema, records: header.Copy(), indexes: slices.Clone(t.indexes), changed: NewSignal()}
+	for i := range next.indexes {
+		next.indexes[i].isOwn = false
+	}
+	return next
+}
+
+func (x *indexData) writable() *btree.BTreeG[entry] {
+	if !x.isOwn {
+		header := *x.entries // as in tableData.copy
+		*x = indexData{entries: header.Copy(), changed: NewSignal(), isOwn: true}
+	}
+	return x.entries
+}
+
+func (t *tableData) put(record any) (old any) {
+	id := t.schema.id(record)
+	old, _ = t.records.Set(id, record)
+	t.reindex(id, old, record)
+	return old
+}
+
+func (t *tableData) delete(id string) (old any) {
+	old, _ = t.records.Delete(id)
+	t.reindex(id, old, nil)
+	return old
+}
+
+// reindex writes the differences between the keys of two versions of a record. Either may be nil.
+func (t *tableData) reindex(id string, old, next any) {
+	for i, index := range t.schema.indexes {
+		before, after := index.sortedKeys(old), index.sortedKeys(next)
+		for len(before) > 0 || len(after) > 0 {
+			switch {
+			case len(before) > 0 && len(after) > 0 && before[0] == after[0]:
+				before, after = before[1:], after[1:]
+			case len(after) == 0 || len(before) > 0 && before[0] < after[0]:
+				t.indexes[i].writable().Delete(entry{before[0], id})
+				before = before[1:]
+			default:
+				t.indexes[i].writable().Set(entry{after[0], id})
+				after = after[1:]
+			}
+		}
+	}
+}
+
+// fireDifferences fires the table's signal, and those of the indexes that next does not share.
+func (t *tableData) fireDifferences(next *tableData) {
+	t.changed.Fire()
+	for i, index := range t.indexes {
+		if index.changed != next.indexes[i].changed {
+			index.changed.Fire()
+		}
+	}
+}
