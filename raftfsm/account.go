@@ -95,7 +95,8 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 			return nil, err
 		}
 	}
-	return nil, put(tx, tableAccounts, a)
+	put(tx, tableAccounts, a)
+	return nil, nil
 }
 
 func (c *DeleteAccount) apply(tx *txn) (any, error) {
@@ -106,7 +107,8 @@ func (c *DeleteAccount) apply(tx *txn) (any, error) {
 	if err := setAccess(tx, c.Time, a.User, false); err != nil {
 		return nil, err
 	}
-	return nil, remove(tx, tableAccounts, a)
+	remove(tx, tableAccounts, a)
+	return nil, nil
 }
 
 // setAccess enables or disables a user, who may never have signed in. Enabling a user does not restore revoked tokens or sessions.
@@ -119,7 +121,8 @@ func setAccess(tx *txn, now int64, id string, enabled bool) error {
 	case ok && u.Disabled && !enabled && u.BarredBy != "": // the user's own account is now the reason for the block
 		next := *u
 		next.BarredBy = ""
-		return next.save(tx, now)
+		next.save(tx, now)
+		return nil
 	case ok && u.Disabled != enabled:
 		return nil
 	case !enabled:
@@ -131,11 +134,13 @@ func setAccess(tx *txn, now int64, id string, enabled bool) error {
 		u = newUser(id)
 	}
 	if enabled {
-		return u.enable(tx, now)
+		u.enable(tx, now)
+		return nil
 	}
 	next := *u
 	next.Disabled = true
-	return next.save(tx, now)
+	next.save(tx, now)
+	return nil
 }
 
 func newUser(id string) *User {
@@ -166,9 +171,7 @@ func (v View) Accounts() iter.Seq[*Account] { return store.All(v.db, tableAccoun
 func (m *merge) accounts() error {
 	for a := range m.current.Accounts() {
 		if m.sameIssuer(a.IdP) {
-			if err := put(m.tx, tableAccounts, a); err != nil {
-				return err
-			}
+			put(m.tx, tableAccounts, a)
 		}
 	}
 	for a := range m.archive.Accounts() {
@@ -177,15 +180,11 @@ func (m *merge) accounts() error {
 		}
 		next := *a
 		next.Meta, next.EndIndex = m.restored(a.Meta), m.mapIndex(a.EndIndex)
-		if err := put(m.tx, tableAccounts, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableAccounts, &next)
 	}
 	for g := range m.current.Groups() {
 		if m.sameIssuer(g.IdP) {
-			if err := put(m.tx, tableGroups, g); err != nil {
-				return err
-			}
+			put(m.tx, tableGroups, g)
 		}
 	}
 	for g := range m.archive.Groups() {
@@ -194,9 +193,7 @@ func (m *merge) accounts() error {
 		}
 		next := *g
 		next.Meta = m.restored(g.Meta)
-		if err := put(m.tx, tableGroups, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableGroups, &next)
 	}
 	return nil
 }

@@ -80,9 +80,7 @@ func blockingAccount(db *store.DB, u *User) (*Account, bool) {
 func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account) error {
 	if a.Active {
 		for _, u := range usersBlockedBy(tx.db, a.ID) {
-			if err := u.enable(tx, now); err != nil {
-				return err
-			}
+			u.enable(tx, now)
 		}
 		return nil
 	}
@@ -113,15 +111,16 @@ func blockUser(tx *txn, now int64, id, account string) error {
 	u, _ := store.Get(tx.db, tableUsers, id)
 	next := *u
 	next.Disabled, next.BarredBy = true, account
-	return next.save(tx, now)
+	next.save(tx, now)
+	return nil
 }
 
-func (u *User) enable(tx *txn, now int64) error {
+func (u *User) enable(tx *txn, now int64) {
 	next := *u
 	next.Disabled = false
 	next.BarredBy = ""
 	next.GrantIndex = tx.index
-	return next.save(tx, now)
+	next.save(tx, now)
 }
 
 func (c *PutAccess) apply(tx *txn) (any, error) {
@@ -143,7 +142,8 @@ func (c *PutAccess) apply(tx *txn) (any, error) {
 	}
 	next := *u
 	next.AdmitIndex = tx.index
-	return nil, next.enable(tx, c.Time)
+	next.enable(tx, c.Time)
+	return nil, nil
 }
 
 // BlockingAccount finds an inactive account that blocks a user by matching their email or login. The user does not need to have a record.

@@ -89,7 +89,8 @@ func (c *PutACMEAccount) apply(tx *txn) (any, error) {
 			return nil, err
 		}
 	}
-	return nil, put(tx, tableACMEAccounts, &c.Account)
+	put(tx, tableACMEAccounts, &c.Account)
+	return nil, nil
 }
 
 func (c *PutACMEOrder) apply(tx *txn) (any, error) {
@@ -120,19 +121,18 @@ func (v View) ACMEOrders() iter.Seq[*ACMEOrder] { return store.All(v.db, tableAC
 func (v View) WatchACMEOrders() Watch { return watchTable(v, tableACMEOrders) }
 
 // acmeOrders keeps the current orders: they belong to the nodes, which a restore keeps too.
-func (m *merge) acmeOrders() error { return putAll(m.tx, tableACMEOrders, m.current.ACMEOrders()) }
+func (m *merge) acmeOrders() error {
+	putAll(m.tx, tableACMEOrders, m.current.ACMEOrders())
+	return nil
+}
 
 // acmeAccounts keeps registered accounts and restores the others: CAA records and external account bindings refer to an account.
 func (m *merge) acmeAccounts() error {
 	for a := range store.All(m.current.db, tableACMEAccounts) {
 		if s, ok := m.current.Secret(ACMESecret(a.Directory)); ok {
-			if err := put(m.tx, tableSecrets, s); err != nil {
-				return err
-			}
+			put(m.tx, tableSecrets, s)
 		}
-		if err := put(m.tx, tableACMEAccounts, a); err != nil {
-			return err
-		}
+		put(m.tx, tableACMEAccounts, a)
 	}
 	for a := range store.All(m.archive.db, tableACMEAccounts) {
 		if here, ok := m.current.ACMEAccount(a.Directory); ok && here.URL != "" {
@@ -140,7 +140,7 @@ func (m *merge) acmeAccounts() error {
 		}
 		restored, err := m.secret(ACMESecret(a.Directory), 1)
 		if err == nil && restored {
-			err = put(m.tx, tableACMEAccounts, a)
+			put(m.tx, tableACMEAccounts, a)
 		}
 		if err != nil {
 			return err

@@ -64,7 +64,8 @@ func (c *PutAdminToken) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &t.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableAdminTokens, t)
+	put(tx, tableAdminTokens, t)
+	return nil, nil
 }
 
 // AdminToken finds an admin token by id.
@@ -90,9 +91,7 @@ func (m *merge) adminTokens() error {
 			ended.RevokedIndex = m.tx.index
 			t = &ended
 		}
-		if err := put(m.tx, tableAdminTokens, t); err != nil {
-			return err
-		}
+		put(m.tx, tableAdminTokens, t)
 	}
 	for t := range m.archive.AdminTokens() {
 		_, id := m.current.AdminToken(t.ID)
@@ -107,9 +106,7 @@ func (m *merge) adminTokens() error {
 		if next.RevokedIndex == 0 && (!m.opts.KeepTokens || m.sameCluster || m.revoked[subject{RevokeToken, t.ID}] || m.userRevoked(t.User)) {
 			next.RevokedIndex = m.tx.index
 		}
-		if err := put(m.tx, tableAdminTokens, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableAdminTokens, &next)
 	}
 	return nil
 }

@@ -97,7 +97,8 @@ func (c *PutAgent) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &c.Agent.Meta, before, c.Expect); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableAgents, &c.Agent)
+	put(tx, tableAgents, &c.Agent)
+	return nil, nil
 }
 
 func (c *DeleteAgent) apply(tx *txn) (any, error) {
@@ -112,7 +113,7 @@ func (c *DeleteAgent) apply(tx *txn) (any, error) {
 		return nil, ErrExists
 	}
 	removeEach(tx, tableGatewayTokens, store.Lookup(tx.db, gatewayTokensByAgent, c.Name))
-	store.Delete(tx.db, tableAgents, a)
+	remove(tx, tableAgents, a)
 	r := Revocation{ID: c.RevocationID, Kind: RevokeAgent, Subject: c.Name, Reason: "agent deleted", By: c.By}
 	return nil, putRevocation(tx, c.Time, r)
 }
@@ -154,9 +155,7 @@ func (m *merge) agents() error {
 		if !a.IsBlocked() && !ended { // the agent's clients may obtain new tokens
 			next.AdmitIndex = m.tx.index
 		}
-		if err := put(m.tx, tableAgents, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableAgents, &next)
 	}
 	return nil
 }

@@ -3,8 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"fmt"
-	"iter"
-	"strings"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
@@ -52,15 +50,6 @@ type Result struct {
 	Repeated bool
 }
 
-// txn is the write transaction of the command at one log index.
-type txn struct {
-	db    *store.DB
-	index uint64
-}
-
-// view lets a command use the lookups of View. They see its writes.
-func (tx *txn) view() View { return View{db: tx.db} }
-
 // Apply applies one log entry and returns the command's outcome in the Result. An error, which wraps format.ErrVersion or ErrPast, means
 // that this replica must stop because it would diverge from the others.
 func (s *State) Apply(index uint64, data []byte) (Result, error) {
@@ -95,79 +84,4 @@ func runCommand(db *store.DB, index uint64, e logEntry) (Result, *txn) {
 	}
 	tx.remember(e.id, err)
 	return Result{Index: index, Value: value, Err: err}, tx
-}
-
-// isValidName reports whether name is usable as a record's key. NUL separates the parts of index keys, so a name containing it could
-// match another name.
-func isValidName(name string) bool { return name != "" && !strings.Contains(name, "\x00") }
-
-// put inserts or replaces a record.
-func put[T any](tx *txn, table store.Table[T], r *T) error {
-	store.Put(tx.db, table, r)
-	return nil
-}
-
-// remove deletes a record that exists.
-func remove[T any](tx *txn, table store.Table[T], r *T) error {
-	if !store.Delete(tx.db, table, r) {
-		return fmt.Errorf("%w: the table %s lacks the record to delete", ErrInvalid, table.Schema.Name)
-	}
-	return nil
-}
-
-// removeEach deletes the listed records.
-func removeEach[T any](tx *txn, table store.Table[T], records iter.Seq[*T]) {
-	for r := range records {
-		store.Delete(tx.db, table, r)
-	}
-}
-
-// putAll stores records unchanged.
-func putAll[T any](tx *txn, table store.Table[T], records iter.Seq[*T]) error {
-	for r := range records {
-		if err := put(tx, table, r); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// stamp sets m for a write at this index and keeps the creation data of old, which is nil for a new record. It returns ErrConflict if
-// expect does not match old.
-func stamp(tx *txn, now int64, m, old *Meta, expect Expect) error {
-	var found uint64
-	if old != nil {
-		found = old.ModifyIndex
-	}
-	if expect != nil && *expect != found {
-		return ErrConflict
-	}
-	*m = Meta{CreateIndex: tx.index, CreateTime: now, ModifyIndex: tx.index, ModifyTime: now}
-	if old != nil {
-		m.CreateIndex, m.CreateTime = old.CreateIndex, old.CreateTime
-	}
-	return nil
-}
-
-// replace creates or replaces the named record. It is for record types on which no other record depends.
-func replace[T any](tx *txn, table store.Table[T], name string, next *T, meta func(*T) *Meta, now int64, expect Expect) error {
-	if !isValidName(name) {
-		return ErrInvalid
-	}
-	var before *Meta
-	if old, ok := store.Get(tx.db, table, name); ok {
-		before = meta(old)
-	}
-	if err := stamp(tx, now, meta(next), before, expect); err != nil {
-		return err
-	}
-	return put(tx, table, next)
-}
-
-func removeNamed[T any](tx *txn, table store.Table[T], name string) error {
-	r, ok := store.Get(tx.db, table, name)
-	if !ok {
-		return ErrNotFound
-	}
-	return remove(tx, table, r)
 }

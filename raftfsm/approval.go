@@ -102,17 +102,13 @@ const approvalGrace = 60 * 60_000 // milliseconds
 // CanBePurged reports whether Purge deletes the approval at the time now, in Unix milliseconds.
 func (a *Approval) CanBePurged(now int64) bool { return a.ExpireTime < now-approvalGrace }
 
-func purgeApprovals(tx *txn, now int64) (int, error) {
+func purgeApprovals(tx *txn, now int64) int {
 	old := matching(tx, tableApprovals, func(a *Approval) bool { return a.CanBePurged(now) })
 	for _, a := range old {
-		if err := deleteSecret(tx, ApprovalSecret(a.ID)); err != nil {
-			return 0, err
-		}
-		if err := remove(tx, tableApprovals, a); err != nil {
-			return 0, err
-		}
+		deleteSecret(tx, ApprovalSecret(a.ID))
+		remove(tx, tableApprovals, a)
 	}
-	return len(old), nil
+	return len(old)
 }
 
 // Approval finds an approval by id.

@@ -88,9 +88,9 @@ func providerOf(tx *txn, c *Credential) (*IdentityProvider, bool) {
 
 // setAside sets the listed accounts aside until a deadline, unless that is 0. Call it before the edited record is written. It skips
 // accounts whose refresh token may have been sent, which the caller must then drop.
-func setAside(tx *txn, list []*Credential, now, until int64) error {
+func setAside(tx *txn, list []*Credential, now, until int64) {
 	if until == 0 {
-		return nil
+		return
 	}
 	digests := map[string][sha256.Size]byte{}
 	for _, old := range list {
@@ -108,11 +108,8 @@ func setAside(tx *txn, list []*Credential, now, until int64) error {
 		next := *old
 		next.Aside = &Aside{Until: until, Recipient: digests[u.Name], UserIssuer: p.Issuer, RefreshTime: old.RefreshTime}
 		next.State, next.RefreshTime = CredentialAside, 0
-		if err := next.save(tx, now); err != nil {
-			return err
-		}
+		next.save(tx, now)
 	}
-	return nil
 }
 
 // setNeedsSignIn changes Aside.NeedsSignIn in a copy of a credential, and returns that copy.
@@ -120,11 +117,12 @@ func (r *Credential) setNeedsSignIn(tx *txn, now int64, needs bool) (*Credential
 	next, aside := *r, *r.Aside
 	aside.NeedsSignIn = needs
 	next.Aside = &aside
-	return &next, next.save(tx, now)
+	next.save(tx, now)
+	return &next, nil
 }
 
 // reactivateAt brings back the accounts that were set aside from the configuration that an upstream now has again.
-func reactivateAt(tx *txn, u *Upstream, now int64) error {
+func reactivateAt(tx *txn, u *Upstream, now int64) {
 	recipient, overdue := u.recipientDigest(), int64(0)
 	for _, c := range credentialsOf(tx, u.Name) {
 		if !c.mayReturn(recipient, now) {
@@ -133,11 +131,8 @@ func reactivateAt(tx *txn, u *Upstream, now int64) error {
 		if c.Aside.RefreshTime != 0 && c.Aside.RefreshTime <= now {
 			overdue++
 		}
-		if err := c.reactivate(tx, u, now, now+overdue*refreshSpacing); err != nil {
-			return err
-		}
+		c.reactivate(tx, u, now, now+overdue*refreshSpacing)
 	}
-	return nil
 }
 
 // reactivateFor brings back the accounts that waited for a user's sign-in.
@@ -157,9 +152,7 @@ func reactivateFor(tx *txn, user string, now int64) error {
 		if !ok || !c.mayReturn(u.recipientDigest(), now) {
 			continue
 		}
-		if err := c.reactivate(tx, u, now, now); err != nil {
-			return err
-		}
+		c.reactivate(tx, u, now, now)
 	}
 	return nil
 }
@@ -169,7 +162,7 @@ func (r *Credential) mayReturn(recipient [sha256.Size]byte, now int64) bool {
 }
 
 // reactivate makes an account usable again. If its refresh is overdue, that is scheduled for refreshTime.
-func (r *Credential) reactivate(tx *txn, u *Upstream, now, refreshTime int64) error {
+func (r *Credential) reactivate(tx *txn, u *Upstream, now, refreshTime int64) {
 	next := *r
 	next.State, next.Aside, next.RefreshTime = CredentialActive, nil, r.Aside.RefreshTime
 	if next.RefreshTime != 0 && next.RefreshTime <= now {
@@ -177,7 +170,7 @@ func (r *Credential) reactivate(tx *txn, u *Upstream, now, refreshTime int64) er
 	}
 	next.UpstreamIndex = u.ModifyIndex
 	next.Failures, next.Problem = 0, "" // or a call would wait for refreshTime, as for a backoff
-	return next.save(tx, now)
+	next.save(tx, now)
 }
 
 // dropAside drops the tokens of those listed credentials that are set aside, and returns their number.
@@ -193,20 +186,19 @@ func dropAside(tx *txn, list []*Credential, state CredentialState, now int64) (d
 		if state == CredentialRevoked {
 			next.RevokedIndex = tx.index
 		}
-		if err := next.saveDropped(tx, now); err != nil {
-			return 0, err
-		}
+		next.saveDropped(tx, now)
 		dropped++
 	}
 	return dropped, nil
 }
 
 // saveDropped stores a credential whose tokens were dropped. It deletes one that had outlived its upstream only by being set aside.
-func (r *Credential) saveDropped(tx *txn, now int64) error {
+func (r *Credential) saveDropped(tx *txn, now int64) {
 	if _, ok := store.Get(tx.db, tableUpstreams, r.Upstream); !ok && !r.IsIdentity() {
-		return remove(tx, tableCredentials, r)
+		remove(tx, tableCredentials, r)
+		return
 	}
-	return r.save(tx, now)
+	r.save(tx, now)
 }
 
 // AccountsAside lists the accounts that are set aside, with the earliest deadline first.

@@ -74,7 +74,8 @@ func (c *PutAuditHead) apply(tx *txn) (any, error) {
 			c.Head.Past = pastHeads(old, &c.Head, c.Broken)
 		}
 	}
-	return nil, put(tx, tableAuditHeads, &c.Head)
+	put(tx, tableAuditHeads, &c.Head)
+	return nil, nil
 }
 
 const (
@@ -131,8 +132,7 @@ func (v View) AuditHeads() iter.Seq[*AuditHead] { return store.All(v.db, tableAu
 
 // auditHeads merges the audit heads of both states. The current state wins for nodes that are in both.
 func (m *merge) auditHeads() error {
-	if err := putAll(m.tx, tableAuditHeads, m.archive.AuditHeads()); err != nil {
-		return err
-	}
-	return putAll(m.tx, tableAuditHeads, m.current.AuditHeads())
+	putAll(m.tx, tableAuditHeads, m.archive.AuditHeads())
+	putAll(m.tx, tableAuditHeads, m.current.AuditHeads())
+	return nil
 }

@@ -37,5 +37,6 @@ func signOut(tx *txn, now int64, id string) error {
 	next.RevokedIndex = tx.index
 	next.ModifyIndex = tx.index
 	next.ModifyTime = now
-	return put(tx, tableAdminTokens, &next)
+	put(tx, tableAdminTokens, &next)
+	return nil
 }

@@ -93,7 +93,8 @@ func (c *PutCode) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &n.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableCodes, n)
+	put(tx, tableCodes, n)
+	return nil, nil
 }
 
 // authorizationExists reports whether an authorization or a token has this id. They share a namespace: a revocation holds only the id.
@@ -123,17 +124,14 @@ func (c *TakeCode) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &a.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	if err := put(tx, tableAuthorized, &a); err != nil {
-		return nil, err
-	}
-	if err := extendClient(tx, c.Time, a.Client, c.ExpireTime); err != nil {
-		return nil, err
-	}
+	put(tx, tableAuthorized, &a)
+	extendClient(tx, c.Time, a.Client, c.ExpireTime)
 	next := *old
 	next.Used = true
 	next.ModifyIndex = tx.index
 	next.ModifyTime = c.Time
-	return nil, put(tx, tableCodes, &next)
+	put(tx, tableCodes, &next)
+	return nil, nil
 }
 
 func (c *UseOnce) apply(tx *txn) (any, error) {
@@ -143,7 +141,8 @@ func (c *UseOnce) apply(tx *txn) (any, error) {
 	if _, ok := store.Get(tx.db, tableUsed, c.Used.ID); ok {
 		return nil, ErrUsed
 	}
-	return nil, put(tx, tableUsed, &c.Used)
+	put(tx, tableUsed, &c.Used)
+	return nil, nil
 }
 
 // Code finds an authorization code by its hash in hex.
@@ -186,8 +185,7 @@ func (v View) HasUsed() bool {
 
 // used keeps the consumed single-use values of both states.
 func (m *merge) used() error {
-	if err := putAll(m.tx, tableUsed, store.All(m.archive.db, tableUsed)); err != nil {
-		return err
-	}
-	return putAll(m.tx, tableUsed, store.All(m.current.db, tableUsed))
+	putAll(m.tx, tableUsed, store.All(m.archive.db, tableUsed))
+	putAll(m.tx, tableUsed, store.All(m.current.db, tableUsed))
+	return nil
 }

@@ -16,7 +16,8 @@ func (c *BarPod) apply(tx *txn) (any, error) {
 	}
 	next := *old
 	next.BarredPod, next.ModifyIndex = c.Pod, tx.index // ModifyTime stays, because it is the time of a removed node's removal
-	return nil, put(tx, tableNodes, &next)
+	put(tx, tableNodes, &next)
+	return nil, nil
 }
 
 // PodBarred reports whether BarPod has barred the pod with this name.

@@ -60,7 +60,8 @@ func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
 		b.Account = &account
 		blocks = append(blocks, b)
 	}
-	return putAll(tx, tableBlocksAside, slices.Values(blocks))
+	putAll(tx, tableBlocksAside, slices.Values(blocks))
+	return nil
 }
 
 // returnBlocks puts the blocks back into force that were set aside from the issuer that a stored provider now has again.
@@ -72,34 +73,32 @@ func returnBlocks(tx *txn, p *IdentityProvider, now int64) error {
 		var err error
 		switch {
 		case b.Account != nil:
-			err = returnAccount(tx, *b.Account, now)
+			returnAccount(tx, *b.Account, now)
 		case b.IsOfDisabledUser():
 			err = returnDisabledUser(tx, *b.User, now)
 		case b.User != nil:
-			err = returnEnabledUser(tx, *b.User, now)
+			returnEnabledUser(tx, *b.User, now)
 		}
 		if err != nil {
 			return err
 		}
-		if err := remove(tx, tableBlocksAside, b); err != nil {
-			return err
-		}
+		remove(tx, tableBlocksAside, b)
 	}
 	return nil
 }
 
 // returnAccount stores an inactive account. It replaces the accounts that conflict with it, which a restore or KeepAccounts can have left.
-func returnAccount(tx *txn, a Account, now int64) error {
-	store.Delete(tx.db, tableAccounts, &a)
+func returnAccount(tx *txn, a Account, now int64) {
+	remove(tx, tableAccounts, &a)
 	if other, ok := tx.view().AccountNamed(a.IdP, a.UserName); ok {
-		store.Delete(tx.db, tableAccounts, other)
+		remove(tx, tableAccounts, other)
 	}
 	if other, ok := tx.view().AccountOf(a.User); ok {
-		store.Delete(tx.db, tableAccounts, other)
+		remove(tx, tableAccounts, other)
 	}
 	a.Meta = Meta{CreateIndex: tx.index, CreateTime: a.CreateTime, ModifyIndex: tx.index, ModifyTime: now}
 	a.EndIndex = tx.index
-	return put(tx, tableAccounts, &a)
+	put(tx, tableAccounts, &a)
 }
 
 // returnDisabledUser stores a disabled user. After a restore or with KeepAccounts, the user may have access, which then ends.
@@ -111,18 +110,17 @@ func returnDisabledUser(tx *txn, u User, now int64) error {
 		u.RevokedTime = now
 	}
 	if own, ok := store.First(tx.db, accountsByUser, u.ID); ok && own.Active {
-		if err := remove(tx, tableAccounts, own); err != nil {
-			return err
-		}
+		remove(tx, tableAccounts, own)
 	}
 	u.Meta = Meta{}
 	u.RevokedIndex, u.GrantIndex = tx.index, 0
-	return u.save(tx, now)
+	u.save(tx, now)
+	return nil
 }
 
 // returnEnabledUser restores the time before which the provider's tokens for a user are revoked, and the user's exemption from the
 // accounts that return.
-func returnEnabledUser(tx *txn, old User, now int64) error {
+func returnEnabledUser(tx *txn, old User, now int64) {
 	// Without a record, the gateway's earlier tokens for the user are refused. RevokedIndex keeps it that way.
 	next := User{ID: old.ID, IdP: old.IdP, Subject: old.Subject, Sub: old.Sub, RevokedIndex: tx.index}
 	if old.GrantIndex > old.RevokedIndex {
@@ -135,11 +133,11 @@ func returnEnabledUser(tx *txn, old User, now int64) error {
 	if old.AdmitIndex != 0 {
 		next.AdmitIndex = tx.index
 	}
-	return next.save(tx, now)
+	next.save(tx, now)
 }
 
 // purgeBlocksAside deletes the records whose deadline has passed, because accounts hold personal data that EraseUser cannot reach.
-func purgeBlocksAside(tx *txn, now int64) (int, error) {
+func purgeBlocksAside(tx *txn, now int64) int {
 	return removeAll(tx, tableBlocksAside, func(b *BlockAside) bool { return b.Until != 0 && b.Until <= now })
 }
 
@@ -152,9 +150,7 @@ func (v View) BlocksAsideAt(idp string) iter.Seq[*BlockAside] {
 // must follow those for providers, users and everything that users hold.
 func (m *merge) blocksAside() error {
 	for _, v := range []View{m.archive, m.current} {
-		if err := putAll(m.tx, tableBlocksAside, store.All(v.db, tableBlocksAside)); err != nil {
-			return err
-		}
+		putAll(m.tx, tableBlocksAside, store.All(v.db, tableBlocksAside))
 	}
 	for p := range m.archive.IdentityProviders() {
 		if err := returnBlocks(m.tx, p, m.opts.Time); err != nil {

@@ -87,19 +87,15 @@ func (c *StageChange) apply(tx *txn) (any, error) {
 	if !isValidName(c.Staged.Revision) {
 		return nil, ErrInvalid
 	}
-	if _, err := dropExpiredParts(tx, c.Time); err != nil {
-		return nil, err
-	}
-	if err := put(tx, tableStagedParts, &c.Staged); err != nil {
-		return nil, err
-	}
+	dropExpiredParts(tx, c.Time)
+	put(tx, tableStagedParts, &c.Staged)
 	if store.Len(tx.db, tableStagedParts) > maxStagedParts {
 		return nil, fmt.Errorf("%w: too many large changes are in flight", ErrConflict)
 	}
 	return nil, nil
 }
 
-func dropExpiredParts(tx *txn, now int64) (int, error) {
+func dropExpiredParts(tx *txn, now int64) int {
 	return removeAll(tx, tableStagedParts, func(p *StagedPart) bool { return p.ExpireTime < now })
 }
 
@@ -142,9 +138,7 @@ func (c *CommitChange) apply(tx *txn) (any, error) {
 		}
 		edits = append(edits, p.Edits...)
 	}
-	if _, err := removeAll(tx, tableStagedParts, func(p *StagedPart) bool { return p.Revision == c.Revision.ID }); err != nil {
-		return nil, err
-	}
+	removeAll(tx, tableStagedParts, func(p *StagedPart) bool { return p.Revision == c.Revision.ID })
 	c.Revision.Index = tx.index
 	return nil, appendRevision(tx, c.Revision, edits)
 }

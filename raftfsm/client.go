@@ -38,7 +38,8 @@ func (c *PutClient) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &n.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableClients, n)
+	put(tx, tableClients, n)
+	return nil, nil
 }
 
 // ClientIDKeySecret is the id of the Secret that holds the key with which the gateway authenticates the client ids that it issues.
@@ -57,16 +58,16 @@ func (c *PutClientIDKey) apply(tx *txn) (any, error) {
 }
 
 // extendClient extends a client's registration so that it lasts as long as the client's authorizations.
-func extendClient(tx *txn, now int64, id string, until int64) error {
+func extendClient(tx *txn, now int64, id string, until int64) {
 	old, ok := store.Get(tx.db, tableClients, id)
 	if !ok || old.ExpireTime >= until {
-		return nil
+		return
 	}
 	next := *old
 	next.ExpireTime = until
 	next.ModifyIndex = tx.index
 	next.ModifyTime = now
-	return put(tx, tableClients, &next)
+	put(tx, tableClients, &next)
 }
 
 // Client finds a client that registered itself.
@@ -80,9 +81,7 @@ func (m *merge) clients() error {
 	if err := restoreAll[Client](m); err != nil {
 		return err
 	}
-	if err := putAll(m.tx, tableClients, m.current.Clients()); err != nil {
-		return err
-	}
+	putAll(m.tx, tableClients, m.current.Clients())
 	return m.clientIDKey()
 }
 
@@ -90,7 +89,8 @@ func (m *merge) clients() error {
 func (m *merge) clientIDKey() error {
 	isRestored, err := m.secret(ClientIDKeySecret, 1)
 	if current, ok := m.current.Secret(ClientIDKeySecret); ok && !isRestored && err == nil {
-		return put(m.tx, tableSecrets, current)
+		put(m.tx, tableSecrets, current)
+		return nil
 	}
 	return err
 }

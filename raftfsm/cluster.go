@@ -79,12 +79,8 @@ func (c *SetCluster) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	c.Node.RemovedIndex = 0
-	if err := put(tx, tableCluster, &c.Cluster); err != nil {
-		return nil, err
-	}
-	if err := put(tx, tableNodes, &c.Node); err != nil {
-		return nil, err
-	}
+	put(tx, tableCluster, &c.Cluster)
+	put(tx, tableNodes, &c.Node)
 	return nil, putNewKeyrings(tx, c.Time, c.Keyrings)
 }
 
@@ -109,7 +105,8 @@ func (c *PutCluster) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &c.Cluster.Meta, &old.Meta, c.Expect); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableCluster, &c.Cluster)
+	put(tx, tableCluster, &c.Cluster)
+	return nil, nil
 }
 
 func (c *Barrier) apply(tx *txn) (any, error) {
@@ -119,7 +116,8 @@ func (c *Barrier) apply(tx *txn) (any, error) {
 	for old := range store.All(tx.db, tableCluster) {
 		next := *old
 		next.RecoveredIndex, next.ModifyIndex = max(old.RecoveredIndex, min(c.Recovered, tx.index)), tx.index
-		return nil, put(tx, tableCluster, &next)
+		put(tx, tableCluster, &next)
+		return nil, nil
 	}
 	return nil, ErrNotFound
 }
@@ -206,5 +204,6 @@ func (m *merge) cluster() error {
 	next := *here
 	next.Incarnation = max(here.Incarnation, there.Incarnation) + 1
 	next.ModifyIndex, next.ModifyTime = m.tx.index, m.opts.Time
-	return put(m.tx, tableCluster, &next)
+	put(m.tx, tableCluster, &next)
+	return nil
 }

@@ -13,14 +13,10 @@ func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
 		if err := stamp(tx, r.ModifyTime, &d.Meta, nil, nil); err != nil {
 			return err
 		}
-		if err := put(tx, tablePendingTokenRevocations, d); err != nil {
-			return err
-		}
+		put(tx, tablePendingTokenRevocations, d)
 		r.RefreshHash, r.Revocable = nil, false
 	}
-	if err := deleteTokens(tx, r); err != nil {
-		return err
-	}
+	deleteTokens(tx, r)
 	r.State = state
 	r.Sealed = nil
 	r.ExpireTime = 0
@@ -34,9 +30,7 @@ func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
 // dropUserCredentials empties users' credentials for an upstream, when the configuration that they were obtained under goes away. It sets
 // accounts aside instead, unless asideUntil is 0.
 func dropUserCredentials(tx *txn, upstream string, now, asideUntil int64) error {
-	if err := setAside(tx, credentialsOf(tx, upstream), now, asideUntil); err != nil {
-		return err
-	}
+	setAside(tx, credentialsOf(tx, upstream), now, asideUntil)
 	return emptyCredentials(tx, slices.DeleteFunc(credentialsOf(tx, upstream), (*Credential).Shared), now)
 }
 
@@ -54,9 +48,7 @@ func emptyCredentials(tx *txn, list []*Credential, now int64) error {
 		if err := next.dropTokens(tx, CredentialEmpty); err != nil {
 			return err
 		}
-		if err := next.save(tx, now); err != nil {
-			return err
-		}
+		next.save(tx, now)
 	}
 	return nil
 }

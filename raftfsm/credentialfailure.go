@@ -49,7 +49,8 @@ func (c *NoteFailures) apply(tx *txn) (any, error) {
 	case c.Failures == 0 && (!exists || old.Failures == 0):
 		return nil, nil
 	case exists && c.Failures == 0 && old.Generation == 0:
-		return nil, remove(tx, tableCredentials, old)
+		remove(tx, tableCredentials, old)
+		return nil, nil
 	}
 	next := Credential{
 		ID: CredentialID(u.Name, SubjectGateway), Upstream: u.Name, Subject: SubjectGateway, Grant: u.Grant, State: CredentialEmpty,
@@ -68,7 +69,8 @@ func (c *NoteFailures) apply(tx *txn) (any, error) {
 	if c.Failures == 0 {
 		next.Failures = 0
 	}
-	return nil, next.save(tx, c.Time)
+	next.save(tx, c.Time)
+	return nil, nil
 }
 
 // markUserCredential leaves the record's ModifyIndex and its count of failures unchanged, because these pace its refreshes.
@@ -85,7 +87,8 @@ func (c *NoteFailures) markUserCredential(tx *txn) error {
 	if c.Reason == FailureRejected {
 		next.RejectTime = c.Time
 	}
-	return put(tx, tableCredentials, &next)
+	put(tx, tableCredentials, &next)
+	return nil
 }
 
 // IsRejected reports whether a user's credential is still in use although its upstream rejected it at the last call.

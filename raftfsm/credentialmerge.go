@@ -41,9 +41,7 @@ func (m *merge) credentials() error {
 		if len(next.Sealed) == 0 {
 			m.empty(&next)
 		}
-		if err := put(m.tx, tableCredentials, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableCredentials, &next)
 	}
 	return nil
 }
@@ -104,9 +102,7 @@ func (m *merge) revokedCredentials() error {
 		c := &Credential{ID: id, Upstream: upstream, Subject: who, Grant: u.Grant, State: CredentialRevoked, RevokedIndex: m.tx.index}
 		c.Meta = Meta{CreateIndex: m.tx.index, CreateTime: m.opts.Time, ModifyIndex: m.tx.index, ModifyTime: m.opts.Time}
 		m.empty(c)
-		if err := put(m.tx, tableCredentials, c); err != nil {
-			return err
-		}
+		put(m.tx, tableCredentials, c)
 	}
 	return nil
 }

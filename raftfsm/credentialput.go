@@ -76,7 +76,8 @@ func (c *PutCredential) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &n.Meta, before, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableCredentials, n)
+	put(tx, tableCredentials, n)
+	return nil, nil
 }
 
 func (c *ConnectCredential) apply(tx *txn) (any, error) {
@@ -141,10 +142,9 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if err := storeTokens(tx, n, c.RefreshToken, c.AccessToken); err != nil {
 		return nil, err
 	}
-	if err := f.finish(tx, c.Time); err != nil {
-		return nil, err
-	}
-	return nil, put(tx, tableCredentials, n)
+	f.finish(tx, c.Time)
+	put(tx, tableCredentials, n)
+	return nil, nil
 }
 
 // replaceTokens deletes the tokens of a credential that its user has connected again. Those of the same client are not revoked at the
@@ -154,7 +154,8 @@ func (r *Credential) replaceTokens(tx *txn, f *Flow) error {
 	if r.Aside != nil && (r.Issuer != f.Issuer || r.ClientID != f.ClientID) {
 		return replaced.dropTokens(tx, CredentialEmpty)
 	}
-	return deleteRefreshToken(tx, &replaced)
+	deleteRefreshToken(tx, &replaced)
+	return nil
 }
 
 // canKeepRefreshToken reports whether a reconnected credential may keep r's refresh token. The issuer and client must be the same, and no

@@ -115,7 +115,8 @@ func (c *ReserveCalls) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	if count := c.next(tx.view()); count != nil {
-		return nil, put(tx, tableDailyCounts, count)
+		put(tx, tableDailyCounts, count)
+		return nil, nil
 	}
 	return nil, nil
 }
@@ -137,15 +138,11 @@ func (v View) DailyCounts(kind CapKind, day Day) iter.Seq[*DailyCount] {
 // dailyCounts keeps the larger of the two states' counts, so that a restore gives no call back. Reservations come only from the current
 // state, because running nodes hold those.
 func (m *merge) dailyCounts() error {
-	if err := putAll(m.tx, tableDailyCounts, All[DailyCount](m.current)); err != nil {
-		return err
-	}
+	putAll(m.tx, tableDailyCounts, All[DailyCount](m.current))
 	for archived := range All[DailyCount](m.archive) {
 		next := *m.current.DailyCount(archived.Key, archived.Day)
 		next.Reserved = max(next.Reserved, archived.Reserved)
-		if err := put(m.tx, tableDailyCounts, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableDailyCounts, &next)
 	}
 	return nil
 }

@@ -49,10 +49,10 @@ func (tx *txn) remember(id RequestID, result error) {
 		r.Seq = last.Seq + 1
 		break
 	}
-	store.Put(tx.db, tableRequests, r)
+	put(tx, tableRequests, r)
 	if r.Seq > maxRequests {
 		if old, ok := store.First(tx.db, requestsBySeq, numberKey(r.Seq-maxRequests)); ok {
-			store.Delete(tx.db, tableRequests, old)
+			remove(tx, tableRequests, old)
 		}
 	}
 }

@@ -21,17 +21,14 @@ func (c *EraseUser) apply(tx *txn) (any, error) {
 	case !old.Disabled:
 		return nil, ErrConflict
 	}
-	if err := removeInactiveAccounts(tx, old); err != nil {
-		return nil, err
-	}
+	removeInactiveAccounts(tx, old)
 	for _, held := range slices.Collect(store.Lookup(tx.db, credentialsBySubject, UserSubject(c.User))) {
 		next := *held
 		next.Account, next.Claims, next.Problem = "", "", "" // the last two can quote the authorization server
-		if err := put(tx, tableCredentials, &next); err != nil {
-			return nil, err
-		}
+		put(tx, tableCredentials, &next)
 	}
-	return nil, old.withoutPersonalData().save(tx, c.Time)
+	old.withoutPersonalData().save(tx, c.Time)
+	return nil, nil
 }
 
 // withoutPersonalData returns a copy of a user that has only the ids and the marks that decide about access.
@@ -43,7 +40,7 @@ func (u *User) withoutPersonalData() *User {
 }
 
 // removeInactiveAccounts deletes the inactive accounts that are linked to a user, block them or have their name.
-func removeInactiveAccounts(tx *txn, u *User) error {
+func removeInactiveAccounts(tx *txn, u *User) {
 	accounts := findByMatchKeys(tx.db, accountsByMatchKey, u.matchKeys())
 	own, _ := store.First(tx.db, accountsByUser, u.ID)
 	barring, _ := store.Get(tx.db, tableAccounts, u.BarredBy)
@@ -56,9 +53,6 @@ func removeInactiveAccounts(tx *txn, u *User) error {
 		if a.Active {
 			continue
 		}
-		if err := remove(tx, tableAccounts, a); err != nil {
-			return err
-		}
+		remove(tx, tableAccounts, a)
 	}
-	return nil
 }

@@ -76,7 +76,8 @@ func (c *PutFlow) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &f.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableFlows, f)
+	put(tx, tableFlows, f)
+	return nil, nil
 }
 
 // hasRequiredFields reports whether the flow names the identity provider, or the user and upstream, that its kind requires.
@@ -106,7 +107,8 @@ func (c *TakeFlow) apply(tx *txn) (any, error) {
 	next := *old
 	next.Attempt = &Attempt{ID: c.Attempt.ID, Node: c.Attempt.Node, BeginIndex: tx.index, BeginTime: c.Time}
 	next.ModifyIndex, next.ModifyTime = tx.index, c.Time
-	return nil, put(tx, tableFlows, &next)
+	put(tx, tableFlows, &next)
+	return nil, nil
 }
 
 // ownerExists reports whether the flow's user or identity provider still exists. The node that began the flow may have seen an older state.
@@ -120,22 +122,18 @@ func (f *Flow) ownerExists(tx *txn) bool {
 }
 
 // finish marks a flow as done and deletes its secret. The record stays until it expires, so that duplicate deliveries are recognized.
-func (f *Flow) finish(tx *txn, now int64) error {
+func (f *Flow) finish(tx *txn, now int64) {
 	next := *f
 	next.Done = true
 	next.ModifyIndex = tx.index
 	next.ModifyTime = now
-	if err := deleteSecret(tx, FlowSecret(f.ID)); err != nil {
-		return err
-	}
-	return put(tx, tableFlows, &next)
+	deleteSecret(tx, FlowSecret(f.ID))
+	put(tx, tableFlows, &next)
 }
 
-func (f *Flow) delete(tx *txn) error {
-	if err := deleteSecret(tx, FlowSecret(f.ID)); err != nil {
-		return err
-	}
-	return remove(tx, tableFlows, f)
+func (f *Flow) delete(tx *txn) {
+	deleteSecret(tx, FlowSecret(f.ID))
+	remove(tx, tableFlows, f)
 }
 
 // flowGrace is how long an expired flow is kept, so that a late callback is reported as expired rather than unknown.

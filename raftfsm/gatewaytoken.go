@@ -57,7 +57,8 @@ func (c *PutGatewayToken) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &t.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableGatewayTokens, t)
+	put(tx, tableGatewayTokens, t)
+	return nil, nil
 }
 
 // CheckGatewayToken decides whether a gateway token is valid at a time in Unix milliseconds. It returns ErrRevoked if the token was
@@ -132,7 +133,8 @@ func (c *RotateGatewayToken) apply(tx *txn) (any, error) {
 	next := *old
 	next.ReplacedBy, next.ExpireTime = c.ID, earlierExpiry(old.ExpireTime, c.EndTime)
 	next.ModifyIndex, next.ModifyTime = tx.index, c.Time
-	return nil, put(tx, tableGatewayTokens, &next)
+	put(tx, tableGatewayTokens, &next)
+	return nil, nil
 }
 
 // earlierExpiry returns the earlier of two expiry times, where 0 means never.
@@ -151,15 +153,13 @@ func (c *UseGatewayTokens) apply(tx *txn) (any, error) {
 		}
 		next := *t
 		next.UseTime = use.Time
-		if err := put(tx, tableGatewayTokens, &next); err != nil {
-			return nil, err
-		}
+		put(tx, tableGatewayTokens, &next)
 	}
 	return nil, nil
 }
 
 // markTokensSeenBy sets SeenBy on the tokens of all agents whose owner is leaving.
-func markTokensSeenBy(tx *txn, now int64, owner string) error {
+func markTokensSeenBy(tx *txn, now int64, owner string) {
 	owned := map[string]bool{}
 	for a := range store.All(tx.db, tableAgents) {
 		owned[a.Name] = a.Owner == owner
@@ -169,11 +169,8 @@ func markTokensSeenBy(tx *txn, now int64, owner string) error {
 		next.SeenBy = owner
 		next.ModifyIndex = tx.index
 		next.ModifyTime = now
-		if err := put(tx, tableGatewayTokens, &next); err != nil {
-			return err
-		}
+		put(tx, tableGatewayTokens, &next)
 	}
-	return nil
 }
 
 // mergeCurrent updates an archived token from its current record, so that a restore does not undo a rotation or lose SeenBy.
@@ -220,9 +217,7 @@ func (m *merge) gatewayTokens() error {
 		if next.RevokedIndex == 0 && !m.keepsGatewayToken(t) {
 			next.RevokedIndex = m.tx.index
 		}
-		if err := put(m.tx, tableGatewayTokens, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableGatewayTokens, &next)
 	}
 	return nil
 }

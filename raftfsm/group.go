@@ -69,7 +69,8 @@ func (c *PutGroup) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &g.Meta, before, c.Expect); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableGroups, g)
+	put(tx, tableGroups, g)
+	return nil, nil
 }
 
 func (c *DeleteGroup) apply(tx *txn) (any, error) {
@@ -78,20 +79,17 @@ func (c *DeleteGroup) apply(tx *txn) (any, error) {
 		return nil, ErrNotFound
 	}
 	for _, a := range membersOf(tx.db, g.ID) {
-		if err := a.setMembership(tx, c.Time, g.ID, false); err != nil {
-			return nil, err
-		}
+		a.setMembership(tx, c.Time, g.ID, false)
 	}
-	if err := remove(tx, tableGroups, g); err != nil {
-		return nil, err
-	}
+	remove(tx, tableGroups, g)
 	p, ok := store.Get(tx.db, tableProviders, g.IdP)
 	if !c.Remember || !ok || tx.view().ProvisionsGroups(p) {
 		return nil, nil
 	}
 	next := *p
 	next.HadGroups = true
-	return nil, put(tx, tableProviders, &next)
+	put(tx, tableProviders, &next)
+	return nil, nil
 }
 
 func (c *PutMembers) apply(tx *txn) (any, error) {
@@ -121,21 +119,20 @@ func (c *PutMembers) apply(tx *txn) (any, error) {
 			if !ok || a.IdP != old.IdP {
 				continue
 			}
-			if err := a.setMembership(tx, c.Time, old.ID, change.in); err != nil {
-				return nil, err
-			}
+			a.setMembership(tx, c.Time, old.ID, change.in)
 		}
 	}
 	next := *old
 	next.ModifyIndex, next.ModifyTime = tx.index, c.Time
-	return nil, put(tx, tableGroups, &next)
+	put(tx, tableGroups, &next)
+	return nil, nil
 }
 
 // setMembership adds the account to a group if in is true, and removes it otherwise.
-func (a *Account) setMembership(tx *txn, now int64, group string, in bool) error {
+func (a *Account) setMembership(tx *txn, now int64, group string, in bool) {
 	at, is := slices.BinarySearch(a.Groups, group)
 	if is == in {
-		return nil
+		return
 	}
 	next := *a
 	next.Groups = slices.Clone(a.Groups)
@@ -145,7 +142,7 @@ func (a *Account) setMembership(tx *txn, now int64, group string, in bool) error
 		next.Groups = slices.Delete(next.Groups, at, at+1)
 	}
 	next.ModifyIndex, next.ModifyTime = tx.index, now
-	return put(tx, tableAccounts, &next)
+	put(tx, tableAccounts, &next)
 }
 
 func membersOf(db *store.DB, group string) []*Account {

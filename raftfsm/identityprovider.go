@@ -134,9 +134,7 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 	if err := updateSecret(tx, IdentityProviderSecret(p.Name), generation, p.SecretGeneration, c.Secret); err != nil {
 		return nil, err
 	}
-	if err := put(tx, tableProviders, p); err != nil {
-		return nil, err
-	}
+	put(tx, tableProviders, p)
 	return nil, returnBlocks(tx, p, c.Time)
 }
 
@@ -168,7 +166,8 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 func updateSecret(tx *txn, id string, stored, next uint64, sealed []byte) error {
 	switch {
 	case next == 0 && len(sealed) == 0:
-		return deleteSecret(tx, id)
+		deleteSecret(tx, id)
+		return nil
 	case next == stored && len(sealed) == 0:
 		return nil
 	case next == stored+1:
@@ -185,9 +184,9 @@ func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		blocks, err := removeAll(tx, tableBlocksAside, func(b *BlockAside) bool { return b.IdP == c.Name })
-		if err != nil || dropped+blocks > 0 && !ok {
-			return nil, err
+		blocks := removeAll(tx, tableBlocksAside, func(b *BlockAside) bool { return b.IdP == c.Name })
+		if dropped+blocks > 0 && !ok {
+			return nil, nil
 		}
 	}
 	if !ok {
@@ -199,10 +198,9 @@ func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
 	if err := deleteUsersOf(tx, c.Name, c.Time, c.AsideUntil); err != nil {
 		return nil, err
 	}
-	if err := deleteSecret(tx, IdentityProviderSecret(c.Name)); err != nil {
-		return nil, err
-	}
-	return nil, remove(tx, tableProviders, p)
+	deleteSecret(tx, IdentityProviderSecret(c.Name))
+	remove(tx, tableProviders, p)
+	return nil, nil
 }
 
 // IdentityProvider finds an identity provider by name.
@@ -235,9 +233,7 @@ func (m *merge) identityProviders() error {
 		if _, err := m.secret(IdentityProviderSecret(p.Name), p.SecretGeneration); err != nil {
 			return err
 		}
-		if err := put(m.tx, tableProviders, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableProviders, &next)
 	}
 	return nil
 }

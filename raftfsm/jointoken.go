@@ -68,7 +68,8 @@ func (c *PutJoinToken) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &t.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableJoinTokens, t)
+	put(tx, tableJoinTokens, t)
+	return nil, nil
 }
 
 func (c *DeleteJoinToken) apply(tx *txn) (any, error) {
@@ -86,7 +87,8 @@ func (c *DeleteJoinToken) apply(tx *txn) (any, error) {
 	next.UsedIndex = tx.index
 	next.ExpireTime = 0
 	next.ModifyIndex = tx.index
-	return nil, put(tx, tableJoinTokens, &next)
+	put(tx, tableJoinTokens, &next)
+	return nil, nil
 }
 
 // isCancelled reports whether DeleteJoinToken cancelled the token. The record stays until it is purged, so that its id cannot be reused.
@@ -110,9 +112,7 @@ func (m *merge) joinTokens() error {
 		if old, ok := m.archive.JoinToken(t.ID); ok && t.UsedIndex == 0 && old.UsedIndex != 0 {
 			next.UsedBy, next.UsedIndex = old.UsedBy, m.mapIndex(old.UsedIndex)
 		}
-		if err := put(m.tx, tableJoinTokens, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableJoinTokens, &next)
 	}
 	for t := range m.archive.JoinTokens() {
 		if _, known := m.current.JoinToken(t.ID); known || t.UsedIndex == 0 {
@@ -120,9 +120,7 @@ func (m *merge) joinTokens() error {
 		}
 		next := *t
 		next.Meta, next.UsedIndex = m.restored(t.Meta), m.mapIndex(t.UsedIndex)
-		if err := put(m.tx, tableJoinTokens, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableJoinTokens, &next)
 	}
 	return nil
 }

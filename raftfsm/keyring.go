@@ -67,7 +67,7 @@ func putNewKeyrings(tx *txn, now int64, list []Keyring) error {
 }
 
 // withdrawKeyrings removes a node from each keyring for which keeps returns false, and marks those keyrings as exposed.
-func withdrawKeyrings(tx *txn, now int64, node string, keeps func(keyring string) bool) error {
+func withdrawKeyrings(tx *txn, now int64, node string, keeps func(keyring string) bool) {
 	for k := range store.All(tx.db, tableKeyrings) {
 		if _, has := k.Wrapped[node]; !has || keeps(k.Name) {
 			continue
@@ -78,11 +78,8 @@ func withdrawKeyrings(tx *txn, now int64, node string, keeps func(keyring string
 		next.ExposedIndex = tx.index
 		next.ModifyIndex = tx.index
 		next.ModifyTime = now
-		if err := put(tx, tableKeyrings, &next); err != nil {
-			return err
-		}
+		put(tx, tableKeyrings, &next)
 	}
-	return nil
 }
 
 func (c *PutKeyring) apply(tx *txn) (any, error) {
@@ -119,7 +116,8 @@ func putKeyring(tx *txn, now int64, k *Keyring, expect Expect) error {
 	for i := range k.Keys {
 		setKeyCreation(&k.Keys[i], old.Keys, tx.index, now)
 	}
-	return put(tx, tableKeyrings, k)
+	put(tx, tableKeyrings, k)
+	return nil
 }
 
 const (

@@ -23,12 +23,14 @@ func (c *PutLastError) apply(tx *txn) (any, error) {
 	if u, ok := store.Get(tx.db, tableUpstreams, c.Upstream); ok && u.ModifyIndex == c.Index {
 		next := *u
 		next.LastError = &c.Error
-		return nil, put(tx, tableUpstreams, &next)
+		put(tx, tableUpstreams, &next)
+		return nil, nil
 	}
 	if p, ok := store.Get(tx.db, tableProviders, c.Provider); ok && p.ModifyIndex == c.Index {
 		next := *p
 		next.LastError = &c.Error
-		return nil, put(tx, tableProviders, &next)
+		put(tx, tableProviders, &next)
+		return nil, nil
 	}
 	return nil, ErrConflict
 }

@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -143,10 +142,9 @@ func (m *merge) restored(old Meta) Meta {
 
 // keyringsAndRequests copies the current keyrings and request ids unchanged.
 func (m *merge) keyringsAndRequests() error {
-	if err := putAll(m.tx, tableKeyrings, m.current.Keyrings()); err != nil {
-		return err
-	}
-	return putAll(m.tx, tableRequests, store.All(m.current.db, tableRequests))
+	putAll(m.tx, tableKeyrings, m.current.Keyrings())
+	putAll(m.tx, tableRequests, store.All(m.current.db, tableRequests))
+	return nil
 }
 
 // restoreAll restores the archived records of a type that need no change except to their Meta and their sealed values.
@@ -154,9 +152,10 @@ func restoreAll[T any, S Stamped[T]](m *merge) error {
 	for r := range All[T](m.archive) {
 		next := *r
 		*S(&next).RecordMeta() = m.restored(*S(r).RecordMeta())
-		if err := cmp.Or(m.resealFields(&next), put(m.tx, tableOf[T](), &next)); err != nil {
+		if err := m.resealFields(&next); err != nil {
 			return err
 		}
+		put(m.tx, tableOf[T](), &next)
 	}
 	return nil
 }

@@ -121,16 +121,12 @@ func (c *AdmitNode) apply(tx *txn) (any, error) {
 	} else {
 		used.UsedBy, used.UsedIndex = n.ID, tx.index
 	}
-	if err := put(tx, tableJoinTokens, &used); err != nil {
-		return nil, err
-	}
+	put(tx, tableJoinTokens, &used)
 	n.RemovedIndex = 0
 	if err := stamp(tx, c.Time, &n.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	if err := put(tx, tableNodes, n); err != nil {
-		return nil, err
-	}
+	put(tx, tableNodes, n)
 	for i := range c.New {
 		if !MayHold(c.New[i].Name, n.Role, n.Region) {
 			return nil, ErrInvalid
@@ -179,9 +175,7 @@ func (c *AdmitNode) giveKeyrings(tx *txn) error {
 			return fmt.Errorf("%w: keyring %s has reached its size limit: remove unused nodes before adding another", ErrInvalid, name)
 		}
 		next.ModifyIndex, next.ModifyTime = tx.index, c.Time
-		if err := put(tx, tableKeyrings, &next); err != nil {
-			return err
-		}
+		put(tx, tableKeyrings, &next)
 	}
 	return nil
 }
@@ -208,13 +202,12 @@ func (c *PutNode) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &c.Node.Meta, &old.Meta, c.Expect); err != nil {
 		return nil, err
 	}
-	if err := put(tx, tableNodes, &c.Node); err != nil {
-		return nil, err
-	}
+	put(tx, tableNodes, &c.Node)
 	if c.Node.Role == old.Role {
 		return nil, nil
 	}
-	return nil, withdrawKeyrings(tx, c.Time, c.Node.ID, func(keyring string) bool { return MayHold(keyring, c.Node.Role, c.Node.Region) })
+	withdrawKeyrings(tx, c.Time, c.Node.ID, func(keyring string) bool { return MayHold(keyring, c.Node.Role, c.Node.Region) })
+	return nil, nil
 }
 
 // clearsIdentity reports whether an update would clear a key or the address by which other nodes identify and reach the node.
@@ -236,10 +229,9 @@ func (c *RemoveNode) apply(tx *txn) (any, error) {
 	next.RemovedIndex = tx.index
 	next.ModifyIndex = tx.index
 	next.ModifyTime = c.Time
-	if err := put(tx, tableNodes, &next); err != nil {
-		return nil, err
-	}
-	return nil, withdrawKeyrings(tx, c.Time, c.ID, func(string) bool { return false })
+	put(tx, tableNodes, &next)
+	withdrawKeyrings(tx, c.Time, c.ID, func(string) bool { return false })
+	return nil, nil
 }
 
 // Node finds a node by id, even if it was removed.
@@ -254,18 +246,14 @@ func (v View) WatchNodes() Watch { return watchTable(v, tableNodes) }
 // nodes keeps the current members and all former ones, so that no id is reused. A node that appears only in this cluster's own archive is
 // marked as removed.
 func (m *merge) nodes() error {
-	if err := putAll(m.tx, tableNodes, m.current.Nodes()); err != nil {
-		return err
-	}
+	putAll(m.tx, tableNodes, m.current.Nodes())
 	for n := range m.archive.Nodes() {
 		if _, known := m.current.Node(n.ID); known || !n.Removed() && !m.sameCluster {
 			continue
 		}
 		next := *n
 		next.Meta, next.RemovedIndex = m.restored(n.Meta), m.tx.index
-		if err := put(m.tx, tableNodes, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableNodes, &next)
 	}
 	return nil
 }

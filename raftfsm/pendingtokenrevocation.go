@@ -72,7 +72,8 @@ func (c *AddPendingTokenRevocation) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &d.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tablePendingTokenRevocations, d)
+	put(tx, tablePendingTokenRevocations, d)
+	return nil, nil
 }
 
 func (c *PutPendingTokenRevocation) apply(tx *txn) (any, error) {
@@ -81,7 +82,8 @@ func (c *PutPendingTokenRevocation) apply(tx *txn) (any, error) {
 		return nil, ErrNotFound
 	}
 	if old.Failures+1 >= maxRevocationTries && !c.Now {
-		return nil, old.delete(tx)
+		old.delete(tx)
+		return nil, nil
 	}
 	next := *old
 	if c.Now {
@@ -92,7 +94,8 @@ func (c *PutPendingTokenRevocation) apply(tx *txn) (any, error) {
 	next.DueTime = max(c.DueTime, 1)
 	next.ModifyIndex = tx.index
 	next.ModifyTime = c.Time
-	return nil, put(tx, tablePendingTokenRevocations, &next)
+	put(tx, tablePendingTokenRevocations, &next)
+	return nil, nil
 }
 
 func (c *EndPendingTokenRevocation) apply(tx *txn) (any, error) {
@@ -100,14 +103,13 @@ func (c *EndPendingTokenRevocation) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	return nil, d.delete(tx)
+	d.delete(tx)
+	return nil, nil
 }
 
-func (d *PendingTokenRevocation) delete(tx *txn) error {
-	if err := deleteSecret(tx, d.ID); err != nil {
-		return err
-	}
-	return remove(tx, tablePendingTokenRevocations, d)
+func (d *PendingTokenRevocation) delete(tx *txn) {
+	deleteSecret(tx, d.ID)
+	remove(tx, tablePendingTokenRevocations, d)
 }
 
 // PendingTokenRevocations lists the tokens that await revocation at their authorization servers, ordered by DueTime.
@@ -122,12 +124,8 @@ func (m *merge) pendingTokenRevocations() error {
 		if !ok {
 			continue
 		}
-		if err := put(m.tx, tableSecrets, s); err != nil {
-			return err
-		}
-		if err := put(m.tx, tablePendingTokenRevocations, d); err != nil {
-			return err
-		}
+		put(m.tx, tableSecrets, s)
+		put(m.tx, tablePendingTokenRevocations, d)
 	}
 	return nil
 }

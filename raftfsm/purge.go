@@ -1,11 +1,5 @@
 package raftfsm
 
-import (
-	"fmt"
-
-	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
-)
-
 // Purge deletes tokens, sessions and daily counts that expired before ExpiredBefore, and revocations recorded before RecordedBefore (Unix
 // milliseconds).
 type Purge struct {
@@ -17,97 +11,42 @@ type Purge struct {
 }
 
 func (c *Purge) apply(tx *txn) (any, error) {
-	gone := 0
-	for _, drop := range []func() (int, error){
-		func() (int, error) {
-			return removeAll(tx, tableGatewayTokens, func(t *GatewayToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableAdminTokens, func(t *AdminToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableJoinTokens, func(t *JoinToken) bool { return t.ExpireTime < c.ExpiredBefore })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableRevocations, func(r *Revocation) bool { return r.CreateTime < c.RecordedBefore })
-		},
-	} {
-		n, err := drop()
-		if err != nil {
-			return nil, err
-		}
-		gone += n
-	}
-	people, err := c.purgeSessionsAndFlows(tx)
-	if err != nil {
-		return nil, err
-	}
-	parts, err := dropExpiredParts(tx, c.Time)
-	if err != nil {
-		return nil, err
-	}
-	approvals, err := purgeApprovals(tx, c.Time)
-	if err != nil {
-		return nil, err
-	}
-	counts, err := removeAll(tx, tableDailyCounts, func(r *DailyCount) bool { return r.Day.End().UnixMilli() < c.ExpiredBefore })
-	if err != nil {
-		return nil, err
-	}
+	gone := c.purgeTokens(tx)
+	gone += removeAll(tx, tableRevocations, func(r *Revocation) bool { return r.CreateTime < c.RecordedBefore })
+	gone += c.purgeSessionsAndFlows(tx)
+	gone += dropExpiredParts(tx, c.Time)
+	gone += purgeApprovals(tx, c.Time)
+	gone += removeAll(tx, tableDailyCounts, func(r *DailyCount) bool { return r.Day.End().UnixMilli() < c.ExpiredBefore })
 	accounts, err := dropOverdueAccounts(tx, c.Time)
 	if err != nil {
 		return nil, err
 	}
-	blocks, err := purgeBlocksAside(tx, max(c.Time, c.ExpiredBefore)) // the regular purge has no Time
-	if err != nil {
-		return nil, err
-	}
-	access, err := c.purgeOAuthRecords(tx)
-	return gone + people + parts + approvals + counts + accounts + blocks + access, err
+	gone += accounts
+	gone += purgeBlocksAside(tx, max(c.Time, c.ExpiredBefore)) // the regular purge has no Time
+	gone += c.purgeOAuthRecords(tx)
+	return gone, nil
+}
+
+// purgeTokens deletes expired gateway tokens, admin tokens and join tokens.
+func (c *Purge) purgeTokens(tx *txn) (count int) {
+	count += removeAll(tx, tableGatewayTokens, func(t *GatewayToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
+	count += removeAll(tx, tableAdminTokens, func(t *AdminToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
+	count += removeAll(tx, tableJoinTokens, func(t *JoinToken) bool { return t.ExpireTime < c.ExpiredBefore })
+	return count
 }
 
 // purgeOAuthRecords deletes expired signing keys, authorization codes, single-use values, authorizations and client registrations.
-func (c *Purge) purgeOAuthRecords(tx *txn) (count int, err error) {
-	dropped := []func() (int, error){
-		func() (int, error) {
-			return deleteSigningKeys(tx, func(k *SigningKey) bool { return k.ExpireTime < c.ExpiredBefore })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableCodes, func(r *Code) bool { return r.ExpireTime < c.Time-flowGrace })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableUsed, func(r *Used) bool { return r.ExpireTime < c.Time-flowGrace })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableAuthorized, func(r *Authorization) bool { return r.ExpireTime < c.ExpiredBefore })
-		},
-		func() (int, error) {
-			return removeAll(tx, tableClients, func(r *Client) bool { return r.ExpireTime < c.ExpiredBefore })
-		},
-	}
-	for _, drop := range dropped {
-		n, err := drop()
-		if err != nil {
-			return 0, err
-		}
-		count += n
-	}
-	return count, nil
-}
-
-// removeAll deletes the records of a table that match.
-func removeAll[T any](tx *txn, table store.Table[T], wanted func(*T) bool) (int, error) {
-	found := matching(tx, table, wanted)
-	for _, r := range found {
-		if err := remove(tx, table, r); err != nil {
-			return 0, err
-		}
-	}
-	return len(found), nil
+func (c *Purge) purgeOAuthRecords(tx *txn) (count int) {
+	count += deleteSigningKeys(tx, func(k *SigningKey) bool { return k.ExpireTime < c.ExpiredBefore })
+	count += removeAll(tx, tableCodes, func(r *Code) bool { return r.ExpireTime < c.Time-flowGrace })
+	count += removeAll(tx, tableUsed, func(r *Used) bool { return r.ExpireTime < c.Time-flowGrace })
+	count += removeAll(tx, tableAuthorized, func(r *Authorization) bool { return r.ExpireTime < c.ExpiredBefore })
+	count += removeAll(tx, tableClients, func(r *Client) bool { return r.ExpireTime < c.ExpiredBefore })
+	return count
 }
 
 // purgeSessionsAndFlows deletes expired sessions and flows.
-func (c *Purge) purgeSessionsAndFlows(tx *txn) (count int, err error) {
+func (c *Purge) purgeSessionsAndFlows(tx *txn) int {
 	sessions := matching(tx, tableSessions, func(s *Session) bool { return min(s.IdleTime, s.ExpireTime) < c.ExpiredBefore })
 	flows := matching(tx, tableFlows, func(f *Flow) bool {
 		if f.Kind == FlowConnect && f.Attempt != nil && !f.Done {
@@ -116,14 +55,10 @@ func (c *Purge) purgeSessionsAndFlows(tx *txn) (count int, err error) {
 		return f.ExpireTime < c.Time-flowGrace
 	})
 	for _, s := range sessions {
-		if err := s.delete(tx); err != nil {
-			return 0, fmt.Errorf("end session %s: %w", s.ID, err)
-		}
+		s.delete(tx)
 	}
 	for _, f := range flows {
-		if err := f.delete(tx); err != nil {
-			return 0, fmt.Errorf("end flow %s: %w", f.ID, err)
-		}
+		f.delete(tx)
 	}
-	return len(sessions) + len(flows), nil
+	return len(sessions) + len(flows)
 }

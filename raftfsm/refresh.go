@@ -116,7 +116,8 @@ func (c *BeginRefresh) apply(tx *txn) (any, error) {
 	next := *old
 	next.Attempt = &Attempt{ID: c.Attempt, Node: c.Node, BeginIndex: tx.index, BeginTime: c.Time, Again: c.Again}
 	next.RefreshTime = c.Deadline
-	return nil, next.save(tx, c.Time)
+	next.save(tx, c.Time)
+	return nil, nil
 }
 
 func (r *Credential) mayBegin(c *BeginRefresh) bool {
@@ -127,9 +128,9 @@ func (r *Credential) mayBegin(c *BeginRefresh) bool {
 }
 
 // save stores a modified copy of a credential and updates its ModifyIndex and ModifyTime.
-func (r *Credential) save(tx *txn, now int64) error {
+func (r *Credential) save(tx *txn, now int64) {
 	r.ModifyIndex, r.ModifyTime = tx.index, now
-	return put(tx, tableCredentials, r)
+	put(tx, tableCredentials, r)
 }
 
 func (c *CompleteRefresh) apply(tx *txn) (any, error) {
@@ -177,8 +178,9 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 	default:
 		return nil, ErrInvalid
 	}
-	if err := next.save(tx, c.Time); err != nil || c.Outcome != RefreshEnded || !next.IsIdentity() {
-		return nil, err
+	next.save(tx, c.Time)
+	if c.Outcome != RefreshEnded || !next.IsIdentity() {
+		return nil, nil
 	}
 	return nil, revokeRejectedUser(tx, c.Time, &next)
 }
@@ -214,9 +216,7 @@ func (c *CompleteRefresh) renew(tx *txn, next *Credential) error {
 	} else if !next.IsIdentity() {
 		return ErrNotFound
 	}
-	if err := deleteTokens(tx, next); err != nil {
-		return err
-	}
+	deleteTokens(tx, next)
 	next.State = CredentialActive
 	next.Generation = n.Generation
 	next.Sealed = n.Sealed
@@ -252,7 +252,8 @@ func (c *RequestRefresh) apply(tx *txn) (any, error) {
 	}
 	next := *old
 	next.RefreshTime = max(c.Time, 1)
-	return nil, next.save(tx, c.Time)
+	next.save(tx, c.Time)
+	return nil, nil
 }
 
 // storeTokens stores a new generation's refresh token under the control keyring. If there is none, it stores the access token there
@@ -305,21 +306,19 @@ func otherRefreshTokenHolder(tx *txn, r *Credential) (other *Credential, ok bool
 }
 
 // deleteTokens deletes the Secrets of a credential's current generation.
-func deleteTokens(tx *txn, c *Credential) error {
+func deleteTokens(tx *txn, c *Credential) {
 	if c.IsIdentity() {
-		if err := deleteSecret(tx, IdentitySecret(c.ID, c.Generation)); err != nil {
-			return err
-		}
+		deleteSecret(tx, IdentitySecret(c.ID, c.Generation))
 	}
-	return deleteRefreshToken(tx, c)
+	deleteRefreshToken(tx, c)
 }
 
-func deleteRefreshToken(tx *txn, c *Credential) error {
+func deleteRefreshToken(tx *txn, c *Credential) {
 	if len(c.RefreshHash) == 0 && !c.Revocable {
-		return nil
+		return
 	}
 	c.RefreshHash, c.Revocable = nil, false
-	return deleteSecret(tx, RefreshSecret(c.ID, c.Generation))
+	deleteSecret(tx, RefreshSecret(c.ID, c.Generation))
 }
 
 // CredentialsDue lists the credentials whose RefreshTime is at or before now, in Unix milliseconds, earliest first.

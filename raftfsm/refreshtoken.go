@@ -69,10 +69,9 @@ func (c *RotateRefreshToken) apply(tx *txn) (any, error) {
 	next.ExpireTime = c.ExpireTime
 	next.ModifyIndex = tx.index
 	next.ModifyTime = c.Time
-	if err := extendClient(tx, c.Time, next.Client, c.ExpireTime); err != nil {
-		return nil, err
-	}
-	return nil, put(tx, tableAuthorized, &next)
+	extendClient(tx, c.Time, next.Client, c.ExpireTime)
+	put(tx, tableAuthorized, &next)
+	return nil, nil
 }
 
 func (c *RotateRefreshToken) presents(t RefreshToken) bool { return bytes.Equal(t.Hash, c.Old) }

@@ -52,7 +52,8 @@ func (c *PutRegistration) apply(tx *txn) (any, error) {
 	if err := updateSecret(tx, RegistrationSecret(r.Issuer), generation, r.SecretGeneration, c.Secret); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableRegistrations, r)
+	put(tx, tableRegistrations, r)
+	return nil, nil
 }
 
 func (c *DeleteRegistration) apply(tx *txn) (any, error) {
@@ -63,10 +64,9 @@ func (c *DeleteRegistration) apply(tx *txn) (any, error) {
 	if r.ClientID != c.ClientID {
 		return nil, ErrConflict
 	}
-	if err := deleteSecret(tx, RegistrationSecret(c.Issuer)); err != nil {
-		return nil, err
-	}
-	return nil, remove(tx, tableRegistrations, r)
+	deleteSecret(tx, RegistrationSecret(c.Issuer))
+	remove(tx, tableRegistrations, r)
+	return nil, nil
 }
 
 // Registration finds the gateway's client registration at an issuer.
@@ -91,9 +91,7 @@ func (m *merge) registrations() error {
 		}
 		next := *r
 		next.Meta = m.restored(r.Meta)
-		if err := put(m.tx, tableRegistrations, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableRegistrations, &next)
 	}
 	return nil
 }

@@ -59,7 +59,8 @@ func resealRecord[T any](c *Reseal, tx *txn, change func(next *T) error) error {
 	if err := change(&next); err != nil {
 		return err
 	}
-	return put(tx, table, &next)
+	put(tx, table, &next)
+	return nil
 }
 
 func (c *Reseal) gossipKey(tx *txn) error {
@@ -100,7 +101,8 @@ func (c *Reseal) credential(tx *txn) error {
 	case len(next.Sealed) == 0, totalBytes(next.Sealed) > maxSealedBytes:
 		return ErrInvalid // resealing must not remove the last copy or exceed the size limit
 	}
-	return put(tx, tableCredentials, &next)
+	put(tx, tableCredentials, &next)
+	return nil
 }
 
 // addRegion adds a copy for the region in Slot, if the upstream allows that region.

@@ -82,9 +82,7 @@ func appendRevision(tx *txn, r Revision, edits []Edit) error {
 			e.Before, e.After = nil, nil
 		}
 		size += e.Size()
-		if err := put(tx, tableEdits, &e); err != nil {
-			return err
-		}
+		put(tx, tableEdits, &e)
 	}
 	r.Start = 0
 	for newest := range view.Revisions() {
@@ -92,15 +90,14 @@ func appendRevision(tx *txn, r Revision, edits []Edit) error {
 		break
 	}
 	r.End = r.Start + uint64(size)
-	if err := put(tx, tableRevisions, &r); err != nil {
-		return err
-	}
-	return evictRevisions(tx, r.End)
+	put(tx, tableRevisions, &r)
+	evictRevisions(tx, r.End)
+	return nil
 }
 
 func (e *Edit) id() string { return positionKey(e.Revision, e.Number) }
 
-func evictRevisions(tx *txn, end uint64) error {
+func evictRevisions(tx *txn, end uint64) {
 	var evicted []*Revision
 	for r := range store.Ascend(tx.db, revisionsByStart, "") {
 		if end-r.Start <= MaxHistoryBytes {
@@ -110,15 +107,10 @@ func evictRevisions(tx *txn, end uint64) error {
 	}
 	for _, r := range evicted {
 		for _, e := range slices.Collect(tx.view().Edits(r.ID)) {
-			if err := remove(tx, tableEdits, e); err != nil {
-				return err
-			}
+			remove(tx, tableEdits, e)
 		}
-		if err := remove(tx, tableRevisions, r); err != nil {
-			return err
-		}
+		remove(tx, tableRevisions, r)
 	}
-	return nil
 }
 
 // Revision finds a revision by id.

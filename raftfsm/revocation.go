@@ -139,7 +139,8 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			next.RevokedIndex = tx.index
 			next.ModifyIndex = tx.index
 			next.ModifyTime = now
-			return put(tx, tableGatewayTokens, &next)
+			put(tx, tableGatewayTokens, &next)
+			return nil
 		}
 		if t, ok := store.Get(tx.db, tableAdminTokens, subject); ok {
 			next := *t
@@ -147,10 +148,12 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			next.RevokedIndex = tx.index
 			next.ModifyIndex = tx.index
 			next.ModifyTime = now
-			return put(tx, tableAdminTokens, &next)
+			put(tx, tableAdminTokens, &next)
+			return nil
 		}
 		if a, ok := store.Get(tx.db, tableAuthorized, subject); ok {
-			return remove(tx, tableAuthorized, a)
+			remove(tx, tableAuthorized, a)
+			return nil
 		}
 	case RevokeAgent:
 		a, ok := store.Get(tx.db, tableAgents, subject)
@@ -163,7 +166,8 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			next.RevokedIndex = tx.index
 			next.ModifyIndex = tx.index
 			next.ModifyTime = now
-			return put(tx, tableAgents, &next)
+			put(tx, tableAgents, &next)
+			return nil
 		}
 	case RevokeCredential:
 		if cr, ok := store.Get(tx.db, tableCredentials, subject); ok {
@@ -172,7 +176,8 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 				return err
 			}
 			next.RevokedIndex = tx.index
-			return next.saveDropped(tx, now)
+			next.saveDropped(tx, now)
+			return nil
 		}
 	case RevokeUser:
 		return revokeUser(tx, now, subject)
@@ -190,7 +195,8 @@ func putRevocation(tx *txn, now int64, r Revocation) error {
 	if err := stamp(tx, now, &r.Meta, nil, nil); err != nil {
 		return err
 	}
-	return put(tx, tableRevocations, &r)
+	put(tx, tableRevocations, &r)
+	return nil
 }
 
 // Subject identifies the target of a revocation.
@@ -287,18 +293,14 @@ func (v View) Revocation(id string) (*Revocation, bool) {
 }
 
 func (m *merge) revocations() error {
-	if err := putAll(m.tx, tableRevocations, m.current.RevocationsAfter(0)); err != nil {
-		return err
-	}
+	putAll(m.tx, tableRevocations, m.current.RevocationsAfter(0))
 	for r := range m.archive.RevocationsAfter(0) {
 		if _, known := m.current.Revocation(r.ID); known {
 			continue
 		}
 		next := *r
 		next.CreateIndex, next.ModifyIndex = m.mapIndex(r.CreateIndex), m.mapIndex(r.ModifyIndex)
-		if err := put(m.tx, tableRevocations, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableRevocations, &next)
 	}
 	return nil
 }

@@ -52,9 +52,7 @@ func (m *merge) revokedValues() error {
 		}
 	}
 	for _, s := range m.current.RevokedValues() {
-		if err := put(m.tx, tableSecrets, s); err != nil {
-			return err
-		}
+		put(m.tx, tableSecrets, s)
 	}
 	return nil
 }

@@ -52,9 +52,7 @@ func (c *PutRole) apply(tx *txn) (any, error) {
 }
 
 func (c *DeleteRole) apply(tx *txn) (any, error) {
-	if err := deleteSecret(tx, RoleWebhookSecret(c.Name)); err != nil {
-		return nil, err
-	}
+	deleteSecret(tx, RoleWebhookSecret(c.Name))
 	return nil, removeNamed(tx, tableRoles, c.Name)
 }
 
@@ -88,9 +86,7 @@ func (m *merge) roles() error {
 			next.Users = filter(r.Users, func(user string) bool { return slices.Contains(now.Users, user) })
 			next.Groups = filter(r.Groups, func(group string) bool { return slices.Contains(now.Groups, group) })
 		}
-		if err := put(m.tx, tableRoles, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableRoles, &next)
 	}
 	return nil
 }

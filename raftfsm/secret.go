@@ -57,18 +57,19 @@ func putSecret(tx *txn, id string, generation uint64, sealed []byte) error {
 	if err := checkSealingKey(tx, KeyringControl, sealed); err != nil {
 		return err
 	}
-	return put(tx, tableSecrets, &Secret{ID: id, Generation: generation, Sealed: sealed, ModifyIndex: tx.index})
+	put(tx, tableSecrets, &Secret{ID: id, Generation: generation, Sealed: sealed, ModifyIndex: tx.index})
+	return nil
 }
 
 // maxSecretBytes limits the size of a sealed secret. Real authorization servers issue tokens of up to 16 KiB.
 const maxSecretBytes = 64 << 10
 
-func deleteSecret(tx *txn, id string) error {
+func deleteSecret(tx *txn, id string) {
 	s, ok := store.Get(tx.db, tableSecrets, id)
 	if !ok {
-		return nil
+		return
 	}
-	return remove(tx, tableSecrets, s)
+	remove(tx, tableSecrets, s)
 }
 
 // Secret finds a secret by id.
@@ -91,5 +92,6 @@ func (m *merge) secret(id string, generation uint64) (bool, error) {
 	if err := m.resealFields(&next); err != nil || len(next.Sealed) == 0 {
 		return false, err
 	}
-	return true, put(m.tx, tableSecrets, &next)
+	put(m.tx, tableSecrets, &next)
+	return true, nil
 }

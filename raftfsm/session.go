@@ -87,9 +87,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	}
 	signedIn := c.User
 	signedIn.GrantIndex = tx.index
-	if err := put(tx, tableUsers, &signedIn); err != nil {
-		return nil, err
-	}
+	put(tx, tableUsers, &signedIn)
 	if err := reactivateFor(tx, s.User, c.Time); err != nil {
 		return nil, err
 	}
@@ -106,10 +104,9 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &s.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	if err := f.finish(tx, c.Time); err != nil {
-		return nil, err
-	}
-	return nil, put(tx, tableSessions, s)
+	f.finish(tx, c.Time)
+	put(tx, tableSessions, s)
+	return nil, nil
 }
 
 func (c *TouchSession) apply(tx *txn) (any, error) {
@@ -123,7 +120,8 @@ func (c *TouchSession) apply(tx *txn) (any, error) {
 	next := *old
 	next.IdleTime = max(old.IdleTime, c.IdleTime)
 	next.ModifyIndex, next.ModifyTime = tx.index, c.Time
-	return nil, put(tx, tableSessions, &next)
+	put(tx, tableSessions, &next)
+	return nil, nil
 }
 
 func (c *EndSession) apply(tx *txn) (any, error) {
@@ -131,14 +129,13 @@ func (c *EndSession) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	return nil, s.delete(tx)
+	s.delete(tx)
+	return nil, nil
 }
 
-func (s *Session) delete(tx *txn) error {
-	if err := deleteSecret(tx, SessionSecret(s.ID)); err != nil {
-		return err
-	}
-	return remove(tx, tableSessions, s)
+func (s *Session) delete(tx *txn) {
+	deleteSecret(tx, SessionSecret(s.ID))
+	remove(tx, tableSessions, s)
 }
 
 // storeIdentity stores the identity credential from a sign-in, unless a refresh has stored that generation in the meantime.
@@ -156,9 +153,7 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
 		before, n.RevokedIndex = &old.Meta, old.RevokedIndex
 		replaced := *old
-		if err := deleteTokens(tx, &replaced); err != nil {
-			return err
-		}
+		deleteTokens(tx, &replaced)
 	}
 	// UpstreamIndex records the sign-in. Credentials that were revoked before it may be obtained again: see signedInAfter.
 	n.UpstreamIndex, n.ObtainTime = tx.index, c.Time
@@ -175,7 +170,8 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 	if err := storeTokens(tx, n, c.RefreshToken, nil); err != nil {
 		return err
 	}
-	return put(tx, tableCredentials, n)
+	put(tx, tableCredentials, n)
+	return nil
 }
 
 // SessionByHash finds a session by the SHA-256 of its cookie.

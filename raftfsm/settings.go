@@ -85,7 +85,8 @@ func (c *DeleteSettings) apply(tx *txn) (any, error) {
 	if err := removeNamed(tx, tableSettings, c.Name); err != nil {
 		return nil, err
 	}
-	return nil, deleteSecret(tx, ApprovalWebhookSecret)
+	deleteSecret(tx, ApprovalWebhookSecret)
+	return nil, nil
 }
 
 // Settings returns the cluster-wide settings, if any have been stored.

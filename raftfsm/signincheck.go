@@ -48,13 +48,12 @@ func (c *StartSignInChecks) apply(tx *txn) (any, error) {
 	for i, r := range late {
 		next := *r
 		next.RefreshTime = c.Time + 1 + int64(i)*interval/int64(len(late))
-		if err := next.save(tx, c.Time); err != nil {
-			return nil, err
-		}
+		next.save(tx, c.Time)
 	}
 	next := *old // ModifyIndex stays, because the configuration has not changed
 	next.ChecksSince = c.Time
-	return nil, put(tx, tableProviders, &next)
+	put(tx, tableProviders, &next)
+	return nil, nil
 }
 
 func (c *UpdateUserClaims) apply(tx *txn) (any, error) {
@@ -79,7 +78,8 @@ func (c *UpdateUserClaims) apply(tx *txn) (any, error) {
 		next.GroupsTime = 0
 		next.GroupsProblem = c.GroupsProblem
 	}
-	return nil, next.save(tx, c.Time)
+	next.save(tx, c.Time)
+	return nil, nil
 }
 
 // RequestsOfflineAccess reports whether sign-ins ask for a refresh token that outlives the user's session at the provider. Google rejects

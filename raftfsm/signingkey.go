@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"fmt"
 	"iter"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
@@ -42,23 +41,20 @@ func (c *PutSigningKey) apply(tx *txn) (any, error) {
 		return nil, ErrExists
 	}
 	isReplaced := func(old *SigningKey) bool { return c.ReplacesAll && old.ForAssertions == k.ForAssertions }
-	if _, err := deleteSigningKeys(tx, isReplaced); err != nil {
-		return nil, err
-	}
+	deleteSigningKeys(tx, isReplaced)
 	if err := putSecret(tx, SigningSecret(k.ID), 1, c.Private); err != nil {
 		return nil, err
 	}
 	if err := stamp(tx, c.Time, &k.Meta, nil, nil); err != nil {
 		return nil, err
 	}
-	return nil, put(tx, tableSigningKeys, k)
+	put(tx, tableSigningKeys, k)
+	return nil, nil
 }
 
-func deleteSigningKeys(tx *txn, matches func(*SigningKey) bool) (int, error) {
+func deleteSigningKeys(tx *txn, matches func(*SigningKey) bool) int {
 	for _, k := range matching(tx, tableSigningKeys, matches) {
-		if err := deleteSecret(tx, SigningSecret(k.ID)); err != nil {
-			return 0, fmt.Errorf("drop signing key %s: %w", k.ID, err)
-		}
+		deleteSecret(tx, SigningSecret(k.ID))
 	}
 	return removeAll(tx, tableSigningKeys, matches)
 }
@@ -88,13 +84,9 @@ func signingKeysFor(v View, assertions bool) iter.Seq[*SigningKey] {
 func (m *merge) signingKeys() error {
 	for k := range store.All(m.current.db, tableSigningKeys) {
 		if s, ok := m.current.Secret(SigningSecret(k.ID)); ok {
-			if err := put(m.tx, tableSecrets, s); err != nil {
-				return err
-			}
+			put(m.tx, tableSecrets, s)
 		}
-		if err := put(m.tx, tableSigningKeys, k); err != nil {
-			return err
-		}
+		put(m.tx, tableSigningKeys, k)
 	}
 	return nil
 }

@@ -31,9 +31,7 @@ func manyCredentials(tb testing.TB, n int) *State {
 			Grant: GrantClientCredentials, State: CredentialActive, Generation: 3, Sealed: map[string][]byte{"eu": sealed},
 			Scheme: "Bearer", Header: "Authorization", ExpireTime: 1_700_000_000_000, RefreshTime: 1_700_000_000_000, UpstreamIndex: 7,
 		}
-		if err := put(tx, tableCredentials, c); err != nil {
-			tb.Fatal(err)
-		}
+		put(tx, tableCredentials, c)
 	}
 	s.publish(tx.db, uint64(n))
 	return s

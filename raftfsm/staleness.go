@@ -28,9 +28,7 @@ func (c *PutStalenessBounds) apply(tx *txn) (any, error) {
 		if b.Millis <= 0 {
 			return nil, ErrInvalid
 		}
-		if err := put(tx, tableStalenessBounds, b); err != nil {
-			return nil, err
-		}
+		put(tx, tableStalenessBounds, b)
 	}
 	return nil, nil
 }
@@ -75,5 +73,6 @@ func (v View) LongestStaleness(own time.Duration) time.Duration {
 
 // stalenessBounds keeps the current bounds, like the nodes to which they belong.
 func (m *merge) stalenessBounds() error {
-	return putAll(m.tx, tableStalenessBounds, store.All(m.current.db, tableStalenessBounds))
+	putAll(m.tx, tableStalenessBounds, store.All(m.current.db, tableStalenessBounds))
+	return nil
 }

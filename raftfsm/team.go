@@ -91,7 +91,7 @@ func (t *Team) CededTo(teams iter.Seq[*Team]) (ceded []NamePattern) {
 }
 
 // updateCeded sets Team.Ceded in the teams that have a prefix for one of names. Their ModifyIndex stays, because nobody has edited them.
-func updateCeded(tx *txn, names []NamePattern) error {
+func updateCeded(tx *txn, names []NamePattern) {
 	teams := slices.Collect(store.All(tx.db, tableTeams))
 	for _, t := range teams {
 		if !slices.ContainsFunc(names, func(name NamePattern) bool { return slices.ContainsFunc(t.Owns, name.winsOver) }) {
@@ -99,11 +99,8 @@ func updateCeded(tx *txn, names []NamePattern) error {
 		}
 		next := *t
 		next.Ceded = t.CededTo(slices.Values(teams))
-		if err := put(tx, tableTeams, &next); err != nil {
-			return err
-		}
+		put(tx, tableTeams, &next)
 	}
-	return nil
 }
 
 // PutTeam creates or replaces a team. It fails with ErrExists if the team's names overlap those of another.
@@ -133,7 +130,8 @@ func (c *PutTeam) apply(tx *txn) (any, error) {
 	if err := replace(tx, tableTeams, c.Team.Name, &c.Team, func(t *Team) *Meta { return &t.Meta }, c.Time, nil); err != nil {
 		return nil, err
 	}
-	return nil, updateCeded(tx, names)
+	updateCeded(tx, names)
+	return nil, nil
 }
 
 func (c *DeleteTeam) apply(tx *txn) (any, error) {
@@ -141,12 +139,8 @@ func (c *DeleteTeam) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if err := remove(tx, tableTeams, old); err != nil {
-		return nil, err
-	}
-	if err := updateCeded(tx, old.Owns); err != nil {
-		return nil, err
-	}
+	remove(tx, tableTeams, old)
+	updateCeded(tx, old.Owns)
 	for _, t := range matching(tx, tableAdminTokens, func(t *AdminToken) bool { return t.Team == c.Name && t.RevokedIndex == 0 }) {
 		if err := revokeSubject(tx, c.Time, RevokeToken, t.ID); err != nil {
 			return nil, fmt.Errorf("revoke admin token %s: %w", t.ID, err)

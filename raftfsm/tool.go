@@ -77,9 +77,7 @@ func (c *PutTools) apply(tx *txn) (any, error) {
 		if err := stamp(tx, c.Time, &t.Meta, before, nil); err != nil {
 			return nil, err
 		}
-		if err := put(tx, tableTools, t); err != nil {
-			return nil, err
-		}
+		put(tx, tableTools, t)
 	}
 	return nil, nil
 }
@@ -100,9 +98,7 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 		next.Approved = t.Digest
 		next.ModifyIndex = tx.index
 		next.ModifyTime = c.Time
-		if err := put(tx, tableTools, &next); err != nil {
-			return nil, err
-		}
+		put(tx, tableTools, &next)
 	}
 	return nil, nil
 }
@@ -110,9 +106,8 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 func (t *Tool) id() string { return ToolID(t.Upstream, t.Name) }
 
 // dropTools deletes an upstream's tools, after the upstream was deleted or its URL changed.
-func dropTools(tx *txn, upstream string) error {
+func dropTools(tx *txn, upstream string) {
 	removeEach(tx, tableTools, toolsOf(tx.db, upstream))
-	return nil
 }
 
 func toolsOf(db *store.DB, upstream string) iter.Seq[*Tool] {

@@ -57,9 +57,7 @@ func (c *KeepApprovedTools) apply(tx *txn) (any, error) {
 		next.ApprovedCopy = &ToolVersion{
 			Digest: t.Digest, InputSchema: t.InputSchema, ReadOnly: t.ReadOnly, Destructive: t.Destructive, Description: t.Description,
 		}
-		if err := put(tx, tableTools, &next); err != nil {
-			return nil, err
-		}
+		put(tx, tableTools, &next)
 	}
 	return nil, nil
 }

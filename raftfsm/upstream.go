@@ -237,13 +237,9 @@ func (c *PutUpstream) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	if old != nil && !c.Upstream.HasSameURL(old) {
-		if err := dropTools(tx, c.Upstream.Name); err != nil {
-			return nil, err
-		}
+		dropTools(tx, c.Upstream.Name)
 	}
-	if err := put(tx, tableUpstreams, &c.Upstream); err != nil {
-		return nil, err
-	}
+	put(tx, tableUpstreams, &c.Upstream)
 	if err := c.putOriginCredential(tx, SubjectHeaders, c.Headers, len(c.Upstream.FixedHeaders) > 0); err != nil {
 		return nil, err
 	}
@@ -285,7 +281,8 @@ func (c *PutUpstream) bind(tx *txn, old *Upstream) error {
 			return err
 		}
 	}
-	return reactivateAt(tx, u, c.Time)
+	reactivateAt(tx, u, c.Time)
+	return nil
 }
 
 // resolveClientSecret chooses the sealed client secret to store. If the generation is unchanged, the stored ciphertext wins: it may have
@@ -313,7 +310,8 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 			return nil
 		}
 		if old.Generation == 0 { // a placeholder from NoteFailures, about the old configuration
-			return remove(tx, tableCredentials, old)
+			remove(tx, tableCredentials, old)
+			return nil
 		}
 		next := *old
 		next.Failures = 0
@@ -326,7 +324,8 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 		next.Generation++
 		next.ModifyIndex, next.ModifyTime = tx.index, now
 		next.UpstreamIndex = tx.index
-		return put(tx, tableCredentials, &next)
+		put(tx, tableCredentials, &next)
+		return nil
 	}
 	if c.ID != id || c.Upstream != u.Name || c.Subject != subject {
 		return ErrInvalid
@@ -351,7 +350,8 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 		return err
 	}
 	c.UpstreamIndex = tx.index
-	return put(tx, tableCredentials, c)
+	put(tx, tableCredentials, c)
+	return nil
 }
 
 func (c *DeleteUpstream) apply(tx *txn) (any, error) {
@@ -372,12 +372,11 @@ func (c *DeleteUpstream) apply(tx *txn) (any, error) {
 		if held.Aside != nil {
 			continue
 		}
-		if err := remove(tx, tableCredentials, held); err != nil {
-			return nil, err
-		}
+		remove(tx, tableCredentials, held)
 	}
-	store.Delete(tx.db, tableUpstreams, u)
-	return nil, dropTools(tx, c.Name)
+	remove(tx, tableUpstreams, u)
+	dropTools(tx, c.Name)
+	return nil, nil
 }
 
 // Upstream finds an upstream by name.
@@ -398,9 +397,7 @@ func (m *merge) upstreams() error {
 		if err := m.resealFields(&next); err != nil {
 			return err
 		}
-		if err := put(m.tx, tableUpstreams, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableUpstreams, &next)
 	}
 	return nil
 }

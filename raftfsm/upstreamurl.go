@@ -78,18 +78,17 @@ func (c *SealQuery) apply(tx *txn) (any, error) {
 	}
 	next := *old
 	next.URL, next.Query = c.URL, c.Query
-	if err := put(tx, tableUpstreams, &next); err != nil {
-		return nil, err
-	}
+	put(tx, tableUpstreams, &next)
 	if err := replaceShared(tx, &next, SubjectURL, &c.Credential, c.Time); err != nil {
 		return nil, err
 	}
-	return nil, c.removePlainURL(tx, old)
+	c.removePlainURL(tx, old)
+	return nil, nil
 }
 
 // removePlainURL removes the old URL, with its query, wherever it was stored as the OAuth resource. Later refreshes omit the resource,
 // which requests the original grant (RFC 8707 section 2.2). Users who are in the middle of connecting have to start again.
-func (c *SealQuery) removePlainURL(tx *txn, u *Upstream) error {
+func (c *SealQuery) removePlainURL(tx *txn, u *Upstream) {
 	for _, old := range credentialsOf(tx, u.Name) {
 		if old.Resource != u.URL {
 			continue
@@ -99,14 +98,9 @@ func (c *SealQuery) removePlainURL(tx *txn, u *Upstream) error {
 		if old.Subject == SubjectGateway {
 			next.Resource = c.URL // here Resource records the URL through which the authorization server was discovered
 		}
-		if err := put(tx, tableCredentials, &next); err != nil {
-			return err
-		}
+		put(tx, tableCredentials, &next)
 	}
 	for _, f := range matching(tx, tableFlows, func(f *Flow) bool { return f.Upstream == u.Name && f.Resource == u.URL }) {
-		if err := f.delete(tx); err != nil {
-			return err
-		}
+		f.delete(tx)
 	}
-	return nil
 }

@@ -58,12 +58,12 @@ type PutUser struct {
 }
 
 // save stores a new or modified copy of a user and updates its Meta.
-func (u *User) save(tx *txn, now int64) error {
+func (u *User) save(tx *txn, now int64) {
 	if u.CreateIndex == 0 {
 		u.CreateIndex, u.CreateTime = tx.index, now
 	}
 	u.ModifyIndex, u.ModifyTime = tx.index, now
-	return put(tx, tableUsers, u)
+	put(tx, tableUsers, u)
 }
 
 func (c *PutUser) apply(tx *txn) (any, error) { return nil, putUser(tx, c.Time, &c.User) }
@@ -94,7 +94,8 @@ func putUser(tx *txn, now int64, u *User) error {
 	if err := stamp(tx, now, &u.Meta, before, nil); err != nil {
 		return err
 	}
-	return put(tx, tableUsers, u)
+	put(tx, tableUsers, u)
+	return nil
 }
 
 // deleteUsersOf deletes an identity provider's users and revokes everything that they hold. User ids do not include the issuer, so a user
@@ -115,22 +116,14 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 			return fmt.Errorf("revoke token %s: %w", t.ID, err)
 		}
 	}
-	if err := deleteAuthorizations(tx, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) }); err != nil {
-		return err
-	}
-	if _, err := removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp }); err != nil {
-		return err
-	}
-	if _, err := removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp }); err != nil {
-		return err
-	}
+	deleteAuthorizations(tx, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) })
+	removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp })
+	removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp })
 	if err := dropCredentialsOfUsersAt(tx, idp, now, asideUntil); err != nil {
 		return err
 	}
 	for _, u := range matching(tx, tableUsers, func(u *User) bool { return u.IdP == idp }) {
-		if err := remove(tx, tableUsers, u); err != nil {
-			return fmt.Errorf("forget user %s: %w", u.ID, err)
-		}
+		remove(tx, tableUsers, u)
 	}
 	return nil
 }
@@ -139,14 +132,10 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 func endSignInsAt(tx *txn, idp string, now int64) error {
 	own := UserID(idp, "")
 	for _, s := range matching(tx, tableSessions, func(s *Session) bool { return strings.HasPrefix(s.User, own) }) {
-		if err := s.delete(tx); err != nil {
-			return fmt.Errorf("end session %s: %w", s.ID, err)
-		}
+		s.delete(tx)
 	}
 	for _, f := range matching(tx, tableFlows, func(f *Flow) bool { return f.IdP == idp || strings.HasPrefix(f.User, own) }) {
-		if err := f.delete(tx); err != nil {
-			return fmt.Errorf("end flow %s: %w", f.ID, err)
-		}
+		f.delete(tx)
 	}
 	return emptyCredentials(tx, credentialsOf(tx, IdentityUpstream(idp)), now)
 }
@@ -158,9 +147,7 @@ func credentialsOfUsersAt(tx *txn, idp string) []*Credential {
 
 // dropCredentialsOfUsersAt is dropUserCredentials for an identity provider. Accounts that are aside then wait for their user's sign-in.
 func dropCredentialsOfUsersAt(tx *txn, idp string, now, asideUntil int64) error {
-	if err := setAside(tx, credentialsOfUsersAt(tx, idp), now, asideUntil); err != nil {
-		return err
-	}
+	setAside(tx, credentialsOfUsersAt(tx, idp), now, asideUntil)
 	held := credentialsOfUsersAt(tx, idp)
 	for _, c := range held {
 		if c.Aside == nil {
@@ -192,18 +179,12 @@ func revokeUser(tx *txn, now int64, id string) error {
 		}
 	}
 	for _, s := range matching(tx, tableSessions, func(s *Session) bool { return s.User == id }) {
-		if err := s.delete(tx); err != nil {
-			return fmt.Errorf("end session %s: %w", s.ID, err)
-		}
+		s.delete(tx)
 	}
 	for _, f := range matching(tx, tableFlows, func(f *Flow) bool { return f.User == id }) {
-		if err := f.delete(tx); err != nil {
-			return fmt.Errorf("end flow %s: %w", f.ID, err)
-		}
+		f.delete(tx)
 	}
-	if err := deleteAuthorizations(tx, func(a *Authorization) bool { return a.User == id }); err != nil {
-		return err
-	}
+	deleteAuthorizations(tx, func(a *Authorization) bool { return a.User == id })
 	for _, c := range matching(tx, tableCredentials, func(c *Credential) bool { return c.Subject == UserSubject(id) }) {
 		if c.State == CredentialRevoked || c.IsIdentity() && c.State == CredentialEnded {
 			continue
@@ -213,22 +194,19 @@ func revokeUser(tx *txn, now int64, id string) error {
 			return err
 		}
 		next.RevokedIndex = tx.index
-		if err := next.save(tx, now); err != nil {
-			return err
-		}
+		next.save(tx, now)
 	}
 	if err := revokeAdminTokens(tx, now, func(user string) bool { return user == id }); err != nil {
 		return err
 	}
-	if err := markTokensSeenBy(tx, now, id); err != nil {
-		return err
-	}
+	markTokensSeenBy(tx, now, id)
 	next := *u
 	next.RevokedIndex, next.RevokedTime = tx.index, now
 	next.Groups = nil
 	next.GroupsTime = 0
 	next.GroupsProblem = ""
-	return next.save(tx, now)
+	next.save(tx, now)
+	return nil
 }
 
 // revokeSignIn deletes the sessions and authorizations that came from one session at an identity provider. It succeeds even if there are
@@ -240,30 +218,16 @@ func revokeSignIn(tx *txn, provider string) error {
 	}
 	sessions := matching(tx, tableSessions, func(s *Session) bool { return s.Provider == provider })
 	for _, s := range sessions {
-		if err := s.delete(tx); err != nil {
-			return fmt.Errorf("end session %s: %w", s.ID, err)
-		}
+		s.delete(tx)
 	}
-	return deleteAuthorizations(tx, func(a *Authorization) bool { return a.Session == provider })
+	deleteAuthorizations(tx, func(a *Authorization) bool { return a.Session == provider })
+	return nil
 }
 
 // deleteAuthorizations deletes the matching authorizations, and the authorization codes that would create such authorizations.
-func deleteAuthorizations(tx *txn, wanted func(*Authorization) bool) error {
-	if _, err := removeAll(tx, tableCodes, func(c *Code) bool { return wanted(&c.Authorization) }); err != nil {
-		return err
-	}
-	_, err := removeAll(tx, tableAuthorized, wanted)
-	return err
-}
-
-// matching collects the wanted records into a slice, so that the caller can modify the table while iterating.
-func matching[T any](tx *txn, table store.Table[T], wanted func(*T) bool) (found []*T) {
-	for r := range store.All(tx.db, table) {
-		if wanted(r) {
-			found = append(found, r)
-		}
-	}
-	return found
+func deleteAuthorizations(tx *txn, wanted func(*Authorization) bool) {
+	removeAll(tx, tableCodes, func(c *Code) bool { return wanted(&c.Authorization) })
+	removeAll(tx, tableAuthorized, wanted)
 }
 
 // User finds a user by id.
@@ -298,9 +262,7 @@ func (m *merge) users() error {
 		if !m.sameIssuer(u.IdP) {
 			continue
 		}
-		if err := put(m.tx, tableUsers, u); err != nil {
-			return err
-		}
+		put(m.tx, tableUsers, u)
 	}
 	for u := range m.archive.Users() {
 		if _, kept := store.Get(m.tx.db, tableUsers, u.ID); kept {
@@ -311,9 +273,7 @@ func (m *merge) users() error {
 		next.RevokedIndex = m.mapIndex(u.RevokedIndex)
 		next.GrantIndex = m.mapIndex(u.GrantIndex)
 		next.AdmitIndex = m.mapIndex(u.AdmitIndex)
-		if err := put(m.tx, tableUsers, &next); err != nil {
-			return err
-		}
+		put(m.tx, tableUsers, &next)
 	}
 	return nil
 }
