@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -70,10 +71,12 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 	return nil
 }
 
-// revokeAdminTokens revokes the admin tokens of the users for whom of returns true.
-func revokeAdminTokens(tx *txn, now int64, of func(user string) bool) error {
-	affected := func(t *AdminToken) bool { return t.User != "" && (t.RevokedIndex == 0 || t.SignedOut) && of(t.User) }
-	for _, t := range matching(tx, tableAdminTokens, affected) {
+// revokeAdminTokens revokes those of the listed admin tokens that are valid or merely signed out.
+func revokeAdminTokens(tx *txn, now int64, tokens iter.Seq[*AdminToken]) error {
+	for t := range tokens {
+		if t.RevokedIndex != 0 && !t.SignedOut {
+			continue
+		}
 		if err := revokeSubject(tx, now, RevokeToken, t.ID); err != nil {
 			return fmt.Errorf("revoke admin token %s: %w", t.ID, err)
 		}

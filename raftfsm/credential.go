@@ -158,10 +158,9 @@ func (v View) WatchCredentials() Watch { return watchTable(v, tableCredentials) 
 // Connecting reports whether d's user is about to receive new tokens from the same issuer and client: an authorization code arrived at or
 // after since, in Unix milliseconds, and its flow has not finished.
 func (v View) Connecting(d *PendingTokenRevocation, since int64) bool {
-	subject := strings.TrimPrefix(d.Credential(), d.Upstream+":")
-	for f := range v.Flows() {
-		if f.Attempt != nil && f.Attempt.BeginTime >= since && !f.Done && f.Issuer == d.Issuer && f.ClientID == d.ClientID &&
-			UserSubject(f.User) == subject {
+	user := strings.TrimPrefix(d.Credential(), CredentialID(d.Upstream, UserSubject("")))
+	for f := range store.Lookup(v.db, flowsByUser, user) {
+		if f.Attempt != nil && f.Attempt.BeginTime >= since && !f.Done && f.Issuer == d.Issuer && f.ClientID == d.ClientID {
 			return true
 		}
 	}

@@ -160,16 +160,14 @@ func (c *UseGatewayTokens) apply(tx *txn) (any, error) {
 
 // markTokensSeenBy sets SeenBy on the tokens of all agents whose owner is leaving.
 func markTokensSeenBy(tx *txn, now int64, owner string) {
-	owned := map[string]bool{}
-	for a := range store.All(tx.db, tableAgents) {
-		owned[a.Name] = a.Owner == owner
-	}
-	for _, t := range matching(tx, tableGatewayTokens, func(t *GatewayToken) bool { return owned[t.Agent] }) {
-		next := *t
-		next.SeenBy = owner
-		next.ModifyIndex = tx.index
-		next.ModifyTime = now
-		put(tx, tableGatewayTokens, &next)
+	for a := range store.Lookup(tx.db, agentsByOwner, owner) {
+		for t := range store.Lookup(tx.db, gatewayTokensByAgent, a.Name) {
+			next := *t
+			next.SeenBy = owner
+			next.ModifyIndex = tx.index
+			next.ModifyTime = now
+			put(tx, tableGatewayTokens, &next)
+		}
 	}
 }
 

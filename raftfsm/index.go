@@ -10,12 +10,14 @@ import (
 // that the record holds anyway. No index enforces unique keys: commands check that before they write.
 var (
 	agentsByClient = store.NewMultiIndex(tableAgents, func(a *Agent) []string { return a.Clients })
+	agentsByOwner  = store.NewIndex(tableAgents, func(a *Agent) string { return a.Owner })
 
 	gatewayTokensByHash   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return string(t.Hash[:]) })
 	gatewayTokensByAgent  = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Agent })
 	replacedGatewayTokens = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return flagKey(t.ReplacedBy != "") })
 
 	adminTokensByHash = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })
+	adminTokensByUser = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.User })
 
 	credentialsBySubject       = store.NewIndex(tableCredentials, func(c *Credential) string { return c.Subject })
 	credentialsByRefreshHash   = store.NewIndex(tableCredentials, func(c *Credential) string { return string(c.RefreshHash) })
@@ -26,21 +28,23 @@ var (
 		return timeKey(d.DueTime)
 	})
 
-	revocationsByIndex = store.NewIndex(tableRevocations, func(r *Revocation) string { return numberKey(r.CreateIndex) })
+	revocationsByIndex   = store.NewIndex(tableRevocations, func(r *Revocation) string { return numberKey(r.CreateIndex) })
+	revocationsBySubject = store.NewIndex(tableRevocations, func(r *Revocation) string { return r.Subject })
 
 	requestsBySeq = store.NewIndex(tableRequests, func(r *request) string { return numberKey(r.Seq) })
 
-	usersByMatchKey        = store.NewMultiIndex(tableUsers, (*User).matchKeys)
 	usersByBlockingAccount = store.NewIndex(tableUsers, func(u *User) string { return u.BarredBy })
 
-	sessionsByHash   = store.NewIndex(tableSessions, func(s *Session) string { return string(s.Hash[:]) })
-	sessionsByUser   = store.NewIndex(tableSessions, func(s *Session) string { return s.User })
-	sessionsBySignIn = store.NewIndex(tableSessions, func(s *Session) string { return s.Provider })
+	sessionsByHash = store.NewIndex(tableSessions, func(s *Session) string { return string(s.Hash[:]) })
+	sessionsByUser = store.NewIndex(tableSessions, func(s *Session) string { return s.User })
 
-	accountsByName     = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
-	accountsByUser     = store.NewIndex(tableAccounts, func(a *Account) string { return a.User })
-	accountsByMatchKey = store.NewMultiIndex(tableAccounts, (*Account).matchKeys)
-	accountsByGroup    = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
+	flowsByUser = store.NewIndex(tableFlows, func(f *Flow) string { return f.User })
+
+	codesByUser   = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.User })
+	codesBySignIn = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.Session })
+
+	accountsByName  = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
+	accountsByGroup = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
 
 	groupsByName       = store.NewIndex(tableGroups, func(g *Group) string { return UserID(g.IdP, g.Name) })
 	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })
@@ -61,6 +65,15 @@ var (
 	dailyCountsByDay = store.NewIndex(tableDailyCounts, func(c *DailyCount) string { return dayPrefix(c.Day, c.Key.Kind) })
 
 	blocksAsideByProvider = store.NewIndex(tableBlocksAside, func(b *BlockAside) string { return b.IdP })
+)
+
+// An identity provider can put a NUL byte into these keys. Commands have always matched such a key up to that byte, and must go on doing
+// so, or replicas of different versions would diverge.
+var (
+	usersByMatchKey    = store.StopAtNUL(store.NewMultiIndex(tableUsers, (*User).matchKeys))
+	accountsByMatchKey = store.StopAtNUL(store.NewMultiIndex(tableAccounts, (*Account).matchKeys))
+	accountsByUser     = store.StopAtNUL(store.NewIndex(tableAccounts, func(a *Account) string { return a.User }))
+	sessionsBySignIn   = store.StopAtNUL(store.NewIndex(tableSessions, func(s *Session) string { return s.Provider }))
 )
 
 // numberKey returns a key that sorts as the number does.

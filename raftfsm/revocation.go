@@ -119,15 +119,19 @@ func hasTokenAfter(tx *txn, agent string, index uint64) bool {
 	return false
 }
 
-// revokedAfter reports whether a revocation of the subject was committed after index. It scans all revocations since then, which are few
-// unless the origin was cut off for long.
+// revokedAfter reports whether a revocation of the subject was committed after index.
 func revokedAfter(tx *txn, kind SubjectKind, subject string, index uint64) bool {
-	for r := range tx.view().RevocationsAfter(index) {
-		if r.Kind == kind && r.Subject == subject && !r.Superseded {
-			return true
+	return tx.view().lastRevocation(kind, subject) > index
+}
+
+// lastRevocation returns the log index of the subject's latest recorded revocation that took effect, or 0.
+func (v View) lastRevocation(kind SubjectKind, subject string) (index uint64) {
+	for r := range store.Lookup(v.db, revocationsBySubject, subject) {
+		if r.Kind == kind && !r.Superseded {
+			index = max(index, r.CreateIndex)
 		}
 	}
-	return false
+	return index
 }
 
 // revokeSubject applies a revocation to the records of its subject.
@@ -256,10 +260,8 @@ func (v View) revokedIndex(kind SubjectKind, id string, since uint64) uint64 {
 			return c.RevokedIndex
 		}
 	case RevokeSession: // sign-ins have no record that could hold a RevokedIndex
-		for r := range v.RevocationsAfter(since) {
-			if r.Kind == kind && r.Subject == id && !r.Superseded {
-				return r.CreateIndex
-			}
+		if last := v.lastRevocation(kind, id); last > since {
+			return last
 		}
 	}
 	return 0

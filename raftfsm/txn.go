@@ -17,7 +17,7 @@ type txn struct {
 // view lets a command use the lookups of View. They see its writes.
 func (tx *txn) view() View { return View{db: tx.db} }
 
-// isValidName reports whether name is usable as a record's key. NUL separates the parts of index keys, so a name containing it could
+// isValidName reports whether name is usable as a record's key. NUL separates the parts of compound keys, so a name containing it could
 // match another name.
 func isValidName(name string) bool { return name != "" && !strings.Contains(name, "\x00") }
 

@@ -102,7 +102,8 @@ func putUser(tx *txn, now int64, u *User) error {
 // with the same subject at a new issuer would otherwise inherit it all. Their accounts are set aside, unless asideUntil is 0.
 func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 	own := UserID(idp, "")
-	if err := revokeAdminTokens(tx, now, func(user string) bool { return strings.HasPrefix(user, own) }); err != nil {
+	adminTokens := matching(tx, tableAdminTokens, func(t *AdminToken) bool { return strings.HasPrefix(t.User, own) })
+	if err := revokeAdminTokens(tx, now, slices.Values(adminTokens)); err != nil {
 		return err
 	}
 	if err := endSignInsAt(tx, idp, now); err != nil {
@@ -116,7 +117,8 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 			return fmt.Errorf("revoke token %s: %w", t.ID, err)
 		}
 	}
-	deleteAuthorizations(tx, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) })
+	removeAll(tx, tableCodes, func(c *Code) bool { return strings.HasPrefix(c.Authorization.User, own) })
+	removeAll(tx, tableAuthorized, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) })
 	removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp })
 	removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp })
 	if err := dropCredentialsOfUsersAt(tx, idp, now, asideUntil); err != nil {
@@ -178,14 +180,15 @@ func revokeUser(tx *txn, now int64, id string) error {
 			return ErrNotFound
 		}
 	}
-	for _, s := range matching(tx, tableSessions, func(s *Session) bool { return s.User == id }) {
+	for s := range store.Lookup(tx.db, sessionsByUser, id) {
 		s.delete(tx)
 	}
-	for _, f := range matching(tx, tableFlows, func(f *Flow) bool { return f.User == id }) {
+	for f := range store.Lookup(tx.db, flowsByUser, id) {
 		f.delete(tx)
 	}
-	deleteAuthorizations(tx, func(a *Authorization) bool { return a.User == id })
-	for _, c := range matching(tx, tableCredentials, func(c *Credential) bool { return c.Subject == UserSubject(id) }) {
+	removeEach(tx, tableCodes, store.Lookup(tx.db, codesByUser, id))
+	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsByUser, id))
+	for c := range tx.view().CredentialsOf(UserSubject(id)) {
 		if c.State == CredentialRevoked || c.IsIdentity() && c.State == CredentialEnded {
 			continue
 		}
@@ -196,7 +199,7 @@ func revokeUser(tx *txn, now int64, id string) error {
 		next.RevokedIndex = tx.index
 		next.save(tx, now)
 	}
-	if err := revokeAdminTokens(tx, now, func(user string) bool { return user == id }); err != nil {
+	if err := revokeAdminTokens(tx, now, store.Lookup(tx.db, adminTokensByUser, id)); err != nil {
 		return err
 	}
 	markTokensSeenBy(tx, now, id)
@@ -216,18 +219,14 @@ func revokeSignIn(tx *txn, provider string) error {
 	if _, ok := store.Get(tx.db, tableProviders, idp); !ok || !isValidName(session) {
 		return ErrNotFound
 	}
-	sessions := matching(tx, tableSessions, func(s *Session) bool { return s.Provider == provider })
-	for _, s := range sessions {
-		s.delete(tx)
+	for s := range store.Lookup(tx.db, sessionsBySignIn, provider) {
+		if s.Provider == provider { // the index stops at NUL
+			s.delete(tx)
+		}
 	}
-	deleteAuthorizations(tx, func(a *Authorization) bool { return a.Session == provider })
+	removeEach(tx, tableCodes, store.Lookup(tx.db, codesBySignIn, provider))
+	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsBySignIn, provider))
 	return nil
-}
-
-// deleteAuthorizations deletes the matching authorizations, and the authorization codes that would create such authorizations.
-func deleteAuthorizations(tx *txn, wanted func(*Authorization) bool) {
-	removeAll(tx, tableCodes, func(c *Code) bool { return wanted(&c.Authorization) })
-	removeAll(tx, tableAuthorized, wanted)
 }
 
 // User finds a user by id.

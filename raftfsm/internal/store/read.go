@@ -29,8 +29,7 @@ func WithPrefix[T any](db *DB, t Table[T], prefix string) iter.Seq[*T] {
 	return typed[T](db.scanTable(t.Schema, prefix, prefix))
 }
 
-// Lookup lists the records that have a key in an index. A NUL byte separates the parts of a key, and a key also matches the keys that
-// have further parts.
+// Lookup lists the records that have a key in an index.
 func Lookup[T any](db *DB, x Index[T], key string) iter.Seq[*T] {
 	return typed[T](db.lookup(x.schema, key))
 }
@@ -94,15 +93,15 @@ func (db *DB) scanTable(s *Schema, from, prefix string) iter.Seq[any] {
 	}
 }
 
-func (e entry) matches(key string) bool {
+func (x *indexSchema) matches(e entry, key string) bool {
 	rest, ok := strings.CutPrefix(e.key, key)
-	return ok && (rest == "" || rest[0] == 0)
+	return ok && (rest == "" || x.stopsAtNUL && rest[0] == 0)
 }
 
 func (db *DB) first(x *indexSchema, key string) (record any) {
 	t := db.tables[x.table.Number]
 	t.indexes[x.position].entries.Ascend(entry{key: key}, func(e entry) bool {
-		if e.matches(key) {
+		if x.matches(e, key) {
 			record = db.read(t, e.id)
 		}
 		return false
@@ -113,7 +112,7 @@ func (db *DB) first(x *indexSchema, key string) (record any) {
 func (db *DB) lookup(x *indexSchema, key string) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		db.loop(x.table, func(t *tableData) {
-			t.indexes[x.position].entries.Ascend(entry{key: key}, func(e entry) bool { return e.matches(key) && yield(db.read(t, e.id)) })
+			t.indexes[x.position].entries.Ascend(entry{key: key}, func(e entry) bool { return x.matches(e, key) && yield(db.read(t, e.id)) })
 		})
 	}
 }

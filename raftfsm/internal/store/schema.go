@@ -27,9 +27,10 @@ func NewTable[T any](number byte, name string, id func(*T) string) Table[T] {
 type Index[T any] struct{ schema *indexSchema }
 
 type indexSchema struct {
-	table    *Schema
-	position int // in table.indexes
-	keys     func(record any) []string
+	table      *Schema
+	position   int // in table.indexes
+	keys       func(record any) []string
+	stopsAtNUL bool
 }
 
 // NewIndex adds an index to a table that no DB uses yet. The index omits records whose key is empty.
@@ -45,6 +46,12 @@ func NewIndex[T any](t Table[T], key func(*T) string) Index[T] {
 // NewMultiIndex is NewIndex for an index that lists a record under each of several keys.
 func NewMultiIndex[T any](t Table[T], keys func(*T) []string) Index[T] {
 	return Index[T]{t.Schema.addIndex(func(record any) []string { return keys(record.(*T)) })}
+}
+
+// StopAtNUL makes a lookup in a new index also match the keys that continue the wanted one with a NUL byte.
+func StopAtNUL[T any](x Index[T]) Index[T] {
+	x.schema.stopsAtNUL = true
+	return x
 }
 
 func (s *Schema) addIndex(keys func(record any) []string) *indexSchema {

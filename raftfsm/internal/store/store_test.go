@@ -20,7 +20,7 @@ type person struct {
 var (
 	people = NewTable(3, "people", func(p *person) string { return p.id })
 	byTeam = NewIndex(people, func(p *person) string { return p.team })
-	byTag  = NewMultiIndex(people, func(p *person) []string { return p.tags })
+	byTag  = StopAtNUL(NewMultiIndex(people, func(p *person) []string { return p.tags }))
 )
 
 // model is what a version of the table people should hold.
@@ -148,10 +148,15 @@ func newCommitted(records ...*person) *DB {
 	return db
 }
 
-func TestAKeyMatchesKeysWithFurtherParts(t *testing.T) {
-	records := []*person{{id: "1", team: "a"}, {id: "2", team: "a\x00b"}, {id: "3", team: "ab"}}
-	if got := slices.Collect(Lookup(newCommitted(records...), byTeam, "a")); !slices.Equal(got, records[:2]) {
-		t.Errorf("Lookup finds %v, want %v", got, records[:2])
+func TestOnlyChosenIndexesStopAtNUL(t *testing.T) {
+	var records []*person
+	for _, key := range []string{"a", "a\x00b", "ab"} {
+		records = append(records, &person{id: key, team: key, tags: []string{key}})
+	}
+	for index, want := range map[Index[person]][]*person{byTeam: records[:1], byTag: records[:2]} {
+		if got := slices.Collect(Lookup(newCommitted(records...), index, "a")); !slices.Equal(got, want) {
+			t.Errorf("Lookup finds %v, want %v", got, want)
+		}
 	}
 }
 
