@@ -63,6 +63,9 @@ func (s *State) Apply(index uint64, data []byte) (Result, error) {
 	if index <= v.index {
 		return Result{}, fmt.Errorf("apply log entry %d after %d: %w", index, v.index, ErrPast)
 	}
+	if c, ok := e.command.(repetitive); ok {
+		c.shareStrings(&s.strings)
+	}
 	res, tx := runCommand(v.db, index, e)
 	s.publish(tx.db, index)
 	return res, nil

@@ -135,11 +135,10 @@ func (a *Account) setMembership(tx *txn, now int64, group string, in bool) {
 		return
 	}
 	next := *a
-	next.Groups = slices.Clone(a.Groups)
 	if in {
-		next.Groups = slices.Insert(next.Groups, at, group)
+		next.Groups = slices.Concat(a.Groups[:at], []string{group}, a.Groups[at:]) // slices.Insert would double the capacity
 	} else {
-		next.Groups = slices.Delete(next.Groups, at, at+1)
+		next.Groups = slices.Delete(slices.Clone(a.Groups), at, at+1)
 	}
 	next.ModifyIndex, next.ModifyTime = tx.index, now
 	put(tx, tableAccounts, &next)
@@ -166,6 +165,14 @@ func (v View) GroupsAt(idp string) iter.Seq[*Group] {
 // GroupByExternalID finds a group by the id that it has at its identity provider.
 func (v View) GroupByExternalID(idp, id string) (*Group, bool) {
 	return store.First(v.db, groupsByExternalID, UserID(idp, id))
+}
+
+// GroupNamesVersion compares equal for views that have the same groups, with the same names and external ids. Their members may differ.
+type GroupNamesVersion struct{ names, externalIDs *store.Signal }
+
+// GroupNamesVersion identifies the names of the view's groups.
+func (v View) GroupNamesVersion() GroupNamesVersion {
+	return GroupNamesVersion{store.WatchIndex(v.db, groupsByName), store.WatchIndex(v.db, groupsByExternalID)}
 }
 
 // ProvisionsGroups reports whether SCIM is the source of a provider's groups. It is from the first group on, because many providers

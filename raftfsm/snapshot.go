@@ -167,6 +167,7 @@ func (s *State) decodeRecords(in *reader, batches chan<- []entry) error {
 	}
 	var count uint64
 	var later error
+	var pool stringPool
 	batch := make([]entry, 0, batchEntries)
 	for {
 		mark, err := in.byte()
@@ -185,6 +186,9 @@ func (s *State) decodeRecords(in *reader, batches chan<- []entry) error {
 		if err != nil {
 			later = cmp.Or(later, format.Later(fmt.Sprintf("record %d", count), fmt.Sprintf("its kind is %d; %v", mark, err)))
 			continue
+		}
+		if r, ok := e.record.(repetitive); ok {
+			r.shareStrings(&pool)
 		}
 		if batch = append(batch, e); len(batch) == batchEntries {
 			batches <- batch

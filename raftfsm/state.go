@@ -37,7 +37,8 @@ type Stamped[T any] interface {
 type State struct {
 	codec codec
 
-	writer sync.Mutex // held from reading the current view until publishing the next
+	writer  sync.Mutex // held from reading the current view until publishing the next
+	strings stringPool // guarded by writer
 
 	mu sync.RWMutex // held by publish
 	// current is nil during publish, so readers need the lock only then.
