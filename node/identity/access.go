@@ -45,6 +45,7 @@ type verifiedToken struct {
 	traded       TradedGroups
 
 	cached       atomic.Pointer[cachedCaller]
+	groups       groupsCache
 	lastReported atomic.Int64 // when Config.Used was last called, in Unix milliseconds
 }
 
@@ -239,7 +240,7 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 		return ErrRevoked
 	}
 	c.User, c.UserLimits = user, provider.UserLimits
-	c.Groups, c.GroupsUnknown = resolveGroups(view, provider, user, t.groupsClaim(view, provider, user), now)
+	c.Groups, c.GroupsUnknown = resolveGroups(view, provider, user, t.groupsClaim(view, provider, user), now, &t.groups)
 	if t.provider == "" {
 		pause := PauseTime(view, user)
 		c.Claims, c.Paused = user.Claims, !pause.IsZero() && !now.Before(pause)

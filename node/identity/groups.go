@@ -22,7 +22,7 @@ func GroupsOf(view raftfsm.View, user string, now time.Time) (groups []string, u
 	if !ok {
 		return nil, "the user's identity provider has been deleted"
 	}
-	return resolveGroups(view, p, u, GroupsClaim{}, now)
+	return resolveGroups(view, p, u, GroupsClaim{}, now, new(groupsCache))
 }
 
 // HasProvisionedGroups reports whether a user's groups come from SCIM rather than from a claim.
@@ -44,7 +44,7 @@ func GroupsExpired(view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.Us
 // resolveGroups returns a user's groups or the reason why they are unknown, which is never the same as having none. Once SCIM supplies
 // groups, it takes precedence over the claim in the presented token, and that claim over the groups of the sign-in.
 func resolveGroups(
-	view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User, claim GroupsClaim, now time.Time,
+	view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User, claim GroupsClaim, now time.Time, cache *groupsCache,
 ) (groups []string, unknown string) {
 	switch {
 	case takesGroupsFromSCIM(view, p):
@@ -52,17 +52,11 @@ func resolveGroups(
 		if !ok {
 			return nil, "identity provider " + p.Name + " supplies groups by SCIM, but has not provisioned this user"
 		}
-		var names []string
-		for _, id := range account.Groups {
-			if g, ok := view.Group(id); ok {
-				names = append(names, namesOf(view, g)...)
-			}
-		}
-		return qualifyGroups(p.Name, names), ""
+		return cache.provisioned(view, account), ""
 	case p.GroupsClaim == "":
 		return nil, "identity provider " + p.Name + " has no source of groups: set its spec.claims.groups or spec.provisioning"
 	case claim.Known:
-		return qualifyGroups(p.Name, claim.Names), ""
+		return cache.claimed(p.Name, claim.Names), ""
 	case claim.Problem != "":
 		return nil, claim.Problem
 	case u.GroupsTime == 0 && u.GroupsProblem != "":
@@ -72,7 +66,7 @@ func resolveGroups(
 	case GroupsExpired(view, p, u, now):
 		return nil, "they are more than 24 hours old, so the user has to sign in again" + atLoginURL(view, p)
 	}
-	return qualifyGroups(p.Name, u.Groups), ""
+	return cache.claimed(p.Name, u.Groups), ""
 }
 
 var uuid = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)

@@ -16,6 +16,7 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 		return &raftfsm.PutGroup{Group: raftfsm.Group{ID: key, IdP: "corp", Name: name, ExternalID: external}}
 	}
 	join := func(key string) raftfsm.Command { return &raftfsm.PutMembers{Group: key, Add: []string{"ac"}} }
+	var cache groupsCache // every step has to void it
 	type commands = []raftfsm.Command
 	for _, step := range []struct {
 		name     string
@@ -27,6 +28,7 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 			&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}},
 		}, []string{id}},
 		{"the group is", commands{group("g", "Contractors", id), join("g")}, []string{"Contractors", id}},
+		{"the group is renamed", commands{group("g", "Externals", id)}, []string{"Externals", id}},
 		{"the user is removed", commands{&raftfsm.PutMembers{Group: "g", Remove: []string{"ac"}}}, nil},
 		{"the last group is deleted", commands{join("g"), &raftfsm.DeleteGroup{ID: "g", Remember: true}}, nil},
 		{"the provider is applied again", commands{&raftfsm.PutIdentityProvider{Provider: provider}}, nil},
@@ -39,7 +41,7 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 			s.do(c)
 		}
 		p, _ := s.Read().IdentityProvider("corp")
-		got, unknown := resolveGroups(s.Read(), p, &raftfsm.User{ID: ann}, GroupsClaim{Names: []string{id}, Known: true}, time.Now())
+		got, unknown := resolveGroups(s.Read(), p, &raftfsm.User{ID: ann}, GroupsClaim{Names: []string{id}, Known: true}, time.Now(), &cache)
 		if want := qualifyGroups("corp", step.want); !slices.Equal(got, want) || unknown != "" {
 			t.Errorf("%s: groups = %q (unknown: %q), want %q", step.name, got, unknown, want)
 		}
