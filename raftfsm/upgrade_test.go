@@ -31,9 +31,8 @@ func TestUpgradeReachesTheSameStateAsTheReleasedVersion(t *testing.T) {
 			"an empty state":             replay(rt, program, nil, h.entries),
 			"a snapshot of this program": replay(rt, program, middle, h.entries[taken:]),
 		} {
-			// The formats may differ, but the content must not.
-			if !bytes.Equal(snapshotOf(t, restored(t, released).State), want) {
-				rt.Fatalf("starting from %s, this version reaches a different state than the released one", begins)
+			if !bytes.Equal(released, want) {
+				rt.Fatalf("starting from %s, this version writes a different snapshot than the released one", begins)
 			}
 		}
 	})
