@@ -40,7 +40,7 @@ func (f fixedView) Read() raftfsm.View { return f.view }
 // Backup prepares an archive of every write committed before the call. The archive's keyrings are encrypted with this node's key-encryption
 // key.
 func (bk *backups) Backup(ctx context.Context) (*backup.Writer, error) {
-	index, err := bk.readIndexer.ReadIndex(ctx)
+	index, err := bk.readIndexer.AwaitReadIndex(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("create a backup: %w", err)
 	}

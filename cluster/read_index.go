@@ -192,17 +192,31 @@ func votersOf(r *raftInstance) (voters []raft.ServerID, err error) {
 	return voters, nil
 }
 
+// readIndexRetry is the pause between attempts to get a read index while the leader changes.
+const readIndexRetry = 20 * time.Millisecond
+
 // ReadIndex returns a Raft log index that is at least as high as that of every write acknowledged before the call. A node that has applied
-// the log up to that index sees all those writes. During a change of leader, ReadIndex retries until ctx ends.
+// the log up to that index sees all those writes. It follows a change of leader, but fails at once while no leader is known.
 func (ri *readIndexer) ReadIndex(ctx context.Context) (uint64, error) {
-	const every = 20 * time.Millisecond
 	for {
 		index, err := ri.readIndex(ctx)
 		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, errLeaderChanged) {
 			return index, err
 		}
-		if !pause(ctx, every) {
+		if !pause(ctx, readIndexRetry) {
 			return 0, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
+	}
+}
+
+// AwaitReadIndex is ReadIndex for an operator's request. As a forwarded write does, it waits for an election that can succeed.
+func (ri *readIndexer) AwaitReadIndex(ctx context.Context) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, ForwardTimeout)
+	defer cancel()
+	for {
+		index, err := ri.ReadIndex(ctx)
+		if !errors.Is(err, ErrNoLeader) || ri.leadership.isLeaderless() || !pause(ctx, readIndexRetry) {
+			return index, err
 		}
 	}
 }

@@ -82,6 +82,26 @@ func TestPartitionedLeaderIsReplacedAndRejoinsWithoutAnElection(t *testing.T) {
 	})
 }
 
+func TestABackupWaitsForAnElectionOnlyIfItCanSucceed(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.form(3, 0)
+		n := s.leader()
+		s.wires.isolate(n.id)
+		s.until("the leader steps down", 5*time.Second, func() bool { return n.Leader() == "" })
+		s.wires.heal()
+		if _, err := n.Backup(t.Context()); err != nil {
+			t.Errorf("a backup during an election failed: %v", err)
+		}
+
+		s.wires.isolate(n.id)
+		s.until("the node finds that no leader can be elected", time.Minute, n.isLeaderless)
+		began := time.Now()
+		if _, err := n.Backup(t.Context()); !errors.Is(err, ErrNoLeader) || time.Since(began) > time.Second {
+			t.Errorf("a backup without a majority returned %v after %s, want %v at once", err, time.Since(began), ErrNoLeader)
+		}
+	})
+}
+
 // raft.VerifyLeader counts edges too, and would succeed here.
 func TestLeaderThatReachesOnlyEdgesCannotConfirmFreshness(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {

@@ -102,7 +102,7 @@ func (a *Admin) read(w http.ResponseWriter, r *http.Request) {
 		WriteProblem(w, http.StatusBadRequest, "the only value of consistency is linearizable: omit it to read this node's replica")
 		return
 	case consistency != "":
-		index, err = a.cluster.ReadIndex(ctx)
+		index, err = a.cluster.AwaitReadIndex(ctx)
 	case minIndex != "":
 		if index, err = strconv.ParseUint(minIndex, 10, 64); err != nil {
 			WriteProblem(w, http.StatusBadRequest, "min_index is a number: use the "+headerIndex+" header of an earlier response")
