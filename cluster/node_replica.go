@@ -27,6 +27,7 @@ type replica struct {
 	bootTime   func() time.Duration
 
 	state   *raftfsm.State
+	awaited awaitedCommits
 	pending *revocation.Pending
 	fresh   *freshness.Tracker
 	proofs  *freshness.Store

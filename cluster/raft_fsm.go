@@ -15,7 +15,8 @@ import (
 
 // fsm adapts the replicated state to raft.FSM.
 type fsm struct {
-	state *raftfsm.State
+	state   *raftfsm.State
+	awaited *awaitedCommits // may be nil
 	// fatal stops the node, with the reason why this replica cannot continue.
 	fatal func(error)
 	stop  <-chan struct{}
@@ -67,7 +68,10 @@ func (f *fsm) apply(l *raft.Log) any {
 		f.state.Advance(l.Index)
 		return nil
 	}
-	before := f.state.Read()
+	commit := f.awaited.find(l.Data)
+	if commit != nil {
+		commit.Before = f.state.Read()
+	}
 	res, err := f.state.Apply(l.Index, l.Data)
 	if err != nil {
 		// This entry could not be applied, so no later entry may be applied either. Block Raft here until the node stops.
@@ -76,16 +80,12 @@ func (f *fsm) apply(l *raft.Log) any {
 		}
 		f.fatal(fmt.Errorf("this node is stopping, because continuing would make its state differ from the other nodes': %w", err))
 		<-f.stop
-		return response{Result: raftfsm.Result{Index: l.Index, Err: err}}
+		return raftfsm.Result{Index: l.Index, Err: err}
 	}
-	return response{Result: res, before: before, after: f.state.Read()}
-}
-
-// response is what the state machine returns to the writer of a command. Only the state machine can see the states around one command,
-// because other commands are applied before the writer runs again.
-type response struct {
-	raftfsm.Result
-	before, after raftfsm.View
+	if commit != nil {
+		commit.After = f.state.Read()
+	}
+	return res
 }
 
 // checkCommands refuses a log that contains a command this version cannot decode, before anything is appended. It skips entries that the

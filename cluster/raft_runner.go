@@ -142,6 +142,7 @@ func (rr *raftRunner) startRaft() error {
 		rr.store.OnFailure = rr.fail
 	}
 	f := &fsm{state: rr.state, fatal: rr.fail, stop: rr.ctx.Done(), restored: rr.stuck.restored, lostReplay: rr.fresh.Discard}
+	f.awaited = &rr.awaited
 	f.checkRoom = rr.trimmer.checkRoom
 	f.beforeApply = func(batch []*raft.Log) {
 		rr.proofs.BeforeApply(batch[len(batch)-1].Index, func() bool { return hasRevocation(batch) })

@@ -69,12 +69,15 @@ func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.Reque
 	}
 	defer w.writes.Release(1)
 	r := w.currentRaft()
+	commit := &Commit{Command: c}
+	w.awaited.add(data, commit)
 	future := r.Apply(data, applyTimeout)
 	committed := make(chan error, 1)
 	go func() {
 		err := r.await(future)
-		if res, ok := future.Response().(response); err == nil && ok && !res.Repeated {
-			w.announce(ctx, c, author, res) // run the callbacks even if the caller has stopped waiting
+		w.awaited.remove(data)
+		if res, ok := future.Response().(raftfsm.Result); err == nil && ok && !res.Repeated {
+			w.announce(ctx, *commit, author, res) // run the callbacks even if the caller has stopped waiting
 		}
 		committed <- err
 	}()
@@ -91,26 +94,20 @@ func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.Reque
 	case err != nil:
 		return raftfsm.Result{}, fmt.Errorf("%w: %w", ErrUnknownOutcome, err)
 	}
-	res, ok := future.Response().(response)
+	res, ok := future.Response().(raftfsm.Result)
 	if !ok {
 		return raftfsm.Result{}, fmt.Errorf("apply %T: the state machine answered with a %T", c, future.Response())
 	}
-	return res.Result, res.Err
-}
-
-// Commit is a command that has taken effect, with the states right before and after it.
-type Commit struct {
-	Command       raftfsm.Command
-	Before, After raftfsm.View
+	return res, res.Err
 }
 
 // announce passes the result of a command to the callbacks Config.Committed and Config.AuthorRevoked.
-func (w *writer) announce(ctx context.Context, c raftfsm.Command, author string, res response) {
+func (w *writer) announce(ctx context.Context, commit Commit, author string, res raftfsm.Result) {
 	switch {
 	case res.Err == nil && w.onCommit != nil:
-		w.onCommit(ctx, Commit{Command: c, Before: res.before, After: res.after})
+		w.onCommit(ctx, commit)
 	case errors.Is(res.Err, raftfsm.ErrAuthorRevoked) && w.onReject != nil:
-		w.onReject(c, author)
+		w.onReject(commit.Command, author)
 	}
 }
 

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"sync"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Commit is a command that has taken effect, with the states right before and after it.
+type Commit struct {
+	Command       raftfsm.Command
+	Before, After raftfsm.View
+}
+
+// awaitedCommits passes the states around a command from the state machine to the command's writer. Only the state machine can see them,
+// because other commands are applied before the writer runs again.
+//
+// The states must not travel in Raft's response. Raft's log cache points into the futures of the latest 512 entries, and each state would
+// keep every record that has been replaced since.
+type awaitedCommits struct {
+	// byData maps the address of an entry's data to its *Commit. The index is not known in advance, but the leader's state machine gets the
+	// very slice that the writer gave to Raft.
+	byData sync.Map
+}
+
+// add asks the state machine to fill in the states of commit when it applies data. The writer may read them once Raft reports success,
+// and must call remove in any case.
+func (a *awaitedCommits) add(data []byte, commit *Commit) { a.byData.Store(&data[0], commit) }
+
+func (a *awaitedCommits) remove(data []byte) { a.byData.Delete(&data[0]) }
+
+// find returns nil if no writer on this node waits for the entry. a may be nil.
+func (a *awaitedCommits) find(data []byte) *Commit {
+	if a == nil || len(data) == 0 {
+		return nil
+	}
+	found, _ := a.byData.Load(&data[0])
+	commit, _ := found.(*Commit)
+	return commit
+}
