@@ -72,7 +72,7 @@ func FuzzPeerMessages(f *testing.F) {
 		}
 		if in, ok := roundTrip[Report](t, data); ok {
 			r := newReportLog(func() time.Duration { return 0 })
-			if err := r.add("n", in, time.Second); err != nil {
+			if err := r.add("n", in, 0, time.Second); err != nil {
 				t.Fatalf("a node's first report was refused: %v", err)
 			}
 			if heard, ok := r.age("n"); !ok || heard != 0 {

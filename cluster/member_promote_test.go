@@ -3,6 +3,8 @@ package cluster
 import (
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestPromotingAnEdgeWithARaisedTermIsRefused(t *testing.T) {
@@ -29,4 +31,17 @@ func TestPromotingAnEdgeWithARaisedTermIsRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+// More than maxVoterLag entries are committed between two reports of the new node.
+func TestNodeGetsItsVoteInABusyCluster(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		leader := s.bootstrap("v1")
+		s.joined("v2", raftfsm.RoleVoter, "eu")
+		s.until("v2 has its vote", 15*time.Second, func() bool {
+			s.mustPut(names("a", 12)...) // 600 a second
+			voters, _ := configuration(leader.Node)
+			return len(voters) == 2
+		})
+	})
 }

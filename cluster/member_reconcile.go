@@ -69,11 +69,11 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 	if _, formed := view.Cluster(); !formed {
 		return nil
 	}
-	if next := mb.liveVoter(present, func(r Report) bool { return !r.Full }); next != "" && mb.disk.Low() {
+	if next := mb.liveVoter(present, func(r receivedReport) bool { return !r.Full }); next != "" && mb.disk.Low() {
 		mb.log.Warn("the disk of this node is nearly full: transferring leadership to a voter with free space", "node", next)
 		return mb.writer.handOver(r, next)
 	}
-	if next := mb.liveVoter(present, mb.isReadyToLead); next != "" && mb.runner.store.StaysSlow() {
+	if next := mb.liveVoter(present, isReadyToLead); next != "" && mb.runner.store.StaysSlow() {
 		mb.log.Warn("the disk of this node is slow: transferring leadership to a voter with a faster one", "node", next)
 		return mb.writer.handOver(r, next)
 	}
@@ -107,15 +107,15 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 
 // isReadyToLead reports whether a status report shows a node that serves calls, has a healthy disk and is caught up. One slow write
 // disqualifies it, so that leadership stays in place when all disks are slow.
-func (mb *membership) isReadyToLead(r Report) bool {
-	return !r.Full && !r.SlowDisk && len(r.Problems) == 0 && r.Applied+maxVoterLag >= mb.currentRaft().CommitIndex()
+func isReadyToLead(r receivedReport) bool {
+	return !r.Full && !r.SlowDisk && len(r.Problems) == 0 && r.lag <= maxVoterLag
 }
 
 // liveVoter returns another live voter whose latest status report is suitable, or "" if there is none.
-func (mb *membership) liveVoter(present map[string]raft.ServerSuffrage, isSuitable func(Report) bool) string {
+func (mb *membership) liveVoter(present map[string]raft.ServerSuffrage, isSuitable func(receivedReport) bool) string {
 	for id, suffrage := range present {
 		got, ok := mb.reports.latest(id)
-		if suffrage == raft.Voter && id != mb.id && ok && mb.bootTime()-got.at < mb.liveness.liveFor() && isSuitable(got.Report) {
+		if suffrage == raft.Voter && id != mb.id && ok && mb.bootTime()-got.at < mb.liveness.liveFor() && isSuitable(got) {
 			return id
 		}
 	}
@@ -165,7 +165,7 @@ func (mb *membership) dismiss(r *raftInstance, view raftfsm.View, id string) err
 func (mb *membership) trackHealth(healthy map[string]time.Duration, id string) {
 	got, ok := mb.reports.latest(id)
 	now := mb.bootTime()
-	if !ok || now-got.at > mb.liveness.liveFor() || got.Applied+maxVoterLag < mb.currentRaft().CommitIndex() {
+	if !ok || now-got.at > mb.liveness.liveFor() || got.lag > maxVoterLag {
 		delete(healthy, id)
 		return
 	}

@@ -80,6 +80,9 @@ type receivedReport struct {
 	Report
 	at    time.Duration
 	ahead time.Duration // how far the sender's clock is ahead of this node's
+	// lag is how many committed entries the sender had not applied when the report arrived. Comparing with a later commit index would make
+	// every node of a busy cluster seem to lag.
+	lag uint64
 }
 
 // reportLog holds the latest status report of each node. The reports are discarded each time this node becomes the leader.
@@ -103,8 +106,9 @@ func (r *reportLog) reset() {
 	clear(r.nodes)
 }
 
-// add stores a node's status report, unless the sender runs on a copy of that node's data directory; see process.verifyReport.
-func (r *reportLog) add(id string, in Report, liveFor time.Duration) error {
+// add stores a node's status report, unless the sender runs on a copy of that node's data directory; see process.verifyReport. commit is
+// this node's commit index.
+func (r *reportLog) add(id string, in Report, commit uint64, liveFor time.Duration) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	verified, err := r.processes[id].verifyReport(id, in, r.boot(), liveFor)
@@ -112,7 +116,7 @@ func (r *reportLog) add(id string, in Report, liveFor time.Duration) error {
 		return err
 	}
 	r.processes[id] = verified
-	r.nodes[id] = receivedReport{in, r.boot(), time.Until(time.UnixMilli(in.Time)).Round(time.Millisecond)}
+	r.nodes[id] = receivedReport{in, r.boot(), time.Until(time.UnixMilli(in.Time)).Round(time.Millisecond), commit - min(commit, in.Applied)}
 	return nil
 }
 

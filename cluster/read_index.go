@@ -321,7 +321,7 @@ func (ri *readIndexer) handleIndex(ctx context.Context, who Peer, in Report) (in
 	if m, ok := ri.Read().Node(who.ID); !ok || m.Removed() {
 		return indexResponse{}, fmt.Errorf("%w: node %s is not a member", raftfsm.ErrRemoved, who.ID)
 	}
-	if err := ri.reports.add(who.ID, in, ri.liveness.liveFor()); err != nil {
+	if err := ri.reports.add(who.ID, in, ri.currentRaft().CommitIndex(), ri.liveness.liveFor()); err != nil {
 		return indexResponse{}, err
 	}
 	if err := ri.bounds.record(ctx, who.ID, in.MaxStaleness); err != nil {
