@@ -31,7 +31,7 @@ func installMerged(ctx context.Context, w *writer, gap uint64, merge func() (*ra
 	merged := newMergeReader(w.ctx, w.state, r, begun.Index, func() (*raftfsm.Snapshot, error) {
 		snap, err := merge()
 		if err == nil {
-			err = checkRoomForSnapshot(w.disk, snap)
+			err = checkRoomForSnapshot(w.disk, snap.Write)
 		}
 		return snap, err
 	})

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -24,10 +25,9 @@ const (
 )
 
 // timing holds the Raft settings of a preset. lease is how long a leader continues without hearing from a quorum. commit is how long an
-// idle replica may wait to learn that an entry is committed. trailing is how many entries stay in the log after a snapshot.
+// idle replica may wait to learn that an entry is committed.
 type timing struct {
 	heartbeat, election, lease, commit time.Duration
-	trailing                           uint64
 	rpc                                time.Duration // the timeout of a call to a peer
 }
 
@@ -35,12 +35,11 @@ func (p Preset) timing() (timing, error) {
 	switch p {
 	case OneRegion, "":
 		return timing{
-			heartbeat: time.Second, election: time.Second, lease: time.Second, commit: 25 * time.Millisecond, trailing: 10240, rpc: 2 * time.Second,
+			heartbeat: time.Second, election: time.Second, lease: time.Second, commit: 25 * time.Millisecond, rpc: 2 * time.Second,
 		}, nil
 	case ManyRegions:
 		return timing{
-			heartbeat: 2 * time.Second, election: 2 * time.Second, lease: 2 * time.Second, commit: 50 * time.Millisecond, trailing: 40960,
-			rpc: 5 * time.Second,
+			heartbeat: 2 * time.Second, election: 2 * time.Second, lease: 2 * time.Second, commit: 50 * time.Millisecond, rpc: 5 * time.Second,
 		}, nil
 	}
 	return timing{}, fmt.Errorf("preset %q: use %s or %s", p, OneRegion, ManyRegions)
@@ -64,7 +63,7 @@ func (t timing) raft() *raft.Config {
 	c.ElectionTimeout = t.election
 	c.LeaderLeaseTimeout = t.lease
 	c.CommitTimeout = t.commit
-	c.TrailingLogs = t.trailing
+	c.SnapshotThreshold, c.TrailingLogs = math.MaxUint64, math.MaxUint64 // logTrimmer takes the snapshots and trims the log
 	return c
 }
 

@@ -32,8 +32,8 @@ type fsm struct {
 	// lostReplay is called if Raft installs a snapshot that is older than that index.
 	replayed   uint64
 	lostReplay func()
-	// checkRoom is called before a snapshot is written, and may refuse it. It may be nil.
-	checkRoom func(*raftfsm.Snapshot) error
+	// writeSnapshot calls encode to write a snapshot to sink, or refuses to.
+	writeSnapshot func(sink io.Writer, encode func(io.Writer) error) error
 }
 
 // Apply implements raft.FSM.
@@ -125,7 +125,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if f.replayed != 0 { // the state is ahead of Raft, which would label the snapshot with too low an index
 		return nil, errReplayed
 	}
-	return snapshot{f.state.Snapshot(), f.checkRoom}, nil
+	return snapshot{f.state.Snapshot(), f}, nil
 }
 
 // Restore implements raft.FSM.
@@ -154,19 +154,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 
 type snapshot struct {
 	*raftfsm.Snapshot
-	checkRoom func(*raftfsm.Snapshot) error
+	fsm *fsm
 }
 
 // Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	var err error
-	if s.checkRoom != nil {
-		err = s.checkRoom(s.Snapshot)
-	}
-	if err == nil {
-		err = s.Write(sink)
-	}
-	if err != nil {
+	if err := s.fsm.writeSnapshot(sink, s.Write); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	return sink.Close()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -112,7 +113,7 @@ func recoverCluster(
 			panic(p)
 		}
 	}()
-	f := &fsm{state: state}
+	f := &fsm{state: state, writeSnapshot: func(sink io.Writer, encode func(io.Writer) error) error { return encode(sink) }}
 	f.fatal = func(err error) {
 		if f.versionErr == nil {
 			panic(unknown{err})

@@ -38,6 +38,7 @@ type raftRunner struct {
 	inbox      chan raft.RPC // on an edge, Raft reads its RPCs here: those from the network, and fetched entries (see feed)
 	stuck      *livelock
 	trimmer    *logTrimmer
+	snapWriter *snapshotWriter
 }
 
 // openRaft opens the log and the snapshots and starts the first Raft instance.
@@ -53,12 +54,12 @@ func (rr *raftRunner) openRaft() (err error) {
 		return err
 	}
 	rr.snapshots.CheckRoom = func(size uint64) error { return rr.disk.CheckRoomToUse(size) }
-	rr.trimmer = &logTrimmer{replica: rr.replica, runner: rr, minBytes: minLogBytes, due: make(chan struct{}, 1)}
+	rr.trimmer = &logTrimmer{replica: rr.replica, runner: rr, policy: newTrimPolicy(), wake: make(chan struct{}, 1)}
+	rr.snapWriter = &snapshotWriter{replica: rr.replica}
 	rr.store.BeforeWrite = func(logs []*raft.Log) {
 		if f := rr.fsm.Load(); f != nil && slices.ContainsFunc(logs, f.contradicts) {
 			rr.fail(errDiverged)
 		}
-		rr.trimmer.count(logs)
 		if rr.beforeLogWrite != nil {
 			rr.beforeLogWrite(logs)
 		}
@@ -141,12 +142,7 @@ func (rr *raftRunner) startRaft() error {
 	if rr.store.OnFailure == nil { // set only once: goroutines of an earlier instance may still read the field
 		rr.store.OnFailure = rr.fail
 	}
-	f := &fsm{state: rr.state, fatal: rr.fail, stop: rr.ctx.Done(), restored: rr.stuck.restored, lostReplay: rr.fresh.Discard}
-	f.awaited = &rr.awaited
-	f.checkRoom = rr.trimmer.checkRoom
-	f.beforeApply = func(batch []*raft.Log) {
-		rr.proofs.BeforeApply(batch[len(batch)-1].Index, func() bool { return hasRevocation(batch) })
-	}
+	f := rr.newFSM()
 	if rr.currentRaft() == nil && rr.dataDir.Rollback() == nil {
 		rr.resumeProof(f)
 	}
@@ -159,6 +155,24 @@ func (rr *raftRunner) startRaft() error {
 	rr.leadership.changes.observe(r)
 	rr.raft.Store(newRaftInstance(r, trans))
 	return nil
+}
+
+// newFSM returns the state machine for a new Raft instance.
+func (rr *raftRunner) newFSM() *fsm {
+	f := &fsm{state: rr.state, awaited: &rr.awaited, fatal: rr.fail, stop: rr.ctx.Done(), lostReplay: rr.fresh.Discard}
+	stuck := rr.stuck
+	f.restored = func(index uint64) {
+		rr.trimmer.discount(rr.trimmer.counted())
+		stuck.restored(index)
+	}
+	f.beforeApply = func(batch []*raft.Log) {
+		rr.trimmer.count(batch)
+		rr.proofs.BeforeApply(batch[len(batch)-1].Index, func() bool { return hasRevocation(batch) })
+	}
+	f.writeSnapshot = func(sink io.Writer, encode func(io.Writer) error) error {
+		return rr.snapWriter.write(sink, encode, rr.snapshots.Newest().Size)
+	}
+	return f
 }
 
 // resumeProof arranges for freshness.Store.Resume to run at startup, so that the node can serve without a leader if onStale allows it.

@@ -1,11 +1,19 @@
 package cluster
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -25,13 +33,14 @@ func (s *sim) rewritePolicy() {
 }
 
 func (n *simNode) hasSmallLog() bool {
-	_, _, all := n.runner.store.Tail(testLogBytes)
-	return all
+	first, _ := n.runner.store.FirstIndex()
+	last, _ := n.runner.store.LastIndex()
+	return last == 0 || n.runner.store.StartOfTail(last, testLogBytes) == first
 }
 
 func TestLogIsTrimmedByBytes(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		s.tamper = func(n *Node) { n.runner.trimmer.minBytes = testLogBytes }
+		s.tamper = func(n *Node) { n.runner.trimmer.policy.least.bytes = testLogBytes / 3 }
 		voters, edges := s.form(3, 1)
 		edges[0].stop()
 		s.rewritePolicy()
@@ -51,11 +60,11 @@ func TestSnapshotWithoutRoomIsAConditionUntilItFits(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var spare atomic.Uint64
 		s.tamper = func(n *Node) {
-			n.runner.trimmer.minBytes = testLogBytes
+			n.runner.trimmer.policy.least.bytes = testLogBytes / 3
 			n.disk.Stat = func(string) (uint64, uint64, error) { return storage.LowSpaceBytes + spare.Load(), 1 << 40, nil }
 		}
 		n := s.bootstrap("v1")
-		warns := func() bool { return n.runner.trimmer.currentConditions()[0].NeedsAttention() }
+		warns := func() bool { return n.runner.snapWriter.currentConditions()[0].NeedsAttention() }
 		s.rewritePolicy()
 		s.until("the node warns", time.Minute, warns)
 		if n.runner.newestSnapshot() != nil {
@@ -64,4 +73,169 @@ func TestSnapshotWithoutRoomIsAConditionUntilItFits(t *testing.T) {
 		spare.Store(1 << 20)
 		s.until("the log is trimmed and the warning is gone", 2*time.Minute, func() bool { return n.hasSmallLog() && !warns() })
 	})
+}
+
+// forEachKind runs a test for each way in which a node gets the log. The other nodes of chain keep running.
+func forEachKind(t *testing.T, tamper func(*Node), test func(t *testing.T, s *sim, n *simNode)) {
+	for kind, id := range map[string]string{"voter": "v3", "edge in the group": "e1", "follower": "e2", "follower of an edge": "e4"} {
+		t.Run(kind, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.tamper = tamper
+				s.chain(map[bool]int{true: 3, false: 1}[kind == "voter"])
+				test(t, s, s.nodes[id])
+			})
+		})
+	}
+}
+
+// putPolicy writes a policy of the given size, and returns its index.
+func (s *sim) putPolicy(name string, size int) uint64 {
+	s.t.Helper()
+	policy := raftfsm.Policy{Name: name, Cedar: strings.Repeat(" ", size)}
+	res, err := s.leader().Apply(testContext(s.t), &raftfsm.PutPolicy{Policy: policy})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return res.Index
+}
+
+// The model knows the size of every entry ever written. The state grows and shrinks, and the node restarts at random.
+func TestSnapshotsAndLogFollowTheModel(t *testing.T) {
+	for seed := range uint64(3) {
+		simulate(t, func(t *testing.T, s *sim) {
+			const leastEntries, leastBytes = 24, 32 << 10
+			s.tamper = func(n *Node) {
+				n.runner.trimmer.policy = trimPolicy{share: 0.25, least: logSpan{leastEntries, leastBytes}}
+			}
+			random, n := rand.New(rand.NewPCG(seed, 0)), s.bootstrap("v1")
+			time.Sleep(10 * time.Second) // the leader's own first writes
+			sizes := []int64{0}          // by index
+			newest, wantFirst, taken := n.runner.snapshots.Newest(), uint64(1), 0
+			for step := range 600 {
+				if random.IntN(40) == 0 {
+					n.stop()
+					n.start()
+					s.leader()
+				} else {
+					s.putPolicy(fmt.Sprint("p", random.IntN(80)), 1+random.IntN([]int{200, 7000, 200}[step/200]))
+				}
+				time.Sleep(200 * time.Millisecond)
+				for l := new(raft.Log); n.runner.store.GetLog(uint64(len(sizes)), l) == nil; {
+					sizes = append(sizes, map[bool]int64{true: storage.EntryBytes(l)}[l.Type != raft.LogNoop])
+				}
+				var entries, bytes int64
+				for _, size := range sizes[newest.Index+1:] {
+					entries, bytes = entries+min(size, 1), bytes+size
+				}
+				due := bytes >= newest.Size/4 && (bytes >= leastBytes || entries >= leastEntries)
+				got := n.runner.snapshots.Newest()
+				if took := got.ID != newest.ID; took != due {
+					t.Fatalf("seed %d, step %d: snapshot taken: %t, want %t, with %d entries of %d bytes after a snapshot of %d bytes",
+						seed, step, took, due, entries, bytes, newest.Size)
+				}
+				if due {
+					newest, wantFirst, taken = got, max(1, newest.Index), taken+1
+				}
+				if first, _ := n.runner.store.FirstIndex(); first != wantFirst {
+					t.Fatalf("seed %d, step %d: the log begins at %d, want %d", seed, step, first, wantFirst)
+				}
+			}
+			if taken < 10 {
+				t.Errorf("seed %d: %d snapshots were taken, want at least 10", seed, taken)
+			}
+		})
+	}
+}
+
+// The worst moment: the voters take their next snapshot right after the transfer has begun.
+func TestNodeCatchesUpFromTheLogAfterASlowInstall(t *testing.T) {
+	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // more than Raft's cache holds
+	forEachKind(t, tamper, func(t *testing.T, s *sim, n *simNode) {
+		snapshots := s.leader().runner.snapshots
+		writeInterval := func() {
+			before := snapshots.Newest().ID
+			s.until("the next snapshot", time.Minute, func() bool {
+				s.mustPut(names("a", 30)...)
+				return snapshots.Newest().ID != before
+			})
+		}
+		n.stop()
+		writeInterval()
+		writeInterval()
+		var isInstalling atomic.Bool
+		proceed, release := context.WithCancel(t.Context())
+		defer release()
+		s.tamper = func(n *Node) {
+			n.runner.snapshots.CheckRoom = func(uint64) error {
+				isInstalling.Store(true)
+				<-proceed.Done()
+				return nil
+			}
+		}
+		n.start()
+		s.until("the transfer begins", time.Minute, isInstalling.Load)
+		writeInterval()
+		s.mustPut(names("b", 100)...)
+		time.Sleep(100 * time.Millisecond)
+		release()
+		s.everywhere([]*simNode{n}, "b99")
+		if got := s.log.count(n.id, "Installed remote snapshot"); got != 1 {
+			t.Errorf("the node installed %d snapshots, want 1", got)
+		}
+	})
+}
+
+func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
+	for name, harm := range map[string]func(dir string) error{
+		"corrupt":           func(dir string) error { return os.Truncate(filepath.Join(dir, "state.bin"), 100) },
+		"deleted":           os.RemoveAll,
+		"directory deleted": func(dir string) error { return os.RemoveAll(filepath.Dir(dir)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				v := s.bootstrap("v1")
+				s.mustPut("a")
+				v.compact(0)
+				comesTo(t, harm(filepath.Join(v.path, "raft", "snapshots", v.runner.snapshots.Newest().ID)), "")
+				s.everywhere([]*simNode{s.joined("e1", raftfsm.RoleEdge, "eu")}, "a")
+			})
+		})
+	}
+}
+
+func TestSnapshotIsMeasuredFirstOnlyIfRoomIsShort(t *testing.T) {
+	for name, c := range map[string]struct {
+		previous, size, spare int // MiB
+		stopping              bool
+		encodings, written    int
+		err                   error
+	}{
+		"ample room":           {2700, 2800, 8000, false, 1, 2800, nil},
+		"just enough room":     {2700, 2800, 2900, false, 2, 2800, nil},
+		"no room":              {2700, 2800, 2750, false, 1, 0, ErrNoRoom},
+		"unexpected growth":    {1, 2800, 100, false, 1, 100, ErrNoRoom},
+		"the node is stopping": {2700, 2800, 8000, true, 1, 0, context.Canceled},
+	} {
+		var written byteCounter
+		disk := &storage.Disk{Stat: func(string) (uint64, uint64, error) {
+			return storage.LowSpaceBytes + uint64(c.spare)<<20 - uint64(written), 1 << 40, nil
+		}}
+		ctx, cancel := context.WithCancel(t.Context())
+		if c.stopping {
+			cancel()
+		}
+		encodings, chunk := 0, make([]byte, 1<<20)
+		err := (&snapshotWriter{replica: &replica{ctx: ctx, disk: disk}}).write(&written, func(w io.Writer) (err error) {
+			encodings++
+			for i := 0; i < c.size && err == nil; i++ {
+				_, err = w.Write(chunk)
+			}
+			return err
+		}, int64(c.previous)<<20)
+		cancel()
+		if !errors.Is(err, c.err) || encodings != c.encodings || int(written>>20) != c.written {
+			t.Errorf("%s: %d encodings wrote %d MiB (err %v), want %d and %d MiB (err %v)",
+				name, encodings, written>>20, err, c.encodings, c.written, c.err)
+		}
+	}
 }

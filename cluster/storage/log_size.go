@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
 // EntryBytes returns about how much room an entry takes in the log.
@@ -19,17 +21,32 @@ func EntryBytes(l *raft.Log) int64 {
 	return int64(len(l.Data)) + overhead
 }
 
-// Tail returns how many of the newest entries fit into limit bytes, and their size. all is true if the log has no other entries.
-func (s *Log) Tail(limit int64) (entries uint64, size int64, all bool) {
-	last, _ := s.LastIndex() // fails only after Close
+// StartOfTail returns the lowest index from which the entries up to last fit into limit bytes.
+func (s *Log) StartOfTail(last uint64, limit int64) uint64 {
 	var l raft.Log
-	for ; s.GetLog(last-entries, &l) == nil; entries++ {
-		if size+EntryBytes(&l) > limit {
-			return entries, size, false
-		}
-		size += EntryBytes(&l)
+	for ; s.GetLog(last, &l) == nil && EntryBytes(&l) <= limit; last-- {
+		limit -= EntryBytes(&l)
 	}
-	return entries, size, true
+	return last + 1
+}
+
+// deleteBatch is how many old entries are deleted in one transaction. No entry can be appended meanwhile.
+const deleteBatch = 1024
+
+// DeleteBefore deletes the entries below index, which a snapshot must cover. It pauses between batches to let new entries through.
+func (s *Log) DeleteBefore(ctx context.Context, index uint64) error {
+	for {
+		first, err := s.FirstIndex()
+		if err != nil || first == 0 || first >= index {
+			return err
+		}
+		if err := s.DeleteRange(first, min(first+deleteBatch, index)-1); err != nil {
+			return err
+		}
+		if err := retry.Sleep(ctx, 10*time.Millisecond); err != nil {
+			return err
+		}
+	}
 }
 
 // shrinkAboveBytes is how much unused space the log's file may keep. The log soon needs that much again.
@@ -40,7 +57,7 @@ const shrinkAboveBytes = 64 << 20
 func (s *Log) Shrink(disk *Disk, log *slog.Logger) error {
 	st, err := os.Stat(s.path)
 	unused := int64(s.Stats().FreePageN) * int64(os.Getpagesize())
-	if err != nil || unused < max(shrinkAboveBytes, st.Size()/2) {
+	if err != nil || unused < max(shrinkAboveBytes, st.Size()*2/3) { // half is unused after every snapshot
 		return err
 	}
 	if err := s.Close(); err != nil {

@@ -80,6 +80,7 @@ func (d *DataDir) OpenRaft(full *Retrier, log *slog.Logger) (*Log, *Snapshots, e
 	if err != nil {
 		return nil, nil, errors.Join(err, snaps.log.Close())
 	}
+	snaps.newest.Store(found.intact)
 	return snaps.log, snaps, nil
 }
 
@@ -115,7 +116,7 @@ func (s *Snapshots) survey() (found snapshotSurvey, err error) {
 			continue
 		}
 		found.newest = cmp.Or(found.newest, positionOf(e))
-		meta, content, err := s.Open(e.Name()) // verifies the checksum
+		meta, content, err := s.FileSnapshotStore.Open(e.Name()) // verifies the checksum
 		if err == nil {
 			found.intact = meta
 			return found, content.Close()

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -193,5 +194,39 @@ func TestShrinkReturnsUnusedSpace(t *testing.T) {
 			t.Errorf("after Shrink the log expects snapshot %d (err %v), want %d", recorded.index, err, entries-1)
 		}
 		f.must(errors.Join(f.log.GetLog(entries, new(raft.Log)), f.log.Close()))
+	}
+}
+
+func TestOldEntriesAreDeletedInBatches(t *testing.T) {
+	f := newRaftFiles(t)
+	var logs []*raft.Log
+	for index := range uint64(3 * deleteBatch) {
+		logs = append(logs, &raft.Log{Index: index + 1, Term: 1})
+	}
+	f.must(f.log.StoreLogs(logs))
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	const keepFrom = 3*deleteBatch - 5
+	for _, c := range []struct {
+		ctx   context.Context
+		first uint64
+	}{{stopped, deleteBatch + 1}, {t.Context(), keepFrom}} {
+		err := f.log.DeleteBefore(c.ctx, keepFrom)
+		if first, _ := f.log.FirstIndex(); first != c.first {
+			t.Errorf("the log begins at %d (err %v), want %d", first, err, c.first)
+		}
+	}
+}
+
+func TestLargeSnapshotIsVerifiedOnlyWhenItIsRead(t *testing.T) {
+	f := newRaftFiles(t)
+	sink := f.beginSnapshot(1)
+	_, err := sink.Write(make([]byte, syncBytes))
+	f.must(errors.Join(err, sink.Close(), os.Truncate(filepath.Join(f.snaps.dir, sink.ID(), snapshotStateFile), 4)))
+	_, content, err := f.snaps.Open(sink.ID())
+	f.must(err)
+	defer content.Close()
+	if n, err := content.Read(make([]byte, 4)); n > 0 || err == nil || !f.snaps.IsNewestLost() {
+		t.Errorf("Read = %d, %v and IsNewestLost = %t, want no bytes, an error and true", n, err, f.snaps.IsNewestLost())
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -15,7 +16,12 @@ import (
 const (
 	partialSuffix     = ".tmp"
 	snapshotStateFile = "state.bin"
+	snapshotMetaFile  = "meta.json"
 )
+
+// syncBytes is how much of a snapshot is written between two syncs. A sync of the log can wait for all that the disk has queued, so a
+// single sync of gigabytes would stop the cluster's writes for seconds.
+const syncBytes = 8 << 20
 
 // Snapshots stores the two newest snapshots of the replicated state.
 type Snapshots struct {
@@ -24,6 +30,9 @@ type Snapshots struct {
 	// CheckRoom is called before each write of size bytes to a snapshot, and may refuse it. It may be nil.
 	CheckRoom func(size uint64) error
 	log       *Log // records each complete snapshot; see OpenRaft
+
+	newest     atomic.Pointer[raft.SnapshotMeta]
+	unreadable atomic.Pointer[string] // the id of the snapshot that last failed to open
 }
 
 // openSnapshots opens the snapshots of a data directory, and deletes the partial ones that a crash has left.
@@ -90,6 +99,8 @@ type snapshotSink struct {
 	store *Snapshots
 	at    position
 	ended bool // Raft may call Close after Close or Cancel
+
+	unsynced int // bytes
 }
 
 // Write implements io.Writer.
@@ -99,7 +110,22 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	return s.SnapshotSink.Write(p)
+	n, err := s.SnapshotSink.Write(p)
+	s.unsynced += n
+	if err == nil && s.unsynced >= syncBytes {
+		s.unsynced = 0
+		err = s.sync()
+	}
+	return n, err
+}
+
+// sync opens the file again, because the Raft library does not expose it.
+func (s *snapshotSink) sync() error {
+	f, err := os.OpenFile(filepath.Join(s.store.dir, s.ID()+partialSuffix, snapshotStateFile), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // Close implements raft.SnapshotSink.
@@ -110,6 +136,9 @@ func (s *snapshotSink) Close() error {
 	s.ended = true
 	if err := s.SnapshotSink.Close(); err != nil {
 		return errors.Join(err, s.store.removePartial(s.ID()))
+	}
+	if taken, _ := s.store.List(); len(taken) > 0 {
+		s.store.newest.Store(taken[0])
 	}
 	return s.store.log.recordSnapshot(s.at)
 }

@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+
+	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/internal/health"
+)
+
+// snapshotWriter writes the node's own snapshots without filling the disk.
+type snapshotWriter struct {
+	*replica
+	refusal atomic.Pointer[error] // why the last snapshot had no room, or nil if it had
+}
+
+// write calls encode to write a snapshot to sink. previousBytes is the size of the newest snapshot.
+//
+// The size of a snapshot is known only once it is encoded. If room is short, write therefore encodes it twice, first only to measure it.
+func (sw *snapshotWriter) write(sink io.Writer, encode func(io.Writer) error, previousBytes int64) (err error) {
+	const growthBytes = 32 << 20 // by which a small state may have grown
+	if sw.refusal.Load() != nil || sw.disk.CheckRoomToSpare(uint64(2*previousBytes+growthBytes)) != nil {
+		err = checkRoomForSnapshot(sw.disk, encode)
+	} else {
+		sink = &spaceCheckingWriter{sink, sw.disk}
+	}
+	if err == nil {
+		err = encode(cancellableWriter{sw.ctx, sink}) // Raft's shutdown waits for the snapshot
+	}
+	if errors.Is(err, ErrNoRoom) {
+		sw.refusal.Store(&err)
+	} else {
+		sw.refusal.Store(nil)
+	}
+	return err
+}
+
+func (sw *snapshotWriter) currentConditions() []health.Condition {
+	c := health.Condition{Kind: health.Disk, Subject: "snapshots", State: health.OK}
+	if err := sw.refusal.Load(); err != nil {
+		c.State, c.Message = health.Warning, "the Raft log keeps growing: "+(*err).Error()
+		c.Remedy = "Free space or enlarge the disk of the data directory."
+	}
+	return []health.Condition{c}
+}
+
+// cancellableWriter fails once ctx has ended.
+type cancellableWriter struct {
+	ctx context.Context
+	to  io.Writer
+}
+
+// Write implements io.Writer.
+func (w cancellableWriter) Write(p []byte) (int, error) {
+	if err := context.Cause(w.ctx); err != nil {
+		return 0, err
+	}
+	return w.to.Write(p)
+}
+
+// checkRoomForSnapshot refuses a snapshot that would stop calls by filling the disk. If calls have stopped already, the snapshot only has
+// to fit, because it lets the log reuse its space.
+func checkRoomForSnapshot(disk *storage.Disk, encode func(io.Writer) error) error {
+	var size byteCounter
+	if err := encode(&size); err != nil {
+		return err
+	}
+	check := disk.CheckRoomToSpare
+	if disk.Low() {
+		check = disk.CheckRoomToUse
+	}
+	if err := check(uint64(size)); err != nil {
+		return fmt.Errorf("write a snapshot of the state: %w", err)
+	}
+	return nil
+}
+
+type byteCounter uint64
+
+// Write implements io.Writer.
+func (c *byteCounter) Write(p []byte) (int, error) {
+	*c += byteCounter(len(p))
+	return len(p), nil
+}
