@@ -154,6 +154,9 @@ func (fl *follower) fetch(source string) error {
 	if late && !voter {
 		return errors.New("the source has not delivered committed entries in time")
 	}
+	if applied, err := fl.applyStored(ctx, source); applied || err != nil {
+		return err
+	}
 	got, err := ask[tailResponse](ctx, fl.peerNet.peer, source, pathTail, tailRequest{After: after, Wait: !late})
 	switch {
 	case err != nil:
@@ -172,6 +175,29 @@ func (fl *follower) fetch(source string) error {
 		}
 	}
 	return nil
+}
+
+// applyStored applies the entries that this node's log holds beyond its state, as it does after a restart, if the source shows that they
+// are committed. That spares fetching everything since this node's snapshot. Two logs that agree in one entry's index and term agree in
+// all earlier entries (Raft's Log Matching Property), so comparing the last entry is enough.
+func (fl *follower) applyStored(ctx context.Context, source string) (applied bool, err error) {
+	last := fl.currentRaft().LastIndex()
+	if last <= fl.currentRaft().AppliedIndex() {
+		return false, nil
+	}
+	got, err := ask[tailResponse](ctx, fl.peerNet.peer, source, pathTail, tailRequest{After: last - 1})
+	if err != nil || len(got.Segments) == 0 {
+		return false, err
+	}
+	s, err := fl.openSegment(got.Segments[0])
+	if err != nil {
+		return false, err
+	}
+	term, err := fl.runner.termAt(last)
+	if err != nil || !slices.ContainsFunc(s.Entries, func(l *raft.Log) bool { return l.Index == last && l.Term == term }) {
+		return false, nil // the ordinary fetch replaces the entries, or finds that this node has diverged
+	}
+	return true, fl.feedEntries(fl.ctx, term, nil, last)
 }
 
 func (fl *follower) takeSegment(signed signedSegment) error {

@@ -239,3 +239,39 @@ func TestSnapshotIsMeasuredFirstOnlyIfRoomIsShort(t *testing.T) {
 		}
 	}
 }
+
+func TestRestartedNodeContinuesFromItsOwnLog(t *testing.T) {
+	forEachKind(t, nil, func(t *testing.T, s *sim, n *simNode) {
+		s.mustPut(names("a", 20)...)
+		s.everywhere([]*simNode{n}, "a19")
+		n.stop()
+		s.mustPut("b")
+		s.leader().compact(10)
+		n.start()
+		s.everywhere([]*simNode{n}, "a0", "b")
+		if s.log.says(n.id, "Installed remote snapshot") {
+			t.Error("the node installed a snapshot, although its log lacked only one entry")
+		}
+	})
+}
+
+func TestRestartedFollowerDoesNotApplyAnEntryThatWasReplaced(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, edges := s.chain(1)
+		v, n := voters[0], edges[1]
+		s.mustPut("before")
+		s.everywhere(edges, "before")
+		v.stop()
+		data, err := raftfsm.Encode(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "uncommitted"}}, raftfsm.RequestID{})
+		entry := &raft.Log{Index: n.currentRaft().LastIndex() + 1, Term: n.currentRaft().CurrentTerm(), Data: data}
+		comesTo(t, errors.Join(err, n.runner.store.StoreLog(entry)), "")
+		n.stop()
+		v.start()
+		s.mustPut("after")
+		n.start()
+		s.everywhere([]*simNode{n}, "before", "after")
+		if n.has("uncommitted") {
+			t.Error("the follower applied an entry that was never committed")
+		}
+	})
+}
