@@ -145,6 +145,16 @@ func writeFailure(what string, err error) error {
 // old entries could stay in the log (hashicorp/raft issue 697).
 func (s *Log) IsMonotonic() bool { return true }
 
+// clearBeforeGap deletes all entries if next does not follow them. That happens if the node stopped after it had stored another node's
+// snapshot, and before Raft cleared the log. The old entries may never have been committed, so they must not be sent to other nodes.
+func (s *Log) clearBeforeGap(next []*raft.Log) error {
+	last, err := s.LastIndex()
+	if err != nil || last == 0 || len(next) == 0 || next[0].Index <= last+1 {
+		return err
+	}
+	return s.BoltStore.DeleteRange(0, last)
+}
+
 // Retrier retries writes while the disk is full, so that a full disk does not stop the process.
 type Retrier struct {
 	log  *slog.Logger

@@ -49,7 +49,12 @@ func (s *Log) StoreLogs(logs []*raft.Log) error {
 	for i, l := range logs {
 		summed[i] = withSum(l)
 	}
-	return s.write("the Raft log", func() error { return s.BoltStore.StoreLogs(summed) })
+	return s.write("the Raft log", func() error {
+		if err := s.clearBeforeGap(logs); err != nil {
+			return err
+		}
+		return s.BoltStore.StoreLogs(summed)
+	})
 }
 
 // StoreLog implements raft.LogStore.

@@ -230,3 +230,16 @@ func TestLargeSnapshotIsVerifiedOnlyWhenItIsRead(t *testing.T) {
 		t.Errorf("Read = %d, %v and IsNewestLost = %t, want no bytes, an error and true", n, err, f.snaps.IsNewestLost())
 	}
 }
+
+func TestInterruptedInstallLeavesNoGapInTheLog(t *testing.T) {
+	f := newRaftFiles(t)
+	f.setTerm()
+	f.apply(1, 3)
+	f.snapshot(10)
+	f.must(errors.Join(f.log.Close(), f.open()))
+	f.apply(11, 12)
+	f.must(errors.Join(f.log.Close(), f.open()))
+	if first, _ := f.log.FirstIndex(); first != 11 {
+		t.Errorf("the log begins at %d, want 11", first)
+	}
+}
