@@ -97,8 +97,8 @@ func (rr *raftRunner) startRaft() error {
 		return fmt.Errorf("cache the Raft log: %w", err)
 	}
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftnet.NewStreamLayer(rr.peerNet.sock.Streams(protocolRaft), rr.id, rr.log), MaxPool: 3, Timeout: rr.timing.rpc, Logger: logger,
-		MsgpackUseNewTimeFormat: true,
+		Stream: raftnet.NewStreamLayer(rr.ctx, rr.peerNet.sock.Streams(protocolRaft), rr.id, rr.log), MaxPool: 3, Timeout: rr.timing.rpc,
+		Logger: logger, MsgpackUseNewTimeFormat: true,
 	})
 	started := false
 	defer func() {

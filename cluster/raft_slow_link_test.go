@@ -47,3 +47,29 @@ func TestLargeEntriesReachSlowNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestShutdownDoesNotWaitForTheTransferOfASnapshot(t *testing.T) {
+	for name, id := range map[string]string{"sender": "v1", "receiver": "e1"} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				voters, edges := s.form(1, 1)
+				edges[0].stop()
+				for _, name := range names("p", 8) {
+					s.putPolicy(name, 512<<10)
+				}
+				s.mustPut("last")
+				voters[0].compact(0)
+				s.wires.throttle("e1", 2)
+				edges[0].start()
+				s.until("the transfer begins", time.Minute, func() bool { return s.log.says("e1", "creating new snapshot") })
+				began := time.Now()
+				s.nodes[id].stop()
+				if took := time.Since(began); took > 5*time.Second { // virtual time
+					t.Errorf("the shutdown took %s, want at most 5s", took)
+				}
+				s.nodes[id].start()
+				s.until("the next transfer succeeds", 2*time.Minute, func() bool { return edges[0].has("last") })
+			})
+		})
+	}
+}

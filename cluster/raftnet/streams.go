@@ -19,13 +19,15 @@ import (
 // of the Raft configuration.
 type streamLayer struct {
 	*transport.PeerStreams
+	ctx context.Context
 	id  string
 	log *slog.Logger
 }
 
-// NewStreamLayer returns the Raft stream layer of node id.
-func NewStreamLayer(streams *transport.PeerStreams, id string, log *slog.Logger) raft.StreamLayer {
-	return &streamLayer{streams, id, log}
+// NewStreamLayer returns the Raft stream layer of node id. Its streams are closed when ctx ends, because Raft's shutdown waits for
+// running calls, and sending a snapshot can take minutes.
+func NewStreamLayer(ctx context.Context, streams *transport.PeerStreams, id string, log *slog.Logger) raft.StreamLayer {
+	return &streamLayer{streams, ctx, id, log}
 }
 
 type nodeAddr string
@@ -49,7 +51,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 		if ok && len(peer.Certificates()) > 0 {
 			id, err := crypto.IdentityOf(peer.Certificates()[0])
 			if err == nil && id.Role == string(raftfsm.RoleVoter) {
-				return conn, nil
+				return closeAtEnd(s.ctx, conn), nil
 			}
 			s.log.Error("closing a Raft stream from a node that is not a voter", "node", peer.Peer(), "role", id.Role)
 		}
@@ -68,7 +70,23 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	if err != nil {
 		return nil, err
 	}
-	return &boundedConn{Conn: &progressConn{Conn: conn}}, nil
+	return &boundedConn{Conn: &progressConn{Conn: closeAtEnd(s.ctx, conn)}}, nil
+}
+
+// closeAtEnd returns a connection that is closed when ctx ends.
+func closeAtEnd(ctx context.Context, conn net.Conn) net.Conn {
+	return contextConn{conn, context.AfterFunc(ctx, func() { _ = conn.Close() })}
+}
+
+type contextConn struct {
+	net.Conn
+	release func() bool
+}
+
+// Close implements net.Conn.
+func (c contextConn) Close() error {
+	c.release()
+	return c.Conn.Close()
 }
 
 // maxResponseBytes limits the response to a Raft call, which has a few numbers and at most one error message.
