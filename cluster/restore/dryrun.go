@@ -33,22 +33,23 @@ func DryRun(live *raftfsm.State, before raftfsm.View, a *backup.Archive, archive
 	if err != nil {
 		return Result{}, err
 	}
-	kept := merged
-	if !keepTokens {
-		opts.KeepTokens = true
-		opts.Reseal = func(raftfsm.SealedValue) (map[string][]byte, error) { return nil, nil }
-		if kept, err = raftfsm.Merge(live, archive, opts); err != nil {
-			return Result{}, err
-		}
-	}
 	out := Compare(a, archive.Read(), merged.Read())
 	out.Index, out.Lost = 0, again.Lost // a dry run has no log index
-	current, after := validTokens(before, now), validTokens(merged.Read(), now)
-	keeping := validTokens(kept.Read().With(before.PendingSubjects()), now)
-	out.Preview = &Preview{Ends: current.union(keeping).without(after).count(), Keepable: keeping.without(after).count()}
+	out.Preview = new(Preview)
 	if c, ok := before.Cluster(); ok && c.ID == a.Meta.Cluster {
 		out.Preview.Rules = changedRules(rulesOf(before), rulesOf(merged.Read()))
 	}
+	current, after := validTokens(before, now), validTokens(merged.Read(), now)
+	if !keepTokens { // merge again only now, so that the first result can be freed
+		opts.KeepTokens = true
+		opts.Reseal = func(raftfsm.SealedValue) (map[string][]byte, error) { return nil, nil }
+		if merged, err = raftfsm.Merge(live, archive, opts); err != nil {
+			return Result{}, err
+		}
+	}
+	keeping := validTokens(merged.Read().With(before.PendingSubjects()), now)
+	out.Preview.Ends = current.union(keeping).without(after).count()
+	out.Preview.Keepable = keeping.without(after).count()
 	return out, nil
 }
 
