@@ -1,0 +1,195 @@
+package main
+
+import (
+	"bufio"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/bench/staff"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
+	const people = 3
+	state := generatedState(t, people)
+	if first, second := snapshotSum(t, state), snapshotSum(t, generatedState(t, people)); first != second {
+		t.Errorf("two snapshots have the sums %s and %s, want the same", first, second)
+	}
+	view, user := state.Read(), staff.Number(people-1).UserID()
+	account, _ := view.AccountOf(user)
+	credential, _ := view.Credential(raftfsm.CredentialID("u0", raftfsm.UserSubject(user)))
+	for name, count := range map[string]struct{ got, want int }{
+		"groups":                       {len(account.Groups), 51},
+		"credentials":                  {len(slices.Collect(view.CredentialsOf(credential.Subject))), 5},
+		"authorizations":               {len(slices.Collect(view.AuthorizationsOf(user))), 1},
+		"bytes of sealed access token": {len(credential.Sealed["default"]), 1534},
+		"flows":                        {len(slices.Collect(view.Flows())), 0},
+	} {
+		if count.got != count.want {
+			t.Errorf("a person has %d %s, want %d", count.got, name, count.want)
+		}
+	}
+}
+
+// BenchmarkState measures the replicated state of a company. Its times are CPU times, so that other load on the machine matters less.
+// With -v it prints sums of snapshots, by which two versions can be compared. The largest size needs 12 GB of memory.
+func BenchmarkState(b *testing.B) {
+	for _, people := range []int{1000, 10_000, 100_000} {
+		b.Run(fmt.Sprint(people/1000, "k"), func(b *testing.B) {
+			s := &stateBenchmark{people: people, empty: liveHeap()}
+			s.state = generatedState(b, people)
+			b.Log("SHA-256 of the generated snapshot:", snapshotSum(b, s.state))
+			b.Run("heap", s.heap)
+			b.Run("collect", s.collect)
+			b.Run("lookup", s.lookUp)
+			b.Run("restore", s.restore)
+			b.Run("heap-after-restore", s.heap)
+			b.Run("memberships", s.addMembers)
+			b.Run("leaver", s.leave)
+			b.Log("SHA-256 of the final snapshot:", snapshotSum(b, s.state))
+		})
+	}
+}
+
+type stateBenchmark struct {
+	people          int
+	state           *raftfsm.State
+	empty           runtime.MemStats // before the state was generated
+	groups, leavers int              // so far
+}
+
+func (s *stateBenchmark) heap(b *testing.B) {
+	var now runtime.MemStats
+	for b.Loop() {
+		now = liveHeap()
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(now.HeapAlloc-s.empty.HeapAlloc)/float64(s.people), "B/person")
+	b.ReportMetric(float64(now.HeapObjects-s.empty.HeapObjects)/float64(s.people), "objects/person")
+}
+
+func (s *stateBenchmark) collect(b *testing.B) { reportCPU(b, 1, func(int) { runtime.GC() }) }
+
+func (s *stateBenchmark) lookUp(b *testing.B) {
+	view := s.state.Read()
+	var users, credentials []string // in random order, because ids are hashes
+	for i := range s.people {
+		users = append(users, staff.Number(i).UserID())
+		credentials = append(credentials, raftfsm.CredentialID(fmt.Sprint("u", i%staff.Accounts), raftfsm.UserSubject(users[i])))
+	}
+	const lookups, fewPeople = 100_000, 16
+	for _, among := range []int{s.people, fewPeople} {
+		b.Run(fmt.Sprint("by-id-of-", among), func(b *testing.B) {
+			reportCPU(b, lookups, func(i int) {
+				if _, ok := view.Credential(credentials[i%among]); !ok {
+					b.Fatal("a credential is missing")
+				}
+			})
+		})
+		b.Run(fmt.Sprint("by-index-of-", among), func(b *testing.B) {
+			reportCPU(b, lookups, func(i int) {
+				if _, ok := view.AccountOf(users[i%among]); !ok {
+					b.Fatal("an account is missing")
+				}
+			})
+		})
+	}
+}
+
+// restore includes the garbage collections of a growing heap, as the start of a node does.
+func (s *stateBenchmark) restore(b *testing.B) {
+	file, err := os.CreateTemp(b.TempDir(), "")
+	check(b, err)
+	defer file.Close()
+	check(b, s.state.Snapshot().Write(file))
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
+	var nanoseconds float64
+	for b.Loop() {
+		s.state, err = raftfsm.New()
+		check(b, err)
+		_, err = file.Seek(0, io.SeekStart)
+		check(b, err)
+		runtime.GC()
+		before := cpuUsed()
+		check(b, s.state.Restore(bufio.NewReader(file)))
+		nanoseconds += float64(cpuUsed() - before)
+	}
+	b.ReportMetric(nanoseconds/float64(b.N), "ns/op")
+}
+
+// addMembers puts up to 10,000 people into a new group with one command.
+func (s *stateBenchmark) addMembers(b *testing.B) {
+	var accounts []string
+	for i := range min(s.people, 10_000) {
+		accounts = append(accounts, staff.Number(i).AccountID())
+	}
+	reportCPU(b, 1, func(int) {
+		s.groups++
+		id := fmt.Sprint("gr-", s.groups)
+		check(b, staff.Apply(s.state, &raftfsm.PutGroup{Group: raftfsm.Group{ID: id, IdP: staff.Provider, Name: id}}))
+		check(b, staff.Apply(s.state, &raftfsm.PutMembers{Group: id, Add: accounts}))
+	})
+}
+
+// leave applies the two commands with which SCIM deactivates an account.
+func (s *stateBenchmark) leave(b *testing.B) {
+	user, _ := s.state.Read().User(staff.Number(0).UserID())
+	reportCPU(b, 50, func(int) {
+		if s.leavers == s.people {
+			b.Skip("all people have left: use -benchtime 3x")
+		}
+		account := staff.Number(s.leavers).Account()
+		account.Active = false
+		s.leavers++
+		revocation := raftfsm.Revocation{ID: "rv-" + account.ID, Kind: raftfsm.RevokeUser, Subject: account.User}
+		check(b, staff.Apply(s.state, &raftfsm.PutAccount{Time: user.LoginTime, Account: account, MatchByName: true}))
+		check(b, staff.Apply(s.state, &raftfsm.Revoke{Time: user.LoginTime, Revocation: revocation}))
+	})
+}
+
+// reportCPU runs an operation count times in each iteration, and reports the CPU time of one. Garbage is collected only between
+// iterations, because a single collection of a large state would outweigh the operations.
+func reportCPU(b *testing.B, count int, operation func(i int)) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	var nanoseconds float64
+	for b.Loop() {
+		runtime.GC()
+		before := cpuUsed()
+		for i := range count {
+			operation(i)
+		}
+		nanoseconds += float64(cpuUsed() - before)
+	}
+	b.ReportMetric(nanoseconds/float64(b.N*count), "ns/op")
+}
+
+func liveHeap() (m runtime.MemStats) {
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return m
+}
+
+func generatedState(tb testing.TB, people int) *raftfsm.State {
+	state, err := staff.NewState(tb.Context(), people, staff.Company)
+	check(tb, err)
+	return state
+}
+
+func snapshotSum(tb testing.TB, state *raftfsm.State) string {
+	sum := sha256.New()
+	check(tb, state.Snapshot().Write(sum))
+	return fmt.Sprintf("%x", sum.Sum(nil))
+}
+
+func check(tb testing.TB, err error) {
+	if err != nil {
+		tb.Helper()
+		tb.Fatal(err)
+	}
+}
