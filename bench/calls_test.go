@@ -55,6 +55,8 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"population -editors 0", "at least 1"},
 		{"population -upstreams 3", "-accounts"},
 		{"population -kill all", "is not one of"},
+		{"population -sizes huge", "neither company nor small"},
+		{"restore -people 0", "usage"},
 		{"cluster x", "no flags"},
 		{"refresh -n 0", "usage"},
 	} {

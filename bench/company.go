@@ -25,6 +25,7 @@ func benchCompany(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for the profiles of the user's calls")
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures the user and the agent once")
 	s.againstFlag(f)
+	s.sizes.AddFlag(f)
 	if err := s.parse(f, args); err != nil {
 		return err
 	}
@@ -41,7 +42,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, upstream.Close()) }()
-	c, err := peer.StartCompany(ctx, s.sallyport(), upstream)
+	c, err := peer.StartCompany(ctx, s.sallyport(), upstream, s.sizes)
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 	}
 	subjects := []server{agent, user}
 	if s.earlier != "" {
-		earlier, startErr := peer.StartCompany(ctx, s.earlier, upstream)
+		earlier, startErr := peer.StartCompany(ctx, s.earlier, upstream, s.sizes)
 		if startErr != nil {
 			return startErr
 		}

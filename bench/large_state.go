@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -174,7 +175,6 @@ func fill(ctx context.Context, g *peer.Gateway, credentials, agents int) error {
 
 // addRecords adds agents, and per-user static credentials.
 func addRecords(state *raftfsm.State, keys backup.Keys, credentials, agents int) error {
-	apply := applier(state)
 	region, ring := "", (*crypto.Keyring)(nil)
 	for k := range state.Read().Keyrings() {
 		if of, ok := strings.CutPrefix(k.Name, raftfsm.KeyringData("")); ok {
@@ -185,7 +185,7 @@ func addRecords(state *raftfsm.State, keys backup.Keys, credentials, agents int)
 		return errors.New("the node has no keyring for data")
 	}
 	for i := range agents {
-		if err := apply(&raftfsm.PutAgent{
+		if err := staff.Apply(state, &raftfsm.PutAgent{
 			Agent: raftfsm.Agent{Name: fmt.Sprint("Agent", i), Roles: []string{fmt.Sprint("role", i%100)}},
 		}); err != nil {
 			return err
@@ -196,7 +196,7 @@ func addRecords(state *raftfsm.State, keys backup.Keys, credentials, agents int)
 	for i := range credentials {
 		name := fmt.Sprint("upstream-", i/usersEach)
 		if i%usersEach == 0 {
-			if err := apply(&raftfsm.PutUpstream{
+			if err := staff.Apply(state, &raftfsm.PutUpstream{
 				Upstream: raftfsm.Upstream{
 					Name: name, URL: "https://" + name + ".example/mcp", Grant: raftfsm.GrantStatic, EachUser: true, Header: "Authorization",
 				},
@@ -216,23 +216,9 @@ func addRecords(state *raftfsm.State, keys backup.Keys, credentials, agents int)
 			return err
 		}
 		c.Sealed = map[string][]byte{region: value}
-		if err := apply(&raftfsm.PutCredential{Credential: c}); err != nil {
+		if err := staff.Apply(state, &raftfsm.PutCredential{Credential: c}); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// applier returns a function that applies commands directly to state, without Raft.
-func applier(state *raftfsm.State) func(raftfsm.Command) error {
-	index := state.Applied()
-	return func(c raftfsm.Command) error {
-		data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-		if err != nil {
-			return err
-		}
-		index++
-		res, err := state.Apply(index, data)
-		return errors.Join(err, res.Err)
-	}
 }

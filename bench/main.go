@@ -30,7 +30,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
   results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
-  company    a user with 20 groups, a JWT and an OAuth account, among 500 rules and 400 upstreams
+  company    a user with 50 groups, a JWT and an OAuth account, among 500 rules and 400 upstreams
   population people who sign in and leave their editors connected to three nodes
   links      results and uploads over a slow link that loses packets, compared with a reverse proxy
   streams    memory per open stream, and with results of 100 MiB
@@ -41,7 +41,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   failover   calls while the leader dies
   soak       calls for hours, watching the node's memory, goroutines, open files and disk
   size       a node with a million credentials, compared with a small one
-  restore    loading a snapshot of up to a million records
+  restore    loading the snapshot of a company's people
 
 sallyport-bench SCENARIO -h lists the flags. Load stays on this machine unless you give a URL.
 A failed call or a missed -rate gives exit status 1.`
@@ -62,7 +62,7 @@ func run(ctx context.Context, args []string) error {
 		"company":    benchCompany,
 		"population": benchPopulation,
 		"cluster":    plain(func(ctx context.Context, out io.Writer) error { return benchCluster(ctx, out, false) }),
-		"restore":    plain(func(_ context.Context, out io.Writer) error { return benchRestore(out) }),
+		"restore":    benchRestore,
 		"refresh": func(ctx context.Context, args []string, out io.Writer) error {
 			s, err := parseStorm(args)
 			if err != nil {
@@ -81,10 +81,10 @@ func run(ctx context.Context, args []string) error {
 			return runPeers(ctx, args[0], args[1], os.Stdin, out)
 		},
 		"endpoint": func(_ context.Context, args []string, out io.Writer) error {
-			if len(args) != 3 {
-				return errors.New("endpoint needs a latency, a lifetime and a limit")
+			if len(args) != 4 {
+				return errors.New("endpoint needs a latency, a lifetime, a limit and sizes")
 			}
-			s, err := parseStorm([]string{"-latency", args[0], "-life", args[1], "-limit", args[2]})
+			s, err := parseStorm([]string{"-latency", args[0], "-life", args[1], "-limit", args[2], "-sizes", args[3]})
 			if err != nil {
 				return err
 			}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/editor"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
@@ -23,6 +24,11 @@ type populationOptions struct {
 	memoryMB                               int64
 	idle, length                           time.Duration
 	kill                                   string
+	sizes                                  staff.Sizes
+}
+
+func (o populationOptions) office() peer.OfficeConfig {
+	return peer.OfficeConfig{Upstreams: o.upstreams, Accounts: o.accounts, Sizes: o.sizes, TokenLifetime: time.Hour}
 }
 
 const (
@@ -48,6 +54,7 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	f.DurationVar(&o.length, "length", 10*time.Second, "how long the latency of calls is measured, before and after the editors start")
 	f.StringVar(&o.kill, "kill", "leader", "the node to kill at the end: leader, follower or none")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for each node's CPU, heap and goroutine profiles")
+	o.sizes.AddFlag(f)
 	if err := s.parse(f, args); err != nil {
 		return err
 	}
@@ -102,7 +109,7 @@ func (p *population) run(ctx context.Context, use func(context.Context) error) (
 	if err := p.cluster.grow(ctx, first); err != nil {
 		return err
 	}
-	p.office, err = peer.StartOffice(ctx, first, p.options.upstreams, p.options.accounts)
+	p.office, err = peer.StartOffice(ctx, first, p.options.office())
 	if err != nil {
 		return err
 	}
@@ -126,6 +133,9 @@ func (p *population) measurePhases(ctx context.Context) error {
 		alone, err = p.crowd.medianLatency(ctx, working)
 		return err
 	}); err != nil {
+		return err
+	}
+	if _, err := p.phase(ctx, "provision", func() error { return p.provision(ctx, p.options.editors) }); err != nil {
 		return err
 	}
 	if _, err := p.phase(ctx, "sign-in", func() (err error) {
@@ -166,8 +176,22 @@ func (p *population) measurePhases(ctx context.Context) error {
 	return err
 }
 
+// provision creates the accounts of the next people who sign in. Small people have none.
+func (p *population) provision(ctx context.Context, count int) error {
+	if p.options.sizes == staff.Small {
+		return nil
+	}
+	if err := p.office.Directory.Provision(ctx, p.crowd.people, count, p.options.parallel); err != nil {
+		return err
+	}
+	return p.crowd.awaitReplication(ctx)
+}
+
 // startCallers starts the editors that call. They also make each node one that already serves others.
 func (p *population) startCallers(ctx context.Context) ([]*editor.Editor, error) {
+	if err := p.provision(ctx, callers); err != nil {
+		return nil, err
+	}
 	signIns, err := p.crowd.signIn(ctx, callers)
 	if err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/editor"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
@@ -61,7 +62,7 @@ func (c *crowd) signIn(ctx context.Context, count int) ([]*editor.SignIn, error)
 	signIns := make([]*editor.SignIn, count)
 	people, signingIn := errgroup.WithContext(ctx)
 	for i := 0; i < count && signingIn.Err() == nil; i++ {
-		user, network := fmt.Sprint("person", c.people), <-networks
+		user, network := string(staff.Number(c.people)), <-networks
 		c.people++
 		people.Go(func() (err error) {
 			defer func() { networks <- network }()
@@ -121,7 +122,7 @@ func (c *crowd) startEditors(ctx context.Context, signIns []*editor.SignIn) (edi
 	starting.SetLimit(c.options.parallel)
 	for _, signIn := range signIns {
 		e := editor.New(editor.Config{
-			Balancer: c.balancer, SignIn: signIn, IsModern: c.editors%2 == 0, Tools: c.options.upstreams * peer.OfficeTools,
+			Balancer: c.balancer, SignIn: signIn, IsModern: c.editors%2 == 0, Tools: c.options.office().Tools(),
 			OnList: c.noteList, OnError: c.noteRetry,
 		})
 		c.editors++

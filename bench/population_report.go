@@ -116,9 +116,9 @@ const megabyte = 1 << 20
 
 func (p *population) addPhaseRow(name string, r phaseResult) {
 	if len(p.Tables) == 0 {
-		const title = "%d editors and %d upstreams, %d of them with accounts: nodes 1 / 2 / 3 after each phase"
+		const title = "%d editors and %d upstreams, %d of them with accounts, %s sizes: nodes 1 / 2 / 3 after each phase"
 		p.Tables = append(p.Tables, &report.Table{
-			Title: fmt.Sprintf(title, p.options.editors, p.options.upstreams, p.options.accounts),
+			Title: fmt.Sprintf(title, p.options.editors, p.options.upstreams, p.options.accounts, p.options.sizes),
 			Columns: []string{
 				"PHASE", "TOOK", "CPU s", "RSS MB", "HEAP+STACKS MB", "GOROUTINES", "FILES",
 				"UPSTREAM REQUESTS", "STREAMS", "SESSIONS", "AUDIT RECORDS",

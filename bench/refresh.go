@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -30,6 +31,7 @@ type storm struct {
 	latency                   time.Duration
 	limit                     int // the endpoint's rate limit, per second
 	external                  externalServer
+	sizes                     staff.Sizes
 }
 
 func parseStorm(args []string) (s storm, err error) {
@@ -40,6 +42,7 @@ func parseStorm(args []string) (s storm, err error) {
 	f.DurationVar(&s.loading, "loading", 0, "time allowed for creating the credentials first (default: depends on their number)")
 	f.DurationVar(&s.latency, "latency", 50*time.Millisecond, "response time of the built-in token endpoint")
 	f.IntVar(&s.limit, "limit", 500, "rate limit of the built-in token endpoint, per second")
+	s.sizes.AddFlag(f)
 	s.external.flags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err

@@ -120,14 +120,14 @@ func (s storm) connect(ctx context.Context, g *group, at endpointAddress, i int,
 		ExpireTime: a.expires.UnixMilli(), RefreshTime: a.due.UnixMilli(),
 	}
 	c.ID = raftfsm.CredentialID(c.Upstream, c.Subject)
-	refresh := crypto.SecretString(rand.Text())
+	refresh := crypto.SecretString(s.sizes.RefreshToken(rand.Reader, "user"))
 	if len(s.external.tokens) > 0 {
 		refresh = crypto.SecretString(s.external.tokens[i])
 	}
 	hash := sha256.Sum256(refresh.Expose())
 	c.RefreshHash = hash[:]
 	var err error
-	access := crypto.SecretString(rand.Text() + rand.Text())
+	access := crypto.SecretString(s.sizes.AccessToken(rand.Reader))
 	c.Sealed, err = l.Keys().SealFor(u.Regions, access, crypto.CredentialBinding(c.ID, 1))
 	if err != nil {
 		return "", err

@@ -55,7 +55,8 @@ func (e *endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_ = json.NewEncoder(w).Encode(map[string]any{
-		"access_token": rand.Text() + rand.Text(), "refresh_token": rand.Text(), "token_type": "Bearer", "expires_in": int(e.lifetime.Seconds()),
+		"access_token": e.sizes.AccessToken(rand.Reader), "refresh_token": e.sizes.RefreshToken(rand.Reader, "user"),
+		"token_type": "Bearer", "expires_in": int(e.lifetime.Seconds()),
 	})
 }
 
@@ -116,7 +117,7 @@ func startEndpoint(ctx context.Context, s storm) (at endpointAddress, stop func(
 	if err != nil {
 		return endpointAddress{}, nil, fmt.Errorf("find this program: %w", err)
 	}
-	cmd := exec.CommandContext(ctx, program, "endpoint", s.latency.String(), s.lifetime.String(), fmt.Sprint(s.limit))
+	cmd := exec.CommandContext(ctx, program, "endpoint", s.latency.String(), s.lifetime.String(), fmt.Sprint(s.limit), s.sizes.String())
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {

@@ -2,88 +2,68 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"runtime"
 	"text/tabwriter"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // benchRestore measures the time and memory that a replica needs to load a snapshot.
-func benchRestore(out io.Writer) error {
-	fmt.Fprint(out, "One replica from a snapshot in memory: half upstreams, half credentials with a sealed value of 1.2 KiB.\n\n")
-	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(t, "RECORDS\tSNAPSHOT\tWRITTEN IN\tRESTORED IN\tHEAP AFTER\tPER RECORD")
-	for _, records := range []int{100_000, 1_000_000} {
-		row, err := measureRestore(records)
-		if err != nil {
-			return fmt.Errorf("%d records: %w", records, err)
-		}
-		fmt.Fprintln(t, row)
-		if err := t.Flush(); err != nil {
-			return err
-		}
+func benchRestore(ctx context.Context, args []string, out io.Writer) error {
+	f := flag.NewFlagSet("sallyport-bench restore", flag.ContinueOnError)
+	people := f.Int("people", 10_000, "number of people, each with four accounts")
+	var sizes staff.Sizes
+	sizes.AddFlag(f)
+	if err := f.Parse(args); err != nil {
+		return err
 	}
-	return nil
-}
-
-func measureRestore(records int) (string, error) {
-	snapshot, wrote, err := generate(records)
+	if f.NArg() > 0 || *people < 1 {
+		return errors.New("usage: sallyport-bench restore [-people 10000] [-sizes small]")
+	}
+	snapshot, wrote, err := generateSnapshot(ctx, *people, sizes)
 	if err != nil {
-		return "", err
+		return err
 	}
 	before := heap()
 	replica, err := raftfsm.New()
 	if err != nil {
-		return "", err
+		return err
 	}
 	began := time.Now()
 	if err := replica.Restore(bytes.NewReader(snapshot)); err != nil {
-		return "", err
+		return err
 	}
 	took := time.Since(began)
 	used := heap() - before
 	runtime.KeepAlive(replica)
-	return fmt.Sprintf(
-		"%d\t%d MiB\t%.2f s\t%.2f s\t%d MiB\t%d B", records, len(snapshot)>>20, wrote.Seconds(), took.Seconds(), used>>20, used/uint64(records),
-	), nil
+	runtime.KeepAlive(snapshot) // it is part of before
+	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, "PEOPLE\tSNAPSHOT\tWRITTEN IN\tRESTORED IN\tHEAP AFTER\tPER PERSON")
+	fmt.Fprintf(t, "%d\t%d MiB\t%.2f s\t%.2f s\t%d MiB\t%d B\n",
+		*people, len(snapshot)>>20, wrote.Seconds(), took.Seconds(), used>>20, used/uint64(*people))
+	return t.Flush()
 }
 
-// generate returns a snapshot with the given number of records, and the time taken to write it.
-func generate(records int) ([]byte, time.Duration, error) {
-	s, err := raftfsm.New()
+// generateSnapshot returns the snapshot of a company's state, and the time taken to write it.
+func generateSnapshot(ctx context.Context, people int, sizes staff.Sizes) ([]byte, time.Duration, error) {
+	state, err := staff.NewState(ctx, people, sizes)
 	if err != nil {
 		return nil, 0, err
 	}
-	apply := applier(s)
-	if err := apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "a"}}); err != nil {
-		return nil, 0, err
-	}
-	sealed := bytes.Repeat([]byte{7}, 1200)
-	for i := range records / 2 {
-		name := fmt.Sprintf("u%d", i)
-		up := raftfsm.Upstream{Name: name, URL: "https://" + name + ".example/mcp", Grant: raftfsm.GrantStatic, Header: "Authorization"}
-		credential := &raftfsm.Credential{
-			ID: raftfsm.CredentialID(name, raftfsm.SubjectGateway), Upstream: name, Subject: raftfsm.SubjectGateway, Grant: raftfsm.GrantStatic,
-			State: raftfsm.CredentialActive, Generation: 1, Sealed: map[string][]byte{"eu": sealed}, Header: "Authorization",
-		}
-		if err := apply(&raftfsm.PutUpstream{Upstream: up, Credential: credential}); err != nil {
-			return nil, 0, err
-		}
-	}
 	var snapshot bytes.Buffer
 	began := time.Now()
-	if err := s.Snapshot().Write(&snapshot); err != nil {
-		return nil, 0, err
-	}
-	return snapshot.Bytes(), time.Since(began), nil
+	err = state.Snapshot().Write(&snapshot)
+	return snapshot.Bytes(), time.Since(began), err
 }
 
 func heap() uint64 {
 	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
+	return heapBytes()
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -19,6 +20,7 @@ import (
 type suite struct {
 	*bench
 	callOptions
+	sizes          staff.Sizes
 	profileSummary string        // the CPU profile summary of the current step, if it has one
 	earlier        string        // the path of a second sallyport binary to compare with, if any
 	comparison     *report.Table // the table of that comparison, once it has a row
@@ -36,6 +38,7 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	f := flag.NewFlagSet("sallyport-bench suite", flag.ContinueOnError)
 	f.StringVar(&s.callOptions.report, "report", "bin/bench", "folder for the report")
 	s.againstFlag(f)
+	s.sizes.AddFlag(f)
 	if err := s.parse(f, args); err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func (p *population) workAt(ctx context.Context, node int, signIn *editor.SignIn
 	for range attempts {
 		shortfalls = nil
 		e := editor.New(editor.Config{
-			Balancer: p.crowd.balancer, SignIn: signIn, IsModern: isModern, Tools: p.options.upstreams * peer.OfficeTools,
+			Balancer: p.crowd.balancer, SignIn: signIn, IsModern: isModern, Tools: p.options.office().Tools(),
 			OnError: p.crowd.noteRetry, OnList: func(shortfall error) {
 				if shortfall != nil {
 					shortfalls = append(shortfalls, shortfall)

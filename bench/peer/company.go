@@ -4,15 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http/httptest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 )
 
 // The size of a Company. Each rule names two tools and limits an argument.
 const (
-	companyUpstreams, companyRules, companyGroups = 400, 500, 20
+	companyUpstreams, companyRules = 400, 500
 	// CompanyTools is the number of tools that the user may call.
 	CompanyTools = 2 * companyRules
 )
@@ -22,27 +22,25 @@ type Company struct {
 	*Gateway
 	// UserURL is the endpoint of the upstream at which the user has an OAuth account. UserToken is a JWT of their identity provider.
 	UserURL, UserToken string
-	servers            []*httptest.Server
+	servers            []*provider
 }
 
 // StartCompany starts a gateway as StartGateway does, adds the company's configuration, and connects the user's account.
-func StartCompany(ctx context.Context, program string, upstream *Server) (*Company, error) {
+func StartCompany(ctx context.Context, program string, upstream *Server, sizes staff.Sizes) (*Company, error) {
 	g, err := StartGateway(ctx, program, upstream)
 	if err != nil {
 		return nil, err
 	}
 	c := &Company{Gateway: g, UserURL: g.Origin + "/mcp/u0"}
-	idp, accounts := c.startProvider(oauthtest.OpenID), c.startProvider(oauthtest.OAuth)
-	var groups []string
-	for i := range companyGroups {
-		groups = append(groups, fmt.Sprint("group", i))
-	}
+	idp, accounts := startProvider(g, oauthtest.OpenID, sizes, time.Hour), startProvider(g, oauthtest.OAuth, sizes, time.Hour)
+	c.servers = []*provider{idp, accounts}
+	groups := companyGroups(sizes)
 	idp.Behave(oauthtest.Behaviour{Claims: func(claims map[string]any) { claims["groups"] = groups }})
 	c.UserToken = idp.Sign("at+jwt", map[string]any{
 		"iss": idp.Issuer(), "sub": "alice", "aud": g.Origin, "client_id": "editor", "groups": groups,
 		"iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(),
 	})
-	if err = c.apply(ctx, companyDocuments(g.Origin, idp.Issuer(), accounts.Issuer(), upstream.URL)); err == nil {
+	if err = c.apply(ctx, companyDocuments(g.Origin, idp.Issuer(), accounts.Issuer(), upstream.URL, groups)); err == nil {
 		err = c.connectAccount(ctx)
 	}
 	if err != nil {
@@ -59,13 +57,17 @@ func (c *Company) Close() error {
 	return c.Gateway.Close()
 }
 
-func (c *Company) startProvider(discovery string) *oauthtest.Provider {
-	p, server := startProvider(c.Gateway, discovery)
-	c.servers = append(c.servers, server)
-	return p
+func companyGroups(sizes staff.Sizes) (groups []string) {
+	if sizes == staff.Company {
+		return staff.Person("alice").GroupsClaim(sizes)
+	}
+	for i := range 20 {
+		groups = append(groups, fmt.Sprint("group", i))
+	}
+	return groups
 }
 
-func companyDocuments(origin, idp, accounts, upstream string) string {
+func companyDocuments(origin, idp, accounts, upstream string, groups []string) string {
 	var text documents
 	text.add("Cluster", "default", "publicURL: %q", origin)
 	text.add("IdentityProvider", "corp", "issuer: %q, %s, claims: {groups: groups}", idp, oauthClient())
@@ -75,8 +77,8 @@ func companyDocuments(origin, idp, accounts, upstream string) string {
 	}
 	for i := range companyRules {
 		tools := [...]string{"[u%d/echo, u%[1]d/tool0]", "[u%d/tool1, u%[1]d/tool2]"}[i/companyUpstreams]
-		text.add("Policy", fmt.Sprint("rule", i), `allow: [{groups: ["corp#group%d"], tools: %s, arguments: {text: {like: "y*"}}}]`,
-			i%companyGroups, fmt.Sprintf(tools, i%companyUpstreams))
+		text.add("Policy", fmt.Sprint("rule", i), `allow: [{groups: ["corp#%s"], tools: %s, arguments: {text: {like: "y*"}}}]`,
+			groups[i%len(groups)], fmt.Sprintf(tools, i%companyUpstreams))
 	}
 	return text.String()
 }

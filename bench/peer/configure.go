@@ -3,10 +3,8 @@ package peer
 import (
 	"context"
 	"fmt"
-	"net/http/httptest"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
@@ -30,19 +28,4 @@ func (g *Gateway) apply(ctx context.Context, text string) error {
 		}
 	}
 	return nil
-}
-
-// startProvider starts an authorization server in this process, at which g is the client that oauthClient describes.
-func startProvider(g *Gateway, discovery string) (*oauthtest.Provider, *httptest.Server) {
-	s := httptest.NewUnstartedServer(nil)
-	p := oauthtest.New("http://"+s.Listener.Addr().String(), discovery)
-	p.Clients[oauthtest.ClientID] = oauthtest.Client{RedirectURI: g.Origin + "/callback", Secret: oauthtest.ClientSecret}
-	s.Config.Handler = p
-	s.Start()
-	return p, s
-}
-
-// oauthClient returns the members of a spec that name the gateway's client at a server from startProvider.
-func oauthClient() string {
-	return fmt.Sprintf("clientID: %s, clientSecret: %q", oauthtest.ClientID, oauthtest.ClientSecret)
 }

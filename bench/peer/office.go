@@ -6,15 +6,31 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"strings"
+	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 )
 
-// OfficeTools is the number of tools at each upstream of an Office. They are named t0, t1 and so on.
-const OfficeTools = 10
+// OfficeConfig describes an Office.
+type OfficeConfig struct {
+	// Accounts is the number of the Upstreams that need the user's own account.
+	Upstreams, Accounts int
+	// With a company's Sizes, people must be provisioned through Office.Directory.
+	Sizes staff.Sizes
+	// TokenLifetime is that of the authorization servers' access tokens.
+	TokenLifetime time.Duration
+}
+
+// Tools returns the number of tools at all upstreams together.
+func (c OfficeConfig) Tools() (count int) {
+	for i := range c.Upstreams {
+		count += toolCount(c.Sizes, i)
+	}
+	return count
+}
 
 // OfficeUpstream returns the name of the i-th upstream of an Office.
 func OfficeUpstream(i int) string { return fmt.Sprint("u", i) }
@@ -22,56 +38,79 @@ func OfficeUpstream(i int) string { return fmt.Sprint("u", i) }
 // Office is an identity provider and a number of upstreams, all of which its users may use. Half of the upstreams keep sessions, and a
 // quarter each are modern and stateless. The first few need the user's own account.
 type Office struct {
+	Directory Directory
 	upstreams *Server // one process serves them all
 	network   *http.Transport
-	providers []*httptest.Server
+	providers []*provider
 }
 
 // StartOffice starts the servers of an Office, and configures g's cluster for them. Its public URL becomes g's origin.
-func StartOffice(ctx context.Context, g *Gateway, upstreams, accounts int) (*Office, error) {
-	server, err := spawn("upstreams", "office")
+func StartOffice(ctx context.Context, g *Gateway, c OfficeConfig) (*Office, error) {
+	server, err := spawn("upstreams", "office", c.Sizes.String(), fmt.Sprint(c.Upstreams))
 	if err != nil {
 		return nil, err
 	}
-	o := &Office{upstreams: server, network: server.transport()}
-	if err := o.configure(ctx, g, upstreams, accounts); err != nil {
+	o := &Office{Directory: Directory{gateway: g}, upstreams: server, network: server.transport()}
+	if err := o.configure(ctx, g, c); err != nil {
 		return nil, errors.Join(fmt.Errorf("set up the office: %w", err), o.Close())
 	}
 	return o, nil
 }
 
-func (o *Office) configure(ctx context.Context, g *Gateway, upstreams, accounts int) error {
+func (o *Office) configure(ctx context.Context, g *Gateway, c OfficeConfig) error {
 	ca, err := os.ReadFile(o.upstreams.CAFile)
 	if err != nil {
 		return err
 	}
 	var text documents
-	idp := o.startProvider(g, oauthtest.OpenID)
-	idp.Behave(oauthtest.Behaviour{Claims: func(claims map[string]any) { claims["groups"] = []string{"staff"} }})
+	idp := o.startProvider(g, c, oauthtest.OpenID)
+	sources := "claims: {groups: groups}"
+	if c.Sizes == staff.Company {
+		sources += ", provisioning: {token: " + scimToken + "}"
+	}
 	text.add("Cluster", "default", "publicURL: %q, registration: true, accessTokenLifetime: 1h", g.Origin)
-	text.add("IdentityProvider", "corp", "issuer: %q, %s, scopes: [offline_access], claims: {groups: groups}", idp.Issuer(), oauthClient())
+	text.add("IdentityProvider", staff.Provider, "issuer: %q, %s, scopes: [offline_access], %s", idp.Issuer(), oauthClient(), sources)
 	kinds := []upstreamKind{withSessions, modern, withSessions, stateless}
-	for i := range upstreams {
+	for i := range c.Upstreams {
 		name := OfficeUpstream(i)
 		address := strings.Join([]string{o.upstreams.URL, string(kinds[i%len(kinds)]), name}, "/")
 		credential := fmt.Sprintf("grant: static, header: {name: Authorization, value: %q}", "Bearer "+upstreamKey)
-		if i < accounts {
-			issuer := o.startProvider(g, oauthtest.OAuth).Issuer()
+		if i < c.Accounts {
+			issuer := o.startProvider(g, c, oauthtest.OAuth).Issuer()
 			credential = fmt.Sprintf("grant: authorization_code, issuer: %q, scopes: [tools], %s", issuer, oauthClient())
 		}
-		text.add("Upstream", name, "url: %q, caCert: %q, userData: %t, credential: {%s}", address, ca, i < accounts, credential)
+		text.add("Upstream", name, "url: %q, caCert: %q, userData: %t, credential: {%s}", address, ca, i < c.Accounts, credential)
 	}
-	text.add("Policy", "staff", `allow: [{groups: ["corp#staff"], tools: ["*/*"]}]`)
+	text.add("Policy", "staff", `allow: [{groups: ["%s#%s"], tools: ["*/*"]}]`, staff.Provider, staff.Everyone.ExternalID())
 	return g.apply(ctx, text.String())
 }
 
-func (o *Office) startProvider(g *Gateway, discovery string) *oauthtest.Provider {
-	p, server := startProvider(g, discovery)
-	o.providers = append(o.providers, server)
-	p.Lock()
-	defer p.Unlock()
-	p.NoRefresh = false
+func (o *Office) startProvider(g *Gateway, c OfficeConfig, discovery string) *provider {
+	p := startProvider(g, discovery, c.Sizes, c.TokenLifetime)
+	o.providers = append(o.providers, p)
 	return p
+}
+
+// Refreshes counts the refresh tokens that the authorization servers of an Office have received.
+type Refreshes struct {
+	Accounts, SignIns int
+	// Reused counts those that were refused, because they came a second time.
+	Reused int
+}
+
+// Refreshes returns the counts so far.
+func (o *Office) Refreshes() (r Refreshes) {
+	for _, p := range o.providers {
+		p.mu.Lock()
+		if p.isOpenID {
+			r.SignIns += len(p.spent)
+		} else {
+			r.Accounts += len(p.spent)
+		}
+		r.Reused += p.reused
+		p.mu.Unlock()
+	}
+	return r
 }
 
 // Counts returns what the upstreams have seen so far.

@@ -4,15 +4,19 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/corpus"
+	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
@@ -37,7 +41,7 @@ type UpstreamCounts struct {
 
 // officeUpstreams serves all upstreams of an Office.
 type officeUpstreams struct {
-	tools string // the member "tools" of a list
+	tools map[string]string // the member "tools" of a list, by the name of the upstream
 
 	mu                sync.Mutex // protects the following
 	requests, streams int
@@ -45,7 +49,15 @@ type officeUpstreams struct {
 }
 
 // serveOffice uses HTTP/2, so that the streams of a large run do not exhaust the limit on open files.
-func serveOffice(context.Context, []string) (hello, error) {
+func serveOffice(_ context.Context, args []string) (hello, error) {
+	if len(args) != 2 {
+		return hello{}, errors.New("office needs sizes and a number of upstreams")
+	}
+	var sizes staff.Sizes
+	upstreams, err := strconv.Atoi(args[1])
+	if err := errors.Join(err, sizes.Set(args[0])); err != nil {
+		return hello{}, err
+	}
 	ca, config, err := certificate()
 	if err != nil {
 		return hello{}, err
@@ -54,11 +66,10 @@ func serveOffice(context.Context, []string) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	var tools []string
-	for i := range OfficeTools {
-		tools = append(tools, fmt.Sprintf(`{"name":"t%d","description":"Returns a short text.","inputSchema":{"type":"object"}}`, i))
+	u := &officeUpstreams{tools: map[string]string{}, sessions: map[string]bool{}}
+	for i := range upstreams {
+		u.tools[OfficeUpstream(i)] = `"tools":[` + strings.Join(toolsOf(sizes, i), ",") + `]`
 	}
-	u := &officeUpstreams{tools: `"tools":[` + strings.Join(tools, ",") + `]`, sessions: map[string]bool{}}
 	routes := http.NewServeMux()
 	routes.HandleFunc(pathCounts, u.serveCounts)
 	routes.HandleFunc("/{kind}/{name}", u.serveMCP)
@@ -67,6 +78,25 @@ func serveOffice(context.Context, []string) (hello, error) {
 	}
 	go func() { _ = server.ServeTLS(ln, "", "") }() // runs until the process exits
 	return hello{URL: "https://" + ln.Addr().String(), CA: ca.CertPEM()}, nil
+}
+
+func toolCount(sizes staff.Sizes, upstream int) int {
+	if sizes == staff.Company {
+		return 20 + upstream%5*20
+	}
+	return 10
+}
+
+// toolsOf returns the definitions of an upstream's tools, which are named t0, t1 and so on.
+func toolsOf(sizes staff.Sizes, upstream int) (tools []string) {
+	count := toolCount(sizes, upstream)
+	if sizes == staff.Company {
+		return corpus.Definitions(upstream, count)
+	}
+	for i := range count {
+		tools = append(tools, fmt.Sprintf(`{"name":"t%d","description":"Returns a short text.","inputSchema":{"type":"object"}}`, i))
+	}
+	return tools
 }
 
 func (u *officeUpstreams) locked(change func()) {
@@ -117,7 +147,7 @@ func (u *officeUpstreams) serveMCP(w http.ResponseWriter, r *http.Request) {
 	case kind == modern:
 		u.answerModern(w, r, m)
 	default:
-		u.answerLegacy(w, kind, m)
+		u.answerLegacy(w, r, kind, m)
 	}
 }
 
@@ -128,7 +158,7 @@ const (
 	officeContent      = `"content":[{"type":"text","text":"done"}]`
 )
 
-func (u *officeUpstreams) answerLegacy(w http.ResponseWriter, kind upstreamKind, m officeMessage) {
+func (u *officeUpstreams) answerLegacy(w http.ResponseWriter, r *http.Request, kind upstreamKind, m officeMessage) {
 	switch m.Method {
 	case "initialize":
 		if kind == withSessions {
@@ -140,7 +170,7 @@ func (u *officeUpstreams) answerLegacy(w http.ResponseWriter, kind upstreamKind,
 	case "ping":
 		m.succeed(w, "")
 	case "tools/list":
-		m.succeed(w, u.tools)
+		m.succeed(w, u.tools[r.PathValue("name")])
 	case "tools/call":
 		m.succeed(w, officeContent)
 	case "server/discover":
@@ -156,7 +186,7 @@ func (u *officeUpstreams) answerModern(w http.ResponseWriter, r *http.Request, m
 	case "server/discover":
 		m.succeed(w, complete+cacheable+`"supportedVersions":["`+mcp.LatestModern+`"],`+officeCapabilities)
 	case "tools/list":
-		m.succeed(w, complete+cacheable+u.tools)
+		m.succeed(w, complete+cacheable+u.tools[r.PathValue("name")])
 	case "tools/call":
 		m.succeed(w, complete+officeContent)
 	case "subscriptions/listen":
