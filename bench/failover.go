@@ -16,9 +16,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// trio is a cluster of three node processes.
+// trio is a cluster of node processes, usually three.
 type trio struct {
 	nodes []*peer.Gateway
 	stop  []func() error
@@ -47,15 +48,20 @@ func startTrio(ctx context.Context, program string) (t *trio, err error) {
 // grow joins two nodes to the first, and waits until they vote. close stops all three, also after an error.
 func (t *trio) grow(ctx context.Context, first *peer.Gateway) error {
 	first.Name = "node 1"
-	t.nodes, t.stop = append(t.nodes, first), append(t.stop, first.Close)
+	t.add(first)
 	for _, name := range []string{"node 2", "node 3"} {
-		n, err := first.Join(ctx, name)
+		n, err := first.Join(ctx, name, raftfsm.RoleVoter)
 		if err != nil {
 			return err
 		}
-		t.nodes, t.stop = append(t.nodes, n), append(t.stop, n.Close)
+		t.add(n)
 	}
 	return t.awaitVotes(ctx)
+}
+
+func (t *trio) add(n *peer.Gateway) {
+	t.nodes = append(t.nodes, n)
+	t.stop = append(t.stop, n.Close)
 }
 
 func (t *trio) close() error {

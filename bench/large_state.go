@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -10,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
-	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
@@ -25,17 +23,22 @@ import (
 func benchSize(ctx context.Context, args []string, out io.Writer) error {
 	s := newSuite(out)
 	f := flag.NewFlagSet("sallyport-bench size", flag.ContinueOnError)
-	credentials := f.Int("credentials", 1_000_000, "number of credentials; one agent is added for every ten")
-	f.StringVar(&s.program, "program", "", "path of the sallyport binary (default: beside this program)")
-	f.StringVar(&s.callOptions.report, "report", "", "folder for the report")
-	if err := f.Parse(args); err != nil {
+	var o sizeOptions
+	o.addFlags(f)
+	credentials := f.Int("credentials", 0, "instead of people: give one node so many small credentials, and an agent for every ten")
+	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for the logs of the people's nodes")
+	if err := s.parse(f, args); err != nil {
 		return err
 	}
-	if f.NArg() > 0 || *credentials < 10 {
-		return errors.New("usage: sallyport-bench size [-credentials 1000000]")
+	if *credentials == 0 {
+		if err := o.check(); err != nil {
+			return err
+		}
+		err := (&sizeRun{suite: s, options: o}).run(ctx)
+		return errors.Join(err, s.finish(s.callOptions.report)) // what was measured before a failure is still worth reading
 	}
-	if err := prepare(s.callOptions.report); err != nil {
-		return err
+	if *credentials < 10 {
+		return errors.New("usage: sallyport-bench size -credentials 1000000")
 	}
 	if err := errors.Join(s.size(ctx, *credentials), s.jobs(ctx)); err != nil {
 		return err
@@ -128,33 +131,18 @@ func (s *suite) settle(ctx context.Context, load scenario, on server) error {
 
 // fill loads records into a node by taking a backup, adding the records to it and restoring it.
 func fill(ctx context.Context, g *peer.Gateway, credentials, agents int) error {
-	var saved bytes.Buffer
-	if _, err := g.Admin.SaveBackup(ctx, &saved); err != nil {
-		return err
-	}
-	kek, err := crypto.OpenKEK(ctx, filepath.Join(g.Data(), "node.key"))
+	c, err := copyState(ctx, g)
 	if err != nil {
 		return err
 	}
-	archive, err := backup.Verify(bytes.NewReader(saved.Bytes()))
-	if err != nil {
-		return err
-	}
-	keys, err := archive.Unwrap(kek)
-	if err != nil {
-		return err
-	}
-	state, err := archive.Load(bytes.NewReader(saved.Bytes()))
-	if err != nil {
-		return err
-	}
-	if err := addRecords(state, keys, credentials, agents); err != nil {
+	if err := addRecords(c, credentials, agents); err != nil {
 		return err
 	}
 	content := backup.Content{
-		Snapshot: state.Snapshot(), View: state.Read(), KEK: kek, Node: archive.Meta.Node, Version: archive.Meta.Version, Time: time.Now(),
+		Snapshot: c.state.Snapshot(), View: c.state.Read(), KEK: c.kek, Node: c.archive.Meta.Node, Version: c.archive.Meta.Version,
+		Time: time.Now(),
 	}
-	for _, k := range keys {
+	for _, k := range c.keys {
 		content.Keyrings = append(content.Keyrings, k)
 	}
 	w, err := backup.NewWriter(ctx, content)
@@ -174,16 +162,8 @@ func fill(ctx context.Context, g *peer.Gateway, credentials, agents int) error {
 }
 
 // addRecords adds agents, and per-user static credentials.
-func addRecords(state *raftfsm.State, keys backup.Keys, credentials, agents int) error {
-	region, ring := "", (*crypto.Keyring)(nil)
-	for k := range state.Read().Keyrings() {
-		if of, ok := strings.CutPrefix(k.Name, raftfsm.KeyringData("")); ok {
-			region, ring = of, keys[k.Name]
-		}
-	}
-	if ring == nil {
-		return errors.New("the node has no keyring for data")
-	}
+func addRecords(to stateCopy, credentials, agents int) error {
+	state, secret := to.state, crypto.SecretString("a value that a user entered, as long as such values are")
 	for i := range agents {
 		if err := staff.Apply(state, &raftfsm.PutAgent{
 			Agent: raftfsm.Agent{Name: fmt.Sprint("Agent", i), Roles: []string{fmt.Sprint("role", i%100)}},
@@ -211,11 +191,11 @@ func addRecords(state *raftfsm.State, keys backup.Keys, credentials, agents int)
 			Header: "Authorization", UpstreamIndex: upstreamIndex,
 		}
 		c.ID = raftfsm.CredentialID(c.Upstream, c.Subject)
-		value, err := ring.Seal(crypto.SecretString("a value that a user entered, as long as such values are"), crypto.CredentialBinding(c.ID, 1))
+		value, err := to.seal(raftfsm.KeyringData(to.region), secret, crypto.CredentialBinding(c.ID, 1))
 		if err != nil {
 			return err
 		}
-		c.Sealed = map[string][]byte{region: value}
+		c.Sealed = map[string][]byte{to.region: value}
 		if err := staff.Apply(state, &raftfsm.PutCredential{Credential: c}); err != nil {
 			return err
 		}

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +20,7 @@ import (
 
 // crowd signs people in and runs their editors.
 type crowd struct {
+	failureCounts
 	options  populationOptions
 	nodes    []*peer.Gateway
 	origin   string
@@ -33,9 +32,6 @@ type crowd struct {
 	lists, partialLists atomic.Int64
 	// expectsRetries is set once a node has been killed. Editors then retry until they are served.
 	expectsRetries atomic.Bool
-
-	mu       sync.Mutex // protects the following
-	failures map[string]int
 }
 
 func (c *crowd) prepare(nodes []*peer.Gateway, o populationOptions) {
@@ -47,7 +43,6 @@ func (c *crowd) prepare(nodes []*peer.Gateway, o populationOptions) {
 	c.nodes = nodes
 	c.origin = origins[0]
 	c.balancer = editor.NewBalancer(nodes[0].Roots, origins...)
-	c.failures = map[string]int{}
 }
 
 // signIn has more people register a client, sign in and connect their accounts.
@@ -199,29 +194,4 @@ func (c *crowd) noteRetry(err error) {
 	if !c.expectsRetries.Load() {
 		c.noteFailure(err)
 	}
-}
-
-func (c *crowd) noteFailure(err error) {
-	const maxKinds = 10
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	kind := err.Error()
-	if c.failures[kind] == 0 && len(c.failures) >= maxKinds {
-		kind = "other failures"
-	}
-	c.failures[kind]++
-}
-
-// verdict returns an error if a request failed or a list was incomplete.
-func (c *crowd) verdict() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	var problems []string
-	for _, kind := range slices.Sorted(maps.Keys(c.failures)) {
-		problems = append(problems, fmt.Sprintf("%d: %s", c.failures[kind], kind))
-	}
-	if len(problems) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: %s", errFailures, strings.Join(problems, "; "))
 }

@@ -27,11 +27,16 @@ func NewBalancer(roots *x509.CertPool, origins ...string) *Balancer {
 	return b
 }
 
+// To returns a Balancer with the same public URL that connects only to the node with this base URL.
+func (b *Balancer) To(node string) *Balancer {
+	return &Balancer{origin: b.origin, nodes: []string{strings.TrimPrefix(node, "https://")}, tls: b.tls}
+}
+
 // Transport returns a transport with its own HTTP/2 connection to the gateway. It tells onDial the index of each node that it connects to.
 func (b *Balancer) Transport(onDial func(node int)) *http.Transport {
 	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
 		var dialer net.Dialer
-		if address != b.nodes[0] {
+		if "https://"+address != b.origin {
 			return dialer.DialContext(ctx, network, address)
 		}
 		// Concurrent dials share the rotation, so one of them may meet a dead node more than once.

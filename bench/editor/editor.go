@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -59,6 +58,23 @@ func New(c Config) *Editor {
 	e := &Editor{conf: c}
 	e.network = c.Balancer.Transport(func(node int) { e.node.Store(int32(node)) })
 	return e
+}
+
+// As returns an editor for another sign-in that shares e's connection.
+func (e *Editor) As(s *SignIn) *Editor {
+	other := &Editor{conf: e.conf, network: e.network}
+	other.conf.SignIn = s
+	return other
+}
+
+// Renew refreshes the editor's access token now.
+func (e *Editor) Renew(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	s := e.conf.SignIn
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.renew(ctx, e.network)
 }
 
 // IsReady reports whether the editor's stream is open and its last list was complete.
@@ -232,8 +248,15 @@ func (e *Editor) send(ctx context.Context, m message) (*http.Response, error) {
 	if resp.StatusCode == http.StatusNotFound {
 		e.session.Store(nil)
 	}
-	return nil, errors.Join(fmt.Errorf("status %d", resp.StatusCode), resp.Body.Close())
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body) // the text only explains the status
+	return nil, fmt.Errorf("%w: %.200s", StatusError(resp.StatusCode), text)
 }
+
+// StatusError is the HTTP status of a refused request.
+type StatusError int
+
+func (s StatusError) Error() string { return fmt.Sprint("status ", int(s)) }
 
 func (e *Editor) newRequest(ctx context.Context, m message) (*http.Request, error) {
 	token, err := e.conf.SignIn.token(ctx, e.network)

@@ -60,6 +60,11 @@ func NewSignIn(ctx context.Context, origin string, network http.RoundTripper, br
 	return s, s.redeem(ctx, network, grant)
 }
 
+// ResumeSignIn returns the sign-in of a client that already has a refresh token.
+func ResumeSignIn(origin, clientID, refreshToken string) *SignIn {
+	return &SignIn{origin: origin, clientID: clientID, refresh: crypto.SecretString(refreshToken)}
+}
+
 // token returns the access token, and refreshes it first if it is about to expire.
 func (s *SignIn) token(ctx context.Context, network http.RoundTripper) (crypto.Secret, error) {
 	const margin = 10 * time.Second
@@ -68,8 +73,13 @@ func (s *SignIn) token(ctx context.Context, network http.RoundTripper) (crypto.S
 	if time.Until(s.expires) > margin {
 		return s.access, nil
 	}
-	err := s.redeem(ctx, network, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {s.refresh.ExposeString()}})
+	err := s.renew(ctx, network)
 	return s.access, err
+}
+
+// renew redeems the refresh token. s.mu is held.
+func (s *SignIn) renew(ctx context.Context, network http.RoundTripper) error {
+	return s.redeem(ctx, network, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {s.refresh.ExposeString()}})
 }
 
 // Expire makes the next request refresh the access token.
@@ -112,7 +122,7 @@ func post[Response any](ctx context.Context, network http.RoundTripper, address,
 		return err
 	}
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusCreated {
-		return fmt.Errorf("POST %s: status %d: %.200s", r.URL.Path, resp.StatusCode, text)
+		return fmt.Errorf("POST %s: %w: %.200s", r.URL.Path, StatusError(resp.StatusCode), text)
 	}
 	return json.Unmarshal(text, response)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -50,6 +51,10 @@ type Options struct {
 	Flags []string
 	// MemoryLimit, in bytes, makes the node and those that join it behave as in a container of that size. Nothing enforces it.
 	MemoryLimit int64
+	// Patience extends the time in which the node and those that join it must start and stop.
+	Patience time.Duration
+	// LogDir is a folder in which these nodes' logs are kept. Without it they log only errors.
+	LogDir string
 }
 
 // StartGatewayWith is like StartGateway, with options.
@@ -82,13 +87,14 @@ func StartEmptyGateway(ctx context.Context, o Options, program string) (*Gateway
 	return g, nil
 }
 
-// Join starts another node and joins it to g's cluster as a voter.
-func (g *Gateway) Join(ctx context.Context, name string) (*Gateway, error) {
-	issued, err := g.Admin.CreateJoinToken(ctx, api.JoinTokenRequest{Role: "voter"})
+// Join starts another node and joins it to g's cluster.
+func (g *Gateway) Join(ctx context.Context, name string, role raftfsm.NodeRole) (*Gateway, error) {
+	issued, err := g.Admin.CreateJoinToken(ctx, api.JoinTokenRequest{Role: string(role)})
 	if err != nil {
 		return nil, err
 	}
-	n, err := startNode(Options{Flags: g.flags, MemoryLimit: g.memoryLimit}, g.program, name, "join", "--token", issued.Text, g.node.Cluster)
+	inherited := Options{Flags: g.flags, MemoryLimit: g.memoryLimit, Patience: g.patience, LogDir: g.logDir}
+	n, err := startNode(inherited, g.program, name, "join", "--token", issued.Text, g.node.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +125,7 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 	node := testnode.OnLoopback(filepath.Join(dir, "data"))
 	g := &Gateway{Server: &Server{Name: name, dir: dir, Ops: "http://" + node.Ops}, Origin: node.URL(), program: program, node: node}
 	g.flags, g.memoryLimit = o.Flags, o.MemoryLimit
+	g.patience, g.logDir = o.Patience, o.LogDir
 	if o.OnAllAddresses {
 		args = append(args, "--listen", strings.Replace(node.Public, "127.0.0.1", "0.0.0.0", 1))
 	}
@@ -135,7 +142,11 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 }
 
 func (g *Gateway) launch(verb string, args ...string) error {
-	return g.start(g.program, slices.Concat(g.node.Args(verb, args...), g.flags, []string{"--log-level", "error"})...)
+	level := "error"
+	if g.logDir != "" {
+		level = "info"
+	}
+	return g.start(g.program, slices.Concat(g.node.Args(verb, args...), g.flags, []string{"--log-level", level})...)
 }
 
 // Data returns the node's data directory.
@@ -162,12 +173,17 @@ func (g *Gateway) Upgrade(ctx context.Context, program string) error {
 
 // Pause stops the node, runs do, and restarts the node. It returns once the node serves again.
 func (g *Gateway) Pause(ctx context.Context, do func() error) error {
-	if err := g.stop(); err != nil {
+	if err := g.Stop(); err != nil {
 		return err
 	}
 	if err := do(); err != nil {
 		return err
 	}
+	return g.Start(ctx)
+}
+
+// Start starts a stopped node, and returns once it serves.
+func (g *Gateway) Start(ctx context.Context) error {
 	if err := g.launch("start"); err != nil {
 		return err
 	}
@@ -187,7 +203,17 @@ func (s *Server) start(program string, args ...string) (err error) {
 	cmd := exec.Command(program, args...)
 	cmd.Env = slices.Concat(os.Environ(), []string{quiet}, s.env)
 	cmd.Stdout = &s.output
-	cmd.Stderr = &s.output
+	if s.logDir != "" {
+		path := filepath.Join(s.logDir, strings.ReplaceAll(s.Name, " ", "")+".log")
+		log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		if err != nil {
+			return err
+		}
+		defer log.Close()
+		cmd.Stdout = log
+		fmt.Fprintln(&s.output, "see", path)
+	}
+	cmd.Stderr = cmd.Stdout
 	s.process, err = testnode.Start(cmd)
 	if err != nil {
 		return fmt.Errorf("start %s: %w: build it with make build, or correct the path in -program or -against", program, err)
@@ -257,7 +283,11 @@ func (g *Gateway) Agents(ctx context.Context, count int) ([]string, error) {
 
 // await waits until the node serves.
 func (g *Gateway) await(ctx context.Context) error {
+	began := time.Now()
 	roots, err := g.node.AwaitReady(ctx, g.process)
+	for errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && time.Since(began) < g.patience {
+		roots, err = g.node.AwaitReady(ctx, g.process)
+	}
 	if err != nil {
 		return fmt.Errorf("the node did not become ready: %w: %s", err, &g.output)
 	}

@@ -38,6 +38,10 @@ type Server struct {
 	dir    string
 	env    []string  // added to the environment
 	in     io.Closer // the stdin of a spawned process, which exits when it is closed
+
+	patience time.Duration // see Options
+	logDir   string
+	earlier  Totals // of the processes that were stopped
 }
 
 // hello is the first line that a spawned process prints. It says how to reach the process.
@@ -92,19 +96,21 @@ const quiet = "QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING=true"
 
 // Close stops the process and removes its files.
 func (s *Server) Close() error {
-	err := s.stop()
+	err := s.Stop()
 	if s.dir != "" {
 		err = errors.Join(err, os.RemoveAll(s.dir))
 	}
 	return err
 }
 
-func (s *Server) stop() error {
+// Stop stops the process and keeps its files.
+func (s *Server) Stop() error {
+	s.earlier = s.Totals()
 	if s.in != nil {
 		_ = s.in.Close() // the process may have exited already
 	}
 	const patience = 10 * time.Second // how long the process may take to exit before it is killed
-	defer time.AfterFunc(patience, func() { _ = s.Kill() }).Stop()
+	defer time.AfterFunc(max(patience, s.patience), func() { _ = s.Kill() }).Stop()
 	return s.process.Stop(os.Interrupt)
 }
 
@@ -169,6 +175,26 @@ func UsageOf(pid int) (u Usage, err error) {
 func (s *Server) PeakMemory() int64 {
 	kilobytes, _ := procNumber(filepath.Join("/proc", strconv.Itoa(s.process.Cmd.Process.Pid), "status"), "VmHWM:")
 	return int64(kilobytes) << 10
+}
+
+// Totals is what a server has used in all its runs, except while it was stopping. It is zero on systems other than Linux.
+type Totals struct {
+	CPU time.Duration
+	// Written counts the bytes sent to the disk, in whole pages. It is zero for a file system in memory.
+	Written    int64
+	PeakMemory int64
+}
+
+// Totals returns the totals so far.
+func (s *Server) Totals() Totals {
+	if !s.process.Running() {
+		return s.earlier
+	}
+	use, _ := s.Usage()
+	written, _ := procNumber(filepath.Join("/proc", strconv.Itoa(s.process.Cmd.Process.Pid), "io"), "\nwrite_bytes:")
+	return Totals{
+		CPU: s.earlier.CPU + use.CPU, Written: s.earlier.Written + int64(written), PeakMemory: max(s.earlier.PeakMemory, s.PeakMemory()),
+	}
 }
 
 // OpenFileLimit returns how many files this process may open. isKnown is false on systems other than Linux.
