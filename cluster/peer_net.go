@@ -70,7 +70,7 @@ func (pn *peerNet) listen(
 	}
 	pn.sock.Handle(protocolPeer, &pn.members.mux, false)
 	pn.sock.Handle(protocolJoin, &pn.joiners.mux, true)
-	pn.peer, pn.calls = pn.sock.Client(protocolPeer), pn.sock.Client(protocolPeer)
+	pn.peer, pn.calls = pn.sock.EagerClient(protocolPeer), pn.sock.Client(protocolPeer)
 	return nil
 }
 

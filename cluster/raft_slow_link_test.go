@@ -73,3 +73,30 @@ func TestShutdownDoesNotWaitForTheTransferOfASnapshot(t *testing.T) {
 		})
 	}
 }
+
+// With 100,000 people, a snapshot must arrive at about 4 MB/s, or the entries that follow it may be deleted before they are fetched.
+func TestSnapshotReachesADistantEdgeQuickly(t *testing.T) {
+	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
+		t.Run(kind, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.change = func(c *Config) { c.Preset, c.RaftEdges = ManyRegions, 1 }
+				voters, edges := s.form(1, 1)
+				edges = append(edges, s.joined("e2", raftfsm.RoleEdge, "eu"))
+				s.until("the edges are fresh", time.Minute, allFresh(edges))
+				for _, n := range edges {
+					n.stop()
+				}
+				for _, name := range names("p", 24) {
+					s.putPolicy(name, 500_000)
+				}
+				s.mustPut("last")
+				voters[0].compact(0)
+				s.wires.slowDown("v1", id, 75*time.Millisecond)
+				s.nodes[id].start()
+				s.until("the transfer begins", time.Minute, func() bool { return s.log.says(id, "creating new snapshot") })
+				const slowStart = time.Second
+				s.until("12 MB have arrived", slowStart+3*time.Second, func() bool { return s.nodes[id].has("last") })
+			})
+		})
+	}
+}

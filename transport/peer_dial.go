@@ -83,6 +83,7 @@ type peerTarget struct {
 	verify          func(chain []*x509.Certificate) (string, error)
 	withCertificate bool
 	http            bool // true for HTTP/3, false for raw streams
+	eager           bool // see EagerClient
 }
 
 func (t peerTarget) dialError(cause error) error {
@@ -128,7 +129,7 @@ func (s *PeerSocket) dial(ctx context.Context, target peerTarget) (*peerLink, er
 			return certificate, err
 		}
 	}
-	conn, err := s.quic.Dial(ctx, remote, config, dialConfig())
+	conn, err := s.quic.Dial(ctx, remote, config, target.quicConfig())
 	if err != nil {
 		return nil, target.dialError(explainDialError(ctx, err))
 	}
@@ -185,8 +186,12 @@ func (s *PeerSocket) dialTLS(target peerTarget) *tls.Config {
 	}
 }
 
-func dialConfig() *quic.Config {
+func (t peerTarget) quicConfig() *quic.Config {
 	const window = responseWindow * (peerStreams + uniStreams)
+	streamWindow := uint64(responseWindow)
+	if t.eager { // no response stays unread, so the connection's window need not have room for all
+		streamWindow = uploadWindow
+	}
 	return &quic.Config{
 		InitialPacketSize:     initialPacketSize,
 		HandshakeIdleTimeout:  peerHandshakeTimeout,
@@ -196,8 +201,8 @@ func dialConfig() *quic.Config {
 		MaxIncomingUniStreams: uniStreams,
 		// The connection's window has room for every stream's, so unread responses cannot stall the others. The windows do not grow, because
 		// agents control how fast forwarded responses are read and could tie up that memory.
-		InitialStreamReceiveWindow:     responseWindow,
-		MaxStreamReceiveWindow:         responseWindow,
+		InitialStreamReceiveWindow:     streamWindow,
+		MaxStreamReceiveWindow:         streamWindow,
 		InitialConnectionReceiveWindow: window,
 		MaxConnectionReceiveWindow:     window,
 	}
@@ -267,7 +272,7 @@ func (s *PeerSocket) Probe(ctx context.Context, addr string, verify func(chain [
 	remote, err := s.resolve(ctx, addr)
 	if err == nil {
 		var conn *quic.Conn
-		conn, err = s.quic.Dial(ctx, remote, s.dialTLS(target), dialConfig())
+		conn, err = s.quic.Dial(ctx, remote, s.dialTLS(target), target.quicConfig())
 		if err == nil {
 			return conn.CloseWithError(0, "")
 		}

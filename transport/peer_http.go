@@ -105,6 +105,16 @@ func (s *PeerSocket) Client(protocol string) *PeerClient {
 	}
 }
 
+// EagerClient is like Client, for callers that read every response as it arrives. Large responses then cross a long distance four times as
+// fast.
+func (s *PeerSocket) EagerClient(protocol string) *PeerClient {
+	return &PeerClient{links: newPeerLinks(s, s.ctx, func(peer string) peerTarget {
+		target := s.peerTarget(protocol, peer, true)
+		target.eager = true
+		return target
+	})}
+}
+
 // ClientTo returns a client that sends all requests to addr (host:port), regardless of their URL, if verify accepts the peer's chain.
 // withCertificate controls whether this node presents its own certificate. Call CloseIdleConnections when done.
 func (s *PeerSocket) ClientTo(protocol, addr string, verify func(chain []*x509.Certificate) error, withCertificate bool) *PeerClient {
