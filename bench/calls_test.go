@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
 )
 
 func TestInvalidFlagsAreRefused(t *testing.T) {
@@ -69,8 +70,11 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 	}
 }
 
-// TestMain lets the tests start the processes of this program.
+// TestMain lets the tests start nodes, and the processes of this program.
 func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == "node" {
+		os.Exit(cli.Main(cli.Build{}))
+	}
 	if len(os.Args) > 1 && !strings.HasPrefix(os.Args[1], "-") {
 		main()
 		return

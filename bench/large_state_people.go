@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"os"
 	"runtime/debug"
 	"time"
@@ -161,10 +162,12 @@ func (r *sizeRun) start(ctx context.Context, n *peer.Gateway) error {
 	return nil
 }
 
-// dueRefreshes returns how often the accounts of the people who stay should have been refreshed by now.
+// dueRefreshes returns how often the accounts of the people who stay should have been refreshed by now. It counts at least one person's.
 func (r *sizeRun) dueRefreshes() float64 {
+	const toleratedDelay = 10 * time.Second
 	o := r.options
-	return float64((o.people-o.leavers)*staff.Accounts) * time.Since(r.generated).Seconds() / staff.RefreshInterval(o.lifetime).Seconds()
+	rounds := (time.Since(r.generated) - toleratedDelay).Seconds() / staff.RefreshInterval(o.lifetime).Seconds()
+	return max(1, math.Floor(rounds*float64(o.people-o.leavers))) * staff.Accounts
 }
 
 // awaitRefreshes waits for the refreshes that became due while the first node was loading the state.

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/bench/staff"
@@ -35,6 +36,17 @@ func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
 			t.Errorf("a person has %d %s, want %d", count.got, name, count.want)
 		}
 	}
+}
+
+// The generator imitates the records of several packages, and this test notices when nodes no longer accept them.
+func TestNodesServeRefreshAndRevokeGeneratedPeople(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts nodes")
+	}
+	program, err := os.Executable()
+	check(t, err)
+	args := strings.Fields("-people 40 -leavers 2 -nodes 2 -life 1m -length 1s -preset many-regions -program")
+	check(t, benchSize(t.Context(), append(args, program), t.Output()))
 }
 
 // BenchmarkState measures the replicated state of a company. Its times are CPU times, so that other load on the machine matters less.
