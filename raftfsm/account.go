@@ -166,6 +166,11 @@ func (v View) AccountNamed(idp, userName string) (*Account, bool) {
 // Accounts lists all accounts by id.
 func (v View) Accounts() iter.Seq[*Account] { return store.All(v.db, tableAccounts) }
 
+// PageOfAccounts returns up to limit accounts of an identity provider by id, without the first skip, and the number of all its accounts.
+func (v View) PageOfAccounts(idp string, skip, limit int) (page []*Account, total int) {
+	return store.Page(v.db, accountsByProvider, idp, skip, limit)
+}
+
 // accounts keeps the current accounts and groups, because they reflect who has left since the backup. It restores those in the archive only
 // for identity providers that the current state lacks.
 func (m *merge) accounts() error {

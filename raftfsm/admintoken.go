@@ -81,6 +81,21 @@ func (v View) AdminTokenByHash(hash [32]byte) (*AdminToken, bool) {
 // AdminTokens lists all admin tokens by id.
 func (v View) AdminTokens() iter.Seq[*AdminToken] { return store.All(v.db, tableAdminTokens) }
 
+// AdminTokensOf lists the admin tokens that a user holds.
+func (v View) AdminTokensOf(user string) iter.Seq[*AdminToken] {
+	return store.Lookup(v.db, adminTokensByUser, user)
+}
+
+// AdminTokensFrom lists the admin tokens that derive from a sign-in, which has the form of Session.Provider.
+func (v View) AdminTokensFrom(signIn string) iter.Seq[*AdminToken] {
+	return store.Lookup(v.db, adminTokensBySignIn, signIn)
+}
+
+// AdminTokensNamed lists the admin tokens that have a name.
+func (v View) AdminTokensNamed(name string) iter.Seq[*AdminToken] {
+	return store.Lookup(v.db, adminTokensByName, name)
+}
+
 // adminTokens keeps the current admin tokens, because the operator who restores needs one, and adds those in the archive.
 func (m *merge) adminTokens() error {
 	for t := range m.current.AdminTokens() {

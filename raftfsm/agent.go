@@ -124,6 +124,11 @@ func (v View) Agent(name string) (*Agent, bool) { return store.Get(v.db, tableAg
 // Agents lists all agents by name.
 func (v View) Agents() iter.Seq[*Agent] { return store.All(v.db, tableAgents) }
 
+// AgentsOwnedBy lists the agents for which a user is responsible.
+func (v View) AgentsOwnedBy(user string) iter.Seq[*Agent] {
+	return store.Lookup(v.db, agentsByOwner, user)
+}
+
 // WatchAgents fires when any agent changes.
 func (v View) WatchAgents() Watch { return watchTable(v, tableAgents) }
 

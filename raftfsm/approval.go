@@ -59,6 +59,11 @@ type Approval struct {
 	Continuation []byte `cbor:"21,keyasint,omitempty" since:"10"`
 }
 
+// IsLive reports whether the stored state can still let a request through. It does not consider expiry.
+func (a *Approval) IsLive() bool {
+	return a.State == ApprovalPending || a.State == ApprovalApproved || len(a.Continuation) > 0
+}
+
 // ApprovalDecision is one user's answer to a request for approval.
 type ApprovalDecision struct {
 	User string `cbor:"1,keyasint"`
@@ -122,6 +127,21 @@ func (v View) Approvals() iter.Seq[*Approval] { return store.All(v.db, tableAppr
 // ApprovalsOf lists the approvals that an agent has requested for one user, or for none if user is empty.
 func (v View) ApprovalsOf(agent, user string) iter.Seq[*Approval] {
 	return store.Lookup(v.db, approvalsByCaller, callerKey(agent, user))
+}
+
+// ApprovalsFor lists the approvals that any agent has requested for a user.
+func (v View) ApprovalsFor(user string) iter.Seq[*Approval] {
+	return store.Lookup(v.db, approvalsByUser, user)
+}
+
+// LiveApprovals lists the approvals for which IsLive is true.
+func (v View) LiveApprovals() iter.Seq[*Approval] {
+	return store.Lookup(v.db, liveApprovals, flagKey(true))
+}
+
+// DeniedApprovals lists the approvals that were denied, including lapsed ones.
+func (v View) DeniedApprovals() iter.Seq[*Approval] {
+	return store.Lookup(v.db, deniedApprovals, flagKey(true))
 }
 
 // callerKey joins the names with a line break, which no agent's name has. It avoids NUL, because that ends an index key.

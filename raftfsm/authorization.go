@@ -166,6 +166,11 @@ func (v View) AuthorizationsOf(user string) iter.Seq[*Authorization] {
 	return store.Lookup(v.db, authorizationsByUser, user)
 }
 
+// AuthorizationsFrom lists the authorizations that derive from a sign-in, which has the form of Session.Provider.
+func (v View) AuthorizationsFrom(signIn string) iter.Seq[*Authorization] {
+	return store.Lookup(v.db, authorizationsBySignIn, signIn)
+}
+
 // Authorized reports whether any user has authorized the client.
 func (v View) Authorized(client string) bool {
 	_, ok := store.First(v.db, authorizationsByClient, client)

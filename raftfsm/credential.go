@@ -141,6 +141,19 @@ func (v View) CredentialsOf(subject string) iter.Seq[*Credential] {
 	return store.Lookup(v.db, credentialsBySubject, subject)
 }
 
+// RefreshableBy lists the credentials that hold a refresh token of a client, at any issuer.
+func (v View) RefreshableBy(clientID string) iter.Seq[*Credential] {
+	return store.Lookup(v.db, credentialsByClient, clientID)
+}
+
+// refreshingClient returns the id of the client that can refresh the credential, or "".
+func (r *Credential) refreshingClient() string {
+	if len(r.RefreshHash) == 0 {
+		return ""
+	}
+	return r.ClientID
+}
+
 // CredentialsAt lists the credentials for an upstream.
 func (v View) CredentialsAt(upstream string) iter.Seq[*Credential] {
 	return func(yield func(*Credential) bool) {
@@ -158,8 +171,8 @@ func (v View) WatchCredentials() Watch { return watchTable(v, tableCredentials) 
 // Connecting reports whether d's user is about to receive new tokens from the same issuer and client: an authorization code arrived at or
 // after since, in Unix milliseconds, and its flow has not finished.
 func (v View) Connecting(d *PendingTokenRevocation, since int64) bool {
-	user := strings.TrimPrefix(d.Credential(), CredentialID(d.Upstream, UserSubject("")))
-	for f := range store.Lookup(v.db, flowsByUser, user) {
+	user := strings.TrimPrefix(d.subject(), UserSubject(""))
+	for f := range v.FlowsOf(user) {
 		if f.Attempt != nil && f.Attempt.BeginTime >= since && !f.Done && f.Issuer == d.Issuer && f.ClientID == d.ClientID {
 			return true
 		}

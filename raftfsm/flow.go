@@ -144,3 +144,8 @@ func (v View) Flow(id string) (*Flow, bool) { return store.Get(v.db, tableFlows,
 
 // Flows lists all flows by id.
 func (v View) Flows() iter.Seq[*Flow] { return store.All(v.db, tableFlows) }
+
+// FlowsOf lists the flows with which a user connects accounts.
+func (v View) FlowsOf(user string) iter.Seq[*Flow] {
+	return store.Lookup(v.db, flowsByUser, user)
+}

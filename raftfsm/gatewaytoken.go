@@ -197,6 +197,22 @@ func (v View) GatewayTokensOf(agent string) iter.Seq[*GatewayToken] {
 	return store.Lookup(v.db, gatewayTokensByAgent, agent)
 }
 
+// GatewayTokensFor lists by id the tokens with which agents act for a user.
+func (v View) GatewayTokensFor(user string) iter.Seq[*GatewayToken] {
+	return store.Lookup(v.db, gatewayTokensByUser, user)
+}
+
+// HasGatewayTokenFor reports whether a user has a gateway token, even one that is no longer valid.
+func (v View) HasGatewayTokenFor(user string) bool {
+	_, ok := store.First(v.db, gatewayTokensByUser, user)
+	return ok
+}
+
+// GatewayTokensNamed lists the gateway tokens that have a name.
+func (v View) GatewayTokensNamed(name string) iter.Seq[*GatewayToken] {
+	return store.Lookup(v.db, gatewayTokensByName, name)
+}
+
 // WatchReplacedTokens fires when a gateway token is rotated, which can bring its expiry forward.
 func (v View) WatchReplacedTokens() Watch {
 	return Watch{store.WatchKey(v.db, replacedGatewayTokens, flagKey(true))}

@@ -14,16 +14,23 @@ var (
 
 	gatewayTokensByHash   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return string(t.Hash[:]) })
 	gatewayTokensByAgent  = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Agent })
+	gatewayTokensByUser   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.User })
+	gatewayTokensByName   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Name })
 	replacedGatewayTokens = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return flagKey(t.ReplacedBy != "") })
 
-	adminTokensByHash = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })
-	adminTokensByUser = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.User })
+	adminTokensByHash   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })
+	adminTokensByName   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.Name })
+	adminTokensBySignIn = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.Session })
+	adminTokensByUser   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.User })
 
 	credentialsBySubject       = store.NewIndex(tableCredentials, func(c *Credential) string { return c.Subject })
 	credentialsByRefreshHash   = store.NewIndex(tableCredentials, func(c *Credential) string { return string(c.RefreshHash) })
 	credentialsByRefreshTime   = store.NewIndex(tableCredentials, func(c *Credential) string { return timeKey(c.RefreshTime) })
+	credentialsByClient        = store.NewIndex(tableCredentials, (*Credential).refreshingClient)
 	credentialsByAsideDeadline = store.NewIndex(tableCredentials, func(c *Credential) string { return timeKey(c.asideDeadline()) })
+	signInsByModifyIndex       = store.NewIndex(tableCredentials, (*Credential).signInOrder)
 
+	pendingTokenRevocationsBySubject = store.NewIndex(tablePendingTokenRevocations, (*PendingTokenRevocation).subject)
 	pendingTokenRevocationsByDueTime = store.NewIndex(tablePendingTokenRevocations, func(d *PendingTokenRevocation) string {
 		return timeKey(d.DueTime)
 	})
@@ -43,8 +50,9 @@ var (
 	codesByUser   = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.User })
 	codesBySignIn = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.Session })
 
-	accountsByName  = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
-	accountsByGroup = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
+	accountsByName     = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
+	accountsByProvider = store.NewIndex(tableAccounts, func(a *Account) string { return a.IdP })
+	accountsByGroup    = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
 
 	groupsByName       = store.NewIndex(tableGroups, func(g *Group) string { return UserID(g.IdP, g.Name) })
 	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })
@@ -61,6 +69,9 @@ var (
 	editsByResource  = store.NewIndex(tableEdits, func(e *Edit) string { return editedResource(e.Kind, e.Name) })
 
 	approvalsByCaller = store.NewIndex(tableApprovals, func(a *Approval) string { return callerKey(a.Agent, a.User) })
+	approvalsByUser   = store.NewIndex(tableApprovals, func(a *Approval) string { return a.User })
+	liveApprovals     = store.NewIndex(tableApprovals, func(a *Approval) string { return flagKey(a.IsLive()) })
+	deniedApprovals   = store.NewIndex(tableApprovals, func(a *Approval) string { return flagKey(a.State == ApprovalDenied) })
 
 	dailyCountsByDay = store.NewIndex(tableDailyCounts, func(c *DailyCount) string { return dayPrefix(c.Day, c.Key.Kind) })
 

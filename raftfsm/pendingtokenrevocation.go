@@ -32,6 +32,11 @@ func (d *PendingTokenRevocation) Credential() string {
 	return id[:max(strings.LastIndexByte(id, '/'), 0)]
 }
 
+// subject returns the Subject of the credential that the token was issued for.
+func (d *PendingTokenRevocation) subject() string {
+	return strings.TrimPrefix(d.Credential(), d.Upstream+":")
+}
+
 // AddPendingTokenRevocation queues the revocation of a token that was never stored in a credential. Token is the sealed Secret StrayToken.
 type AddPendingTokenRevocation struct {
 	Time                   int64                  `cbor:"1,keyasint"`
@@ -115,6 +120,11 @@ func (d *PendingTokenRevocation) delete(tx *txn) {
 // PendingTokenRevocations lists the tokens that await revocation at their authorization servers, ordered by DueTime.
 func (v View) PendingTokenRevocations() iter.Seq[*PendingTokenRevocation] {
 	return store.Ascend(v.db, pendingTokenRevocationsByDueTime, "")
+}
+
+// PendingTokenRevocationsOf lists the tokens of one subject's credentials that await revocation.
+func (v View) PendingTokenRevocationsOf(subject string) iter.Seq[*PendingTokenRevocation] {
+	return store.Lookup(v.db, pendingTokenRevocationsBySubject, subject)
 }
 
 // pendingTokenRevocations keeps the current ones with their tokens. Those in the archive may have been completed since the backup.

@@ -335,8 +335,7 @@ func (v View) CredentialsDue(now int64) iter.Seq[*Credential] {
 // SiblingCredential finds a usable credential of d's user with the same issuer and client. Many authorization servers would revoke it
 // along with d.
 func (v View) SiblingCredential(d *PendingTokenRevocation, now int64) (credential string, ok bool) {
-	subject := strings.TrimPrefix(d.Credential(), d.Upstream+":")
-	for c := range v.CredentialsOf(subject) {
+	for c := range v.CredentialsOf(d.subject()) {
 		if c.Issuer == d.Issuer && c.ClientID == d.ClientID && c.isUsable(now) {
 			return c.ID, true
 		}

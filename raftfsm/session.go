@@ -181,3 +181,19 @@ func (v View) SessionByHash(hash [32]byte) (*Session, bool) {
 
 // Sessions lists all sessions by id.
 func (v View) Sessions() iter.Seq[*Session] { return store.All(v.db, tableSessions) }
+
+// SessionsOf lists a user's browser sessions.
+func (v View) SessionsOf(user string) iter.Seq[*Session] {
+	return store.Lookup(v.db, sessionsByUser, user)
+}
+
+// SessionsFrom lists the browser sessions that derive from a sign-in, which has the form of Session.Provider.
+func (v View) SessionsFrom(signIn string) iter.Seq[*Session] {
+	return func(yield func(*Session) bool) {
+		for s := range store.Lookup(v.db, sessionsBySignIn, signIn) {
+			if s.Provider == signIn && !yield(s) { // the index stops at NUL
+				return
+			}
+		}
+	}
+}

@@ -97,3 +97,16 @@ func (v View) SignInOf(u *User) (*Credential, bool) {
 func (v View) SignIns(provider string) iter.Seq[*Credential] {
 	return v.CredentialsAt(IdentityUpstream(provider))
 }
+
+// SignInsChangedAfter lists the sign-ins of all identity providers that were written after a log index.
+func (v View) SignInsChangedAfter(index uint64) iter.Seq[*Credential] {
+	return store.Ascend(v.db, signInsByModifyIndex, numberKey(index+1))
+}
+
+// signInOrder returns a key that sorts sign-ins by their last write, and "" for other credentials.
+func (r *Credential) signInOrder() string {
+	if !r.IsIdentity() {
+		return ""
+	}
+	return numberKey(r.ModifyIndex)
+}

@@ -219,10 +219,8 @@ func revokeSignIn(tx *txn, provider string) error {
 	if _, ok := store.Get(tx.db, tableProviders, idp); !ok || !isValidName(session) {
 		return ErrNotFound
 	}
-	for s := range store.Lookup(tx.db, sessionsBySignIn, provider) {
-		if s.Provider == provider { // the index stops at NUL
-			s.delete(tx)
-		}
+	for s := range tx.view().SessionsFrom(provider) {
+		s.delete(tx)
 	}
 	removeEach(tx, tableCodes, store.Lookup(tx.db, codesBySignIn, provider))
 	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsBySignIn, provider))
