@@ -13,8 +13,8 @@ type expression interface {
 	match(object) bool
 	// describe sets attributes on a new value so that it matches the filter. It returns false if the filter does not determine them.
 	describe(object) bool
-	// paths returns the attributes that match reads.
-	paths() []path
+	// comparisons returns the comparisons that match evaluates on the object itself.
+	comparisons() []comparison
 	// pinned returns the string that the named attribute must equal in every match, if there is one. It enables index lookups.
 	pinned(name string) (string, bool)
 }
@@ -47,10 +47,13 @@ func (e comparison) describe(o object) bool {
 	return true
 }
 
-func (e and) paths() []path        { return slices.Concat(e.left.paths(), e.right.paths()) }
-func (e or) paths() []path         { return slices.Concat(e.left.paths(), e.right.paths()) }
-func (e not) paths() []path        { return e.inner.paths() }
-func (e comparison) paths() []path { return []path{e.path} }
+func (e and) comparisons() []comparison {
+	return append(e.left.comparisons(), e.right.comparisons()...)
+}
+
+func (e or) comparisons() []comparison         { return append(e.left.comparisons(), e.right.comparisons()...) }
+func (e not) comparisons() []comparison        { return e.inner.comparisons() }
+func (e comparison) comparisons() []comparison { return []comparison{e} }
 
 func (e and) pinned(name string) (string, bool) {
 	if v, ok := e.left.pinned(name); ok {
@@ -73,6 +76,25 @@ func pinned(filter expression, name string) (string, bool) {
 		return "", false
 	}
 	return filter.pinned(name)
+}
+
+// pinnedValue returns a value that the named multi-valued attribute has in every match, ignoring case. It recognizes members eq "a",
+// members.value eq "a", members[value eq "a"] and emails[type eq "work"].value eq "a". filter may be nil.
+func pinnedValue(filter expression, name string) (string, bool) {
+	if both, ok := filter.(and); ok {
+		if value, ok := pinnedValue(both.left, name); ok {
+			return value, true
+		}
+		return pinnedValue(both.right, name)
+	}
+	c, ok := filter.(comparison)
+	if !ok || !c.path.is(name) {
+		return "", false
+	}
+	if value, ok := c.value.(string); ok && c.operator == "eq" && (c.path.sub == "" || strings.EqualFold(c.path.sub, "value")) {
+		return value, true
+	}
+	return pinned(c.path.values, "value")
 }
 
 // compare applies the operator to one value of the attribute.

@@ -3,35 +3,12 @@ package scim
 import (
 	"errors"
 	"net/http"
-	"slices"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // groups holds the handlers of the SCIM endpoint /Groups.
 type groups struct{ *Server }
-
-func (g groups) list(r *request) (*response, error) {
-	filter, err := r.filter()
-	if err != nil {
-		return nil, err
-	}
-	view := g.store.Read()
-	all := view.Groups()
-	if id, ok := pinned(filter, "id"); ok {
-		// Entra checks membership with an id filter. Looking the group up avoids reading the members of all other groups.
-		one, _ := view.Group(id)
-		all = slices.Values([]*raftfsm.Group{one})
-	}
-	ours := func(yield func(*raftfsm.Group) bool) {
-		for record := range all {
-			if record != nil && record.IdP == r.idp.Name && !yield(record) {
-				return
-			}
-		}
-	}
-	return list(r, filter, ours, func(record *raftfsm.Group, wanted selection) object { return r.group(view, record, wanted) })
-}
 
 // group renders a SCIM Group. It reads the members only if they are wanted, because there can be many.
 func (r *request) group(view raftfsm.View, g *raftfsm.Group, wanted selection) object {
@@ -43,13 +20,17 @@ func (r *request) group(view raftfsm.View, g *raftfsm.Group, wanted selection) o
 		o["meta"] = r.metaOf(&g.Meta, "Group", g.ID)
 	}
 	if wanted.has("members") {
-		members := []any{}
-		for _, a := range view.Members(g.ID) {
-			members = append(members, object{"value": a.ID, "display": a.UserName, "$ref": r.location("User", a.ID), "type": "User"})
-		}
-		o["members"] = members
+		o["members"] = r.members(view.Members(g.ID))
 	}
 	return o
+}
+
+func (r *request) members(accounts []*raftfsm.Account) []any {
+	members := []any{}
+	for _, a := range accounts {
+		members = append(members, object{"value": a.ID, "display": a.UserName, "$ref": r.location("User", a.ID), "type": "User"})
+	}
+	return members
 }
 
 // record returns the group in the request path. Groups of other identity providers are reported as not found.
@@ -188,7 +169,7 @@ func (g groups) put(r *request, old *raftfsm.Group, change *groupChange) error {
 			return err
 		}
 	}
-	for _, command := range change.members.commands(next.ID, g.store.Read().Members(next.ID)) {
+	for _, command := range change.members.commands(next.ID, change.members.current(g.store.Read(), next.ID)) {
 		command.Time = now
 		if err := g.apply(r.Context(), "put members of group "+next.ID, command); err != nil {
 			return err

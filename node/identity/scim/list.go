@@ -1,7 +1,6 @@
 package scim
 
 import (
-	"iter"
 	"net/http"
 	"net/url"
 	"slices"
@@ -12,9 +11,19 @@ import (
 // maxPage is the maximum number of resources in one response.
 const maxPage = 200
 
-// list returns one page of the records that match filter (RFC 7644 section 3.4.2). records must have a stable order. render converts a
-// record to a resource with at least the selected attributes.
-func list[T any](r *request, filter expression, records iter.Seq[T], render func(T, selection) object) (*response, error) {
+// pager returns up to limit records, without the first skip, and the number of all records.
+type pager[T any] func(skip, limit int) (page []T, total int)
+
+func pagesOf[T any](records []T) pager[T] {
+	return func(skip, limit int) ([]T, int) {
+		rest := records[min(skip, len(records)):]
+		return rest[:min(limit, len(rest))], len(records)
+	}
+}
+
+// list returns the requested page of records (RFC 7644 section 3.4.2), which must have a stable order. render converts a record to a
+// resource with at least the attributes that the request selects.
+func list[T any](r *request, pages pager[T], render func(T) object) (*response, error) {
 	start, err := r.number("startIndex", 1)
 	if err != nil {
 		return nil, err
@@ -24,19 +33,10 @@ func list[T any](r *request, filter expression, records iter.Seq[T], render func
 		return nil, err
 	}
 	start, count = max(start, 1), min(max(count, 0), maxPage)
-	matches := func(T) bool { return true }
-	if filter != nil {
-		needed := mentioned(filter)
-		matches = func(record T) bool { return filter.match(render(record, needed)) }
-	}
-	total, page := 0, []any{}
-	for record := range records {
-		if !matches(record) {
-			continue
-		}
-		if total++; total >= start && len(page) < count {
-			page = append(page, r.wanted.project(render(record, r.wanted)))
-		}
+	records, total := pages(start-1, count)
+	page := []any{}
+	for _, record := range records {
+		page = append(page, r.wanted.project(render(record)))
 	}
 	return listOf(page, start, total), nil
 }
@@ -103,8 +103,8 @@ func selected(query url.Values) (selection, error) {
 // mentioned returns a selection of the attributes that a filter reads.
 func mentioned(filter expression) selection {
 	s := selection{only: [][]string{}}
-	for _, p := range filter.paths() {
-		s.only = append(s.only, p.names())
+	for _, c := range filter.comparisons() {
+		s.only = append(s.only, c.path.names())
 	}
 	return s
 }

@@ -1,6 +1,7 @@
 package scim
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -24,6 +25,24 @@ type groupChange struct {
 type membership struct {
 	replace bool            // remove every member that is not in the map
 	in      map[string]bool // by account id: true to add, false to remove
+}
+
+// current returns those of a group's members that the change can affect.
+func (m *membership) current(view raftfsm.View, group string) []*raftfsm.Account {
+	if m.replace {
+		return view.Members(group)
+	}
+	return membersAmong(view, group, maps.Keys(m.in))
+}
+
+// membersAmong returns the accounts that have one of the ids and are in the group. It reads no other member.
+func membersAmong(view raftfsm.View, group string, ids iter.Seq[string]) (members []*raftfsm.Account) {
+	for id := range ids {
+		if a, ok := view.Account(id); ok && slices.Contains(a.Groups, group) {
+			members = append(members, a)
+		}
+	}
+	return members
 }
 
 // commands returns the Raft commands for the change, or nil if there is none. A replacement that is too large for one command becomes a

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -15,45 +14,6 @@ const maxAttempts = 10
 
 // users holds the handlers of the SCIM endpoint /Users.
 type users struct{ *Server }
-
-func (u users) list(r *request) (*response, error) {
-	filter, err := r.filter()
-	if err != nil {
-		return nil, err
-	}
-	view := u.store.Read()
-	accounts := view.Accounts()
-	if a, ok := lookupUnique(view, r.idp, filter); ok {
-		accounts = slices.Values(a)
-	}
-	ours := func(yield func(*raftfsm.Account) bool) {
-		for a := range accounts {
-			if a.IdP == r.idp.Name && !yield(a) {
-				return
-			}
-		}
-	}
-	return list(r, filter, ours, func(a *raftfsm.Account, wanted selection) object { return r.user(view, a, wanted) })
-}
-
-// lookupUnique looks up the account for a filter on id, userName or externalId, and returns ok false for other filters. Providers send
-// such a query for each of their users, so it must not scan all accounts.
-func lookupUnique(view raftfsm.View, idp *raftfsm.IdentityProvider, filter expression) (found []*raftfsm.Account, ok bool) {
-	var a *raftfsm.Account
-	if id, is := pinned(filter, "id"); is {
-		a, ok = view.Account(id)
-	} else if name, is := pinned(filter, "userName"); is {
-		a, ok = view.AccountNamed(idp.Name, name)
-	} else if id, is := pinned(filter, "externalId"); is && userOf(idp, "", id) != "" {
-		a, ok = view.AccountOf(userOf(idp, "", id))
-	} else {
-		return nil, false
-	}
-	if !ok {
-		return nil, true
-	}
-	return []*raftfsm.Account{a}, true
-}
 
 // account returns the account in the request path. Accounts of other identity providers are reported as not found.
 func (u users) account(r *request) (raftfsm.View, *raftfsm.Account, error) {
