@@ -188,13 +188,13 @@ func TestGroupsFollowRefreshes(t *testing.T) {
 				f.serveClaims(nil, r.userinfo)
 				before := f.provider.Requests("/userinfo") - signIns.uses
 				f.commitRefresh()
-				_, refreshed := scanSignIns(f.state.Read())
+				_, refreshed := scanSignIns(f.state.Read(), 0)
 				RefreshFollower{f.Login, signIns}.updateAll(t.Context(), refreshed)
 				if unrecorded := f.provider.Requests("/userinfo") - signIns.uses - before; unrecorded != 0 {
 					t.Errorf("%d userinfo requests have no audit record, want 0", unrecorded)
 				}
 			}
-			unstarted, left := scanSignIns(f.state.Read())
+			unstarted, left := scanSignIns(f.state.Read(), 0)
 			if u, _ := f.state.Read().User("corp#alice"); groupsOf(u) != c.want || len(left) > 0 || !slices.Equal(unstarted, []string{"corp"}) {
 				t.Errorf("got the groups %q, %d unread refreshes and the unstarted providers %q, want %q, 0 and corp",
 					groupsOf(u), len(left), unstarted, c.want)
@@ -210,7 +210,7 @@ func TestClaimsAreReadAgainAfterAnOutage(t *testing.T) {
 	f.serveClaims(nil, nil)
 	f.commitRefresh()
 	follower := RefreshFollower{f.Login, new(fakeSignIns)}
-	_, failed := scanSignIns(f.state.Read())
+	_, failed := scanSignIns(f.state.Read(), 0)
 	for _, step := range []struct {
 		after      time.Duration
 		wantGroups string
@@ -223,5 +223,26 @@ func TestClaimsAreReadAgainAfterAnOutage(t *testing.T) {
 			t.Fatalf("got the groups %q and %d sign-ins to retry, want %+v", groupsOf(u), len(failed), step)
 		}
 		f.serveClaims(nil, roles("new"))
+	}
+}
+
+func TestScansSkipUnchangedSignInsBetweenFullScans(t *testing.T) {
+	f := newFixture(t)
+	f.configureGroups(false)
+	f.signInWithRefreshToken()
+	var cursor scanCursor
+	began := time.Now()
+	for _, step := range []struct {
+		at        time.Duration
+		refreshes bool
+		want      int
+	}{{0, true, 1}, {time.Second, false, 0}, {2 * time.Second, true, 1}, {3 * time.Second, false, 0}, {maxScanPause, false, 1}} {
+		if step.refreshes {
+			f.commitRefresh()
+		}
+		view := f.state.Read()
+		if _, found := scanSignIns(view, cursor.advance(view, began.Add(step.at))); len(found) != step.want {
+			t.Errorf("the scan after %v found %d sign-ins, want %d", step.at, len(found), step.want)
+		}
 	}
 }

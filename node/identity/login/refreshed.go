@@ -40,7 +40,7 @@ const (
 	// Scans for refreshed sign-ins are at least minScanPause apart. The pause is also at least scanPauseFactor times as long as the last scan.
 	minScanPause    = 250 * time.Millisecond
 	scanPauseFactor = 20
-	// maxScanPause is how soon a failed write is noticed if no credential changes.
+	// maxScanPause is how soon a failed write is noticed if no credential changes, and how often all sign-ins are examined.
 	maxScanPause         = time.Minute
 	maxConcurrentUpdates = 32
 	// A failed read of claims is repeated for about eight minutes, because a refresh often succeeds just as an outage ends. After that, the
@@ -61,10 +61,11 @@ type refreshedSignIn struct {
 // Run updates users' groups and attributes after each refresh of their sign-in, until ctx ends. Only the leader runs it.
 func (f RefreshFollower) Run(ctx context.Context) {
 	var failed []refreshedSignIn
+	var cursor scanCursor
 	for {
 		view, began := f.Login.store.Read(), time.Now()
 		changed := view.WatchCredentials()
-		unstarted, refreshed := scanSignIns(view)
+		unstarted, refreshed := scanSignIns(view, cursor.advance(view, began))
 		pause := max(minScanPause, scanPauseFactor*time.Since(began))
 		var startErr, updateErr error
 		for _, name := range unstarted {
@@ -72,6 +73,9 @@ func (f RefreshFollower) Run(ctx context.Context) {
 		}
 		failed, updateErr = f.updateAll(ctx, append(refreshed, stillCurrent(view, failed)...))
 		health.ReportJob(ctx, cmp.Or(updateErr, startErr))
+		if updateErr != nil {
+			cursor = scanCursor{} // the next scan must find the unwritten sign-ins again
+		}
 		timeout := maxScanPause
 		for _, s := range failed {
 			timeout = min(timeout, s.retryAt.Sub(f.Login.now()))
@@ -123,25 +127,56 @@ func stillCurrent(view raftfsm.View, failed []refreshedSignIn) (current []refres
 	return current
 }
 
+// scanCursor lets a scan skip the sign-ins that earlier scans have examined, because every write of a credential causes a scan.
+type scanCursor struct {
+	index    uint64
+	lastFull time.Time
+}
+
+// advance returns the log index after which the scan of view begins. Every maxScanPause it returns 0, because a sign-in can become due
+// without changing, for example when its provider gets a groups claim.
+func (c *scanCursor) advance(view raftfsm.View, now time.Time) (after uint64) {
+	after = c.index
+	c.index = view.Index()
+	if now.Sub(c.lastFull) >= maxScanPause {
+		c.lastFull = now
+		return 0
+	}
+	return after
+}
+
 // scanSignIns returns the identity providers whose periodic sign-in checks have not been started, and the sign-ins that were refreshed
-// since their user's claims were last updated.
-func scanSignIns(view raftfsm.View) (unstarted []string, refreshed []refreshedSignIn) {
+// since their user's claims were last updated. It examines only the sign-ins that changed after the given log index.
+func scanSignIns(view raftfsm.View, after uint64) (unstarted []string, refreshed []refreshedSignIn) {
+	withClaims := map[string]*raftfsm.IdentityProvider{} // by the Upstream of their sign-ins
 	for p := range view.IdentityProviders() {
-		hasSignIns, hasClaims := false, len(policyClaims(view, p)) > 0
-		for c := range view.SignIns(p.Name) {
-			if hasSignIns = true; !hasClaims {
-				break
-			}
-			u, ok := view.User(strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
-			if ok && c.State == raftfsm.CredentialActive && c.LastAttempt != "" && c.Failures == 0 && c.ObtainTime > max(u.LoginTime, u.ClaimsTime) {
-				refreshed = append(refreshed, refreshedSignIn{provider: p, user: u, credential: c})
-			}
-		}
-		if hasSignIns && p.ChecksSince == 0 {
+		if p.ChecksSince == 0 && hasSignIns(view, p) {
 			unstarted = append(unstarted, p.Name)
+		}
+		if len(policyClaims(view, p)) > 0 {
+			withClaims[raftfsm.IdentityUpstream(p.Name)] = p
+		}
+	}
+	if len(withClaims) == 0 {
+		return unstarted, nil
+	}
+	for c := range view.SignInsChangedAfter(after) {
+		p, hasClaims := withClaims[c.Upstream]
+		if !hasClaims || c.State != raftfsm.CredentialActive || c.LastAttempt == "" || c.Failures > 0 {
+			continue
+		}
+		if u, ok := view.User(strings.TrimPrefix(c.Subject, raftfsm.UserSubject(""))); ok && c.ObtainTime > max(u.LoginTime, u.ClaimsTime) {
+			refreshed = append(refreshed, refreshedSignIn{provider: p, user: u, credential: c})
 		}
 	}
 	return unstarted, refreshed
+}
+
+func hasSignIns(view raftfsm.View, p *raftfsm.IdentityProvider) bool {
+	for range view.SignIns(p.Name) {
+		return true
+	}
+	return false
 }
 
 // update stores the groups and attributes from a refreshed sign-in. If some could not be read, it stores the others and returns false.
