@@ -66,7 +66,8 @@ func (m *Manager) tokenEndpoint(ctx context.Context, o *authServerClient, u *raf
 		return p, nil
 	}
 	if p.issuer == "" {
-		found, err := m.protectedResource(ctx, o, u, m.challenge(ctx, u))
+		challenge, _ := m.challenge(ctx, u)
+		found, err := m.protectedResource(ctx, o, u, challenge)
 		if err != nil {
 			return tokenTarget{}, err
 		}

@@ -61,6 +61,8 @@ type target struct {
 	server   discovery.ServerMetadata
 	scopes   []string
 	resource string // the RFC 8707 resource parameter; empty to omit it
+	// isPartial is set if a request of the discovery failed, so that another attempt might find other scopes.
+	isPartial bool
 }
 
 // Connection describes what connecting an account would ask for. The gateway shows it to the user before the redirect.
@@ -77,7 +79,7 @@ type Connection struct {
 func (m *Manager) Describe(ctx context.Context, user, upstream string) (_ Connection, err error) {
 	defer func() { m.LastErrors.connectFailed(upstream, err) }()
 	view := m.store.Read()
-	t, err := m.target(ctx, view, upstream)
+	t, err := m.target(ctx, view, upstream, user)
 	if err != nil {
 		return Connection{}, err
 	}
@@ -88,16 +90,8 @@ func (m *Manager) Describe(ctx context.Context, user, upstream string) (_ Connec
 	return Connection{Upstream: t.upstream, Issuer: cmp.Or(t.upstream.AuthorizeURL, t.server.Issuer), Scopes: t.scopes, Credential: c}, nil
 }
 
-// target discovers an upstream's authorization server, and checks that it supports the authorization code grant with PKCE.
-func (m *Manager) target(ctx context.Context, view raftfsm.View, name string) (*target, error) {
-	u, ok := view.Upstream(name)
-	if !ok || u.Grant != raftfsm.GrantAuthorizationCode {
-		return nil, fmt.Errorf("%w: %s", ErrNotConnectable, name)
-	}
-	o, err := m.authServerClients.of(view, u)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrServer, err)
-	}
+// discoverTarget discovers an upstream's authorization server, and checks that it supports the authorization code grant with PKCE.
+func (m *Manager) discoverTarget(ctx context.Context, o *authServerClient, u *raftfsm.Upstream) (*target, error) {
 	t := &target{authServerClient: o, upstream: u}
 	if configuredServer(u) == "" && u.ClientID != "" {
 		// A configured client belongs to one server. The upstream must not be able to choose where its secret is sent.
@@ -120,27 +114,29 @@ func (m *Manager) target(ctx context.Context, view raftfsm.View, name string) (*
 		t.resource = resourceOf(u, found.resource.Resource)
 	}
 	if configuredServer(u) != "" && len(u.Scopes) == 0 {
-		found.challenge, found.resource = t.publishedScopes(ctx, m)
+		found = t.publishedScopes(ctx, m)
 	}
+	t.isPartial = found.isPartial
 	t.scopes = discovery.ChooseScopes(u.Scopes, found.challenge, found.resource, t.server)
 	return t, nil
 }
 
 // publishedScopes returns the challenge and metadata of an upstream whose issuer is configured. Only their scopes are used. An upstream
 // that publishes neither is not an error: that is a common reason to configure the issuer.
-func (t *target) publishedScopes(ctx context.Context, m *Manager) (oauthmeta.Challenge, discovery.ResourceMetadata) {
+func (t *target) publishedScopes(ctx context.Context, m *Manager) foundServer {
 	ctx, cancel := context.WithTimeout(ctx, 2*lookupTimeout)
 	defer cancel()
-	challenge := m.challenge(ctx, t.upstream)
+	challenge, answered := m.challenge(ctx, t.upstream)
 	if len(challenge.Scopes) > 0 {
-		return challenge, discovery.ResourceMetadata{}
+		return foundServer{challenge: challenge}
 	}
 	// With a configured issuer, the HTTP client may reach any network. The upstream must not be able to point it at another host.
 	if raftfsm.Origin(challenge.ResourceMetadata) != raftfsm.Origin(t.upstream.URL) {
 		challenge.ResourceMetadata = ""
 	}
-	resource, _ := m.protectedResource(ctx, t.authServerClient, t.upstream, challenge)
-	return challenge, resource
+	resource, err := m.protectedResource(ctx, t.authServerClient, t.upstream, challenge)
+	failed := err != nil && !errors.Is(err, discovery.ErrNoResourceMetadata)
+	return foundServer{challenge: challenge, resource: resource, isPartial: !answered || failed}
 }
 
 // foundServer is an upstream's authorization server, with the challenge and resource metadata that led to it.
@@ -149,6 +145,7 @@ type foundServer struct {
 	resource  discovery.ResourceMetadata
 	server    discovery.ServerMetadata
 	legacy    bool // the upstream follows MCP 2025-03-26, which has no resource parameter
+	isPartial bool // the challenge or the resource metadata is missing because a request failed
 }
 
 // configuredServer returns the issuer that credentials record for an upstream's configured authorization server, or "". No metadata ties
@@ -171,7 +168,8 @@ func (m *Manager) findServer(ctx context.Context, o *authServerClient, u *raftfs
 		return found, nil
 	}
 	if issuer == "" {
-		found.challenge = m.challenge(ctx, u)
+		challenge, answered := m.challenge(ctx, u)
+		found = foundServer{challenge: challenge, isPartial: !answered}
 		found.resource, err = m.protectedResource(ctx, o, u, found.challenge)
 		if errors.Is(err, discovery.ErrNoResourceMetadata) {
 			server, ownErr := o.OwnServer(ctx, u.URL)
@@ -196,13 +194,13 @@ const probe = `{"jsonrpc":"2.0","id":1,"method":"tools/list","params":{"_meta":{
 	`","` + mcp.MetaClientCaps + `":{}}}}`
 
 // challenge returns an upstream's challenge for a request without a token, or the zero value if there is none. It uses POST, because an
-// upstream without streams returns 405 for GET before it checks the token.
-func (m *Manager) challenge(ctx context.Context, u *raftfsm.Upstream) oauthmeta.Challenge {
-	status, header, _ := m.probeWithoutToken(ctx, u)
+// upstream without streams returns 405 for GET before it checks the token. answered is false if the upstream is down or overloaded.
+func (m *Manager) challenge(ctx context.Context, u *raftfsm.Upstream) (_ oauthmeta.Challenge, answered bool) {
+	status, header, err := m.probeWithoutToken(ctx, u)
 	if !oauthmeta.AsksForCredential(status, header) {
-		return oauthmeta.Challenge{}
+		return oauthmeta.Challenge{}, err == nil && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 	}
-	return oauthmeta.ParseChallenge(header)
+	return oauthmeta.ParseChallenge(header), true
 }
 
 func (m *Manager) probeWithoutToken(ctx context.Context, u *raftfsm.Upstream) (status int, header http.Header, err error) {
@@ -237,7 +235,7 @@ func (m *Manager) Connect(ctx context.Context, r ConnectRequest) (authorizeURL s
 	if err != nil {
 		return "", err
 	}
-	t, err := m.target(ctx, view, r.Upstream)
+	t, err := m.target(ctx, view, r.Upstream, r.User)
 	if err != nil {
 		return "", err
 	}

@@ -23,7 +23,7 @@ func TestChallengeIsRequestedWithPOST(t *testing.T) {
 		w.WriteHeader(http.StatusUnauthorized)
 	}))
 	defer server.Close()
-	got := f.challenge(t.Context(), &raftfsm.Upstream{Name: "u", URL: server.URL + "/mcp"})
+	got, _ := f.challenge(t.Context(), &raftfsm.Upstream{Name: "u", URL: server.URL + "/mcp"})
 	if got.ResourceMetadata != "https://u.example/prm" || !slices.Equal(got.Scopes, []string{"read", "write"}) {
 		t.Errorf("got %+v, want the metadata URL and the scopes of the challenge", got)
 	}

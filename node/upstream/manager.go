@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
@@ -76,6 +77,7 @@ type Manager struct {
 	leader            Leader
 	pool              *Pool
 	authServerClients *authServerClients
+	targets           *lru.Cache[string, cachedTarget] // by upstream
 	sealing           sealing
 	outbox            *outbox.Box
 	process           string
@@ -111,6 +113,7 @@ func New(c Config) *Manager {
 		authServerClients: newAuthServerClients(c.Version), sealing: sealing{c.Store, c.Keys}, outbox: c.Outbox, process: c.Process,
 		failed: map[string]cachedFailure{}, commitWait: defaultCommitWait, onSignInRefresh: c.OnSignInRefresh, assert: c.Assert,
 	}
+	m.targets = lru.New[string, cachedTarget](lru.Limits{Entries: maxCachedTargets})
 	m.lifetime, m.stop = context.WithCancel(context.Background())
 	m.mayUse = func(ctx context.Context, upstream, credential string) error {
 		if err := c.MayUse(ctx, upstream, credential); err != nil {

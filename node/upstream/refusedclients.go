@@ -70,8 +70,8 @@ func (m *Manager) isForgotten(ctx context.Context, u *raftfsm.Upstream, issuer, 
 
 // countConnections counts the refreshable credentials that were issued to a client. It stops counting at two.
 func countConnections(view raftfsm.View, issuer, clientID string) (n int) {
-	for c := range view.Credentials() {
-		if c.Issuer == issuer && c.ClientID == clientID && len(c.RefreshHash) > 0 {
+	for c := range view.RefreshableBy(clientID) {
+		if c.Issuer == issuer {
 			n++
 		}
 		if n == 2 {

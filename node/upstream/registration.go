@@ -162,8 +162,8 @@ func (r registrar) probe(ctx context.Context, clientID, redirectURI string) disc
 
 // hasAbandonedFlow reports whether the user was sent to an authorization server with this client and has not returned.
 func hasAbandonedFlow(view raftfsm.View, clientID, user string) bool {
-	for f := range view.Flows() {
-		if f.Kind == raftfsm.FlowConnect && f.User == user && f.ClientID == clientID && f.Attempt == nil {
+	for f := range view.FlowsOf(user) {
+		if f.Kind == raftfsm.FlowConnect && f.ClientID == clientID && f.Attempt == nil {
 			return true
 		}
 	}
