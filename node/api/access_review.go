@@ -1,8 +1,8 @@
 package api
 
 import (
-	"cmp"
 	"context"
+	"iter"
 	"net/http"
 	"time"
 
@@ -33,33 +33,31 @@ func (a *api) registerReview(routes huma.API) {
 			v := inspector.View
 			var list List[Reach]
 			if in.Of == "users" {
-				list = pageOf(in.Page, v.Users(), func(u *raftfsm.User) string { return u.ID }, func(u *raftfsm.User) *Reach {
+				list = pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *Reach {
 					r := &Reach{ID: u.ID, Detail: u.Email, LastSeen: at(u.LoginTime), Upstreams: []string{}}
+					r.addTokenUse(v.GatewayTokensFor(u.ID))
 					if !u.Disabled {
 						r.Upstreams, r.GroupsUnknown = inspector.Upstreams(permissions.Grantee{User: u.ID})
 					}
 					return r
 				})
 			} else {
-				list = pageOf(in.Page, v.Agents(), nameOfAgent, func(agent *raftfsm.Agent) *Reach {
+				list = pageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), nameOfAgent, func(agent *raftfsm.Agent) *Reach {
 					upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
-					return &Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
+					r := &Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
+					r.addTokenUse(v.GatewayTokensOf(agent.Name))
+					return r
 				})
 			}
-			addTokenUse(v, list.Items)
 			return &listReach{list}, nil
 		})
 }
 
 func nameOfAgent(r *raftfsm.Agent) string { return r.Name }
 
-func addTokenUse(v raftfsm.View, list []*Reach) {
-	byID := map[string]*Reach{}
-	for _, r := range list {
-		byID[r.ID] = r
-	}
-	for t := range v.GatewayTokens() {
-		if r := cmp.Or(byID[t.Agent], byID[t.User]); r != nil && at(t.UseTime).After(r.LastSeen) {
+func (r *Reach) addTokenUse(tokens iter.Seq[*raftfsm.GatewayToken]) {
+	for t := range tokens {
+		if at(t.UseTime).After(r.LastSeen) {
 			r.LastSeen = at(t.UseTime)
 		}
 	}

@@ -46,7 +46,7 @@ func (a *api) registerAdminTokens(routes huma.API) {
 	huma.Register(routes, operation(authz{roles: ownerOnly}, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
 		func(_ context.Context, in *Page) (*listAdminTokens, error) {
 			view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
-			return &listAdminTokens{pageOf(*in, view.AdminTokens(), idOf, func(t *raftfsm.AdminToken) *AdminToken {
+			return &listAdminTokens{pageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *AdminToken {
 				return &AdminToken{
 					ID: t.ID, Role: Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,
 					State:   tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock()),

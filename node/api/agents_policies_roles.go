@@ -18,7 +18,8 @@ func (a *api) agents() resource[manifest.Agent] {
 		kind:    manifest.KindAgent,
 		writers: operators,
 		list: func(v raftfsm.View, p SearchPage) List[manifest.Agent] {
-			return searchOf(p, v.Agents(), nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
+			agents := raftfsm.From[raftfsm.Agent](v, p.After)
+			return searchOf(p, agents, nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
 		},
 		find: func(v raftfsm.View, name string) (*manifest.Agent, uint64, bool) {
 			r, ok := v.Agent(name)

@@ -44,9 +44,13 @@ func registerApprovals(routes huma.API, cfg *Config) {
 			return nil, err
 		}
 		position := func(a *raftfsm.Approval) string { return fmt.Sprintf("%020d", math.MaxUint64-a.CreateIndex) }
-		all := slices.SortedFunc(view.Approvals(), func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
+		requests := view.Approvals()
+		if user != "" {
+			requests = view.ApprovalsFor(user)
+		}
+		all := slices.SortedFunc(requests, func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
 		return &listOutput[CallApproval]{pageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *CallApproval {
-			if in.Agent != "" && in.Agent != a.Agent || user != "" && user != a.User {
+			if in.Agent != "" && in.Agent != a.Agent {
 				return nil
 			}
 			one := CallApproval(approval.Summarize(view, a, now))

@@ -83,9 +83,26 @@ func newCredential(c *raftfsm.Credential) *Credential {
 	return out
 }
 
-// credentialsOf iterates over the credentials in id order. If an upstream's Vault secret was withdrawn, its shared credential is shown as
+// storedCredentials lists, by id, at least those credentials after a cursor that belong to an upstream and a user. Each may be empty.
+func storedCredentials(v raftfsm.View, after, upstream, user string) iter.Seq[*raftfsm.Credential] {
+	switch {
+	case user != "":
+		return v.CredentialsOf(raftfsm.UserSubject(user))
+	case upstream == "":
+		return raftfsm.From[raftfsm.Credential](v, after)
+	}
+	return func(yield func(*raftfsm.Credential) bool) {
+		for c := range raftfsm.From[raftfsm.Credential](v, max(after, raftfsm.CredentialID(upstream, ""))) {
+			if c.Upstream != upstream || !yield(c) {
+				return
+			}
+		}
+	}
+}
+
+// withWithdrawn completes credentials that are in id order. If an upstream's Vault secret was withdrawn, its shared credential is shown as
 // failing, and is synthesized if none is stored, because the state marks only the upstream.
-func credentialsOf(v raftfsm.View) iter.Seq[*raftfsm.Credential] {
+func withWithdrawn(v raftfsm.View, credentials iter.Seq[*raftfsm.Credential]) iter.Seq[*raftfsm.Credential] {
 	var failing []*raftfsm.Credential
 	for u := range v.Upstreams() {
 		if !u.SecretWithdrawn() {
@@ -104,7 +121,7 @@ func credentialsOf(v raftfsm.View) iter.Seq[*raftfsm.Credential] {
 	slices.SortFunc(failing, func(a, b *raftfsm.Credential) int { return cmp.Compare(a.ID, b.ID) })
 	return func(yield func(*raftfsm.Credential) bool) {
 		rest := failing
-		for c := range v.Credentials() {
+		for c := range credentials {
 			replaced := false
 			for ; len(rest) > 0 && rest[0].ID <= c.ID; rest = rest[1:] {
 				if replaced = rest[0].ID == c.ID; !yield(rest[0]) {
@@ -120,13 +137,19 @@ func credentialsOf(v raftfsm.View) iter.Seq[*raftfsm.Credential] {
 }
 
 // addPendingRevocations adds the counts of tokens that await revocation at their authorization server to list. It appends an entry for each
-// deleted credential that still has such tokens.
-func (a *api) addPendingRevocations(v raftfsm.View, list []*Credential, chosen func(upstream, subject string) bool) []*Credential {
+// deleted credential that still has such tokens. If user is not empty, it reads only that user's tokens.
+func (a *api) addPendingRevocations(
+	v raftfsm.View, list []*Credential, user string, chosen func(upstream, subject string) bool,
+) []*Credential {
 	known := map[string]*Credential{}
 	for _, c := range list {
 		known[c.ID] = c
 	}
-	for d := range v.PendingTokenRevocations() {
+	pending := v.PendingTokenRevocations()
+	if user != "" {
+		pending = v.PendingTokenRevocationsOf(raftfsm.UserSubject(user))
+	}
+	for d := range pending {
 		other, waits := provider.BlockingCredential(v, d, a.now())
 		id := d.Credential()
 		_, subject, _ := strings.Cut(id, ":")
@@ -167,7 +190,8 @@ func (a *api) registerCredentials(routes huma.API) {
 			chosen := func(upstream, subject string) bool {
 				return (in.Upstream == "" || in.Upstream == upstream) && (user == "" || raftfsm.UserSubject(user) == subject)
 			}
-			list := pageOf(in.Page, credentialsOf(v), func(c *raftfsm.Credential) string { return c.ID }, func(c *raftfsm.Credential) *Credential {
+			credentials := withWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
+			list := pageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID }, func(c *raftfsm.Credential) *Credential {
 				needs := repairedBy(c, now)
 				wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
 				if !wanted || !chosen(c.Upstream, c.Subject) {
@@ -178,7 +202,7 @@ func (a *api) registerCredentials(routes huma.API) {
 				out.UserName = userName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
 				return out
 			})
-			list.Items = a.addPendingRevocations(v, list.Items, func(upstream, subject string) bool {
+			list.Items = a.addPendingRevocations(v, list.Items, user, func(upstream, subject string) bool {
 				return in.Needs == "" && chosen(upstream, subject) && in.has(raftfsm.CredentialID(upstream, subject), list.Next)
 			})
 			return &listCredentials{list}, nil

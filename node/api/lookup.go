@@ -1,7 +1,9 @@
 package api
 
 import (
+	"encoding/hex"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -36,20 +38,35 @@ func resolveTokens(v raftfsm.View, reference string) (ids []string, err error) {
 			"do not send the token itself: give its id, its name, or " + hashPrefix + " followed by its SHA-256 in hex",
 		)
 	}
-	hash, byHash := strings.CutPrefix(reference, hashPrefix)
-	note := func(id, name string, of crypto.TokenHash) {
-		if byHash && of.String() == hash || !byHash && (id == reference || name == reference) {
-			ids = append(ids, id)
-		}
+	if hash, byHash := strings.CutPrefix(reference, hashPrefix); byHash {
+		return tokensWithHash(v, hash), nil
 	}
-	for t := range v.GatewayTokens() {
-		note(t.ID, t.Name, t.Hash)
+	for t := range v.GatewayTokensNamed(reference) {
+		ids = append(ids, t.ID)
 	}
-	for t := range v.AdminTokens() {
-		note(t.ID, t.Name, t.Hash)
+	for t := range v.AdminTokensNamed(reference) {
+		ids = append(ids, t.ID)
 	}
-	if _, ok := v.Authorization(reference); ok {
+	_, isGatewayToken := v.GatewayToken(reference)
+	_, isAdminToken := v.AdminToken(reference)
+	_, isAuthorization := v.Authorization(reference)
+	if (isGatewayToken || isAdminToken || isAuthorization) && !slices.Contains(ids, reference) {
 		ids = append(ids, reference)
 	}
 	return ids, nil
+}
+
+// tokensWithHash returns the ids of the tokens whose SHA-256 is given in hex.
+func tokensWithHash(v raftfsm.View, text string) (ids []string) {
+	hash, err := hex.DecodeString(text)
+	if err != nil || len(hash) != len(crypto.TokenHash{}) {
+		return nil
+	}
+	if t, ok := v.GatewayTokenByHash(crypto.TokenHash(hash)); ok {
+		ids = append(ids, t.ID)
+	}
+	if t, ok := v.AdminTokenByHash(crypto.TokenHash(hash)); ok {
+		ids = append(ids, t.ID)
+	}
+	return ids
 }

@@ -74,7 +74,7 @@ func (o *Overview) addActivity(v raftfsm.View, reports map[string]*activity.Repo
 }
 
 func (o *Overview) addState(v raftfsm.View, now int64) {
-	for c := range credentialsOf(v) {
+	for c := range withWithdrawn(v, v.Credentials()) {
 		switch repairedBy(c, now) {
 		case NeedsUser:
 			o.NeedUser++

@@ -12,6 +12,7 @@ type Page struct {
 }
 
 // pageOf builds one page from records that are sorted by id. The function made converts a record to a list item, or returns nil to skip it.
+// If there can be many records, all should begin at p.After, as raftfsm.From does.
 func pageOf[R, D any](p Page, all iter.Seq[R], idOf func(R) string, made func(R) *D) List[D] {
 	list, last := List[D]{Items: []*D{}}, ""
 	for r := range all {

@@ -145,7 +145,8 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 		return 0, err
 	}
 	err = raftfsm.ErrNotFound
-	for d := range a.Store.Read().PendingTokenRevocations() {
+	_, subject, _ := strings.Cut(credential, ":")
+	for d := range a.Store.Read().PendingTokenRevocationsOf(subject) {
 		if d.Credential() != credential {
 			continue
 		}

@@ -90,9 +90,13 @@ func (a *api) registerTokens(routes huma.API) {
 			if err != nil {
 				return nil, err
 			}
-			return &listTokens{pageOf(in.Page, v.GatewayTokens(), func(t *raftfsm.GatewayToken) string { return t.ID },
+			tokens := raftfsm.From[raftfsm.GatewayToken](v, in.After)
+			if user != "" {
+				tokens = v.GatewayTokensFor(user)
+			}
+			return &listTokens{pageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
 				func(t *raftfsm.GatewayToken) *Token {
-					if in.Agent != "" && in.Agent != t.Agent || user != "" && user != t.User {
+					if in.Agent != "" && in.Agent != t.Agent {
 						return nil
 					}
 					token := a.token(v, t)

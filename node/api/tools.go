@@ -68,7 +68,12 @@ func (a *api) registerTools(routes huma.API) {
 		"List the tools that the gateway has seen at upstreams"),
 		func(_ context.Context, in *listInput) (*listTools, error) {
 			idOf := func(t *raftfsm.Tool) string { return raftfsm.ToolID(t.Upstream, t.Name) }
-			return &listTools{searchOf(in.SearchPage, a.Store.Read().Tools(in.Upstream), idOf, func(t *raftfsm.Tool) *Tool {
+			view := a.Store.Read()
+			tools := raftfsm.From[raftfsm.Tool](view, in.After)
+			if in.Upstream != "" {
+				tools = view.Tools(in.Upstream)
+			}
+			return &listTools{searchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *Tool {
 				if in.Changed && !t.Changed() {
 					return nil
 				}

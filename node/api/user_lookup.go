@@ -182,7 +182,7 @@ func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 		return ended, ""
 	}
 	_, hasAccount := v.AccountOf(id)
-	if !hasAccount && countIf(v.GatewayTokens(), func(t *raftfsm.GatewayToken) bool { return t.User == id }) == 0 {
+	if !hasAccount && !v.HasGatewayTokenFor(id) {
 		ended = "the tokens that the identity provider has issued so far for the id " + id
 		warning = "nobody has signed in with the id " + id + ", so no known user's access has ended"
 	}

@@ -171,10 +171,7 @@ func (p *UserProblems) addCaps(v raftfsm.View, u *raftfsm.User) {
 }
 
 func (p *UserProblems) addApprovals(v raftfsm.View, u *raftfsm.User, now time.Time) {
-	for request := range v.Approvals() {
-		if request.User != u.ID {
-			continue
-		}
+	for request := range v.ApprovalsFor(u.ID) {
 		call := "A call of " + request.Upstream + "/" + request.Tool
 		switch approval.StatusOf(v, request, now) {
 		case approval.Pending:

@@ -157,6 +157,8 @@ type userInput struct {
 	ID string `path:"id" maxLength:"320" doc:"IDP#SUB, an email address or a login, percent-encoded."`
 }
 
+func idOfUser(u *raftfsm.User) string { return u.ID }
+
 func (a *api) registerUsers(routes huma.API) {
 	type listUsers struct{ Body List[User] }
 	huma.Register(routes, operation(authz{roles: everyone}, http.MethodGet, "/v1/users", "listUsers", "List users"),
@@ -164,7 +166,7 @@ func (a *api) registerUsers(routes huma.API) {
 			v := a.Store.Read()
 			named, search := matchUsers(v, in.Search), SearchPage{Search: withoutAccents(in.Search)}
 			return &listUsers{
-				pageOf(in.Page, v.Users(), func(u *raftfsm.User) string { return u.ID }, func(u *raftfsm.User) *User {
+				pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *User {
 					if _, isNamed := named[u.ID]; !isNamed && !in.matches(u.ID, u.Email, u.Login) && !search.matches(withoutAccents(u.Name)) {
 						return nil
 					}
