@@ -145,11 +145,9 @@ func (d *Denials) Of(view raftfsm.View, caller identity.Caller, upstream, tool s
 	index := d.current.Load()
 	if index == nil || index.watch.Fired() {
 		index = &denialIndex{view.WatchApprovals(), map[callerID][]*raftfsm.Approval{}}
-		for a := range view.Approvals() {
-			if a.State == raftfsm.ApprovalDenied {
-				key := callerID{a.Agent, a.User}
-				index.byCaller[key] = append(index.byCaller[key], a)
-			}
+		for a := range view.DeniedApprovals() {
+			key := callerID{a.Agent, a.User}
+			index.byCaller[key] = append(index.byCaller[key], a)
 		}
 		d.current.Store(index)
 	}

@@ -19,8 +19,8 @@ func (s *Service) KeepVoid(ctx context.Context) {
 	for ctx.Err() == nil {
 		view, began := s.cfg.Store.Read(), time.Now()
 		void, changed := []string(nil), view.WatchApprovals()
-		for a := range view.Approvals() {
-			if !canLetThrough(a) || hasLapsed(a, began) {
+		for a := range view.LiveApprovals() {
+			if hasLapsed(a, began) {
 				continue
 			}
 			if changed = view.WatchAll(); isVoid(view, a, began) {
@@ -43,13 +43,9 @@ func (s *Service) KeepVoid(ctx context.Context) {
 	}
 }
 
-func canLetThrough(a *raftfsm.Approval) bool {
-	return Status(a.State).IsOpen() || len(a.Continuation) > 0
-}
-
 // markVoid does not examine the request again, because the cause may already have been undone.
 func markVoid(_ raftfsm.View, a *raftfsm.Approval, _ time.Time) (bool, error) {
-	if !canLetThrough(a) {
+	if !a.IsLive() {
 		return false, nil
 	}
 	a.Continuation = nil

@@ -211,7 +211,7 @@ func (e *endpoint) note(d delivery) {
 
 // unannounced returns the pending requests that a webhook has yet to accept, oldest first.
 func unannounced(view raftfsm.View, now time.Time) (list []*raftfsm.Approval) {
-	for a := range view.Approvals() {
+	for a := range view.LiveApprovals() {
 		if !a.Announced && StatusOf(view, a, now) == Pending {
 			list = append(list, a)
 		}
