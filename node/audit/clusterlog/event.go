@@ -44,7 +44,7 @@ func (e *Events) Committed(commit cluster.Commit, client string) {
 	}
 	switch commit.Command.(type) {
 	case *raftfsm.Revoke, *raftfsm.PutAccount, *raftfsm.DeleteAccount, *raftfsm.PutAccess:
-		e.enqueue(orphaned(commit.After, commit.After.Index())...)
+		e.enqueue(orphaned(commit)...)
 	}
 	if records := e.userEvents(commit, address); records != nil {
 		select {
@@ -89,13 +89,18 @@ func (e *Events) enqueue(records ...audit.Record) {
 	}
 }
 
-// orphaned returns a record for each agent whose owner was revoked at the given Raft index. Such an agent needs a new owner.
-func orphaned(v raftfsm.View, index uint64) (records []audit.Record) {
-	for a := range v.Agents() {
-		if a.Owner == "" {
+// orphaned returns a record for each agent whose owner a command has revoked. Such an agent needs a new owner.
+func orphaned(commit cluster.Commit) (records []audit.Record) {
+	view := commit.After
+	users, _ := affectedUsers(commit.Command, commit.Before, view)
+	if users == nil {
+		return nil
+	}
+	for id := range users {
+		if owner, ok := view.User(id); !ok || owner.RevokedIndex != view.Index() {
 			continue
 		}
-		if owner, ok := v.User(a.Owner); ok && owner.RevokedIndex == index {
+		for a := range view.AgentsOwnedBy(id) {
 			records = append(records, audit.Record{
 				Kind: audit.KindRevocation, Agent: a.Name, User: a.Owner, Change: "orphan", Subject: "agent/" + a.Name, Reason: "its owner has left",
 			})

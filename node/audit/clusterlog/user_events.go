@@ -102,6 +102,9 @@ func affectedUsers(c raftfsm.Command, before, after raftfsm.View) (users iter.Se
 	case *raftfsm.PutMembers:
 		return usersOfMembers(c, before, after), bySCIM
 	case *raftfsm.PutGroup:
+		if old, ok := before.Group(c.Group.ID); ok && old.Name == c.Group.Name && old.ExternalID == c.Group.ExternalID {
+			return nil, "" // SCIM rewrites the group to check If-Match, also when only one member changes
+		}
 		return usersOfChangedGroup(c.Group.ID, before, after), bySCIM
 	case *raftfsm.DeleteGroup:
 		return usersOfChangedGroup(c.ID, before, after), bySCIM

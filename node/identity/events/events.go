@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -141,23 +142,16 @@ func (s *Server) signOut(ctx context.Context, p *raftfsm.IdentityProvider, about
 	if about.session == "" && slices.ContainsFunc(about.matches, func(who match) bool { return !who.known() }) {
 		return errUnknownUser()
 	}
-	named := func(user, session string) bool {
-		if about.session != "" {
-			return session == raftfsm.UserID(p.Name, about.session)
-		}
-		return slices.ContainsFunc(about.matches, func(who match) bool { return who.user == user })
-	}
-	for b := range s.config.Store.Read().Sessions() {
-		if !named(b.User, b.Provider) {
-			continue
-		}
+	view := s.config.Store.Read()
+	for _, b := range recordsAbout(p, about, view.SessionsFrom, view.SessionsOf) {
 		if err := s.apply(ctx, &raftfsm.EndSession{ID: b.ID}); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 			return err
 		}
 	}
 	// Read the tokens only now: once a browser session has ended, the sign-ins that it confirmed can no longer be redeemed.
-	for t := range s.config.Store.Read().AdminTokens() {
-		if t.RevokedIndex != 0 || !t.EndsAtLogout() || !named(t.User, t.Session) {
+	view = s.config.Store.Read()
+	for _, t := range recordsAbout(p, about, view.AdminTokensFrom, view.AdminTokensOf) {
+		if t.RevokedIndex != 0 || !t.EndsAtLogout() {
 			continue
 		}
 		if err := s.config.EndAdminToken(ctx, t.ID, reason); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
@@ -190,22 +184,31 @@ func (s *Server) endSession(ctx context.Context, p *raftfsm.IdentityProvider, ab
 	return nil
 }
 
+// recordsAbout returns the records that derive from the target's provider session, or those of its users if it names no session.
+func recordsAbout[T any](p *raftfsm.IdentityProvider, about target, fromSession, ofUser func(string) iter.Seq[*T]) (found []*T) {
+	if about.session != "" {
+		return slices.Collect(fromSession(raftfsm.UserID(p.Name, about.session)))
+	}
+	seen := map[string]bool{}
+	for _, who := range about.matches {
+		if !seen[who.user] {
+			found = slices.AppendSeq(found, ofUser(who.user))
+		}
+		seen[who.user] = true
+	}
+	return found
+}
+
 // userOf returns the user of a provider session, or "" if no session, authorization or admin token derives from it.
 func userOf(view raftfsm.View, session string) string {
-	for s := range view.Sessions() {
-		if s.Provider == session {
-			return s.User
-		}
+	for s := range view.SessionsFrom(session) {
+		return s.User
 	}
-	for a := range view.Authorizations() {
-		if a.Session == session {
-			return a.User
-		}
+	for a := range view.AuthorizationsFrom(session) {
+		return a.User
 	}
-	for t := range view.AdminTokens() {
-		if t.Session == session {
-			return t.User
-		}
+	for t := range view.AdminTokensFrom(session) {
+		return t.User
 	}
 	return ""
 }

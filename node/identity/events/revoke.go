@@ -92,12 +92,7 @@ func (s *Server) seen(ctx context.Context, who match) bool {
 	if u, ok := view.User(who.user); who.account != "" || ok && u.LoginTime != 0 {
 		return true
 	}
-	for t := range view.GatewayTokens() {
-		if t.User == who.user {
-			return true
-		}
-	}
-	return s.config.Called(ctx, who.user)
+	return view.HasGatewayTokenFor(who.user) || s.config.Called(ctx, who.user)
 }
 
 // authorize verifies the JWT with which the provider authenticates the request.

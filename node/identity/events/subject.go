@@ -184,8 +184,9 @@ func findBySub(view raftfsm.View, p *raftfsm.IdentityProvider, sub string) (matc
 	if p.UserClaim == "" { // also matches a user never seen here, whose provider tokens must be refused too
 		return []match{matchOfUser(view, raftfsm.UserID(p.Name, sub))}
 	}
-	for u := range view.Users() {
-		if u.IdP == p.Name && (u.Sub == sub || u.Subject == sub) {
+	users, _ := view.Named(p.Name, sub)
+	for _, u := range users {
+		if u.Sub == sub || u.Subject == sub {
 			matches = append(matches, matchOfUser(view, u.ID))
 		}
 	}

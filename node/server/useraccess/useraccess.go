@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,7 +62,11 @@ func (a Access) EndAll(ctx context.Context, user string) error {
 func (a Access) SignOutConsole(r *http.Request, session *raftfsm.Session) error {
 	view := a.Cluster.Read()
 	inCookie := adminconsole.SignInTokenHash(r, a.Cluster.Keys().Named(raftfsm.KeyringSession))
-	for t := range view.AdminTokens() {
+	tokens := slices.Collect(view.AdminTokensOf(session.User))
+	if t, ok := view.AdminTokenByHash(inCookie); ok && t.User != session.User {
+		tokens = append(tokens, t)
+	}
+	for _, t := range tokens {
 		fromSession := t.EndsAtLogout() && t.SignIn == session.ID && t.Name == admins.ConsoleTokenName
 		if t.RevokedIndex != 0 || t.User == "" || !fromSession && t.Hash != inCookie {
 			continue

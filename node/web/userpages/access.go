@@ -46,15 +46,15 @@ type actor struct {
 func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	view := c.store.Read()
 	var list []actor
-	for t := range view.GatewayTokens() {
-		if t.User == v.user.ID && view.CheckGatewayToken(t, c.now().UnixMilli()) == nil {
+	for t := range view.GatewayTokensFor(v.user.ID) {
+		if view.CheckGatewayToken(t, c.now().UnixMilli()) == nil {
 			list = append(list, actor{
 				ID: t.ID, Name: t.Agent, Detail: "An agent, with a token that an administrator issued for you", Since: formatTime(t.CreateTime),
 			})
 		}
 	}
-	for a := range view.Authorizations() {
-		if a.User == v.user.ID && c.now().UnixMilli() < a.ExpireTime {
+	for a := range view.AuthorizationsOf(v.user.ID) {
+		if c.now().UnixMilli() < a.ExpireTime {
 			list = append(list, actor{ID: a.ID, Name: identity.AppName(a), Detail: "An app that you approved", Since: formatTime(a.CreateTime)})
 		}
 	}

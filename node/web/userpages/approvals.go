@@ -92,10 +92,13 @@ func (p approvalPages) listRequests(w http.ResponseWriter, r *http.Request) {
 	view, now := p.store.Read(), p.now()
 	var page struct{ ToDecide, Own []requestRow }
 	newestFirst := func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) }
-	for _, a := range slices.SortedFunc(view.Approvals(), newestFirst) {
+	for _, a := range slices.SortedFunc(view.LiveApprovals(), newestFirst) {
 		if approval.MayDecide(view, a, v.user.ID, now) {
 			page.ToDecide = append(page.ToDecide, newRequestRow(view, a, now))
-		} else if a.User == v.user.ID {
+		}
+	}
+	for _, a := range slices.SortedFunc(view.ApprovalsFor(v.user.ID), newestFirst) {
+		if !approval.MayDecide(view, a, v.user.ID, now) {
 			page.Own = append(page.Own, newRequestRow(view, a, now))
 		}
 	}
