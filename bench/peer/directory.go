@@ -66,7 +66,7 @@ func (d *Directory) Provision(ctx context.Context, first, count, parallel int) e
 
 // Deactivate reports that the person with this account has left.
 func (d *Directory) Deactivate(ctx context.Context, account string) error {
-	_, err := d.send(ctx, http.MethodPatch, "Users/"+account, fmt.Sprintf(scimPatch, "replace", "active", "true"))
+	_, err := d.send(ctx, http.MethodPatch, "Users/"+account, fmt.Sprintf(scimPatch, "replace", "active", "false"))
 	return err
 }
 
