@@ -144,7 +144,7 @@ func (v View) DeniedApprovals() iter.Seq[*Approval] {
 	return store.Lookup(v.db, deniedApprovals, flagKey(true))
 }
 
-// callerKey joins the names with a line break, which no agent's name has. It avoids NUL, because that ends an index key.
+// callerKey joins the names with a line break, which no agent's name has.
 func callerKey(agent, user string) string { return agent + "\n" + user }
 
 // WatchApprovals fires when any approval changes.

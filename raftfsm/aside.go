@@ -113,12 +113,12 @@ func setAside(tx *txn, list []*Credential, now, until int64) {
 }
 
 // setNeedsSignIn changes Aside.NeedsSignIn in a copy of a credential, and returns that copy.
-func (r *Credential) setNeedsSignIn(tx *txn, now int64, needs bool) (*Credential, error) {
+func (r *Credential) setNeedsSignIn(tx *txn, now int64, needs bool) *Credential {
 	next, aside := *r, *r.Aside
 	aside.NeedsSignIn = needs
 	next.Aside = &aside
 	next.save(tx, now)
-	return &next, nil
+	return &next
 }
 
 // reactivateAt brings back the accounts that were set aside from the configuration that an upstream now has again.
@@ -136,7 +136,7 @@ func reactivateAt(tx *txn, u *Upstream, now int64) {
 }
 
 // reactivateFor brings back the accounts that waited for a user's sign-in.
-func reactivateFor(tx *txn, user string, now int64) error {
+func reactivateFor(tx *txn, user string, now int64) {
 	for _, c := range slices.Collect(store.Lookup(tx.db, credentialsBySubject, UserSubject(user))) {
 		if c.Aside == nil || !c.Aside.NeedsSignIn {
 			continue
@@ -144,17 +144,13 @@ func reactivateFor(tx *txn, user string, now int64) error {
 		if p, ok := providerOf(tx, c); !ok || !p.HasUsersOf(c.Aside.UserIssuer) {
 			continue // the same subject at another issuer is another person
 		}
-		c, err := c.setNeedsSignIn(tx, now, false)
-		if err != nil {
-			return err
-		}
+		c = c.setNeedsSignIn(tx, now, false)
 		u, ok := store.Get(tx.db, tableUpstreams, c.Upstream)
 		if !ok || !c.mayReturn(u.recipientDigest(), now) {
 			continue
 		}
 		c.reactivate(tx, u, now, now)
 	}
-	return nil
 }
 
 func (r *Credential) mayReturn(recipient [sha256.Size]byte, now int64) bool {

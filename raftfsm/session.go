@@ -88,9 +88,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	signedIn := c.User
 	signedIn.GrantIndex = tx.index
 	put(tx, tableUsers, &signedIn)
-	if err := reactivateFor(tx, s.User, c.Time); err != nil {
-		return nil, err
-	}
+	reactivateFor(tx, s.User, c.Time)
 	if len(c.IDToken) > 0 {
 		if err := putSecret(tx, SessionSecret(s.ID), 1, c.IDToken); err != nil {
 			return nil, err

@@ -152,11 +152,8 @@ func dropCredentialsOfUsersAt(tx *txn, idp string, now, asideUntil int64) error 
 	setAside(tx, credentialsOfUsersAt(tx, idp), now, asideUntil)
 	held := credentialsOfUsersAt(tx, idp)
 	for _, c := range held {
-		if c.Aside == nil {
-			continue
-		}
-		if _, err := c.setNeedsSignIn(tx, now, true); err != nil {
-			return err
+		if c.Aside != nil {
+			c.setNeedsSignIn(tx, now, true)
 		}
 	}
 	return emptyCredentials(tx, held, now)
