@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"bytes"
 	"iter"
 	"strings"
 
@@ -21,10 +22,18 @@ type Account struct {
 	Attributes []byte `cbor:"8,keyasint,omitempty"`
 	// Groups holds the sorted ids of the account's groups. PutAccount leaves them unchanged: use PutMembers.
 	Groups []string `cbor:"9,keyasint,omitempty"`
-	// Emails holds the email addresses in Attributes.
+	// Emails holds the first MaxEmails email addresses in Attributes.
 	Emails []string `cbor:"10,keyasint,omitempty"`
 	// EndIndex is the log index at which the account was deactivated, if that also blocked users with a matching email or login.
 	EndIndex uint64 `cbor:"11,keyasint,omitempty"`
+}
+
+// MaxEmails limits Account.Emails.
+const MaxEmails = 16
+
+// mayHaveUnlistedEmails reports whether Attributes can have addresses that Emails lacks. The first release did not fill Emails.
+func (a *Account) mayHaveUnlistedEmails() bool {
+	return len(a.Emails) >= MaxEmails || len(a.Emails) == 0 && bytes.Contains(bytes.ToLower(a.Attributes), []byte(`"emails"`))
 }
 
 func accountName(idp, userName string) string { return idp + "\x00" + strings.ToLower(userName) }
@@ -165,6 +174,11 @@ func (v View) AccountNamed(idp, userName string) (*Account, bool) {
 
 // Accounts lists all accounts by id.
 func (v View) Accounts() iter.Seq[*Account] { return store.All(v.db, tableAccounts) }
+
+// AccountsWithUnlistedEmails lists the few accounts that Named may not find by each of their email addresses.
+func (v View) AccountsWithUnlistedEmails() iter.Seq[*Account] {
+	return store.Lookup(v.db, accountsWithUnlistedEmails, flagKey(true))
+}
 
 // PageOfAccounts returns up to limit accounts of an identity provider by id, without the first skip, and the number of all its accounts.
 func (v View) PageOfAccounts(idp string, skip, limit int) (page []*Account, total int) {

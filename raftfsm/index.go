@@ -50,9 +50,10 @@ var (
 	codesByUser   = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.User })
 	codesBySignIn = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.Session })
 
-	accountsByName     = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
-	accountsByProvider = store.NewIndex(tableAccounts, func(a *Account) string { return a.IdP })
-	accountsByGroup    = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
+	accountsByName             = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
+	accountsByProvider         = store.NewIndex(tableAccounts, func(a *Account) string { return a.IdP })
+	accountsByGroup            = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
+	accountsWithUnlistedEmails = store.NewIndex(tableAccounts, func(a *Account) string { return flagKey(a.mayHaveUnlistedEmails()) })
 
 	groupsByName       = store.NewIndex(tableGroups, func(g *Group) string { return UserID(g.IdP, g.Name) })
 	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })

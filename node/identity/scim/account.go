@@ -59,13 +59,12 @@ func fill(a *raftfsm.Account, idp *raftfsm.IdentityProvider, attributes object) 
 
 // emailsOf returns the first valid email addresses among a user's attributes.
 func emailsOf(attributes object) (emails []string) {
-	const maxEmails = 16
 	for _, v := range valuesOf(get(attributes, "emails")) {
 		address, ok := v.(string)
 		if o, is := v.(object); is {
 			address, ok = get(o, "value").(string)
 		}
-		if ok && isValidName(address) && len(emails) < maxEmails {
+		if ok && isValidName(address) && len(emails) < raftfsm.MaxEmails {
 			emails = append(emails, address)
 		}
 	}

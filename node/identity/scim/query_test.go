@@ -47,6 +47,21 @@ func TestFiltersOnMembersFindTheSameWithAndWithoutIDs(t *testing.T) {
 	}
 }
 
+func TestAUserIsFoundByEachOfManyAddresses(t *testing.T) {
+	f := newFixture(t)
+	var emails []string
+	for i := range 20 {
+		emails = append(emails, fmt.Sprintf(`{"value":"alias%d@corp.example"}`, i))
+	}
+	f.want(http.StatusCreated, "POST", "/Users", `{"userName":"ann","externalId":"ann","emails":[`+strings.Join(emails, ",")+`]}`)
+	for alias, want := range map[string][]string{"alias0": {"ann"}, "ALIAS19": {"ann"}, "alias20": nil} {
+		filter := `emails.value eq "` + alias + `@corp.example"`
+		if got := f.listed("/Users?filter="+url.QueryEscape(filter), "userName"); !slices.Equal(got, want) {
+			t.Errorf("the filter %s finds %q, want %q", filter, got, want)
+		}
+	}
+}
+
 func TestPagesFollowNewAndDeletedAccounts(t *testing.T) {
 	f := newFixture(t)
 	wantPages := func(want ...string) {

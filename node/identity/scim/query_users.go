@@ -1,6 +1,7 @@
 package scim
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
@@ -41,12 +42,19 @@ func candidateAccounts(view raftfsm.View, idp string, filter expression) iter.Se
 		found = oneOrNone(view.AccountNamed(idp, name))
 	} else if id, ok := pinned(filter, "externalId"); ok {
 		_, found = view.Named(idp, id)
-	} else if address, ok := pinnedValue(filter, "emails"); ok {
-		_, found = view.Named(idp, address)
+	} else if address, ok := pinnedValue(filter, "emails"); ok && address != "" && isValidName(address) {
+		found = candidatesByEmail(view, idp, address)
 	} else {
 		return view.Accounts()
 	}
 	return slices.Values(found)
+}
+
+func candidatesByEmail(view raftfsm.View, idp, address string) []*raftfsm.Account {
+	_, found := view.Named(idp, address)
+	found = slices.AppendSeq(found, view.AccountsWithUnlistedEmails())
+	slices.SortFunc(found, func(a, b *raftfsm.Account) int { return cmp.Compare(a.ID, b.ID) })
+	return slices.Compact(found)
 }
 
 func oneOrNone[T any](record *T, exists bool) []*T {
