@@ -2,7 +2,9 @@ package raftfsm
 
 import (
 	"bytes"
+	"runtime"
 	"testing"
+	"weak"
 )
 
 const (
@@ -220,5 +222,16 @@ func TestRejectedIdentityRevokesTheUser(t *testing.T) {
 		if s.User == ann {
 			t.Errorf("the user still has a session: %+v", s)
 		}
+	}
+}
+
+func TestASessionKeepsNoReplacedCredentialInMemory(t *testing.T) {
+	r := identified(t)
+	credential, _ := r.Read().Credential(annIdentity)
+	replaced := weak.Make(credential)
+	r.must(signIn("second", 9, 2, "sign-in 2")...)
+	runtime.GC()
+	if _, hasSession := r.Read().SessionByHash(hashOf(8)); !hasSession || replaced.Value() != nil {
+		t.Errorf("the first session exists: %v, and its credential is in memory: %v; want true and false", hasSession, replaced.Value() != nil)
 	}
 }

@@ -59,7 +59,7 @@ func signedInAfter(tx *txn, subject string, index uint64) bool {
 }
 
 func (c *PutSession) apply(tx *txn) (any, error) {
-	s := &c.Session
+	s := new(c.Session) // a pointer into the command would keep its tokens in memory after they are refreshed
 	f, ok := store.Get(tx.db, tableFlows, c.Flow)
 	if !ok {
 		return nil, ErrNotFound

@@ -76,6 +76,11 @@ func (c *PutSession) shareStrings(p *stringPool) {
 	}
 }
 
+// shareStrings covers the fields that ConnectCredential copies from the flow.
+func (c *PutFlow) shareStrings(p *stringPool) {
+	p.share(&c.Flow.Issuer, &c.Flow.TokenURL, &c.Flow.RevocationURL, &c.Flow.ClientID, &c.Flow.Resource)
+}
+
 func (c *CompleteRefresh) shareStrings(p *stringPool) {
 	if c.Renewed != nil {
 		p.share(&c.Renewed.Scope)
