@@ -24,6 +24,10 @@ const (
 	ManyRegions Preset = "many-regions"
 )
 
+// maxBatchEntries lets the entries of refreshes fill raftnet.MaxBatchBytes. A node that is behind gets one batch for each round trip, so
+// with the default of 64 it could never catch up with 100,000 people from 160 ms away.
+const maxBatchEntries = 192
+
 // timing holds the Raft settings of a preset. lease is how long a leader continues without hearing from a quorum. commit is how long an
 // idle replica may wait to learn that an entry is committed.
 type timing struct {
@@ -63,6 +67,7 @@ func (t timing) raft() *raft.Config {
 	c.ElectionTimeout = t.election
 	c.LeaderLeaseTimeout = t.lease
 	c.CommitTimeout = t.commit
+	c.MaxAppendEntries = maxBatchEntries
 	c.SnapshotThreshold, c.TrailingLogs = math.MaxUint64, math.MaxUint64 // logTrimmer takes the snapshots and trims the log
 	return c
 }

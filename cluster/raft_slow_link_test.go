@@ -100,3 +100,31 @@ func TestSnapshotReachesADistantEdgeQuickly(t *testing.T) {
 		})
 	}
 }
+
+// 100,000 people cause 400 entries of 1.6 kB a second, so a node that receives them no faster never catches up.
+func TestADistantNodeReceivesMissedEntriesFasterThanACompanyWrites(t *testing.T) {
+	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
+		t.Run(kind, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.change = func(c *Config) { c.Preset, c.RaftEdges = ManyRegions, 1 }
+				_, edges := s.form(1, 1)
+				edges = append(edges, s.joined("e2", raftfsm.RoleEdge, "eu"))
+				s.until("the edges are fresh", time.Minute, allFresh(edges))
+				for _, n := range edges {
+					n.stop()
+				}
+				const entries, perSecond = 1200, 600
+				for _, mark := range []string{"warm", "last"} {
+					for _, name := range names(mark, entries) {
+						s.putPolicy(name, 1550)
+					}
+					s.mustPut(mark)
+				}
+				s.wires.slowDown("v1", id, 75*time.Millisecond)
+				s.nodes[id].start()
+				s.until("the slow start is over", time.Minute, func() bool { return s.nodes[id].has("warm") })
+				s.until("the other half has arrived", entries*time.Second/perSecond, func() bool { return s.nodes[id].has("last") })
+			})
+		})
+	}
+}
