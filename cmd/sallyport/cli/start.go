@@ -170,7 +170,7 @@ func announce(c *cobra.Command, cfg config.Node, node *server.Node, log *slog.Lo
 		note(c, "an owner's admin token, valid for 24 hours from its creation, is in %s", node.AdminTokenPath())
 	}
 	if node.AwaitsVote() {
-		note(c, "the node has no vote yet: it gets it within seconds, and until then the other voters must keep running")
+		note(c, "the node has no vote yet: it gets it once it has caught up, and until then the other voters must keep running")
 	}
 	if err := notifyManager("READY=1"); err != nil {
 		log.Warn("cannot notify the service manager that the node is ready", "error", err)
