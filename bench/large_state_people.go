@@ -47,7 +47,7 @@ func (o *sizeOptions) addFlags(f *flag.FlagSet) {
 func (o sizeOptions) check() error {
 	switch {
 	case o.leavers < 1 || o.people <= o.leavers:
-		return errors.New("-leavers must be at least 1, and less than -people")
+		return fmt.Errorf("-leavers is %d, but must be at least 1 and less than -people", o.leavers)
 	case o.nodes < 2:
 		return errors.New("-nodes must be at least 2")
 	case o.lifetime < 10*time.Second || o.length < time.Second:
