@@ -28,8 +28,9 @@ func LogPath(dataDir string) string { return filepath.Join(dataDir, "raft", "raf
 type Log struct {
 	*raftboltdb.BoltStore
 	writeTimer
-	path string
-	full *Retrier
+	path      string
+	full      *Retrier
+	snapshots *Snapshots // set by OpenRaft
 	// OnFailure stops the node after a failed write. Set it before Raft starts; while it is nil, writes return their errors.
 	OnFailure func(error)
 	// BeforeWrite is called before entries are written. It may be nil.
@@ -151,6 +152,9 @@ func (s *Log) clearBeforeGap(next []*raft.Log) error {
 	last, err := s.LastIndex()
 	if err != nil || last == 0 || len(next) == 0 || next[0].Index <= last+1 {
 		return err
+	}
+	if s.snapshots == nil || s.snapshots.Newest().Index+1 < next[0].Index {
+		return nil // no snapshot covers the gap, so the old entries may be the only copy of their writes
 	}
 	return s.BoltStore.DeleteRange(0, last)
 }

@@ -81,6 +81,7 @@ func (d *DataDir) OpenRaft(full *Retrier, log *slog.Logger) (*Log, *Snapshots, e
 		return nil, nil, errors.Join(err, snaps.log.Close())
 	}
 	snaps.newest.Store(found.intact)
+	snaps.log.snapshots = snaps
 	return snaps.log, snaps, nil
 }
 

@@ -243,3 +243,26 @@ func TestInterruptedInstallLeavesNoGapInTheLog(t *testing.T) {
 		t.Errorf("the log begins at %d, want 11", first)
 	}
 }
+
+func TestAGapThatNoSnapshotCoversDeletesNothing(t *testing.T) {
+	f := newRaftFiles(t)
+	f.apply(1, 3)
+	f.apply(11, 12)
+	if first, _ := f.log.FirstIndex(); first != 1 {
+		t.Errorf("the log begins at %d, want 1", first)
+	}
+}
+
+func TestAnInterruptedReplacementOfALostSnapshotKeepsTheOlderOne(t *testing.T) {
+	f := newRaftFiles(t)
+	f.setTerm()
+	f.apply(1, 9)
+	f.snapshot(3)
+	f.snapshot(6)
+	f.must(f.log.DeleteBefore(t.Context(), 3))
+	f.must(os.Remove(filepath.Join(f.snaps.dir, f.snaps.Newest().ID, snapshotStateFile)))
+	f.must(errors.Join(f.beginSnapshot(9).Cancel(), f.log.Close()))
+	if err := f.open(); err != nil {
+		t.Fatalf("the node cannot start from the older snapshot and the log: %v", err)
+	}
+}

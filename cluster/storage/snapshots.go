@@ -81,8 +81,12 @@ func (s *Snapshots) remove(name string) error {
 func (s *Snapshots) Create(
 	version raft.SnapshotVersion, index, term uint64, members raft.Configuration, membersIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
-	// Delete the older snapshot now instead of afterwards, so that the disk never needs room for three.
-	if taken, _ := s.List(); len(taken) > 1 {
+	// Delete the older snapshot now instead of afterwards, so that the disk never needs room for three. If the newest is lost, the
+	// older one is the only snapshot from which the node can start, and stays.
+	var lost string
+	if s.IsNewestLost() {
+		lost = s.Newest().ID
+	} else if taken, _ := s.List(); len(taken) > 1 {
 		if err := s.remove(taken[1].ID); err != nil {
 			return nil, err
 		}
@@ -91,7 +95,7 @@ func (s *Snapshots) Create(
 	if err != nil {
 		return nil, errors.Join(err, s.removePartial(fmt.Sprintf("%d-%d-", term, index)))
 	}
-	return &snapshotSink{SnapshotSink: sink, store: s, at: position{term, index}}, nil
+	return &snapshotSink{SnapshotSink: sink, store: s, at: position{term, index}, replaces: lost}, nil
 }
 
 type snapshotSink struct {
@@ -100,7 +104,8 @@ type snapshotSink struct {
 	at    position
 	ended bool // Raft may call Close after Close or Cancel
 
-	unsynced int // bytes
+	unsynced int    // bytes
+	replaces string // the id of a lost snapshot to delete once this one is complete, or ""
 }
 
 // Write implements io.Writer.
@@ -136,6 +141,9 @@ func (s *snapshotSink) Close() error {
 	s.ended = true
 	if err := s.SnapshotSink.Close(); err != nil {
 		return errors.Join(err, s.store.removePartial(s.ID()))
+	}
+	if s.replaces != "" && s.replaces != s.ID() {
+		_ = s.store.remove(s.replaces) // otherwise the next Create deletes it
 	}
 	if taken, _ := s.store.List(); len(taken) > 0 {
 		s.store.newest.Store(taken[0])
