@@ -243,7 +243,7 @@ func (n *Node) Start(duties ...LeaderTask) {
 	n.conditions.Watch(n.reporter.explainReadiness)
 	n.conditions.Watch(n.reporter.diagnosis.currentConditions)
 	n.conditions.Watch(n.runner.diskSpeed)
-	n.conditions.Watch(n.runner.snapWriter.currentConditions)
+	n.conditions.Watch(n.runner.trimmer.currentConditions)
 	n.conditions.Watch(n.tree.expelled.currentConditions)
 	n.work.Go(n.leaderLoop.watchLeadership)
 	n.work.Go(func() { n.leadership.changes.run(n.ctx) })

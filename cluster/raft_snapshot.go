@@ -8,43 +8,30 @@ import (
 	"sync/atomic"
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
-	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
 // snapshotWriter writes the node's own snapshots without filling the disk.
 type snapshotWriter struct {
 	*replica
-	refusal atomic.Pointer[error] // why the last snapshot had no room, or nil if it had
+	lackedRoom atomic.Bool // the last snapshot had no room
 }
 
 // write calls encode to write a snapshot to sink. previousBytes is the size of the newest snapshot.
 //
 // The size of a snapshot is known only once it is encoded. If room is short, write therefore encodes it twice, first only to measure it.
 func (sw *snapshotWriter) write(sink io.Writer, encode func(io.Writer) error, previousBytes int64) (err error) {
-	const growthBytes = 32 << 20 // by which a small state may have grown
-	if sw.refusal.Load() != nil || sw.disk.CheckRoomToSpare(uint64(2*previousBytes+growthBytes)) != nil {
-		err = checkRoomForSnapshot(sw.disk, encode)
+	const growthBytes = 32 << 20                                                               // by which a small state may have grown
+	encodeUntilStop := func(w io.Writer) error { return encode(cancellableWriter{sw.ctx, w}) } // Raft's shutdown waits for the snapshot
+	if sw.lackedRoom.Load() || sw.disk.CheckRoomToSpare(uint64(2*previousBytes+growthBytes)) != nil {
+		err = checkRoomForSnapshot(sw.disk, encodeUntilStop)
 	} else {
 		sink = &spaceCheckingWriter{sink, sw.disk}
 	}
 	if err == nil {
-		err = encode(cancellableWriter{sw.ctx, sink}) // Raft's shutdown waits for the snapshot
+		err = encodeUntilStop(sink)
 	}
-	if errors.Is(err, ErrNoRoom) {
-		sw.refusal.Store(&err)
-	} else {
-		sw.refusal.Store(nil)
-	}
+	sw.lackedRoom.Store(errors.Is(err, ErrNoRoom))
 	return err
-}
-
-func (sw *snapshotWriter) currentConditions() []health.Condition {
-	c := health.Condition{Kind: health.Disk, Subject: "snapshots", State: health.OK}
-	if err := sw.refusal.Load(); err != nil {
-		c.State, c.Message = health.Warning, "the Raft log keeps growing: "+(*err).Error()
-		c.Remedy = "Free space or enlarge the disk of the data directory."
-	}
-	return []health.Condition{c}
 }
 
 // cancellableWriter fails once ctx has ended.

@@ -2,11 +2,13 @@ package cluster
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
@@ -17,6 +19,8 @@ type logTrimmer struct {
 	runner *raftRunner
 	policy trimPolicy
 	wake   chan struct{} // signalled when a snapshot may have become due
+
+	failure atomic.Pointer[error] // why the snapshot that is due has failed, or nil
 
 	mu      sync.Mutex // protects the following
 	applied logSpan    // the entries since the newest snapshot
@@ -63,13 +67,26 @@ func (lt *logTrimmer) run() {
 		if isLost {
 			lt.log.Warn("the newest snapshot is missing or corrupt: writing another; check the system log for disk errors")
 		} else if !lt.policy.isDue(lt.counted(), snapshots.Newest().Size) {
+			lt.failure.Store(nil)
 			continue
 		}
-		if lt.trim() == nil { // Raft logs the error
+		if err := lt.trim(); err != nil {
+			lt.failure.Store(&err)
+		} else {
+			lt.failure.Store(nil)
 			backoff.Reset()
 		}
 		_ = backoff.Wait(lt.ctx)
 	}
+}
+
+func (lt *logTrimmer) currentConditions() []health.Condition {
+	c := health.Condition{Kind: health.Disk, Subject: "snapshots", State: health.OK}
+	if err := lt.failure.Load(); err != nil {
+		c.State, c.Message = health.Warning, "the Raft log keeps growing: "+(*err).Error()
+		c.Remedy = "Free space or enlarge the disk of the data directory, and check the system log for disk errors."
+	}
+	return []health.Condition{c}
 }
 
 // trim takes a snapshot, and deletes the entries before the previous one.

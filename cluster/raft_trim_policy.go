@@ -15,7 +15,7 @@ type logSpan struct{ entries, bytes int64 }
 type trimPolicy struct {
 	// share is the interval's length as a part of the newest snapshot's size.
 	share float64
-	// least is the interval of a small state. Either limit ends it, so that small entries do not keep erased data on the disk for longer.
+	// least is the shortest interval, which applies to a small state. Reaching either its entries or its bytes is enough.
 	least logSpan
 }
 

@@ -64,7 +64,7 @@ func TestSnapshotWithoutRoomIsAConditionUntilItFits(t *testing.T) {
 			n.disk.Stat = func(string) (uint64, uint64, error) { return storage.LowSpaceBytes + spare.Load(), 1 << 40, nil }
 		}
 		n := s.bootstrap("v1")
-		warns := func() bool { return n.runner.snapWriter.currentConditions()[0].NeedsAttention() }
+		warns := func() bool { return n.runner.trimmer.currentConditions()[0].NeedsAttention() }
 		s.rewritePolicy()
 		s.until("the node warns", time.Minute, warns)
 		if n.runner.newestSnapshot() != nil {
@@ -72,6 +72,20 @@ func TestSnapshotWithoutRoomIsAConditionUntilItFits(t *testing.T) {
 		}
 		spare.Store(1 << 20)
 		s.until("the log is trimmed and the warning is gone", 2*time.Minute, func() bool { return n.hasSmallLog() && !warns() })
+	})
+}
+
+func TestAnyFailureOfASnapshotIsACondition(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.tamper = func(n *Node) {
+			n.runner.trimmer.policy.least.bytes = testLogBytes / 3
+			n.runner.snapshots.CheckRoom = func(uint64) error { return errors.New("input/output error") }
+		}
+		n := s.bootstrap("v1")
+		s.rewritePolicy()
+		s.until("the node warns", time.Minute, func() bool {
+			return strings.Contains(n.runner.trimmer.currentConditions()[0].Message, "input/output error")
+		})
 	})
 }
 
