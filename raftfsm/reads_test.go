@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// withColleagues returns a state in which each of n people has one of everything that a person can have.
+// withColleagues returns a state in which each of n people has one record in each table that a revocation searches.
 func withColleagues(t *testing.T, n int) *replica {
 	r := clustered(t)
 	r.must(provider("corp", 1))

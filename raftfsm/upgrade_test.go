@@ -38,6 +38,24 @@ func TestUpgradeReachesTheSameStateAsTheReleasedVersion(t *testing.T) {
 	})
 }
 
+// drawCommand omits several types of commands, so this test applies an example of every type in random orders. Each has a request id, which
+// puts its outcome into the snapshot.
+func TestUpgradeAgreesOnEveryTypeOfCommand(t *testing.T) {
+	program := filepath.Join(os.Getenv("RELEASED"), "replay")
+	level, start := releasedLevel(t, program), snapshotOf(t, fuzzed(t).State)
+	rapid.Check(t, func(rt *rapid.T) {
+		h := &history{t: rt, state: restored(t, start)}
+		for i, c := range rapid.Permutation(everyCommand()).Draw(rt, "commands") {
+			if LevelOf(c) <= level {
+				h.apply(c, requestID(uint64(i+1)))
+			}
+		}
+		if !bytes.Equal(replay(rt, program, start, h.entries), snapshotOf(t, h.state.State)) {
+			rt.Fatal("this version writes a different snapshot than the released one")
+		}
+	})
+}
+
 // growWithin applies some random commands that are not beyond a level.
 func (h *history) growWithin(level uint16) {
 	for range rapid.IntRange(0, 40).Draw(h.t, "commands") {

@@ -137,6 +137,18 @@ func TestEveryVersionAgreesWithAMap(t *testing.T) {
 	if height := latest.db.tables[people.Schema.Number].records.Height(); height < 3 {
 		t.Errorf("the tree has %d levels, want at least 3 so that inner nodes are split", height)
 	}
+	// Deleting all records merges the inner nodes again.
+	for digit := range 10 {
+		old, next := latest, latest.fork()
+		for p := range WithPrefix(next.db, people, fmt.Sprint(digit)) {
+			Delete(next.db, people, p)
+			delete(next.want, p.id)
+		}
+		next.db.Commit(old.db)
+		old.check(t, r, func() {})
+		next.check(t, r, func() {})
+		latest = next
+	}
 }
 
 func newCommitted(records ...*person) *DB {
