@@ -175,9 +175,9 @@ func (v View) AccountNamed(idp, userName string) (*Account, bool) {
 // Accounts lists all accounts by id.
 func (v View) Accounts() iter.Seq[*Account] { return store.All(v.db, tableAccounts) }
 
-// AccountsWithUnlistedEmails lists the few accounts that Named may not find by each of their email addresses.
-func (v View) AccountsWithUnlistedEmails() iter.Seq[*Account] {
-	return store.Lookup(v.db, accountsWithUnlistedEmails, flagKey(true))
+// AccountsWithUnlistedEmails lists a provider's accounts that Named may not find by each of their email addresses.
+func (v View) AccountsWithUnlistedEmails(idp string) iter.Seq[*Account] {
+	return store.Lookup(v.db, accountsWithUnlistedEmails, idp)
 }
 
 // PageOfAccounts returns up to limit accounts of an identity provider by id, without the first skip, and the number of all its accounts.

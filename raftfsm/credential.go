@@ -158,7 +158,7 @@ func (r *Credential) refreshingClient() string {
 func (v View) CredentialsAt(upstream string) iter.Seq[*Credential] {
 	return func(yield func(*Credential) bool) {
 		for c := range store.WithPrefix(v.db, tableCredentials, CredentialID(upstream, "")) {
-			if c.Upstream == upstream && !yield(c) { // only the API, and no command, refuses a name with a colon
+			if c.Upstream == upstream && !yield(c) { // commands accept a colon in a name, so the prefix can match another upstream
 				return
 			}
 		}

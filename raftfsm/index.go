@@ -53,7 +53,12 @@ var (
 	accountsByName             = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
 	accountsByProvider         = store.NewIndex(tableAccounts, func(a *Account) string { return a.IdP })
 	accountsByGroup            = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
-	accountsWithUnlistedEmails = store.NewIndex(tableAccounts, func(a *Account) string { return flagKey(a.mayHaveUnlistedEmails()) })
+	accountsWithUnlistedEmails = store.NewIndex(tableAccounts, func(a *Account) string {
+		if a.mayHaveUnlistedEmails() {
+			return a.IdP
+		}
+		return ""
+	})
 
 	groupsByName       = store.NewIndex(tableGroups, func(g *Group) string { return UserID(g.IdP, g.Name) })
 	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })
@@ -79,7 +84,7 @@ var (
 	blocksAsideByProvider = store.NewIndex(tableBlocksAside, func(b *BlockAside) string { return b.IdP })
 )
 
-// An identity provider can put a NUL byte into these keys. Commands have always matched such a key up to that byte, and must go on doing
+// Commands accept a NUL byte in these keys. They have always matched such a key up to that byte, and must go on doing
 // so, or replicas of different versions would diverge.
 var (
 	usersByMatchKey    = store.StopAtNUL(store.NewMultiIndex(tableUsers, (*User).matchKeys))

@@ -68,8 +68,8 @@ func (s *State) Read() View {
 	return *s.current.Load()
 }
 
-// publish commits db as the state at index. Readers wait meanwhile, because caches rely on two things: whoever has the new view finds the
-// watches of its changes fired, and whoever is woken by such a watch gets the new view.
+// publish commits db as the state at index. Readers wait meanwhile, because caches rely on two things: a reader of the new view finds the
+// watches of its changes fired, and a reader that such a watch wakes gets the new view.
 func (s *State) publish(db *store.DB, index uint64) {
 	next := newView(db, index)
 	s.mu.Lock()

@@ -93,6 +93,8 @@ func (a *api) registerTokens(routes huma.API) {
 			tokens := raftfsm.From[raftfsm.GatewayToken](v, in.After)
 			if user != "" {
 				tokens = v.GatewayTokensFor(user)
+			} else if in.Agent != "" {
+				tokens = v.GatewayTokensOf(in.Agent)
 			}
 			return &listTokens{pageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
 				func(t *raftfsm.GatewayToken) *Token {

@@ -214,7 +214,7 @@ func adminEvents() []personalEvent {
 	// The cursor ~ is behind all ids.
 	for _, path := range []string{
 		"users/$user", "users/$name@corp.example/problems", "tokens?user=$user", "credentials?user=$user", "approvals?user=$user",
-		"access?user=$user", "audit?token=$token&limit=1", "credentials?upstream=notes", "reach?of=users&limit=1",
+		"access?user=$user", "audit?token=$token&limit=1", "credentials?upstream=notes", "reach?of=users&limit=1", "tokens?agent=$name",
 		"users?after=~", "tokens?after=~", "admin-tokens?after=~", "credentials?after=~", "agents?after=~", "reach?of=users&after=~",
 	} {
 		events = append(events, personalEvent{"GET /v1/" + path, func(e *colleague) {

@@ -93,9 +93,9 @@ func (h *Health) tokenEndpointHasRecovered(ctx context.Context, u *raftfsm.Upstr
 		return false
 	}
 	target, clientID := tokenTarget{}, u.ClientID
-	for c := range view.Credentials() {
+	for c := range view.CredentialsAt(u.Name) {
 		switch {
-		case c.Upstream != u.Name || c.TokenURL == "":
+		case c.TokenURL == "":
 		case c.State == raftfsm.CredentialActive && c.Failures > 0:
 			return false // the next refresh of this credential is a better test
 		default:

@@ -52,7 +52,7 @@ func candidateAccounts(view raftfsm.View, idp string, filter expression) iter.Se
 
 func candidatesByEmail(view raftfsm.View, idp, address string) []*raftfsm.Account {
 	_, found := view.Named(idp, address)
-	found = slices.AppendSeq(found, view.AccountsWithUnlistedEmails())
+	found = slices.AppendSeq(found, view.AccountsWithUnlistedEmails(idp))
 	slices.SortFunc(found, func(a, b *raftfsm.Account) int { return cmp.Compare(a.ID, b.ID) })
 	return slices.Compact(found)
 }
