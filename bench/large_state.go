@@ -30,15 +30,17 @@ func benchSize(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.parse(f, args); err != nil {
 		return err
 	}
-	if *credentials == 0 {
+	isSet := map[string]bool{}
+	f.Visit(func(given *flag.Flag) { isSet[given.Name] = true })
+	if !isSet["credentials"] {
 		if err := o.check(); err != nil {
 			return err
 		}
 		err := (&sizeRun{suite: s, options: o}).run(ctx)
 		return errors.Join(err, s.finish(s.callOptions.report)) // what was measured before a failure is still worth reading
 	}
-	if *credentials < 10 {
-		return errors.New("usage: sallyport-bench size -credentials 1000000")
+	if *credentials < 10 || isSet["people"] {
+		return errors.New("usage: sallyport-bench size -credentials 1000000, or sallyport-bench size -people 100000")
 	}
 	if err := errors.Join(s.size(ctx, *credentials), s.jobs(ctx)); err != nil {
 		return err
