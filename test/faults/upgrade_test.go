@@ -35,7 +35,7 @@ const (
 	books           = "books"         // the upstream that takes the gateway's own tokens
 )
 
-// The nodes are replaced one after another, as docs/backup.md describes. Whichever version leads, no call may fail, no write may be lost,
+// The nodes are replaced one after another, as docs/upgrade.md describes. Whichever version leads, no call may fail, no write may be lost,
 // no refresh token may be sent twice, and revoked tokens must stay refused.
 func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 	u := newUpgrade(t)
