@@ -143,29 +143,6 @@ func describeRestore(restore *huma.Operation) {
 	}
 }
 
-func (a *api) saveBackup(ctx context.Context) (*huma.StreamResponse, error) {
-	var archive *backup.Writer
-	c := change{method: "save", kind: "backup", name: "state"}
-	err := a.auditAndRun(ctx, c, func() (err error) {
-		archive, err = a.Cluster.Backups().Backup(ctx)
-		return err
-	})
-	if err != nil {
-		return nil, a.backupProblem(ctx, err)
-	}
-	return &huma.StreamResponse{Body: func(out huma.Context) {
-		out.SetHeader("Content-Type", "application/gzip")
-		out.SetHeader(
-			"Content-Disposition", fmt.Sprintf(`attachment; filename="sallyport-%s-%d.tar.gz"`, archive.Meta().Cluster, archive.Meta().Index),
-		)
-		if err := archive.Write(out.BodyWriter()); err != nil {
-			a.Log.WarnContext(ctx, "sending a backup failed", "by", caller(ctx).short(), "error", err)
-			a.recordFailure(ctx, c, err)
-			panic(http.ErrAbortHandler) // abort the connection so that the client cannot mistake a partial archive for a complete one
-		}
-	}}, nil
-}
-
 func (a *api) recordFailure(ctx context.Context, c change, failed error) {
 	if err := a.audit(context.WithoutCancel(ctx), c, failed); err != nil {
 		a.Log.WarnContext(ctx, "cannot audit a failed backup or restore", "error", err)
@@ -268,80 +245,4 @@ func (a *api) backupProblem(ctx context.Context, err error) error {
 		return huma.NewError(http.StatusMisdirectedRequest, text)
 	}
 	return a.problem(ctx, err)
-}
-
-// BackupSource opens an archive. It may be called more than once.
-type BackupSource func() (io.ReadCloser, error)
-
-// BackupInspection is the result of examining an archive offline.
-type BackupInspection struct {
-	BackupMeta
-	// Authentic is true if the archive was created by a holder of its keys. This can be checked only with a key-encryption key.
-	Authentic bool `json:"authentic"`
-	// Values is the result of decrypting every sealed value, or nil if no key was given.
-	Values *backup.Values `json:"values,omitempty"`
-
-	archive *backup.Archive
-	keys    backup.Keys
-}
-
-// VerifyBackup reads a whole archive and verifies its checksums. If kek is not nil, it also verifies the archive's authenticity.
-func VerifyBackup(source BackupSource, kek *crypto.KEK) (BackupInspection, error) {
-	var out BackupInspection
-	from, err := source()
-	if err != nil {
-		return out, err
-	}
-	defer from.Close()
-	out.archive, err = backup.Verify(from)
-	if err != nil {
-		return out, err
-	}
-	out.BackupMeta = out.archive.Meta
-	if kek == nil {
-		return out, nil
-	}
-	out.keys, err = out.archive.Unwrap(kek)
-	if err != nil {
-		return out, err
-	}
-	if err := out.archive.Authenticate(out.keys); err != nil {
-		return out, err
-	}
-	out.Authentic = true
-	return out, nil
-}
-
-// InspectBackup runs VerifyBackup and, if kek is not nil, test-decrypts every sealed value.
-func InspectBackup(source BackupSource, kek *crypto.KEK) (BackupInspection, error) {
-	out, err := VerifyBackup(source, kek)
-	if err != nil || kek == nil {
-		return out, err
-	}
-	from, err := source()
-	if err != nil {
-		return out, err
-	}
-	defer from.Close()
-	state, err := out.archive.Load(from)
-	if err != nil {
-		return out, err
-	}
-	values, err := out.keys.OpenAll(state.Read())
-	out.Values = &values
-	return out, err
-}
-
-// KeyringsFor encrypts the archive's keyrings for the node that will restore it. The archive must have been verified with a key.
-func (i BackupInspection) KeyringsFor(t RestoreTarget) (map[string][]byte, error) {
-	return i.keys.WrapTo(t.WrapKey, t.Leader)
-}
-
-// ReadBackup verifies the checksums of a streamed archive and returns its metadata.
-func ReadBackup(from io.Reader) (BackupMeta, error) {
-	archive, err := backup.Verify(from)
-	if err != nil {
-		return BackupMeta{}, err
-	}
-	return archive.Meta, nil
 }

@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	cipher "filippo.io/age"
+	"filippo.io/age/armor"
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
+)
+
+// archive holds the path of a backup file and the flags that are needed to open it.
+type archive struct {
+	path     string
+	identity string
+	key      string
+	keyFrom  string
+}
+
+func (f *archive) flags(c *cobra.Command) {
+	c.Flags().StringVar(&f.identity, "age-identity", "", "file with the age identity that decrypts the archive")
+	c.Flags().StringVar(&f.key, "key", "", "key-encryption key of the node that made the archive: a file or a KMS URL, as for node start")
+	c.Flags().StringVar(&f.keyFrom, "key-from", "",
+		"take the wrapped key from this later archive of the same node, if FILE predates keys rewrap")
+}
+
+// open returns a function that opens the archive, and the key-encryption key if --key is set.
+func (f *archive) open(ctx context.Context, path string) (source api.BackupSource, kek *crypto.KEK, err error) {
+	f.path = path
+	if path == "-" {
+		return nil, nil, usagef("the archive is read more than once: give a file, not standard input")
+	}
+	var identities []cipher.Identity
+	if f.identity != "" {
+		if identities, err = readIdentities(f.identity); err != nil {
+			return nil, nil, err
+		}
+	}
+	if kek, err = f.openKey(ctx, identities); err != nil {
+		return nil, nil, err
+	}
+	return func() (io.ReadCloser, error) { return openArchive(path, identities) }, kek, nil
+}
+
+func readIdentities(path string) ([]cipher.Identity, error) {
+	text, err := readSmallFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the age identity: %w", err)
+	}
+	list, err := cipher.ParseIdentities(bytes.NewReader(text))
+	if err != nil {
+		return nil, fmt.Errorf("read the age identity in %s: %w: use a file written by age-keygen", path, err)
+	}
+	return list, nil
+}
+
+// decryptedFile reads decrypted data and closes the underlying file.
+type decryptedFile struct {
+	io.Reader
+	io.Closer
+}
+
+// openArchive opens a file and decrypts it if it is encrypted.
+func openArchive(path string, identities []cipher.Identity) (io.ReadCloser, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the archive: %w", err)
+	}
+	in := bufio.NewReaderSize(file, 64<<10)
+	plain, err := decryptArchive(in, identities)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), file.Close())
+	}
+	return decryptedFile{plain, file}, nil
+}
+
+func decryptArchive(in *bufio.Reader, identities []cipher.Identity) (io.Reader, error) {
+	const magic = "age-encryption.org/"
+	var from io.Reader = in
+	head, _ := in.Peek(len(armor.Header)) // a shorter file is not encrypted; a read error resurfaces later
+	switch {
+	case strings.HasPrefix(string(head), armor.Header):
+		from = armor.NewReader(in)
+	case !strings.HasPrefix(string(head), magic):
+		if len(identities) > 0 {
+			return nil, errors.New("the archive is not encrypted with age: leave out --age-identity")
+		}
+		return in, nil
+	}
+	if len(identities) == 0 {
+		return nil, errors.New("the archive is encrypted with age: give the identity with --age-identity")
+	}
+	plain, err := cipher.Decrypt(from, identities...)
+	if err != nil {
+		return nil, fmt.Errorf("decrypt the archive: %w: give the identity that matches its --age-recipient", err)
+	}
+	return plain, nil
+}
+
+func (a *app) backupInspect() *cobra.Command {
+	var from archive
+	c := &cobra.Command{
+		Use:   "inspect FILE",
+		Short: "Show an archive's metadata and verify its checksums",
+		Long: `Show an archive's metadata and verify its checksums. No node is needed. With --key, also verify that the archive is
+authentic and that every secret in it can be decrypted.`,
+		Args: args(1, 1, "the file with the archive"),
+		RunE: func(c *cobra.Command, args []string) error {
+			source, kek, err := from.open(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			found, err := api.InspectBackup(source, kek)
+			if err != nil {
+				return err
+			}
+			if err := a.print(c, found, func(t *table) { printInspection(t, found) }); err != nil {
+				return err
+			}
+			if found.Values != nil && found.Values.Failed > 0 {
+				return fmt.Errorf(
+					"%d sealed values cannot be decrypted or restored: they were corrupt before the archive was saved", found.Values.Failed,
+				)
+			}
+			return nil
+		},
+	}
+	from.flags(c)
+	return c
+}
+
+func printInspection(t *table, i api.BackupInspection) {
+	t.row("cluster", i.Cluster)
+	t.row("index", fmt.Sprint(i.Index))
+	t.row("incarnation", fmt.Sprint(i.Incarnation))
+	t.row("created", i.Time.Local().Format(time.RFC3339))
+	t.row("by", fmt.Sprintf("node %s, version %s", i.Node, i.Version))
+	t.row("key-encryption key", i.KEK)
+	if wrapped, err := nodekey.ParseWrapped(i.WrappedKEK); err == nil {
+		t.row("wrapped by", wrapped.URL)
+	}
+	r := i.Records
+	t.row("records", fmt.Sprintf("%d agents, %d upstreams, %d policies, %d credentials, %d gateway tokens, %d admin tokens, "+
+		"%d revocations, %d nodes",
+		r.Agents, r.Upstreams, r.Policies, r.Credentials, r.GatewayTokens, r.AdminTokens, r.Revocations, r.Nodes))
+	for _, k := range i.Keyrings {
+		t.row("keyring", fmt.Sprintf("%s, %d keys, seals with %d", k.Name, len(k.Keys), k.Primary))
+	}
+	t.row("checksums", "match")
+	if i.Values == nil {
+		t.row("authentic", "not known: give --key")
+		return
+	}
+	t.row("authentic", "yes")
+	t.row("sealed values", fmt.Sprintf("%d decrypted, %d corrupt", i.Values.Opened, i.Values.Failed))
+	for _, d := range i.Values.Damaged {
+		t.row("corrupt", d)
+	}
+}
