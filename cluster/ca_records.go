@@ -45,7 +45,7 @@ func (iss *issuer) syncRecords(ctx context.Context) {
 				failed = fmt.Errorf("update the membership record of node %s: %w", m.ID, err)
 			}
 		}
-		health.ReportJob(ctx, failed)
+		health.ReportJob(ctx, errors.Join(failed, iss.writer.raiseLevel(ctx)))
 	}
 }
 

@@ -55,6 +55,9 @@ func (ll *leaderLoop) lead(ctx context.Context) {
 		if err := ll.recordOwnLevel(ctx); err != nil {
 			return err
 		}
+		if err := ll.writer.raiseLevel(ctx); err != nil {
+			return err
+		}
 		return ll.rollback.secure(ctx, ll.dataDir.Rollback()) // must precede the leader tasks, which could reuse a spent refresh token
 	}
 	for err := prepare(); err != nil; err = prepare() {

@@ -65,5 +65,8 @@ func (n *Node) Form(ctx context.Context) error {
 	if _, err := n.writer.commit(ctx, command, raftfsm.RequestID{}, ""); err != nil && !errors.Is(err, raftfsm.ErrExists) {
 		return fmt.Errorf("write the cluster's record: %w", err)
 	}
+	if err := n.writer.raiseLevel(ctx); err != nil {
+		return fmt.Errorf("record the cluster's command level: %w", err)
+	}
 	return n.dir.Update(n.Read(), n.departure.dropPeer)
 }

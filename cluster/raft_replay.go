@@ -49,12 +49,5 @@ func (f *fsm) skipReplayed(index uint64) bool {
 
 // hasRevocation reports whether one of the entries is a revocation.
 func hasRevocation(logs []*raft.Log) bool {
-	return slices.ContainsFunc(logs, func(l *raft.Log) bool {
-		if l.Type != raft.LogCommand {
-			return false
-		}
-		c, _ := raftfsm.Decode(l.Data) // applying the entry reports the error
-		_, revokes := c.(*raftfsm.Revoke)
-		return revokes
-	})
+	return slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand && raftfsm.IsRevocation(l.Data) })
 }

@@ -119,6 +119,11 @@ func Decode(data []byte) (Command, error) {
 	return e.command, err
 }
 
+// IsRevocation reports whether a log entry is a Revoke, without decoding it.
+func IsRevocation(data []byte) bool {
+	return len(data) >= headBytes && commandType(binary.BigEndian.Uint16(data[1:])&^hasAuthor) == typeOf((*Revoke)(nil))
+}
+
 // decode parses a log entry. It also checks the steps of a change, so that a step of a later version stops the replica like any command.
 func (m codec) decode(data []byte) (logEntry, error) {
 	e, err := m.decodeEntry(data)

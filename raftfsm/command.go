@@ -101,6 +101,7 @@ var commands = []struct {
 	84: {"EraseUser", empty[EraseUser], 11},
 	85: {"PutRevokedValues", empty[PutRevokedValues], 11},
 	86: {"PutStalenessBounds", empty[PutStalenessBounds], 11},
+	87: {"RaiseLevel", empty[RaiseLevel], 12},
 }
 
 type commandType uint16

@@ -111,14 +111,16 @@ func written(t testing.TB, s *Snapshot) []byte {
 	return b.Bytes()
 }
 
-// contents encodes a view without its index.
+// contents encodes a view without its index and history, which every log entry changes.
 func contents(t testing.TB, v View) []byte {
 	t.Helper()
 	m, err := newCodec()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return written(t, &Snapshot{codec: m, view: View{db: v.db}})
+	tx := &txn{db: v.db.Fork()}
+	_ = removeNamed(tx, tableHistory, soleRecord)
+	return written(t, &Snapshot{codec: m, view: tx.view()})
 }
 
 func restored(t testing.TB, snapshot []byte) *replica {

@@ -99,6 +99,7 @@ func everyPeopleCommand() []Command {
 		&EndSession{ID: "s1"},
 		&PutRevokedValues{Credential: "crm:gateway", Generation: 1, Sealed: sealed(controlKey, "digests")},
 		&PutStalenessBounds{Bounds: []StalenessBound{{Node: "node-a", Millis: 30_000}}},
+		&RaiseLevel{Time: 1, Level: RecoveryLevel},
 		&EraseUser{Time: 100, User: "corp#leaver"},
 		&DeleteRegistration{Issuer: issuer, ClientID: "client"},
 		moved(),

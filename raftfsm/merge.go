@@ -50,6 +50,7 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		return nil, fmt.Errorf("restore a backup: %w", err)
 	}
 	for _, step := range []func() error{
+		m.level, m.history,
 		m.cluster, m.nodes, m.auditHeads, m.joinTokens, m.keyringsAndRequests, m.revocations, m.acmeOrders, // cluster membership and bookkeeping
 		m.pendingTokenRevocations, m.users, m.stalenessBounds, m.revokedValues, // from the current state, or from both
 		m.agents, m.upstreams, m.credentials, m.revokedCredentials, m.policies, m.gatewayTokens, m.adminTokens, // from the archive

@@ -122,6 +122,7 @@ func (s *State) Restore(r io.Reader) error {
 	}
 	s.writer.Lock()
 	defer s.writer.Unlock()
+	s.recent.forget()
 	s.publish(db, index)
 	return nil
 }

@@ -39,6 +39,7 @@ type State struct {
 
 	writer  sync.Mutex // held from reading the current view until publishing the next
 	strings stringPool // guarded by writer
+	recent  recentPoints
 
 	mu sync.RWMutex // held by publish
 	// current is nil during publish, so readers need the lock only then.
@@ -72,6 +73,7 @@ func (s *State) Read() View {
 // watches of its changes fired, and a reader that such a watch wakes gets the new view.
 func (s *State) publish(db *store.DB, index uint64) {
 	next := newView(db, index)
+	s.recent.add(next)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.current.Swap(nil)

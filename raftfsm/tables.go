@@ -53,6 +53,8 @@ var (
 	tableDailyCounts             = store.NewTable(42, "daily_counts", (*DailyCount).id)
 	tableStalenessBounds         = store.NewTable(86, "staleness_bounds", func(b *StalenessBound) string { return b.Node })
 	tableBlocksAside             = store.NewTable(91, "blocks_aside", func(b *BlockAside) string { return b.ID })
+	tableLevel                   = store.NewTable(100, "level", func(*levelInUse) string { return soleRecord })
+	tableHistory                 = store.NewTable(101, "history", func(*hashedHistory) string { return soleRecord })
 )
 
 // tables lists every table, in the order of a snapshot.
@@ -111,6 +113,8 @@ var tables = []table{
 	{Schema: tableDailyCounts.Schema},
 	{Schema: tableStalenessBounds.Schema},
 	{Schema: tableBlocksAside.Schema},
+	{Schema: tableLevel.Schema},
+	{Schema: tableHistory.Schema},
 }
 
 // table describes one kind of record.

@@ -40,6 +40,8 @@ func TestEveryTableIsRestoredOrDeliberatelyDropped(t *testing.T) {
 		switch r := record.(type) {
 		case *Node:
 			r.Level = Level
+		case *levelInUse:
+			r.Level = Level
 		case *AdminToken:
 			r.ID = "admin"
 		case *Revocation:

@@ -1,0 +1,94 @@
+package raftfsm
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
+
+// Raft keeps replicas equal only as long as nothing goes around it. After a restore, a recovery or the return of an old disk, two replicas
+// can have different states at one index. So from RecoveryLevel on, the state holds a running hash of the commands that have produced it.
+// The hash covers the bytes of the log entries and not the records, so that all versions agree on it.
+
+// Point identifies a history up to and including the command at Index. It is zero below RecoveryLevel.
+type Point struct {
+	Index uint64   `cbor:"1,keyasint"`
+	Hash  [16]byte `cbor:"2,keyasint"`
+}
+
+// next returns the point that follows p after the log entry data.
+func (p Point) next(index uint64, data []byte) Point {
+	h := sha256.New()
+	h.Write(binary.BigEndian.AppendUint64(p.Hash[:], index))
+	h.Write(data)
+	return Point{Index: index, Hash: [16]byte(h.Sum(nil))}
+}
+
+// Period is a stretch of a history that begins with a Barrier or a restore, so one leader has written all of it. Histories can therefore
+// fork only at the start of a period, and a list of periods describes a history long after its log entries are deleted.
+type Period struct {
+	First Point `cbor:"1,keyasint"`
+	Last  Point `cbor:"2,keyasint"`
+}
+
+// maxEndedPeriods limits the periods that a history lists. It is part of the state's format.
+const maxEndedPeriods = 1024
+
+// hashedHistory is the record of the running hash.
+type hashedHistory struct {
+	Current Period   `cbor:"1,keyasint"`
+	Ended   []Period `cbor:"2,keyasint,omitempty"` // oldest first
+}
+
+func (v View) history() hashedHistory {
+	if h, ok := store.Get(v.db, tableHistory, soleRecord); ok {
+		return *h
+	}
+	return hashedHistory{}
+}
+
+// extendHistory stores h, extended by the log entry of the transaction.
+func (tx *txn) extendHistory(h hashedHistory, data []byte, beginsPeriod bool) {
+	if !tx.view().UsesLevel(RecoveryLevel) {
+		return
+	}
+	point := h.Current.Last.next(tx.index, data)
+	switch {
+	case h.Current == Period{}:
+		h.Current.First = point
+	case beginsPeriod:
+		kept := h.Ended[max(0, len(h.Ended)+1-maxEndedPeriods):]
+		h.Ended = slices.Concat(kept, []Period{h.Current})
+		h.Current.First = point
+	}
+	h.Current.Last = point
+	put(tx, tableHistory, &h)
+}
+
+// history continues the current history. The time tells two restores apart that two leaders have begun from the same state.
+func (m *merge) history() error {
+	m.tx.extendHistory(m.current.history(), binary.BigEndian.AppendUint64([]byte("restore"), uint64(m.opts.Time)), true)
+	return nil
+}
+
+// Period returns the current period of the view's history.
+func (v View) Period() Period { return v.history().Current }
+
+// Excludes reports whether the view's history is certain never to contain the end of another replica's period. It is false if that period
+// is older than all that the view lists, or may still lie ahead.
+func (v View) Excludes(other Period) bool {
+	h := v.history()
+	if other.First == h.Current.First {
+		return false
+	}
+	oldest := h.Current.First.Index
+	for _, ended := range h.Ended {
+		if ended.First == other.First {
+			return other.Last.Index > ended.Last.Index
+		}
+		oldest = min(oldest, ended.First.Index)
+	}
+	return oldest <= other.First.Index && other.First.Index <= h.Current.Last.Index
+}

@@ -1,0 +1,94 @@
+package raftfsm
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// raised is clustered at RecoveryLevel.
+func raised(t testing.TB) *replica {
+	r := clustered(t)
+	r.must(&RaiseLevel{Time: 20, Level: RecoveryLevel})
+	return r
+}
+
+func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
+	r := clustered(t)
+	setLevel := func(level uint16) {
+		edge, _ := r.Read().Node("node-e")
+		next := *edge
+		next.Level = level
+		r.must(&PutNode{Time: 15, Node: next})
+	}
+	setLevel(ReleasedLevel)
+	r.refuses(ErrConflict, &RaiseLevel{Time: 20, Level: RecoveryLevel})
+	if v := r.Read(); v.UsesLevel(RecoveryLevel) || v.Period() != (Period{}) {
+		t.Fatal("the level is in use, or the history is hashed, although a member is old")
+	}
+	setLevel(Level)
+	r.must(&RaiseLevel{Time: 30, Level: RecoveryLevel}, &RaiseLevel{Time: 40, Level: RecoveryLevel})
+	setLevel(ReleasedLevel)
+	if v := r.Read(); !v.UsesLevel(RecoveryLevel) || v.LevelTime() != 30 {
+		t.Errorf("the level is in use: %v, since %d; want true, since 30", v.UsesLevel(RecoveryLevel), v.LevelTime())
+	}
+}
+
+// The model of a history is the list of its entries. Replicas fork from each other's snapshots under a new leader.
+func TestPointsAndPeriodsAgreeWithTheListOfEntries(t *testing.T) {
+	type version struct {
+		entries  []int
+		view     View
+		snapshot []byte
+	}
+	rapid.Check(t, func(rt *rapid.T) {
+		r := raised(t)
+		versions := []version{{nil, r.Read(), snapshotOf(t, r.State)}}
+		for entry := range 12 {
+			from := versions[len(versions)-1]
+			var c Command = &DeleteAgent{Name: "missing"} // a refused command counts too
+			if rapid.Bool().Draw(rt, "new leader") {
+				from = versions[rapid.IntRange(0, entry).Draw(rt, "from")]
+				r, c = restored(t, from.snapshot), &Barrier{Node: fmt.Sprint(entry)}
+			}
+			r.try(c, RequestID{})
+			if p, known := r.PointAt(from.view.Index()); !known || p != from.view.Period().Last {
+				rt.Fatalf("the point before the last entry is %v (known: %v), want %v", p, known, from.view.Period().Last)
+			}
+			versions = append(versions, version{append(slices.Clone(from.entries), entry), r.Read(), snapshotOf(t, r.State)})
+		}
+		for i, a := range versions {
+			for j, b := range versions {
+				if i != j && a.view.Period().Last == b.view.Period().Last {
+					rt.Fatalf("the histories %v and %v have the same point", a.entries, b.entries)
+				}
+				shared := min(len(a.entries), len(b.entries))
+				forked, excludes := !slices.Equal(a.entries[:shared], b.entries[:shared]), a.view.Excludes(b.view.Period())
+				if excludes && !forked || forked && !excludes && len(b.entries) <= len(a.entries) {
+					rt.Fatalf("%v excludes %v: %v, want %v", a.entries, b.entries, excludes, forked)
+				}
+			}
+		}
+	})
+}
+
+func TestForgottenHistoryIsUnknownAndNotExcluded(t *testing.T) {
+	r := raised(t)
+	first := r.Read().Period()
+	for range maxEndedPeriods + 1 {
+		r.must(&Barrier{Node: "node-a"})
+	}
+	for range maxRecentPoints - maxEndedPeriods {
+		r.try(&DeleteAgent{Name: "missing"}, RequestID{})
+	}
+	if ended := len(r.Read().history().Ended); ended != maxEndedPeriods || r.Read().Excludes(first) {
+		t.Errorf("%d periods are listed, and the first is excluded: %v; want %d and false", ended, r.Read().Excludes(first), maxEndedPeriods)
+	}
+	for index, want := range map[uint64]bool{first.Last.Index: false, r.next - maxRecentPoints + 1: true, r.next: true, r.next + 1: false} {
+		if _, known := r.PointAt(index); known != want {
+			t.Errorf("at index %d, the point at %d is known: %v, want %v", r.next, index, known, want)
+		}
+	}
+}
