@@ -72,8 +72,7 @@ func (rb *rollback) run(ctx context.Context) {
 	}
 }
 
-// secure handles a rollback, unless that has been done: it drops the refresh tokens and sessions, and other tokens unless mark keeps them.
-// It runs on the leader.
+// secure handles a rollback, unless that has been done: see raftfsm.MergeRolledBack. It runs on the leader.
 func (rb *rollback) secure(ctx context.Context, mark *storage.Rollback) error {
 	if !rb.isDue(mark) {
 		return nil
@@ -85,7 +84,8 @@ func (rb *rollback) secure(ctx context.Context, mark *storage.Rollback) error {
 	if err != nil {
 		return fmt.Errorf("secure the state that is marked as rolled back: %w", err)
 	}
-	rb.log.Warn("the state was marked as rolled back: refresh tokens and sessions have been dropped", "keeps tokens", mark.KeepTokens)
+	rb.log.Warn("the state was marked as rolled back: sessions have ended, and single-use refresh tokens are withheld",
+		"keeps tokens", mark.KeepTokens)
 	if rb.onDone != nil {
 		rb.onDone(mark.KeepTokens)
 	}

@@ -132,6 +132,11 @@ func setAccess(tx *txn, now int64, id string, enabled bool) error {
 		next.BarredBy = ""
 		next.save(tx, now)
 		return nil
+	case ok && !u.Disabled && enabled && u.RestoreTime != 0:
+		next := *u
+		next.RestoreTime = 0
+		next.save(tx, now)
+		return nil
 	case ok && u.Disabled != enabled:
 		return nil
 	case !enabled:
@@ -185,34 +190,12 @@ func (v View) PageOfAccounts(idp string, skip, limit int) (page []*Account, tota
 	return store.Page(v.db, accountsByProvider, idp, skip, limit)
 }
 
-// accounts keeps the current accounts and groups, because they reflect who has left since the backup. It restores those in the archive only
-// for identity providers that the current state lacks.
-func (m *merge) accounts() error {
-	for a := range m.current.Accounts() {
-		if m.sameIssuer(a.IdP) {
-			put(m.tx, tableAccounts, a)
-		}
+// IsProvisioned reports whether SCIM manages a user, and so will report when they leave. Security events are no such promise: Okta sends
+// none for a deactivation.
+func (v View) IsProvisioned(u *User) bool {
+	if p, ok := v.IdentityProvider(u.IdP); !ok || !p.Provisions() {
+		return false
 	}
-	for a := range m.archive.Accounts() {
-		if m.sameIssuer(a.IdP) {
-			continue
-		}
-		next := *a
-		next.Meta, next.EndIndex = m.restored(a.Meta), m.mapIndex(a.EndIndex)
-		put(m.tx, tableAccounts, &next)
-	}
-	for g := range m.current.Groups() {
-		if m.sameIssuer(g.IdP) {
-			put(m.tx, tableGroups, g)
-		}
-	}
-	for g := range m.archive.Groups() {
-		if m.sameIssuer(g.IdP) {
-			continue
-		}
-		next := *g
-		next.Meta = m.restored(g.Meta)
-		put(m.tx, tableGroups, &next)
-	}
-	return nil
+	_, hasAccount := v.AccountOf(u.ID)
+	return hasAccount
 }

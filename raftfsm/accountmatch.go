@@ -120,6 +120,7 @@ func (u *User) enable(tx *txn, now int64) {
 	next.Disabled = false
 	next.BarredBy = ""
 	next.GrantIndex = tx.index
+	next.RestoreTime = 0
 	next.save(tx, now)
 }
 

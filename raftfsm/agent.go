@@ -155,9 +155,10 @@ func (m *merge) agents() error {
 		next.Roles = m.rolesOf(a)
 		ended := m.agentRevoked(a)
 		if !m.opts.KeepTokens || ended {
-			next.RevokedIndex = m.tx.index
+			next.RevokedIndex = m.tx.index - 1 // every earlier record is at or below this, and merge.authorizations needs a later index
+			next.AdmitIndex = 0
 		}
-		if !a.IsBlocked() && !ended { // the agent's clients may obtain new tokens
+		if !a.IsBlocked() && (!ended || m.wasOnlyRestored(a)) { // the agent's clients may obtain new tokens
 			next.AdmitIndex = m.tx.index
 		}
 		put(m.tx, tableAgents, &next)
@@ -179,6 +180,13 @@ func (m *merge) agentRevoked(a *Agent) bool {
 	default:
 		return now.RevokedIndex != 0
 	}
+}
+
+// wasOnlyRestored reports whether an agent's last revocation is that of an earlier restore, which admitted the agent in the same step.
+func (m *merge) wasOnlyRestored(a *Agent) bool {
+	now, ok := m.current.Agent(a.Name)
+	return ok && !m.revoked[subject{RevokeAgent, a.Name}] && now.CreateTime == a.CreateTime && now.RevokedTime == a.RevokedTime &&
+		now.AdmitIndex == now.RevokedIndex+1
 }
 
 func (m *merge) agentDeleted(name string) bool {

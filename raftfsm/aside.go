@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
@@ -26,6 +27,9 @@ type Aside struct {
 	// RefreshTime holds Credential.RefreshTime, which is 0 meanwhile so that the account is never due.
 	RefreshTime int64 `cbor:"5,keyasint,omitempty"`
 }
+
+// AsidePeriod is how long an edit or a restore can be undone with users' accounts.
+const AsidePeriod = 7 * 24 * time.Hour
 
 // refreshSpacing is the time between the refreshes of returning accounts that have become due, in milliseconds.
 const refreshSpacing = 50
@@ -80,15 +84,9 @@ func (r *Credential) asideDeadline() int64 {
 	return r.Aside.Until
 }
 
-// providerOf finds the identity provider of a user's credential.
-func providerOf(tx *txn, c *Credential) (*IdentityProvider, bool) {
-	name, _, _ := strings.Cut(c.User(), "#")
-	return store.Get(tx.db, tableProviders, name)
-}
-
-// setAside sets the listed accounts aside until a deadline, unless that is 0. Call it before the edited record is written. It skips
-// accounts whose refresh token may have been sent, which the caller must then drop.
-func setAside(tx *txn, list []*Credential, now, until int64) {
+// setAside sets the listed accounts aside until a deadline, unless that is 0. before has the configuration under which they were connected.
+// It skips accounts whose refresh token may have been sent, which the caller must then drop.
+func setAside(tx *txn, before View, list []*Credential, now, until int64) {
 	if until == 0 {
 		return
 	}
@@ -97,8 +95,8 @@ func setAside(tx *txn, list []*Credential, now, until int64) {
 		if !old.IsAccount() || old.State != CredentialActive || old.Attempt != nil {
 			continue
 		}
-		u, hasUpstream := store.Get(tx.db, tableUpstreams, old.Upstream)
-		p, hasProvider := providerOf(tx, old)
+		u, hasUpstream := before.Upstream(old.Upstream)
+		p, hasProvider := before.IdentityProvider(providerName(old.User()))
 		if !hasUpstream || !hasProvider {
 			continue
 		}
@@ -141,7 +139,7 @@ func reactivateFor(tx *txn, user string, now int64) {
 		if c.Aside == nil || !c.Aside.NeedsSignIn {
 			continue
 		}
-		if p, ok := providerOf(tx, c); !ok || !p.HasUsersOf(c.Aside.UserIssuer) {
+		if p, ok := tx.view().IdentityProvider(providerName(user)); !ok || !p.HasUsersOf(c.Aside.UserIssuer) {
 			continue // the same subject at another issuer is another person
 		}
 		c = c.setNeedsSignIn(tx, now, false)

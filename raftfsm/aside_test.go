@@ -223,13 +223,25 @@ func restoredOver(r, archive *replica) *replica {
 	return restored(r.t, written(r.t, snapshot))
 }
 
-func TestRestoreDropsAccountsThatAreSetAside(t *testing.T) {
+func TestRestoreSetsAccountsAsideAndBringsThemBackLikeAnEdit(t *testing.T) {
 	r := connected(t)
+	want := shape(r.Read(), annLedger)
+	right := restored(t, snapshotOf(t, r.State))
 	r.must(ledgerAt("https://typo.example"))
-	r = restoredOver(r, r)
-	r.must(undone())
-	if got := shape(r.Read(), annLedger); got != "empty 2 due 0 failures 0" || count(r.Read().AccountsAside()) != 0 {
-		t.Errorf("the account is %q, want it empty and no longer aside", got)
+	if got := shape(restoredOver(r, right).Read(), annLedger); got != want {
+		t.Errorf("after a restore has undone the edit, the account is %q, want %q", got, want)
+	}
+	for name, after := range map[string]*replica{
+		"another URL": restoredOver(restoredOver(r, right), r), "no upstream": restoredOver(right, signedIn(t)),
+		"a new cluster": restoredOver(newCluster(t), r),
+	} {
+		if got := after.Read().state(annLedger); got != CredentialAside {
+			t.Errorf("%s: the account is %s, want it aside", name, got)
+		}
+		after.must(undone())
+		if got := shape(after.Read(), annLedger); got != want {
+			t.Errorf("%s: after the upstream is back, the account is %q, want %q", name, got, want)
+		}
 	}
 }
 

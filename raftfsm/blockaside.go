@@ -26,8 +26,8 @@ type BlockAside struct {
 // IsOfDisabledUser reports whether the record will disable a user.
 func (b *BlockAside) IsOfDisabledUser() bool { return b.User != nil && b.User.Disabled }
 
-// setBlocksAside records the blocks among a provider's users and accounts, unless until is 0. Call it before deleteUsersOf.
-func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
+// setBlocksAside records the blocks among a provider's users and accounts, unless until is 0. before must still have those records.
+func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) error {
 	if until == 0 {
 		return nil
 	}
@@ -36,14 +36,14 @@ func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
 		return &BlockAside{ID: fmt.Sprintf("%s#%q %s %s", p.Name, p.Issuer, kind, id), IdP: p.Name, Issuers: issuers, Until: until}
 	}
 	var blocks []*BlockAside
-	for u := range store.All(tx.db, tableUsers) {
+	for u := range before.Users() {
 		if u.IdP != p.Name || !u.Disabled && u.RevokedIndex == 0 && u.AdmitIndex == 0 {
 			continue
 		}
 		b := newBlock("user", u.Subject)
 		b.User = u.withoutPersonalData()
 		b.User.BarredBy = u.BarredBy
-		if _, isMatched := blockingAccount(tx.db, u); isMatched || u.Disabled {
+		if _, isMatched := before.BlockingAccount(u); isMatched || u.Disabled {
 			b.User.AdmitIndex = 0 // an account was deactivated after the admission
 		}
 		if u.Disabled {
@@ -51,7 +51,7 @@ func setBlocksAside(tx *txn, p *IdentityProvider, until int64) error {
 		}
 		blocks = append(blocks, b)
 	}
-	for a := range store.All(tx.db, tableAccounts) {
+	for a := range before.Accounts() {
 		if a.IdP != p.Name || a.Active {
 			continue
 		}
@@ -151,6 +151,14 @@ func (v View) BlocksAsideAt(idp string) iter.Seq[*BlockAside] {
 func (m *merge) blocksAside() error {
 	for _, v := range []View{m.archive, m.current} {
 		putAll(m.tx, tableBlocksAside, store.All(v.db, tableBlocksAside))
+	}
+	for p := range m.current.IdentityProviders() {
+		if m.sameIssuer(p.Name) {
+			continue
+		}
+		if err := setBlocksAside(m.tx, m.current, p, m.asideUntil()); err != nil {
+			return err
+		}
 	}
 	for p := range m.archive.IdentityProviders() {
 		if err := returnBlocks(m.tx, p, m.opts.Time); err != nil {

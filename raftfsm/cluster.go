@@ -25,9 +25,11 @@ type Cluster struct {
 	// control keyring and bound to CAGeneration+1.
 	NextCA    []byte `cbor:"9,keyasint,omitempty"`
 	NextCAKey []byte `cbor:"10,keyasint,omitempty"`
-	// RecoveredIndex is the last log index that survived a recovery from the loss of quorum. Entries that the lost voters had committed after
-	// it are gone.
+	// RecoveredIndex is the last log index that survived a rollback, or a recovery from the loss of quorum. Entries that had been committed
+	// after it are gone.
 	RecoveredIndex uint64 `cbor:"11,keyasint,omitempty"`
+	// TrialIndex is the log index of this incarnation's TryRefreshTokens. It has no effect once RecoveredIndex has reached it.
+	TrialIndex uint64 `cbor:"30,keyasint,omitempty" since:"12"`
 }
 
 // GossipKey is a sealed encryption key for gossip between nodes.
@@ -93,6 +95,7 @@ func (c *PutCluster) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	c.Cluster.RecoveredIndex = old.RecoveredIndex
+	c.Cluster.TrialIndex = old.TrialIndex
 	if err := c.resolveCAKey(tx, old); err != nil {
 		return nil, err
 	}
@@ -203,6 +206,11 @@ func (m *merge) cluster() error {
 	there, _ := m.archive.Cluster()
 	next := *here
 	next.Incarnation = max(here.Incarnation, there.Incarnation) + 1
+	next.TrialIndex = 0
+	// An archive that is ahead of its own cluster, with no recovery to explain that, reveals a rollback that was not marked.
+	if m.opts.rolledBack || m.sameCluster && !m.sameLog && here.RecoveredIndex <= there.RecoveredIndex {
+		next.RecoveredIndex = m.current.index
+	}
 	next.ModifyIndex, next.ModifyTime = m.tx.index, m.opts.Time
 	put(m.tx, tableCluster, &next)
 	return nil

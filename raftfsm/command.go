@@ -102,6 +102,7 @@ var commands = []struct {
 	85: {"PutRevokedValues", empty[PutRevokedValues], 11},
 	86: {"PutStalenessBounds", empty[PutStalenessBounds], 11},
 	87: {"RaiseLevel", empty[RaiseLevel], 12},
+	88: {"TryRefreshTokens", empty[TryRefreshTokens], 12},
 }
 
 type commandType uint16

@@ -6,44 +6,86 @@ import (
 	"strings"
 )
 
+// credentials restores the shared credentials, and those of users that merge.heldCredentials has not kept.
 func (m *merge) credentials() error {
 	for c := range m.archive.Credentials() {
-		u, ok := m.archive.Upstream(c.Upstream)
-		if !ok {
-			continue // identity credentials and the accounts of a pruned upstream are not restored
+		if _, isKept := m.tx.view().Credential(c.ID); isKept {
+			continue
 		}
 		next := *c
 		next.Meta, next.RevokedIndex = m.restored(c.Meta), m.mapIndex(c.RevokedIndex)
 		next.UpstreamIndex = m.mapIndex(c.UpstreamIndex)
-		if c.Shared() && c.UpstreamIndex == u.ModifyIndex {
+		u, hasUpstream := m.archive.Upstream(c.Upstream)
+		if !c.Shared() {
+			next.ModifyTime = c.ModifyTime // the pause for leavers counts from the end of a sign-in
+		} else if hasUpstream && c.UpstreamIndex == u.ModifyIndex {
 			next.UpstreamIndex = m.tx.index
 		}
-		ended := m.credentialRevoked(c)
-		next.Sealed = nil
-		next.RefreshHash = nil
-		next.Attempt = nil
-		next.Revocable = false
-		if (c.State == CredentialActive || c.State == CredentialUncertain) && !ended {
-			var err error
-			next.Sealed, err = m.reseal(c, u)
-			if err != nil {
-				return err
-			}
-		}
-		if !c.Shared() && len(next.Sealed) > 0 {
-			next.State, next.RefreshTime = CredentialUncertain, 0
-			next.Problem = "it was restored from a backup, which brings no refresh token back"
-		}
-		if ended {
+		next.RefreshHash, next.Revocable = nil, false
+		next.Attempt = nil // an outbox may still have the response, with a refresh token that has been spent since
+		if m.credentialRevoked(c) {
 			next.State, next.RevokedIndex = CredentialRevoked, m.tx.index
 			next.Account, next.Claims, next.Problem = "", "", "" // the user may have been erased since
 		}
-		if len(next.Sealed) == 0 {
+		hasValue, err := m.restoreValue(&next)
+		if hasValue {
+			err = m.restoreRefreshToken(&next, c)
+		} else {
 			m.empty(&next)
 		}
-		put(m.tx, tableCredentials, &next)
+		if err != nil {
+			return err
+		}
+		if hasUpstream || hasValue || c.IsIdentity() {
+			put(m.tx, tableCredentials, &next)
+		}
 	}
 	return nil
+}
+
+// restoreValue seals the access token, static value or sign-in of an archived credential for this cluster, and reports whether it has one.
+func (m *merge) restoreValue(c *Credential) (ok bool, err error) {
+	switch {
+	case c.State != CredentialActive && c.State != CredentialUncertain && c.State != CredentialAside:
+		return false, nil
+	case c.State == CredentialAside && m.knowsArchive && !m.opts.rolledBack:
+		return false, nil // the cluster has destroyed the account since
+	case c.IsIdentity():
+		return m.secret(IdentitySecret(c.ID, c.Generation), c.Generation)
+	}
+	u, ok := m.archive.Upstream(c.Upstream)
+	if !ok {
+		u = &Upstream{Regions: slices.Collect(maps.Keys(c.Sealed))} // the account of a pruned upstream gains no region
+	}
+	c.Sealed, err = m.reseal(c, u)
+	return len(c.Sealed) > 0, err
+}
+
+// restoreRefreshToken gives next the refresh token of its archived version, as one that may be spent: see View.MayBeSpent.
+func (m *merge) restoreRefreshToken(next, old *Credential) (err error) {
+	if len(old.RefreshHash) == 0 && !old.Revocable {
+		return nil
+	}
+	_, isHeld := otherRefreshTokenHolder(m.tx, old)
+	isBeingRevoked := nextGeneration(m.tx.db, old.ID) > old.Generation
+	isRestored := false
+	if !isHeld && !isBeingRevoked {
+		isRestored, err = m.secret(RefreshSecret(old.ID, old.Generation), old.Generation)
+	}
+	switch {
+	case isRestored:
+		next.RefreshHash, next.Revocable = old.RefreshHash, old.Revocable
+		doubtToken(m.tx, next)
+		if old.Attempt != nil {
+			next.State, next.RefreshTime = CredentialActive, max(m.opts.Time, 1)
+		}
+	case old.Aside != nil:
+		m.empty(next)
+	default:
+		next.State, next.RefreshTime = CredentialUncertain, 0
+		next.Problem = "the credential was restored from a backup without its refresh token"
+	}
+	return err
 }
 
 // empty clears a credential's tokens and moves it to a generation that neither state has used.
@@ -96,7 +138,7 @@ func (m *merge) revokedCredentials() error {
 	for _, id := range slices.Sorted(maps.Keys(ids)) {
 		upstream, who, _ := strings.Cut(id, ":")
 		u, ok := m.archive.Upstream(upstream)
-		if _, has := m.archive.Credential(id); has || !ok {
+		if _, has := m.tx.view().Credential(id); has || !ok {
 			continue
 		}
 		c := &Credential{ID: id, Upstream: upstream, Subject: who, Grant: u.Grant, State: CredentialRevoked, RevokedIndex: m.tx.index}

@@ -142,6 +142,7 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if err := storeTokens(tx, n, c.RefreshToken, c.AccessToken); err != nil {
 		return nil, err
 	}
+	doubtLateToken(tx, n, f.Attempt)
 	f.finish(tx, c.Time)
 	put(tx, tableCredentials, n)
 	return nil, nil

@@ -96,6 +96,7 @@ func everyPeopleCommand() []Command {
 		&EndPendingTokenRevocation{ID: RefreshSecret("notes:"+UserSubject(ann), 1)},
 		&StartSignInChecks{Time: 100, Provider: "corp"},
 		&UpdateUserClaims{Time: 100, User: ann, Generation: 1, Groups: []string{"staff"}, GroupsKnown: true},
+		&TryRefreshTokens{Time: 100},
 		&EndSession{ID: "s1"},
 		&PutRevokedValues{Credential: "crm:gateway", Generation: 1, Sealed: sealed(controlKey, "digests")},
 		&PutStalenessBounds{Bounds: []StalenessBound{{Node: "node-a", Millis: 30_000}}},

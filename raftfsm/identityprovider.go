@@ -154,7 +154,7 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 	default:
 		p.FormerIssuers = nil
 		if old != nil {
-			if err := setBlocksAside(tx, old, c.AsideUntil); err != nil {
+			if err := setBlocksAside(tx, tx.view(), old, c.AsideUntil); err != nil {
 				return err
 			}
 		}
@@ -192,7 +192,7 @@ func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if err := setBlocksAside(tx, p, c.AsideUntil); err != nil {
+	if err := setBlocksAside(tx, tx.view(), p, c.AsideUntil); err != nil {
 		return nil, err
 	}
 	if err := deleteUsersOf(tx, c.Name, c.Time, c.AsideUntil); err != nil {

@@ -11,7 +11,7 @@ import (
 // MergeOptions configures the restore of a backup.
 type MergeOptions struct {
 	// KeepTokens keeps the archive's tokens valid unless the current state shows that they were revoked. Without it, all archived tokens and
-	// all earlier sessions are revoked.
+	// all earlier MCP sessions are revoked.
 	KeepTokens bool
 	// Time is the time of the restore, in Unix milliseconds.
 	Time int64
@@ -23,18 +23,22 @@ type MergeOptions struct {
 	rolledBack bool // set by MergeRolledBack
 }
 
+// ErrNewerArchive means that a restore would give the previous release records that it cannot read.
+var ErrNewerArchive = errors.New("the archive is from a fully upgraded cluster, but this cluster still writes only what the previous " +
+	"release reads: finish the upgrade on every node, or restore a backup from before it")
+
 // maxCounter limits an archive's index and incarnation. The restored state counts on from them, so they must be far from overflowing.
 const maxCounter = 1 << 56
 
 // Merge builds the state that results from restoring archive over current.
 //
-// Agents, upstreams, policies, credentials, tokens, settings, identity providers and registrations come from archive. The cluster record
-// (with the next incarnation), nodes, keyrings, join tokens, request ids, admin tokens and pending token revocations come from current.
-// Revisions come from both. So do users and provisioned accounts, as far as they belong to the archive's identity providers.
+// Agents, upstreams, policies, shared credentials, tokens, settings and identity providers come from archive. The cluster record (with the
+// next incarnation), nodes, keyrings, join tokens, request ids, admin tokens and pending token revocations come from current. Revisions and
+// registrations come from both. So do users and provisioned accounts, as far as they belong to the archive's identity providers.
 //
-// Single-use values are not restored, because they may have been used since the backup: sessions, flows, client authorizations and their
-// codes, and refresh tokens. Users' credentials therefore become uncertain and work until their access tokens expire. Identity credentials
-// are not restored, since users have to sign in again anyway.
+// People keep the accounts, sign-ins, sessions and grants that they hold in current. The archive adds the accounts and sign-ins that current
+// lacks, whose refresh tokens may be spent: see View.MayBeSpent. Its sessions, flows, grants and codes never return, because they may have
+// been used or ended since the backup.
 //
 // Nothing that current shows as revoked becomes valid again. Revocations, removed nodes and used join tokens are taken from both states. An
 // agent, token or credential that was revoked or deleted after the backup stays revoked. So does a token of the same cluster that current
@@ -53,9 +57,10 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		m.level, m.history,
 		m.cluster, m.nodes, m.auditHeads, m.joinTokens, m.keyringsAndRequests, m.revocations, m.acmeOrders, // cluster membership and bookkeeping
 		m.pendingTokenRevocations, m.users, m.stalenessBounds, m.revokedValues, // from the current state, or from both
-		m.agents, m.upstreams, m.credentials, m.revokedCredentials, m.policies, m.gatewayTokens, m.adminTokens, // from the archive
-		m.settings, m.identityProviders, m.registrations, m.roles, m.redactions, m.checks, m.tools, m.toolsets, m.teams,
-		m.accounts, m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.blocksAside, // from both states
+		m.agents, m.upstreams, m.policies, m.gatewayTokens, m.adminTokens, // from the archive
+		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.toolsets, m.teams,
+		m.heldCredentials, m.credentials, m.revokedCredentials, m.registrations, m.sessions, m.authorizations, // mostly what people hold
+		m.accounts, m.leavers, m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.blocksAside, // from both states
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("restore a backup: %w", err)
@@ -78,6 +83,8 @@ type merge struct {
 	// sameCluster is true if this cluster created the archive, so that current shows the later history of its records. sameLog is true if, in
 	// addition, the archive's indexes refer to current's log.
 	sameCluster, sameLog bool
+	// knowsArchive is true if current continues the archive's state. It is false for a backup from a part of the log that was lost since.
+	knowsArchive bool
 	// revoked holds the subjects that were revoked after the backup.
 	revoked map[subject]bool
 	tx      *txn
@@ -96,6 +103,9 @@ func newMerge(current, archive View, opts MergeOptions) (*merge, error) {
 		return nil, fmt.Errorf(
 			"the archive is corrupt: its log index %d or its incarnation %d is impossibly high", archive.index, there.Incarnation,
 		)
+	}
+	if archive.UsesLevel(RecoveryLevel) && !current.UsesLevel(RecoveryLevel) {
+		return nil, ErrNewerArchive
 	}
 	m := &merge{opts: opts, current: current, archive: archive, revoked: map[subject]bool{}}
 	m.sameCluster = here.ID == there.ID
@@ -116,6 +126,7 @@ func newMerge(current, archive View, opts MergeOptions) (*merge, error) {
 			m.sameLog = false // the logs diverged before the backup
 		}
 	}
+	m.knowsArchive = m.sameLog && (here.RecoveredIndex == there.RecoveredIndex || archive.index <= here.RecoveredIndex)
 	index := current.index + 1
 	if !m.sameLog {
 		index += archive.index

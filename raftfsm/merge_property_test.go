@@ -58,7 +58,7 @@ func mergedBy(t *rapid.T, tb testing.TB, current, archive *replica, keep bool) *
 	checkPeopleMerged(t, before, old, after)
 	(&history{t: t}).checkSecrets(after)
 	for c := range old.Credentials() {
-		if now, ok := after.Credential(c.ID); ok && holds(now) {
+		if now, ok := after.Credential(c.ID); ok && holds(now) && !isHeld(before, now) {
 			for region, value := range c.Sealed {
 				if !bytes.Equal(r.asked[fmt.Sprint(SealedCredential, " ", c.ID, " ", region, " ", c.Generation)], value) {
 					t.Fatalf("the copy of credential %s for %s was not sealed again", c.ID, region)
@@ -67,6 +67,12 @@ func mergedBy(t *rapid.T, tb testing.TB, current, archive *replica, keep bool) *
 		}
 	}
 	return m
+}
+
+// isHeld reports whether a user's merged credential is the one that the cluster had before.
+func isHeld(before View, c *Credential) bool {
+	was, ok := before.Credential(c.ID)
+	return ok && !c.Shared() && was.CreateIndex == c.CreateIndex && (was.State != CredentialEmpty || c.State == CredentialEmpty)
 }
 
 // checkKept checks the parts that come from the current state: the cluster itself, and the revocations.
@@ -128,15 +134,37 @@ func checkKept(t *rapid.T, before, old, after View) {
 // checkPeopleMerged checks the users' records, and that no single-use value has come back.
 func checkPeopleMerged(t *rapid.T, before, old, after View) {
 	t.Helper()
-	if n := count(after.Sessions()) + count(after.Flows()); n != 0 {
-		t.Fatalf("the merge restored %d sessions and flows, want 0", n)
+	for s := range after.Sessions() {
+		if _, ok := before.SessionByHash(s.Hash); !ok {
+			t.Fatalf("the merge restored the session %+v", s)
+		}
+	}
+	for f := range after.Flows() {
+		if was, ok := before.Flow(f.ID); !ok || was.Meta != f.Meta {
+			t.Fatalf("the merge restored the flow %+v", f)
+		}
 	}
 	for c := range after.Credentials() {
-		if c.Attempt != nil || len(c.RefreshHash) > 0 || !c.Shared() && (c.State == CredentialActive || c.RefreshTime != 0) {
-			t.Fatalf("the restored credential %+v can still be refreshed", c)
+		was, _ := before.Credential(c.ID)
+		switch {
+		case len(c.RefreshHash) == 0:
+		case !isHeld(before, c):
+			if c.Attempt != nil || !after.MayBeSpent(c) {
+				t.Fatalf("the refresh token of the restored credential %+v is trusted", c)
+			}
+		case tokenOf(before, was) != tokenOf(after, c) || fmt.Sprint(was.Attempt) != fmt.Sprint(c.Attempt):
+			t.Fatalf("the merge changed the refresh token or attempt of %+v to %+v", was, c)
 		}
-		if _, known := old.Credential(c.ID); !known && c.State != CredentialRevoked {
-			t.Fatalf("credential %+v is neither from the archive nor revoked", c)
+	}
+	for c := range before.Credentials() {
+		if then, ok := old.Credential(c.ID); ok && then.State == CredentialActive && then.ObtainTime > c.ObtainTime {
+			continue // the archive's later version may replace it
+		}
+		_, hasUser := before.User(c.User())
+		if hasUser && c.IsAccount() && c.State == CredentialActive && c.Attempt == nil && len(c.Sealed) > 0 {
+			if state := after.state(c.ID); state == "" || state == CredentialEmpty {
+				t.Fatalf("the merge destroyed the account %+v", c)
+			}
 		}
 	}
 	for d := range before.PendingTokenRevocations() {
@@ -144,9 +172,6 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 		if now, ok := after.Secret(d.ID); !ok || !bytes.Equal(now.Sealed, was.Sealed) {
 			t.Fatalf("the merge changed the secret of the pending revocation %+v to %+v", d, now)
 		}
-	}
-	if a, b := count(before.PendingTokenRevocations()), count(after.PendingTokenRevocations()); a != b {
-		t.Fatalf("%d pending token revocations after the merge, want %d as before", b, a)
 	}
 	for _, v := range []View{before, old} {
 		for u := range v.Users() {
@@ -165,14 +190,16 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 			t.Fatalf("restored identity provider = %+v, want the archive's %+v", now, p)
 		}
 	}
-	for r := range old.Registrations() {
-		if now, ok := after.Registration(r.Issuer); !ok || now.ClientID != r.ClientID {
-			t.Fatalf("restored registration = %+v, want the archive's %+v", now, r)
+	for _, v := range []View{before, old} {
+		for r := range v.Registrations() {
+			now, _ := after.Registration(r.Issuer)
+			if _, isRetired := after.Registration(RetiredRegistration(r.Issuer, r.ClientID)); !isRetired && now.ClientID != r.ClientID {
+				t.Fatalf("the merge lost the registration %+v", r)
+			}
 		}
 	}
-	if a, b := count(old.IdentityProviders())+count(old.Registrations()), count(after.IdentityProviders())+
-		count(after.Registrations()); a != b {
-		t.Fatalf("%d identity providers and registrations were restored, want the archive's %d", b, a)
+	if a, b := count(old.IdentityProviders()), count(after.IdentityProviders()); a != b {
+		t.Fatalf("%d identity providers were restored, want the archive's %d", b, a)
 	}
 	was, had := old.Settings()
 	if now, has := after.Settings(); had != has || had && now.PublicURL != was.PublicURL {
@@ -215,10 +242,7 @@ func checkRestored(t *rapid.T, before, old, after View) {
 	}
 	for c := range old.Credentials() {
 		now, ok := after.Credential(c.ID)
-		if _, hasUpstream := old.Upstream(c.Upstream); !hasUpstream {
-			if ok {
-				t.Fatalf("credential %+v was restored as %+v, want it dropped", c, now)
-			}
+		if _, hasUpstream := old.Upstream(c.Upstream); !hasUpstream || ok && isHeld(before, now) {
 			continue
 		}
 		was, _ := old.Upstream(c.Upstream)
@@ -234,7 +258,7 @@ func checkRestored(t *rapid.T, before, old, after View) {
 		}
 	}
 	for c := range before.Credentials() {
-		if now, ok := after.Credential(c.ID); ok && len(now.Sealed) == 0 && now.Generation <= c.Generation {
+		if now, ok := after.Credential(c.ID); ok && !holds(now) && !isHeld(before, now) && now.Generation <= c.Generation {
 			t.Fatalf("the emptied credential %+v has no higher generation than %+v", now, c)
 		}
 		if _, has := old.Upstream(c.Upstream); has && c.State == CredentialRevoked && after.state(c.ID) != CredentialRevoked {
@@ -242,6 +266,9 @@ func checkRestored(t *rapid.T, before, old, after View) {
 		}
 	}
 	for c := range after.Credentials() {
+		if isHeld(before, c) {
+			continue
+		}
 		for r := range before.RevocationsAfter(0) {
 			if _, known := old.Revocation(r.ID); !known && !r.Superseded && r.Kind == RevokeCredential && r.Subject == c.ID &&
 				c.State != CredentialRevoked {
@@ -249,7 +276,7 @@ func checkRestored(t *rapid.T, before, old, after View) {
 			}
 		}
 		for region := range c.Sealed {
-			if u, _ := after.Upstream(c.Upstream); !mayOpen(u.Regions, region) || !holds(c) {
+			if u, ok := after.Upstream(c.Upstream); ok && !mayOpen(u.Regions, region) || !holds(c) {
 				t.Fatalf("credential %+v has a copy for %s, which it must not have", c, region)
 			}
 		}
@@ -395,7 +422,7 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth(t *testing.T) {
 				rt.Fatalf("token %+v is invalid, want valid; in the archive it is %+v", x, was)
 			}
 		}
-		here.foreign, here.presented = true, map[string][]*presentation{}
+		here.foreign = true
 		here.dead, here.admitted = map[string]bool{}, map[string]string{}
 		here.grow(0, 20)
 	})

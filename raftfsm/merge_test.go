@@ -117,7 +117,7 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 				if a.IsBlocked() != ended {
 					t.Errorf("the agent is blocked = %v, want %v", a.IsBlocked(), ended)
 				}
-				if refused, want := r.Applied() < max(a.RevokedIndex, a.CreateIndex), !keep || ended; refused != want {
+				if refused, want := v.Revoked(RevokeAgent, a.Name, r.Applied()), !keep || ended; refused != want {
 					t.Errorf("sessions from before are refused: %v, want %v", refused, want)
 				}
 				if v.state(credential) != c.state || v.state("erp:gateway") != c.fresh {

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// Newer records are dropped and single-use values do not come back, but every user of an existing identity provider is kept.
-func TestMergeRestoresUsersButNotSessions(t *testing.T) {
+func TestMergeRevertsResourcesAndKeepsWhatPeopleHold(t *testing.T) {
 	r := connected(t)
 	forAnn := token("t2", "FinanceAgent", 2)
 	forAnn.Token.User = ann
@@ -20,8 +19,8 @@ func TestMergeRestoresUsersButNotSessions(t *testing.T) {
 	)
 	r.must(anew("bob", bob, 1, "bob's")...)
 	v := restore(t, r, archive, true).Read()
-	if n := count(v.Sessions()) + count(v.Flows()); n != 0 {
-		t.Errorf("the merge restored %d sessions and flows, want 0", n)
+	if n := count(v.Sessions()); n != 2 {
+		t.Errorf("the merge kept %d sessions, want 2", n)
 	}
 	if s, ok := v.Settings(); !ok || s.PublicURL != "https://gateway.example" {
 		t.Errorf("settings %+v, want the archive's public URL", s)
@@ -29,8 +28,8 @@ func TestMergeRestoresUsersButNotSessions(t *testing.T) {
 	if p, _ := v.IdentityProvider("corp"); p.SecretGeneration != 1 || count(v.IdentityProviders()) != 2 {
 		t.Errorf("%d identity providers with corp = %+v, want 2, and corp's secret in generation 1", count(v.IdentityProviders()), p)
 	}
-	if g, _ := v.Registration(issuer); g.ClientID != "client" {
-		t.Errorf("registration %+v, want the archive's client id", g)
+	if g, _ := v.Registration(issuer); g.ClientID != "again" {
+		t.Errorf("registration %+v, want the current client id", g)
 	}
 	if _, ok := v.User("corp#carol"); !ok || count(v.Users()) != 3 {
 		t.Errorf("got %d users, want 3, including carol", count(v.Users()))
@@ -38,11 +37,10 @@ func TestMergeRestoresUsersButNotSessions(t *testing.T) {
 	if x, _ := v.GatewayToken("t2"); x.User != ann || !usable(v, "t2") {
 		t.Errorf("token %+v, want a usable token for ann", x)
 	}
-	if a, b := shape(v, annLedger), shape(v, bobLedger); a != "uncertain 1 due 0 failures 0" || b != "none" {
-		t.Errorf("got %s, %s, want ann's credential uncertain and none for bob", a, b)
-	}
-	if n := count(v.Secrets()); n != 2 { // of corp and of the registration
-		t.Errorf("got %d secrets, want 2", n)
+	for _, id := range []string{annLedger, bobLedger} {
+		if got, want := shape(v, id), shape(r.Read(), id); got != want || !sends(v, id) {
+			t.Errorf("%s is %q, want %q with a refresh token that may be sent", id, got, want)
+		}
 	}
 }
 
@@ -59,27 +57,6 @@ func TestMergeOfAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T) {
 	}
 	if usable(v, "t2") {
 		t.Error("the merge restored a token that was revoked with its user")
-	}
-}
-
-// An attempt from before the restore has no effect afterwards, and the user must connect again.
-func TestMergeCancelsRefreshAttemptsInFlight(t *testing.T) {
-	r := connected(t)
-	r.must(begin("a1"))
-	archive := snapshotOf(t, r.State)
-	r.must(complete("a1", RefreshRenewed))
-	m := restore(t, r, archive, true)
-	m.refuses(ErrConflict, complete("a1", RefreshRenewed))
-	m.refuses(ErrConflict, begin("a2"))
-	m.refuses(ErrConflict, again("a2"))
-	u, _ := m.Read().Upstream("ledger")
-	c, _ := m.Read().Credential(annLedger)
-	if c.UpstreamIndex != u.BindingIndex || c.Problem == "" {
-		t.Fatalf("credential = %+v of upstream %+v, want it bound to the upstream and with a Problem", c, u)
-	}
-	m.must(anew("again", ann, 2, "other")...)
-	if got := shape(m.Read(), annLedger); got != "active 2 refresh other due 700 failures 0" {
-		t.Fatalf("credential = %q, want \"active 2 refresh other due 700 failures 0\"", got)
 	}
 }
 
@@ -110,15 +87,15 @@ func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
 		before, since []Command
 		want          string
 	}{
-		{"nothing since", nil, nil, "uncertain 1 due 0 failures 0"},
-		{"uncertain before", []Command{begin("a1"), complete("a1", RefreshUncertain)}, nil, "uncertain 1 due 0 failures 1"},
-		{"ended before", []Command{begin("a1"), complete("a1", RefreshEnded)}, nil, "ended 3 due 0 failures 1"},
-		{"revoked before", []Command{revokeLedger("rc")}, nil, "revoked 3 due 0 failures 0"},
-		{"revoked since", nil, []Command{revokeLedger("rc")}, "revoked 3 due 0 failures 0"},
-		{"revoked since, and purged", nil, []Command{revokeLedger("rc"), &Purge{RecordedBefore: 900}}, "revoked 3 due 0 failures 0"},
+		{"nothing since", nil, nil, "active 1 refresh first due 700 failures 0"},
+		{"uncertain before", []Command{begin("a1"), complete("a1", RefreshUncertain)}, nil, "uncertain 1 refresh first attempt a1 due 0 failures 1"},
+		{"ended before", []Command{begin("a1"), complete("a1", RefreshEnded)}, nil, "ended 2 due 0 failures 1"},
+		{"revoked before", []Command{revokeLedger("rc")}, nil, "revoked 2 due 0 failures 0"},
+		{"revoked since", nil, []Command{revokeLedger("rc")}, "revoked 2 due 0 failures 0"},
+		{"revoked since, and purged", nil, []Command{revokeLedger("rc"), &Purge{RecordedBefore: 900}}, "revoked 2 due 0 failures 0"},
 		{
 			"revoked since, and connected anew", nil, append([]Command{revokeLedger("rc")}, anew("again", ann, 3, "other")...),
-			"revoked 4 due 0 failures 0",
+			"active 3 refresh other due 700 failures 0",
 		},
 		{"upstream deleted since", nil, []Command{&DeleteUpstream{Name: "ledger"}}, "uncertain 1 due 0 failures 0"},
 		{"upstream deleted since, then the user revoked", nil, []Command{
@@ -141,7 +118,7 @@ func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
 func TestMergeWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
 	r := connected(t)
 	nothing := func(SealedValue) (map[string][]byte, error) { return nil, nil }
-	s, err := Merge(r.State, r.State, MergeOptions{Reseal: nothing})
+	s, err := Merge(newCluster(t).State, r.State, MergeOptions{Reseal: nothing})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -152,6 +152,7 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 		if err := c.renew(tx, &next); err != nil {
 			return nil, err
 		}
+		doubtLateToken(tx, &next, old.Attempt)
 	case c.Outcome == RefreshEnded, c.Outcome == RefreshExpired:
 		if err := next.dropTokens(tx, CredentialEnded); err != nil {
 			return nil, err
@@ -175,6 +176,9 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 		next.RefreshTime = 0
 		next.Attempt = &attempt
 		next.Failures++
+		if tx.view().AwaitsTrial(old) {
+			next.scheduleTrial(c.Time)
+		}
 	default:
 		return nil, ErrInvalid
 	}

@@ -79,19 +79,32 @@ func (v View) Registrations() iter.Seq[*Registration] {
 	return store.All(v.db, tableRegistrations)
 }
 
-// registrations restores the registrations whose client secret is still usable. For the others, the gateway registers again.
+// RetiredRegistration returns the key under which a replaced registration is stored. It cannot equal an issuer, which has no fragment.
+func RetiredRegistration(issuer, clientID string) string { return issuer + "#" + clientID }
+
+// registrations keeps those of both states, because an account can be refreshed only through the client that connected it. Where both have
+// a client at an issuer, the archive's is retired. A registration whose secret is lost is left out, and the gateway registers again.
 func (m *merge) registrations() error {
+	for r := range m.current.Registrations() {
+		put(m.tx, tableRegistrations, r)
+		m.keepSecret(RegistrationSecret(r.Issuer))
+	}
 	for r := range m.archive.Registrations() {
-		opened, err := m.secret(RegistrationSecret(r.Issuer), r.SecretGeneration)
+		next := *r
+		next.Meta = m.restored(r.Meta)
+		if now, ok := m.current.Registration(r.Issuer); ok && now.ClientID != r.ClientID {
+			next.Issuer = RetiredRegistration(r.Issuer, r.ClientID)
+		}
+		if _, isKept := m.tx.view().Registration(next.Issuer); isKept {
+			continue
+		}
+		opened, err := m.secretAs(RegistrationSecret(next.Issuer), RegistrationSecret(r.Issuer), r.SecretGeneration)
 		if err != nil {
 			return err
 		}
-		if !opened {
-			continue
+		if opened {
+			put(m.tx, tableRegistrations, &next)
 		}
-		next := *r
-		next.Meta = m.restored(r.Meta)
-		put(m.tx, tableRegistrations, &next)
 	}
 	return nil
 }

@@ -62,6 +62,8 @@ type SealedValue struct {
 	Sealed []byte
 	// ModifyIndex is that of the record, so the plaintext has not changed since. Resealing does not advance it.
 	ModifyIndex uint64
+	// NewID, if set, is the id to which MergeOptions.Reseal binds a Secret instead.
+	NewID string
 }
 
 // String names the value without revealing it.
@@ -117,15 +119,21 @@ func single[T any](place SealedPlace, keyring, name string, locate func(*T) (*[]
 		if !ok || len(valueOf(next).Sealed) == 0 {
 			return nil
 		}
-		copies, err := m.opts.Reseal(valueOf(next))
-		if err = cmp.Or(err, checkSealingKey(m.tx, keyring, copies[""])); err != nil {
-			return fmt.Errorf("seal %s again: %w", valueOf(next), err)
-		}
+		again, err := m.resealValue(valueOf(next))
 		sealed, _, _ := locate(next)
-		*sealed = copies[""]
-		return nil
+		*sealed = again
+		return err
 	}
 	return f
+}
+
+// resealValue seals an archived value that has no regions for the current cluster. The result is empty if the value is lost.
+func (m *merge) resealValue(v SealedValue) ([]byte, error) {
+	copies, err := m.opts.Reseal(v)
+	if err = cmp.Or(err, checkSealingKey(m.tx, v.Keyring, copies[""])); err != nil {
+		return nil, fmt.Errorf("seal %s again: %w", v, err)
+	}
+	return copies[""], nil
 }
 
 // resealFields seals the values in a copy of an archived record for the current cluster. A value that is lost becomes empty.
@@ -142,7 +150,10 @@ func gossipKeys(v View, yield func(SealedValue) bool) bool {
 	for c := range All[Cluster](v) {
 		for _, g := range c.GossipKeys {
 			slot := strconv.FormatUint(g.Generation, 10)
-			if !yield(SealedValue{SealedGossipKey, KeyringSession, Binding{"gossip", c.ID, g.Generation}, slot, g.Sealed, c.ModifyIndex}) {
+			if !yield(SealedValue{
+				Place: SealedGossipKey, Keyring: KeyringSession, Binding: Binding{"gossip", c.ID, g.Generation},
+				Slot: slot, Sealed: g.Sealed, ModifyIndex: c.ModifyIndex,
+			}) {
 				return false
 			}
 		}
@@ -164,7 +175,10 @@ func credentialCopies(v View, yield func(SealedValue) bool) bool {
 // SealedCopy returns the credential's copy for a region. Its field Sealed is empty if there is none.
 func (c *Credential) SealedCopy(region string) SealedValue {
 	binding := Binding{"credential", c.ID, c.Generation}
-	return SealedValue{SealedCredential, KeyringData(region), binding, region, c.Sealed[region], c.ModifyIndex}
+	return SealedValue{
+		Place: SealedCredential, Keyring: KeyringData(region), Binding: binding,
+		Slot: region, Sealed: c.Sealed[region], ModifyIndex: c.ModifyIndex,
+	}
 }
 
 func (v View) sealedValues(wanted func(sealedField) bool) iter.Seq[SealedValue] {

@@ -12,7 +12,7 @@ type Secret struct {
 	ID         string `cbor:"1,keyasint"`
 	Generation uint64 `cbor:"2,keyasint"`
 	Sealed     []byte `cbor:"3,keyasint"`
-	// ModifyIndex is the log index at which the value was set. Resealing does not change it.
+	// ModifyIndex is the log index at which the value was set. Resealing does not change it. See also outsideLog.
 	ModifyIndex uint64 `cbor:"4,keyasint,omitempty"`
 }
 
@@ -78,8 +78,20 @@ func (v View) Secret(id string) (*Secret, bool) { return store.Get(v.db, tableSe
 // Secrets lists all secrets by id.
 func (v View) Secrets() iter.Seq[*Secret] { return store.All(v.db, tableSecrets) }
 
+// keepSecret copies a secret from the current state, if it exists.
+func (m *merge) keepSecret(id string) {
+	if s, ok := m.current.Secret(id); ok {
+		put(m.tx, tableSecrets, s)
+	}
+}
+
 // secret restores the secret of an archived record. Generation 0 means that there is none. The result is false if the secret is lost.
 func (m *merge) secret(id string, generation uint64) (bool, error) {
+	return m.secretAs(id, id, generation)
+}
+
+// secretAs is like secret, but stores the secret under newID.
+func (m *merge) secretAs(newID, id string, generation uint64) (bool, error) {
 	if generation == 0 {
 		return true, nil
 	}
@@ -87,11 +99,13 @@ func (m *merge) secret(id string, generation uint64) (bool, error) {
 	if !ok || s.Generation != generation {
 		return false, nil
 	}
-	next := *s
-	next.ModifyIndex = m.tx.index
-	if err := m.resealFields(&next); err != nil || len(next.Sealed) == 0 {
+	value := SealedValue{
+		Place: SealedSecret, Keyring: KeyringControl, Binding: Binding{SecretKind, id, generation}, Sealed: s.Sealed, NewID: newID,
+	}
+	sealed, err := m.resealValue(value)
+	if err != nil || len(sealed) == 0 {
 		return false, err
 	}
-	put(m.tx, tableSecrets, &next)
+	put(m.tx, tableSecrets, &Secret{ID: newID, Generation: generation, Sealed: sealed, ModifyIndex: m.tx.index})
 	return true, nil
 }

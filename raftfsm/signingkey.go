@@ -83,9 +83,7 @@ func signingKeysFor(v View, assertions bool) iter.Seq[*SigningKey] {
 // signingKeys keeps only the current keys, so that access tokens signed with keys from the archive are refused.
 func (m *merge) signingKeys() error {
 	for k := range store.All(m.current.db, tableSigningKeys) {
-		if s, ok := m.current.Secret(SigningSecret(k.ID)); ok {
-			put(m.tx, tableSecrets, s)
-		}
+		m.keepSecret(SigningSecret(k.ID))
 		put(m.tx, tableSigningKeys, k)
 	}
 	return nil

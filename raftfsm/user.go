@@ -46,6 +46,19 @@ type User struct {
 	ClaimsTime int64 `cbor:"20,keyasint,omitempty"`
 	// EmailVerified is true if the identity provider has said that it verified Email. Some providers never say so.
 	EmailVerified bool `cbor:"25,keyasint,omitempty" since:"11"`
+	// RestoreTime is when the user came back from a backup or a disk snapshot, in Unix milliseconds. A sign-in, SCIM and an admission clear
+	// it. See View.IsUnconfirmed.
+	RestoreTime int64 `cbor:"26,keyasint,omitempty" since:"12"`
+}
+
+// IsUnconfirmed reports whether a user was restored, and the identity provider has not vouched for them since. They may have left after the
+// backup.
+func (v View) IsUnconfirmed(u *User) bool {
+	if u.RestoreTime == 0 {
+		return false
+	}
+	signIn, ok := v.SignInOf(u)
+	return !ok || signIn.ObtainTime <= u.RestoreTime
 }
 
 // UserID returns the id of a user. Identity provider names cannot contain "#".
@@ -149,7 +162,7 @@ func credentialsOfUsersAt(tx *txn, idp string) []*Credential {
 
 // dropCredentialsOfUsersAt is dropUserCredentials for an identity provider. Accounts that are aside then wait for their user's sign-in.
 func dropCredentialsOfUsersAt(tx *txn, idp string, now, asideUntil int64) error {
-	setAside(tx, credentialsOfUsersAt(tx, idp), now, asideUntil)
+	setAside(tx, tx.view(), credentialsOfUsersAt(tx, idp), now, asideUntil)
 	held := credentialsOfUsersAt(tx, idp)
 	for _, c := range held {
 		if c.Aside != nil {
@@ -247,27 +260,4 @@ func (m *merge) userRevoked(id string) bool {
 	default:
 		return now.Disabled || now.RevokedIndex != 0
 	}
-}
-
-// users keeps the users of both states. It skips current users whose identity provider is missing from the archive or has another issuer
-// there, because their ids would refer to different people.
-func (m *merge) users() error {
-	for u := range m.current.Users() {
-		if !m.sameIssuer(u.IdP) {
-			continue
-		}
-		put(m.tx, tableUsers, u)
-	}
-	for u := range m.archive.Users() {
-		if _, kept := store.Get(m.tx.db, tableUsers, u.ID); kept {
-			continue
-		}
-		next := *u
-		next.Meta = m.restored(u.Meta)
-		next.RevokedIndex = m.mapIndex(u.RevokedIndex)
-		next.GrantIndex = m.mapIndex(u.GrantIndex)
-		next.AdmitIndex = m.mapIndex(u.AdmitIndex)
-		put(m.tx, tableUsers, &next)
-	}
-	return nil
 }

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
@@ -39,6 +40,7 @@ func (r *Resealer) Reseal(v raftfsm.SealedValue) (map[string][]byte, error) {
 		r.lastCredential = v.Binding.ID
 		return r.held.SealFor(nil, secret, v.Binding)
 	}
+	v.Binding.ID = cmp.Or(v.NewID, v.Binding.ID)
 	again, err := r.held.Named(v.Keyring).Seal(secret, v.Binding)
 	return map[string][]byte{"": again}, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // PathRestore accepts a backup archive. Only the leader serves it. Other nodes stream the request there.
@@ -224,7 +225,7 @@ func (in *restoreInput) parts() (sent map[string][]byte, archive io.Reader, err 
 func (a *api) backupProblem(ctx context.Context, err error) error {
 	for _, wrong := range []error{
 		backup.ErrDamaged, backup.ErrNoBackup, backup.ErrForged, format.ErrVersion, crypto.ErrWrongKEK, crypto.ErrDamagedKeyring,
-		crypto.ErrWrongWrapKey,
+		crypto.ErrWrongWrapKey, raftfsm.ErrNewerArchive,
 	} {
 		if errors.Is(err, wrong) {
 			return huma.Error422UnprocessableEntity(err.Error())

@@ -6,15 +6,11 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// asidePeriod is how long an edit can be undone with users' accounts.
-const asidePeriod = 7 * 24 * time.Hour
 
 // AccountChanges counts what a change does to users' accounts, apart from those that it destroys at once.
 type AccountChanges struct {
@@ -26,7 +22,7 @@ type AccountChanges struct {
 
 // spareAccounts makes a command set aside the accounts that it would otherwise destroy.
 func (a *api) spareAccounts(c raftfsm.Command) {
-	until := a.Clock().Add(asidePeriod).UnixMilli()
+	until := a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
 	switch c := c.(type) {
 	case *raftfsm.PutUpstream:
 		c.Time, c.AsideUntil = a.now(), until

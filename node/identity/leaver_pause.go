@@ -13,9 +13,11 @@ const pauseAfter = 24 * time.Hour
 
 // PauseTime returns when a user's agents pause, or zero if they never do. Only a sign-in or a successful refresh postpones it. The kind of
 // failure does not matter: for a deleted user, providers respond with invalid_grant, with invalid_request, or with HTTP 500.
+//
+// Users whom SCIM manages pause only after a restore, because SCIM does not repeat the deactivations that the backup lacks.
 func PauseTime(view raftfsm.View, u *raftfsm.User) time.Time {
 	p, ok := view.IdentityProvider(u.IdP)
-	if !ok || isProvisioned(view, p, u.ID) {
+	if !ok || view.IsProvisioned(u) && !view.IsUnconfirmed(u) {
 		return time.Time{}
 	}
 	signIn, ok := checkedSignIn(view, p, u)
@@ -29,20 +31,11 @@ func PauseTime(view raftfsm.View, u *raftfsm.User) time.Time {
 	if hasScope && signIn.State == raftfsm.CredentialEnded && (start == 0 || signIn.ModifyTime < start) {
 		start = signIn.ModifyTime
 	}
+	start = max(start, u.RestoreTime)
 	if start == 0 {
 		return time.Time{}
 	}
 	return time.UnixMilli(max(start, u.LoginTime, signIn.ObtainTime)).Add(pauseAfter).UTC()
-}
-
-// isProvisioned reports whether SCIM manages a user, and so will report when they leave. Security events are no such promise: Okta sends
-// none for a deactivation.
-func isProvisioned(view raftfsm.View, p *raftfsm.IdentityProvider, user string) bool {
-	if !p.Provisions() {
-		return false
-	}
-	_, hasAccount := view.AccountOf(user)
-	return hasAccount
 }
 
 // checkedSignIn returns the credential of a user's sign-in if the gateway had an offline refresh token at or after the last sign-in.
@@ -65,7 +58,7 @@ func LeaverWarnings(view raftfsm.View, p *raftfsm.IdentityProvider) []string {
 	}
 	var users, unchecked int
 	for u := range view.Users() {
-		if u.IdP != p.Name || u.Disabled || u.RevokedIndex > u.GrantIndex || isProvisioned(view, p, u.ID) {
+		if u.IdP != p.Name || u.Disabled || u.RevokedIndex > u.GrantIndex || view.IsProvisioned(u) {
 			continue
 		}
 		users++

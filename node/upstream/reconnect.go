@@ -22,7 +22,7 @@ func (m *Manager) previousRefreshToken(view raftfsm.View, next *raftfsm.Credenti
 		return crypto.Secret{}
 	}
 	u, _ := view.Upstream(next.Upstream)
-	idle := old.State == raftfsm.CredentialActive && old.Attempt == nil
+	idle := old.State == raftfsm.CredentialActive && old.Attempt == nil && !view.MayBeSpent(old)
 	if !idle && !profileOf(u, old.Issuer, old.TokenURL).Reuse.Repeatable() {
 		return crypto.Secret{}
 	}

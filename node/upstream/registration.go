@@ -283,15 +283,12 @@ func (r registrar) storeRegistration(ctx context.Context, client newClient, old 
 	return client.ClientID, nil
 }
 
-// retiredKey returns the key under which a replaced client registration is stored. It cannot equal an issuer, which has no fragment.
-func retiredKey(issuer, clientID string) string { return issuer + "#" + clientID }
-
 // findRegistration returns the current or retired registration of a client, which may be a team's.
 func findRegistration(view raftfsm.View, issuer, clientID string) (*raftfsm.Registration, bool) {
 	if r, ok := view.Registration(issuer); ok && r.ClientID == clientID {
 		return r, true
 	}
-	if r, ok := view.Registration(retiredKey(issuer, clientID)); ok {
+	if r, ok := view.Registration(raftfsm.RetiredRegistration(issuer, clientID)); ok {
 		return r, true
 	}
 	for t := range view.Registrations() {
@@ -307,14 +304,14 @@ func findRegistration(view raftfsm.View, issuer, clientID string) (*raftfsm.Regi
 func (r registrar) retire(ctx context.Context, old *raftfsm.Registration) error {
 	view := r.store.Read()
 	for other := range view.Registrations() {
-		if other.Issuer == retiredKey(old.Issuer, other.ClientID) && other.ClientID != old.ClientID && !isClientInUse(view, other.ClientID) {
+		if other.Issuer == raftfsm.RetiredRegistration(old.Issuer, other.ClientID) && other.ClientID != old.ClientID && !isClientInUse(view, other.ClientID) {
 			// A failed deletion is repeated when the next registration is replaced.
 			_, _ = r.store.Apply(ctx, &raftfsm.DeleteRegistration{Issuer: other.Issuer, ClientID: other.ClientID})
 		}
 	}
 	command := &raftfsm.PutRegistration{Time: r.now().UnixMilli(), Registration: *old, Expect: new(uint64)}
 	retired := &command.Registration
-	retired.Issuer = retiredKey(old.Issuer, old.ClientID)
+	retired.Issuer = raftfsm.RetiredRegistration(old.Issuer, old.ClientID)
 	if old.SecretGeneration != 0 {
 		auth, err := r.clientAuth(view, r.target.upstream, r.target.server.Issuer, old.ClientID)
 		if err != nil {

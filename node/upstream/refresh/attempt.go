@@ -45,6 +45,8 @@ type attempt struct {
 	sent       time.Time // zero until the token is sent
 	keyID      uint32    // the key that seals the new tokens
 	claims     string    // the claims challenge from the server's refusal, for the user's next authorization
+	isTrial    bool      // the single-use token may be spent, and an owner has chosen to try it
+	isWithheld bool      // the single-use token may be spent, and must not be sent
 }
 
 // Hash returns the SHA-256 by which the replicated state identifies a refresh token.
@@ -93,9 +95,9 @@ func (a *attempt) run(ctx context.Context, begun func()) {
 		return
 	}
 	a.At(StepBegun, a.id)
-	if a.predatesRecovery(c, sealed) {
-		a.finish(ctx, a.outcome(raftfsm.RefreshUncertain, "the cluster was recovered without the nodes that may have used this refresh "+
-			"token last: the user must connect again"))
+	if a.isWithheld {
+		a.finish(ctx, a.outcome(raftfsm.RefreshUncertain, "the cluster was restored or recovered without the nodes that may have used this "+
+			"refresh token last: the user must connect again"))
 		return
 	}
 	tokens, failure, old := a.send(ctx, c, sealed, proposed)
@@ -141,16 +143,11 @@ func (a *attempt) begin(ctx context.Context, proposed time.Time) (*raftfsm.Crede
 		a.finish(ctx, a.kept(c, "the refresh token is missing from the cluster's state", 0))
 		return nil, nil, false
 	}
-	return c, sealed, true
-}
-
-// predatesRecovery reports whether a single-use refresh token was stored before the cluster was recovered. A lost node may have sent it.
-func (a *attempt) predatesRecovery(c *raftfsm.Credential, sealed *raftfsm.Secret) bool {
-	recovered := uint64(0)
-	if cluster, ok := a.Store.Read().Cluster(); ok {
-		recovered = cluster.RecoveredIndex
+	if view.MayBeSpent(c) && !a.Endpoint.Profile(c).Reuse.Repeatable() {
+		a.isTrial = view.MaySendSingleUse(c)
+		a.isWithheld = !a.isTrial
 	}
-	return sealed.ModifyIndex <= recovered && !a.Endpoint.Profile(c).Reuse.Repeatable()
+	return c, sealed, true
 }
 
 // current returns the credential, and whether the replicated state still names a as its refresh in progress.
@@ -244,7 +241,7 @@ func (a *attempt) fail(ctx context.Context, c *raftfsm.Credential, f *Failure) {
 	switch {
 	case f.NotSent, f.Verdict.Unconsumed():
 		a.finish(ctx, a.kept(c, f.Reason, f.RetryAfter))
-	case f.Verdict == provider.InvalidToken && f.Expired:
+	case f.Verdict == provider.InvalidToken && (f.Expired || a.isTrial): // the refusal of a spent token does not mean that its user has left
 		a.finish(ctx, a.outcome(raftfsm.RefreshExpired, f.Reason))
 	case f.Verdict == provider.InvalidToken:
 		a.finish(ctx, a.outcome(raftfsm.RefreshEnded, f.Reason))
@@ -252,7 +249,7 @@ func (a *attempt) fail(ctx context.Context, c *raftfsm.Credential, f *Failure) {
 		a.finish(ctx, a.kept(c, f.Reason, f.RetryAfter))
 	default:
 		a.finish(ctx, a.outcome(raftfsm.RefreshUncertain, f.Reason))
-		if a.firstSent.IsZero() {
+		if a.firstSent.IsZero() && !a.isTrial {
 			a.retryWithinGrace(ctx, c, a.sent)
 		}
 	}

@@ -37,6 +37,9 @@ func (r *Refresher) watchReuseRules(ctx context.Context) {
 func (r *Refresher) applyReuseRule(ctx context.Context, c *raftfsm.Credential) {
 	last := c.Attempt
 	if !r.Endpoint.Profile(c).Reuse.Repeatable() {
+		if r.Store.Read().MayBeSpent(c) {
+			return // the grace period would count from a use of which the cluster has no record
+		}
 		// Only the node that made the first try may make the second, and only after it has reported the outcome of the first.
 		if last.Node == r.Node && !last.Again && !last.Overdue && !r.isRunning(last.ID) && !r.isMarked(last.ID) {
 			untrack := r.track(last.ID)

@@ -1,0 +1,222 @@
+package raftfsm
+
+import (
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
+
+// These steps merge users, and SCIM's accounts and groups. If the current state continues the archive's, it alone shows who has left since
+// the backup. Otherwise each state may know of departures that the other lacks, so the result is their union, in which a deactivation wins.
+
+// hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people.
+func (m *merge) hasCurrentDirectory(idp string) bool { return m.knowsArchive && m.sameIssuer(idp) }
+
+// users keeps the users of both states. It skips current users whose identity provider is missing from the archive or has another issuer
+// there, because their ids would refer to different people.
+func (m *merge) users() error {
+	for u := range m.current.Users() {
+		if m.sameIssuer(u.IdP) && !m.opts.rolledBack {
+			put(m.tx, tableUsers, u)
+		}
+	}
+	for u := range m.archive.Users() {
+		now, isKept := store.Get(m.tx.db, tableUsers, u.ID)
+		switch {
+		case !isKept:
+			put(m.tx, tableUsers, m.restoredUser(u))
+		case !m.knowsArchive && !now.Disabled:
+			put(m.tx, tableUsers, m.unitedUser(now, u))
+		}
+	}
+	return nil
+}
+
+func (m *merge) restoredUser(u *User) *User {
+	next := *u
+	next.Meta = m.restored(u.Meta)
+	next.RevokedIndex = m.mapIndex(u.RevokedIndex)
+	next.GrantIndex = m.mapIndex(u.GrantIndex)
+	next.AdmitIndex = m.mapIndex(u.AdmitIndex)
+	if m.current.UsesLevel(RecoveryLevel) && m.wasConfirmed(u) {
+		next.RestoreTime = m.opts.Time
+	}
+	return &next
+}
+
+// wasConfirmed reports whether nothing in the archive suggests that a user has left. A restore must not postpone the pause of the others.
+func (m *merge) wasConfirmed(u *User) bool {
+	if u.Disabled || m.archive.IsUnconfirmed(u) {
+		return false
+	}
+	signIn, ok := m.archive.SignInOf(u)
+	return !ok || m.archive.IsProvisioned(u) || signIn.State == CredentialActive && signIn.Failures == 0
+}
+
+// unitedUser combines the details of the later sign-in with the current marks of access. merge.leavers adds the archive's departures.
+func (m *merge) unitedUser(now, then *User) *User {
+	next := *now
+	if then.LoginTime > max(now.LoginTime, now.RevokedTime) {
+		next = *then
+		next.Meta, next.RestoreTime = now.Meta, now.RestoreTime
+		next.RevokedIndex, next.GrantIndex = now.RevokedIndex, now.GrantIndex
+		next.Disabled, next.BarredBy = false, ""
+	}
+	next.RevokedTime = max(now.RevokedTime, then.RevokedTime)
+	next.AdmitIndex = max(now.AdmitIndex, m.mapIndex(then.AdmitIndex))
+	return &next
+}
+
+// accounts merges SCIM's accounts and groups. A record that both states have keeps its current id, which the provider learned last.
+func (m *merge) accounts() error {
+	groupIDs := m.groups()
+	for a := range m.current.Accounts() {
+		if m.sameIssuer(a.IdP) {
+			put(m.tx, tableAccounts, a)
+		}
+	}
+	for a := range m.archive.Accounts() {
+		if m.hasCurrentDirectory(a.IdP) {
+			continue
+		}
+		next := *a
+		next.Meta, next.EndIndex = m.restored(a.Meta), m.mapIndex(a.EndIndex)
+		next.Groups = nil
+		for _, id := range a.Groups {
+			next.Groups = append(next.Groups, groupIDs[id])
+		}
+		if now, ok := m.sameAccount(a); ok {
+			next = m.unitedAccount(now, a, next.Groups)
+		} else if m.wasDeleted(a) {
+			continue
+		}
+		next.Groups = slices.Compact(slices.Sorted(slices.Values(next.Groups)))
+		put(m.tx, tableAccounts, &next)
+	}
+	return nil
+}
+
+// groups merges the groups, and returns the id that each of the archive's has afterwards.
+func (m *merge) groups() map[string]string {
+	for g := range m.current.Groups() {
+		if m.sameIssuer(g.IdP) {
+			put(m.tx, tableGroups, g)
+		}
+	}
+	ids := map[string]string{}
+	for g := range m.archive.Groups() {
+		ids[g.ID] = g.ID
+		if _, isKept := store.Get(m.tx.db, tableGroups, g.ID); isKept || m.hasCurrentDirectory(g.IdP) {
+			continue
+		}
+		if now, ok := store.First(m.tx.db, groupsByName, UserID(g.IdP, g.Name)); ok {
+			ids[g.ID] = now.ID
+			continue
+		}
+		next := *g
+		next.Meta = m.restored(g.Meta)
+		put(m.tx, tableGroups, &next)
+	}
+	return ids
+}
+
+// sameAccount finds the merged account that has the id, the user or the name of an archived one.
+func (m *merge) sameAccount(a *Account) (*Account, bool) {
+	view := m.tx.view()
+	if now, ok := view.Account(a.ID); ok {
+		return now, true
+	}
+	if now, ok := view.AccountOf(a.User); ok && a.User != "" {
+		return now, true
+	}
+	return view.AccountNamed(a.IdP, a.UserName)
+}
+
+// unitedAccount adds to a current account what only the archive knows. groups are the archived account's, under their merged ids.
+func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
+	next := *now
+	if now.IdP != then.IdP || now.User != then.User {
+		return next // the name has passed to another person
+	}
+	switch {
+	case now.ID != then.ID:
+		// The provider has created the account again, and has reported the members of the groups that it has created again.
+		next.Groups = slices.Concat(now.Groups, filter(groups, func(id string) bool {
+			_, isCurrent := m.current.Group(id)
+			return !isCurrent
+		}))
+	case then.ModifyTime > now.ModifyTime:
+		next.Groups = groups
+	}
+	if _, isLinked := m.archive.User(then.User); now.Active && !then.Active && !isLinked { // merge.leavers handles linked accounts
+		next.Active, next.EndIndex = false, m.tx.index
+	}
+	next.ModifyIndex = m.tx.index
+	return next
+}
+
+// wasDeleted reports whether an archived account, which the current state lacks, was deleted after an earlier restore had brought it back.
+func (m *merge) wasDeleted(a *Account) bool {
+	now, ok := m.current.User(a.User)
+	then, known := m.archive.User(a.User)
+	return ok && known && m.sameIssuer(a.IdP) && now.Disabled && now.CreateTime == then.CreateTime
+}
+
+// leavers applies each state's departures to the other's records. It must follow the steps for everything that users hold.
+func (m *merge) leavers() error {
+	if m.knowsArchive {
+		return nil
+	}
+	view := m.tx.view()
+	shared := matching(m.tx, tableUsers, func(u *User) bool { return m.sameIssuer(u.IdP) })
+	for _, u := range shared {
+		if err := m.applyArchivedDeparture(u.ID); err != nil {
+			return err
+		}
+		u, _ = view.User(u.ID)
+		if own, ok := view.AccountOf(u.ID); ok && own.Active && u.Disabled {
+			next := *own
+			next.Active, next.EndIndex, next.ModifyIndex = false, m.tx.index, m.tx.index
+			put(m.tx, tableAccounts, &next)
+		}
+	}
+	for _, u := range shared {
+		u, _ = view.User(u.ID)
+		a, isMatched := view.BlockingAccount(u)
+		if !isMatched || u.Disabled || m.current.spares(u, a) || m.archive.spares(u, a) {
+			continue
+		}
+		if err := blockUser(m.tx, m.opts.Time, u.ID, a.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// applyArchivedDeparture disables or revokes a current user as the archive has, unless the cluster has seen that departure before.
+func (m *merge) applyArchivedDeparture(user string) error {
+	now, ok := m.current.User(user)
+	then, known := m.archive.User(user)
+	switch {
+	case !ok || !known || now.Disabled, now.RevokedIndex != 0 && now.RevokedTime == then.RevokedTime:
+		return nil
+	case then.Disabled:
+		cause := then.BarredBy
+		if a, ok := m.archive.Account(cause); ok {
+			if merged, ok := m.sameAccount(a); ok {
+				cause = merged.ID
+			}
+		}
+		return blockUser(m.tx, m.opts.Time, user, cause)
+	case then.RevokedIndex > then.GrantIndex && then.RevokedTime > now.LoginTime:
+		return revokeUser(m.tx, m.opts.Time, user)
+	}
+	return nil
+}
+
+// spares reports whether v has both a user and an inactive account, and so has already decided that they are different people.
+func (v View) spares(u *User, a *Account) bool {
+	_, hasUser := v.User(u.ID)
+	account, hasAccount := v.Account(a.ID)
+	return hasUser && hasAccount && !account.Active
+}
