@@ -112,7 +112,7 @@ var allowed = map[string][]string{
 
 	"cmd/sallyport/host": with(leaves, "crypto", "transport", "internal/durable"),
 	"cmd/sallyport/demo": with(belowCommands, "internal/freeport"),
-	"cmd/sallyport/cli":  with(belowCommands, "cmd/sallyport/demo", "node/keys/kms", "node/keys/nodekey"),
+	"cmd/sallyport/cli":  with(belowCommands, "cmd/sallyport/demo", "internal/format", "node/keys/kms", "node/keys/nodekey"),
 	"cmd/sallyport":      {"cmd/sallyport/cli"},
 
 	// These serve tests and benchmarks: no rule lets the program import them.

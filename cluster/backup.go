@@ -16,14 +16,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// backups creates and restores archives of the replicated state.
+// backups restores archives of the replicated state.
 type backups struct {
 	*replica
-	leadership  *leadership
-	writer      *writer
-	readIndexer *readIndexer
-	kek         *crypto.KEK
-	wrappedKEK  func() string
+	leadership *leadership
+	writer     *writer
+	kek        *crypto.KEK
 }
 
 // Restore replaces the cluster's state with an archive's. This node must be the leader. The cluster's own records and all its revocations

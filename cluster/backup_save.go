@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -21,40 +22,68 @@ type fixedView struct{ view raftfsm.View }
 // Read implements keyrings.Source.
 func (f fixedView) Read() raftfsm.View { return f.view }
 
-// Backup prepares an archive of every write committed before the call. The archive's keyrings are encrypted with this node's key-encryption
-// key.
-func (bk *backups) Backup(ctx context.Context) (*backup.Writer, error) {
-	index, err := bk.readIndexer.AwaitReadIndex(ctx)
+// keySettleTimeout limits how long a backup waits for the keys after a voter has joined or been removed.
+const keySettleTimeout = 10 * time.Second
+
+// backupSaver creates archives, publishes this node's key for those of other voters, and records completed backups.
+type backupSaver struct {
+	*replica
+	leadership  *leadership
+	writer      *writer
+	forwarder   *forwarder
+	readIndexer *readIndexer
+	kek         *crypto.KEK
+	wrappedKEK  func() (service, wrapped string)
+}
+
+// Backup prepares an archive of every write committed before the call.
+func (bs *backupSaver) Backup(ctx context.Context) (*backup.Writer, error) {
+	index, err := bs.readIndexer.AwaitReadIndex(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("create a backup: %w", err)
 	}
-	if err := bk.state.WaitApplied(ctx, index); err != nil {
+	if err := bs.state.WaitApplied(ctx, index); err != nil {
 		return nil, fmt.Errorf("create a backup: catch up with index %d: %w", index, err)
 	}
-	view, snap := bk.viewAndSnapshot()
-	if m, ok := view.Node(bk.id); ok && m.Role != raftfsm.RoleVoter {
+	if m, ok := bs.Read().Node(bs.id); ok && m.Role != raftfsm.RoleVoter {
 		return nil, ErrEdge
 	}
-	// Take the keyrings from the same view as the snapshot, because the snapshot's secrets are encrypted with exactly those keys.
-	held := keyrings.New(fixedView{view}, bk.id, bk.Region(), bk.identity.Wrap)
-	var rings []*crypto.Keyring
-	for record := range view.Keyrings() {
+	bs.awaitSettledKeys(ctx)
+	view, snap := bs.viewAndSnapshot()
+	_, wrapped := bs.wrappedKEK()
+	return newBackupWriter(ctx, bs.identity.Wrap, backup.Content{
+		Snapshot: snap, View: view, KEK: bs.kek, WrappedKEK: wrapped, Node: bs.id, Version: bs.self.Load().Version, Time: time.Now(),
+	})
+}
+
+// awaitSettledKeys gives up without an error, because a cluster in trouble needs its backup most. The archive says what was unsettled.
+func (bs *backupSaver) awaitSettledKeys(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, keySettleTimeout)
+	defer cancel()
+	for range retry.Poll(ctx, time.Second/2) {
+		if backup.AreKeysSettled(bs.Read(), bs.id) {
+			return
+		}
+	}
+}
+
+// newBackupWriter takes the keyrings from c.View, because the snapshot's secrets are encrypted with exactly those keys.
+func newBackupWriter(ctx context.Context, key *crypto.WrapKey, c backup.Content) (*backup.Writer, error) {
+	held := keyrings.New(fixedView{c.View}, c.Node, "", key)
+	for record := range c.View.Keyrings() {
 		k, err := held.Keyring(record.Name)
 		if err != nil {
 			return nil, fmt.Errorf("create a backup: %w", err)
 		}
-		rings = append(rings, k)
+		c.Keyrings = append(c.Keyrings, k)
 	}
-	return backup.NewWriter(ctx, backup.Content{
-		Snapshot: snap, View: view, Keyrings: rings, KEK: bk.kek, Node: bk.id, Version: bk.self.Load().Version, Time: time.Now(),
-		WrappedKEK: bk.wrappedKEK,
-	})
+	return backup.NewWriter(ctx, c)
 }
 
 // viewAndSnapshot returns a view and a snapshot of the same version of the state. It tries again if a write lands between the two reads.
-func (bk *backups) viewAndSnapshot() (raftfsm.View, *raftfsm.Snapshot) {
+func (bs *backupSaver) viewAndSnapshot() (raftfsm.View, *raftfsm.Snapshot) {
 	for {
-		view, snap := bk.state.Read(), bk.state.Snapshot()
+		view, snap := bs.state.Read(), bs.state.Snapshot()
 		if view.Index() == snap.Index() {
 			return view, snap
 		}

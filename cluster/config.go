@@ -41,9 +41,9 @@ type Config struct {
 	DataDir *DataDir
 	// KEK is the key-encryption key that protects the node's private keys.
 	KEK *crypto.KEK
-	// WrappedKEK returns the KEK encrypted by a key management service, or "" if no service is used. Backups include the result. It may be
-	// nil.
-	WrappedKEK func() string
+	// WrappedKEK returns the URL of a key management service and the KEK as encrypted by it, for backups. Both are empty if no service is
+	// used. It may be nil.
+	WrappedKEK func() (service, wrapped string)
 	// Conn is the UDP socket for traffic with other nodes. Node.Shutdown closes it.
 	Conn net.PacketConn
 	Self Self
@@ -119,6 +119,9 @@ func (c *Config) applyDefaults() (timing, error) {
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, c.Preset.DefaultStaleness())
 	if least := t.minStaleness(); c.MaxStaleness < least {
 		return timing{}, fmt.Errorf("a max-staleness of %s is less than the %s that a change of leader may take: raise it", c.MaxStaleness, least)
+	}
+	if c.WrappedKEK == nil {
+		c.WrappedKEK = func() (service, wrapped string) { return "", "" }
 	}
 	if c.LongestAllowance == nil || c.ReadyAllowance == nil {
 		none := func(raftfsm.View) time.Duration { return 0 }

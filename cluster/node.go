@@ -46,6 +46,7 @@ type Node struct {
 	*revoker
 	*gossiper
 	*backups
+	*backupSaver
 
 	// Proofs saves when the leader last confirmed this node's state, and knows for how long nodes may serve without a leader.
 	Proofs *freshness.Store
@@ -214,8 +215,10 @@ func (n *Node) assemble() {
 		replica: n.replica, keyRotator: n.keyRotator, revoker: n.revoker, listen: cfg.GossipListen, load: cfg.Load,
 		listener: cfg.GossipListener, onMessage: cfg.OnBroadcast, preset: cfg.Preset,
 	}
-	n.backups = &backups{
-		replica: n.replica, leadership: n.leadership, writer: n.writer, readIndexer: n.readIndexer, kek: cfg.KEK, wrappedKEK: cfg.WrappedKEK,
+	n.backups = &backups{replica: n.replica, leadership: n.leadership, writer: n.writer, kek: cfg.KEK}
+	n.backupSaver = &backupSaver{
+		replica: n.replica, leadership: n.leadership, writer: n.writer, forwarder: n.forwarder, readIndexer: n.readIndexer, kek: cfg.KEK,
+		wrappedKEK: cfg.WrappedKEK,
 	}
 	n.leaderLoop = &leaderLoop{
 		replica: n.replica, leadership: n.leadership, peerNet: n.peerNet, runner: n.runner, writer: n.writer, rollback: n.rollback,
@@ -262,6 +265,7 @@ func (n *Node) Start(duties ...LeaderTask) {
 	n.work.Go(n.departure.searchSeeds)
 	n.work.Go(n.follower.runFetcher)
 	n.work.Go(n.readIndexer.triggerHeartbeats)
+	n.startJob("publish the backup key", n.backupSaver.keepKeyPublished)
 	n.startJob("save the last known addresses", n.locator.keepLastKnown)
 	if n.cfg.FindAddresses != nil {
 		n.work.Go(n.locator.watchOwnAddresses)
@@ -280,6 +284,8 @@ func (n *Node) routePeers() {
 	serve(joiners, rpc.ForAnyone(pathRole, maxJoinMessage), n.joinService.handleRole)
 	serve(joiners, rpc.ForAnyone(pathJoin, maxJoinMessage), n.joinService.handleJoin)
 	serve(members, rpc.ForVoters(pathJoin, 2*maxJoinMessage), n.joinService.handleJoin)
+	serve(members, rpc.ForVoters(pathBackupKey, large), n.backupSaver.handleKey)
+	serve(members, rpc.ForVoters(pathBackupDone, small), n.backupSaver.handleDone)
 	serve(members, rpc.ForVoters(pathProbe, small), n.peerNet.handleProbe)
 	serve(members, rpc.ForVoters(pathHeard, small), n.revocationPeers.handleLastHeard)
 

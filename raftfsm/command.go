@@ -103,6 +103,8 @@ var commands = []struct {
 	86: {"PutStalenessBounds", empty[PutStalenessBounds], 11},
 	87: {"RaiseLevel", empty[RaiseLevel], 12},
 	88: {"TryRefreshTokens", empty[TryRefreshTokens], 12},
+	89: {"PutBackupKey", empty[PutBackupKey], 12},
+	90: {"RecordBackup", empty[RecordBackup], 12},
 }
 
 type commandType uint16

@@ -98,6 +98,8 @@ func everyPeopleCommand() []Command {
 		&UpdateUserClaims{Time: 100, User: ann, Generation: 1, Groups: []string{"staff"}, GroupsKnown: true},
 		&TryRefreshTokens{Time: 100},
 		&EndSession{ID: "s1"},
+		&PutBackupKey{Key: BackupKey{Node: "node-a", KEK: "1f", PublicKey: []byte("public"), Proof: sealed(controlKey, "proof")}},
+		&RecordBackup{Time: 100},
 		&PutRevokedValues{Credential: "crm:gateway", Generation: 1, Sealed: sealed(controlKey, "digests")},
 		&PutStalenessBounds{Bounds: []StalenessBound{{Node: "node-a", Millis: 30_000}}},
 		&RaiseLevel{Time: 1, Level: RecoveryLevel},

@@ -42,6 +42,9 @@ func (v View) UsesLevel(level uint16) bool {
 	return ok && used.Level >= level
 }
 
+// WatchLevel fires when the level is raised.
+func (v View) WatchLevel() Watch { return watchTable(v, tableLevel) }
+
 // LevelTime returns when the cluster reached RecoveryLevel, in Unix milliseconds, or 0 if it has not.
 func (v View) LevelTime() int64 {
 	if used, ok := store.Get(v.db, tableLevel, soleRecord); ok {

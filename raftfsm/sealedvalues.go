@@ -21,7 +21,15 @@ const (
 	SealedCredential   SealedPlace = "credential"
 	SealedSecret       SealedPlace = "secret"
 	SealedHashKey      SealedPlace = "hashKey"
+	SealedBackupProof  SealedPlace = "backupProof"
 )
+
+func (p SealedPlace) level() uint16 {
+	if p == SealedBackupProof {
+		return RecoveryLevel
+	}
+	return 0
+}
 
 // sealedFields lists every field that holds sealed values. Key rotation, the retiring of keys, restores and the check of a backup all
 // follow from it. Prefer a Secret record to a new entry.
@@ -38,6 +46,9 @@ var sealedFields = []sealedField{
 	}),
 	single(SealedHashKey, KeyringSession, "the key of redaction ID", func(r *Redaction) (*[]byte, Binding, uint64) {
 		return &r.HashKey, Binding{HashKeyKind, r.Name, 1}, r.ModifyIndex
+	}),
+	single(SealedBackupProof, KeyringControl, "the backup proof of node ID", func(k *BackupKey) (*[]byte, Binding, uint64) {
+		return &k.Proof, k.ProofBinding(), 0
 	}),
 	single(SealedSecret, KeyringControl, "secret ID", func(s *Secret) (*[]byte, Binding, uint64) {
 		return &s.Sealed, Binding{SecretKind, s.ID, s.Generation}, s.ModifyIndex

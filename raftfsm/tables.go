@@ -51,6 +51,8 @@ var (
 	tableApprovals               = store.NewTable(40, "approvals", func(a *Approval) string { return a.ID })
 	tableTeams                   = store.NewTable(41, "teams", func(t *Team) string { return t.Name })
 	tableDailyCounts             = store.NewTable(42, "daily_counts", (*DailyCount).id)
+	tableBackupKeys              = store.NewTable(50, "backup_keys", func(k *BackupKey) string { return k.Node })
+	tableLastBackup              = store.NewTable(51, "last_backup", func(*LastBackup) string { return soleRecord })
 	tableStalenessBounds         = store.NewTable(86, "staleness_bounds", func(b *StalenessBound) string { return b.Node })
 	tableBlocksAside             = store.NewTable(91, "blocks_aside", func(b *BlockAside) string { return b.ID })
 	tableLevel                   = store.NewTable(100, "level", func(*levelInUse) string { return soleRecord })
@@ -111,6 +113,8 @@ var tables = []table{
 	resource(tableTeams.Schema,
 		func(c *PutTeam) string { return c.Team.Name }, func(c *DeleteTeam) string { return c.Name }),
 	{Schema: tableDailyCounts.Schema},
+	{Schema: tableBackupKeys.Schema},
+	{Schema: tableLastBackup.Schema},
 	{Schema: tableStalenessBounds.Schema},
 	{Schema: tableBlocksAside.Schema},
 	{Schema: tableLevel.Schema},

@@ -210,7 +210,7 @@ func TestUnexpectedEntriesAreRefused(t *testing.T) {
 		},
 		"a large keyring": {func(e []entry) []entry { e[1].content = make([]byte, 1<<20); return e }, backup.ErrDamaged, "more than the"},
 		"a later format": {
-			meta(func(m *backup.Meta) { m.Format = 2 }), format.ErrVersion, "later version of sallyport (format 2; this version knows 1)",
+			meta(func(m *backup.Meta) { m.Format = 3 }), format.ErrVersion, "later version of sallyport (format 3; this version knows 2)",
 		},
 		"no format":        {text(`"format": 1`, `"other": 1`), backup.ErrNoBackup, "names no format"},
 		"no JSON":          {func(e []entry) []entry { e[0].content = []byte("{"); return e }, backup.ErrDamaged, "meta.json"},
@@ -303,7 +303,7 @@ func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 		says   string
 	}{
 		"archive": {
-			replace(0, `"format": 1`, `"format": 2`), "the archive was written by a later version of sallyport (format 2; this version knows 1)",
+			replace(0, `"format": 1`, `"format": 3`), "the archive was written by a later version of sallyport (format 3; this version knows 2)",
 		},
 		"field of meta": {replace(0, `"format": 1`, `"format": 1, "zone": "a"`), "meta.json was written by a later version of sallyport"},
 		"type in meta":  {replace(0, `"node": "n1"`, `"node": {"id": "n1"}`), "meta.json was written by a later version of sallyport"},
@@ -386,6 +386,8 @@ func FuzzVerify(f *testing.F) {
 	s := newSample(f, 2)
 	f.Add(s.content)
 	f.Add(s.content[:100])
+	s.raiseLevel(f)
+	f.Add(s.content)
 	f.Add([]byte("\x1f\x8b"))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		a, err := backup.Verify(bytes.NewReader(content))
@@ -404,6 +406,7 @@ func FuzzVerify(f *testing.F) {
 // FuzzEntries fuzzes the content of the entries, which checksums hide from FuzzVerify.
 func FuzzEntries(f *testing.F) {
 	s := newSample(f, 2)
+	s.raiseLevel(f)
 	whole := unpack(f, s.content)
 	for i, e := range whole {
 		f.Add(uint8(i), e.content)

@@ -3,9 +3,12 @@
 // An archive is a gzip stream (RFC 1952) of a tar file (POSIX ustar) with exactly these entries, in this order:
 //
 //	meta.json       a description of the archive; see Meta
-//	keyrings/NAME   every keyring, sorted by name and wrapped with the key-encryption key of the voter that made the archive
+//	keys/NODE       the archive's own random key, wrapped for the key-encryption key of each voter, sorted by node
+//	keyrings/NAME   every keyring, sorted by name and wrapped with the archive's key
 //	state.snap      the replicated state as raftfsm writes it; all secrets in it are sealed under the keyrings
 //	SHA256SUMS      the SHA-256 of every entry before it, as sha256sum(1) writes and checks them, and the seal
+//
+// Format 1 has no keys/. Its keyrings are wrapped with the key-encryption key of the voter that made the archive.
 //
 // The seal is the last line of SHA256SUMS, "# seal BASE64". It is the SHA-256 of the preceding lines, encrypted with the control keyring
 // and bound to the cluster id and the log index. The checksums detect accidental corruption, and the seal authenticates the archive. Only
@@ -27,11 +30,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Format is the format of archives that this version reads and writes.
-const Format = 1
+// The formats of archives. This version reads and writes both.
+const (
+	// FormatOneKey is written until the cluster uses raftfsm.RecoveryLevel, because version 0.4.0 reads no other.
+	FormatOneKey = 1
+	// FormatAllVoters opens with the key-encryption key of any voter.
+	FormatAllVoters = 2
+)
 
 const (
 	nameMeta    = "meta.json"
+	dirKeys     = "keys/"
 	dirKeyrings = "keyrings/"
 	nameState   = "state.snap"
 	nameSums    = "SHA256SUMS"
@@ -44,6 +53,7 @@ const (
 	maxMeta     = 1 << 20   // bytes in meta.json
 	maxKeyring  = 64 << 10  // bytes in one encrypted keyring
 	maxKeyrings = 1024      // how many keyrings one archive may contain
+	maxVoters   = 1024      // how many copies of its key one archive may contain
 	maxState    = 1<<33 - 1 // bytes in state.snap; a ustar header cannot express a larger size
 	maxSums     = 1 << 20   // bytes in SHA256SUMS
 
@@ -70,12 +80,55 @@ type Meta struct {
 	Time        time.Time         `json:"time"`
 	Node        string            `json:"node"` // the node that made the archive
 	Version     string            `json:"version"`
-	KEK         string            `json:"kek"` // the id of the key-encryption key that decrypts the keyrings
+	KEK         string            `json:"kek"` // the id of that node's key-encryption key
 	Records     Records           `json:"records"`
 	Keyrings    []ArchivedKeyring `json:"keyrings"` // sorted by name
 	// WrappedKEK is the key-encryption key, itself encrypted by a key management service. If it is set, a restore needs only access to that
 	// service.
 	WrappedKEK string `json:"wrappedKEK,omitempty"`
+
+	// The remaining fields exist only in FormatAllVoters.
+
+	Voters []VoterKey `json:"voters,omitempty"` // the keys that open the archive, sorted by node
+	// VotersLeftOut lists the voters that had not published a usable backup key.
+	VotersLeftOut []string `json:"votersLeftOut,omitempty"`
+	// Exposed is set if some secrets were still sealed with keys that the data directory of a removed voter holds.
+	Exposed bool `json:"exposed,omitempty"`
+}
+
+// VoterKey describes a voter's key-encryption key. The fields are as in Meta.
+type VoterKey struct {
+	Node       string `json:"node"`
+	KEK        string `json:"kek"`
+	WrappedKEK string `json:"wrappedKEK,omitempty"`
+}
+
+// OpeningKeys lists the key-encryption keys that open an archive of either format.
+func (m *Meta) OpeningKeys() []VoterKey {
+	if m.Format == FormatOneKey {
+		return []VoterKey{{Node: m.Node, KEK: m.KEK, WrappedKEK: m.WrappedKEK}}
+	}
+	return m.Voters
+}
+
+// DescribeKeys names the keys that open the archive, as in "1f of node a or 2e of node b".
+func (m *Meta) DescribeKeys() string {
+	var names []string
+	for _, k := range m.OpeningKeys() {
+		names = append(names, k.KEK+" of node "+k.Node)
+	}
+	return strings.Join(names, " or ")
+}
+
+// keyEntries returns the names of the entries between meta.json and state.snap, in their order.
+func (m *Meta) keyEntries() (names []string) {
+	for _, v := range m.Voters {
+		names = append(names, dirKeys+v.Node)
+	}
+	for _, k := range m.Keyrings {
+		names = append(names, dirKeyrings+k.Name)
+	}
+	return names
 }
 
 // ArchivedKeyring lists the key ids of a keyring in an archive.
@@ -142,6 +195,18 @@ func (m *Meta) validate() error {
 	}
 	if !control {
 		return fmt.Errorf("keyring %q is missing", raftfsm.KeyringControl)
+	}
+	return m.validateVoters()
+}
+
+func (m *Meta) validateVoters() error {
+	if (len(m.Voters) == 0) != (m.Format == FormatOneKey) || len(m.Voters) > maxVoters {
+		return fmt.Errorf("format %d cannot have the keys of %d voters", m.Format, len(m.Voters))
+	}
+	for i, v := range m.Voters {
+		if !validName(v.Node) || i > 0 && m.Voters[i-1].Node >= v.Node {
+			return fmt.Errorf("the voter %.80q is invalid, listed twice or out of order", v.Node)
+		}
 	}
 	return nil
 }

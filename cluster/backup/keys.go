@@ -14,24 +14,38 @@ import (
 // Keys are keyrings by name.
 type Keys map[string]*crypto.Keyring
 
-// Unwrap decrypts the archive's keyrings with kek. The error wraps crypto.ErrWrongKEK if the archive was made with another key-encryption
-// key.
+// Unwrap decrypts the archive's keyrings with kek. The error wraps crypto.ErrWrongKEK if kek is not among Meta.OpeningKeys.
 func (a *Archive) Unwrap(kek *crypto.KEK) (Keys, error) {
-	if kek.ID() != a.Meta.KEK {
-		return nil, fmt.Errorf(
-			"open the backup: node %s made it with the key-encryption key %s, but the key given is %s: %w", a.Meta.Node, a.Meta.KEK,
-			kek.ID(), crypto.ErrWrongKEK,
-		)
+	archiveKey, err := a.unwrapArchiveKey(kek)
+	if err != nil {
+		return nil, fmt.Errorf("open the backup: %w", err)
 	}
 	keys := Keys{}
-	for name, wrapped := range a.wrapped {
-		k, err := crypto.UnwrapKeyring(name, wrapped, kek)
+	for _, k := range a.Meta.Keyrings {
+		keys[k.Name], err = crypto.UnwrapKeyring(k.Name, a.wrapped[dirKeyrings+k.Name], archiveKey)
 		if err != nil {
 			return nil, fmt.Errorf("open the backup: %w", err)
 		}
-		keys[name] = k
 	}
 	return keys, nil
+}
+
+// unwrapArchiveKey returns the key that wraps the archive's keyrings.
+func (a *Archive) unwrapArchiveKey(kek *crypto.KEK) (*crypto.KEK, error) {
+	voters := a.Meta.OpeningKeys()
+	i := slices.IndexFunc(voters, func(v VoterKey) bool { return v.KEK == kek.ID() })
+	if i < 0 {
+		return nil, fmt.Errorf("the archive needs the key-encryption key %s, but the key given is %s: %w",
+			a.Meta.DescribeKeys(), kek.ID(), crypto.ErrWrongKEK)
+	}
+	if a.Meta.Format == FormatOneKey {
+		return kek, nil
+	}
+	key, err := kek.UnwrapArchiveKey(a.Meta.Cluster, a.wrapped[dirKeys+voters[i].Node])
+	if errors.Is(err, crypto.ErrNoProof) {
+		return nil, fmt.Errorf("%w: %w", ErrForged, err)
+	}
+	return key, err
 }
 
 // Authenticate checks that the archive was made by someone who had its cluster's keys, and has not been changed since. keys must include

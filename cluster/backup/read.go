@@ -23,7 +23,7 @@ import (
 type Archive struct {
 	Meta Meta
 
-	wrapped  map[string][]byte // the encrypted keyrings, by name
+	wrapped  map[string][]byte // the encrypted keys and keyrings, by the name of their entry
 	stateSum [sha256.Size]byte
 	sums     []byte // the checksum lines of SHA256SUMS, whose hash is stored encrypted in sealed
 	sealed   []byte
@@ -44,8 +44,8 @@ func Verify(r io.Reader) (*Archive, error) {
 	if err := a.Meta.parse(text); err != nil {
 		return nil, cmp.Or(in.drain(), err)
 	}
-	for _, k := range a.Meta.Keyrings {
-		a.wrapped[k.Name], err = in.readAll(dirKeyrings+k.Name, maxKeyring)
+	for _, name := range a.Meta.keyEntries() {
+		a.wrapped[name], err = in.readAll(name, maxKeyring)
 		if err != nil {
 			return nil, err
 		}
@@ -75,8 +75,8 @@ func (m *Meta) parse(text []byte) error {
 	case err != nil:
 	case head.Format < 1:
 		return fmt.Errorf("%w: %s names no format", ErrNoBackup, nameMeta)
-	case head.Format != Format:
-		return fmt.Errorf("%w: %w", ErrNoBackup, format.Check("the archive", head.Format, Format))
+	case head.Format > FormatAllVoters:
+		return fmt.Errorf("%w: %w", ErrNoBackup, format.Check("the archive", head.Format, FormatAllVoters))
 	default:
 		err = jsonv2.Unmarshal(text, m, jsonv2.RejectUnknownMembers(true))
 	}
@@ -134,8 +134,8 @@ func (a *Archive) Load(r io.Reader) (*raftfsm.State, error) {
 	if _, err := in.readAll(nameMeta, maxMeta); err != nil {
 		return nil, err
 	}
-	for _, k := range a.Meta.Keyrings {
-		if _, err := in.readAll(dirKeyrings+k.Name, maxKeyring); err != nil {
+	for _, name := range a.Meta.keyEntries() {
+		if _, err := in.readAll(name, maxKeyring); err != nil {
 			return nil, err
 		}
 	}

@@ -50,7 +50,7 @@ func newSample(t testing.TB, records int) *sample {
 	}
 	s.apply(t, &raftfsm.SetCluster{
 		Cluster: raftfsm.Cluster{ID: "c1"}, Keyrings: stored,
-		Node: raftfsm.Node{ID: "n1", Role: raftfsm.RoleVoter, Region: "eu", ClusterAddr: "n1:7443", WrapKey: key.Public()},
+		Node: raftfsm.Node{ID: "n1", Role: raftfsm.RoleVoter, Region: "eu", ClusterAddr: "n1:7443", WrapKey: key.Public(), Level: raftfsm.Level},
 	})
 	secret, err := s.control.Seal(crypto.SecretString("a client secret"), keyrings.SecretBinding(raftfsm.IdentityProviderSecret("corp"), 1))
 	if err != nil {
@@ -76,6 +76,13 @@ func newSample(t testing.TB, records int) *sample {
 	}
 	s.content = s.write(t)
 	return s
+}
+
+// raiseLevel writes the archive again in backup.FormatAllVoters.
+func (s *sample) raiseLevel(t testing.TB) {
+	t.Helper()
+	s.apply(t, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
+	s.content = s.write(t)
 }
 
 func (s *sample) apply(t testing.TB, c raftfsm.Command) {

@@ -12,8 +12,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
@@ -27,20 +25,20 @@ type Content struct {
 	View     raftfsm.View
 	// Keyrings must include every keyring of the state.
 	Keyrings []*crypto.Keyring
-	// KEK is the key-encryption key that wraps the keyrings in the archive.
+	// KEK is the key-encryption key of Node.
 	KEK     *crypto.KEK
 	Node    string // the node that makes the archive
 	Version string // the version of the binary
 	Time    time.Time
-	// WrappedKEK returns the key-encryption key as encrypted by a key management service, for Meta.WrappedKEK. It may be nil.
-	WrappedKEK func() string
+	// WrappedKEK is KEK as encrypted by a key management service, if one is used.
+	WrappedKEK string
 }
 
 // Writer writes one archive.
 type Writer struct {
 	meta     Meta
 	metaText []byte
-	wrapped  [][]byte // the encrypted keyrings, in the order of meta.Keyrings
+	wrapped  map[string][]byte // the encrypted keys and keyrings, by the name of their entry
 	snapshot *raftfsm.Snapshot
 	size     int64 // the snapshot's size in bytes
 	control  *crypto.Keyring
@@ -48,7 +46,7 @@ type Writer struct {
 
 // NewWriter prepares an archive. It encodes the snapshot once just to measure it, because a tar header needs the size in advance.
 func NewWriter(ctx context.Context, c Content) (*Writer, error) {
-	w := &Writer{snapshot: c.Snapshot}
+	w := &Writer{snapshot: c.Snapshot, wrapped: map[string][]byte{}}
 	if err := w.prepare(ctx, c); err != nil {
 		return nil, fmt.Errorf("create a backup: %w", err)
 	}
@@ -64,23 +62,11 @@ func (w *Writer) prepare(ctx context.Context, c Content) error {
 		return fmt.Errorf("the snapshot is at index %d, but the view at %d", c.Snapshot.Index(), c.View.Index())
 	}
 	w.meta = Meta{
-		Format: Format, Cluster: cluster.ID, Incarnation: cluster.Incarnation, Index: c.View.Index(), Time: c.Time.UTC().Truncate(time.Second),
-		Node: c.Node, Version: c.Version, KEK: c.KEK.ID(), Records: CountRecords(c.View),
+		Format: FormatOneKey, Cluster: cluster.ID, Incarnation: cluster.Incarnation, Index: c.View.Index(), Records: CountRecords(c.View),
+		Time: c.Time.UTC().Truncate(time.Second), Node: c.Node, Version: c.Version, KEK: c.KEK.ID(), WrappedKEK: c.WrappedKEK,
 	}
-	if c.WrappedKEK != nil {
-		w.meta.WrappedKEK = c.WrappedKEK()
-	}
-	rings := slices.SortedFunc(slices.Values(c.Keyrings), func(a, b *crypto.Keyring) int { return strings.Compare(a.Name(), b.Name()) })
-	for _, k := range rings {
-		wrapped, err := k.Wrap(c.KEK)
-		if err != nil {
-			return err
-		}
-		if k.Name() == raftfsm.KeyringControl {
-			w.control = k
-		}
-		w.wrapped = append(w.wrapped, wrapped)
-		w.meta.Keyrings = append(w.meta.Keyrings, ArchivedKeyring{Name: k.Name(), Primary: k.KeyID(), Keys: k.KeyIDs()})
+	if err := w.wrapKeyrings(c); err != nil {
+		return err
 	}
 	if err := w.meta.validate(); err != nil {
 		return err
@@ -123,8 +109,8 @@ func (w *Writer) write(to io.Writer) error {
 	if err := out.add(nameMeta, w.metaText); err != nil {
 		return err
 	}
-	for i, k := range w.meta.Keyrings {
-		if err := out.add(dirKeyrings+k.Name, w.wrapped[i]); err != nil {
+	for _, name := range w.meta.keyEntries() {
+		if err := out.add(name, w.wrapped[name]); err != nil {
 			return err
 		}
 	}

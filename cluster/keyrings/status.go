@@ -143,7 +143,7 @@ func newestKey(k *raftfsm.Keyring) raftfsm.KeyringKey {
 
 // isExposed reports whether a removed node could have read a value: either the value predates the removal, or the node knew its key.
 func isExposed(k *raftfsm.Keyring, v raftfsm.SealedValue) bool {
-	if k.ExposedIndex == 0 {
+	if k.ExposedIndex == 0 || v.Place == raftfsm.SealedBackupProof { // a proof opens nothing, and cannot be replaced
 		return false
 	}
 	if v.ModifyIndex < k.ExposedIndex {
@@ -152,4 +152,30 @@ func isExposed(k *raftfsm.Keyring, v raftfsm.SealedValue) bool {
 	id, err := crypto.SealedKeyID(v.Sealed)
 	i := slices.IndexFunc(k.Keys, func(key raftfsm.KeyringKey) bool { return key.ID == id })
 	return err != nil || i < 0 || k.Keys[i].CreateIndex < k.ExposedIndex
+}
+
+// HasValuesForRemovedVoter reports whether any value is still sealed with a key that a removed voter held. It reads the values only while
+// such a key exists.
+func HasValuesForRemovedVoter(view raftfsm.View) bool {
+	control, ok := view.Keyring(raftfsm.KeyringControl) // only voters hold it, and they hold all others too
+	if !ok {
+		return false
+	}
+	exposed := map[string][]uint32{}
+	for k := range view.Keyrings() {
+		for _, key := range k.Keys {
+			if key.CreateIndex < control.ExposedIndex {
+				exposed[k.Name] = append(exposed[k.Name], key.ID)
+			}
+		}
+	}
+	if len(exposed) == 0 {
+		return false
+	}
+	for v := range view.SealedValues() {
+		if id, err := crypto.SealedKeyID(v.Sealed); err == nil && slices.Contains(exposed[v.Keyring], id) {
+			return true
+		}
+	}
+	return false
 }

@@ -27,6 +27,8 @@ const PathBackup = "/v1/backup"
 
 // Backups creates and restores backups of the cluster's state.
 type Backups interface {
+	// RecordBackup commits that a backup has been completed just now.
+	RecordBackup(ctx context.Context) error
 	// Backup prepares an archive of everything that was committed before the call.
 	Backup(ctx context.Context) (*backup.Writer, error)
 	Restore(ctx context.Context, archive io.Reader, o cluster.RestoreOptions) (cluster.Restored, error)
@@ -98,13 +100,7 @@ func (in *restoreInput) Resolve(ctx huma.Context) []error {
 }
 
 func (a *api) registerBackup(routes huma.API) {
-	save := operation(authz{roles: []Role{RoleBackup}}, http.MethodGet, PathBackup, "saveBackup",
-		"Download a backup of the cluster's state from a voter")
-	save.Responses = map[string]*huma.Response{"200": {
-		Description: "The archive, a tar.gz.",
-		Content:     map[string]*huma.MediaType{"application/gzip": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
-	}}
-	huma.Register(routes, save, func(ctx context.Context, _ *struct{}) (*huma.StreamResponse, error) { return a.saveBackup(ctx) })
+	a.registerBackupSave(routes)
 
 	type targetOutput struct{ Body RestoreTarget }
 	huma.Register(routes, operation(authz{roles: ownerOnly}, http.MethodGet, PathRestore, "restoreTarget", "Find the node to restore at"),

@@ -10,7 +10,35 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 )
 
-func (a *api) saveBackup(ctx context.Context) (*huma.StreamResponse, error) {
+// PathBackupConfirm records that a client has stored a backup.
+const PathBackupConfirm = "/v1/backup/confirm"
+
+// HeaderWillConfirm announces a request to PathBackupConfirm. It is a header because older nodes refuse unknown query parameters.
+const HeaderWillConfirm = "Sallyport-Will-Confirm"
+
+type saveInput struct {
+	WillConfirm bool `header:"Sallyport-Will-Confirm" doc:"Count the backup only when it is confirmed, instead of when it has been sent."`
+}
+
+func (a *api) registerBackupSave(routes huma.API) {
+	access := authz{roles: []Role{RoleBackup}}
+	save := operation(access, http.MethodGet, PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
+	save.Responses = map[string]*huma.Response{"200": {
+		Description: "The archive, a tar.gz.",
+		Content:     map[string]*huma.MediaType{"application/gzip": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
+	}}
+	huma.Register(routes, save, a.saveBackup)
+
+	// A node cannot tell from sending an archive that it was stored: the client's disk may be full.
+	confirm := operation(access, http.MethodPost, PathBackupConfirm, "confirmBackup", "Record that a downloaded backup has been stored")
+	confirm.DefaultStatus = http.StatusNoContent
+	huma.Register(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+		c := change{method: "confirm", kind: "backup", name: "state"}
+		return nil, a.problem(ctx, a.auditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) }))
+	})
+}
+
+func (a *api) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamResponse, error) {
 	var archive *backup.Writer
 	c := change{method: "save", kind: "backup", name: "state"}
 	err := a.auditAndRun(ctx, c, func() (err error) {
@@ -29,6 +57,12 @@ func (a *api) saveBackup(ctx context.Context) (*huma.StreamResponse, error) {
 			a.Log.WarnContext(ctx, "sending a backup failed", "by", caller(ctx).short(), "error", err)
 			a.recordFailure(ctx, c, err)
 			panic(http.ErrAbortHandler) // abort the connection so that the client cannot mistake a partial archive for a complete one
+		}
+		if in.WillConfirm {
+			return
+		}
+		if err := a.Cluster.Backups().RecordBackup(ctx); err != nil {
+			a.Log.WarnContext(ctx, "a backup was sent, but its time could not be recorded", "error", err)
 		}
 	}}, nil
 }

@@ -61,6 +61,8 @@ func (f fixedBackups) RestoreTarget() (cluster.RestoreTarget, error) {
 	return cluster.RestoreTarget{Leader: "n2", URL: "https://n2.example", WrapKey: []byte("key")}, nil
 }
 
+func (f fixedBackups) RecordBackup(context.Context) error { return f.ask("record the backup") }
+
 // kekFile is where the test that has made the cluster keeps the key.
 func (f fixedBackups) kekFile() string {
 	if len(f.asked) == 0 {

@@ -37,7 +37,7 @@ type ClusterCondition struct {
 
 // Risk is a setup that works now, but is likely to fail or to protect less than it seems to.
 type Risk struct {
-	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness"`
+	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness,backup"`
 	Subject string `json:"subject,omitempty" doc:"The resource or node concerned."`
 	Message string `json:"message"`
 	Remedy  string `json:"remedy"`
@@ -116,6 +116,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 		}
 	}
 	risks = append(risks, stalenessRisks(v, members)...)
+	risks = append(risks, backupRisks(v, time.Now())...)
 	if voters == 2 {
 		risks = append(risks, Risk{
 			Kind: "voters", Message: "the cluster has two voters, so it stops serving calls if either fails", Remedy: "Add a third voter.",

@@ -24,11 +24,12 @@ type Removal struct {
 	Exposed []string `json:"exposedCredentials" nullable:"false" doc:"The node could decrypt these: replace them at their source."`
 	// JoinToken and Pod name the join token and the Kubernetes pod with which the removed machine can still join. For a compromised node these
 	// are blocked, and reported in RevokedJoinToken and BarredPod instead.
-	JoinToken        string   `json:"joinToken,omitempty" doc:"The join token that admitted the node, if it is still valid."`
-	Pod              string   `json:"pod,omitempty" doc:"The node's pod, if it can join again with its service account token."`
-	RevokedJoinToken string   `json:"revokedJoinToken,omitempty"`
-	BarredPod        string   `json:"barredPod,omitempty"`
-	JoinedAlso       []string `json:"joinedAlso,omitempty" nullable:"false" doc:"Other members that joined with the same token."`
+	JoinToken        string            `json:"joinToken,omitempty" doc:"The join token that admitted the node, if it is still valid."`
+	Pod              string            `json:"pod,omitempty" doc:"The node's pod, if it can join again with its service account token."`
+	RevokedJoinToken string            `json:"revokedJoinToken,omitempty"`
+	BarredPod        string            `json:"barredPod,omitempty"`
+	JoinedAlso       []string          `json:"joinedAlso,omitempty" nullable:"false" doc:"Other members that joined with the same token."`
+	BackupKey        *RetiredBackupKey `json:"backupKey,omitempty" doc:"Only for a voter: its key, and those that open new backups."`
 	// The remaining lists are filled only for a compromised node.
 	Tokens        []string `json:"exposedTokens,omitempty" nullable:"false" doc:"Valid tokens and authorizations in the node's audit log."`
 	AdminTokens   []string `json:"adminTokens,omitempty" nullable:"false" doc:"All valid admin tokens: any may have passed through the node."`
@@ -43,6 +44,9 @@ func (r Removal) Lines() (lines []string) {
 		if value != "" {
 			lines = append(lines, fmt.Sprintf(format, value))
 		}
+	}
+	if r.BackupKey != nil {
+		lines = append(lines, r.BackupKey.Notice())
 	}
 	add("join token %s is still valid, so the machine can join again: `sallyport node token delete %[1]s` revokes it", r.JoinToken)
 	add("pod %s can join again with its service account token", r.Pod)
@@ -92,7 +96,7 @@ func (a *api) registerRemoval(routes huma.API) {
 // keys.
 func (a *api) removeMember(ctx context.Context, id string, force, compromised bool) (Removal, error) {
 	view := a.Store.Read()
-	r := Removal{Exposed: a.exposedCredentials(id)}
+	r := Removal{Exposed: a.exposedCredentials(id), BackupKey: RetireBackupKey(backupKeys(view), id)}
 	m, known := view.Node(id)
 	if known {
 		r.findWaysBack(view, m, a.now())

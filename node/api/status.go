@@ -33,6 +33,7 @@ type Status struct {
 	Staleness    manifest.Duration `json:"staleness,omitzero" doc:"The maximum age of the node's state; omitted if it is unknown."`
 	MaxStaleness manifest.Duration `json:"maxStaleness"`
 	Started      time.Time         `json:"started"`
+	BackupKeys   []BackupKey       `json:"backupKeys,omitempty" nullable:"false" doc:"The key-encryption keys of the voters."`
 	// Conditions has every background job and outside dependency of the node, with the worst first.
 	Conditions []health.Condition `json:"conditions,omitempty" nullable:"false"`
 }
@@ -41,6 +42,8 @@ func (a *api) registerStatus(routes huma.API) {
 	type statusOutput struct{ Body Status }
 	huma.Register(routes, operation(authz{roles: everyone, stale: true}, http.MethodGet, "/v1/status", "status", "Get this node's status"),
 		func(ctx context.Context, _ *struct{}) (*statusOutput, error) {
-			return &statusOutput{Body: a.Cluster.Status(ctx)}, nil
+			s := a.Cluster.Status(ctx)
+			s.BackupKeys = backupKeys(a.Store.Read())
+			return &statusOutput{Body: s}, nil
 		})
 }

@@ -20,6 +20,8 @@ POST /approvals/decide             voters        64
 POST /approvals/withdraw           voters        64
 POST /audit/read                   voters        64
 POST /audit/usage                  voters        64
+POST /backup/done                  voters         1
+POST /backup/key                   voters        64
 POST /callers/latest               voters        64
 POST /join                         voters       128
 POST /probe                        voters         1

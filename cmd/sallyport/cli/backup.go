@@ -30,7 +30,7 @@ role.
 The command shows what the restore invalidates and asks for confirmation. Without a terminal it needs --yes. The
 archive's gateway tokens and admin tokens become invalid unless you pass --keep-tokens.
 
---key is the key-encryption key of the node that made the archive. It is required unless the archive is from this
+--key is the key-encryption key of one of the archive's voters. It is required unless the archive is from this
 cluster and the keys have not been rotated since. The key does not leave this machine.`,
 		Args: args(1, 1, "the file with the archive"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {

@@ -30,9 +30,9 @@ type archive struct {
 
 func (f *archive) flags(c *cobra.Command) {
 	c.Flags().StringVar(&f.identity, "age-identity", "", "file with the age identity that decrypts the archive")
-	c.Flags().StringVar(&f.key, "key", "", "key-encryption key of the node that made the archive: a file or a KMS URL, as for node start")
+	c.Flags().StringVar(&f.key, "key", "", "key-encryption key of one of the archive's voters: a file or a KMS URL, as for node start")
 	c.Flags().StringVar(&f.keyFrom, "key-from", "",
-		"take the wrapped key from this later archive of the same node, if FILE predates keys rewrap")
+		"take the wrapped key from this later archive of the same cluster, if FILE predates keys rewrap")
 }
 
 // open returns a function that opens the archive, and the key-encryption key if --key is set.
@@ -128,16 +128,31 @@ authentic and that every secret in it can be decrypted.`,
 			if err := a.print(c, found, func(t *table) { printInspection(t, found) }); err != nil {
 				return err
 			}
-			if found.Values != nil && found.Values.Failed > 0 {
-				return fmt.Errorf(
-					"%d sealed values cannot be decrypted or restored: they were corrupt before the archive was saved", found.Values.Failed,
-				)
-			}
-			return nil
+			return checkSealedValues(found)
 		},
 	}
 	from.flags(c)
 	return c
+}
+
+func checkSealedValues(i api.BackupInspection) error {
+	if i.Values != nil && i.Values.Failed > 0 {
+		return fmt.Errorf("%d sealed values cannot be decrypted or restored: they were corrupt before the archive was saved", i.Values.Failed)
+	}
+	return nil
+}
+
+// archiveWarnings describes what was unsettled when an archive was saved.
+func archiveWarnings(m api.BackupMeta) (warnings []string) {
+	for _, node := range m.VotersLeftOut {
+		warnings = append(warnings, "the archive was not made for the key of node "+node+", which had not published it: "+
+			"save another while that node runs")
+	}
+	if m.Exposed {
+		warnings = append(warnings, "a removed voter's disk can decrypt some of the archive's secrets: "+
+			"replace the archive once `sallyport keys status` shows no rotation")
+	}
+	return warnings
 }
 
 func printInspection(t *table, i api.BackupInspection) {
@@ -146,9 +161,14 @@ func printInspection(t *table, i api.BackupInspection) {
 	t.row("incarnation", fmt.Sprint(i.Incarnation))
 	t.row("created", i.Time.Local().Format(time.RFC3339))
 	t.row("by", fmt.Sprintf("node %s, version %s", i.Node, i.Version))
-	t.row("key-encryption key", i.KEK)
-	if wrapped, err := nodekey.ParseWrapped(i.WrappedKEK); err == nil {
-		t.row("wrapped by", wrapped.URL)
+	for _, k := range i.OpeningKeys() {
+		t.row("key-encryption key", k.KEK+" of node "+k.Node)
+		if wrapped, err := nodekey.ParseWrapped(k.WrappedKEK); err == nil {
+			t.row("wrapped by", wrapped.URL)
+		}
+	}
+	for _, warning := range archiveWarnings(i.BackupMeta) {
+		t.row("warning", warning)
 	}
 	r := i.Records
 	t.row("records", fmt.Sprintf("%d agents, %d upstreams, %d policies, %d credentials, %d gateway tokens, %d admin tokens, "+

@@ -1,56 +1,183 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	cipher "filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/node/api"
-	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
+	"github.com/sallyport-gateway/sallyport/node/server"
 )
+
+// backupSaver holds the flags of `backup save`.
+type backupSaver struct {
+	connection
+	recipients []cipher.Recipient
+	key        string
+	keep       int
+	stopped    bool
+}
+
+// archiveWriter writes a whole archive.
+type archiveWriter func(context.Context, io.Writer) (api.BackupMeta, error)
 
 func (a *app) backupSave() *cobra.Command {
 	var recipients []string
-	c := commandWithConnection(&connection{exactNode: true}, &cobra.Command{
-		Use:   "save FILE|-",
+	s := &backupSaver{connection: connection{exactNode: true}}
+	c := &cobra.Command{
+		Use:   "save FILE|DIRECTORY|-",
 		Short: "Save an archive of the cluster's state",
-		Long: `Save an archive of the cluster's state from a voter; - writes to standard output.
+		Long: `Save an archive of the cluster's state from a voter. In a directory, the file is named after the time; - writes to
+standard output.
 
-Secrets in the archive are encrypted. Restoring it requires that voter's key-encryption key: keep a copy of the key,
-apart from the archive. --age-recipient encrypts the whole archive before it is written.`,
+Secrets in the archive are encrypted. Restoring it requires one of the key-encryption keys that the command names: keep
+a copy, apart from the archive. --age-recipient encrypts the whole archive before it is written.
+
+--keep deletes older archives once the new one is stored and verified. It deletes only unchanged archives of the same
+cluster that were saved to the same directory with --keep.
+
+--stopped reads the data directory of a voter that is not running, and needs no majority.`,
 		Args: args(1, 1, "the file to write, - for standard output"),
-	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
-		to, err := parseRecipients(recipients)
-		if err != nil {
-			return err
-		}
-		if args[0] == "-" {
-			meta, err := saveBackup(ctx, node, c.OutOrStdout(), to)
-			if err == nil {
-				note(c, "%s", savedMessage(meta))
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			s.recipients, err = parseRecipients(recipients)
+			if err = cmp.Or(err, s.checkFlags(args[0])); err != nil {
+				return err
 			}
-			return err
-		}
-		meta, err := saveBackupFile(ctx, node, args[0], to)
-		if err != nil {
-			return err
-		}
-		return a.print(c, meta, func(t *table) { t.line(savedMessage(meta)) })
-	})
+			var meta api.BackupMeta
+			path := s.choosePath(args[0])
+			if s.stopped {
+				meta, err = s.saveStopped(c, path, a.version)
+			} else {
+				meta, err = s.saveRunning(c, path)
+			}
+			if err != nil {
+				return err
+			}
+			for _, warning := range archiveWarnings(meta) {
+				note(c, "warning: %s", warning)
+			}
+			if path == "-" {
+				note(c, "%s", savedMessage(meta))
+				return nil
+			}
+			if path != args[0] {
+				note(c, "wrote %s", path)
+			}
+			return a.print(c, meta, func(t *table) { t.line(savedMessage(meta)) })
+		},
+	}
+	s.flags(c)
 	c.Flags().StringArrayVar(&recipients, "age-recipient", nil, "encrypt the archive to this age recipient (age1...); may be repeated")
+	c.Flags().StringVar(&s.key, "key", "", "verify the stored archive with this key file or KMS URL; with --stopped, the node's own --key")
+	c.Flags().IntVar(&s.keep, "keep", 0, "keep this many archives in the directory, and delete older ones (default: delete none)")
+	c.Flags().BoolVar(&s.stopped, "stopped", false, "read the --data-dir of a stopped voter")
 	return c
 }
 
+func (s *backupSaver) checkFlags(target string) error {
+	switch {
+	case s.keep < 0:
+		return usagef("--keep must not be negative")
+	case s.keep > 0 && target == "-":
+		return usagef("--keep needs a file or a directory, not standard output")
+	case s.keep > 0 && s.stopped:
+		return usagef("--keep cannot be used with --stopped, whose state may be older than the archives that would be deleted")
+	case s.stopped && s.addr != "":
+		return usagef("--stopped reads a data directory: leave out --addr")
+	case s.key != "" && !s.stopped && (target == "-" || len(s.recipients) > 0):
+		return usagef("--key cannot verify standard output or an archive encrypted with age: use `sallyport backup inspect` afterwards")
+	}
+	return nil
+}
+
+func (s *backupSaver) choosePath(target string) string {
+	if info, err := os.Stat(target); target == "-" || err != nil || !info.IsDir() {
+		return target
+	}
+	name := "sallyport-" + time.Now().UTC().Format("20060102T150405Z") + ".tar.gz"
+	if len(s.recipients) > 0 {
+		name += ".age"
+	}
+	return filepath.Join(target, name)
+}
+
+func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta api.BackupMeta, err error) {
+	node, done, err := s.adminClient(c.Context())
+	if err != nil {
+		if id, runs := server.Resident(s.dataDir); s.dataDir != "" && id != "" && !runs {
+			err = fmt.Errorf("%w; --stopped saves the state that is on its disk", err)
+		}
+		return meta, err
+	}
+	defer done()
+	if meta, err = s.store(c, path, node.DownloadBackup); err != nil {
+		return meta, err
+	}
+	if err := s.verifyWithKey(c.Context(), path); err != nil {
+		return meta, fmt.Errorf("%s is saved, but could not be verified with --key: %w", path, err)
+	}
+	if err := node.ConfirmBackup(c.Context(), meta); err != nil {
+		note(c, "warning: the backup is saved, but the cluster has not recorded that, and may report it as missing: %v", err)
+	}
+	if s.keep == 0 {
+		return meta, nil
+	}
+	if err := pruneArchives(path, meta.Cluster, s.keep, func(line string) { note(c, "%s", line) }); err != nil {
+		return meta, fmt.Errorf("%s is saved, but older archives could not be deleted: %w", path, err)
+	}
+	return meta, nil
+}
+
+func (s *backupSaver) verifyWithKey(ctx context.Context, path string) error {
+	if s.key == "" {
+		return nil
+	}
+	source, kek, err := (&archive{key: s.key}).open(ctx, path)
+	if err != nil {
+		return err
+	}
+	found, err := api.InspectBackup(source, kek)
+	return cmp.Or(err, checkSealedValues(found))
+}
+
+func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta api.BackupMeta, err error) {
+	dir := cmp.Or(s.dataDir, os.Getenv("SALLYPORT_DATA_DIR"))
+	if dir == "" {
+		return meta, usagef("--stopped needs --data-dir: give the data directory of the stopped voter")
+	}
+	node, err := server.OpenStopped(dir)
+	if err != nil {
+		return meta, err
+	}
+	defer func() { err = errors.Join(err, node.Close()) }()
+	kek, wrapped, err := nodekey.OpenStopped(c.Context(), dir, s.key)
+	if err != nil {
+		return meta, err
+	}
+	prepared, err := node.Backup(c.Context(), kek, wrapped, version)
+	if err != nil {
+		return meta, err
+	}
+	note(c, "the log of node %s ends at term %d, index %d: the archive lacks any later writes of other voters",
+		node.Node, node.Term, node.Index)
+	return s.store(c, path, func(_ context.Context, to io.Writer) (api.BackupMeta, error) {
+		return prepared.Meta(), prepared.Write(to)
+	})
+}
+
 func savedMessage(m api.BackupMeta) string {
-	return fmt.Sprintf("saved cluster %s at index %d; restoring it requires the key-encryption key %s of node %s", m.Cluster, m.Index, m.KEK,
-		m.Node)
+	return fmt.Sprintf("saved cluster %s at index %d; restoring it requires the key-encryption key %s", m.Cluster, m.Index, m.DescribeKeys())
 }
 
 func parseRecipients(texts []string) (list []cipher.Recipient, err error) {
@@ -64,29 +191,31 @@ func parseRecipients(texts []string) (list []cipher.Recipient, err error) {
 	return list, nil
 }
 
-// saveBackup downloads a backup archive and writes it to to. If recipients (public keys) are given, it encrypts the archive for them.
-func saveBackup(ctx context.Context, node *client.Client, to io.Writer, recipients []cipher.Recipient) (api.BackupMeta, error) {
-	if len(recipients) == 0 {
-		return node.SaveBackup(ctx, to)
+// encrypt writes an archive, encrypted for the recipients if there are any.
+func (s *backupSaver) encrypt(ctx context.Context, to io.Writer, write archiveWriter) (api.BackupMeta, error) {
+	if len(s.recipients) == 0 {
+		return write(ctx, to)
 	}
-	sealed, err := cipher.Encrypt(to, recipients...)
+	sealed, err := cipher.Encrypt(to, s.recipients...)
 	if err != nil {
 		return api.BackupMeta{}, fmt.Errorf("encrypt the archive: %w", err)
 	}
-	meta, err := node.SaveBackup(ctx, sealed)
+	meta, err := write(ctx, sealed)
 	if err != nil {
 		return meta, err
 	}
 	return meta, sealed.Close()
 }
 
-// saveBackupFile writes the archive atomically: an existing file at path is replaced only by a complete one.
-func saveBackupFile(ctx context.Context, node *client.Client, path string, recipients []cipher.Recipient) (api.BackupMeta, error) {
-	var meta api.BackupMeta
+// store writes the archive atomically: an existing file at path is replaced only by a complete one.
+func (s *backupSaver) store(c *cobra.Command, path string, write archiveWriter) (meta api.BackupMeta, err error) {
+	if path == "-" {
+		return s.encrypt(c.Context(), c.OutOrStdout(), write)
+	}
 	created := false
-	err := durable.Replace(path, func(file *os.File) (err error) {
+	err = durable.Replace(path, func(file *os.File) (err error) {
 		created = true
-		meta, err = saveBackup(ctx, node, file, recipients)
+		meta, err = s.encrypt(c.Context(), file, write)
 		return err
 	})
 	if !created {

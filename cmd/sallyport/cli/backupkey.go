@@ -28,19 +28,58 @@ func (f *archive) openKey(ctx context.Context, identities []cipher.Identity) (*c
 	return nodekey.OpenFile(ctx, f.key)
 }
 
+// unwrapKey tries the wrapped key of each voter, because voters may use different services, or different versions of a service's key.
 func (f *archive) unwrapKey(ctx context.Context, identities []cipher.Identity) (*crypto.KEK, error) {
-	path := cmp.Or(f.keyFrom, f.path)
-	found, err := api.VerifyBackup(func() (io.ReadCloser, error) { return openArchive(path, identities) }, nil)
+	candidates, err := f.wrappedKeys(identities)
 	if err != nil {
 		return nil, err
 	}
-	if found.WrappedKEK == "" {
-		return nil, fmt.Errorf("%s was made while the key of node %s was in a file: give that file as --key, "+
-			"or add --key-from with an archive that the node made after `keys rewrap`", path, found.Node)
+	var firstErr error
+	for _, wrapped := range candidates {
+		kek, err := wrapped.Unwrap(ctx, f.key)
+		if err == nil {
+			return kek, nil
+		}
+		firstErr = cmp.Or(firstErr, err)
 	}
-	wrapped, err := nodekey.ParseWrapped(found.WrappedKEK)
+	return nil, firstErr
+}
+
+// wrappedKeys returns the wrapped keys that open the archive, starting with those of the service in --key. It fails if there is none.
+func (f *archive) wrappedKeys(identities []cipher.Identity) ([]*nodekey.Wrapped, error) {
+	read := func(path string) (api.BackupInspection, error) {
+		return api.VerifyBackup(func() (io.ReadCloser, error) { return openArchive(path, identities) }, nil)
+	}
+	target, err := read(f.path)
+	source := target
+	if err == nil && f.keyFrom != "" {
+		source, err = read(f.keyFrom)
+	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return nil, err
 	}
-	return wrapped.Unwrap(ctx, f.key)
+	opens := map[string]bool{}
+	for _, k := range target.OpeningKeys() {
+		opens[k.KEK] = true
+	}
+	var named, others []*nodekey.Wrapped
+	for _, k := range source.OpeningKeys() {
+		if k.WrappedKEK == "" || !opens[k.KEK] {
+			continue
+		}
+		wrapped, err := nodekey.ParseWrapped(k.WrappedKEK)
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("%s: %w", cmp.Or(f.keyFrom, f.path), err)
+		case wrapped.URL == f.key:
+			named = append(named, wrapped)
+		default:
+			others = append(others, wrapped)
+		}
+	}
+	if len(named)+len(others) == 0 {
+		return nil, fmt.Errorf("%s has no wrapped copy of the key %s: give the key's file as --key, "+
+			"or add --key-from with an archive that was made after `keys rewrap`", cmp.Or(f.keyFrom, f.path), target.DescribeKeys())
+	}
+	return append(named, others...), nil
 }

@@ -45,11 +45,13 @@ sallyport backup inspect state.tar.gz --key node.key`,
 
 		"backup restore": `
 sallyport backup restore state.tar.gz
-# into a new cluster, with the key of the node that made the archive
+# into a new cluster, with the key of one of the old voters
 sallyport backup restore state.tar.gz --key old-node.key`,
 
 		"backup save": `
 sallyport backup save state.tar.gz
+sallyport backup save /mnt/backups --keep 14 --key node.key
+sallyport backup save state.tar.gz --stopped --data-dir /var/lib/sallyport
 sallyport backup save - | ssh backup.example 'cat > state.tar.gz'`,
 
 		"call": `

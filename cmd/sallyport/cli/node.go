@@ -134,6 +134,9 @@ removed. Its id cannot be reused. To stop a node temporarily, stop its process i
 			return err
 		}
 		note(c, "the node has left the cluster and is stopping")
+		if retired := api.RetireBackupKey(s.BackupKeys, s.ID); retired != nil {
+			note(c, "%s", retired.Notice())
+		}
 		return nil
 	})
 }

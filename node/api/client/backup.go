@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api"
 )
@@ -22,7 +23,26 @@ func (c *Client) ForNode(origin string) *Client {
 
 // SaveBackup streams a backup to w and verifies its checksums. After an error, the data in w is not a usable backup.
 func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (api.BackupMeta, error) {
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: api.PathBackup})
+	return c.getBackup(ctx, w, nil)
+}
+
+// DownloadBackup is like SaveBackup, but the cluster counts the backup only after ConfirmBackup.
+func (c *Client) DownloadBackup(ctx context.Context, w io.Writer) (api.BackupMeta, error) {
+	return c.getBackup(ctx, w, http.Header{api.HeaderWillConfirm: {"true"}})
+}
+
+// ConfirmBackup tells the cluster that an archive has been stored.
+func (c *Client) ConfirmBackup(ctx context.Context, archive api.BackupMeta) error {
+	if len(archive.Voters) == 0 { // a cluster that writes the older format records no backups, and may not know the request
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return c.sendNoContent(ctx, request{method: http.MethodPost, path: api.PathBackupConfirm})
+}
+
+func (c *Client) getBackup(ctx context.Context, w io.Writer, header http.Header) (api.BackupMeta, error) {
+	resp, err := c.send(ctx, request{method: http.MethodGet, path: api.PathBackup, header: header})
 	if err != nil {
 		return api.BackupMeta{}, err
 	}

@@ -118,8 +118,8 @@ func TestRewrap(t *testing.T) {
 				m.must(k.Rewrap(t.Context(), c.to))
 				m.clearIn(k, strings.Fields(c.clear)...)
 			}
-			if (k.Wrapped() == "") != (c.clear != "") {
-				t.Errorf("Wrapped = %q, want it empty only for a key stored in clear", k.Wrapped())
+			if (wrappedText(k) == "") != (c.clear != "") {
+				t.Errorf("Wrapped = %q, want it empty only for a key stored in clear", wrappedText(k))
 			}
 			_, err := m.open(t.Context(), c.from, false)
 			m.fails(err, c.oldStart)
@@ -202,9 +202,9 @@ func TestUnreadableWrappedKeyIsNotReplaced(t *testing.T) {
 	}
 	for want, content := range map[string]string{
 		"later version":  "sallyport-kek-v3:x",
-		"corrupt":        k.Wrapped()[:40],
+		"corrupt":        wrappedText(k)[:40],
 		"not wrapped":    "",
-		"did not return": strings.Replace(k.Wrapped(), k.KEK().ID(), "00", 1),
+		"did not return": strings.Replace(wrappedText(k), k.KEK().ID(), "00", 1),
 	} {
 		m.must(m.WriteFile(keyFile, []byte(content)))
 		_, err := m.open(t.Context(), service, true)
@@ -227,4 +227,9 @@ func FuzzParseWrapped(f *testing.F) {
 			t.Errorf("%+v decodes as %+v (err %v), want the same", w, again, err)
 		}
 	})
+}
+
+func wrappedText(k *Key) string {
+	_, wrapped := k.Wrapped()
+	return wrapped
 }

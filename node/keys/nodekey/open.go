@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -89,17 +90,40 @@ func OpenFile(ctx context.Context, uri string) (*crypto.KEK, error) {
 	return crypto.OpenKEK(ctx, uri)
 }
 
+// OpenStopped loads the key of a stopped node, and changes no file. uri is as for Open, or empty for the default file. wrapped is as in
+// Key.Wrapped.
+func OpenStopped(ctx context.Context, dataDir, uri string) (kek *crypto.KEK, wrapped string, err error) {
+	own := filepath.Join(dataDir, keyFile)
+	if !kms.IsURL(uri) {
+		kek, err = OpenFile(ctx, cmp.Or(uri, own))
+		return kek, "", err
+	}
+	content, err := readRegular(own)
+	if err != nil {
+		return nil, "", fmt.Errorf("read the wrapped key: %w", err)
+	}
+	if strings.HasPrefix(content, clearHead) {
+		return nil, "", fmt.Errorf("%s is not wrapped by a service: leave out --key", own)
+	}
+	w, err := ParseWrapped(content)
+	if err != nil {
+		return nil, "", fmt.Errorf("%s: %w", own, err)
+	}
+	u, err := w.unwrapOwn(ctx, uri)
+	return u.kek, w.encodeForBackup(), err
+}
+
 // KEK returns the key-encryption key. Moving it to another storage does not change it.
 func (k *Key) KEK() *crypto.KEK { return k.kek }
 
-// Wrapped returns the key as encrypted by the key management service, for inclusion in a backup. ParseWrapped reads that form. The result
-// is empty if the key is stored unencrypted.
-func (k *Key) Wrapped() string {
+// Wrapped returns the URL of the key management service and the key as encrypted by it, for backups. ParseWrapped reads that form. Both
+// are empty if the key is stored unencrypted.
+func (k *Key) Wrapped() (service, wrapped string) {
 	w := k.wrapped.Load()
 	if w == nil {
-		return ""
+		return "", ""
 	}
-	return Wrapped{URL: w.URL, ID: w.ID, Ciphertext: w.Ciphertext, ARN: w.ARN}.encode()
+	return w.URL, w.encodeForBackup()
 }
 
 func (k *Key) open(ctx context.Context, uri string, fresh bool) error {

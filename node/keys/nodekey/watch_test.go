@@ -77,7 +77,7 @@ func TestMovedAliasLocksNoNodeOut(t *testing.T) {
 		k, err = m.open(t.Context(), url, false)
 		m.must(err)
 		wantCondition(t, k, health.Warning, "no longer names")
-		inBackup, err := ParseWrapped(k.Wrapped())
+		inBackup, err := ParseWrapped(wrappedText(k))
 		m.must(err)
 		_, err = inBackup.Unwrap(t.Context(), url)
 		m.fails(err, oldARN)

@@ -48,6 +48,12 @@ func (w Wrapped) encode() string {
 	return wrappedHead + string(body) + "\n"
 }
 
+// encodeForBackup leaves out the path on this machine.
+func (w Wrapped) encodeForBackup() string {
+	w.Replaces = ""
+	return w.encode()
+}
+
 // wrap has the key management service at url encrypt the key, and checks that it also decrypts. With permission only to encrypt, the key
 // would be lost at the next start.
 func wrap(ctx context.Context, kek *crypto.KEK, url string) (*Wrapped, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -33,6 +34,10 @@ func NewRegistry(c *cluster.Node) *prometheus.Registry {
 			return age.Seconds()
 		}),
 		gauge("sallyport_disk_low", "1 if the disk has reached its reserve.", func() float64 { return oneIf(c.Disk().Low()) }),
+		gauge("sallyport_backup_last_timestamp_seconds", "Time of the cluster's latest completed backup; 0 if none is recorded.",
+			func() float64 { return float64(c.Read().LastBackupTime() / 1000) }),
+		gauge("sallyport_backup_overdue", "1 if users' accounts have gone without a backup for two days.",
+			func() float64 { return oneIf(backup.IsOverdue(c.Read(), time.Now())) }),
 	)
 	return registry
 }

@@ -1,0 +1,36 @@
+package backup
+
+import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// maxAge is the age beyond which the latest backup is overdue. A daily backup may be late, but not fail twice.
+const maxAge = 48 * time.Hour
+
+// IsOverdue reports whether users' accounts, which no file can bring back, have gone without a backup for two days. Backups are recorded
+// only from raftfsm.RecoveryLevel on, so the time before that does not count.
+func IsOverdue(v raftfsm.View, now time.Time) bool {
+	limit := now.Add(-maxAge)
+	return v.UsesLevel(raftfsm.RecoveryLevel) && max(v.LevelTime(), v.LastBackupTime()) < limit.UnixMilli() && hasAccountBefore(v, limit)
+}
+
+// IsExpected reports whether the cluster has backups or should have them.
+func IsExpected(v raftfsm.View, now time.Time) bool {
+	return v.LastBackupTime() != 0 || hasAccountBefore(v, now)
+}
+
+func hasAccountBefore(v raftfsm.View, limit time.Time) bool {
+	for u := range v.Upstreams() {
+		if u.Grant.OnBehalf() { // it can have a credential for each user, but no account
+			continue
+		}
+		for c := range v.CredentialsAt(u.Name) {
+			if c.IsAccount() && c.State == raftfsm.CredentialActive && c.CreateTime < limit.UnixMilli() {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestPruningDeletesOnlyItsOwnSurplusArchives(t *testing.T) {
+	// Each step is a verb and a file. "save" and "other" are backups of two clusters with --keep 2.
+	for name, c := range map[string]struct{ steps, want string }{
+		"the oldest goes, whatever its name": {"save:c save:b save:a", "a b"},
+		"a stranger's file":                  {"write:a save:b save:c save:d", "a c d"},
+		"a replaced archive":                 {"save:a save:b write:a save:c save:d", "a c d"},
+		"a damaged one does not count":       {"save:a save:b write:b save:c", "a b c"},
+		"a missing one does not count":       {"save:a save:b remove:b save:c", "a c"},
+		"one name":                           {"save:a save:a save:a", "a"},
+		"a name used again":                  {"save:a save:b save:a save:c", "a c"},
+		"a new cluster":                      {"save:a other:b other:c other:d", "a c d"},
+		"a lost list":                        {"save:a save:b remove:" + archiveListFile + " save:c", "a b c"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for step := range strings.FieldsSeq(c.steps) {
+				verb, file, _ := strings.Cut(step, ":")
+				path := filepath.Join(dir, file)
+				err := os.WriteFile(path, []byte(step), 0o600)
+				switch verb {
+				case "remove":
+					err = errors.Join(err, os.Remove(path))
+				case "save", "other":
+					err = errors.Join(err, pruneArchives(path, verb, 2, func(string) {}))
+				}
+				if err != nil {
+					t.Fatalf("%s: %v", step, err)
+				}
+			}
+			if got, err := fs.Glob(os.DirFS(dir), "?"); strings.Join(got, " ") != c.want {
+				t.Errorf("the directory has %q (err %v), want %s", got, err, c.want)
+			}
+		})
+	}
+}
+
+func FuzzArchiveList(f *testing.F) {
+	for _, name := range []string{"a", "../a", "/a", "b/../a", "..", ""} {
+		f.Add([]byte(`{"format":1,"archives":[{"name":"` + name + `"}]}`))
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		archives, _ := parseArchiveList(text)
+		for _, a := range archives {
+			if strings.Contains(a.Name, "/") || a.Name == ".." || a.Name == "" {
+				t.Errorf("the list names %q, want only files of its own directory", a.Name)
+			}
+		}
+	})
+}

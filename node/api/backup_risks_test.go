@@ -1,0 +1,97 @@
+package api
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestDoctorReportsMissingBackups(t *testing.T) {
+	const never = -1000 * day
+	// The times count from the connection of the account.
+	for name, c := range map[string]struct {
+		noAccount         bool
+		level, saved, now time.Duration
+		want              string
+	}{
+		"never saved":     {saved: never, now: 3 * day, want: "no backup is recorded"},
+		"an old backup":   {saved: day, now: 3*day + time.Hour, want: "the last backup was saved at"},
+		"a recent backup": {saved: day, now: 3*day - time.Hour},
+		"no account":      {noAccount: true, saved: never, now: 30 * day},
+		"a new account":   {level: -30 * day, saved: never, now: day},
+		"just upgraded":   {level: 29 * day, saved: never, now: 30 * day},
+		"not upgraded":    {level: never, saved: never, now: 30 * day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBench(t)
+			if !c.noAccount {
+				b.connect("rt")
+			}
+			start := b.now
+			for account := range b.store.Read().CredentialsAt("u") {
+				start = time.UnixMilli(account.CreateTime)
+			}
+			if c.level != never {
+				b.apply(&raftfsm.RaiseLevel{Time: start.Add(c.level).UnixMilli(), Level: raftfsm.RecoveryLevel})
+			}
+			if c.saved != never {
+				b.apply(&raftfsm.RecordBackup{Time: start.Add(c.saved).UnixMilli()})
+			}
+			wantRisk(t, backupRisks(b.store.Read(), start.Add(c.now)), c.want)
+		})
+	}
+}
+
+func wantRisk(t *testing.T, risks []Risk, want string) {
+	t.Helper()
+	if want == "" && len(risks) > 0 || want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, want)) {
+		t.Errorf("risks = %+v, want %q", risks, want)
+	}
+}
+
+func TestDoctorNamesARemovedVotersKeyForAWeek(t *testing.T) {
+	b := newBench(t)
+	b.apply(&raftfsm.PutBackupKey{Key: raftfsm.BackupKey{Node: "n1", KEK: "1f", PublicKey: []byte("public"), Proof: []byte("proof")}})
+	b.apply(&raftfsm.RemoveNode{Time: b.now.UnixMilli(), ID: "n1"})
+	wantRisk(t, backupRisks(b.store.Read(), b.now), "") // the cluster neither has nor needs backups
+	b.apply(&raftfsm.RecordBackup{Time: b.now.UnixMilli()})
+	wantRisk(t, backupRisks(b.store.Read(), b.now.Add(6*day)), "1f of node n1 opens no new backup")
+	wantRisk(t, backupRisks(b.store.Read(), b.now.Add(8*day)), "")
+}
+
+func TestRemovalSaysWhetherAKeyStillOpensBackups(t *testing.T) {
+	for want, voters := range map[string][]BackupKey{
+		"1f of node a opens no new backup: keep the key 2e of node b": {{"a", "1f", ""}, {"b", "2e", ""}},
+		"1f of node a still opens":                                    {{"a", "1f", ""}, {"b", "1f", ""}},
+		"hashivault://k of node a still opens":                        {{"a", "1f", "hashivault://k"}, {"b", "2e", "hashivault://k"}},
+		"keep the key hashivault://b of node b":                       {{"a", "1f", "hashivault://a"}, {"b", "2e", "hashivault://b"}},
+		"key of node a opens no new backup, unless":                   {{Node: "a"}, {Node: "b"}},
+	} {
+		if got := RetireBackupKey(voters, "a").Notice(); !strings.Contains(got, want) {
+			t.Errorf("Notice = %q, want %q", got, want)
+		}
+	}
+}
+
+func TestABackupCountsWhenSentUnlessTheClientWillConfirmIt(t *testing.T) {
+	b := newBench(t)
+	path := filepath.Join(t.TempDir(), "kek")
+	if err := crypto.CreateKEKFile(path); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		method, path, willConfirm string
+		counts                    bool
+	}{{"GET", PathBackup, "false", true}, {"GET", PathBackup, "true", false}, {"POST", PathBackupConfirm, "false", true}} {
+		b.cluster.asked = []string{"kek " + path}
+		b.do(RoleOwner, c.method, c.path, "", HeaderWillConfirm, c.willConfirm)
+		if slices.Contains(b.cluster.asked, "record the backup") != c.counts {
+			t.Errorf("%+v: the cluster was asked %q", c, b.cluster.asked)
+		}
+	}
+}
