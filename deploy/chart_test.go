@@ -66,6 +66,17 @@ func TestChartObjectsDecodeAndAreConsistent(t *testing.T) {
 	}
 }
 
+func TestBackupJobPrunesUnlessToldNotTo(t *testing.T) {
+	for values, want := range map[string]string{`{}`: "14", `backup: {keep: 3}`: "3", `backup: {keep: 0}`: "", `backup: {keep: null}`: ""} {
+		m, err := render("prod", withBackup, values)
+		check(t, err)
+		args := all[*batchv1.CronJob](m)[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args
+		if _, got, _ := strings.Cut(strings.Join(args, " "), "--keep="); got != want {
+			t.Errorf("%s: --keep is %q, want %q", values, got, want)
+		}
+	}
+}
+
 func checkWorkload(t *testing.T, name string, pod corev1.PodSpec, volumes ...string) {
 	if len(name) > 52 {
 		t.Errorf("%s leaves no room for the suffix that its controller adds", name)

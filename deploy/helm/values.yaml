@@ -143,7 +143,9 @@ backup:
   tokenSecret: ""
   # An existing PersistentVolumeClaim for the archives.
   claim: ""
-  # Nothing deletes old archives. A name without $(JOB_NAME) keeps only the newest. With ageRecipients, .age is added.
+  # How many of its archives the job keeps. 0 keeps all.
+  keep: 14
+  # A name without $(JOB_NAME) keeps only the newest. With ageRecipients, .age is added.
   fileName: $(JOB_NAME).tar.gz
   ageRecipients: []
   resources:

@@ -68,6 +68,14 @@ groups:
     annotations:
       summary: Node {{ $labels.instance }} refuses large calls for lack of memory
       description: '`sallyport doctor` names the heaviest agents. Set their limits.atOnce, or give the node more memory.'
+  - alert: SallyportBackupOverdue
+    # A node that is cut off does not learn of backups, so all nodes must agree.
+    expr: min by (job) (sallyport_backup_overdue) == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: Users' accounts have had no backup for two days
+      description: 'Read the log of the backup timer or CronJob, and run `sallyport backup save`.'
   - alert: SallyportToolsChanged
     expr: max(sallyport_tools_changed) > 0
     labels: {severity: warning}

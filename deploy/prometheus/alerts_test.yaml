@@ -106,3 +106,18 @@ tests:
         summary: Node a refuses large calls for lack of memory
         description: '`sallyport doctor` names the heaviest agents. Set their limits.atOnce, or give the node more memory.'
   - {eval_time: 15m, alertname: SallyportShedsLoad}
+
+- name: backups are overdue until one is saved, which a node that is cut off does not learn
+  interval: 1m
+  input_series:
+  - {series: 'sallyport_backup_overdue{job="sallyport", instance="a"}', values: 1x20 0x10}
+  - {series: 'sallyport_backup_overdue{job="sallyport", instance="b"}', values: 1x30}
+  alert_rule_test:
+  - eval_time: 18m
+    alertname: SallyportBackupOverdue
+    exp_alerts:
+    - exp_labels: {severity: warning, job: sallyport}
+      exp_annotations:
+        summary: Users' accounts have had no backup for two days
+        description: 'Read the log of the backup timer or CronJob, and run `sallyport backup save`.'
+  - {eval_time: 25m, alertname: SallyportBackupOverdue}

@@ -65,6 +65,8 @@ func (r release) sharedContents(executable string) ([]content, error) {
 		{archived: "deploy/systemd/node.yaml", installed: configPath},
 		{archived: "deploy/systemd/sallyport.service", installed: "/usr/lib/systemd/system/sallyport.service"},
 		{archived: "deploy/systemd/sallyport-host.service", installed: "/usr/lib/systemd/system/sallyport-host.service"},
+		{archived: "deploy/systemd/sallyport-backup.service", installed: "/usr/lib/systemd/system/sallyport-backup.service"},
+		{archived: "deploy/systemd/sallyport-backup.timer", installed: "/usr/lib/systemd/system/sallyport-backup.timer"},
 		{archived: alertsFile, installed: docDir + "/alerts.yaml"},
 		{archived: dashboardFile, installed: docDir + "/dashboard.json"},
 	}

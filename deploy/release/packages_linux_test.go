@@ -64,6 +64,12 @@ func TestInstallDeb(t *testing.T) {
 	check(t, err)
 	firstCall(t, shell)
 
+	t.Log("the timer's service saves a backup")
+	wantText(t, string(read(t, r.path("/usr/lib/systemd/system/sallyport-backup.timer"))), "\nOnCalendar=")
+	backup, account := prepareUnit(t, r, "sallyport-backup.service")
+	saved := run(t, r.command(account, strings.Fields(backup["Environment"]), r.shell(backup["ExecStart"]).Args...))
+	wantText(t, saved, "saved cluster")
+
 	t.Log("an upgrade keeps the user and the data")
 	maintainerScript("prerm", "upgrade", "2")
 	maintainerScript("postrm", "upgrade", "2")
@@ -88,10 +94,10 @@ func TestInstallDeb(t *testing.T) {
 	read(t, r.path(dataDir), "node.key")
 }
 
-// startUnit does what systemd does with the installed unit, except for the sandbox.
-func startUnit(t *testing.T, r root) (stop func(), err error) {
+// prepareUnit reads an installed unit, and creates its state directory.
+func prepareUnit(t *testing.T, r root, name string) (map[string]string, user) {
 	unit := map[string]string{}
-	for line := range strings.Lines(string(read(t, r.path("/usr/lib/systemd/system/sallyport.service")))) {
+	for line := range strings.Lines(string(read(t, r.path("/usr/lib/systemd/system"), name))) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		unit[key] = value
 	}
@@ -103,6 +109,12 @@ func startUnit(t *testing.T, r root) (stop func(), err error) {
 	state := "/var/lib/" + unit["StateDirectory"]
 	check(t, os.MkdirAll(r.path(state), 0o700))
 	r.own(t, state, u)
+	return unit, u
+}
+
+// startUnit does what systemd does with the installed unit, except for the sandbox.
+func startUnit(t *testing.T, r root) (stop func(), err error) {
+	unit, u := prepareUnit(t, r, "sallyport.service")
 	file, optional := strings.CutPrefix(unit["EnvironmentFile"], "-")
 	env, err := os.ReadFile(r.path(file))
 	if !optional {

@@ -40,6 +40,9 @@ spec:
                 - {{ print "/backup/" $backup.fileName (ternary "" ".age" (empty $backup.ageRecipients)) | quote }}
                 - --addr={{ include "sallyport.adminURL" . }}
                 - --token-file=/etc/sallyport/token/token
+                {{- with $backup.keep }}
+                - --keep={{ int . }}
+                {{- end }}
                 {{- range $backup.ageRecipients }}
                 - --age-recipient={{ . }}
                 {{- end }}

@@ -11,5 +11,8 @@ purge | 0)
 	if [ -d /var/lib/sallyport ]; then
 		echo 'sallyport: kept /var/lib/sallyport and the user sallyport. Delete them if you no longer need the data.'
 	fi
+	if [ -d /var/lib/sallyport-backup ]; then
+		echo 'sallyport: kept the backups in /var/lib/sallyport-backup.'
+	fi
 	;;
 esac

@@ -5,10 +5,10 @@ set -e
 case "$1" in
 remove | 0)
 	if [ -d /run/systemd/system ]; then
-		systemctl stop sallyport.service sallyport-host.service
+		systemctl stop sallyport-backup.timer sallyport-backup.service sallyport.service sallyport-host.service
 	fi
 	if command -v systemctl >/dev/null; then
-		systemctl --no-reload disable sallyport.service sallyport-host.service || true
+		systemctl --no-reload disable sallyport-backup.timer sallyport.service sallyport-host.service || true
 	fi
 	;;
 esac
