@@ -29,9 +29,8 @@ import (
 // markerFile records which node owns the data directory. It is the first file that a node writes.
 const markerFile = "node.json"
 
-// markerFile has format 3 (copyFormat) if Rollback or OldCopy is set, so that older versions refuse the directory instead of ignoring those
-// fields.
-const dataFormat, copyFormat = 2, 3
+// markerFile has the lowest format that knows all fields which are set, so that an older version does not ignore one.
+const dataFormat, copyFormat, historyFormat = 2, 3, 4
 
 type marker struct {
 	Format  int    `json:"format"`
@@ -41,6 +40,18 @@ type marker struct {
 
 	Rollback *Rollback `json:"rolledBack,omitempty"`
 	OldCopy  bool      `json:"oldCopy,omitempty"`
+
+	History HistoryMark `json:"history,omitzero"`
+}
+
+func (m marker) lowestFormat() int {
+	switch {
+	case m.History != HistoryMark{}:
+		return historyFormat
+	case m.Rollback != nil || m.OldCopy:
+		return copyFormat
+	}
+	return dataFormat
 }
 
 // DataDir is a node's data directory. While it is open, it is locked against other processes.
@@ -57,6 +68,7 @@ type DataDir struct {
 
 	rollback atomic.Pointer[Rollback]
 	oldCopy  atomic.Bool
+	history  atomic.Pointer[HistoryMark]
 }
 
 // HasNode reports whether a directory belongs to a node. It returns true for an unreadable one, so that OpenDataDir reports the error.
@@ -117,9 +129,9 @@ func (d *DataDir) readMarker(id, fallback string) error {
 	}
 	var m marker
 	err = json.Unmarshal(data, &m) // decodes Format even if other fields have unexpected types
-	known := dataFormat
-	if m.Format > copyFormat || m.Format == copyFormat && (m.Rollback != nil || m.OldCopy) {
-		known = copyFormat
+	known := m.lowestFormat()
+	if m.Format > historyFormat {
+		known = historyFormat
 	}
 	if m.Format <= 0 || m.Format == known && (err != nil || m.Node == "") {
 		return fmt.Errorf(
@@ -146,6 +158,7 @@ func (d *DataDir) readMarker(id, fallback string) error {
 	d.begun = m.Begun
 	d.rollback.Store(m.Rollback)
 	d.oldCopy.Store(m.OldCopy)
+	d.history.Store(&m.History)
 	return nil
 }
 
@@ -197,10 +210,8 @@ func (d *DataDir) RecordFirstEntry() error {
 }
 
 func (d *DataDir) writeMarker() error {
-	m := marker{Format: dataFormat, Node: d.Node, Cluster: d.Cluster, Begun: d.begun, Rollback: d.Rollback(), OldCopy: d.IsOldCopy()}
-	if m.Rollback != nil || m.OldCopy {
-		m.Format = copyFormat
-	}
+	m := marker{Node: d.Node, Cluster: d.Cluster, Begun: d.begun, Rollback: d.Rollback(), OldCopy: d.IsOldCopy(), History: d.HistoryMark()}
+	m.Format = m.lowestFormat()
 	data, err := json.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode the data directory's marker: %w", err)
