@@ -4,6 +4,7 @@ package directory
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -15,7 +16,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -289,13 +289,6 @@ func (d *Directory) Lookup(id string) (Entry, bool) {
 	return e, ok && !e.Removed
 }
 
-// isRemoved reports whether a node was removed from the cluster.
-func (d *Directory) isRemoved(id string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.nodes[id].Removed
-}
-
 // OtherVoters returns the ids of all current voters except this node.
 func (d *Directory) OtherVoters() (ids []string) {
 	d.mu.Lock()
@@ -345,11 +338,11 @@ func (d *Directory) Verify(chain []*x509.Certificate) (crypto.Identity, error) {
 	}
 	switch {
 	case err != nil:
-		return crypto.Identity{}, fmt.Errorf("the certificate of the peer is not accepted: %w", err)
+		return crypto.Identity{}, cmp.Or(d.refuseRemovedKey(chain), fmt.Errorf("the certificate of the peer is not accepted: %w", err))
 	case id.Cluster != cluster:
 		return crypto.Identity{}, fmt.Errorf("node %s belongs to cluster %s, but this node to %s", id.Node, id.Cluster, cluster)
-	case d.isRemoved(id.Node):
-		return crypto.Identity{}, errors.New(RemovedMessage(id.Node))
+	case d.IsRemoved(id.Node):
+		return crypto.Identity{}, &RemovedError{id.Node}
 	}
 	return id, nil
 }
@@ -393,24 +386,6 @@ func (d *Directory) GossipAddrs() (addrs []string) {
 		}
 	}
 	return addrs
-}
-
-// A removed node rarely sees its removal in its own replica, because the other nodes disconnect it as soon as they apply the removal. It
-// usually finds out when they refuse its connections.
-
-// RemovedMessage returns the text with which connections from a removed node are refused.
-func RemovedMessage(id string) string {
-	return removedPrefix(id) + " from the cluster: join it again with an empty data directory and another id"
-}
-
-// IsRemovedMessage reports whether the reason for which a peer refused a connection says that the node id was removed.
-func IsRemovedMessage(reason, id string) bool {
-	return strings.Contains(reason, removedPrefix(id))
-}
-
-// removedPrefix must not change: nodes of all versions recognize their own removal by these words.
-func removedPrefix(id string) string {
-	return "node " + id + " was removed"
 }
 
 // ValidateAddress checks that an address has the form host:port.
