@@ -18,6 +18,10 @@ const mergeTimeout = 30 * time.Second
 // installMerged has Raft install the result of merge as a snapshot, and returns when a quorum has it. gap is the most by which the
 // snapshot's log index may exceed that of the current state.
 func installMerged(ctx context.Context, w *writer, gap uint64, merge func() (*raftfsm.Snapshot, error)) error {
+	return w.withRestoreMark(ctx, func() error { return replaceState(ctx, w, gap, merge) })
+}
+
+func replaceState(ctx context.Context, w *writer, gap uint64, merge func() (*raftfsm.Snapshot, error)) error {
 	// Commit a barrier, a command that only marks a position in the log. Every later log entry is of a kind that the state machine sees, so
 	// newMergeReader can wait for the state to reach Raft's index. The barrier also fails, and so stops the restore, if the admin token that
 	// requested the restore was revoked during the upload.

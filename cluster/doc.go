@@ -19,6 +19,7 @@
 //	raft          the Raft instance, its state machine, and recovery from a lost quorum
 //	leader        who the leader is, and the start and end of a term
 //	write, read   committing commands exactly once, and proving that a read is current
+//	history       proving that a node has the cluster's history, and keeping what it has applied
 //	peer          requests between nodes, and forwarding to the leader
 //	join          both sides of joining, by token or as a Kubernetes pod
 //	member        the Raft configuration, addresses, liveness, gossip, removal and leaving

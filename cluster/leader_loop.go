@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"crypto/rand"
 	"os"
 	"sync"
 
@@ -16,6 +17,7 @@ type leaderLoop struct {
 	runner     *raftRunner
 	writer     *writer
 	rollback   *rollback
+	history    *historyCheck
 
 	duties []LeaderTask
 }
@@ -50,6 +52,9 @@ func (ll *leaderLoop) lead(ctx context.Context) {
 	// Never give up, for example after a slow disk write: this node still sends heartbeats, so no other node would take over.
 	prepare := func() error {
 		if err := ll.establish(ctx); err != nil {
+			return err
+		}
+		if err := ll.history.checkLeader(ctx); err != nil {
 			return err
 		}
 		if err := ll.recordOwnLevel(ctx); err != nil {
@@ -92,7 +97,10 @@ func (ll *leaderLoop) establish(ctx context.Context) error {
 		return err
 	}
 	c := &raftfsm.Barrier{Node: ll.id, Recovered: index}
-	if _, err := ll.writer.commit(ctx, c, raftfsm.RequestID{}, ""); err != nil || c.Recovered == 0 {
+	// With a random id, the period that begins here has its own hash even if this node returns from an old disk and is elected again.
+	var id raftfsm.RequestID
+	rand.Read(id[:])
+	if _, err := ll.writer.commit(ctx, c, id, ""); err != nil || c.Recovered == 0 {
 		return err
 	}
 	if err := os.Remove(ll.dataDir.File(recoveredFile)); err != nil {

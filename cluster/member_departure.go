@@ -134,7 +134,8 @@ func (dp *departure) pollVoters(ctx context.Context) (removed bool) {
 
 func (dp *departure) stopAsRemoved() {
 	if !dp.leaving.Load() {
-		dp.fail(errors.New(directory.RemovedMessage(dp.id)))
+		dp.dir.SetSelfRemoved(true)
+		dp.fail(errors.Join(&directory.RemovedError{Node: dp.id}, dp.dir.Save()))
 	}
 }
 
@@ -204,5 +205,6 @@ func (dp *departure) dropPeer(id string) {
 		return
 	}
 	dp.log.Warn("a node was removed: its connections are closed", "node", id)
+	dp.conditions.Check(health.Node, id+"/history").Remove()
 	dp.peerNet.sock.Disconnect(id)
 }

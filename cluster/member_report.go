@@ -35,6 +35,7 @@ func (rep *reporter) report() Report {
 		Expires: rep.identity.Expires().Unix(), Time: time.Now().UnixMilli(), Began: rep.runner.startIndex, Full: rep.disk.Low(),
 		Serves: len(problems) == 0, Problems: problems, SlowDisk: rep.runner.store.IsSlow(),
 		MaxStaleness: rep.fresh.Bound(), Uptime: rep.bootTime() - rep.started, Rollback: rep.dataDir.Rollback(),
+		Point: rep.state.Read().Period().Last,
 	}
 }
 
@@ -61,6 +62,8 @@ type Report struct {
 	Rollback *storage.Rollback `cbor:"21,keyasint,omitempty"`
 	// MaxStaleness is the node's --max-staleness.
 	MaxStaleness time.Duration `cbor:"86,keyasint,omitempty"`
+	// Point is the latest point of the node's history.
+	Point raftfsm.Point `cbor:"22,keyasint,omitzero"`
 }
 
 // serving returns the value for Member.Serving.

@@ -53,6 +53,7 @@ type Node struct {
 
 	runner          *raftRunner
 	rollback        *rollback
+	history         *historyCheck
 	liveness        *liveness
 	tree            *followerTree
 	logServer       *logServer
@@ -124,6 +125,9 @@ func loadNode(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkStoredVerdicts(data, n.dir); err != nil {
+		return nil, err
+	}
 	if err := n.identity.CheckNotLost(); err != nil && data.Cluster != "" && !n.dir.IsAlone() {
 		return nil, err
 	}
@@ -163,8 +167,9 @@ func (n *Node) assemble() {
 	}
 	n.writer = &writer{
 		replica: n.replica, leadership: n.leadership, onCommit: cfg.Committed, onReject: cfg.AuthorRevoked,
-		writes: semaphore.NewWeighted(allWrites),
+		writes: semaphore.NewWeighted(allWrites), restores: semaphore.NewWeighted(1),
 	}
+	n.history = &historyCheck{replica: n.replica, peerNet: n.peerNet, writer: n.writer, challenged: make(chan struct{}, 1)}
 	n.forwarder = &forwarder{replica: n.replica, leadership: n.leadership, peerNet: n.peerNet}
 	n.forwarder.measuring.Interval = measureInterval
 	n.liveness = &liveness{replica: n.replica, leadership: n.leadership}
@@ -192,6 +197,7 @@ func (n *Node) assemble() {
 		bounds:  &boundRecorder{replica: n.replica, writer: n.writer, written: map[string]time.Duration{}},
 		replica: n.replica, leadership: n.leadership, runner: n.runner, forwarder: n.forwarder, reporter: n.reporter, tree: n.tree,
 		follower: n.follower, departure: n.departure, rollback: n.rollback, liveness: n.liveness, heartbeatsWanted: make(chan struct{}, 1),
+		history: n.history,
 	}
 	n.issuer = &issuer{
 		replica: n.replica, leadership: n.leadership, writer: n.writer, liveness: n.liveness, pods: cfg.Pods,
@@ -222,8 +228,10 @@ func (n *Node) assemble() {
 	}
 	n.leaderLoop = &leaderLoop{
 		replica: n.replica, leadership: n.leadership, peerNet: n.peerNet, runner: n.runner, writer: n.writer, rollback: n.rollback,
+		history: n.history,
 	}
 
+	n.runner.onDialError = n.departure.stopIfRefused
 	n.readIndexer.rounds.ask = n.readIndexer.confirmIndex
 	n.readIndexer.catchUps.ask = n.readIndexer.readIndexBriefly
 	n.keyRotator.keyKeeper = n.keyRotator.newKeeper()
@@ -237,6 +245,7 @@ func (n *Node) Start(duties ...LeaderTask) {
 		{Name: "membership", Run: n.membership.reconcileLoop},
 		{Name: "dead edges", Run: n.membership.removeDeadEdges},
 		{Name: "rollback marks", Run: n.rollback.run},
+		{Name: "history", Run: n.history.answerChallenges},
 		{Name: "CA for pods", Run: n.issuer.publishCA},
 		{Name: "node records", Run: n.issuer.syncRecords},
 		{Name: "gossip keys", Run: n.keyRotator.rotateGossipKeys},
@@ -262,6 +271,9 @@ func (n *Node) Start(duties ...LeaderTask) {
 	n.work.Go(n.runner.markBegun)
 	n.healing.Go(n.runner.healLivelock)
 	n.work.Go(n.departure.watchRemoval)
+	n.work.Go(n.departure.pingVoters)
+	n.startJob("save the last applied entry", n.runner.applied.run)
+	n.startJob("settle interrupted restores", n.history.settleRestores)
 	n.work.Go(n.departure.searchSeeds)
 	n.work.Go(n.follower.runFetcher)
 	n.work.Go(n.readIndexer.triggerHeartbeats)
@@ -288,6 +300,8 @@ func (n *Node) routePeers() {
 	serve(members, rpc.ForVoters(pathBackupDone, small), n.backupSaver.handleDone)
 	serve(members, rpc.ForVoters(pathProbe, small), n.peerNet.handleProbe)
 	serve(members, rpc.ForVoters(pathHeard, small), n.revocationPeers.handleLastHeard)
+	serve(members, rpc.ForVoters(pathLacks, small), n.runner.guard.handleLacks)
+	serve(members, rpc.ForMembers(pathPoint, small, rpc.PerSecond(20, 50)), n.history.handlePoint)
 
 	// Freshness checks and revocations are never held back, nor is the ping that precedes a forwarded revocation.
 	serve(members, rpc.ForMembers(pathIndex, large, unlimited), n.readIndexer.handleIndex)

@@ -60,6 +60,12 @@ func (dg *diagnosis) isolation() *isolationError {
 			"If this machine's clock is right, remove the node and join it again with an empty data directory.",
 		}
 	}
+	if _, leader := dg.currentRaft().LeaderWithID(); leader == "" && !dg.mayCampaign() {
+		return &isolationError{
+			"this node cannot be elected, because it was interrupted during a restore that the cluster has not confirmed",
+			"Start the other voters. If too many of them are lost, stop the rest and use `sallyport node recover`.",
+		}
+	}
 	dg.mu.Lock()
 	defer dg.mu.Unlock()
 	switch {

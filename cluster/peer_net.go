@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/cluster/directory"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -77,6 +78,9 @@ func (pn *peerNet) listen(
 // verifyPeer checks a peer's certificate during the TLS handshake.
 func (pn *peerNet) verifyPeer(_ string, chain []*x509.Certificate) (string, error) {
 	id, err := pn.dir.Verify(chain)
+	if removed, ok := errors.AsType[*directory.RemovedError](err); ok {
+		pn.noticeRemovedCaller(removed.Node)
+	}
 	return id.Node, err
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -24,10 +23,10 @@ type fsm struct {
 	restored func(index uint64)
 	// versionErr is set once a snapshot turned out to have a format that this version cannot read. No other snapshot is loaded after that.
 	versionErr error
-	// term is the term of the last applied entry, or 0 if it is unknown.
-	term atomic.Uint64
 	// beforeApply is called with each batch of committed entries. It may be nil.
 	beforeApply func([]*raft.Log)
+	// afterApply is called with the last entry of each batch. It may be nil.
+	afterApply func(*raft.Log)
 	// replayed is the last log index that the node applied by itself at startup (see replay), or 0 once Raft has delivered that index too.
 	// lostReplay is called if Raft installs a snapshot that is older than that index.
 	replayed   uint64
@@ -48,22 +47,16 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	for i, l := range logs {
 		results[i] = f.apply(l)
 	}
+	if f.afterApply != nil && len(logs) > 0 {
+		f.afterApply(logs[len(logs)-1])
+	}
 	return results
-}
-
-// contradicts reports whether an entry would replace one that is already applied. That happens only if the cluster was recovered from a
-// voter that lacked the entry. Raft would then overwrite the log without applying the new entries.
-func (f *fsm) contradicts(l *raft.Log) bool {
-	applied := f.state.Applied()
-	term := f.term.Load()
-	return l.Index <= applied && term != 0 && l.Term > term
 }
 
 func (f *fsm) apply(l *raft.Log) any {
 	if f.skipReplayed(l.Index) {
 		return nil
 	}
-	f.term.Store(l.Term)
 	if l.Type != raft.LogCommand {
 		f.state.Advance(l.Index)
 		return nil
@@ -116,7 +109,6 @@ func checkCommands(logs raft.LogStore, snaps raft.SnapshotStore) error {
 
 // StoreConfiguration implements raft.ConfigurationStore; only the index matters here.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
-	f.term.Store(0)
 	f.state.Advance(index)
 }
 
@@ -134,7 +126,6 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if f.versionErr != nil { // refuse the older snapshot that Raft tries next, because it would roll the node back
 		return f.versionErr
 	}
-	f.term.Store(0)
 	if err := f.state.Restore(r); err != nil {
 		if errors.Is(err, format.ErrVersion) {
 			f.versionErr = err

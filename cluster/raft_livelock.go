@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/hashicorp/raft"
 )
 
 // livelockInstalls is how many times in a row a node may install the same snapshot before Raft is restarted. A node whose log has
@@ -33,6 +35,19 @@ func (l *livelock) restored(index uint64) {
 	if l.count >= livelockInstalls {
 		l.count = 0
 		signal(l.found)
+	}
+}
+
+// matchWithSnapshot does Raft's check of the previous entry, if that entry is the last of the snapshot and the log begins after it. Raft
+// looks only in the log, so it could never replace an uncommitted first entry, and would reject the leader until that sends a snapshot.
+func (rr *raftRunner) matchWithSnapshot(request *raft.AppendEntriesRequest) {
+	snapshot := rr.snapshots.Newest()
+	if snapshot.Index == 0 || request.PrevLogEntry != snapshot.Index || request.PrevLogTerm != snapshot.Term {
+		return
+	}
+	if first, err := rr.store.FirstIndex(); err == nil && first == snapshot.Index+1 {
+		request.PrevLogEntry = 0 // makes Raft skip the check
+		request.LeaderCommitIndex = min(request.LeaderCommitIndex, snapshot.Index+uint64(len(request.Entries)))
 	}
 }
 

@@ -74,6 +74,9 @@ func (rr *raftRunner) applyRecovery(conf *raft.Config, logs raft.LogStore, snaps
 	if err := rr.dataDir.WriteFile(recoveredFile, strconv.AppendUint(nil, rr.startIndex, 10)); err != nil {
 		return err
 	}
+	if err := errors.Join(rr.dataDir.SetHistoryMark(storage.HistoryMark{}), rr.dir.Save()); err != nil { // see checkStoredVerdicts
+		return err
+	}
 	// Rename last, so that an interrupted recovery is repeated with the same result.
 	if err := durable.Rename(path, path+recoveredSuffix); err != nil {
 		return fmt.Errorf("rename the recovery file, which would otherwise take effect again: %w", err)

@@ -126,6 +126,7 @@ func (s *Stopped) Recover(voters, edges []string) (lost []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+	known.SetSelfRemoved(false) // as the node does when it finds the recovery file
 	lost = slices.Concat(s.Voters, s.Others)
 	for _, id := range slices.Concat(voters, edges) {
 		if !slices.Contains(s.Voters, id) && !slices.Contains(s.Others, id) {

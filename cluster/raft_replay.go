@@ -32,7 +32,9 @@ func (f *fsm) replay(logs raft.LogStore, index uint64) error {
 		} else if _, err := f.state.Apply(next, l.Data); err != nil {
 			return fmt.Errorf("apply entry %d: %w", next, err)
 		}
-		f.term.Store(l.Term)
+		if f.afterApply != nil {
+			f.afterApply(&l)
+		}
 		f.replayed = next
 	}
 	return nil

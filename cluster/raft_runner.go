@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -26,12 +24,12 @@ type raftRunner struct {
 	peerNet        *peerNet
 	bootstrap      bool
 	beforeLogWrite func([]*raft.Log)
+	onDialError    func(peer string, err error)
 
 	store      *storage.Log
 	snapshots  *storage.Snapshots
 	reserve    *storage.Reserve
-	startIndex uint64              // the last index on disk when the node started
-	fsm        atomic.Pointer[fsm] // replaced when Raft is restarted
+	startIndex uint64 // the last index on disk when the node started
 	acks       *raftnet.Acks
 	edges      *raftnet.Edges
 	notify     chan bool     // Raft sends true when this node is elected, and false when it steps down
@@ -39,6 +37,8 @@ type raftRunner struct {
 	stuck      *livelock
 	trimmer    *logTrimmer
 	snapWriter *snapshotWriter
+	applied    *appliedTracker
+	guard      *logGuard
 }
 
 // openRaft opens the log and the snapshots and starts the first Raft instance.
@@ -56,14 +56,9 @@ func (rr *raftRunner) openRaft() (err error) {
 	rr.snapshots.CheckRoom = func(size uint64) error { return rr.disk.CheckRoomToUse(size) }
 	rr.trimmer = &logTrimmer{replica: rr.replica, runner: rr, policy: newTrimPolicy(), wake: make(chan struct{}, 1)}
 	rr.snapWriter = &snapshotWriter{replica: rr.replica}
-	rr.store.BeforeWrite = func(logs []*raft.Log) {
-		if f := rr.fsm.Load(); f != nil && slices.ContainsFunc(logs, f.contradicts) {
-			rr.fail(errDiverged)
-		}
-		if rr.beforeLogWrite != nil {
-			rr.beforeLogWrite(logs)
-		}
-	}
+	rr.applied = &appliedTracker{replica: rr.replica, store: rr.store, snapshots: rr.snapshots}
+	rr.guard = &logGuard{replica: rr.replica, peerNet: rr.peerNet, runner: rr}
+	rr.store.BeforeWrite = rr.beforeLogWrite
 	rr.startIndex, err = rr.lastOnDisk()
 	if err != nil {
 		return err
@@ -97,8 +92,8 @@ func (rr *raftRunner) startRaft() error {
 		return fmt.Errorf("cache the Raft log: %w", err)
 	}
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftnet.NewStreamLayer(rr.ctx, rr.peerNet.sock.Streams(protocolRaft), rr.id, rr.log), MaxPool: 3, Timeout: rr.timing.rpc,
-		Logger: logger, MsgpackUseNewTimeFormat: true,
+		Stream: raftnet.NewStreamLayer(rr.ctx, rr.peerNet.sock.Streams(protocolRaft), rr.id, rr.log, rr.onDialError),
+		MaxPool: 3, Timeout: rr.timing.rpc, Logger: logger, MsgpackUseNewTimeFormat: true,
 	})
 	started := false
 	defer func() {
@@ -106,17 +101,10 @@ func (rr *raftRunner) startRaft() error {
 			_ = network.Close()
 		}
 	}()
-	trans := &raftnet.Transport{NetworkTransport: network, Acks: rr.acks, Edges: rr.edges, Timeout: rr.timing.rpc, DiskHangs: func() bool {
-		if !rr.store.Hangs(applyTimeout) {
-			return false
-		}
-		voters, err := votersOf(rr.currentRaft())
-		return err == nil && len(voters) > 1 // a sole voter keeps leading, since no other node could take over
-	}}
-	if rr.dir.IsAlone() {
-		trans.RPCs = raftnet.ElectAtOnce(rr.ctx, rr.id, network.Consumer())
-	} else if e, _ := rr.dir.Lookup(rr.id); e.Role == raftfsm.RoleEdge {
-		trans.RPCs = rr.mergeRPCs(rr.ctx, network.Consumer())
+	checked := make(chan raft.RPC)
+	trans := &raftnet.Transport{
+		NetworkTransport: network, Acks: rr.acks, Edges: rr.edges, Timeout: rr.timing.rpc, DiskHangs: rr.diskHangs,
+		MayCampaign: rr.mayCampaign, RPCs: checked,
 	}
 	conf := rr.raftConfig(logger)
 	exists, err := raft.HasExistingState(logs, rr.store, snaps)
@@ -142,19 +130,43 @@ func (rr *raftRunner) startRaft() error {
 	if rr.store.OnFailure == nil { // set only once: goroutines of an earlier instance may still read the field
 		rr.store.OnFailure = rr.fail
 	}
+	if err := rr.applied.load(); err != nil {
+		return err
+	}
 	f := rr.newFSM()
 	if rr.currentRaft() == nil && rr.dataDir.Rollback() == nil {
 		rr.resumeProof(f)
 	}
-	rr.fsm.Store(f)
 	r, err := newRaft(conf, f, logs, rr.store, snaps, trans)
 	if err != nil {
 		return fmt.Errorf("start Raft in %s: %w", dir, err)
 	}
 	started = true
 	rr.leadership.changes.observe(r)
-	rr.raft.Store(newRaftInstance(r, trans))
+	instance := newRaftInstance(r, trans)
+	rr.raft.Store(instance)
+	go rr.guard.filter(instance, rr.incomingRPCs(network.Consumer()), checked)
 	return nil
+}
+
+// incomingRPCs returns the requests for a new Raft instance: those from the network, and those that this node makes up.
+func (rr *raftRunner) incomingRPCs(network <-chan raft.RPC) <-chan raft.RPC {
+	if rr.dir.IsAlone() {
+		return raftnet.ElectAtOnce(rr.ctx, rr.id, network)
+	}
+	if e, _ := rr.dir.Lookup(rr.id); e.Role == raftfsm.RoleEdge {
+		return rr.mergeRPCs(rr.ctx, network)
+	}
+	return network
+}
+
+// diskHangs reports whether a write to the log is stuck. A sole voter keeps leading, since no other node could take over.
+func (rr *raftRunner) diskHangs() bool {
+	if !rr.store.Hangs(applyTimeout) {
+		return false
+	}
+	voters, err := votersOf(rr.currentRaft())
+	return err == nil && len(voters) > 1
 }
 
 // newFSM returns the state machine for a new Raft instance.
@@ -164,11 +176,19 @@ func (rr *raftRunner) newFSM() *fsm {
 	f.restored = func(index uint64) {
 		rr.trimmer.discount(rr.trimmer.counted())
 		stuck.restored(index)
+		if err := rr.applied.load(); err != nil {
+			rr.fail(err)
+		}
 	}
 	f.beforeApply = func(batch []*raft.Log) {
 		rr.trimmer.count(batch)
-		rr.proofs.BeforeApply(batch[len(batch)-1].Index, func() bool { return hasRevocation(batch) })
+		last, revokes := batch[len(batch)-1], hasRevocation(batch)
+		rr.proofs.BeforeApply(last.Index, func() bool { return revokes })
+		if revokes {
+			rr.applied.saveRevocation(last)
+		}
 	}
+	f.afterApply = rr.applied.advance
 	f.writeSnapshot = func(sink io.Writer, encode func(io.Writer) error) error {
 		return rr.snapWriter.write(sink, encode, rr.snapshots.Newest().Size)
 	}

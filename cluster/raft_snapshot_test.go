@@ -179,3 +179,20 @@ func TestSlowLivelockIsDetected(t *testing.T) {
 		}
 	})
 }
+
+func TestUncommittedEntryDirectlyAfterASnapshotIsReplaced(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		old := s.leader()
+		s.converge()
+		old.compact(0)
+		s.wires.isolate(old.id)
+		if old.put("lost") == nil {
+			t.Fatal("a write was acknowledged without a quorum")
+		}
+		s.newLeader(old)
+		s.mustPut("after")
+		s.wires.heal()
+		s.everywhere(voters, "after")
+	})
+}

@@ -28,6 +28,7 @@ type readIndexer struct {
 	rollback   *rollback
 	liveness   *liveness
 	bounds     *boundRecorder
+	history    *historyCheck
 
 	heartbeatsWanted chan struct{} // wakes triggerHeartbeats
 	rounds           confirmRounds
@@ -41,7 +42,7 @@ func (ri *readIndexer) prove(ctx context.Context) error {
 	asking, cancel := context.WithTimeoutCause(
 		ctx, ri.timing.heartbeat+ri.timing.election+ri.timing.lease, errors.New("the leader did not answer in time"),
 	)
-	index, err := ri.ReadIndex(asking)
+	got, err := ri.confirmedIndex(asking)
 	cancel()
 	if ri.departure.isRemovalRefusal(err) {
 		ri.departure.stopAsRemoved()
@@ -52,6 +53,13 @@ func (ri *readIndexer) prove(ctx context.Context) error {
 	if err := ri.refuseSkew(); err != nil {
 		return err
 	}
+	if ri.rollback.isDue(ri.dataDir.Rollback()) {
+		return errRolledBack // the history of an old disk need not be the leader's
+	}
+	if got.History.Differs {
+		return ri.history.dispute(ctx, got.History.Point)
+	}
+	index := got.Index
 	if err := ri.state.WaitApplied(ctx, index); err != nil {
 		return fmt.Errorf("catch up with index %d: %w", index, err)
 	}
@@ -60,7 +68,10 @@ func (ri *readIndexer) prove(ctx context.Context) error {
 		return fmt.Errorf("catch up with index %d: the state of this node comes from a restore that the cluster did not commit: "+
 			"if this persists, remove the node and join it again", index)
 	}
-	return ri.rollback.checkOwn()
+	if err := ri.rollback.checkOwn(); err != nil || ri.leadership.Leads() { // see historyCheck.checkLeader
+		return err
+	}
+	return ri.history.confirm(ctx, got.History.Point)
 }
 
 // refuseSkew fails if this node's clock is too far from the leader's. That also ends an allowance, which a wrong clock could extend. The
@@ -198,13 +209,19 @@ const readIndexRetry = 20 * time.Millisecond
 // ReadIndex returns a Raft log index that is at least as high as that of every write acknowledged before the call. A node that has applied
 // the log up to that index sees all those writes. It follows a change of leader, but fails at once while no leader is known.
 func (ri *readIndexer) ReadIndex(ctx context.Context) (uint64, error) {
+	got, err := ri.confirmedIndex(ctx)
+	return got.Index, err
+}
+
+// confirmedIndex is ReadIndex with the leader's whole response.
+func (ri *readIndexer) confirmedIndex(ctx context.Context) (indexResponse, error) {
 	for {
-		index, err := ri.readIndex(ctx)
+		got, err := ri.readIndex(ctx)
 		if !errors.Is(err, ErrNotLeader) && !errors.Is(err, errLeaderChanged) {
-			return index, err
+			return got, err
 		}
 		if !pause(ctx, readIndexRetry) {
-			return 0, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+			return indexResponse{}, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}
 }
@@ -255,13 +272,14 @@ func (ri *readIndexer) catchUpTimeout() time.Duration {
 	return time.Second + 4*roundTrip
 }
 
-func (ri *readIndexer) readIndex(ctx context.Context) (uint64, error) {
+func (ri *readIndexer) readIndex(ctx context.Context) (indexResponse, error) {
 	if _, ok := ri.leadership.leaderTerm(); ok {
-		return ri.rounds.confirm(ctx, ri.ctx)
+		index, err := ri.rounds.confirm(ctx, ri.ctx)
+		return indexResponse{Index: index}, err
 	}
 	leader, err := ri.leadership.otherLeader()
 	if err != nil {
-		return 0, err
+		return indexResponse{}, err
 	}
 	return ri.askIndex(ctx, leader)
 }
@@ -272,6 +290,8 @@ type indexResponse struct {
 	// Follow tells an edge that it is outside the Raft group and must fetch the log itself. Term is the Raft term of the entry at Index.
 	Follow bool   `cbor:"3,keyasint,omitempty"`
 	Term   uint64 `cbor:"4,keyasint,omitempty"`
+
+	History historyVerdict `cbor:"5,keyasint,omitzero"`
 }
 
 // maxSkew is how far a node's clock may differ from the leader's before the node refuses calls, because it cannot judge token expiry.
@@ -279,11 +299,11 @@ const maxSkew = time.Minute
 
 // askIndex asks the leader for its confirmed commit index. It also sends this node's status report, and measures the clock skew from the
 // time in the response.
-func (ri *readIndexer) askIndex(ctx context.Context, leader string) (uint64, error) {
+func (ri *readIndexer) askIndex(ctx context.Context, leader string) (indexResponse, error) {
 	began := time.Now()
 	got, err := askLeader[indexResponse](ctx, ri.forwarder, leader, pathIndex, ri.reporter.report())
 	if err != nil {
-		return 0, err
+		return indexResponse{}, err
 	}
 	theirs := time.UnixMilli(got.Time)
 	var skew time.Duration
@@ -294,7 +314,7 @@ func (ri *readIndexer) askIndex(ctx context.Context, leader string) (uint64, err
 		skew = theirs.Sub(ended)
 	}
 	ri.skew.Store(int64(skew))
-	return got.Index, ri.follower.onLeaderIndex(ctx, leader, got)
+	return got, ri.follower.onLeaderIndex(ctx, leader, got)
 }
 
 // Skew returns how far the leader's clock is ahead of this node's, beyond what network delay can explain.
@@ -335,5 +355,9 @@ func (ri *readIndexer) handleIndex(ctx context.Context, who Peer, in Report) (in
 		pause(ctx, followerRoundInterval-ri.bootTime()%followerRoundInterval)
 	}
 	index, err := ri.rounds.confirm(ctx, ri.ctx)
-	return indexResponse{Index: index, Time: time.Now().UnixMilli(), Follow: follows, Term: term}, err
+	if err != nil {
+		return indexResponse{}, err
+	}
+	verdict := ri.history.judge(who, in.Point, index)
+	return indexResponse{Index: index, Time: time.Now().UnixMilli(), Follow: follows, Term: term, History: verdict}, nil
 }

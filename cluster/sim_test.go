@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,8 @@ type sim struct {
 	// tamper changes a node before it starts.
 	tamper func(*Node)
 	duties []LeaderTask
+	// level is the command level of the first node, if it is not 0.
+	level uint16
 	// unwatch stops the checks of the invariants.
 	unwatch func()
 
@@ -211,6 +214,7 @@ func (n *simNode) start() {
 func (s *sim) bootstrap(id string) *simNode {
 	s.t.Helper()
 	n := s.add(id, "eu")
+	n.self.Level = cmp.Or(s.level, n.self.Level)
 	if err := n.open(true); err != nil {
 		s.t.Fatal(err)
 	}

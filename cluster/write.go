@@ -26,6 +26,8 @@ type writer struct {
 	// transfers counts the running transfers. It also blocks new writes after a transfer has stopped waiting for the semaphore, since
 	// on a slow disk Raft might otherwise never get to the transfer.
 	transfers atomic.Int32
+	// restores has the capacity 1, and is held during a restore.
+	restores *semaphore.Weighted
 }
 
 // Apply commits a command on the leader, and returns when it is durable on a quorum and applied locally. Any error other than ErrNotLeader,

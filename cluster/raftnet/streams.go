@@ -22,12 +22,16 @@ type streamLayer struct {
 	ctx context.Context
 	id  string
 	log *slog.Logger
+
+	onDialError func(peer string, err error)
 }
 
 // NewStreamLayer returns the Raft stream layer of node id. Its streams are closed when ctx ends, because Raft's shutdown waits for
 // running calls, and sending a snapshot can take minutes.
-func NewStreamLayer(ctx context.Context, streams *transport.PeerStreams, id string, log *slog.Logger) raft.StreamLayer {
-	return &streamLayer{streams, ctx, id, log}
+func NewStreamLayer(
+	ctx context.Context, streams *transport.PeerStreams, id string, log *slog.Logger, onDialError func(peer string, err error),
+) raft.StreamLayer {
+	return &streamLayer{streams, ctx, id, log, onDialError}
 }
 
 type nodeAddr string
@@ -68,6 +72,7 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	defer cancel()
 	conn, err := s.PeerStreams.Dial(ctx, string(address))
 	if err != nil {
+		s.onDialError(string(address), err)
 		return nil, err
 	}
 	return &boundedConn{Conn: &progressConn{Conn: closeAtEnd(s.ctx, conn)}}, nil

@@ -19,8 +19,9 @@ type Transport struct {
 	Timeout time.Duration // how long a call waits for its response
 	// DiskHangs reports whether a write to the local log is stuck while another voter could lead. Raft cannot step down during that write, so
 	// the transport stops the heartbeats, which would otherwise prevent an election.
-	DiskHangs func() bool
-	RPCs      <-chan raft.RPC // if not nil, Raft reads incoming calls here instead of from the network
+	DiskHangs   func() bool
+	MayCampaign func() bool
+	RPCs        <-chan raft.RPC // if not nil, Raft reads incoming calls here instead of from the network
 }
 
 // Consumer implements raft.Transport.

@@ -1,0 +1,109 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/hashicorp/raft"
+
+	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// appliedEntry identifies a log entry that a node has applied. It is stored, and sent between nodes.
+type appliedEntry struct {
+	Index uint64 `cbor:"1,keyasint"`
+	Term  uint64 `cbor:"2,keyasint"`
+	// Period ends at or shortly before the entry. It is zero below raftfsm.RecoveryLevel.
+	Period raftfsm.Period `cbor:"3,keyasint,omitzero"`
+}
+
+// appliedSaveInterval bounds how many applied writes a voter forgets in a crash. Revocations are never among them.
+const appliedSaveInterval = 2 * time.Second
+
+// appliedTracker knows the last entry that this node has applied. Raft forgets that at a restart, and would let a leader replace the entry.
+type appliedTracker struct {
+	*replica
+	store     *storage.Log
+	snapshots *storage.Snapshots
+
+	last atomic.Pointer[appliedEntry] // written only by Raft's state machine
+
+	saving sync.Mutex // serializes save, and protects the following
+	saved  appliedEntry
+}
+
+// isDurable reports whether the node defends what it has applied also after a restart. A cluster is never recovered from an edge, and the
+// operator has given up the later writes of a node that is marked as rolled back. So those nodes may start again and follow the leader.
+func (at *appliedTracker) isDurable() bool { return at.isVoter(at.id) && at.dataDir.Rollback() == nil }
+
+// load reads the last applied entry from the disk. It is called before Raft starts, and whenever the state has loaded a snapshot.
+func (at *appliedTracker) load() error {
+	if !at.isDurable() {
+		at.last.Store(&appliedEntry{})
+		return nil
+	}
+	snapshot := at.snapshots.Newest()
+	at.last.Store(&appliedEntry{snapshot.Index, snapshot.Term, at.state.Read().Period()})
+	value, err := at.store.RecordedApplied()
+	if value == nil {
+		return err
+	}
+	var stored appliedEntry
+	if err := cbor.Unmarshal(value, &stored); err != nil {
+		return at.store.Corrupt("the last applied entry", err)
+	}
+	// The value is outdated if the log has been replaced since, as in a recovery.
+	var l raft.Log
+	if stored.Index > snapshot.Index && at.store.GetLog(stored.Index, &l) == nil && l.Term == stored.Term {
+		at.last.Store(&stored)
+	}
+	return nil
+}
+
+// advance notes a committed entry that the state has applied or is about to apply.
+func (at *appliedTracker) advance(l *raft.Log) {
+	last := at.last.Load()
+	period := at.state.Read().Period()
+	if l.Index >= last.Index && period.Last.Index >= last.Period.Last.Index { // a restarted node applies earlier entries again
+		at.last.Store(&appliedEntry{l.Index, l.Term, period})
+	}
+}
+
+// saveRevocation stores the last entry of a batch with a revocation, which the node confirms as soon as it has applied the batch.
+func (at *appliedTracker) saveRevocation(last *raft.Log) {
+	at.advance(last)
+	_ = at.save() // a failure must not hold up the revocation; run tries again and reports it
+}
+
+func (at *appliedTracker) save() error {
+	at.saving.Lock()
+	defer at.saving.Unlock()
+	last := *at.last.Load()
+	if last == at.saved || !at.isDurable() || len(at.dir.OtherVoters()) == 0 {
+		return nil
+	}
+	value, err := cbor.Marshal(last)
+	if err == nil {
+		err = at.store.RecordApplied(value)
+	}
+	if err != nil {
+		return fmt.Errorf("store the last applied entry in the Raft log: %w", err)
+	}
+	at.saved = last
+	return nil
+}
+
+// run saves the last applied entry periodically, and once more when ctx ends.
+func (at *appliedTracker) run(ctx context.Context) {
+	health.ReportJob(ctx, nil)
+	for ctx.Err() == nil {
+		pause(ctx, appliedSaveInterval)
+		health.ReportJob(ctx, at.save())
+	}
+}

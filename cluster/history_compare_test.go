@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// diverge gives the nodes states that the log has not produced, each its own, at the cluster's index. Raft sees nothing wrong.
+func (s *sim) diverge(nodes ...*simNode) {
+	s.t.Helper()
+	s.converge()
+	var before bytes.Buffer
+	err := s.leader().state.Snapshot().Write(&before)
+	s.mustPut("skipped")
+	s.converge()
+	for _, n := range nodes {
+		n.doomed = true
+		other, _ := raftfsm.New()
+		entry, _ := raftfsm.Encode(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "only-" + n.id}}, raftfsm.RequestID{})
+		err = errors.Join(err, other.Restore(bytes.NewReader(before.Bytes())))
+		_, applying := other.Apply(n.state.Applied(), entry)
+		var after bytes.Buffer
+		err = errors.Join(err, applying, other.Snapshot().Write(&after), n.state.Restore(&after))
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestOnlyTheNodeWithAnotherHistoryStops(t *testing.T) {
+	for _, id := range []string{"v1", "v2", "e1"} { // the leader, another voter and an edge
+		t.Run(id, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.form(3, 2)
+				wrong := s.nodes[id]
+				healthy := except(s.running(), wrong)
+				s.diverge(wrong)
+				s.remains("the other nodes serve", 15*time.Second, func() bool {
+					if wrong.node() != nil && wrong.reason() != nil {
+						wrong.stopsWith(errOtherHistory, errDiverged)
+					}
+					for _, n := range healthy {
+						if !n.fresh() {
+							return false
+						}
+					}
+					return true
+				})
+				if wrong.node() != nil {
+					t.Fatal("the node with another history still runs")
+				}
+				wrong.revive()
+				if err := wrong.open(false); errors.Is(err, errOtherHistory) == (id == "e1") {
+					t.Errorf("the next start returns %v, want only a voter to be refused", err)
+				}
+				s.converge()
+			})
+		})
+	}
+}
+
+func TestNodeChecksTheLeadersPointItself(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		s.diverge(voters[1])
+		if err := voters[1].history.confirm(testContext(t), voters[0].Read().Period().Last); !errors.Is(err, errOtherHistory) {
+			t.Errorf("confirm = %v, want %v", err, errOtherHistory)
+		}
+	})
+}
+
+func TestDifferenceWithoutAMajorityStopsNobodyForGood(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		leader, healthy, absent := voters[0], voters[1], voters[2]
+		s.diverge(leader)
+		absent.crash()
+		s.until("the healthy voter refuses calls", 5*time.Second, func() bool { return !healthy.fresh() })
+		s.remains("both run", 10*time.Second, func() bool { return leader.reason() == nil && !healthy.fresh() })
+		absent.start()
+		leader.stopsWith(errOtherHistory)
+		s.converge()
+	})
+}
+
+func TestVotersThatDifferFromEachOtherAreNoMajority(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		s.diverge(voters[1:]...)
+		s.remains("the healthy leader serves", 15*time.Second, voters[0].fresh)
+		if voters[1].fresh() || voters[2].fresh() {
+			t.Error("a voter with another history serves")
+		}
+	})
+}
+
+func TestRecoveryOverrulesTheMajority(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		s.diverge(voters[1])
+		voters[1].stopsWith(errOtherHistory)
+		crashAll(voters...)
+		voters[1].recoverAlone()
+		voters[1].stop()
+		voters[1].start()
+		s.converge()
+	})
+}

@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
+	for name, c := range map[string]struct {
+		level                                  uint16
+		compactEarly, compactOwn, compactLater bool
+	}{
+		"by entries":                     {level: raftfsm.Level},
+		"by entries, during an upgrade":  {level: raftfsm.ReleasedLevel},
+		"by a snapshot from before":      {level: raftfsm.Level, compactEarly: true, compactOwn: true},
+		"by a snapshot with a later end": {level: raftfsm.Level, compactLater: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.reportConditions()
+				s.level = c.level
+				voters, _ := s.form(3, 0)
+				current, old := voters[0], voters[1:]
+				s.gatewayToken("t")
+				if c.compactEarly {
+					old[0].compact(0)
+					old[1].compact(0)
+				}
+				putBack := s.copyDisks(old...)
+				s.mustPut(names("lost", 5)...)
+				if _, err := current.revoke("t", true, 10*time.Second); err != nil {
+					t.Fatal(err)
+				}
+				s.converge()
+				if c.compactOwn {
+					current.compact(0)
+					s.mustPut("last")
+					s.converge()
+				}
+				crashAll(voters...)
+				putBack()
+				startAll(old...)
+				s.converge()
+				if c.compactLater {
+					s.mustPut(names("other", 20)...)
+					s.leader().compact(0)
+				}
+
+				current.doomed = true
+				current.start()
+				current.stopsWith(errLeaderLacksWrites, errOtherHistory)
+				if !s.leader().warnsOf(current.id + "/history") {
+					t.Error("the leader of the old voters does not report the lost writes")
+				}
+				crashAll(old...)
+				current.recoverAlone()
+				if current.acceptsToken("t") || !current.has("lost4") {
+					t.Error("the current voter has lost the revocation or an earlier write")
+				}
+			})
+		})
+	}
+}
+
+func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		for _, id := range names("t", 3) { // the periodic write cannot cover all of them
+			s.gatewayToken(id)
+			progress, err := s.leader().revoke(id, false, 10*time.Second)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, n := range voters {
+				if err := n.state.WaitApplied(testContext(t), progress.Index); err != nil {
+					t.Fatal(err)
+				}
+				restarted := &appliedTracker{replica: n.replica, store: n.runner.store, snapshots: n.runner.snapshots}
+				if err := restarted.load(); err != nil || restarted.last.Load().Index < progress.Index {
+					t.Errorf("%s would restart with index %d as applied, want %d (err %v)", n.id, restarted.last.Load().Index, progress.Index, err)
+				}
+			}
+		}
+	})
+}
+
+func TestVoterThatIsFarBehindIsNoAlarm(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		behind := except(voters, s.leader())[0]
+		behind.crash()
+		if err := <-s.leader().beginRestore(s.saveBackup()); err != nil {
+			t.Fatal(err)
+		}
+		crashAll(s.running()...)
+		startAll(except(voters, behind)...)
+		s.mustPut("later")
+		s.converge()
+		last := s.leader()
+		last.compact(0)
+		crashAll(s.running()...)
+		startAll(last, behind) // the new leader cannot commit before the other has its snapshot
+		s.converge()
+		s.everywhere([]*simNode{behind}, "later")
+	})
+}
+
+func TestSurvivorsOfARecoveryMayHaveDifferentLogs(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		deposed := s.leader()
+		s.wires.isolate(deposed.id)
+		if deposed.put("uncommitted") == nil {
+			t.Fatal("a write was acknowledged without a quorum")
+		}
+		survivors := []*simNode{deposed, s.newLeader(deposed)}
+		s.mustPut("committed")
+		crashAll(voters...)
+		s.wires.heal()
+		for _, n := range survivors {
+			stopped := n.stopped()
+			if _, err := stopped.Recover(ids(survivors...), nil); err != nil || stopped.Close() != nil {
+				t.Fatal(err)
+			}
+			s.commit = max(s.commit, stopped.Index)
+		}
+		startAll(survivors...)
+		s.converge()
+		s.everywhere(survivors, "committed")
+	})
+}

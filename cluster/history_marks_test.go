@@ -1,0 +1,85 @@
+package cluster
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestLeaderOfAnUncommittedRestoreStops(t *testing.T) {
+	for name, c := range map[string]struct {
+		level uint16
+		want  error
+	}{
+		"with a mark":       {raftfsm.Level, errRestoreNotCommitted},
+		"during an upgrade": {raftfsm.ReleasedLevel, errLeaderLacksWrites},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.level = c.level
+				s.form(3, 1)
+				former := s.leader()
+				former.dieInRestore(former)
+				s.mustPut("after")
+				former.doomed = true
+				former.start()
+				if isMarked := !former.mayCampaign(); isMarked != (c.level == raftfsm.Level) {
+					t.Errorf("the data directory is marked at level %d: %v", c.level, isMarked)
+				}
+				former.stopsWith(c.want)
+				s.converge()
+			})
+		})
+	}
+}
+
+func TestMarkedVoterAndOneOtherElectNobodyUntilARecovery(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		former := s.leader()
+		former.dieInRestore(former)
+		except(voters, former)[0].crash()
+		former.start()
+		s.remains("there is no leader", 15*time.Second, func() bool { return s.leads() == nil })
+		if problems := strings.Join(former.Problems(), "; "); !strings.Contains(problems, "interrupted during a restore") ||
+			!strings.Contains(former.leadership.diagnosis.noLeader().Error(), "node recover") {
+			t.Errorf("the node says %q, want the interrupted restore and `node recover` as the remedy", problems)
+		}
+		crashAll(voters...)
+		former.recoverAlone()
+		if !former.mayCampaign() {
+			t.Error("the recovery has left the mark")
+		}
+	})
+}
+
+func TestMarkEndsIfAMajorityHasTheRestoredState(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		former := s.leader()
+		others := except(voters, former)
+		others[0].crash()
+		former.dieInRestore(others[1])
+		former.start() // its log is the longest, so only this node can be elected
+		s.converge()
+		if !former.mayCampaign() || former.record().Incarnation != 1 {
+			t.Errorf("mark %v in incarnation %d, want none in 1", former.data.HistoryMark(), former.record().Incarnation)
+		}
+	})
+}
+
+func TestMarkEndsIfTheRestoredStateWasNeverStored(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		former, archive := s.leader(), s.saveBackup()
+		s.wires.isolate(former.id)
+		ended := former.beginRestore(archive)
+		s.until("the leader is marked", time.Second, func() bool { return !former.mayCampaign() })
+		crashAll(voters...)
+		<-ended
+		former.start()
+		s.until("the mark is removed", 5*time.Second, former.mayCampaign)
+	})
+}

@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/cluster/directory"
+)
+
+func TestReturningVotersStopWhenTheyReachTheSurvivor(t *testing.T) {
+	for name, absence := range map[string]time.Duration{"soon": removalGrace, "with expired certificates": 400 * 24 * time.Hour} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.reportConditions()
+				voters, _ := s.form(3, 0)
+				survivor, lost := voters[0], voters[1:]
+				crashAll(voters...)
+				survivor.recoverAlone()
+				survivor.stop()
+				s.pass(absence)
+				startAll(lost...)
+				s.converge()
+				leader := s.leader()
+				s.wires.isolate(survivor.id)
+				survivor.start()
+				s.until("the survivor serves", time.Minute, survivor.fresh)
+
+				for _, n := range append(except(lost, leader), leader) {
+					n.doomed = true
+					s.wires.unblock(n.id, survivor.id)
+					s.until(n.id+" stops", 10*time.Second, func() bool { return n.reason() != nil })
+					if !survivor.warnsOf(n.id + "/removed") {
+						t.Errorf("the survivor does not report the call of %s", n.id)
+					}
+				}
+				crashAll(voters...)
+				for _, n := range lost {
+					if _, isRefused := errors.AsType[*directory.RemovedError](n.open(false)); !isRefused {
+						t.Errorf("%s starts again while the survivor is down", n.id)
+					}
+					n.stop()
+				}
+				leader.recoverAlone()
+			})
+		})
+	}
+}
+
+func TestEdgeCannotTellAVoterThatItWasRemoved(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		_, edges := s.form(3, 1)
+		leader, edge := s.leader(), edges[0]
+		entry, _ := edge.dir.Lookup(leader.id)
+		entry.Removed = true
+		lie := directory.Contents{Cluster: edge.record().ID, CA: string(edge.record().Trusted()), Nodes: map[string]directory.Entry{}}
+		lie.Nodes[leader.id] = entry
+		if err := edge.dir.Merge(lie); err != nil {
+			t.Fatal(err)
+		}
+		edge.sock.Disconnect(leader.id)
+		s.until("the edge refuses the leader", 10*time.Second, func() bool { return s.log.says(leader.id, directory.RemovedMessage(leader.id)) })
+		s.remains("the leader serves", 5*time.Second, leader.fresh)
+	})
+}
