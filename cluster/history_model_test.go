@@ -1,0 +1,213 @@
+package cluster
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+var disasterSeeds = flag.Uint64("disasters", 4, "the number of seeds for TestOneHistoryThroughRandomDisasters")
+
+// disasters draws what happens to a cluster of three voters and an edge. After each step, an operator replaces the nodes that have stopped.
+type disasters struct {
+	*sim
+	random   *rand.Rand
+	provider *rotatingProvider
+	archives [][]byte
+	revoked  []string // the gateway tokens whose revocation the cluster must still know
+	names    int
+}
+
+// After every step, all nodes that serve have the same state and refuse the revoked tokens. A node may stop only if the step dooms it.
+// rotatingProvider checks that no refresh token is sent twice.
+func TestOneHistoryThroughRandomDisasters(t *testing.T) {
+	for seed := range *disasterSeeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.form(3, 1)
+				s.wires.delay(5 * time.Millisecond)
+				d := &disasters{sim: s, random: rand.New(rand.NewPCG(seed, 0)), provider: newRotatingProvider(s)}
+				d.archives = append(d.archives, s.saveBackup())
+				steps := []func(){d.crash, d.restore, d.restore, d.restore, d.recover, d.rollBackAll, d.rollBackTwo}
+				for _, i := range d.random.Perm(len(steps)) {
+					d.work()
+					steps[i]()
+					d.converge()
+					d.checkRevoked()
+					d.replaceStopped()
+				}
+				d.work()
+			})
+		})
+	}
+}
+
+func (d *disasters) name(prefix string) string {
+	d.names++
+	return fmt.Sprint(prefix, "-", d.names)
+}
+
+func (d *disasters) sometimes() bool { return d.random.IntN(2) == 0 }
+
+// voters returns the running voters in a random order.
+func (d *disasters) voters() []*simNode {
+	voters := slices.DeleteFunc(d.running(), func(n *simNode) bool { return !n.isVoter(n.id) })
+	d.random.Shuffle(len(voters), func(i, j int) { voters[i], voters[j] = voters[j], voters[i] })
+	return voters
+}
+
+// work is an ordinary day.
+func (d *disasters) work() {
+	token := d.name("t")
+	d.gatewayToken(token)
+	d.provider.connect(d.name("user"))
+	if d.sometimes() {
+		d.archives = append(d.archives, d.saveBackup())
+	}
+	if d.random.IntN(4) == 0 {
+		d.provider.allowTrials()
+	}
+	d.provider.refreshAll()
+	if _, err := d.leader().revoke(token, false, 10*time.Second); err != nil {
+		d.t.Fatalf("revoke %s: %v", token, err)
+	}
+	d.revoked = append(d.revoked, token)
+	d.converge()
+	d.compactSome()
+}
+
+// lostWork is a day whose writes the next disaster takes away.
+func (d *disasters) lostWork() {
+	d.work()
+	d.revoked = d.revoked[:len(d.revoked)-1]
+}
+
+func (d *disasters) compactSome() {
+	for _, n := range d.running() {
+		if d.random.IntN(3) == 0 {
+			n.compact(0)
+		}
+	}
+}
+
+func (d *disasters) checkRevoked() {
+	for _, n := range d.running() {
+		if i := slices.IndexFunc(d.revoked, n.acceptsToken); i >= 0 {
+			d.t.Fatalf("%s serves, and accepts the revoked token %s", n.id, d.revoked[i])
+		}
+	}
+}
+
+func (d *disasters) replaceStopped() {
+	for m := range d.leader().Read().Nodes() {
+		d.nodes[m.ID].doomed = false
+		if !m.Removed() && d.nodes[m.ID].node() == nil {
+			if _, err := d.leader().RemoveNode(testContext(d.t), m.ID, "test", false); err != nil {
+				d.t.Fatalf("remove the stopped %s: %v", m.ID, err)
+			}
+		}
+	}
+	for len(d.voters()) < 3 {
+		d.joined(d.name("v"), raftfsm.RoleVoter, "eu")
+	}
+	if len(d.running()) == 3 {
+		d.joined(d.name("e"), raftfsm.RoleEdge, "eu")
+	}
+	d.settled(ids(d.voters()...), ids(d.edge()))
+	d.converge()
+}
+
+func (d *disasters) edge() *simNode { return except(d.running(), d.voters()...)[0] }
+
+// crash crashes the leader and some other nodes, and starts them again now or after an election.
+func (d *disasters) crash() {
+	leader := d.leader()
+	victims := slices.DeleteFunc(d.running(), func(n *simNode) bool { return n != leader && d.random.IntN(3) > 0 })
+	d.t.Log("crash", ids(victims...))
+	for _, n := range victims {
+		d.wires.isolate(n.id)
+	}
+	crashAll(victims...)
+	time.Sleep(time.Duration(50+d.random.IntN(5000)) * time.Millisecond)
+	d.wires.heal()
+	startAll(victims...)
+}
+
+// restore has a crash at any moment of a restore, or after it.
+func (d *disasters) restore() {
+	leader := d.leader()
+	after := time.Duration(d.random.IntN(70)) * time.Millisecond
+	d.t.Log("restore for", after)
+	ended := leader.beginRestore(d.archives[d.random.IntN(len(d.archives))])
+	time.Sleep(after)
+	if len(ended) == 0 {
+		leader.doomed, d.edge().doomed = true, true
+	} else if err := <-ended; err != nil {
+		d.t.Fatalf("restore: %v", err)
+	}
+	d.crash()
+}
+
+// recover continues from a voter that has missed a day. The lost voters then return, at first without a link.
+func (d *disasters) recover() {
+	voters, edge := d.voters(), d.edge()
+	survivor, lost := voters[0], voters[1:]
+	d.t.Log("recover from", survivor.id)
+	survivor.crash()
+	d.converge()
+	d.lostWork()
+	crashAll(lost...)
+	edge.doomed, lost[0].doomed, lost[1].doomed = true, true, true
+	survivor.recoverAlone()
+	d.wires.cut(ids(lost...), ids(survivor, edge))
+	startAll(lost...)
+	time.Sleep(time.Duration(d.random.IntN(6)) * time.Second)
+	d.wires.heal()
+	d.until("the removed voters stop", 5*time.Second, func() bool { return lost[0].reason() != nil && lost[1].reason() != nil })
+}
+
+// rollBackAll returns all voters to disk snapshots, as the manual says.
+func (d *disasters) rollBackAll() {
+	voters := d.voters()
+	d.t.Log("roll back all voters")
+	putBack := d.copyDisks(voters...)
+	d.lostWork()
+	d.edge().doomed = true
+	crashAll(voters...)
+	putBack()
+	for _, n := range voters {
+		n.markRolledBack()
+	}
+	startAll(voters...)
+}
+
+// rollBackTwo returns two voters to disk snapshots without a mark. The operator then recovers from the third, which has lost nothing.
+func (d *disasters) rollBackTwo() {
+	voters, edge := d.voters(), d.edge()
+	current, old := voters[0], voters[1:]
+	d.t.Log("roll back all voters but", current.id)
+	putBack := d.copyDisks(old...)
+	d.work()
+	crashAll(d.running()...)
+	putBack()
+	startAll(old...)
+	d.converge()
+	d.mustPut(names(d.name("other"), d.random.IntN(60))...)
+	d.compactSome()
+	for _, n := range voters {
+		n.doomed = true
+	}
+	d.acceptLoss()
+	current.start()
+	d.until("a voter notices", time.Minute, func() bool {
+		return slices.ContainsFunc(voters, func(n *simNode) bool { return n.reason() != nil })
+	})
+	crashAll(voters...)
+	current.recoverAlone()
+	edge.start()
+}
