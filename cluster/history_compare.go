@@ -30,6 +30,7 @@ type historyCheck struct {
 	*replica
 	peerNet *peerNet
 	writer  *writer
+	runner  *raftRunner
 
 	disputed   atomic.Bool   // set from a difference until a leader or a majority has confirmed this node's history
 	challenged chan struct{} // signalled on the leader when a voter reports another history
@@ -43,11 +44,12 @@ type historyVerdict struct {
 	Differs bool `cbor:"2,keyasint,omitempty"`
 }
 
-// judge runs on the leader. commit was confirmed after the caller had read its point, so a correct caller cannot be beyond it.
+// judge runs on the leader. commit was confirmed after the caller had read its point, so a correct caller is beyond it only with the
+// snapshot of a running restore.
 func (hc *historyCheck) judge(who Peer, reported raftfsm.Point, commit uint64) (v historyVerdict) {
 	if reported != (raftfsm.Point{}) {
 		own, known := hc.state.PointAt(reported.Index)
-		v.Differs = known && own != reported || reported.Index > max(commit, hc.state.Applied())
+		v.Differs = known && own != reported || reported.Index > max(commit, hc.runner.snapshots.Newest().Index)
 	}
 	v.Point = hc.committedPoint(commit)
 	if v.Differs && who.IsVoter() {

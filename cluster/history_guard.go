@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -33,6 +34,8 @@ type logGuard struct {
 	*replica
 	peerNet *peerNet
 	runner  *raftRunner
+
+	askedTerm atomic.Uint64 // the last term in which checkEntries has asked the leader
 }
 
 // filter passes on the requests that a Raft instance may see, until it stops. Heartbeats take another way.
@@ -61,21 +64,41 @@ func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
 	term := lg.currentRaft().CurrentTerm()
 	switch request := call.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		if request.Term >= term && slices.ContainsFunc(request.Entries, func(l *raft.Log) bool { return lg.replaces(l, applied) }) {
-			err := lg.stopReason()
-			if errors.Is(err, errLeaderLacksWrites) {
-				_, _ = lg.askLeader(ctx, string(request.ID), applied) // only so that the leader reports the loss too
+		if request.Term >= term {
+			if err := lg.checkEntries(ctx, request, applied); err != nil {
+				return err
 			}
-			lg.fail(err)
-			return err
+			lg.runner.matchWithSnapshot(request)
 		}
-		lg.runner.matchWithSnapshot(request)
 	case *raft.InstallSnapshotRequest:
 		if request.Term >= term {
 			return lg.checkSnapshot(ctx, request, applied)
 		}
 	}
 	return nil
+}
+
+// checkEntries stops the node if a request conflicts with the applied entries. A leader whose log ends before this node's begins may never
+// send such an entry, so a leader that reaches back is also asked.
+func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntriesRequest, applied appliedEntry) error {
+	if request.PrevLogEntry >= applied.Index {
+		return nil
+	}
+	var lacks bool
+	if lg.mustKeep(applied) && lg.askedTerm.Swap(request.Term) != request.Term {
+		lacks, _ = lg.askLeader(ctx, string(request.ID), applied) // without an answer, the entries are still compared
+	}
+	if lacks || slices.ContainsFunc(request.Entries, func(l *raft.Log) bool { return lg.replaces(l, applied) }) {
+		return lg.stop()
+	}
+	return nil
+}
+
+// mustKeep reports whether not even a leader's snapshot may drop the entry. A recovery applies each survivor's uncommitted entries too,
+// and those give way to the survivor that is elected.
+func (lg *logGuard) mustKeep(applied appliedEntry) bool {
+	recovered, _ := lg.runner.recoveredIndex() // 0 after an error, which keeps the entry
+	return applied.Index != 0 && applied.Index != recovered && lg.runner.applied.isDurable()
 }
 
 // replaces reports whether a leader's entry differs from one that this node has applied.
@@ -94,19 +117,13 @@ func (lg *logGuard) replaces(l *raft.Log, applied appliedEntry) bool {
 // checkSnapshot asks the leader before its snapshot replaces the whole log. The snapshot alone does not tell: a correct leader's may be
 // older than this node's state, and that of another history may be newer.
 func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnapshotRequest, applied appliedEntry) error {
-	recovered, err := lg.runner.recoveredIndex()
-	if err != nil {
-		return err
-	}
-	// A recovery applies each survivor's uncommitted entries too. Those give way to the survivor that is elected.
-	if applied.Index == 0 || applied.Index == recovered || !lg.runner.applied.isDurable() {
+	if !lg.mustKeep(applied) {
 		return nil
 	}
 	lacks, err := lg.askLeader(ctx, string(request.ID), applied)
 	switch {
 	case lacks:
-		lg.fail(lg.stopReason())
-		return lg.stopReason()
+		return lg.stop()
 	case err == nil:
 		return nil
 	case request.LastLogIndex < applied.Index || errors.Is(err, ErrNotLeader):
@@ -128,14 +145,16 @@ func (lg *logGuard) askLeader(ctx context.Context, leader string, applied applie
 	return lacks, err
 }
 
-func (lg *logGuard) stopReason() error {
+func (lg *logGuard) stop() error {
+	err := errLeaderLacksWrites
 	switch {
 	case !lg.runner.applied.isDurable():
-		return errDiverged
+		err = errDiverged
 	case lg.dataDir.HistoryMark().State == storage.Restoring:
-		return errRestoreNotCommitted
+		err = errRestoreNotCommitted
 	}
-	return errLeaderLacksWrites
+	lg.fail(err)
+	return err
 }
 
 // lostWritesNotice is how long the leader reports a voter's lost writes after that voter has last asked.
@@ -147,8 +166,9 @@ func (lg *logGuard) handleLacks(_ context.Context, who Peer, applied appliedEntr
 	if r.State() != raft.Leader {
 		return false, ErrNotLeader
 	}
+	last := max(r.LastIndex(), lg.runner.snapshots.Newest().Index) // Raft may send a restore's snapshot before it has loaded it
 	term, err := lg.runner.termAt(applied.Index)
-	lacks := applied.Index > r.LastIndex() || err == nil && term != applied.Term || lg.state.Read().Excludes(applied.Period)
+	lacks := applied.Index > last || err == nil && term != applied.Term || lg.state.Read().Excludes(applied.Period)
 	if lacks {
 		lg.noticeOtherHistory(who.ID)
 	}

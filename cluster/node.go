@@ -169,7 +169,7 @@ func (n *Node) assemble() {
 		replica: n.replica, leadership: n.leadership, onCommit: cfg.Committed, onReject: cfg.AuthorRevoked,
 		writes: semaphore.NewWeighted(allWrites), restores: semaphore.NewWeighted(1),
 	}
-	n.history = &historyCheck{replica: n.replica, peerNet: n.peerNet, writer: n.writer, challenged: make(chan struct{}, 1)}
+	n.history = &historyCheck{replica: n.replica, peerNet: n.peerNet, writer: n.writer, runner: n.runner, challenged: make(chan struct{}, 1)}
 	n.forwarder = &forwarder{replica: n.replica, leadership: n.leadership, peerNet: n.peerNet}
 	n.forwarder.measuring.Interval = measureInterval
 	n.liveness = &liveness{replica: n.replica, leadership: n.leadership}
