@@ -19,15 +19,8 @@ func trustedSelf(view raftfsm.View, m *raftfsm.Node, self Self) Self {
 		self.URL = m.URL
 	}
 	self.Region = m.Region
-	// A node that has returned to the previous release would stop at a newer command. An edge is believed only while another member holds
-	// such commands back anyway, or a compromised one could switch off the protections that need them.
-	if self.Level < m.Level {
-		floor := raftfsm.ReleasedLevel
-		if m.Role != raftfsm.RoleVoter {
-			floor = max(floor, lowestLevel(view))
-		}
-		self.Level = max(self.Level, min(floor, m.Level))
-	}
+	// The level can fall, because a node that has returned to the previous release would stop at a newer command.
+	self.Level = max(self.Level, min(minLevel(view, m.Role), m.Level))
 	return self
 }
 

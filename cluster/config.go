@@ -33,7 +33,7 @@ type Self struct {
 	GossipAddr  string `cbor:"3,keyasint"`
 	URL         string `cbor:"4,keyasint"`
 	Version     string `cbor:"5,keyasint"` // the version of the binary
-	Level       uint16 `cbor:"6,keyasint"` // the highest Raft command level that the node understands
+	Level       uint16 `cbor:"6,keyasint"` // the highest Raft command level that the node accepts
 }
 
 // Config configures a Node.

@@ -259,10 +259,9 @@ func checkJoin(view raftfsm.View, t *raftfsm.JoinToken, in JoinRequest) (*ecdsa.
 		return nil, fmt.Errorf(
 			"%w: the join token is for the region %s, not %s", ErrRefused, strings.Join(t.Regions, " or "), in.Self.Region,
 		)
-	case in.Self.Level < raftfsm.Level:
-		return nil, fmt.Errorf(
-			"%w: the joining node runs version %s, which is older than this cluster requires: upgrade it", ErrRefused, in.Self.Version,
-		)
+	case in.Self.Level < minLevel(view, t.Role):
+		return nil, fmt.Errorf("%w: the joining node, of version %s, supports only older formats than this cluster uses: "+
+			"upgrade it, or remove its setting compatible-with", ErrRefused, in.Self.Version)
 	}
 	if err := in.Self.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrRefused, err)

@@ -269,6 +269,7 @@ func (n *Node) Start(duties ...LeaderTask) {
 	n.startJob("renew node certificates", n.renewer.runRenewal)
 	n.work.Go(func() { n.revoker.sender.Run(n.ctx) })
 	n.work.Go(n.runner.markBegun)
+	n.work.Go(n.watchHeldLevel)
 	n.healing.Go(n.runner.healLivelock)
 	n.work.Go(n.departure.watchRemoval)
 	n.work.Go(n.departure.pingVoters)

@@ -14,7 +14,7 @@ import (
 //   - A type that gains a value, such as a new grant, implements leveled.
 //
 // After a release, record its format (go test ./raftfsm -run Released -record-format), and raise Level, ReleasedLevel and the
-// levels in the list of commands.
+// levels in the list of commands. Then update config.PreviousRelease, and empty featuresOfLevel in package api.
 const (
 	// Level is the highest command level that this version supports.
 	Level uint16 = 12
@@ -81,8 +81,8 @@ var ErrOldNode = errors.New("every node must be upgraded first")
 func (v View) RequireLevel(level uint16) error {
 	for n := range v.Nodes() {
 		if !n.Removed() && max(n.Level, AnyLevel) < level {
-			return fmt.Errorf("this write needs every node to understand commands of level %d: %w: node %s runs version %s: upgrade or remove it",
-				level, ErrOldNode, n.ID, n.Version)
+			return fmt.Errorf("this write needs every node to understand commands of level %d: %w: node %s runs version %s: "+
+				"upgrade it, start it without the setting compatible-with, or remove it", level, ErrOldNode, n.ID, n.Version)
 		}
 	}
 	return nil

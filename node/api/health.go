@@ -27,6 +27,8 @@ const PathHealth = "/v1/health"
 type Health struct {
 	Conditions []ClusterCondition `json:"conditions" nullable:"false" doc:"The conditions of all nodes, with the worst first."`
 	Risks      []Risk             `json:"risks" nullable:"false"`
+
+	PendingUpgrade *PendingUpgrade `json:"pendingUpgrade,omitempty" doc:"Set while the cluster can go back to the previous release."`
 }
 
 // ClusterCondition is a condition that one or more nodes report in the same state. It has the message of the node that has done so longest.
@@ -57,7 +59,10 @@ func (a *api) registerHealth(routes huma.API) {
 
 func examine(ctx context.Context, c *Config) Health {
 	members, reports := c.Cluster.Members(ctx), c.Activity(ctx, activity.Query{Forecast: true})
-	return Health{Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, c.Store.Read(), members, reports)}
+	view := c.Store.Read()
+	return Health{
+		Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: PendingUpgradeOf(view),
+	}
 }
 
 // mergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.

@@ -36,6 +36,8 @@ type Status struct {
 	BackupKeys   []BackupKey       `json:"backupKeys,omitempty" nullable:"false" doc:"The key-encryption keys of the voters."`
 	// Conditions has every background job and outside dependency of the node, with the worst first.
 	Conditions []health.Condition `json:"conditions,omitempty" nullable:"false"`
+
+	PendingUpgrade *PendingUpgrade `json:"pendingUpgrade,omitempty" doc:"Set while the cluster can go back to the previous release."`
 }
 
 func (a *api) registerStatus(routes huma.API) {

@@ -105,7 +105,12 @@ type Node struct {
 	IdleTimeout time.Duration
 	// MemoryBudget is the memory that large MCP messages may take together. Zero derives it from the memory limit.
 	MemoryBudget Size
+	// CompatibleWith is empty or PreviousRelease. While it is set, the cluster writes only what that release can read.
+	CompatibleWith string
 }
+
+// PreviousRelease is the only release to which a cluster can go back. Its command level is raftfsm.ReleasedLevel.
+const PreviousRelease = "0.4.0"
 
 // The values of AuditFsync.
 const (
@@ -276,6 +281,8 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 		flags, &d.ShutdownDelay, "shutdown-delay", d.ShutdownDelay,
 		"after SIGTERM, keep serving for this long while /readyz fails, so that load balancers notice (default: none)",
 	)
+	flags.StringVar(&d.CompatibleWith, "compatible-with", d.CompatibleWith,
+		"keep the cluster's data readable by the previous release, so that an upgrade can be taken back; `VERSION` is "+PreviousRelease)
 	to.AddFlagSet(flags)
 	return s
 }

@@ -96,6 +96,7 @@ func healthReport(t *table, found api.Health, listUnknown, listOK bool) {
 	for _, r := range found.Risks {
 		finding("risk", strings.TrimSuffix(r.Kind+": "+r.Subject, ": "), r.Message, r.Remedy)
 	}
+	pendingUpgradeNote(t, found.PendingUpgrade)
 	if listUnknown {
 		conditions(health.Unknown)
 	} else if unknown := byState[health.Unknown]; len(unknown) > 0 {

@@ -42,6 +42,7 @@ func (a *app) nodeStatus() *cobra.Command {
 			t.row("leader", s.Leader)
 			t.row("ready", fmt.Sprint(s.Ready))
 			conditionRows(t, s)
+			pendingUpgradeRows(t, s.PendingUpgrade)
 			t.row("log", fmt.Sprintf("applied %d of %d, term %d", s.AppliedIndex, s.CommitIndex, s.Term))
 			staleness := "unknown"
 			if s.Staleness > 0 {

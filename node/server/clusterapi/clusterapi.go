@@ -51,6 +51,7 @@ func (c *Cluster) Status(context.Context) api.Status {
 		}
 	}
 	view := c.Node.Read()
+	out.PendingUpgrade = api.PendingUpgradeOf(view)
 	if record, ok := view.Cluster(); ok {
 		out.ClusterID = record.ID
 	}

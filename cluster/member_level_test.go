@@ -1,0 +1,104 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// formHeld makes a cluster of v1, v2, v3 and e1, of which only v1 has the setting compatible-with.
+func (s *sim) formHeld() {
+	s.change = func(c *Config) { c.Self.Level = raftfsm.ReleasedLevel }
+	s.bootstrap("v1")
+	s.change = nil
+	s.joined("v2", raftfsm.RoleVoter, "eu")
+	s.joined("v3", raftfsm.RoleVoter, "eu")
+	s.joined("e1", raftfsm.RoleEdge, "eu")
+	s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+}
+
+func (n *simNode) restartWithLevel(level uint16) {
+	n.stop()
+	n.self.Level = level
+	n.start()
+}
+
+func (s *sim) recordedLevel(id string) uint16 {
+	m, _ := s.leader().Read().Node(id)
+	return m.Level
+}
+
+func (s *sim) isUpgraded() bool { return s.leader().Read().UsesLevel(raftfsm.Level) }
+
+func TestAnyMemberHoldsTheLevel(t *testing.T) {
+	for _, id := range []string{"v3", "e1"} {
+		t.Run(id, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.formHeld()
+				s.nodes[id].restartWithLevel(raftfsm.ReleasedLevel)
+				s.until("the member's level is lowered", time.Minute, func() bool { return s.recordedLevel(id) == raftfsm.ReleasedLevel })
+				s.nodes["v1"].restartWithLevel(raftfsm.Level)
+				s.remains("the level is held", 3*recordUpdateInterval, func() bool { return !s.isUpgraded() })
+				s.nodes[id].restartWithLevel(raftfsm.Level)
+				s.until("the upgrade is finished", time.Minute, s.isUpgraded)
+			})
+		})
+	}
+}
+
+func TestHeldLevelIsRefusedAfterTheUpgrade(t *testing.T) {
+	for name, test := range map[string]struct {
+		id      string
+		wasDown bool
+	}{
+		"voter":               {id: "v3"},
+		"voter that was down": {id: "v3", wasDown: true},
+		"edge that was down":  {id: "e1", wasDown: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.formHeld()
+				n := s.nodes[test.id]
+				n.doomed = true
+				if test.wasDown {
+					n.stop()
+				}
+				s.nodes["v1"].restartWithLevel(raftfsm.Level)
+				s.until("the upgrade is finished", time.Minute, s.isUpgraded)
+				n.restartWithLevel(raftfsm.ReleasedLevel)
+				if got := n.ended(); got != errUpgradeFinished.Error() {
+					t.Errorf("the node stopped with %q, want %q", got, errUpgradeFinished)
+				}
+				s.remains("the node refuses calls and blocks no write", 3*recordUpdateInterval, func() bool {
+					return n.Freshness().Check() != nil && s.recordedLevel(n.id) == raftfsm.Level
+				})
+				n.restartWithLevel(raftfsm.Level)
+				s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+			})
+		})
+	}
+}
+
+func TestNodeWithAHeldLevelJoinsOnlyAHeldCluster(t *testing.T) {
+	for name, test := range map[string]struct {
+		cluster, joiner uint16
+		want            string
+	}{
+		"held":     {raftfsm.ReleasedLevel, raftfsm.ReleasedLevel, ""},
+		"upgraded": {raftfsm.Level, raftfsm.ReleasedLevel, "remove its setting compatible-with"},
+		"too old":  {raftfsm.ReleasedLevel, raftfsm.ReleasedLevel - 1, "upgrade it"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.change = func(c *Config) { c.Self.Level = test.cluster }
+				first := s.bootstrap("v1")
+				for _, role := range []raftfsm.NodeRole{raftfsm.RoleEdge, raftfsm.RoleVoter} {
+					n := s.add(string(role), "eu")
+					n.self.Level = test.joiner
+					comesTo(t, n.join(s.token(role), first), test.want)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,41 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+)
+
+// pendingUpgradeNote adds an unfinished upgrade to the report of doctor. pending may be nil.
+func pendingUpgradeNote(t *table, pending *api.PendingUpgrade) {
+	if pending == nil {
+		return
+	}
+	t.line("NOTE     upgrade " + describeHold(pending))
+	t.line("         Unavailable until every node runs the new version without --compatible-with:")
+	for _, feature := range pending.Unavailable {
+		t.line("         - " + feature)
+	}
+	t.line("")
+}
+
+// pendingUpgradeRows adds an unfinished upgrade to a node's status. pending may be nil.
+func pendingUpgradeRows(t *table, pending *api.PendingUpgrade) {
+	if pending == nil {
+		return
+	}
+	t.row("upgrade", describeHold(pending))
+	for _, feature := range pending.Unavailable {
+		t.row("unavailable", feature)
+	}
+}
+
+func describeHold(pending *api.PendingUpgrade) string {
+	const mostNamed = 10
+	nodes := strings.Join(pending.HeldBy[:min(len(pending.HeldBy), mostNamed)], ", ")
+	if more := len(pending.HeldBy) - mostNamed; more > 0 {
+		nodes += fmt.Sprintf(" and %d more", more)
+	}
+	return fmt.Sprintf("held by %s: the cluster can go back to %s", nodes, pending.CompatibleWith)
+}

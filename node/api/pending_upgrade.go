@@ -1,0 +1,38 @@
+package api
+
+import (
+	"github.com/sallyport-gateway/sallyport/node/config"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// PendingUpgrade describes a cluster that still writes the formats of the previous release. Operators choose that state, so it is neither a
+// condition nor a risk.
+type PendingUpgrade struct {
+	CompatibleWith string   `json:"compatibleWith" doc:"The release that can read everything the cluster writes."`
+	HeldBy         []string `json:"heldBy" nullable:"false" doc:"The nodes that have the setting compatible-with or run an older release."`
+	Unavailable    []string `json:"unavailable" nullable:"false" doc:"The features that begin when the upgrade is finished, as texts."`
+}
+
+// featuresOfLevel names the features that wait for raftfsm.Level. docs/upgrade.md must list each.
+var featuresOfLevel = []string{
+	"the comparison of the nodes' histories",
+	"the cluster's backup key",
+	"the record of backups",
+	"the retry of single-use refresh tokens",
+	"the pause for leavers from the time of a restore",
+	"separate audit heads for a rebuilt cluster",
+}
+
+// PendingUpgradeOf returns nil unless a member holds the cluster at the previous release's formats.
+func PendingUpgradeOf(v raftfsm.View) *PendingUpgrade {
+	var heldBy []string
+	for m := range v.Nodes() {
+		if !m.Removed() && m.Level < raftfsm.Level {
+			heldBy = append(heldBy, m.ID)
+		}
+	}
+	if len(heldBy) == 0 || v.UsesLevel(raftfsm.Level) {
+		return nil
+	}
+	return &PendingUpgrade{CompatibleWith: config.PreviousRelease, HeldBy: heldBy, Unavailable: featuresOfLevel}
+}
