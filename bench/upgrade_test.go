@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/editor"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
 // Editors of both eras register, sign in and connect accounts at the released version. After each node's replacement, every one must
@@ -55,6 +56,51 @@ func TestUpgradeKeepsEditorsSignedInAndWorking(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Logf("%d of %d lists were incomplete while nodes were replaced", p.crowd.partialLists.Load(), p.crowd.lists.Load())
+}
+
+// The released version must accept the client ids, tokens, sessions and accounts that the current one issued with compatible-with.
+func TestUpgradeTakenBackKeepsNewEditorsSignedIn(t *testing.T) {
+	p := &population{suite: newSuite(io.Discard), options: populationOptions{editors: 4, upstreams: 8, accounts: 2, parallel: 4}}
+	p.program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
+	err := p.run(t.Context(), func(ctx context.Context) error {
+		if err := p.replaceAll(ctx, "../bin/sallyport", "SALLYPORT_COMPATIBLE_WITH="+config.PreviousRelease); err != nil {
+			return err
+		}
+		signIns, err := p.crowd.signIn(ctx, p.options.editors)
+		if err != nil {
+			return err
+		}
+		editors := p.crowd.startEditors(ctx, signIns)
+		if err := p.callEverything(ctx, editors); err != nil {
+			return fmt.Errorf("after the upgrade: %w", err)
+		}
+		if err := p.replaceAll(ctx, p.program); err != nil {
+			return err
+		}
+		if err := p.callEverything(ctx, editors); err != nil {
+			return fmt.Errorf("after going back: %w", err)
+		}
+		for _, signIn := range signIns {
+			signIn.Expire()
+		}
+		return p.callEverything(ctx, editors)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// replaceAll restarts one node after another with a program.
+func (p *population) replaceAll(ctx context.Context, program string, env ...string) error {
+	for _, node := range p.cluster.nodes {
+		if err := node.Upgrade(ctx, program, env...); err != nil {
+			return fmt.Errorf("start %s with %s: %w", node.Name, program, err)
+		}
+		if err := p.awaitWrites(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkUpgradedNode has an editor of each era work at a node. The node's own editors have moved to other nodes while it was down, and stay

@@ -165,8 +165,9 @@ func (g *Gateway) Restart(ctx context.Context) error {
 	return g.Pause(ctx, func() error { return nil })
 }
 
-// Upgrade restarts the node with another program, and returns once it serves again.
-func (g *Gateway) Upgrade(ctx context.Context, program string) error {
+// Upgrade restarts the node with another program and further environment variables, and returns once it serves again.
+func (g *Gateway) Upgrade(ctx context.Context, program string, env ...string) error {
+	g.env = append(g.env, env...)
 	g.program = program
 	return g.Restart(ctx)
 }

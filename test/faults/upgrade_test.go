@@ -51,25 +51,31 @@ func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 	old := u.leader(ctx)
 	voters := others([]int{old, u.Voters}, len(u.Nodes))
 	u.serves(ctx, "all nodes are old")
-	u.replace(ctx, voters[0])
+	u.replace(ctx, voters[0], u.today)
 	u.serves(ctx, "one follower is new")
 	u.lead(ctx, voters[0])
 	u.serves(ctx, "only the leader is new")
 	u.lead(ctx, old)
-	u.replace(ctx, u.Voters) // the edge
-	u.replace(ctx, voters[1])
+	u.replace(ctx, u.Voters, u.today) // the edge
+	u.replace(ctx, voters[1], u.today)
 	u.serves(ctx, "only the leader is old")
-	u.replace(ctx, old)
+	u.replace(ctx, old, u.today)
 	u.serves(ctx, "all nodes are new")
 
 	stop()
 	busy.Wait()
+	u.verifyAll(ctx)
+}
+
+// verifyAll checks all promises. The clients must have stopped.
+func (u *upgrade) verifyAll(ctx context.Context) {
+	u.t.Helper()
 	u.hub.as.setLifetime(restLifetime)
 	u.must(u.watcher.rest(ctx))
 	u.useAllTokens()
 	u.Verify(ctx, true)
 	u.verify(ctx)
-	t.Logf("calls: %s; writes: %s; revocations: %s", u.agents.calls, u.load.writes, u.agents.revocations)
+	u.Say("calls: %s; writes: %s; revocations: %s", u.agents.calls, u.load.writes, u.agents.revocations)
 }
 
 func newUpgrade(t *testing.T) *upgrade {
@@ -229,11 +235,11 @@ func (u *upgrade) serves(ctx context.Context, when string) {
 	u.Say("%7.1fs everybody was served while %s, within %s", u.clock.now().Seconds(), when, tenth(u.clock.now()-began))
 }
 
-// replace restarts a node with the current version, and waits until it has rejoined and caught up.
-func (u *upgrade) replace(ctx context.Context, node int) {
+// replace restarts a node with a program, and waits until it has rejoined and caught up.
+func (u *upgrade) replace(ctx context.Context, node int, program string) {
 	u.t.Helper()
 	began := u.clock.now()
-	u.must(u.Nodes[node].replace(u.today))
+	u.must(u.Nodes[node].replace(program))
 	u.must(u.recovered(ctx))
 	leader, err := u.status(ctx, u.leader(ctx))
 	u.must(err)

@@ -1,0 +1,113 @@
+//go:build faults && upgrade
+
+package faults
+
+import (
+	"context"
+	"fmt"
+	"net/http/cookiejar"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/config"
+)
+
+// holdSetting can stay set for the released program, which ignores variables that it does not know.
+const holdSetting = "SALLYPORT_COMPATIBLE_WITH=" + config.PreviousRelease
+
+// The cluster runs the current version with compatible-with, writes each kind of file, and returns to the released version, which must read
+// them all. The promises of a rolling upgrade hold in both directions.
+func TestUpgradeCanBeTakenBack(t *testing.T) {
+	u := newUpgrade(t)
+	released := u.Program
+	for _, n := range u.Nodes {
+		n.env = []string{holdSetting}
+	}
+	var busy sync.WaitGroup
+	defer busy.Wait()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	u.must(u.form(ctx))
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	u.work(working, &busy)
+
+	for node := range u.Nodes {
+		u.replace(ctx, node, u.today)
+	}
+	u.signInAgain(ctx, u.people.names[0])
+	u.forceSnapshots(ctx)
+	u.signInAgain(ctx, u.people.names[1]) // this one is only in the log
+	u.serves(ctx, "all nodes are new")
+	archive := filepath.Join(u.Dir, "state.tar.gz")
+	u.command(ctx, u.today, "saved", "backup", "save", archive)
+	u.command(ctx, u.today, "held by edge0, voter0, voter1, voter2:", "node", "status")
+	u.command(ctx, released, "voter0", "node", "status")
+
+	for node := range u.Nodes {
+		u.replace(ctx, node, released)
+	}
+	u.signInAgain(ctx, u.people.names[2])
+	u.serves(ctx, "all nodes are old again")
+	stop()
+	busy.Wait()
+
+	// A kill fails the calls in flight, so it comes after the load. Each version starts once after an unclean stop of the current one.
+	follower := others([]int{u.leader(ctx)}, u.Voters)[0]
+	u.replace(ctx, follower, u.today)
+	for _, program := range []string{u.today, released} {
+		u.must(u.Nodes[follower].kill())
+		u.replace(ctx, follower, program)
+	}
+	u.verifyAll(ctx)
+	for _, n := range u.Nodes {
+		u.command(ctx, released, "", "audit", "verify", filepath.Join(n.Dir, "audit"))
+	}
+	u.command(ctx, released, "authentic", "backup", "inspect", archive, "--key", filepath.Join(u.Nodes[0].Dir, "node.key"))
+	u.command(ctx, released, "restored", "backup", "restore", archive, "--keep-tokens", "--yes")
+}
+
+// command runs an operator's command at the first node. It must succeed and print want.
+func (u *upgrade) command(ctx context.Context, program, want string, args ...string) {
+	u.t.Helper()
+	operator := *u.Cluster
+	operator.program = program
+	if said, err := operator.CLI(ctx, 0, args...); err != nil || !strings.Contains(said.all(), want) {
+		u.t.Errorf("%s %q ended with %v, want success and %q in:\n%s", program, args, err, want, said.all())
+	}
+}
+
+// signInAgain has a person sign in with a new browser, and connect their account again.
+func (u *upgrade) signInAgain(ctx context.Context, person string) {
+	u.t.Helper()
+	jar, err := cookiejar.New(nil)
+	u.must(err)
+	u.people.jars[person] = jar
+	u.must(u.await(ctx, person+" to sign in", func(ctx context.Context) error { return u.people.visit(ctx, person) }))
+}
+
+// forceSnapshots rewrites a large policy until every node has taken its first snapshot.
+func (u *upgrade) forceSnapshots(ctx context.Context) {
+	u.t.Helper()
+	padding := strings.Repeat("x", 60<<10) // a policy may have 64 KiB
+	writes := 0
+	for _, n := range u.Nodes {
+		u.must(u.await(ctx, n.ID+" to take a snapshot", func(ctx context.Context) error {
+			for {
+				complete, err := filepath.Glob(filepath.Join(n.Dir, "raft", "snapshots", "*[0-9]"))
+				if err != nil || len(complete) > 0 {
+					return err
+				}
+				writes++
+				text := fmt.Sprintf("// %d %s\n%s", writes, padding, policyFor("large"))
+				if err := u.Cluster.put(ctx, "policies", "Policy", "large", object{"cedar": text}); err != nil {
+					return err
+				}
+			}
+		}))
+	}
+	u.Say("%7.1fs all nodes have a snapshot after %d large writes", u.clock.now().Seconds(), writes)
+}
