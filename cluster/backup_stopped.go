@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -36,6 +37,11 @@ func (s *Stopped) Backup(ctx context.Context, kek *crypto.KEK, wrappedKEK, versi
 	return newBackupWriter(ctx, identity.Wrap, backup.Content{
 		Snapshot: state.Snapshot(), View: state.Read(), KEK: kek, WrappedKEK: wrappedKEK, Node: s.Node, Version: version, Time: written,
 	})
+}
+
+// IsHistoryInDoubt reports whether the data directory is marked as outdated, or as possibly holding another history than the cluster's.
+func (s *Stopped) IsHistoryInDoubt() bool {
+	return s.dir.HistoryMark() != storage.HistoryMark{} || s.dir.IsOldCopy() || s.dir.Rollback() != nil
 }
 
 // loadState applies the whole log to the newest snapshot.

@@ -171,6 +171,10 @@ func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta 
 	}
 	note(c, "the log of node %s ends at term %d, index %d: the archive lacks any later writes of other voters",
 		node.Node, node.Term, node.Index)
+	if node.IsHistoryInDoubt() {
+		note(c, "warning: node %s is marked as outdated or as having another history, so the archive may lack revocations: "+
+			"prefer another voter, even one with a shorter log", node.Node)
+	}
 	return s.store(c, path, func(_ context.Context, to io.Writer) (api.BackupMeta, error) {
 		return prepared.Meta(), prepared.Write(to)
 	})
