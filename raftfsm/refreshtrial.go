@@ -105,6 +105,12 @@ func doubtLateToken(tx *txn, c *Credential, request *Attempt) {
 	}
 }
 
+// MustDiscardAnswer reports whether a node must not deliver the single-use refresh token that its outbox has for a request. Below
+// RecoveryLevel, doubtLateToken cannot mark such a token, because the previous release would not do the same.
+func (v View) MustDiscardAnswer(request *Attempt) bool {
+	return request != nil && request.BeginIndex <= v.recoveredIndex() && !v.UsesLevel(RecoveryLevel)
+}
+
 func doubtToken(tx *txn, c *Credential) {
 	if token, ok := store.Get(tx.db, tableSecrets, RefreshSecret(c.ID, c.Generation)); ok {
 		next := *token

@@ -351,5 +351,9 @@ func (m *Manager) connectionFromOutbox(e outbox.Entry) (*raftfsm.ConnectCredenti
 	if !ok || command.Attempt != e.Attempt {
 		return nil, fmt.Errorf("the outbox entry is a %T that does not belong to this attempt", c)
 	}
+	view := m.store.Read()
+	if f, ok := view.Flow(command.Flow); ok && !f.Done && !command.Credential.Repeatable && view.MustDiscardAnswer(f.Attempt) {
+		return nil, errors.New("the cluster was recovered without the nodes that may have used the refresh token")
+	}
 	return command, nil
 }

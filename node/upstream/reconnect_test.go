@@ -33,6 +33,8 @@ func TestReconnectingKeepsTheRefreshToken(t *testing.T) {
 		"another account":        {first: "ann", second: "ben", lost: true},
 		"one is not named":       {first: "ann"},
 		"under way":              {meanwhile: underWay, lost: true},
+		"recovered":              {meanwhile: recovered, lost: true},
+		"recovered, not rotated": {meanwhile: recovered, reuse: "non-rotating"},
 		"under way, not rotated": {meanwhile: underWay, reuse: "non-rotating"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -59,6 +61,10 @@ func TestReconnectingKeepsTheRefreshToken(t *testing.T) {
 			}
 		})
 	}
+}
+
+func recovered(f *fixture, c *raftfsm.Credential) {
+	f.apply(&raftfsm.Barrier{Recovered: c.ModifyIndex})
 }
 
 func underWay(f *fixture, c *raftfsm.Credential) {

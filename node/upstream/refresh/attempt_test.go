@@ -279,6 +279,27 @@ func TestRestartRecoversFromACrashAtEachStep(t *testing.T) {
 	}
 }
 
+// The node may have delivered its answer to the lost voters, which then spent the new token.
+func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
+	for _, isUpgraded := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t)
+			if isUpgraded {
+				w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
+			}
+			r := w.process("one", func(s Step, _ string) {
+				if s == StepKept {
+					runtime.Goexit()
+				}
+			})
+			w.attempt(r)
+			w.must(&raftfsm.Barrier{Recovered: w.replica.Applied()})
+			w.attempt(w.restart(r))
+			w.presented(map[string]int{"rt-1": 1})
+		})
+	}
+}
+
 // The credential is deleted and connected again, under the same generation, between BeginRefresh and the request.
 func TestAttemptSendsOnlyTheTokenItBeganWith(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -201,6 +201,10 @@ func (r *Refresher) isMarked(attempt string) bool {
 // outcomeOfEntry returns the outcome of a refresh that was recorded on disk before a restart. If the cluster no longer waits for that
 // refresh, it removes the entry and returns nil.
 func (r *Refresher) outcomeOfEntry(e outbox.Entry) *raftfsm.CompleteRefresh {
+	c, ok := r.credentialOfEntry(e)
+	if ok && r.Store.Read().MustDiscardAnswer(c.Attempt) && !r.Endpoint.Profile(c).Reuse.Repeatable() {
+		return r.unknownOutcome(c, "the cluster was recovered without the nodes that may have used the new refresh token")
+	}
 	if e.Answered && !e.Damaged {
 		done, err := r.readOutcome(e)
 		if err == nil {
@@ -208,7 +212,6 @@ func (r *Refresher) outcomeOfEntry(e outbox.Entry) *raftfsm.CompleteRefresh {
 		}
 		r.Logger.Error("cannot read the result of a token refresh from the outbox", "credential", e.Credential, "error", err)
 	}
-	c, ok := r.credentialOfEntry(e)
 	if !ok {
 		r.drop(e.Attempt)
 		return nil
