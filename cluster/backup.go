@@ -39,11 +39,15 @@ func (bk *backups) Restore(ctx context.Context, from io.Reader, o RestoreOptions
 		return Restored{}, err
 	}
 	if o.DryRun {
-		return restore.DryRun(bk.state, bk.Read(), archive, state, restore.NewResealer(keys, bk.keys), o.KeepTokens)
+		return restore.DryRun(bk.state, bk.Read(), archive, state, restore.NewResealer(keys, bk.keys), o)
 	}
+	before := bk.Read()
 	lost, err := bk.install(ctx, archive, state, keys, o.KeepTokens)
 	if err != nil {
 		return Restored{}, err
+	}
+	if o.Inspect != nil {
+		o.Inspect(before, state.Read(), bk.Read())
 	}
 	out := restore.Compare(archive, state.Read(), bk.Read())
 	out.Lost = lost

@@ -25,13 +25,16 @@ type TokenCounts struct{ Agents, Gateway, Admin int }
 // DryRun computes the result of restoring an archive, without changing anything. live is the cluster's state, and before is a view of it
 // that includes revocations not committed yet. archive is the state loaded from a.
 func DryRun(live *raftfsm.State, before raftfsm.View, a *backup.Archive, archive *raftfsm.State, again *Resealer,
-	keepTokens bool,
+	o Options,
 ) (Result, error) {
 	now := time.Now()
-	opts := raftfsm.MergeOptions{KeepTokens: keepTokens, Time: now.UnixMilli(), Reseal: again.Reseal}
+	opts := raftfsm.MergeOptions{KeepTokens: o.KeepTokens, Time: now.UnixMilli(), Reseal: again.Reseal}
 	merged, err := raftfsm.Merge(live, archive, opts)
 	if err != nil {
 		return Result{}, err
+	}
+	if o.Inspect != nil {
+		o.Inspect(before, archive.Read(), merged.Read())
 	}
 	out := Compare(a, archive.Read(), merged.Read())
 	out.Index, out.Lost = 0, again.Lost // a dry run has no log index
@@ -40,7 +43,7 @@ func DryRun(live *raftfsm.State, before raftfsm.View, a *backup.Archive, archive
 		out.Preview.Rules = changedRules(rulesOf(before), rulesOf(merged.Read()))
 	}
 	current, after := validTokens(before, now), validTokens(merged.Read(), now)
-	if !keepTokens { // merge again only now, so that the first result can be freed
+	if !o.KeepTokens { // merge again only now, so that the first result can be freed
 		opts.KeepTokens = true
 		opts.Reseal = func(raftfsm.SealedValue) (map[string][]byte, error) { return nil, nil }
 		if merged, err = raftfsm.Merge(live, archive, opts); err != nil {

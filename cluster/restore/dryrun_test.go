@@ -79,7 +79,7 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 				}
 				before, index := validTokens(here.state.Read(), time.Now()), here.state.Applied()
 				file := &backup.Archive{Meta: backup.Meta{Cluster: "there"}}
-				got, err := DryRun(here.state, here.state.Read(), file, archive.state, NewResealer(archive.open, here.held), keep)
+				got, err := DryRun(here.state, here.state.Read(), file, archive.state, NewResealer(archive.open, here.held), Options{KeepTokens: keep})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -19,6 +19,8 @@ type Options struct {
 	KeepTokens bool
 	// DryRun computes the result without changing anything.
 	DryRun bool
+	// Inspect, if set, receives the cluster's state before the restore, the archive's, and the result. They are too large for Result to keep.
+	Inspect func(before, archive, after raftfsm.View)
 }
 
 // Result describes the outcome of a restore.
@@ -64,7 +66,7 @@ func Compare(a *backup.Archive, before, now raftfsm.View) Result {
 	}
 	for c := range before.Credentials() {
 		got, ok := now.Credential(c.ID)
-		if c.State != raftfsm.CredentialActive || !ok {
+		if c.State != raftfsm.CredentialActive || !ok || c.IsIdentity() {
 			continue
 		}
 		switch {

@@ -64,6 +64,7 @@ type Config struct {
 	Scope, Withholds string
 	Declines         bool // users deny every request
 	Silent           bool // authorization responses have no iss (RFC 9207)
+	NonRotating      bool // a refresh returns no new refresh token, and the old one stays valid
 	NoRefresh        bool // refresh tokens are neither issued nor accepted
 	// Wants, if set, is a claims challenge with which every refresh is refused (OpenID Connect Core section 5.5).
 	Wants string

@@ -111,7 +111,7 @@ func (p *Provider) issue(f *Family) map[string]any {
 	if f.Scope != "" {
 		answer["scope"] = f.Scope
 	}
-	if !p.NoRefresh {
+	if !p.NoRefresh && (!p.NonRotating || f.Refresh == "") {
 		f.Refresh = "refresh-" + rand.Text()
 		answer["refresh_token"] = f.Refresh
 		p.refresh[f.Refresh] = f

@@ -170,6 +170,7 @@ func New(cfg Config) http.Handler {
 	a.registerUserErasure(routes)
 	a.registerCredentials(routes)
 	a.registerRefresh(routes)
+	a.registerRefreshTrials(routes)
 	a.registerPersonalKeys(routes)
 	a.registerTools(routes)
 	registerApprovals(routes, &a.Config)

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -59,6 +60,9 @@ type Restored struct {
 	Lost                 []string       `json:"lost" nullable:"false" doc:"Sealed values that could not be decrypted."`
 	RolesLeftOut         []string       `json:"rolesLeftOut" nullable:"false" doc:"Role grants in the archive that were not restored."`
 	Preview              *Foreseen      `json:"foreseen,omitempty" doc:"Only with dryRun: the tokens and rules that would be affected."`
+
+	Accounts    []AccountSurvival           `json:"accounts,omitempty" doc:"What becomes of users' accounts and sign-ins, by upstream."`
+	Unconfirmed []identity.UnconfirmedUsers `json:"unconfirmed,omitempty" doc:"Restored users who may have left since the backup."`
 }
 
 // Foreseen lists the effects that a dry run predicts for a restore. The type gives its name to the API's schema.
@@ -154,6 +158,9 @@ func (a *api) restore(ctx context.Context, in *restoreInput) (out Restored, err 
 	var got cluster.Restored
 	c := change{method: "restore", kind: "backup", name: "state", reason: map[bool]string{true: "tokens are kept"}[in.KeepTokens]}
 	options := cluster.RestoreOptions{Keyrings: sent, KeepTokens: in.KeepTokens, DryRun: in.DryRun}
+	options.Inspect = func(before, archive, after raftfsm.View) {
+		out.Accounts, out.Unconfirmed = countPeople(before, archive, after, a.Clock())
+	}
 	do := func() (err error) {
 		got, err = a.Cluster.Backups().Restore(ctx, archive, options)
 		return err
@@ -170,7 +177,7 @@ func (a *api) restore(ctx context.Context, in *restoreInput) (out Restored, err 
 		Archive: got.Archive, Index: got.Index, Incarnation: got.Incarnation, Records: got.Records,
 		GatewayTokensRefused: got.GatewayTokensRefused, AdminTokensRefused: got.AdminTokensRefused,
 		CredentialsRevoked: nonNil(got.CredentialsRevoked), CredentialsEmpty: nonNil(got.CredentialsEmpty), Lost: nonNil(got.Lost),
-		RolesLeftOut: nonNil(got.RolesLeftOut),
+		RolesLeftOut: nonNil(got.RolesLeftOut), Accounts: out.Accounts, Unconfirmed: out.Unconfirmed,
 	}
 	if f := got.Preview; f != nil {
 		out.Preview = &Foreseen{Ends: Tokens(f.Ends), Keepable: Tokens(f.Keepable), Rules: nonNil(f.Rules)}

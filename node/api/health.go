@@ -39,7 +39,7 @@ type ClusterCondition struct {
 
 // Risk is a setup that works now, but is likely to fail or to protect less than it seems to.
 type Risk struct {
-	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness,backup"`
+	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness,backup,accounts"`
 	Subject string `json:"subject,omitempty" doc:"The resource or node concerned."`
 	Message string `json:"message"`
 	Remedy  string `json:"remedy"`
@@ -143,6 +143,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 			})
 		}
 	}
+	risks = append(risks, disasterRisks(v, time.Now())...)
 	for _, w := range references.Check(ctx, v) {
 		subject := strings.ToLower(string(w.Kind)) + "/" + w.Name
 		risks = append(risks, Risk{

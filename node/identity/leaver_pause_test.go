@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
@@ -59,6 +60,23 @@ func (s *store) refreshSignIn(now int64, outcome raftfsm.RefreshOutcome) {
 	s.do(done)
 }
 
+// rollBack treats the state as one that has come back from a disk snapshot.
+func (s *store) rollBack(now int64) {
+	if _, ok := s.Read().Cluster(); !ok {
+		s.do(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}})
+	}
+	s.do(&raftfsm.RaiseLevel{Time: now, Level: raftfsm.RecoveryLevel})
+	merged, err := raftfsm.MergeRolledBack(s.State, true, now)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	var snapshot bytes.Buffer
+	if err := cmp.Or(merged.Write(&snapshot), s.Restore(&snapshot)); err != nil {
+		s.t.Fatal(err)
+	}
+	s.next = s.Applied()
+}
+
 func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	type step func(*store)
 	signIn := func(at int64, withRefreshToken bool) step {
@@ -69,6 +87,9 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	}
 	upgrade := func(at int64) step {
 		return func(s *store) { s.do(&raftfsm.StartSignInChecks{Time: hour(at), Provider: "corp"}) }
+	}
+	restore := func(at int64) step {
+		return func(s *store) { s.rollBack(hour(at)) }
 	}
 	// Nodes below level 9 stored a sign-in at Google without a scope.
 	oldGoogleSignIn := func(s *store) { s.signInWithScope(hour(0), true, "") }
@@ -104,6 +125,15 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 		"SCIM has been turned off":    {steps: []step{upgrade(0), provision}, pausedAt: 24},
 		"events with an own audience": {steps: []step{upgrade(0)}, provider: withAudience, pausedAt: 24},
 		"events with an own issuer":   {steps: []step{upgrade(0)}, provider: withIssuer, pausedAt: 24},
+
+		"the day starts at a restore": {steps: []step{upgrade(0), restore(50)}, pausedAt: 74},
+		"a restore lifts no pause":    {steps: []step{upgrade(0), refresh(1, rejected), restore(50)}, pausedAt: 24},
+		"nor one after failures":      {steps: []step{upgrade(0), refresh(1, failed), restore(50)}, pausedAt: 24},
+		"SCIM's user is restored":     {steps: []step{upgrade(0), provision, restore(50)}, provider: scim, pausedAt: 74},
+		"restored twice":              {steps: []step{upgrade(0), provision, restore(50), restore(60)}, provider: scim, pausedAt: 74},
+		"restored, then provisioned":  {steps: []step{upgrade(0), provision, restore(50), provision}, provider: scim},
+		"restored, then refreshed":    {steps: []step{upgrade(0), provision, restore(50), refresh(51, renewed)}, provider: scim},
+		"restored, then signed in":    {steps: []step{upgrade(0), provision, restore(50), signIn(51, true)}, provider: scim},
 
 		"Google, before the upgrade": {steps: []step{oldGoogleSignIn, refresh(1, rejected)}, provider: google},
 		"Google, after the upgrade":  {steps: []step{oldGoogleSignIn, refresh(1, rejected), upgrade(100)}, provider: google, pausedAt: 124},

@@ -3,6 +3,7 @@ package server
 import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // Resident returns the id of the node that owns a data directory, or "" if it is unknown, and whether that node is running.
@@ -16,3 +17,12 @@ func OpenStopped(dataDir string) (*Stopped, error) { return cluster.OpenStopped(
 
 // OpenRolledBack is like OpenStopped, and also accepts a node that has lost its log but still has a snapshot.
 func OpenRolledBack(dataDir string) (*Stopped, error) { return cluster.OpenRolledBack(dataDir) }
+
+// CountRecoverySurvival counts what would become of users' accounts if the cluster were recovered from a stopped node.
+func CountRecoverySurvival(node *Stopped) ([]upstream.AccountSurvival, error) {
+	view, err := node.PreviewRecovery()
+	if err != nil {
+		return nil, err
+	}
+	return upstream.CountSurvival(view), nil
+}

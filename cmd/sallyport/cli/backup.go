@@ -23,9 +23,9 @@ func (a *app) backupRestore() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the cluster's state with that of an archive",
-		Long: `Replace the cluster's agents, upstreams, policies, credentials and tokens with those of an archive. The cluster keeps
-its nodes, certificate authority, keys and admin tokens. Revocations that it knows stay in force, and nobody regains a
-role.
+		Long: `Replace the cluster's agents, upstreams, policies, shared credentials and tokens with those of an archive. The cluster
+keeps its nodes, certificate authority, keys and admin tokens, and its users' accounts and sign-ins. Revocations that it
+knows stay in force, and nobody regains a role.
 
 The command shows what the restore invalidates and asks for confirmation. Without a terminal it needs --yes. The
 archive's gateway tokens and admin tokens become invalid unless you pass --keep-tokens.
@@ -83,7 +83,7 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 	return c
 }
 
-// noteRestorePreview prints the dry run of a restore: the tokens, roles and rules that it would affect.
+// noteRestorePreview prints the dry run of a restore: the tokens, accounts, users, roles and rules that it would affect.
 func noteRestorePreview(c *cobra.Command, r api.Restored, keepTokens bool) {
 	f := r.Preview
 	if f == nil {
@@ -94,6 +94,10 @@ func noteRestorePreview(c *cobra.Command, r api.Restored, keepTokens bool) {
 		f.Ends.Agents, f.Ends.Gateway, f.Ends.Admin)
 	if !keepTokens && f.Keepable != (api.Tokens{}) {
 		note(c, "--keep-tokens would keep valid: %d gateway tokens, %d admin tokens", f.Keepable.Gateway, f.Keepable.Admin)
+	}
+	noteSurvival(c, r.Accounts)
+	for _, n := range r.Unconfirmed {
+		note(c, "%s", api.DescribeUnconfirmed(n))
 	}
 	for _, who := range r.RolesLeftOut {
 		note(c, "removed since the backup and not restored: role %s", who)
@@ -126,5 +130,11 @@ func printRestored(t *table, r api.Restored, keepTokens bool) {
 	}
 	for _, text := range r.Lost {
 		t.line("not restored: " + text)
+	}
+	if hasTriable(r.Accounts) {
+		t.line(trialAdvice)
+	}
+	if len(r.Unconfirmed) > 0 {
+		t.line("users who left after the backup have access again. " + api.LeaverRemedy)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func (a *app) credential() *cobra.Command {
 	return a.group(
 		"credential", "List, set, refresh and revoke the credentials for upstreams", a.credentialList(), a.credentialRefresh(),
-		a.credentialSet(), a.credentialDelete(),
+		a.credentialSet(), a.credentialDelete(), a.credentialTryOnce(),
 	)
 }
 

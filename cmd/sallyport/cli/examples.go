@@ -103,6 +103,9 @@ sallyport approval withdraw wiku3w7727kozmyoegljdu7tpn`,
 sallyport credential list
 sallyport credential list --upstream accounting`,
 
+		"credential try-once": `
+# after restoring a backup into a new cluster
+sallyport credential try-once`,
 		"credential refresh": `
 sallyport credential refresh 'notes:user/corp#248289761001'`,
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
 
@@ -22,6 +23,8 @@ type logPosition struct {
 	Voters    []string  `json:"voters"`
 	Others    []string  `json:"others"`
 	Recovery  *recovery `json:"recovery,omitempty"`
+	// Accounts counts what a recovery from this node does to users' accounts.
+	Accounts []api.AccountSurvival `json:"accounts,omitempty"`
 }
 
 // recovery lists the cluster members that a recovered node assumes at its next start.
@@ -38,7 +41,7 @@ func (a *app) nodeRecover() *cobra.Command {
 		Use:   "recover --data-dir DIR [--voters ID,... [--edges ID,...]]",
 		Short: "Recover from the permanent loss of a majority of voters",
 		Long: `Show the last term and index in a stopped node's log. Compare the remaining voters: the highest term is the most recent,
-then the highest index.
+then the highest index. The command also counts the accounts whose users must reconnect after a recovery.
 
 With --voters, and --edges if there are any, the voter's next start continues with only these members. Every entry in
 its log then counts as committed. Writes that only the lost nodes had are lost. Never do this while a lost voter may
@@ -60,6 +63,10 @@ return: there would be two clusters. Edges need no recovery.`,
 			s := logPosition{
 				Node: node.Node, Cluster: node.Cluster, LastTerm: node.Term, LastIndex: node.Index,
 				Voters: node.Voters, Others: nonNil(node.Others),
+			}
+			s.Accounts, err = server.CountRecoverySurvival(node)
+			if err != nil { // the count must not stand in the way of the repair
+				note(c, "cannot count the accounts that must reconnect: %v", err)
 			}
 			if len(voters) > 0 {
 				lost, err := node.Recover(voters, edges)
@@ -95,6 +102,10 @@ func (s logPosition) table(t *table) {
 
 // advise prints the operator's next steps.
 func (s logPosition) advise(c *cobra.Command) {
+	noteSurvival(c, s.Accounts)
+	if hasTriable(s.Accounts) {
+		note(c, "after a recovery, %s", trialAdvice)
+	}
 	if s.Recovery == nil {
 		note(c, "compare this output on all surviving voters; then, on each voter to keep, list the members with --voters and --edges")
 		return

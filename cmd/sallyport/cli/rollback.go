@@ -27,7 +27,7 @@ func (a *app) nodeMarkRolledBack() *cobra.Command {
 		Use:   "mark-rolled-back --data-dir DIR",
 		Short: "Mark a stopped node whose cluster was restored from disk snapshots",
 		Long: `Run this on every node that was restored from a disk or VM snapshot, before any of them starts. The cluster then applies
-the protections of "backup restore" before it serves: refresh tokens are dropped, because they may have been spent,
+the protections of "backup restore" before it serves: single-use refresh tokens are not sent, because they may be spent,
 and users are signed out. Gateway, admin and join tokens become invalid unless you pass --keep-tokens.
 A voter that has lost its Raft log continues from its last Raft snapshot, with the same protections.
 
@@ -67,7 +67,7 @@ restored node and join it again. On an edge, the command only ends the onStale a
 }
 
 func (m rollbackMark) effect() string {
-	const always = "when the cluster starts, users are signed out and must reconnect their accounts; "
+	const always = "when the cluster starts, users are signed out and must reconnect the accounts that have single-use refresh tokens; "
 	if m.KeepTokens {
 		return always + "tokens stay valid, so repeat the revocations made since the snapshot"
 	}

@@ -167,3 +167,10 @@ func writeRestore(form *multipart.Writer, archive io.Reader, keyrings map[string
 	}
 	return form.Close()
 }
+
+// TryRefreshTokens allows one trial of each single-use refresh token that may be spent. A dry run only counts them.
+func (c *Client) TryRefreshTokens(ctx context.Context, isDryRun bool) (api.RefreshTrials, error) {
+	return fetch[api.RefreshTrials](ctx, c, request{
+		method: http.MethodPost, path: api.PathRefreshTrials, query: url.Values{"dryRun": {strconv.FormatBool(isDryRun)}},
+	})
+}

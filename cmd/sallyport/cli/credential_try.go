@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+const trialPrice = "a provider that receives a spent token may raise a reuse alarm, and may end that user's other grants and sessions"
+
+func (a *app) credentialTryOnce() *cobra.Command {
+	var yes bool
+	c := adminCommand(&cobra.Command{
+		Use:   "try-once",
+		Short: "After a restore or recovery, try each single-use refresh token once",
+		Long: `After the loss of nodes, the gateway sends no single-use refresh token that those nodes may have spent, and its user must
+reconnect. With this command, an owner has each such token tried once, when its access token expires. An account
+continues if its token was not spent.
+
+The price: ` + trialPrice + `.
+
+The choice is audited, cannot be taken back, and lasts until the next restore or recovery. The command counts the
+accounts and asks for confirmation. Without a terminal it needs --yes.`,
+		Args: noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		trials, err := node.TryRefreshTokens(ctx, true)
+		if err != nil {
+			return err
+		}
+		if !hasTriable(trials.Accounts) {
+			return a.print(c, trials, func(t *table) { t.line("no refresh token is waiting for this choice") })
+		}
+		noteSurvival(c, trials.Accounts)
+		note(c, "%s", trialPrice)
+		if !yes {
+			if _, asked := terminal(c); !asked {
+				return usagef("give --yes to confirm without a terminal")
+			}
+			if err := confirm(c, "try each of these refresh tokens once"); err != nil {
+				return err
+			}
+		}
+		if trials, err = node.TryRefreshTokens(ctx, false); err != nil {
+			return err
+		}
+		return a.print(c, trials, func(t *table) {
+			t.line("each token is tried once, when its access token has expired; `sallyport credential list` shows the results")
+		})
+	})
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	return c
+}
+
+func hasTriable(accounts []api.AccountSurvival) bool {
+	return slices.ContainsFunc(accounts, func(n api.AccountSurvival) bool { return n.Triable > 0 })
+}
+
+// trialAdvice follows counts for which hasTriable holds.
+const trialAdvice = "single-use refresh tokens may be spent, so none is sent unless an owner runs `sallyport credential try-once`"
+
+// noteSurvival prints a line for each upstream.
+func noteSurvival(c *cobra.Command, accounts []api.AccountSurvival) {
+	for _, n := range accounts {
+		line := fmt.Sprintf("accounts at %s: %d continue, %d must reconnect", n.Upstream, n.Continue, n.Reconnect)
+		if provider, ok := strings.CutPrefix(n.Upstream, "@"); ok {
+			line = fmt.Sprintf("sign-ins at %s: %d continue, %d must sign in again", provider, n.Continue, n.Reconnect)
+		}
+		if n.SetAside > 0 {
+			line += fmt.Sprintf(", %d are set aside for seven days", n.SetAside)
+		}
+		note(c, "%s", line)
+	}
+}

@@ -1,0 +1,124 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// PathRefreshTrials takes an owner's choice to try the refresh tokens that may be spent.
+const PathRefreshTrials = "/v1/refresh-trials"
+
+// AccountSurvival counts what becomes of the accounts at one upstream after a restore, a rollback or a recovery.
+type AccountSurvival = upstream.AccountSurvival
+
+// RefreshTrials is the state of users' accounts after an owner's choice, or before it for a dry run.
+type RefreshTrials struct {
+	Accounts []AccountSurvival `json:"accounts" nullable:"false"`
+}
+
+// LeaverRemedy tells an operator how to shut out the users who left after a backup.
+const LeaverRemedy = "Run a full SCIM synchronization at the identity provider, and `sallyport revoke user` for each leaver that it omits."
+
+// disasterHorizon is how long the effects of a restore or recovery count as risks. Some users never reconnect, and some providers write
+// nothing about an unchanged user, so the risks would otherwise never end.
+const disasterHorizon = 30 * 24 * time.Hour
+
+func (a *api) registerRefreshTrials(routes huma.API) {
+	type trialsInput struct {
+		DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
+	}
+	type trialsOutput struct{ Body RefreshTrials }
+	try := operation(authz{roles: ownerOnly}, http.MethodPost, PathRefreshTrials, "tryRefreshTokens",
+		"After a restore or recovery, try each single-use refresh token once, at the risk of a reuse alarm")
+	huma.Register(routes, try, func(ctx context.Context, in *trialsInput) (*trialsOutput, error) {
+		accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
+		return &trialsOutput{RefreshTrials{accounts}}, a.problem(ctx, err)
+	})
+}
+
+func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]AccountSurvival, error) {
+	v := a.Store.Read()
+	accounts, triable := upstream.CountSurvival(v), 0
+	for _, n := range accounts {
+		triable += n.Triable
+	}
+	switch {
+	case triable > 0 && !v.UsesLevel(raftfsm.RecoveryLevel):
+		return nil, huma.Error409Conflict("refresh tokens cannot be tried while the cluster writes only what the previous release reads: " +
+			"finish the upgrade on every node first")
+	case triable == 0, isDryRun:
+		return accounts, nil
+	}
+	cluster, _ := v.Cluster()
+	c := change{
+		method: "try", kind: "credential", name: "*",
+		reason: fmt.Sprintf("single-use refresh tokens that may be spent, in incarnation %d: %d", cluster.Incarnation, triable),
+	}
+	command := &raftfsm.TryRefreshTokens{Time: a.now(), Incarnation: cluster.Incarnation, RecoveredIndex: cluster.RecoveredIndex}
+	if _, err := a.commit(ctx, c, command); err != nil {
+		return nil, err
+	}
+	return upstream.CountSurvival(a.Store.Read()), nil
+}
+
+// countPeople returns what a restore does to accounts and leavers.
+func countPeople(before, archive, after raftfsm.View, now time.Time) ([]AccountSurvival, []identity.UnconfirmedUsers) {
+	return upstream.CountSurvival(after, before, archive), identity.CountUnconfirmed(after, now, func(u *raftfsm.User) bool {
+		_, wasKnown := before.User(u.ID) // below raftfsm.RecoveryLevel, the state does not mark restored users
+		return !wasKnown || after.IsUnconfirmed(u)
+	})
+}
+
+// disasterRisks returns what a restore, a rollback or a recovery has left to do.
+func disasterRisks(v raftfsm.View, now time.Time) []Risk {
+	if c, ok := v.Cluster(); !ok || c.Incarnation == 0 && c.RecoveredIndex == 0 {
+		return nil
+	}
+	since := now.Add(-disasterHorizon).UnixMilli()
+	var risks []Risk
+	for _, n := range identity.CountUnconfirmed(v, now, func(u *raftfsm.User) bool { return u.RestoreTime > since && v.IsUnconfirmed(u) }) {
+		risks = append(risks, Risk{
+			Kind: "leavers", Subject: "identityprovider/" + n.Provider, Message: DescribeUnconfirmed(n), Remedy: LeaverRemedy,
+		})
+	}
+	for _, n := range upstream.CountSurvival(v) {
+		if n.Triable == 0 || !hasRecentlyWithheld(v, n.Upstream, since) {
+			continue
+		}
+		subject, who := "upstream/"+n.Upstream, "accounts whose users must reconnect"
+		if provider, ok := strings.CutPrefix(n.Upstream, raftfsm.IdentityUpstream("")); ok {
+			subject, who = "identityprovider/"+provider, "users who must sign in again"
+		}
+		risks = append(risks, Risk{
+			Kind: "accounts", Subject: subject,
+			Message: fmt.Sprintf("%s: %d, because their single-use refresh tokens may have been spent before a restore or recovery", who, n.Triable),
+			Remedy:  "Tell these users, or have an owner try each token once with `sallyport credential try-once`.",
+		})
+	}
+	return risks
+}
+
+// hasRecentlyWithheld reports whether an upstream has an account whose refresh was withheld after since, or is yet to be.
+func hasRecentlyWithheld(v raftfsm.View, name string, since int64) bool {
+	for c := range v.CredentialsAt(name) {
+		if (c.State == raftfsm.CredentialActive || c.ModifyTime > since) && upstream.IsWithheld(v, c) {
+			return true
+		}
+	}
+	return false
+}
+
+// DescribeUnconfirmed words the warning about one identity provider's possible leavers.
+func DescribeUnconfirmed(n identity.UnconfirmedUsers) string {
+	return fmt.Sprintf("restored users of %s who may have left since the backup: %d pause within a day unless confirmed, %d keep their access",
+		n.Provider, n.Pausing, n.Staying)
+}

@@ -1,0 +1,38 @@
+package identity
+
+import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// UnconfirmedUsers counts the users of an identity provider who have access again after a restore, although they may have left since the
+// backup.
+type UnconfirmedUsers struct {
+	Provider string `json:"provider"`
+	Pausing  int    `json:"pausing" doc:"Users whose agents pause within a day, unless the identity provider confirms them."`
+	Staying  int    `json:"staying" doc:"Users who keep their access until SCIM or an operator ends it."`
+}
+
+// CountUnconfirmed counts the users for whom isUnconfirmed holds and who have access at now. It omits providers that have none.
+func CountUnconfirmed(view raftfsm.View, now time.Time, isUnconfirmed func(*raftfsm.User) bool) []UnconfirmedUsers {
+	list := []UnconfirmedUsers{}
+	for u := range view.Users() { // sorted by id, and so by provider
+		if u.Disabled || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) {
+			continue
+		}
+		pause := PauseTime(view, u)
+		if !pause.IsZero() && !now.Before(pause) {
+			continue
+		}
+		if len(list) == 0 || list[len(list)-1].Provider != u.IdP {
+			list = append(list, UnconfirmedUsers{Provider: u.IdP})
+		}
+		if count := &list[len(list)-1]; pause.IsZero() {
+			count.Staying++
+		} else {
+			count.Pausing++
+		}
+	}
+	return list
+}

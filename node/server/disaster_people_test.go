@@ -1,0 +1,293 @@
+package server
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// drill is a company that goes through a procedure of docs/backup.md. Each person has a single-use sign-in, an account with single-use
+// refresh tokens at crm, and one with a repeatable refresh token at wiki.
+type drill struct {
+	*callers
+	wiki *issuer
+	// After the backup, the tokens of busy are refreshed, those of idle are not, and gone leaves.
+	busy, idle, gone *leaver
+	tokens           map[*leaver]string
+	browser          *browser // of busy, as are the editor and its refresh token
+	editor           *app
+	editorToken      string
+	archive          bytes.Buffer
+	kek              *crypto.KEK
+}
+
+const drillProvider = `,"scopes":["offline_access"],"provisioning":{"token":"` + provisioningToken + `"}`
+
+func newDrill(t *testing.T) *drill {
+	f := inRegion(t, "a", "eu")
+	d := &drill{callers: newCallers(t, f), wiki: newIssuer(t), tokens: map[*leaver]string{}}
+	d.provider("corp", d.company, drillProvider)
+	d.at = newIssuer(t)
+	d.crm = protected(t, onlyModernEra, d.at)
+	d.applyUpstream("")
+	d.wiki.as(func(i *issuer) { i.NonRotating = true })
+	d.apply("Upstream", "upstreams/wiki", `{"url":"`+protected(t, onlyModernEra, d.wiki).URL+
+		`/mcp","credential":{"grant":"authorization_code","reuse":"non-rotating"}}`)
+	d.gone, d.idle, d.busy = d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki")
+	d.editor = d.newApp(f)
+	_, d.editorToken = d.editor.redeem(f, "", d.editor.code(d.browser), nil)
+	_, err := d.client().SaveBackup(t.Context(), &d.archive)
+	d.must(err)
+	d.kek, err = crypto.OpenKEK(t.Context(), filepath.Join(f.cfg.DataDir, "node.key"))
+	d.must(err)
+	return d
+}
+
+func (d *drill) must(err error) {
+	d.t.Helper()
+	if err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *drill) node() *fixture { return d.nodes[0] }
+
+func (d *drill) client() *client.Client {
+	return client.New(d.node().URL(), crypto.SecretString(d.node().owner), d.rt)
+}
+
+func (d *drill) connectPerson(upstreams ...string) *leaver {
+	l := d.hire(d.node())
+	d.company.signsIn(l.name, l.sid)
+	d.browser = d.browse()
+	for _, name := range upstreams {
+		d.browser.shows(d.browser.press(d.browser.open("/connect/"+name), "connect"), http.StatusOK, name+" is connected")
+	}
+	d.tokens[l] = d.token(l.user()).Token
+	return l
+}
+
+func (d *drill) refresh(upstream string, l *leaver) (isRenewed bool) {
+	a := d.node().admin(http.MethodPost, "/v1/credentials/"+url.PathEscape(upstream+":user/"+l.user())+"/refresh", "")
+	return strings.Contains(a.body, `"outcome":"renewed"`)
+}
+
+func (d *drill) deactivateLeaver() {
+	d.scim(d.node(), http.MethodPut, "/Users/"+d.gone.account, d.gone.resource(false))
+}
+
+// goOn is what happens between the backup and the disaster.
+func (d *drill) goOn() {
+	for _, upstream := range []string{"crm", "wiki", "@corp"} {
+		hold(d.t, "a refresh at "+upstream, d.refresh(upstream, d.busy))
+	}
+	d.deactivateLeaver()
+}
+
+// restore returns the preview's counts.
+func (d *drill) restore() []api.AccountSurvival {
+	source := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.archive.Bytes())), nil }
+	found, err := api.VerifyBackup(source, d.kek)
+	d.must(err)
+	leader, target, err := d.client().Leader(d.t.Context())
+	d.must(err)
+	keyrings, err := found.KeyringsFor(target)
+	d.must(err)
+	preview, err := leader.DryRunRestore(d.t.Context(), source, keyrings, true)
+	d.must(err)
+	_, err = leader.Restore(d.t.Context(), source, keyrings, true)
+	d.must(err)
+	return preview.Accounts
+}
+
+func (d *drill) restoreIntoRunningCluster() []api.AccountSurvival {
+	d.goOn()
+	release, held := make(chan struct{}), make(chan struct{}, 1)
+	defer close(release)
+	d.at.as(func(i *issuer) { i.hold, i.held = release, held })
+	c := d.credential(d.busy.user())
+	d.node().apply(&raftfsm.RequestRefresh{Time: 1, Credential: c.ID, Generation: c.Generation})
+	d.node().reached("a refresh to be in flight", func() bool { return len(held) > 0 })
+	d.at.as(func(i *issuer) { i.hold = nil })
+	return d.restore()
+}
+
+// loseAllNodes restores late: a pipeline has applied its files, and a user has made the new cluster register its own client at crm.
+func (d *drill) loseAllNodes() []api.AccountSurvival {
+	d.goOn()
+	d.node().stop()
+	d.nodes[0] = inRegion(d.t, "a", "eu")
+	d.rt = &transcript{RoundTripper: d.node().protocols()["HTTP/2.0"]}
+	d.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`"}`)
+	d.provider("corp", d.company, drillProvider)
+	d.applyUpstream("")
+	cookies := d.browser.client.Jar
+	early := d.connectPerson("crm")
+	d.browser.client.Jar = cookies
+	counts := d.restore()
+	hold(d.t, "the new cluster's own account to continue", d.refresh("crm", early))
+	return counts
+}
+
+func (d *drill) returnToDiskSnapshot() []api.AccountSurvival {
+	f, snapshot := d.node(), d.t.TempDir()
+	f.cfg.Bootstrap = false
+	f.stop()
+	d.must(os.CopyFS(snapshot, os.DirFS(f.cfg.DataDir)))
+	d.must(errors.Join(os.Chmod(snapshot, 0o700), os.Chmod(filepath.Join(snapshot, "node.key"), 0o600)))
+	d.start()
+	d.goOn()
+	f.stop()
+	f.cfg.DataDir = snapshot
+	stopped, err := OpenRolledBack(snapshot)
+	d.must(err)
+	d.must(errors.Join(stopped.MarkRolledBack(true), stopped.Close()))
+	d.start()
+	counts, err := d.client().TryRefreshTokens(d.t.Context(), true)
+	d.must(err)
+	return counts.Accounts
+}
+
+func (d *drill) recoverFromOneVoter() []api.AccountSurvival {
+	f := d.node()
+	d.goOn()
+	b, c := f.join("b", raftfsm.RoleVoter, "eu"), f.join("c", raftfsm.RoleVoter, "eu")
+	f.voters(3)
+	for _, n := range []*fixture{b, c, f} {
+		n.stop()
+	}
+	stopped, err := OpenStopped(f.cfg.DataDir)
+	d.must(err)
+	counts, err := CountRecoverySurvival(stopped)
+	d.must(err)
+	_, err = stopped.Recover([]string{"a"}, nil)
+	d.must(errors.Join(err, stopped.Close()))
+	f.cfg.Bootstrap = false
+	d.start()
+	return counts
+}
+
+func (d *drill) start() {
+	f := d.node()
+	f.restart()
+	f.reached("the node to serve", func() bool {
+		_, body := d.try(f, "notes", f.token)
+		return strings.Contains(body, `"done"`)
+	})
+}
+
+// survivors lets all access tokens expire at their issuers, and counts the people who stay whose calls to an upstream then succeed.
+func (d *drill) survivors(upstream string) (count int) {
+	d.node().reached("the end of the refresh in flight", func() bool {
+		c := d.credential(d.busy.user())
+		return c.Attempt == nil || c.State != raftfsm.CredentialActive
+	})
+	for _, at := range []*issuer{d.at, d.wiki} {
+		at.as(func(i *issuer) {
+			for _, family := range i.Families {
+				family.Expires = time.Now()
+			}
+		})
+	}
+	for _, l := range []*leaver{d.busy, d.idle} {
+		d.refresh(upstream, l)
+		if _, body := d.try(d.node(), upstream, d.tokens[l]); strings.Contains(body, `"done"`) {
+			count++
+		}
+	}
+	return count
+}
+
+func (d *drill) hasRisk(kind, says string) bool {
+	found, err := d.client().Health(d.t.Context())
+	d.must(err)
+	return slices.ContainsFunc(found.Risks, func(r api.Risk) bool { return r.Kind == kind && strings.Contains(r.Message, says) })
+}
+
+// The table "Who keeps their accounts" of docs/backup.md states these results.
+func TestProceduresKeepAccountsAndShutOutLeavers(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		procedure func(*drill) []api.AccountSurvival
+		// The counts are of single-use accounts: those announced as lost, and those of busy and idle that work before and after the choice.
+		announced, survive, afterChoice int
+		isStateCurrent                  bool
+	}{
+		"restore into the running cluster": {(*drill).restoreIntoRunningCluster, 0, 2, 2, true},
+		"loss of all nodes":                {(*drill).loseAllNodes, 3, 0, 1, false},
+		"disk snapshots":                   {(*drill).returnToDiskSnapshot, 3, 0, 1, false},
+		"recovery":                         {(*drill).recoverFromOneVoter, 2, 0, 2, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDrill(t)
+			wantCount := func(what string, got, want int) {
+				t.Helper()
+				hold(t, fmt.Sprint(want, " ", what), got == want, got)
+			}
+			counts := c.procedure(d)
+			wantCount("upstreams in the announcement", len(counts), 3)
+			for _, n := range counts {
+				wantCount("announced losses at "+n.Upstream, n.Reconnect, map[string]int{"crm": c.announced, "@corp": c.announced}[n.Upstream])
+			}
+			wantCount("repeatable accounts", d.survivors("wiki"), 2)
+			wantCount("single-use accounts", d.survivors("crm"), c.survive)
+			hold(t, "doctor to count the same", d.hasRisk("accounts", fmt.Sprint("reconnect: ", c.announced)) == (c.announced > 0))
+			d.at.once()
+			d.checkSessionsAndLeaver(c.isStateCurrent)
+
+			_, err := d.client().TryRefreshTokens(t.Context(), false)
+			d.must(err)
+			choices := slices.DeleteFunc(d.node().records(audit.Filter{Kind: string(audit.KindAdmin)}), func(r audit.Record) bool {
+				return r.Change != "try"
+			})
+			wantCount("audit records of the choice", len(choices), min(c.announced, 1))
+			wantCount("single-use accounts after the choice", d.survivors("crm"), c.afterChoice)
+			hold(t, "the trial of a sign-in to succeed unless it was spent", d.refresh("@corp", d.busy) == c.isStateCurrent)
+			wantCount("repeatable accounts after the trial of a sign-in", d.survivors("wiki"), 2)
+
+			d.restore()
+			_, err = d.client().TryRefreshTokens(t.Context(), false)
+			d.must(err)
+			wantCount("single-use accounts after another restore", d.survivors("crm"), c.afterChoice)
+			d.at.as(func(i *issuer) { wantCount("spent tokens at the issuer", len(i.Reused), 2-c.afterChoice) })
+			d.closed("notes", d.tokens[d.gone], "revoked")
+		})
+	}
+}
+
+func (d *drill) checkSessionsAndLeaver(isStateCurrent bool) {
+	hold(d.t, "the browser's session to last only in a current state", (d.signedIn(d.browser) == 1) == isStateCurrent)
+	hold(d.t, "a warning of leavers only in an old state", d.hasRisk("leavers", "3 pause within a day") != isStateCurrent)
+	if isStateCurrent {
+		access, _ := d.editor.renew(d.node(), "", d.editorToken)
+		d.opens("notes", access)
+		d.closed("notes", d.tokens[d.gone], "revoked")
+		return
+	}
+	d.editor.renew(d.node(), "invalid_grant", d.editorToken)
+	d.scim(d.node(), http.MethodPut, "/Users/"+d.idle.account, d.idle.resource(true))
+	view := d.node().cluster.Read()
+	gone, _ := view.User(d.gone.user())
+	idle, _ := view.User(d.idle.user())
+	left := time.Until(identity.PauseTime(view, gone))
+	hold(d.t, "the leaver to pause in a day", left > 23*time.Hour && left <= 24*time.Hour, left)
+	hold(d.t, "no pause for a user whom SCIM has confirmed", identity.PauseTime(view, idle).IsZero())
+	d.deactivateLeaver()
+	d.closed("notes", d.tokens[d.gone], "revoked")
+}
