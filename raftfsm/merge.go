@@ -36,8 +36,8 @@ const maxCounter = 1 << 56
 // next incarnation), nodes, keyrings, join tokens, request ids, admin tokens and pending token revocations come from current. Revisions and
 // registrations come from both. So do users and provisioned accounts, as far as they belong to the archive's identity providers.
 //
-// People keep the accounts, sign-ins, sessions and grants that they hold in current. The archive adds the accounts and sign-ins that current
-// lacks, whose refresh tokens may be spent: see View.MayBeSpent. Its sessions, flows, grants and codes never return, because they may have
+// People keep the accounts, sign-ins, sessions and grants that they hold in current. The archive adds the other accounts and sign-ins,
+// whose refresh tokens may be spent: see View.MayBeSpent. Its sessions, flows, grants and codes never return, because they may have
 // been used or ended since the backup.
 //
 // Nothing that current shows as revoked becomes valid again. Revocations, removed nodes and used join tokens are taken from both states. An
@@ -60,7 +60,8 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		m.agents, m.upstreams, m.policies, m.gatewayTokens, m.adminTokens, // from the archive
 		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.toolsets, m.teams,
 		m.heldCredentials, m.credentials, m.revokedCredentials, m.registrations, m.sessions, m.authorizations, // mostly what people hold
-		m.accounts, m.leavers, m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.blocksAside, // from both states
+		m.accounts, m.leavers, // the directory
+		m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.blocksAside, // from both states
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("restore a backup: %w", err)

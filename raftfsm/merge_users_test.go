@@ -88,7 +88,12 @@ func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
 		want          string
 	}{
 		{"nothing since", nil, nil, "active 1 refresh first due 700 failures 0"},
-		{"uncertain before", []Command{begin("a1"), complete("a1", RefreshUncertain)}, nil, "uncertain 1 refresh first attempt a1 due 0 failures 1"},
+		{
+			"uncertain before",
+			[]Command{begin("a1"), complete("a1", RefreshUncertain)},
+			nil,
+			"uncertain 1 refresh first attempt a1 due 0 failures 1",
+		},
 		{"ended before", []Command{begin("a1"), complete("a1", RefreshEnded)}, nil, "ended 2 due 0 failures 1"},
 		{"revoked before", []Command{revokeLedger("rc")}, nil, "revoked 2 due 0 failures 0"},
 		{"revoked since", nil, []Command{revokeLedger("rc")}, "revoked 2 due 0 failures 0"},

@@ -304,7 +304,8 @@ func findRegistration(view raftfsm.View, issuer, clientID string) (*raftfsm.Regi
 func (r registrar) retire(ctx context.Context, old *raftfsm.Registration) error {
 	view := r.store.Read()
 	for other := range view.Registrations() {
-		if other.Issuer == raftfsm.RetiredRegistration(old.Issuer, other.ClientID) && other.ClientID != old.ClientID && !isClientInUse(view, other.ClientID) {
+		isRetired := other.Issuer == raftfsm.RetiredRegistration(old.Issuer, other.ClientID)
+		if isRetired && other.ClientID != old.ClientID && !isClientInUse(view, other.ClientID) {
 			// A failed deletion is repeated when the next registration is replaced.
 			_, _ = r.store.Apply(ctx, &raftfsm.DeleteRegistration{Issuer: other.Issuer, ClientID: other.ClientID})
 		}
