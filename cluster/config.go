@@ -57,8 +57,8 @@ type Config struct {
 	Load func() (calls int, draining bool)
 	// OnBroadcast is called with each message that another node sends with Node.Broadcast. It may be nil.
 	OnBroadcast func(message []byte)
-	// Committed is called with every command that this node commits, and with the context of its Apply call, which may have ended. It must
-	// not block. It may be nil.
+	// Committed is called with every command that this node commits, and with the context of its Apply call, which may have ended. That
+	// call waits for it, but other commands do not. It may be nil.
 	Committed func(context.Context, Commit)
 	// AuthorRevoked is called instead of Committed when a command is rejected because its author, the admin token that requested it, was
 	// revoked.

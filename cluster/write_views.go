@@ -12,6 +12,9 @@ type Commit struct {
 	Before, After raftfsm.View
 }
 
+// IsRepair reports whether the command must work on a failing disk, as a revocation must.
+func (c Commit) IsRepair() bool { return isAllowedOnFullDisk(c.Command) }
+
 // awaitedCommits passes the states around a command from the state machine to the command's writer. Only the state machine can see them,
 // because other commands are applied before the writer runs again.
 //

@@ -37,6 +37,8 @@ type AuditList struct {
 	Records []AuditRecord `json:"records" nullable:"false"`
 	// Missing maps each node whose records are absent or incomplete to the reason.
 	Missing map[string]string `json:"missing,omitempty"`
+	// Damaged maps some of those nodes to the log files of which the search has skipped damaged or unreadable parts.
+	Damaged map[string][]string `json:"damaged,omitempty"`
 	// Older is set if more records match. Pass it as the parameter "before" to get them.
 	Older string `json:"older,omitempty"`
 }
@@ -255,9 +257,12 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list AuditList, 
 		return true
 	})
 	if missing, ok := errors.AsType[audit.MissingError](err); ok {
-		list.Missing, err = map[string]string{}, nil
+		list.Missing, list.Damaged, err = map[string]string{}, map[string][]string{}, nil
 		for node, why := range missing {
 			list.Missing[node] = why.Error()
+			if files, ok := errors.AsType[audit.DamagedError](why); ok {
+				list.Damaged[node] = files
+			}
 		}
 	}
 	if len(list.Records) == f.Limit {

@@ -294,3 +294,19 @@ func TestCanonicalKeepsWhatAServerCanTellApart(t *testing.T) {
 		}
 	}
 }
+
+func TestCallsDoNotWaitForTheAuditRecordOfADecision(t *testing.T) {
+	withDesk(t, func(t *testing.T, d desk) {
+		id, _ := d.ask("{}", "leads")
+		d.cfg.Audit = func(context.Context, audit.Record) error {
+			if !d.writing.TryAcquire(1) {
+				return errors.New("the writes of calls are blocked")
+			}
+			d.writing.Release(1)
+			return nil
+		}
+		if err := d.Decide(t.Context(), id, "corp#lee", true, ""); err != nil {
+			t.Errorf("Decide = %v, want nil", err)
+		}
+	})
+}

@@ -98,25 +98,31 @@ func (s *Service) changeAudited(ctx context.Context, from cluster.Peer, id strin
 	if !from.IsVoter() {
 		return fmt.Errorf("%w: only voters take decisions", ErrNotApprover)
 	}
-	isAudited := false
-	err := s.change(ctx, id, ErrNotOpen, func(view raftfsm.View, a *raftfsm.Approval, now time.Time) (bool, error) {
-		if isChanged, err := edit(view, a, now); !isChanged {
-			return false, err
-		}
-		record.ID = rand.Text()
-		record.Kind = audit.KindApproval
-		record.Approval = a.ID
-		record.Agent = a.Agent
-		record.User = a.User
-		record.Upstream = a.Upstream
-		record.Item = a.Tool
-		if err := s.cfg.Audit(ctx, record); err != nil {
-			return false, fmt.Errorf("%w: %w", ErrNotAudited, err)
-		}
-		isAudited = true
-		return true, nil
-	})
-	if err != nil && isAudited {
+	if err := s.deciding.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer s.deciding.Release(1)
+	// The edit is tried on a copy first, because calls wait for s.writing, and must not wait for the record to reach the disk.
+	view := s.cfg.Store.Read()
+	a, ok := view.Approval(id)
+	if !ok {
+		return ErrNotOpen
+	}
+	if isChanged, err := edit(view, new(*a), time.Now()); !isChanged {
+		return err
+	}
+	record.ID = rand.Text()
+	record.Kind = audit.KindApproval
+	record.Approval = a.ID
+	record.Agent = a.Agent
+	record.User = a.User
+	record.Upstream = a.Upstream
+	record.Item = a.Tool
+	if err := s.cfg.Audit(ctx, record); err != nil {
+		return fmt.Errorf("%w: %w", ErrNotAudited, err)
+	}
+	err := s.change(context.WithoutCancel(ctx), id, ErrNotOpen, edit)
+	if err != nil {
 		record.Status, record.Error = "error", "the decision may not have taken effect: "+err.Error()
 		if err := s.cfg.Audit(context.WithoutCancel(ctx), record); err != nil {
 			s.cfg.Logger.Error("the failure of a decision on an approval could not be recorded", "approval", id, "error", err)

@@ -46,7 +46,9 @@ type Service struct {
 	cfg Config
 	// writing lets the leader make one write at a time. Limits then hold exactly, and writes that would be rejected stay out of the log.
 	writing *semaphore.Weighted
-	denials Denials
+	// deciding lets one person decide at a time, so that a decision that comes too late gets no audit record.
+	deciding *semaphore.Weighted
+	denials  Denials
 
 	compare  func(context.Context, comparison) (string, error)
 	request  func(context.Context, Request) (string, error)
@@ -59,7 +61,7 @@ type Service struct {
 // New returns a Service and registers its handlers on the node. Call it before the cluster starts. If node is nil, the Service acts as
 // the leader itself.
 func New(cfg Config, node *cluster.Node) *Service {
-	s := &Service{cfg: cfg, writing: semaphore.NewWeighted(1)}
+	s := &Service{cfg: cfg, writing: semaphore.NewWeighted(1), deciding: semaphore.NewWeighted(1)}
 	// A limit on comparisons would let one agent that repeats a denied call hold up the others at its edge.
 	s.compare = register(node, cluster.AskVoter, rpc.ForMembers("/approvals/compare", rpc.MaxMessage, rpc.Unlimited()), s.findMatch)
 	s.request = register(node, cluster.AskLeader, rpc.ForMembers("/approvals/request", rpc.MaxMessage, rpc.PerSecond(50, 500)), s.file)

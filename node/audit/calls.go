@@ -102,7 +102,7 @@ func (f *Filter) skips(line []byte) bool {
 }
 
 // addOutcomes copies its outcome into each record of an allowed request. records must be sorted by time.
-func (l *Log) addOutcomes(ctx context.Context, records []Record) error {
+func (l *Log) addOutcomes(ctx context.Context, records []Record, damaged *DamagedError) error {
 	f := Filter{Kind: string(KindOutcome), ids: map[string]bool{}}
 	for _, r := range slices.Backward(records) {
 		if r.Kind == KindUse && r.Decision == Allowed && r.Method != MethodToken {
@@ -112,7 +112,7 @@ func (l *Log) addOutcomes(ctx context.Context, records []Record) error {
 	if len(f.ids) == 0 {
 		return nil
 	}
-	return l.Search(ctx, f, func(outcome Record) bool {
+	return l.search(ctx, f, damaged, func(outcome Record) bool {
 		for i := range records {
 			if records[i].ID == outcome.ID {
 				records[i].setOutcome(outcome)

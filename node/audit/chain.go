@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"hash"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 )
@@ -70,78 +69,7 @@ func unlink(line []byte) (record []byte, c Chain, ok bool) {
 	return append(line[:at:at], '}'), c, err == nil && n == len(c)
 }
 
-// Head syncs the log to disk and returns the Chain of the last record. That record and all earlier ones then survive a power failure.
-func (l *Log) Head() (Chain, error) {
-	l.mu.Lock()
-	head := l.chain
-	file := l.file
-	synced := l.synced
-	l.mu.Unlock()
-	if head == synced {
-		return head, nil
-	}
-	// ErrClosed is harmless: the log has concurrently moved on to a new file, and synced this one before closing it.
-	if err := file.Sync(); err != nil && !errors.Is(err, os.ErrClosed) {
-		return head, fmt.Errorf("sync the audit log to disk: %w", err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.synced = head
-	return head, nil
-}
-
-// lastChain returns the hash of the last record in the given log files, or the log's starting hash if they have no records.
-func (l *Log) lastChain(segments []segment) (Chain, error) {
-	for i := len(segments) - 1; i >= 0; i-- {
-		last, ok, err := segments[i].last()
-		if err != nil || ok {
-			return last, err
-		}
-	}
-	return startOf(l.Dir, l.Node)
-}
-
-// last returns the hash of the last complete record in this log file.
-func (s segment) last() (last Chain, ok bool, err error) {
-	if s.compressed() {
-		text, err := s.open()
-		if err != nil {
-			return last, false, err
-		}
-		defer text.Close()
-		in := bufio.NewReaderSize(text, maxLine)
-		for {
-			line, err := in.ReadBytes('\n')
-			if found, whole := lastOf(line); whole {
-				last, ok = found, true
-			}
-			if errors.Is(err, io.EOF) {
-				return last, ok, nil
-			}
-			if err != nil {
-				return last, ok, fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)
-			}
-		}
-	}
-	f, err := os.Open(s.path)
-	if err != nil {
-		return last, false, fmt.Errorf("read the audit log: %w", err)
-	}
-	defer f.Close()
-	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil {
-		return last, false, fmt.Errorf("read the audit log: %w", err)
-	}
-	const tailBytes = 4 * maxLine // read enough to get past several lines that crashes truncated
-	text := make([]byte, min(size, tailBytes))
-	if _, err := f.ReadAt(text, size-int64(len(text))); err != nil {
-		return last, false, fmt.Errorf("read the audit log: %w", err)
-	}
-	last, ok = lastOf(text)
-	return last, ok, nil
-}
-
-// Has reports whether the log contains a record with the given hash, or starts from that hash. It reads the newest files first.
+// Has reports whether the log has a readable record with the given hash, or starts from that hash. It reads the newest files first.
 func (l *Log) Has(ctx context.Context, wanted Chain) (bool, error) {
 	if start, err := startOf(l.Dir, l.Node); err != nil || start == wanted {
 		return err == nil, err
@@ -154,7 +82,7 @@ func (l *Log) Has(ctx context.Context, wanted Chain) (bool, error) {
 	suffix := []byte(chainMember + wanted.String() + `"}`)
 	for _, s := range slices.Backward(segments) {
 		found, err := s.has(ctx, suffix)
-		if found || err != nil {
+		if found || err != nil && !IsCorrupt(err) {
 			return found, err
 		}
 	}

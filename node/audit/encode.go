@@ -93,6 +93,9 @@ func (r *Record) appendTo(to []byte) []byte {
 	e.texts(`,"groups":`, r.Groups)
 	e.text(`,"by":`, r.By)
 	e.text(`,"revision":`, r.Revision)
+	if !r.MissingSince.IsZero() {
+		e.text(`,"missingSince":`, r.MissingSince.Format(time.RFC3339Nano))
+	}
 	return append(e.to, '}')
 }
 

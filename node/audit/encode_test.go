@@ -30,6 +30,7 @@ func TestEncoderWritesEveryField(t *testing.T) {
 		case reflect.Array:
 			f.Index(0).SetUint(1)
 		case reflect.Struct:
+			f.Set(reflect.ValueOf(full.Time))
 		default:
 			t.Fatalf("field %s has a type that the encoder does not write", v.Type().Field(i).Name)
 		}

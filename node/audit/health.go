@@ -22,12 +22,12 @@ func (l *Log) WatchWrites(ctx context.Context, check health.Check) {
 		err := l.writeErr
 		l.mu.Unlock()
 		if err != nil {
-			err = l.Append(ctx, Record{
+			err = l.appendUnsynced(Record{
 				ID: rand.Text(), Kind: KindNode, Change: "resume", Subject: "audit log", Reason: "earlier records were not written: " + err.Error(),
 			})
 		}
 		if err == nil {
-			err = l.writeHeld(ctx)
+			err = l.writeHeld()
 		}
 		check.Report(err, "Free space on the disk of the data directory, or repair it. The node refuses calls until then.")
 	}

@@ -2,7 +2,6 @@ package audit
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -39,10 +38,8 @@ type held struct {
 // heldFile lies beside the log's directory, whose files other programs may collect.
 func (l *Log) heldFile() string { return filepath.Clean(l.Dir) + ".held" }
 
-// AppendOrHold is Append for actions that must not wait for the disk, such as revocations. If the record cannot be written, it is kept for
-// WatchWrites to write later, and the error wraps ErrHeld.
-func (l *Log) AppendOrHold(ctx context.Context, r Record) error {
-	failed := l.Append(ctx, r)
+// holdIfFailed keeps a record whose write has failed, for WatchWrites to write later. If it has room for that, the error wraps ErrHeld.
+func (l *Log) holdIfFailed(r Record, failed error) error {
 	if failed == nil {
 		return nil
 	}
@@ -87,12 +84,12 @@ func (l *Log) loadHeld() error {
 
 // writeHeld moves the held records to the log, and leaves an empty file for the next ones. After a crash in between, records are written
 // twice, with the same id.
-func (l *Log) writeHeld(ctx context.Context) error {
+func (l *Log) writeHeld() error {
 	h := &l.held
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for ; len(h.records) > 0; h.records = h.records[1:] {
-		if err := l.Append(ctx, h.records[0]); err != nil {
+		if err := l.appendUnsynced(h.records[0]); err != nil {
 			return err
 		}
 	}

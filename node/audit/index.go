@@ -182,7 +182,8 @@ func (x *indexer) indexText(r io.Reader) error {
 	}
 }
 
-// indexCompressed builds the index of a compressed segment, with one block per gzip member.
+// indexCompressed builds the index of a compressed segment, with one block per gzip member. With an error for which IsCorrupt is true, it
+// returns the index up to the damage.
 func indexCompressed(path string) (*index, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -204,13 +205,14 @@ func indexCompressed(path string) (*index, error) {
 				break
 			}
 			if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-				return nil, fmt.Errorf("read audit segment %s: %w", filepath.Base(path), err)
+				x.end(in.read)
+				return &x.index, fmt.Errorf("read audit segment %s: %w", filepath.Base(path), markCorrupt(err))
 			}
 		}
 		x.end(in.read)
 	}
-	if !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read audit segment %s: %w", filepath.Base(path), err)
+	if !errors.Is(err, io.EOF) || in.read == 0 {
+		return &x.index, fmt.Errorf("read audit segment %s: %w", filepath.Base(path), markCorrupt(err))
 	}
 	x.Size = in.read
 	return &x.index, nil

@@ -79,7 +79,7 @@ var storingIndex sync.Mutex
 func (s segment) makeIndex() (*index, error) {
 	x, err := indexCompressed(s.path)
 	if err != nil {
-		return nil, err
+		return x, err // the index of a damaged file is not stored, because the operator may put an intact copy in its place
 	}
 	storingIndex.Lock()
 	defer storingIndex.Unlock()

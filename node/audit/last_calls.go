@@ -14,7 +14,8 @@ import (
 // latestSegments limits how many log files are read to find a user's latest calls, because the user is waiting for a page.
 const latestSegments = 2
 
-// Latest returns the last call that each token made on behalf of a user, by token id. It reads only the newest log files.
+// Latest returns the last call that each token made on behalf of a user, by token id. It reads only the newest log files, as far as
+// they are undamaged.
 func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error) {
 	segments, err := segmentsIn(l.Dir)
 	if err != nil {
@@ -25,11 +26,14 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 	found := map[string]Record{}
 	for _, s := range segments[max(0, len(segments)-latestSegments):] {
 		file, err := s.open()
+		if IsCorrupt(err) {
+			continue
+		}
 		if err != nil {
 			return nil, err
 		}
 		err = latestIn(ctx, file, user, named.to, found)
-		if err := errors.Join(err, file.Close()); err != nil {
+		if err := errors.Join(err, file.Close()); err != nil && !IsCorrupt(err) {
 			return nil, fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)
 		}
 	}

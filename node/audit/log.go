@@ -1,14 +1,13 @@
 // Package audit keeps the record of every use of a credential. Each node has one log, which consists of append-only files of JSON lines,
 // called segments.
 //
-// A record counts as written when write(2) has returned, so it survives a crash of the process. With Config.Sync it counts once it is on
-// disk, and also survives a power failure. Log.Note writes less important records asynchronously. A crash can truncate only the last line,
-// which the next write terminates. Records are linked by hashes: see Chain.
+// The record of a change counts as written once it is on disk. That of a call or a refusal counts when write(2) has returned, so it
+// survives a crash of the process, but a power failure only with Config.Sync. Log.Note writes less important records asynchronously. A
+// crash can truncate only the last line, which the next write terminates. Records are linked by hashes: see Chain.
 package audit
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
@@ -37,7 +37,7 @@ type Config struct {
 	Node string
 	// Low reports whether free disk space is down to the reserve for Raft and revocations. Records of calls are then refused. It may be nil.
 	Low func() bool
-	// Sync makes Append wait for fsync.
+	// Sync makes Append wait for fsync for the records of calls too.
 	Sync bool
 	// Lost is called when records that were queued asynchronously (Log.Note) could not be written. It may be nil, and must not use the log.
 	Lost func(error)
@@ -52,6 +52,13 @@ type Log struct {
 	held   held
 	active activeSegment // the open log file; only the goroutine that set l.writing may use it
 
+	syncFile   func(*os.File) error // fsync, unless a test replaces it
+	running    *os.File             // see runningFile; nil if it could not be created
+	uncleanEnd Position             // where the log ended after an unclean stop, or zero
+
+	committed     atomic.Int32                  // the calls of AppendCommitted whose records are not written yet
+	lastCommitted atomic.Pointer[chan struct{}] // closed once the records of the latest such call are written
+
 	mu sync.Mutex // protects the following
 	// file and size are copied from l.active after each write, so that other goroutines can read them under mu.
 	file           *os.File
@@ -65,7 +72,8 @@ type Log struct {
 	next           *batch        // records added since that write began, or nil
 	spare          []*batch      // at most two batches for reuse
 	chain          Chain         // the hash of the last written record
-	synced         Chain         // the hash of the last record known to be on disk
+	synced         syncPoint     // how far the log is known to be on disk
+	syncing        *runningSync  // nil if no sync is running
 	grown          chan struct{} // closed after the next write; nil if no stream is waiting
 	jumps          clockJumps
 	writeErr       error // the result of the last write
@@ -111,13 +119,13 @@ func openBy(by clock, c Config) (*Log, error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the audit directory: %w", err)
 	}
-	l := &Log{Config: c, clock: by, active: activeSegment{sum: sha256.New()}}
+	l := &Log{Config: c, clock: by, active: activeSegment{sum: sha256.New()}, syncFile: (*os.File).Sync}
 	l.idle.L = &l.mu
 	segments, err := segmentsIn(c.Dir)
 	if err != nil {
 		return nil, err
 	}
-	l.chain, err = l.lastChain(segments)
+	uncleanStop, err := l.continueChain(segments)
 	if err != nil {
 		return nil, err
 	}
@@ -133,15 +141,24 @@ func openBy(by clock, c Config) (*Log, error) {
 	} else {
 		err = l.resume(segments[len(segments)-1])
 	}
+	if err != nil {
+		return nil, err
+	}
 	l.file, l.size = l.active.file, l.active.size
-	return l, err
+	// A full disk must not prevent startup here either.
+	if uncleanStop != nil {
+		l.uncleanEnd = l.End()
+		_ = l.holdIfFailed(*uncleanStop, l.appendUnsynced(*uncleanStop))
+	}
+	_ = l.markRunning()
+	return l, nil
 }
 
 // startSegment starts a new log file, whose name sorts after all existing ones.
 func (l *Log) startSegment() error {
 	named, last := l.now(), l.active.file
 	if last != nil { // sync the previous file first: no file may follow one that is not fully on disk
-		if err := last.Sync(); err != nil {
+		if err := l.syncFile(last); err != nil {
 			return fmt.Errorf("sync the previous audit segment: %w", err)
 		}
 	}
@@ -209,17 +226,20 @@ func (l *Log) resume(s segment) error {
 	return nil
 }
 
-// Close writes pending records and closes the log.
+// Close writes pending records, syncs the log and closes it.
 func (l *Log) Close() error {
+	if written := l.lastCommitted.Load(); written != nil {
+		<-*written
+	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.closed = true
 	for l.writing {
 		l.idle.Wait()
 	}
 	l.writing = true
 	l.drain()
-	return l.active.file.Close()
+	l.mu.Unlock()
+	return errors.Join(l.markStopped(), l.active.file.Close())
 }
 
 // lines pools the buffers into which records are encoded.
@@ -228,9 +248,8 @@ var lines = sync.Pool{New: func() any { return new([]byte) }}
 // noteDelay is the longest that an asynchronously queued record waits to be written together with others.
 const noteDelay = 10 * time.Millisecond
 
-// Append writes a record, and returns once it counts as written. Any error wraps ErrUnwritable, and the caller must then not perform the
-// recorded action.
-func (l *Log) Append(_ context.Context, r Record) error {
+// appendUnsynced returns once a record is in the log file.
+func (l *Log) appendUnsynced(r Record) error {
 	b, err := l.add(&r)
 	if err != nil {
 		return err
@@ -371,7 +390,7 @@ func (l *Log) writeNext() error {
 	l.active.chain.link(b.lines, l.active.sum)
 	written, err := l.write(b.lines)
 	if err == nil && l.Sync {
-		if err = l.active.file.Sync(); err != nil {
+		if err = l.syncFile(l.active.file); err != nil {
 			err = fmt.Errorf("%w: %w", ErrUnwritable, err)
 		}
 	}
@@ -385,9 +404,6 @@ func (l *Log) writeNext() error {
 		if last, ok := lastOf(b.lines[:written]); ok {
 			l.chain = last
 		}
-	}
-	if err == nil && l.Sync {
-		l.synced = l.chain
 	}
 	if l.grown != nil {
 		close(l.grown)
@@ -447,10 +463,9 @@ func (l *Log) write(lines []byte) (written int, err error) {
 	return written, nil
 }
 
-// terminateTornLine terminates a line truncated by a crash or a full disk, so that it does not corrupt the next record. The "!" keeps the
-// line from parsing as a record even if only its newline was missing.
+// terminateTornLine terminates a line truncated by a crash or a full disk, so that it does not corrupt the next record.
 func (l *Log) terminateTornLine() error {
-	n, err := l.active.file.Write([]byte("!\n"))
+	n, err := l.active.file.Write([]byte(tornMark + "\n"))
 	l.active.size += int64(n)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnwritable, err)

@@ -28,7 +28,7 @@ const (
 	KindAdmin Kind = "admin"
 	// KindLogin records a sign-in, a sign-out, or a user's consent to a client.
 	KindLogin Kind = "login"
-	// KindNode records that a node joined or was removed.
+	// KindNode records that a node joined, was removed, or had stopped uncleanly.
 	KindNode Kind = "node"
 	// KindKey records a change to a keyring, a signing key or the cluster CA.
 	KindKey Kind = "key"
@@ -137,6 +137,8 @@ type Record struct {
 	By string `json:"by,omitempty"`
 	// Revision is the revision of the configuration that a change belongs to.
 	Revision string `json:"revision,omitempty"`
+	// MissingSince is the time of the last record that survived an unclean stop. Only the record of that stop has it.
+	MissingSince time.Time `json:"missingSince,omitzero"`
 
 	// UserName is the user's present name. A search adds it: it is not in the log's files or exports.
 	UserName string `json:"userName,omitempty"`

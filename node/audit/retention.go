@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,11 +29,18 @@ type Deletion struct {
 
 // Check returns an error that wraps ErrTampered if the deletion took records younger than retention. The zero Deletion took none.
 func (d Deletion) Check(node string, retention time.Duration) error {
-	if d.Time.IsZero() || d.Time.Sub(d.Before) >= retention-reportSlack {
-		return nil
+	if problem := d.problem(node, retention); problem != "" {
+		return fmt.Errorf("%w: %s", ErrTampered, problem)
 	}
-	return fmt.Errorf("%w: records were deleted before their time: at %s, node %s had deleted those up to %s, which were not %g hours old",
-		ErrTampered, d.Time.UTC().Format(time.DateTime), node, d.Before.UTC().Format(time.DateTime), retention.Hours())
+	return nil
+}
+
+func (d Deletion) problem(node string, retention time.Duration) string {
+	if d.Time.IsZero() || d.Time.Sub(d.Before) >= retention-reportSlack {
+		return ""
+	}
+	return fmt.Sprintf("records were deleted before their time: at %s, node %s had deleted those up to %s, which were not %g hours old",
+		d.Time.UTC().Format(time.DateTime), node, d.Before.UTC().Format(time.DateTime), retention.Hours())
 }
 
 // Start describes where a log begins after retention has deleted its oldest records.
@@ -70,8 +78,11 @@ func (l *Log) Outdated(keep time.Duration) (start Start, ok bool, err error) {
 	if since.Before(noted.Time) {
 		since = noted.Time
 	}
-	last, err := l.lastChain(segments[:oldest])
-	return Start{last, since, segments[oldest].name()}, err == nil, err
+	last, err := l.lastRecord(segments[:oldest])
+	if IsCorrupt(err) { // the hash of the last record is unknown, so the damaged file is deleted together with the next one
+		return start, false, nil
+	}
+	return Start{last.Chain, since, segments[oldest].name()}, err == nil, err
 }
 
 // oldestToKeep returns the last segment that began more than keep ago, so that all earlier segments have expired. It ignores segments dated
@@ -107,6 +118,12 @@ func (l *Log) Drop(start Start) error {
 	for _, s := range segments {
 		if s.name() < start.oldest {
 			_ = os.Remove(s.indexPath()) // the index may not exist
+			cuts, _ := fs.Glob(os.DirFS(l.Dir), s.name()+".*"+cutSuffix)
+			for _, name := range cuts {
+				if err := os.Remove(filepath.Join(l.Dir, name)); err != nil {
+					return fmt.Errorf("delete an audit segment: %w", err)
+				}
+			}
 			if err := os.Remove(s.path); err != nil {
 				return fmt.Errorf("delete an audit segment: %w", err)
 			}
@@ -139,7 +156,7 @@ func (l *Log) Compress() error {
 			s.path += strings.TrimPrefix(compressedSuffix, segmentSuffix)
 		}
 		if !s.hasCurrentIndex() {
-			if _, err := s.makeIndex(); err != nil {
+			if _, err := s.makeIndex(); err != nil && !IsCorrupt(err) { // damage must not stop retention
 				return fmt.Errorf("index audit segment %s: %w", filepath.Base(s.path), err)
 			}
 		}

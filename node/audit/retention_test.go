@@ -3,6 +3,7 @@ package audit
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -117,8 +118,13 @@ func TestConcurrentAppendsKeepTheChain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		var synced int64
+		l.syncFile = func(f *os.File) (err error) {
+			synced, err = f.Seek(0, io.SeekEnd)
+			return err
+		}
 		appendAtOnce(t, l, 16, 50)
-		if l.synced != l.chain && sync {
+		if synced != l.size && sync {
 			t.Error("written records were not synced")
 		}
 		head, err := l.Head()

@@ -3,12 +3,10 @@ package audit
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -55,7 +53,7 @@ func (r *indexCache) evict(s segment) {
 
 // blocks returns a segment's blocks and its open file, which stays readable if the segment is then compressed or deleted. It updates s.path
 // if the segment was compressed after it was listed.
-func (l *Log) blocks(s *segment) (blocks []block, file *os.File, err error) {
+func (l *Log) blocks(s *segment, damaged *DamagedError) (blocks []block, file *os.File, err error) {
 	if !s.compressed() {
 		if blocks, err = l.recent.blocksOf(*s); err == nil {
 			file, err = os.Open(s.path)
@@ -66,7 +64,9 @@ func (l *Log) blocks(s *segment) (blocks []block, file *os.File, err error) {
 		s.path += strings.TrimPrefix(compressedSuffix, segmentSuffix)
 	}
 	x, err := s.readIndex()
-	if err != nil {
+	if IsCorrupt(err) {
+		damaged.add(*s)
+	} else if err != nil {
 		return nil, nil, err
 	}
 	file, err = os.Open(s.path)
@@ -118,8 +118,16 @@ func (f *Filter) mayHave(b block) bool {
 }
 
 // Search yields the matching records, oldest first. With a Limit they are sorted by time. Without one they come in write order, which is
-// nearly the same.
+// nearly the same. It skips what it cannot read, and then returns a DamagedError.
 func (l *Log) Search(ctx context.Context, f Filter, yield func(Record) bool) error {
+	var damaged DamagedError
+	if err := l.search(ctx, f, &damaged, yield); err != nil || len(damaged) == 0 {
+		return err
+	}
+	return damaged
+}
+
+func (l *Log) search(ctx context.Context, f Filter, damaged *DamagedError, yield func(Record) bool) error {
 	if f.Node != "" && f.Node != l.Node { // the index does not cover the node field
 		return nil
 	}
@@ -129,9 +137,9 @@ func (l *Log) Search(ctx context.Context, f Filter, yield func(Record) bool) err
 		return err
 	}
 	if f.Limit > 0 {
-		found, err := l.newest(ctx, f, segments)
+		found, err := l.newest(ctx, f, segments, damaged)
 		if err == nil && f.Merge {
-			err = l.addOutcomes(ctx, found)
+			err = l.addOutcomes(ctx, found, damaged)
 		}
 		for _, r := range found {
 			if err != nil || !yield(r) {
@@ -145,7 +153,7 @@ func (l *Log) Search(ctx context.Context, f Filter, yield func(Record) bool) err
 			continue
 		}
 		more := true
-		err := l.read(ctx, s, f, func(blocks []block, read func(block, func(Record) bool) error) error {
+		err := l.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
 			for _, b := range blocks {
 				if err := read(b, func(r Record) bool { more = yield(r); return more }); err != nil || !more {
 					return err
@@ -162,14 +170,18 @@ func (l *Log) Search(ctx context.Context, f Filter, yield func(Record) bool) err
 
 // newest returns the last f.Limit matching records, reading the newest segment first. Records with the same time and node as the cursor
 // f.Before match only if they were written before the cursor's record.
-func (l *Log) newest(ctx context.Context, f Filter, segments []segment) (found []Record, err error) {
+func (l *Log) newest(ctx context.Context, f Filter, segments []segment, damaged *DamagedError) (found []Record, err error) {
 	var beside []Record // records with the cursor's time and node, in write order
 	enough := func(until int64) bool { return len(found) == f.Limit && until < found[0].Time.UnixNano() }
 	for i, s := range slices.Backward(segments) {
-		if len(found) == f.Limit && s.endsBefore(segments[i+1:], found[0].Time) {
+		since := f.Since
+		if len(found) == f.Limit {
+			since = found[0].Time
+		}
+		if !since.IsZero() && s.endsBefore(segments[i+1:], since) {
 			continue
 		}
-		err := l.read(ctx, s, f, func(blocks []block, read func(block, func(Record) bool) error) error {
+		err := l.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
 			for _, b := range slices.Backward(blocks) {
 				if enough(b.Until) {
 					continue
@@ -211,31 +223,33 @@ func (s segment) endsBefore(following []segment, at time.Time) bool {
 }
 
 // read opens a log file for a search. It calls use with the blocks that may match f, and with a function that yields the matching records
-// of one block.
+// of one block. If a part of the file cannot be read, it adds the file to damaged and goes on.
 func (l *Log) read(
-	ctx context.Context, s segment, f Filter, use func(blocks []block, read func(block, func(Record) bool) error) error,
+	ctx context.Context, s segment, f Filter, damaged *DamagedError,
+	use func(blocks []block, read func(block, func(Record) bool) error) error,
 ) error {
-	blocks, file, err := l.blocks(&s)
+	blocks, file, err := l.blocks(&s, damaged)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // retention deleted the file after it was listed
 	}
-	if err == nil {
-		defer file.Close()
-		blocks = slices.DeleteFunc(blocks, func(b block) bool { return !f.mayHave(b) })
-		err = use(blocks, func(b block, yield func(Record) bool) error {
-			if !f.mayHaveTogether(s, b) { // checked only when the block is about to be read, since a few blocks often fill a page of results
-				return ctx.Err()
-			}
-			text, err := b.text(file, s.compressed())
-			if err != nil {
-				return err
-			}
-			_, _, err = scanLines(ctx, text, f, yield)
-			return err
-		})
-	}
 	if err != nil {
-		return fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)
+		damaged.add(s)
+		return ctx.Err()
 	}
-	return nil
+	defer file.Close()
+	blocks = slices.DeleteFunc(blocks, func(b block) bool { return !f.mayHave(b) })
+	return use(blocks, func(b block, yield func(Record) bool) error {
+		if !f.mayHaveTogether(s, b) { // checked only when the block is about to be read, since a few blocks often fill a page of results
+			return ctx.Err()
+		}
+		isDamaged := false
+		text, err := b.text(file, s.compressed())
+		if err == nil {
+			_, isDamaged, err = scanLines(ctx, text, f, yield)
+		}
+		if err != nil || isDamaged {
+			damaged.add(s)
+		}
+		return ctx.Err()
+	})
 }

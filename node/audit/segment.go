@@ -78,13 +78,22 @@ func (s segment) open() (io.ReadCloser, error) {
 	}
 	text, err := gzip.NewReader(bufio.NewReader(f))
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err), f.Close())
+		return nil, errors.Join(fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), markCorrupt(err)), f.Close())
 	}
 	return &unzipped{text, f}, nil
 }
 
-// startTime returns the time of the segment's first record, or the file's modification time if it has no record.
-func (s segment) startTime() (at time.Time, err error) {
+// startTime returns the time of the segment's first record, or the file's modification time if it has no record. If damage hides the first
+// record, it returns the time in the file's name, so that the file stops neither retention nor searches of other days.
+func (s segment) startTime() (time.Time, error) {
+	at, err := s.readStartTime()
+	if IsCorrupt(err) {
+		return s.named, nil
+	}
+	return at, err
+}
+
+func (s segment) readStartTime() (at time.Time, err error) {
 	text, err := s.open()
 	if err != nil {
 		return at, err
@@ -126,37 +135,48 @@ type unzipped struct {
 	file *os.File
 }
 
+// Read implements io.Reader.
+func (u *unzipped) Read(p []byte) (int, error) {
+	n, err := u.Reader.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		err = markCorrupt(err)
+	}
+	return n, err
+}
+
 // Close implements io.Closer.
 func (u *unzipped) Close() error { return errors.Join(u.Reader.Close(), u.file.Close()) }
 
-// scanLines yields the matching records among the complete lines of r. It returns the bytes read, and more is false if yield stopped it.
-func scanLines(ctx context.Context, r io.Reader, f Filter, yield func(Record) bool) (more bool, read int64, err error) {
+// scanLines yields the matching records among the complete lines of r. more is false if yield stopped it. isDamaged is true if a
+// line that might have matched is no record.
+func scanLines(ctx context.Context, r io.Reader, f Filter, yield func(Record) bool) (more, isDamaged bool, err error) {
 	in := bufio.NewReaderSize(r, maxLine)
 	needed := f.literals()
 	for {
 		if err := ctx.Err(); err != nil {
-			return false, read, err
+			return false, isDamaged, err
 		}
 		line, err := in.ReadSlice('\n')
 		if errors.Is(err, io.EOF) {
-			return true, read, nil
+			return true, isDamaged, nil
 		}
-		read += int64(len(line))
 		if errors.Is(err, bufio.ErrBufferFull) {
 			continue
 		}
 		if err != nil {
-			return false, read, err
+			return false, isDamaged, err
 		}
 		if slices.ContainsFunc(needed, func(text []byte) bool { return !bytes.Contains(line, text) }) || f.skips(line) {
 			continue
 		}
 		var rec Record
 		if json.Unmarshal(bytes.TrimSpace(line), &rec) != nil {
-			continue // a line truncated by a crash
+			// A lone newline is the rest of a line that has just filled the buffer.
+			isDamaged = isDamaged || len(line) > 1 && !IsTorn(line[:len(line)-1])
+			continue
 		}
 		if f.Match(rec) && !yield(rec) {
-			return false, read, nil
+			return false, isDamaged, nil
 		}
 	}
 }

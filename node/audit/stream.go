@@ -3,8 +3,6 @@ package audit
 import (
 	"bufio"
 	"bytes"
-	"compress/flate"
-	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
@@ -43,18 +41,14 @@ func (l *Log) PositionBefore(since time.Time) Position {
 	return Position{}
 }
 
-// IsCorrupt reports whether ReadLines failed because a compressed log file is corrupt, so that a retry cannot succeed.
-func IsCorrupt(err error) bool {
-	_, isFlate := errors.AsType[flate.CorruptInputError](err)
-	return isFlate || errors.Is(err, gzip.ErrChecksum) || errors.Is(err, gzip.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF)
-}
-
 // End returns the position after the last written record.
 func (l *Log) End() Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return Position{segment{path: l.file.Name()}.name(), l.size}
+	return l.endLocked()
 }
+
+func (l *Log) endLocked() Position { return Position{segment{path: l.file.Name()}.name(), l.size} }
 
 // name returns the file name without its suffix, so that compression does not change it.
 func (s segment) name() string {
@@ -123,6 +117,7 @@ func (s segment) lines(ctx context.Context, from Position, yield func([]byte, Po
 		_, err = seeker.Seek(from.Offset, io.SeekStart)
 	} else {
 		_, err = io.CopyN(io.Discard, text, from.Offset)
+		err = markCorrupt(err)
 	}
 	if err != nil {
 		return from, fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)

@@ -2,7 +2,7 @@ package audit
 
 import (
 	"bufio"
-	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,7 +27,20 @@ type Verified struct {
 	Cut int `json:"cut,omitempty"`
 	// YoungestDeletion is the deletion that took the youngest records, which shows the shortest retention that the node has applied.
 	YoungestDeletion Deletion `json:"youngestDeletion,omitzero"`
+	// UncleanStops lists the times in which records of calls may be missing although the log is as it was written.
+	UncleanStops []UncleanStop `json:"uncleanStops,omitempty"`
+	// Breaks says where the log is not as it was written. Proven then leaves out the records before a break in the chain.
+	Breaks []string `json:"breaks,omitempty"`
 }
+
+// UncleanStop says that a node was killed or lost power between two times. MissingSince is zero if the log had no record yet.
+type UncleanStop struct {
+	MissingSince time.Time `json:"missingSince,omitzero"`
+	Restarted    time.Time `json:"restarted"`
+}
+
+// maxBreaksPerFile keeps the report of a garbled file short. The limit is for each file, so that one file cannot hide another's breaks.
+const maxBreaksPerFile = 20
 
 // ErrTampered means that an audit log was modified after it was written.
 var ErrTampered = errors.New("the audit log is not as it was written")
@@ -48,7 +61,8 @@ type Known struct {
 func MayBeDeleted(reported, start time.Time) bool { return reported.Before(start.Add(reportSlack)) }
 
 // Verify checks a copy of a node's audit log against the hashes that known returns for that node. known returns false for a node that has
-// reported none. An error that wraps ErrTampered says where the log differs.
+// reported none. An error that wraps ErrTampered says where the log differs. Verify goes on after a break, so that an old
+// fault does not hide a later one.
 func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err error) {
 	segments, err := auditIn(dir)
 	if err != nil {
@@ -62,27 +76,32 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 	}
 	if v.Records == 0 {
 		if err := c.withoutRecords(); err != nil {
-			return v, err
+			return v, errors.Join(v.err(), err)
 		}
 	}
 	v.YoungestDeletion = c.reported.YoungestDeletion
-	if err := v.YoungestDeletion.Check(v.Node, MinRetention); err != nil {
-		return v, err
+	if problem := v.YoungestDeletion.problem(v.Node, MinRetention); problem != "" {
+		c.addBreak("%s", problem)
 	}
-	switch {
-	case !c.reachesHead:
-		return v, fmt.Errorf("%w: the last record that node %s reported to the cluster is missing: the log was truncated, "+
-			"or this copy was made before that report", ErrTampered, v.Node)
-	case !c.reachesStart:
-		return v, fmt.Errorf("%w: the beginning is missing", ErrTampered)
+	if !c.reachesHead {
+		c.addBreak("the last record that node %s reported to the cluster is missing: the log was truncated, "+
+			"or this copy was made before that report", v.Node)
 	}
-	if missing := slices.SortedFunc(maps.Values(c.past), time.Time.Compare); len(missing) > 0 {
-		return v, fmt.Errorf(
-			"%w: the record that node %s reported to the cluster at %s is missing: the log was rewritten from there", ErrTampered, v.Node,
-			missing[0].UTC().Format(time.DateTime),
-		)
+	if !c.reachesStart {
+		c.addBreak("the beginning is missing")
 	}
-	return v, nil
+	c.checkPast()
+	return v, v.err()
+}
+
+func (v *Verified) err() error {
+	switch len(v.Breaks) {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("%w: %s", ErrTampered, v.Breaks[0])
+	}
+	return fmt.Errorf("%w:\n  %s", ErrTampered, strings.Join(v.Breaks, "\n  "))
 }
 
 // auditIn lists the log files in dir, or explains why there are none. Even a log without records has one file.
@@ -117,34 +136,67 @@ type checker struct {
 	past         map[Chain]time.Time // hashes that the node reported earlier and that have not been found in the log yet
 	reachesHead  bool                // the log contains the last hash that the node reported
 	reachesStart bool                // the log starts at or before the reported start
+	pastFound    []time.Time         // when the node reported the earlier hashes that have been found
+	unbroken     int                 // the records since the last break in the chain
+	breaksInFile int
+}
+
+func (c *checker) addBreak(format string, args ...any) {
+	c.verified.Breaks = append(c.verified.Breaks, fmt.Sprintf(format, args...))
+}
+
+// checkPast adds one break for each series of reported hashes that the log lacks.
+func (c *checker) checkPast() {
+	missing := slices.SortedFunc(maps.Values(c.past), time.Time.Compare)
+	for len(missing) > 0 {
+		count := len(missing)
+		if next := slices.IndexFunc(c.pastFound, missing[0].Before); next >= 0 {
+			count, _ = slices.BinarySearchFunc(missing, c.pastFound[next], time.Time.Compare)
+		}
+		var until string
+		if count > 1 {
+			until = " to at least " + missing[count-1].UTC().Format(time.DateTime)
+		}
+		c.addBreak("the record that node %s reported to the cluster at %s is missing: the log was rewritten from there%s",
+			c.verified.Node, missing[0].UTC().Format(time.DateTime), until)
+		missing = missing[count:]
+	}
 }
 
 func (c *checker) segment(s segment) error {
+	name := filepath.Base(s.path)
 	f, err := s.open()
+	if IsCorrupt(err) {
+		c.addBreak("%v", err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+	c.breaksInFile = 0
 	in := bufio.NewReaderSize(f, maxLine)
-	for number := 1; ; number++ {
-		line, err := in.ReadBytes('\n')
-		if text, whole := bytes.CutSuffix(line, []byte("\n")); whole {
-			if err := c.line(text); err != nil {
-				return fmt.Errorf("%w (%s:%d)", err, filepath.Base(s.path), number)
+	for number := 1; err == nil; number++ {
+		var line []byte
+		line, err = in.ReadBytes('\n')
+		switch {
+		case err == nil:
+			if err := c.line(line[:len(line)-1], name, number); err != nil {
+				return fmt.Errorf("%w (%s:%d)", err, name, number)
 			}
-		} else if len(line) > 0 {
+		case !errors.Is(err, io.EOF):
+			c.addBreak("%s cannot be read from line %d: %v", name, number, err)
+		case len(line) > 0:
 			c.verified.Cut++
 		}
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case err != nil:
-			return fmt.Errorf("read the audit log: %w", err)
-		}
 	}
+	if more := c.breaksInFile - maxBreaksPerFile; more > 0 {
+		c.addBreak("%d more records in %s do not follow from the previous record", more, name)
+	}
+	return nil
 }
 
-func (c *checker) line(line []byte) error {
+func (c *checker) line(line []byte, file string, number int) error {
 	v := c.verified
 	record, chain, whole := unlink(line)
 	var r Record
@@ -154,7 +206,7 @@ func (c *checker) line(line []byte) error {
 		return nil
 	}
 	if v.Records == 0 {
-		if err := c.begin(r.Node); err != nil {
+		if err := c.begin(c.nodeOf(r)); err != nil {
 			return err
 		}
 		// A log that has records from the supposedly deleted time must match the hashes of that time, or those records could be invented.
@@ -164,22 +216,40 @@ func (c *checker) line(line []byte) error {
 			}
 		}
 	}
-	c.at = c.at.next(record)
-	if c.at != chain || r.Node != v.Node {
-		return fmt.Errorf(
-			"%w: record %s does not follow from the previous record: a record was changed, removed, inserted or moved there", ErrTampered,
-			strings.TrimSpace(r.ID),
-		)
-	}
 	v.Records++
+	c.unbroken++
+	if c.at.next(record) != chain || r.Node != v.Node {
+		c.unbroken = 0
+		c.breaksInFile++
+		if c.breaksInFile <= maxBreaksPerFile {
+			c.addBreak("record %s does not follow from the previous record: a record was changed, removed, inserted or moved there (%s:%d)",
+				strings.TrimSpace(r.ID), file, number)
+		}
+	}
+	c.at = chain
+	if r.Kind == KindNode && r.Change == ChangeUncleanStop {
+		v.UncleanStops = append(v.UncleanStops, UncleanStop{r.MissingSince, r.Time})
+	}
 	if chain == c.reported.Head {
 		c.reachesHead = true
-		v.Proven = v.Records
+		v.Proven = c.unbroken
 		v.Until = r.Time
 	}
-	delete(c.past, chain)
+	if reported, ok := c.past[chain]; ok {
+		c.pastFound = append(c.pastFound, reported)
+		delete(c.past, chain)
+	}
 	c.reachesStart = c.reachesStart || chain == c.reported.Start // a copy made before the last deletion of old files starts earlier
 	return nil
+}
+
+// nodeOf returns the node of the log that begins with this record. The start file helps if damage has hit the name in the record.
+func (c *checker) nodeOf(first Record) string {
+	if _, ok := c.known(first.Node); ok {
+		return first.Node
+	}
+	start, _ := readStart(c.dir) // without the file, the record's node is reported as unknown
+	return cmp.Or(start.Node, first.Node)
 }
 
 // withoutRecords initializes the check of an empty log: the node has recorded nothing yet, or retention has deleted everything.

@@ -162,7 +162,7 @@ func TestTruncatedLineIsNotTampering(t *testing.T) {
 		t.Fatal(err)
 	}
 	for at := whole; at < full; at++ {
-		if err := os.WriteFile(path, text[:at], 0o600); err != nil {
+		if err := errors.Join(os.WriteFile(path, text[:at], 0o600), os.Remove(l.runningPath())); err != nil {
 			t.Fatal(err)
 		}
 		again := open(t, dir)

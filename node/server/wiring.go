@@ -72,6 +72,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	n.events.Append = n.audit.AppendCommitted
 	records := clusterlog.New(n.audit, c, id, log)
 	denials := audit.NewDenials()
 	totals := usage.New(n.audit, log)
@@ -206,7 +207,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		"audit retention":      func(ctx context.Context) { records.RunRetention(ctx, n.cfg.AuditRetention, n.exports.ReportDeletion) },
 		"count usage":          totals.Run,
 		"summarize denials":    func(ctx context.Context) { denials.Run(ctx, n.audit) },
-		"audit events":         func(ctx context.Context) { n.events.Record(ctx, n.audit) },
+		"sync the audit log":   n.audit.KeepSynced,
 		"probe the KMS key":    func(ctx context.Context) { n.key.Watch(ctx, n.health) },
 		"keep the Vault token": func(ctx context.Context) { secrets.KeepToken(ctx, n.health, needsVault) },
 		"share rate limits":    func(ctx context.Context) { n.budget.Gossip(ctx, n.gateway.Usage) },

@@ -80,7 +80,8 @@ func (a *app) auditSearch() *cobra.Command {
 		Long: `Find audit records on all nodes.
 
 A date means the start of that day. A token's name resolves until a day after the token expires. A node that does not
-answer is named on stderr, and delays the search by about 2 seconds.`,
+answer is named on stderr, and delays the search by about 2 seconds. Damaged files are skipped and named too, and the
+exit status is then 1.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
@@ -101,6 +102,9 @@ answer is named on stderr, and delays the search by about 2 seconds.`,
 		if found.Older != "" {
 			note(c, "showing the newest %d records; for older ones, raise --limit (at most 5000) or add --before %s", len(found.Records),
 				found.Older)
+		}
+		if err == nil && len(found.Damaged) > 0 {
+			return errors.New("the search skipped damaged audit files: `sallyport audit verify` on their node shows the damage")
 		}
 		return err
 	})
@@ -136,7 +140,7 @@ func (a *app) auditVerify() *cobra.Command {
 		Short: "Verify that a node's audit log has not been altered",
 		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. This finds records that were changed,
 removed, inserted or moved, up to the last hash that the node reported to the cluster. Run it against another node, so
-that the audited node need not be trusted.
+that the audited node need not be trusted. Every break is listed. So is every unclean stop, which is no failure.
 
 A copy lacks later records. While a node is recording, verify the directory itself.
 
@@ -148,25 +152,32 @@ those, so a node can delete up to a day more than it claims without being notice
 		if err != nil {
 			return err
 		}
-		found, err := api.VerifyAudit(given[0], heads)
-		if err != nil {
-			return err
+		found, failed := api.VerifyAudit(given[0], heads)
+		if failed != nil && len(found.Breaks) == 0 {
+			return failed
 		}
 		if deletion := found.YoungestDeletion; retention > 0 {
-			if err := deletion.Check(found.Node, retention); err != nil {
-				return err
-			}
+			failed = errors.Join(failed, deletion.Check(found.Node, retention))
 		} else if !deletion.Time.IsZero() {
 			note(c, "node %s has deleted records at an age of %.1f days: pass --retention to check that it should have", found.Node,
 				deletion.Time.Sub(deletion.Before).Hours()/24)
 		}
-		return a.print(c, found, func(t *table) {
-			t.row("NODE", "RECORDS", "PROVEN", "UNTIL", "CUT OFF BY CRASHES")
-			t.row(found.Node, strconv.Itoa(found.Records), strconv.Itoa(found.Proven), formatTime(found.Until), strconv.Itoa(found.Cut))
-		})
+		return errors.Join(failed, a.print(c, found, func(t *table) { verifiedRows(t, found) }))
 	})
 	timetext.DurationFlag(c.Flags(), &retention, "retention", 0, "fail if the node has deleted younger records than this (default: 24h)")
 	return c
+}
+
+func verifiedRows(t *table, found api.AuditVerified) {
+	t.row("NODE", "RECORDS", "PROVEN", "UNTIL", "CUT OFF BY CRASHES")
+	t.row(found.Node, strconv.Itoa(found.Records), strconv.Itoa(found.Proven), formatTime(found.Until), strconv.Itoa(found.Cut))
+	for _, stop := range found.UncleanStops {
+		since := "the start of the log"
+		if !stop.MissingSince.IsZero() {
+			since = formatTime(stop.MissingSince)
+		}
+		t.text("Unclean stop: records of calls may be missing from " + since + " to " + formatTime(stop.Restarted))
+	}
 }
 
 func (a *app) auditTail() *cobra.Command {

@@ -20,6 +20,10 @@ import (
 // time counts from the commit, which may itself take a while. A node that has not confirmed by then has stopped serving.
 const confirmGrace = 10 * time.Second
 
+// auditHeadStart is how long a revocation waits for its audit record before it takes effect. The subject may be an active attacker, so a
+// slow disk delays only the answer.
+const auditHeadStart = 20 * time.Millisecond
+
 // Revoker audits and submits revocations.
 type Revoker struct {
 	Cluster interface {
@@ -45,15 +49,25 @@ func (n *Revoker) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, e
 	if e.Kind == raftfsm.RevokeUser { // the record is about the revoked user, and By names the administrator
 		e.Record.User = e.Subject
 	}
-	if err := n.Audit.AppendOrHold(context.WithoutCancel(ctx), e.Record); err != nil {
-		// The subject may be an active attacker, so an audit failure such as a full disk must not delay the revocation.
-		n.Logger.Warn("cannot audit a revocation yet: revoking anyway", "kind", e.Kind, "subject", e.Subject, "by", e.By, "error", err)
-		out.Recorded = false
+	var auditErr error
+	audited := make(chan struct{})
+	go func() {
+		defer close(audited)
+		auditErr = n.Audit.AppendOrHold(context.WithoutCancel(ctx), e.Record)
+	}()
+	select {
+	case <-audited:
+	case <-time.After(auditHeadStart):
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.MaxStaleness()+confirmGrace)
+	limited, cancel := context.WithTimeout(ctx, n.MaxStaleness()+confirmGrace)
 	defer cancel()
 	var err error
-	out.Progress, err = n.Cluster.Revoke(ctx, r, time.Now().UnixMilli(), e.Wait)
+	out.Progress, err = n.Cluster.Revoke(limited, r, time.Now().UnixMilli(), e.Wait)
+	<-audited
+	if auditErr != nil {
+		n.Logger.Warn("cannot audit a revocation yet: revoking anyway", "kind", e.Kind, "subject", e.Subject, "by", e.By, "error", auditErr)
+		out.Recorded = false
+	}
 	return out, err
 }
 

@@ -1,57 +1,48 @@
 package clusterlog
 
 import (
-	"context"
 	"crypto/rand"
 	"fmt"
 	"iter"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// maxEvents is the capacity of the queue of events that have not been written yet.
-const maxEvents = 1024
-
-// Events turns committed Raft commands, such as joins and revocations, into audit records and queues them for writing.
+// Events turns committed Raft commands, such as joins and revocations, into audit records.
 type Events struct {
-	// An event is a sequence that makes its records when they are written, because one command can change the groups of all users.
-	waiting  chan iter.Seq[audit.Record]
+	// Append is audit.Log.AppendCommitted. It must be set before the cluster starts.
+	Append   func(records iter.Seq[audit.Record], isRepair bool) error
 	groupsOf GroupsOf
 	log      *slog.Logger
 }
 
-// NewEvents returns an empty queue.
+// NewEvents returns Events without Append.
 func NewEvents(groupsOf GroupsOf, log *slog.Logger) *Events {
-	return &Events{waiting: make(chan iter.Seq[audit.Record], maxEvents), groupsOf: groupsOf, log: log}
+	return &Events{groupsOf: groupsOf, log: log}
 }
 
-// Committed queues the records for a command. The leader calls it after every commit. client is the address of the browser or
-// identity provider whose request caused the command, or "".
+// Committed writes the records for a command, and waits until they are on disk. The leader calls it after every commit, before it
+// acknowledges the command. client is the address of the browser or identity provider whose request caused the command, or "".
 func (e *Events) Committed(commit cluster.Commit, client string) {
 	address := audit.AddressOf(client)
+	var records []audit.Record
 	if r, ok := eventOf(commit.Command); ok {
 		r.Address = address
 		if c, isRevocation := commit.Command.(*raftfsm.Revoke); isRevocation {
 			r.User = userOfRevocation(commit.Before, c.Revocation)
 		}
-		e.enqueue(r)
+		records = append(records, r)
 	}
 	switch commit.Command.(type) {
 	case *raftfsm.Revoke, *raftfsm.PutAccount, *raftfsm.DeleteAccount, *raftfsm.PutAccess:
-		e.enqueue(orphaned(commit)...)
+		records = append(records, orphaned(commit)...)
 	}
-	if records := e.userEvents(commit, address); records != nil {
-		select {
-		case e.waiting <- records:
-		default:
-			e.log.Error("the audit event queue is full: dropping changes of users", "command", raftfsm.CommandName(commit.Command))
-		}
+	if ofUsers := e.userEvents(commit, address); len(records) > 0 || ofUsers != nil {
+		e.write(raftfsm.CommandName(commit.Command), commit.IsRepair(), records, ofUsers)
 	}
 }
 
@@ -67,7 +58,7 @@ func (e *Events) AuthorRevoked(c raftfsm.Command, author string) {
 	r.Decision = audit.Denied
 	r.Reason = raftfsm.ErrAuthorRevoked.Error()
 	e.log.Warn("rejected a change that was requested with a revoked admin token", "token", author, "change", r.Change, "subject", r.Subject)
-	e.enqueue(r)
+	e.write(raftfsm.CommandName(c), false, []audit.Record{r}, nil)
 }
 
 // RolledBack audits that the leader has secured a state that was marked as rolled back.
@@ -76,17 +67,33 @@ func (e *Events) RolledBack(keptTokens bool) {
 	if keptTokens {
 		r.Reason = "tokens are kept"
 	}
-	e.enqueue(r)
+	e.write("rollback", true, []audit.Record{r}, nil)
 }
 
-func (e *Events) enqueue(records ...audit.Record) {
-	for _, r := range records {
-		select {
-		case e.waiting <- slices.Values([]audit.Record{r}):
-		default:
-			e.log.Error("the audit event queue is full: dropping an event", "kind", r.Kind, "change", r.Change, "subject", r.Subject)
+// write writes records and then ofUsers, which may be nil. Those are made one by one, because a command can change the groups of all users.
+func (e *Events) write(event string, isRepair bool, records []audit.Record, ofUsers iter.Seq[audit.Record]) {
+	err := e.Append(func(yield func(audit.Record) bool) {
+		yieldWithID := func(r audit.Record) bool {
+			r.ID = rand.Text()
+			return yield(r)
 		}
+		for _, r := range records {
+			if !yieldWithID(r) {
+				return
+			}
+		}
+		if ofUsers != nil {
+			ofUsers(yieldWithID)
+		}
+	}, isRepair)
+	if err == nil {
+		return
 	}
+	log := e.log
+	if len(records) > 0 {
+		log = log.With("change", records[0].Change, "subject", records[0].Subject)
+	}
+	log.Error("cannot write an event to the audit log", "event", event, "error", err)
 }
 
 // orphaned returns a record for each agent whose owner a command has revoked. Such an agent needs a new owner.
@@ -107,32 +114,6 @@ func orphaned(commit cluster.Commit) (records []audit.Record) {
 		}
 	}
 	return records
-}
-
-// Record writes queued events to this node's audit log until ctx ends.
-func (e *Events) Record(ctx context.Context, own *audit.Log) {
-	health.ReportJob(ctx, nil) // a failed write is the condition of the audit log
-	for {
-		select {
-		case records := <-e.waiting:
-			for r := range records {
-				e.write(ctx, own, r)
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (e *Events) write(ctx context.Context, own *audit.Log, r audit.Record) {
-	r.ID = rand.Text()
-	write := own.AppendOrHold
-	if len(r.Groups) > 0 { // these come by the thousand, and must not use up the room in which revocations are held while the disk is full
-		write = own.Append
-	}
-	if err := write(ctx, r); err != nil && ctx.Err() == nil {
-		e.log.Error("cannot write an event to the audit log", "kind", r.Kind, "change", r.Change, "subject", r.Subject, "error", err)
-	}
 }
 
 // eventOf returns the audit record for a command that changes sessions, nodes, keys or revocations. For a change made through the admin

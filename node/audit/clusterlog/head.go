@@ -26,13 +26,25 @@ const (
 // ReportHeads periodically commits the hash of this node's last audit record, until ctx ends. Verification then detects any change to the
 // records up to that one.
 func (l *Log) ReportHeads(ctx context.Context) {
+	health.ReportJob(ctx, nil)
+	// An outdated state may lack the last report. The first new report would then replace that hash without saying that its record is gone.
+	for range retry.Poll(ctx, headEvery/10) {
+		if l.cluster.Freshness().Check() == nil {
+			break
+		}
+	}
+	if ctx.Err() != nil {
+		return
+	}
 	var next time.Time
 	told := l.committedHead()
 	broken := !l.containsHead(ctx, told)
-	health.ReportJob(ctx, nil)
 	for range retry.Ticks(ctx, headEvery) {
-		head, err := l.own.Head() // also syncs the log, so call it even when no report is due
-		if err == nil && (head == told || time.Now().Before(next)) {
+		if time.Now().Before(next) {
+			continue
+		}
+		head, err := l.own.Head()
+		if err == nil && head == told {
 			health.ReportJob(ctx, nil)
 			continue
 		}

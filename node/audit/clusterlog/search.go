@@ -101,7 +101,9 @@ func (l *Log) Search(ctx context.Context, f audit.Filter, yield func(audit.Recor
 	}
 	err := l.own.Search(ctx, f, take)
 	asked.Wait()
-	if err != nil {
+	if damaged, ok := errors.AsType[audit.DamagedError](err); ok {
+		missing[l.node] = damaged
+	} else if err != nil {
 		return err
 	}
 	since := f.Since
@@ -231,6 +233,8 @@ func readRecords(stream io.Reader, node string, q readRequest, yield func(audit.
 			return fmt.Errorf("the node's response was interrupted or is corrupt: %w", err)
 		}
 		switch {
+		case len(got.Damaged) > 0:
+			return got.Damaged
 		case got.Error != "":
 			return errors.New(got.Error)
 		case got.Record == nil:
@@ -252,6 +256,8 @@ func readRecords(stream io.Reader, node string, q readRequest, yield func(audit.
 type line struct {
 	Record *audit.Record `json:"record,omitempty"`
 	Error  string        `json:"error,omitempty"`
+	// Damaged accompanies Error if the search has only skipped damaged files.
+	Damaged audit.DamagedError `json:"damaged,omitempty"`
 }
 
 // serveRead streams this node's audit records to another node.
@@ -274,6 +280,7 @@ func (l *Log) serveRead(w http.ResponseWriter, r *http.Request) {
 	last := line{}
 	if err != nil {
 		last.Error = err.Error()
+		last.Damaged, _ = errors.AsType[audit.DamagedError](err)
 	}
 	_ = out.Encode(last) // the client may have disconnected
 }

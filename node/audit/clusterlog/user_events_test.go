@@ -2,6 +2,7 @@ package clusterlog
 
 import (
 	"fmt"
+	"iter"
 	"log/slog"
 	"slices"
 	"strings"
@@ -31,17 +32,18 @@ func newDirectory(t *testing.T, provider raftfsm.IdentityProvider) directory {
 }
 
 func (d directory) commit(commands ...raftfsm.Command) (records []string) {
-	for _, c := range commands {
-		before := d.state.Read()
-		d.state.Must(c)
-		d.events.Committed(cluster.Commit{Command: c, Before: before, After: d.state.Read()}, "")
-	}
-	for len(d.events.waiting) > 0 {
-		for r := range <-d.events.waiting {
+	d.events.Append = func(all iter.Seq[audit.Record], _ bool) error {
+		for r := range all {
 			if r.Kind == audit.KindUser || r.Kind == audit.KindRevocation {
 				records = append(records, strings.TrimSpace(r.User+" "+r.Change+" "+strings.Join(r.Groups, ",")))
 			}
 		}
+		return nil
+	}
+	for _, c := range commands {
+		before := d.state.Read()
+		d.state.Must(c)
+		d.events.Committed(cluster.Commit{Command: c, Before: before, After: d.state.Read()}, "")
 	}
 	return records
 }
@@ -85,7 +87,7 @@ func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
 func TestLargeGroupLosesNoRecord(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)})
 	members := &raftfsm.PutMembers{Group: "g"}
-	for i := range 2 * maxEvents {
+	for i := range 2048 {
 		members.Add = append(members.Add, fmt.Sprint("u", i))
 		d.state.Must(account(members.Add[i], true))
 	}

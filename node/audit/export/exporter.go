@@ -52,7 +52,8 @@ type exporter struct {
 	sent         audit.Position
 	inDoubtSince time.Time // zero if no record is in doubt
 	backoff      retry.Backoff
-	skipped      int // the number of records that the receiver has rejected since the node started
+	skipped      int      // the number of records that the receiver has rejected since the node started
+	damaged      []string // the log files of which parts were skipped since the node started
 }
 
 func newExporter(c Config, d destination, s sink) *exporter {
@@ -124,8 +125,20 @@ func (e *exporter) deliver(ctx context.Context) error {
 	return err
 }
 
-// sendNew sends the records that follow e.sent, in batches.
+// sendNew sends the records that follow e.sent, in batches. It skips the rest of a damaged log file.
 func (e *exporter) sendNew(ctx context.Context) error {
+	for {
+		err := e.sendReadable(ctx)
+		if !audit.IsCorrupt(err) {
+			return err
+		}
+		e.reportDamage(e.sent, err.Error())
+		e.sent = e.sent.NextSegment()
+	}
+}
+
+// sendReadable sends records, and advances e.sent, up to the end of the log or to the point from which a damaged file cannot be read.
+func (e *exporter) sendReadable(ctx context.Context) error {
 	if e.sent == e.audit.End() {
 		return nil
 	}
@@ -134,7 +147,10 @@ func (e *exporter) sendNew(ctx context.Context) error {
 	size := 0
 	end, err := e.audit.ReadLines(ctx, e.sent, func(line []byte, next audit.Position) error {
 		if !json.Valid(line) {
-			return nil // skip a line that a crash truncated
+			if !audit.IsTorn(line) {
+				e.reportDamage(next, "a line is not a record")
+			}
+			return nil
 		}
 		lines = append(lines, slices.Clone(line))
 		ends = append(ends, next)
@@ -148,12 +164,15 @@ func (e *exporter) sendNew(ctx context.Context) error {
 		size = 0
 		return err
 	})
-	if err == nil && len(lines) > 0 {
-		err = e.send(ctx, lines, ends)
+	if err != nil && !audit.IsCorrupt(err) {
+		return err
 	}
-	if err == nil {
-		e.sent = end
+	if len(lines) > 0 {
+		if err := e.send(ctx, lines, ends); err != nil {
+			return err
+		}
 	}
+	e.sent = end
 	return err
 }
 

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -33,6 +35,18 @@ func (e *exporter) reportRejection(r rejection) {
 			e.name, r.count, len(r.lines), span, r.reason, e.skipped),
 		"Adjust the receiver's limits. The node's log names every skipped range, and `sallyport audit search` still finds the records.",
 		lossNotice)
+}
+
+// reportDamage reports, once for each log file, that the export skips a part of it.
+func (e *exporter) reportDamage(at audit.Position, problem string) {
+	if slices.Contains(e.damaged, at.Segment) {
+		return
+	}
+	e.damaged = append(e.damaged, at.Segment)
+	e.log.Error("the audit export skips a damaged part of the log", "segment", at.Segment, "offset", at.Offset, "error", problem)
+	e.health.Check(health.AuditExport, e.name+" damaged").Notice(
+		fmt.Sprintf("the export to %s skipped damaged parts of these audit files: %s", e.name, strings.Join(e.damaged, ", ")),
+		"Check the disk, and run `sallyport audit verify`. If you have intact copies of the files, import them at the receiver.", lossNotice)
 }
 
 // reportDeletion reports the unconfirmed records that retention is about to delete.

@@ -37,9 +37,7 @@ func loadPosition(l *audit.Log, d destination) (audit.Position, error) {
 		return audit.Position{}, fmt.Errorf("read the audit export position: %w", err)
 	}
 	// A power failure can take exported records from the log. The records that are written in their place must not be skipped.
-	if end := l.End(); at.Segment == end.Segment && at.Offset > end.Offset {
-		at = end
-	}
+	at = l.Surviving(at)
 	if at != stored {
 		_ = file.write(at) // the next delivery writes the file again, and reports a failure
 	}

@@ -48,6 +48,9 @@ func exportUnused(q *request) error {
 			}
 			found, err := q.searchAllNodes(client.AuditQuery{Upstream: upstream, Item: item, Kind: "outcome", Since: since, Limit: 1})
 			if err == nil && len(found.Records) == 0 {
+				if len(found.Damaged) > 0 {
+					cells[0] += " (uncertain: damaged audit files were skipped)"
+				}
 				row(append(cells, moment(known))...)
 			}
 			return err

@@ -114,7 +114,7 @@ func recordPage(q *request) error {
 	return q.render("record", "Audit record", d)
 }
 
-// exportAudit downloads all matching audit records, newest first.
+// exportAudit downloads all matching audit records, newest first. If it skips damaged files, a last line names them by node.
 func exportAudit(q *request) error {
 	query, _, err := q.auditQuery()
 	if err != nil {
@@ -122,6 +122,7 @@ func exportAudit(q *request) error {
 	}
 	query.Limit, query.Before = exportPage, ""
 	return q.download("audit.jsonl", "application/x-ndjson", func(w io.Writer) error {
+		damaged := map[string][]string{}
 		for out := json.NewEncoder(w); ; {
 			found, err := q.searchAllNodes(query)
 			if err != nil {
@@ -132,17 +133,25 @@ func exportAudit(q *request) error {
 					return err
 				}
 			}
+			for node, files := range found.Damaged {
+				damaged[node] = slices.Compact(slices.Sorted(slices.Values(append(files, damaged[node]...))))
+			}
 			query.Before = found.Older
-			if found.Older == "" {
+			if found.Older != "" {
+				continue
+			}
+			if len(damaged) == 0 {
 				return nil
 			}
+			return out.Encode(map[string]any{"damaged": damaged})
 		}
 	})
 }
 
-// searchAllNodes fails if any node's records are missing, because an exported file could not show that it is incomplete.
+// searchAllNodes fails if any node's records are missing, except for those in damaged files, which a later attempt would lack too.
 func (q *request) searchAllNodes(query client.AuditQuery) (api.AuditList, error) {
 	found, err := q.api.SearchAudit(q.ctx, query)
+	maps.DeleteFunc(found.Missing, func(node, _ string) bool { return len(found.Damaged[node]) > 0 })
 	if err == nil && len(found.Missing) > 0 {
 		nodes := strings.Join(slices.Sorted(maps.Keys(found.Missing)), ", ")
 		err = refuse(http.StatusServiceUnavailable, "The export would lack the records of "+nodes+

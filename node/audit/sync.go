@@ -1,0 +1,187 @@
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"os"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
+)
+
+const (
+	// syncInterval is how long the records of calls may stay in the page cache.
+	syncInterval = time.Second
+	// changePatience is how long a change waits for the disk. repairPatience applies instead to a repair: a change that must work on a
+	// failing disk, such as a revocation.
+	changePatience = 20 * time.Second
+	repairPatience = 2 * time.Second
+	// maxCommitted limits the calls of AppendCommitted whose records wait in memory while writes hang.
+	maxCommitted = 10_000
+)
+
+var errDiskHangs = fmt.Errorf("%w: the disk does not respond", ErrUnwritable)
+
+// isChange reports whether the record must be on disk before its action is acknowledged. Calls are too many for that. Refusals change
+// nothing, and anonymous callers can cause them.
+func (r *Record) isChange() bool {
+	return r.Kind != KindUse && r.Kind != KindOutcome && r.Decision != Denied
+}
+
+// Append writes a record, and returns once it counts as written. Any error wraps ErrUnwritable, and the caller must then not perform the
+// recorded action.
+func (l *Log) Append(_ context.Context, r Record) error {
+	if err := l.appendUnsynced(r); err != nil || !r.isChange() {
+		return err
+	}
+	_, err := l.Head()
+	if err != nil { // the first record stays in the log, where it would read as a change that was made
+		r.Time, r.Status, r.Error = time.Time{}, "error", "the change may not have been made: "+err.Error()
+		l.Note(r)
+	}
+	return err
+}
+
+// AppendOrHold is Append for repairs. If the disk fails or hangs, the record is written later, and the error wraps ErrHeld.
+func (l *Log) AppendOrHold(_ context.Context, r Record) error {
+	err := l.await(repairPatience, func() error {
+		err := l.appendUnsynced(r)
+		if err == nil && r.isChange() {
+			err = l.sync()
+		}
+		return l.holdIfFailed(r, err)
+	})
+	if errors.Is(err, errDiskHangs) {
+		return fmt.Errorf("%w: %w", ErrHeld, err)
+	}
+	return err
+}
+
+// AppendCommitted writes the records of a change that has taken effect, after those of earlier calls, and waits until they are on disk.
+// One change can have a record for every user, so all share one sync. If the wait ends with an error, the writing goes on.
+func (l *Log) AppendCommitted(records iter.Seq[Record], isRepair bool) error {
+	if l.committed.Add(1) > maxCommitted {
+		l.committed.Add(-1)
+		return fmt.Errorf("%w: too many records wait for the disk", ErrUnwritable)
+	}
+	written := make(chan struct{})
+	previous := l.lastCommitted.Swap(&written)
+	patience := changePatience
+	if isRepair {
+		patience = repairPatience
+	}
+	return l.await(patience, func() (failed error) {
+		if previous != nil {
+			<-*previous
+		}
+		needsSync := false
+		for r := range records {
+			err := l.appendUnsynced(r)
+			needsSync = needsSync || err == nil && r.isChange()
+			if len(r.Groups) == 0 { // changes of groups come by the thousand, and must not use up the room in which revocations are held
+				err = l.holdIfFailed(r, err)
+			}
+			failed = cmp.Or(failed, err)
+		}
+		close(written)
+		l.committed.Add(-1)
+		if !needsSync {
+			return failed
+		}
+		return errors.Join(failed, l.sync())
+	})
+}
+
+// Head syncs the log to disk and returns the Chain of the last record. That record and all earlier ones then survive a power failure.
+func (l *Log) Head() (Chain, error) {
+	l.mu.Lock()
+	head, synced := l.chain, l.synced
+	l.mu.Unlock()
+	if head == synced.Chain {
+		return head, nil
+	}
+	return head, l.await(changePatience, l.sync)
+}
+
+// KeepSynced syncs the records of calls every syncInterval, until ctx ends.
+func (l *Log) KeepSynced(ctx context.Context) {
+	for range retry.Poll(ctx, syncInterval) {
+		_, err := l.Head()
+		health.ReportJob(ctx, err)
+	}
+}
+
+// await returns the result of work, or errDiskHangs after patience, and then leaves work running. The time counts from the start of the
+// running sync, so that a series of revocations waits only once for a disk that hangs.
+func (l *Log) await(patience time.Duration, work func() error) error {
+	l.mu.Lock()
+	if l.syncing != nil {
+		patience -= time.Since(l.syncing.began)
+	}
+	l.mu.Unlock()
+	result := make(chan error, 1)
+	go func() { result <- work() }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(patience):
+		return errDiskHangs
+	}
+}
+
+// syncPoint is a position in the log, with the hash of the last record before it.
+type syncPoint struct {
+	Position
+	Chain Chain
+}
+
+// runningSync is one call of fsync.
+type runningSync struct {
+	began time.Time
+	done  chan struct{} // closed once err is set
+	err   error
+}
+
+// sync returns once the records written so far are on disk. Concurrent callers share one fsync, during which other records are written.
+func (l *Log) sync() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for wanted := l.endLocked(); l.synced.Before(wanted); {
+		running := l.syncing
+		if running == nil {
+			return l.syncLocked()
+		}
+		l.mu.Unlock()
+		<-running.done
+		l.mu.Lock()
+		if running.err != nil { // Linux reports a lost page only once, so the success of another fsync would prove nothing
+			return running.err
+		}
+	}
+	return nil
+}
+
+// syncLocked syncs the open log file. The caller holds l.mu, which is released meanwhile.
+func (l *Log) syncLocked() error {
+	running := &runningSync{began: time.Now(), done: make(chan struct{})}
+	defer close(running.done)
+	l.syncing = running
+	file, point := l.file, syncPoint{l.endLocked(), l.chain}
+	l.mu.Unlock()
+	// ErrClosed is harmless: the log has concurrently moved on to a new file, and synced this one before closing it.
+	if err := l.syncFile(file); err != nil && !errors.Is(err, os.ErrClosed) {
+		running.err = fmt.Errorf("%w: %w", ErrUnwritable, err)
+	} else {
+		l.noteSynced(point)
+	}
+	l.mu.Lock()
+	l.syncing = nil
+	if running.err == nil {
+		l.synced = point
+	}
+	return running.err
+}

@@ -1,0 +1,99 @@
+package audit
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// onSlowDisk returns a log whose syncs take a while, and their count.
+func onSlowDisk(t *testing.T, each time.Duration) (*Log, *atomic.Int32) {
+	l, syncs := open(t, t.TempDir()), new(atomic.Int32)
+	l.syncFile = func(*os.File) error {
+		syncs.Add(1)
+		select {
+		case <-time.After(each):
+		case <-t.Context().Done():
+		}
+		return nil
+	}
+	return l, syncs
+}
+
+func TestOnlyChangesWaitForTheDisk(t *testing.T) {
+	const slow, hanging = time.Second, time.Hour
+	appends := func(r Record) func(*Log) error { return func(l *Log) error { return l.Append(t.Context(), r) } }
+	revokes := func(l *Log) error { return l.AppendOrHold(t.Context(), Record{Kind: KindAdmin}) }
+	commits := func(records int, isRepair bool) func(*Log) error {
+		return func(l *Log) error {
+			return l.AppendCommitted(slices.Values(slices.Repeat([]Record{{Kind: KindUser}}, records)), isRepair)
+		}
+	}
+	for name, c := range map[string]struct {
+		write       func(*Log) error
+		sync, waits time.Duration
+		err         error
+	}{
+		"call":                      {appends(Record{Kind: KindUse}), slow, 0, nil},
+		"refused admin request":     {appends(Record{Kind: KindAdmin, Decision: Denied}), slow, 0, nil},
+		"change":                    {appends(Record{Kind: KindAdmin, Decision: Allowed}), slow, slow, nil},
+		"approval":                  {appends(Record{Kind: KindApproval}), slow, slow, nil},
+		"revocation":                {revokes, slow, slow, nil},
+		"large group":               {commits(1000, false), slow, slow, nil},
+		"command without records":   {commits(0, false), slow, 0, nil},
+		"change, hanging disk":      {appends(Record{Kind: KindAdmin}), hanging, changePatience, ErrUnwritable},
+		"leaver, hanging disk":      {commits(1, true), hanging, repairPatience, ErrUnwritable},
+		"revocations, hanging disk": {func(l *Log) error { return errors.Join(revokes(l), revokes(l)) }, hanging, repairPatience, ErrHeld},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l, _ := onSlowDisk(t, c.sync)
+			began := time.Now()
+			if err := c.write(l); !errors.Is(err, c.err) || time.Since(began) != c.waits {
+				t.Errorf("%s: got %v after %s, want %v after %s", name, err, time.Since(began), c.err, c.waits)
+			}
+		})
+	}
+}
+
+func TestChangesShareSyncsAndCallsPassThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, syncs := onSlowDisk(t, time.Second)
+		began := time.Now()
+		var changes sync.WaitGroup
+		for range 50 {
+			changes.Go(func() { l.must(t, Record{Kind: KindAdmin}) })
+			synctest.Wait()
+		}
+		l.must(t, Record{Kind: KindUse})
+		l.must(t, Record{Kind: KindAdmin, Decision: Denied})
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("a call and a refusal waited %s for the sync of a change", waited)
+		}
+		changes.Wait()
+		if syncs.Load() != 2 {
+			t.Errorf("got %d syncs, want one for the first change, and one for all that came during it", syncs.Load())
+		}
+	})
+}
+
+func TestFailedSyncRefusesAChangeAndHoldsARevocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, t.TempDir())
+		l.syncFile = func(*os.File) error { return errors.New("no space left") }
+		if err := l.Append(t.Context(), Record{ID: "1", Kind: KindAdmin}); !errors.Is(err, ErrUnwritable) {
+			t.Errorf("Append = %v, want ErrUnwritable", err)
+		}
+		if got := fmt.Sprint(ids(t, l, Filter{})); got != "[1 1]" {
+			t.Errorf("records = %s, want the change and its failure", got)
+		}
+		if err := l.AppendOrHold(t.Context(), Record{Kind: KindAdmin}); !errors.Is(err, ErrHeld) || len(l.held.records) != 1 {
+			t.Errorf("AppendOrHold = %v and holds %d records, want ErrHeld and 1", err, len(l.held.records))
+		}
+	})
+}

@@ -1,0 +1,182 @@
+package audit
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/durable"
+	"github.com/sallyport-gateway/sallyport/internal/format"
+)
+
+// The record of an unclean stop only informs: Verify excuses nothing because of it. Instead, the next start leaves a log whose chain is
+// whole if only unsynced records were lost, and broken otherwise.
+
+const (
+	// ChangeUncleanStop is the Record.Change with which a node records that it had stopped without closing its log.
+	ChangeUncleanStop = "unclean stop"
+
+	// runningFile exists while the log is open. It holds runningHead and a point up to which the log is on disk. It is overwritten in place
+	// and not synced, so the point may be an earlier one after a power failure.
+	runningFile = "running"
+	runningHead = "sallyport-running-1\n"
+	// cutSuffix ends the name of a file with the unsynced lines that followed a hole in a segment.
+	cutSuffix = ".cut"
+)
+
+func (p syncPoint) encode() []byte {
+	return fmt.Appendf(nil, "%s%q %d %s\n", runningHead, p.Segment, p.Offset, p.Chain)
+}
+
+// parseSyncPoint ignores what follows the point, which is the rest of a longer one.
+func parseSyncPoint(content []byte) (p syncPoint, ok bool) {
+	var chain string
+	_, err := fmt.Sscanf(string(content), runningHead+"%q %d %s\n", &p.Segment, &p.Offset, &chain)
+	if err == nil {
+		p.Chain, err = ParseChain(chain)
+	}
+	return p, err == nil && p.Offset >= 0
+}
+
+func (l *Log) runningPath() string { return filepath.Join(l.Dir, runningFile) }
+
+// noteSynced updates the running file.
+func (l *Log) noteSynced(p syncPoint) {
+	if l.running != nil {
+		_, _ = l.running.WriteAt(p.encode(), 0) // the earlier point stays true
+	}
+}
+
+// markRunning creates the running file, and syncs what an earlier process may have left in the page cache.
+func (l *Log) markRunning() (err error) {
+	l.running, err = os.OpenFile(l.runningPath(), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(l.sync(), l.running.Sync(), durable.SyncDir(l.Dir))
+}
+
+// markStopped syncs the log, and removes the running file if that has worked.
+func (l *Log) markStopped() error {
+	_, err := l.Head()
+	if l.running == nil {
+		return err
+	}
+	if err := errors.Join(err, l.running.Close()); err != nil {
+		return err
+	}
+	if os.Remove(l.runningPath()) == nil { // a failure only costs a needless record at the next start
+		_ = durable.SyncDir(l.Dir)
+	}
+	return nil
+}
+
+// continueChain sets the hash from which the log continues. After an unclean stop it returns the record of that stop, and otherwise nil.
+func (l *Log) continueChain(segments []segment) (*Record, error) {
+	content, err := os.ReadFile(l.runningPath())
+	wasClean := errors.Is(err, fs.ErrNotExist)
+	if err := format.CheckHead(l.runningPath(), content, runningHead); errors.Is(err, format.ErrVersion) {
+		return nil, err
+	}
+	var detail string
+	synced, isKnown := parseSyncPoint(content)
+	if isKnown {
+		if file, err := l.cutAtHole(segments, synced); err != nil { // a full disk must not prevent startup
+			detail = "; the end of the log could not be repaired: " + err.Error()
+		} else if file != "" {
+			detail = "; parts of them are in " + file
+		}
+	}
+	last, err := l.lastRecord(segments)
+	if err != nil && !IsCorrupt(err) {
+		return nil, err
+	}
+	l.chain = last.Chain
+	if wasClean {
+		return nil, nil
+	}
+	if isKnown && last.Chain != synced.Chain && !synced.Before(last.Position) {
+		l.chain = synced.Chain // so that Verify finds the gap, even if the cluster never learnt of these records
+		detail += "; records that were already on disk are gone too, which a power failure does not explain"
+	}
+	since := "the start of the log"
+	if !last.time.IsZero() {
+		since = last.time.UTC().Format(time.RFC3339)
+	}
+	return &Record{
+		ID: rand.Text(), Kind: KindNode, Change: ChangeUncleanStop, Subject: "node/" + l.Node, MissingSince: last.time,
+		Reason: "the node was killed or lost power: records since " + since + " may be missing" + detail,
+	}, nil
+}
+
+// cutAtHole handles a power failure after which later pages of the newest segment are on disk and earlier ones are zeros. The records
+// behind such a hole follow from no record, so they move to a file of their own, whose name it returns. It returns "" if there is no hole.
+func (l *Log) cutAtHole(segments []segment, synced syncPoint) (string, error) {
+	if len(segments) == 0 {
+		return "", nil
+	}
+	s := segments[len(segments)-1]
+	if s.compressed() || s.name() < synced.Segment {
+		return "", nil
+	}
+	if s.name() != synced.Segment {
+		previous, err := l.lastRecord(segments[:len(segments)-1])
+		if err != nil {
+			return "", err
+		}
+		synced = syncPoint{Chain: previous.Chain}
+	}
+	f, err := os.OpenFile(s.path, os.O_RDWR, 0)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	tail, err := io.ReadAll(io.NewSectionReader(f, synced.Offset, 2*segmentBytes))
+	if err != nil {
+		return "", err
+	}
+	intact, found := findHole(tail, synced.Chain)
+	if !found {
+		return "", nil
+	}
+	size := synced.Offset + int64(intact)
+	name := fmt.Sprintf("%s.%d%s", s.name(), size, cutSuffix)
+	if err := durable.WriteFile(filepath.Join(l.Dir, name), tail[intact:]); err != nil {
+		return "", err
+	}
+	return name, errors.Join(f.Truncate(size), f.Sync())
+}
+
+// findHole returns the length of the part of text whose records follow from chain. found is true if zeros break the chain there.
+func findHole(text []byte, chain Chain) (intact int, found bool) {
+	end := 0
+	for line := range bytes.Lines(text) {
+		end += len(line)
+		line, isEnded := bytes.CutSuffix(line, []byte("\n"))
+		if !isEnded || IsTorn(line) {
+			continue
+		}
+		record, next, ok := unlink(line)
+		if !ok || chain.next(record) != next {
+			return intact, bytes.IndexByte(text[intact:end], 0) >= 0
+		}
+		intact, chain = end, next
+	}
+	return intact, false
+}
+
+// Surviving returns p, which an earlier process has stored, or the end of what is left of its log file if a power failure has shortened it.
+func (l *Log) Surviving(p Position) Position {
+	for _, end := range []Position{l.uncleanEnd, l.End()} {
+		if p.Segment == end.Segment && p.Offset > end.Offset {
+			return end
+		}
+	}
+	return p
+}

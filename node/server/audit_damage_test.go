@@ -1,0 +1,37 @@
+package server
+
+import (
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestAuditSearchNamesTheDamagedFilesOfEachNode(t *testing.T) {
+	t.Parallel()
+	const name = "19991231T000000.000000000.jsonl.gz"
+	leader := launch(t)
+	edge := leader.join("edge", raftfsm.RoleEdge, "default")
+	for _, n := range []*fixture{leader, edge} {
+		succeeds(t, os.WriteFile(filepath.Join(n.audit.Dir, name), []byte("not gzip"), 0o600))
+		succeeds(t, n.audit.Append(t.Context(), audit.Record{ID: "later", Kind: audit.KindUse}))
+	}
+	var found api.AuditList
+	succeeds(t, json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit?id=later", "").body), &found))
+	for _, id := range []string{leader.ID(), edge.ID()} {
+		if len(found.Records) != 2 || found.Missing[id] == "" || !slices.Equal(found.Damaged[id], []string{name}) {
+			t.Errorf("the search gave %+v, want two records, and %s as a damaged file of node %s", found, name, id)
+		}
+	}
+	o := newPeople(t, onlyModernEra, leader).operator(leader)
+	o.post("signin", "token="+leader.owner)
+	download := o.open(o.base + "audit/export")
+	o.shows(download, http.StatusOK, `"id":"later"`)
+	o.shows(download, http.StatusOK, name)
+}
