@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"iter"
 	"slices"
@@ -23,6 +24,16 @@ type AuditHead struct {
 	Past []PastHead `cbor:"6,keyasint,omitempty" json:"Past"`
 	// Youngest is the deletion that took the youngest records. Only the node knows its retention, so an auditor must judge it.
 	Youngest AuditDeletion `cbor:"7,keyasint,omitzero" json:"-" since:"10"`
+	// FormerCluster is the id of the node's cluster if the head came with the backup of another cluster. A node of this cluster may have
+	// the same name, but has a log of its own.
+	FormerCluster string `cbor:"8,keyasint,omitempty" json:"-" since:"12"`
+}
+
+func (h *AuditHead) id() string {
+	if h.FormerCluster == "" {
+		return h.Node
+	}
+	return h.Node + "/" + h.FormerCluster
 }
 
 // AuditDeletion says that, at the leader's Time, a node had deleted its audit records older than Before. Both are Unix milliseconds.
@@ -57,7 +68,7 @@ type PutAuditHead struct {
 }
 
 func (c *PutAuditHead) apply(tx *txn) (any, error) {
-	if len(c.Head.Chain) != sha256.Size || len(c.Head.Start) != 0 && len(c.Head.Start) != sha256.Size {
+	if len(c.Head.Chain) != sha256.Size || len(c.Head.Start) != 0 && len(c.Head.Start) != sha256.Size || c.Head.FormerCluster != "" {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableNodes, c.Head.Node); !ok {
@@ -127,12 +138,31 @@ func pastHeads(old, next *AuditHead, broken bool) []PastHead {
 	return past[max(0, len(past)-maxPastHeads):]
 }
 
-// AuditHeads lists the reported audit heads, ordered by node.
+// AuditHead finds the head that a node of this cluster has reported.
+func (v View) AuditHead(node string) (*AuditHead, bool) {
+	return store.Get(v.db, tableAuditHeads, node)
+}
+
+// AuditHeads lists the reported audit heads, including those of former clusters, ordered by node.
 func (v View) AuditHeads() iter.Seq[*AuditHead] { return store.All(v.db, tableAuditHeads) }
 
-// auditHeads merges the audit heads of both states. The current state wins for nodes that are in both.
+// auditHeads merges the audit heads of both states, by cluster and node. The current state wins for this cluster's nodes, and the later
+// report for others. Below RecoveryLevel a head cannot name its cluster, so the archive's nodes count as this cluster's.
 func (m *merge) auditHeads() error {
-	putAll(m.tx, tableAuditHeads, m.archive.AuditHeads())
+	here, _ := m.current.Cluster()
+	there, _ := m.archive.Cluster()
 	putAll(m.tx, tableAuditHeads, m.current.AuditHeads())
+	for h := range m.archive.AuditHeads() {
+		next := *h
+		switch cluster := cmp.Or(h.FormerCluster, there.ID); {
+		case cluster == here.ID:
+			next.FormerCluster = ""
+		case m.current.UsesLevel(RecoveryLevel):
+			next.FormerCluster = cluster
+		}
+		if known, ok := store.Get(m.tx.db, tableAuditHeads, next.id()); !ok || next.FormerCluster != "" && next.Time > known.Time {
+			put(m.tx, tableAuditHeads, &next)
+		}
+	}
 	return nil
 }

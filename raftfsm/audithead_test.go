@@ -1,6 +1,52 @@
 package raftfsm
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
+
+func TestRestoreKeepsAuditHeadsApartByCluster(t *testing.T) {
+	report := func(r *replica, time int64) []byte {
+		r.must(&PutAuditHead{Head: AuditHead{Node: founding().Node.ID, Chain: make([]byte, 32), Time: time}})
+		return snapshotOf(t, r.State)
+	}
+	cluster := func(id string, level uint16, time int64) *replica {
+		r, first := newReplica(t), founding()
+		first.Cluster.ID, first.Node.Level = id, level
+		r.must(first)
+		if level >= RecoveryLevel {
+			r.must(&RaiseLevel{Level: level})
+		}
+		report(r, time)
+		return r
+	}
+	lost := cluster("lost", Level, 1)
+	older, newer := report(lost, 2), report(lost, 3)
+	rebuilt := report(restore(t, cluster("rebuilt", Level, 4), newer, true), 5)
+	for name, c := range map[string]struct {
+		into     *replica
+		archives [][]byte
+		want     string
+	}{
+		"same cluster":       {lost, [][]byte{older}, "[:3]"},
+		"older backup last":  {cluster("new", Level, 9), [][]byte{newer, older}, "[:9 lost:3]"},
+		"newer backup last":  {cluster("new", Level, 9), [][]byte{older, newer}, "[:9 lost:3]"},
+		"second loss":        {cluster("new", Level, 9), [][]byte{rebuilt}, "[:9 lost:3 rebuilt:5]"},
+		"back to the origin": {lost, [][]byte{rebuilt}, "[:3 rebuilt:5]"},
+		"below the level":    {cluster("new", ReleasedLevel, 9), [][]byte{report(cluster("old", ReleasedLevel, 1), 2)}, "[:9]"},
+	} {
+		for _, archive := range c.archives {
+			c.into = restore(t, c.into, archive, true)
+		}
+		var got []string
+		for h := range c.into.Read().AuditHeads() {
+			got = append(got, fmt.Sprint(h.FormerCluster, ":", h.Time))
+		}
+		if fmt.Sprint(got) != c.want {
+			t.Errorf("%s: the heads have the clusters and times %v, want %s", name, got, c.want)
+		}
+	}
+}
 
 func TestPastAuditHeadsAreKeptDailyAndAtChainBreaks(t *testing.T) {
 	const hour = 60 * 60 * 1000

@@ -38,7 +38,7 @@ var (
 	tableUsed                    = store.NewTable(27, "used", func(u *Used) string { return u.ID })
 	tableSigningKeys             = store.NewTable(28, "signing_keys", func(k *SigningKey) string { return k.ID })
 	tableRedactions              = store.NewTable(29, "redactions", func(r *Redaction) string { return r.Name })
-	tableAuditHeads              = store.NewTable(30, "audit_heads", func(h *AuditHead) string { return h.Node })
+	tableAuditHeads              = store.NewTable(30, "audit_heads", (*AuditHead).id)
 	tableTools                   = store.NewTable(31, "tools", (*Tool).id)
 	tableStops                   = store.NewTable(32, "stops", func(s *Stop) string { return s.ID })
 	tableToolsets                = store.NewTable(33, "toolsets", func(r *Toolset) string { return r.Name })

@@ -49,6 +49,8 @@ func (l AuditList) MergeCalls() []AuditRecord { return audit.MergeCalls(l.Record
 // AuditHead is the checkpoint of one node's audit hash chain that is stored in the replicated state.
 type AuditHead struct {
 	Node string `json:"node"`
+	// FormerCluster is the id of the node's cluster, if that is another one, whose backup was restored here.
+	FormerCluster string `json:"formerCluster,omitempty"`
 	// Chain is the chain hash of the node's last record at Time.
 	Chain string    `json:"chain"`
 	Time  time.Time `json:"time"`
@@ -67,50 +69,6 @@ type AuditHead struct {
 type PastAuditHead struct {
 	Chain string    `json:"chain"`
 	Time  time.Time `json:"time"`
-}
-
-// AuditVerified is the result of verifying a node's audit log.
-type AuditVerified = audit.Verified
-
-// VerifyAudit verifies the copy of a node's audit log in dir against the cluster's checkpoints.
-func VerifyAudit(dir string, heads []*AuditHead) (AuditVerified, error) {
-	return audit.Verify(dir, func(node string) (known audit.Known, ok bool) {
-		for _, h := range heads {
-			if h.Node != node {
-				continue
-			}
-			head, err := audit.ParseChain(h.Chain)
-			if err != nil {
-				return known, false
-			}
-			known.Head = head
-			if h.Start != "" {
-				known.Start, err = audit.ParseChain(h.Start)
-				if err != nil {
-					return known, false
-				}
-			}
-			known.Past, err = parseCheckpoints(h.Past)
-			if err == nil {
-				known.Deleted, err = parseCheckpoints(h.Deleted)
-			}
-			known.YoungestDeletion = h.YoungestDeletion
-			return known, err == nil
-		}
-		return known, false
-	})
-}
-
-func parseCheckpoints(heads []PastAuditHead) (map[audit.Chain]time.Time, error) {
-	times := map[audit.Chain]time.Time{}
-	for _, h := range heads {
-		chain, err := audit.ParseChain(h.Chain)
-		if err != nil {
-			return nil, err
-		}
-		times[chain] = h.Time
-	}
-	return times, nil
 }
 
 type auditInput struct {
@@ -293,6 +251,7 @@ func (a *api) registerAuditHeads(routes huma.API) {
 		list := List[AuditHead]{Items: []*AuditHead{}}
 		for h := range a.Store.Read().AuditHeads() {
 			head := &AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: at(h.Time), Since: at(h.StartTime)}
+			head.FormerCluster = h.FormerCluster
 			if len(h.Start) > 0 {
 				head.Start = audit.Chain(h.Start).String()
 			}

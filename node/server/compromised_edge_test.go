@@ -193,7 +193,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		if err := json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit/heads", "").body), &heads); err != nil {
 			t.Fatal(err)
 		}
-		return api.VerifyAudit(dir, heads.Items)
+		return api.VerifyAudit(dir, heads.Items, "")
 	}
 	record := func(log *audit.Log, id string) audit.Chain {
 		err := log.Append(t.Context(), audit.Record{ID: id, Kind: audit.KindUse})

@@ -135,6 +135,7 @@ func noteMissing(c *cobra.Command, missing map[string]string) {
 
 func (a *app) auditVerify() *cobra.Command {
 	var retention time.Duration
+	var formerCluster string
 	c := adminCommand(&cobra.Command{
 		Use:   "verify DIR",
 		Short: "Verify that a node's audit log has not been altered",
@@ -152,7 +153,7 @@ those, so a node can delete up to a day more than it claims without being notice
 		if err != nil {
 			return err
 		}
-		found, failed := api.VerifyAudit(given[0], heads)
+		found, failed := api.VerifyAudit(given[0], heads, formerCluster)
 		if failed != nil && len(found.Breaks) == 0 {
 			return failed
 		}
@@ -164,6 +165,7 @@ those, so a node can delete up to a day more than it claims without being notice
 		}
 		return errors.Join(failed, a.print(c, found, func(t *table) { verifiedRows(t, found) }))
 	})
+	c.Flags().StringVar(&formerCluster, "former-cluster", "", "the id of the lost cluster that the log is from, after its backup was restored")
 	timetext.DurationFlag(c.Flags(), &retention, "retention", 0, "fail if the node has deleted younger records than this (default: 24h)")
 	return c
 }

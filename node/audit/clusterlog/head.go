@@ -86,10 +86,8 @@ func (l *Log) containsHead(ctx context.Context, told audit.Chain) bool {
 
 // committedHead returns the audit hash that this node last reported to the cluster, or zero if there is none.
 func (l *Log) committedHead() (head audit.Chain) {
-	for h := range l.cluster.Read().AuditHeads() {
-		if h.Node == l.node {
-			copy(head[:], h.Chain)
-		}
+	if h, ok := l.cluster.Read().AuditHead(l.node); ok {
+		copy(head[:], h.Chain)
 	}
 	return head
 }

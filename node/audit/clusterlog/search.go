@@ -64,7 +64,7 @@ func (l *Log) addUnavailable(missing audit.MissingError, f audit.Filter, since t
 		}
 	}
 	for h := range view.AuditHeads() {
-		if began := time.UnixMilli(h.StartTime).UTC(); h.StartTime != 0 && since.Before(began) {
+		if began := time.UnixMilli(h.StartTime).UTC(); h.FormerCluster == "" && h.StartTime != 0 && since.Before(began) {
 			add(h.Node, fmt.Errorf("records from before %s were deleted after the retention period", began.Format(time.RFC3339)))
 		}
 	}
