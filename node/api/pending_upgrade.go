@@ -16,7 +16,7 @@ type PendingUpgrade struct {
 // featuresOfLevel names the features that wait for raftfsm.Level. docs/upgrade.md must list each.
 var featuresOfLevel = []string{
 	"the comparison of the nodes' histories",
-	"the cluster's backup key",
+	"backups that any voter's key opens",
 	"the record of backups",
 	"the retry of single-use refresh tokens",
 	"the pause for leavers from the time of a restore",
