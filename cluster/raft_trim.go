@@ -20,7 +20,8 @@ type logTrimmer struct {
 	policy trimPolicy
 	wake   chan struct{} // signalled when a snapshot may have become due
 
-	failure atomic.Pointer[error] // why the snapshot that is due has failed, or nil
+	failure atomic.Pointer[error]     // why the snapshot that is due has failed, or nil
+	lostAt  atomic.Pointer[time.Time] // when a snapshot was last found missing or corrupt, or nil
 
 	mu      sync.Mutex // protects the following
 	applied logSpan    // the entries since the newest snapshot
@@ -65,6 +66,7 @@ func (lt *logTrimmer) run() {
 			return
 		}
 		if isLost {
+			lt.lostAt.Store(new(time.Now()))
 			lt.log.Warn("the newest snapshot is missing or corrupt: writing another; check the system log for disk errors")
 		} else if !lt.policy.isDue(lt.counted(), snapshots.Newest().Size) {
 			lt.failure.Store(nil)
@@ -85,6 +87,9 @@ func (lt *logTrimmer) currentConditions() []health.Condition {
 	if err := lt.failure.Load(); err != nil {
 		c.State, c.Message = health.Warning, "the Raft log keeps growing: "+(*err).Error()
 		c.Remedy = "Free space or enlarge the disk of the data directory, and check the system log for disk errors."
+	} else if at := lt.lostAt.Load(); at != nil && time.Since(*at) < time.Hour {
+		c.State, c.Message = health.Warning, "a snapshot was missing or corrupt, so the node writes another"
+		c.Remedy = "Check the system log for disk errors."
 	}
 	return []health.Condition{c}
 }

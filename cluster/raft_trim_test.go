@@ -202,6 +202,7 @@ func TestNodeCatchesUpFromTheLogAfterASlowInstall(t *testing.T) {
 func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
 	for name, harm := range map[string]func(dir string) error{
 		"corrupt":           func(dir string) error { return os.Truncate(filepath.Join(dir, "state.bin"), 100) },
+		"corrupt metadata":  func(dir string) error { return os.Truncate(filepath.Join(dir, "meta.json"), 10) },
 		"deleted":           os.RemoveAll,
 		"directory deleted": func(dir string) error { return os.RemoveAll(filepath.Dir(dir)) },
 	} {
@@ -212,6 +213,9 @@ func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
 				v.compact(0)
 				comesTo(t, harm(filepath.Join(v.path, "raft", "snapshots", v.runner.snapshots.Newest().ID)), "")
 				s.everywhere([]*simNode{s.joined("e1", raftfsm.RoleEdge, "eu")}, "a")
+				if !v.runner.trimmer.currentConditions()[0].NeedsAttention() {
+					t.Error("no condition reports the lost snapshot")
+				}
 			})
 		})
 	}

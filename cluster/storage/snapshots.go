@@ -16,7 +16,6 @@ import (
 const (
 	partialSuffix     = ".tmp"
 	snapshotStateFile = "state.bin"
-	snapshotMetaFile  = "meta.json"
 )
 
 // syncBytes is how much of a snapshot is written between two syncs. A sync of the log can wait for all that the disk has queued, so a

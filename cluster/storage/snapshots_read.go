@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/hashicorp/raft"
 )
@@ -67,10 +68,12 @@ func (s *Snapshots) IsNewestLost() bool {
 	if id == "" {
 		return false
 	}
-	for _, name := range []string{snapshotStateFile, snapshotMetaFile} {
-		if _, err := os.Stat(filepath.Join(s.dir, id, name)); errors.Is(err, fs.ErrNotExist) {
-			return true
-		}
+	if _, err := os.Stat(filepath.Join(s.dir, id, snapshotStateFile)); errors.Is(err, fs.ErrNotExist) {
+		return true
+	}
+	// The Raft library does not list a snapshot whose metadata is missing or damaged.
+	if taken, err := s.List(); err == nil && !slices.ContainsFunc(taken, func(meta *raft.SnapshotMeta) bool { return meta.ID == id }) {
+		return true
 	}
 	unreadable := s.unreadable.Load()
 	return unreadable != nil && *unreadable == id
