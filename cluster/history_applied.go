@@ -19,7 +19,7 @@ import (
 type appliedEntry struct {
 	Index uint64 `cbor:"1,keyasint"`
 	Term  uint64 `cbor:"2,keyasint"`
-	// Period ends at or shortly before the entry. It is zero below raftfsm.RecoveryLevel.
+	// Period ends with the last command up to the entry. It is zero below raftfsm.RecoveryLevel.
 	Period raftfsm.Period `cbor:"3,keyasint,omitzero"`
 }
 
@@ -66,18 +66,28 @@ func (at *appliedTracker) load() error {
 	return nil
 }
 
-// advance notes a committed entry that the state has applied or is about to apply.
+// advance notes an entry that the state has applied.
 func (at *appliedTracker) advance(l *raft.Log) {
-	last := at.last.Load()
-	period := at.state.Read().Period()
-	if l.Index >= last.Index && period.Last.Index >= last.Period.Last.Index { // a restarted node applies earlier entries again
-		at.last.Store(&appliedEntry{l.Index, l.Term, period})
+	at.raise(appliedEntry{l.Index, l.Term, at.state.Read().Period()})
+}
+
+func (at *appliedTracker) raise(next appliedEntry) {
+	if next.Index >= at.last.Load().Index { // a restarted node applies earlier entries again
+		at.last.Store(&next)
 	}
 }
 
-// saveRevocation stores the last entry of a batch with a revocation, which the node confirms as soon as it has applied the batch.
-func (at *appliedTracker) saveRevocation(last *raft.Log) {
-	at.advance(last)
+// saveRevocation stores the end of a committed batch with a revocation, which the node confirms as soon as it has applied the batch.
+func (at *appliedTracker) saveRevocation(batch []*raft.Log) {
+	view := at.state.Read()
+	period := view.Period()
+	for _, l := range batch {
+		if l.Type == raft.LogCommand && l.Index > view.Index() && view.UsesLevel(raftfsm.RecoveryLevel) {
+			period = period.After(l.Index, l.Data)
+		}
+	}
+	last := batch[len(batch)-1]
+	at.raise(appliedEntry{last.Index, last.Term, period})
 	_ = at.save() // a failure must not hold up the revocation; run tries again and reports it
 }
 

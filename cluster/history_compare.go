@@ -69,7 +69,7 @@ func (hc *historyCheck) committedPoint(commit uint64) raftfsm.Point {
 func (hc *historyCheck) confirm(ctx context.Context, leaders raftfsm.Point) error {
 	own, known := hc.state.PointAt(leaders.Index)
 	switch {
-	case leaders == raftfsm.Point{} && hc.disputed.Load():
+	case leaders == raftfsm.Point{} && hc.disputed.Load() && hc.state.Read().UsesLevel(raftfsm.RecoveryLevel):
 		return errHistoryDisputed
 	case leaders == raftfsm.Point{}:
 		return nil
@@ -110,19 +110,23 @@ func (hc *historyCheck) knownVoters() []string {
 	return voters
 }
 
-// checkLeader stops this leader if a majority of the voters has another history. Voters that a recovery has dropped have no say.
-func (hc *historyCheck) checkLeader(ctx context.Context) error {
-	r := hc.currentRaft()
-	own := hc.committedPoint(r.CommitIndex())
-	servers, err := votersOf(r)
-	if err != nil || own == (raftfsm.Point{}) {
-		return err
-	}
-	var voters []string
+// raftVoters is for a present or former leader, whose Raft configuration is current. Voters that it has dropped have no say.
+func (hc *historyCheck) raftVoters() (voters []string) {
+	servers, _ := votersOf(hc.currentRaft()) // without voters, nothing is decided
 	for _, id := range servers {
 		voters = append(voters, string(id))
 	}
-	switch agreed, decided := hc.askVoters(ctx, voters, own.Index); {
+	return voters
+}
+
+// checkLeader stops this leader if a majority of the voters has another history.
+func (hc *historyCheck) checkLeader(ctx context.Context) error {
+	r := hc.currentRaft()
+	own := hc.committedPoint(r.CommitIndex())
+	if own == (raftfsm.Point{}) {
+		return nil
+	}
+	switch agreed, decided := hc.askVoters(ctx, hc.raftVoters(), own.Index); {
 	case decided && agreed != own:
 		return hc.stopAsDiverged()
 	case !decided && hc.disputed.Load():

@@ -1,17 +1,18 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // pathLacks asks the leader whether it lacks an entry that the caller has applied. Releases up to 0.4.0 do not have it.
@@ -20,22 +21,31 @@ const pathLacks = "/history/lacks"
 var (
 	errLeaderLacksWrites = errors.New("the leader lacks writes that this node has applied, so this node may be the only one with the " +
 		"current state. If the other voters have returned from old disks, stop them and run `sallyport node recover` on this one. " +
-		"If the cluster was recovered or restored without this node, or its own disk is the old one, remove it and join it again")
+		"If a restore was interrupted, the cluster was recovered without this node, or its own disk is the old one, remove it and join it again")
 	errRestoreNotCommitted = errors.New(
 		"this node has stored a restored backup that the cluster did not commit: remove the node, join it again, and repeat the restore",
 	)
 )
 
 // logGuard keeps a leader from overwriting entries that this node has applied. In Raft every leader has all committed entries, so a
-// follower obeys without looking. That no longer holds after a recovery, an interrupted restore, or when voters return from old disks.
+// node obeys without looking. That no longer holds after a recovery, an interrupted restore, or when voters return from old disks.
 //
 // The guard stops the node but leaves no mark, because it has heard only one leader. At its next start the node judges anew.
 type logGuard struct {
 	*replica
 	peerNet *peerNet
 	runner  *raftRunner
+	callers raftCallers
 
-	askedTerm atomic.Uint64 // the last term in which checkEntries has asked the leader
+	// Only the goroutine of filter uses the following.
+	leader        leaderInTerm // the last sender of entries
+	questionsLeft int
+	stopped       error // refuses all requests until the process has ended
+}
+
+type leaderInTerm struct {
+	id   string
+	term uint64
 }
 
 // filter passes on the requests that a Raft instance may see, until it stops. Heartbeats take another way.
@@ -59,6 +69,9 @@ func (lg *logGuard) filter(r *raftInstance, from <-chan raft.RPC, to chan<- raft
 }
 
 func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
+	if lg.stopped != nil {
+		return lg.stopped
+	}
 	// A deposed leader may lack entries, and Raft refuses its term. The entry is read first, so that it is not newer than the term.
 	applied := *lg.runner.applied.last.Load()
 	term := lg.currentRaft().CurrentTerm()
@@ -78,27 +91,40 @@ func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
 	return nil
 }
 
-// checkEntries stops the node if a request conflicts with the applied entries. A leader whose log ends before this node's begins may never
-// send such an entry, so a leader that reaches back is also asked.
+// maxQuestions limits the attempts of checkEntries to ask one leader, because each holds up the log.
+const maxQuestions = 2
+
+// checkEntries asks each new leader, and compares the entries that it sends. Neither is enough alone: the question can fail, and a leader
+// from an old disk may send no entry that conflicts, because its log is too short or it uses a term for the second time.
 func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntriesRequest, applied appliedEntry) error {
-	if request.PrevLogEntry >= applied.Index {
+	leader := leaderInTerm{string(request.ID), request.Term}
+	if lg.leader != leader {
+		lg.leader, lg.questionsLeft = leader, maxQuestions
+	}
+	conflicts := slices.ContainsFunc(request.Entries, func(l *raft.Log) bool { return lg.replaces(l, applied) })
+	if !conflicts && lg.questionsLeft == 0 || lg.givesWay(applied, leader.id) {
 		return nil
 	}
-	var lacks bool
-	if lg.mustKeep(applied) && lg.askedTerm.Swap(request.Term) != request.Term {
-		lacks, _ = lg.askLeader(ctx, string(request.ID), applied) // without an answer, the entries are still compared
+	if lg.questionsLeft > 0 {
+		lacks, err := lg.askLeader(ctx, leader.id, applied)
+		conflicts = conflicts || lacks
+		lg.questionsLeft--
+		if err == nil {
+			lg.questionsLeft = 0
+		}
 	}
-	if lacks || slices.ContainsFunc(request.Entries, func(l *raft.Log) bool { return lg.replaces(l, applied) }) {
+	if conflicts {
 		return lg.stop()
 	}
 	return nil
 }
 
-// mustKeep reports whether not even a leader's snapshot may drop the entry. A recovery applies each survivor's uncommitted entries too,
+// givesWay reports whether the node has nothing to defend against a leader. A recovery applies each survivor's uncommitted entries too,
 // and those give way to the survivor that is elected.
-func (lg *logGuard) mustKeep(applied appliedEntry) bool {
-	recovered, _ := lg.runner.recoveredIndex() // 0 after an error, which keeps the entry
-	return applied.Index != 0 && applied.Index != recovered && lg.runner.applied.isDurable()
+func (lg *logGuard) givesWay(applied appliedEntry, leader string) bool {
+	recovered, _ := lg.runner.recoveredIndex() // after an error, the entries are defended
+	survivors, _ := votersOf(lg.currentRaft())
+	return applied.Index == 0 || applied.Index == recovered && slices.Contains(survivors, raft.ServerID(leader))
 }
 
 // replaces reports whether a leader's entry differs from one that this node has applied.
@@ -109,7 +135,7 @@ func (lg *logGuard) replaces(l *raft.Log, applied appliedEntry) bool {
 	var own raft.Log
 	// Entries that a snapshot covers can be left over from before its installation, and may never have been committed.
 	if l.Index > lg.runner.snapshots.Newest().Index && lg.runner.store.GetLog(l.Index, &own) == nil {
-		return l.Term != own.Term
+		return l.Term != own.Term || !bytes.Equal(l.Data, own.Data)
 	}
 	return l.Term > applied.Term
 }
@@ -117,29 +143,31 @@ func (lg *logGuard) replaces(l *raft.Log, applied appliedEntry) bool {
 // checkSnapshot asks the leader before its snapshot replaces the whole log. The snapshot alone does not tell: a correct leader's may be
 // older than this node's state, and that of another history may be newer.
 func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnapshotRequest, applied appliedEntry) error {
-	if !lg.mustKeep(applied) {
+	leader := string(request.ID)
+	if lg.givesWay(applied, leader) {
 		return nil
 	}
-	lacks, err := lg.askLeader(ctx, string(request.ID), applied)
-	switch {
-	case lacks:
-		return lg.stop()
-	case err == nil:
-		return nil
-	case request.LastLogIndex < applied.Index || errors.Is(err, ErrNotLeader):
+	lacks, err := lg.askLeader(ctx, leader, applied)
+	if err != nil {
+		lg.callers.locate(lg.dir, leader) // a node that is far behind would learn the leader's address only from the snapshot
 		return fmt.Errorf("ask the leader whether its snapshot may replace this node's log: %w", err)
 	}
-	// A node that is far behind may learn the leader's address only from this snapshot.
-	lg.log.Warn("installing a newer snapshot although its sender cannot be asked about its history", "error", err)
+	if lacks {
+		return lg.stop()
+	}
 	return nil
 }
 
-// askLeader reports whether the leader lacks an entry. A leader of the previous release cannot tell, and is trusted.
+// askLeader reports whether the leader lacks an entry that this node must keep. A leader of the previous release cannot tell. It is trusted
+// unless this node has seen the upgrade end.
 func (lg *logGuard) askLeader(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
+	if !lg.runner.applied.isDurable() {
+		return false, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2) // the leader waits for the response to its own request
 	defer cancel()
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
-	if err != nil && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
+	if err != nil && applied.Period == (raftfsm.Period{}) && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
 		return false, nil
 	}
 	return lacks, err
@@ -153,6 +181,7 @@ func (lg *logGuard) stop() error {
 	case lg.dataDir.HistoryMark().State == storage.Restoring:
 		err = errRestoreNotCommitted
 	}
+	lg.stopped = err
 	lg.fail(err)
 	return err
 }
@@ -161,16 +190,16 @@ func (lg *logGuard) stop() error {
 const lostWritesNotice = time.Hour
 
 // handleLacks answers askLeader. The leader need not be established, because it may need the caller to commit its first entry.
-func (lg *logGuard) handleLacks(_ context.Context, who Peer, applied appliedEntry) (bool, error) {
-	r := lg.currentRaft()
+func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEntry) (bool, error) {
+	r := rr.currentRaft()
 	if r.State() != raft.Leader {
 		return false, ErrNotLeader
 	}
-	last := max(r.LastIndex(), lg.runner.snapshots.Newest().Index) // Raft may send a restore's snapshot before it has loaded it
-	term, err := lg.runner.termAt(applied.Index)
-	lacks := applied.Index > last || err == nil && term != applied.Term || lg.state.Read().Excludes(applied.Period)
+	last := max(r.LastIndex(), rr.snapshots.Newest().Index) // Raft may send a restore's snapshot before it has loaded it
+	term, err := rr.termAt(applied.Index)
+	lacks := applied.Index > last || err == nil && term != applied.Term || rr.state.Read().Excludes(applied.Period)
 	if lacks {
-		lg.noticeOtherHistory(who.ID)
+		rr.noticeOtherHistory(who.ID)
 	}
 	return lacks, nil
 }
@@ -179,7 +208,8 @@ func (lg *logGuard) handleLacks(_ context.Context, who Peer, applied appliedEntr
 func (rp *replica) noticeOtherHistory(voter string) {
 	rp.conditions.Check(health.Node, voter+"/history").Notice(
 		fmt.Sprintf("voter %s has applied writes that the leader lacks, which may include revocations", voter),
-		"If the running voters have returned from old disks, stop them and run `sallyport node recover` on that voter. Otherwise remove it.",
+		"If the running voters have returned from old disks, stop them and run `sallyport node recover` on that voter. "+
+			"Otherwise, as after an interrupted restore or a recovery, remove it.",
 		lostWritesNotice,
 	)
 }

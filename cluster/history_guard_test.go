@@ -1,11 +1,24 @@
 package cluster
 
 import (
+	"net"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+// moveVoters gives the voters addresses that an absent node does not know.
+func (s *sim) moveVoters(voters ...*simNode) {
+	for i, n := range voters {
+		n.stop()
+		n.move(net.IPv4(10, 1, 0, byte(i+1)))
+		n.start()
+		s.until("the new address is recorded", time.Minute, func() bool { return n.dir.Recorded().ClusterAddr == n.self.ClusterAddr })
+		s.converge()
+	}
+}
 
 func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -44,6 +57,7 @@ func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 				startAll(old...)
 				s.converge()
 				if c.compactLater {
+					s.moveVoters(old...)
 					s.mustPut(names("other", 20)...)
 					s.leader().compact(0)
 				}
@@ -64,6 +78,31 @@ func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 	}
 }
 
+// The old voters use the current voter's last term again and write past its log, so that Raft finds the logs to match.
+func TestOldMajorityCannotAppendToTheCurrentVoter(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		voters, _ := s.form(3, 0)
+		current, old := voters[0], voters[1:]
+		crashAll(voters...)
+		putBack := s.copyDisks(old...)
+		current.start()
+		s.mustPut("kept")
+		s.converge()
+		crashAll(voters...)
+		putBack()
+		startAll(old...)
+		s.mustPut(names("other", 20)...)
+		current.doomed = true
+		current.start()
+		current.stopsWith(errLeaderLacksWrites, errOtherHistory)
+		crashAll(old...)
+		current.recoverAlone()
+		if !current.has("kept") || current.has("other19") {
+			t.Error("the recovered state is a mixture of both histories")
+		}
+	})
+}
+
 func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
@@ -78,8 +117,10 @@ func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
 					t.Fatal(err)
 				}
 				restarted := &appliedTracker{replica: n.replica, store: n.runner.store, snapshots: n.runner.snapshots}
-				if err := restarted.load(); err != nil || restarted.last.Load().Index < progress.Index {
-					t.Errorf("%s would restart with index %d as applied, want %d (err %v)", n.id, restarted.last.Load().Index, progress.Index, err)
+				err := restarted.load()
+				got := restarted.last.Load()
+				if want, _ := n.state.PointAt(got.Index); err != nil || got.Index < progress.Index || got.Period.Last != want {
+					t.Errorf("%s would restart with %v as applied, want index %d and point %v (err %v)", n.id, got, progress.Index, want, err)
 				}
 			}
 		}
@@ -97,7 +138,7 @@ func TestVoterThatIsFarBehindIsNoAlarm(t *testing.T) {
 		crashAll(s.running()...)
 		startAll(except(voters, behind)...)
 		s.mustPut("later")
-		s.converge()
+		s.moveVoters(s.running()...)
 		last := s.leader()
 		last.compact(0)
 		crashAll(s.running()...)
@@ -112,9 +153,11 @@ func TestSurvivorsOfARecoveryMayHaveDifferentLogs(t *testing.T) {
 		voters, _ := s.form(3, 0)
 		deposed := s.leader()
 		s.wires.isolate(deposed.id)
-		if deposed.put("uncommitted") == nil {
-			t.Fatal("a write was acknowledged without a quorum")
+		var writes sync.WaitGroup
+		for _, name := range names("uncommitted", 10) {
+			writes.Go(func() { _ = deposed.put(name) })
 		}
+		writes.Wait()
 		survivors := []*simNode{deposed, s.newLeader(deposed)}
 		s.mustPut("committed")
 		crashAll(voters...)

@@ -78,7 +78,7 @@ func (hc *historyCheck) settleRestores(ctx context.Context) {
 			return ctx.Err() == nil // a shutdown can come between storing the state and loading it
 		}
 		own := view.Period().Last
-		agreed, decided := hc.askVoters(ctx, hc.knownVoters(), own.Index)
+		agreed, decided := hc.askVoters(ctx, hc.raftVoters(), own.Index)
 		return decided && agreed == own
 	}
 	for range retry.Poll(ctx, hc.timing.heartbeat) {

@@ -83,3 +83,17 @@ func TestMarkEndsIfTheRestoredStateWasNeverStored(t *testing.T) {
 		s.until("the mark is removed", 5*time.Second, former.mayCampaign)
 	})
 }
+
+func TestMarkedNodeDoesNotServeUnderAnAllowance(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.change = func(c *Config) { c.LongestAllowance = func(raftfsm.View) time.Duration { return time.Hour } }
+		voters, _ := s.form(3, 0)
+		former := s.leader()
+		former.dieInRestore(former)
+		crashAll(voters...)
+		former.start()
+		if _, err := former.Freshness().Within(time.Hour); err == nil {
+			t.Error("the node serves a restored state that the cluster has not committed")
+		}
+	})
+}

@@ -53,7 +53,7 @@ func (s *sim) attempts(sock *transport.PeerSocket, to string) map[string]error {
 func (s *sim) speakRaft(sock *transport.PeerSocket, to string) error {
 	streams := sock.Streams(protocolRaft)
 	defer streams.Close()
-	layer := raftnet.NewStreamLayer(s.t.Context(), streams, "stranger", s.log.logger("stranger"), func(string, error) {})
+	layer := raftnet.NewStreamLayer(s.t.Context(), streams, "stranger", s.log.logger("stranger"), raftnet.StreamHooks{})
 	network := raft.NewNetworkTransport(layer, 1, 5*time.Second, io.Discard)
 	defer network.Close()
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("v3"), Addr: []byte("v3")}

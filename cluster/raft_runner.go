@@ -38,7 +38,6 @@ type raftRunner struct {
 	trimmer    *logTrimmer
 	snapWriter *snapshotWriter
 	applied    *appliedTracker
-	guard      *logGuard
 }
 
 // openRaft opens the log and the snapshots and starts the first Raft instance.
@@ -57,7 +56,6 @@ func (rr *raftRunner) openRaft() (err error) {
 	rr.trimmer = &logTrimmer{replica: rr.replica, runner: rr, policy: newTrimPolicy(), wake: make(chan struct{}, 1)}
 	rr.snapWriter = &snapshotWriter{replica: rr.replica}
 	rr.applied = &appliedTracker{replica: rr.replica, store: rr.store, snapshots: rr.snapshots}
-	rr.guard = &logGuard{replica: rr.replica, peerNet: rr.peerNet, runner: rr}
 	rr.store.BeforeWrite = rr.beforeLogWrite
 	rr.startIndex, err = rr.lastOnDisk()
 	if err != nil {
@@ -91,8 +89,10 @@ func (rr *raftRunner) startRaft() error {
 	if err != nil {
 		return fmt.Errorf("cache the Raft log: %w", err)
 	}
+	guard := &logGuard{replica: rr.replica, peerNet: rr.peerNet, runner: rr}
+	hooks := raftnet.StreamHooks{Accepted: guard.callers.add, DialFailed: rr.onDialError}
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftnet.NewStreamLayer(rr.ctx, rr.peerNet.sock.Streams(protocolRaft), rr.id, rr.log, rr.onDialError),
+		Stream:  raftnet.NewStreamLayer(rr.ctx, rr.peerNet.sock.Streams(protocolRaft), rr.id, rr.log, hooks),
 		MaxPool: 3, Timeout: rr.timing.rpc, Logger: logger, MsgpackUseNewTimeFormat: true,
 	})
 	started := false
@@ -134,7 +134,7 @@ func (rr *raftRunner) startRaft() error {
 		return err
 	}
 	f := rr.newFSM()
-	if rr.currentRaft() == nil && rr.dataDir.Rollback() == nil {
+	if rr.currentRaft() == nil && rr.dataDir.Rollback() == nil && rr.mayCampaign() {
 		rr.resumeProof(f)
 	}
 	r, err := newRaft(conf, f, logs, rr.store, snaps, trans)
@@ -145,7 +145,7 @@ func (rr *raftRunner) startRaft() error {
 	rr.leadership.changes.observe(r)
 	instance := newRaftInstance(r, trans)
 	rr.raft.Store(instance)
-	go rr.guard.filter(instance, rr.incomingRPCs(network.Consumer()), checked)
+	go guard.filter(instance, rr.incomingRPCs(network.Consumer()), checked)
 	return nil
 }
 
@@ -182,10 +182,10 @@ func (rr *raftRunner) newFSM() *fsm {
 	}
 	f.beforeApply = func(batch []*raft.Log) {
 		rr.trimmer.count(batch)
-		last, revokes := batch[len(batch)-1], hasRevocation(batch)
-		rr.proofs.BeforeApply(last.Index, func() bool { return revokes })
+		revokes := hasRevocation(batch)
+		rr.proofs.BeforeApply(batch[len(batch)-1].Index, func() bool { return revokes })
 		if revokes {
-			rr.applied.saveRevocation(last)
+			rr.applied.saveRevocation(batch)
 		}
 	}
 	f.afterApply = rr.applied.advance

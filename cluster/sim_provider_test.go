@@ -69,10 +69,11 @@ func (p *rotatingProvider) connect(name string) {
 	p.commit(&raftfsm.TakeFlow{Time: now, ID: name, Attempt: raftfsm.Attempt{ID: name, Node: p.leader().id}})
 	id := raftfsm.CredentialID(providerUpstream, raftfsm.UserSubject(user))
 	tokens := p.issue(id, 1)
-	p.commit(&raftfsm.ConnectCredential{Time: now, Flow: name, Attempt: name, RefreshToken: tokens.RefreshToken, Credential: raftfsm.Credential{
+	account := raftfsm.Credential{
 		ID: id, Upstream: providerUpstream, Subject: raftfsm.UserSubject(user), Grant: raftfsm.GrantAuthorizationCode,
 		State: raftfsm.CredentialActive, Generation: 1, Sealed: tokens.Sealed, RefreshHash: tokens.RefreshHash,
-	}})
+	}
+	p.commit(&raftfsm.ConnectCredential{Time: now, Flow: name, Attempt: name, RefreshToken: tokens.RefreshToken, Credential: account})
 	if !p.refresh(id) {
 		p.t.Errorf("the new account %s cannot be refreshed", id)
 	}

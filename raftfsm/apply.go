@@ -67,8 +67,8 @@ func (s *State) Apply(index uint64, data []byte) (Result, error) {
 		c.shareStrings(&s.strings)
 	}
 	res, tx := runCommand(v.db, index, e)
-	_, isBarrier := e.command.(*Barrier)
-	tx.extendHistory(v.history(), data, isBarrier)
+	history := v.history()
+	tx.extendHistory(history, history.Current.After(index, data))
 	s.publish(tx.db, index)
 	return res, nil
 }

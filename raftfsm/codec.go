@@ -120,8 +120,11 @@ func Decode(data []byte) (Command, error) {
 }
 
 // IsRevocation reports whether a log entry is a Revoke, without decoding it.
-func IsRevocation(data []byte) bool {
-	return len(data) >= headBytes && commandType(binary.BigEndian.Uint16(data[1:])&^hasAuthor) == typeOf((*Revoke)(nil))
+func IsRevocation(data []byte) bool { return isEntryOf[*Revoke](data) }
+
+func isEntryOf[C Command](data []byte) bool {
+	var c C
+	return len(data) >= headBytes && commandType(binary.BigEndian.Uint16(data[1:])&^hasAuthor) == typeOf(c)
 }
 
 // decode parses a log entry. It also checks the steps of a change, so that a step of a later version stops the replica like any command.

@@ -33,6 +33,15 @@ type Period struct {
 	Last  Point `cbor:"2,keyasint"`
 }
 
+// After returns the period that is current once the log entry data has followed p.
+func (p Period) After(index uint64, data []byte) Period {
+	point := p.Last.next(index, data)
+	if p == (Period{}) || isEntryOf[*Barrier](data) {
+		return Period{point, point}
+	}
+	return Period{p.First, point}
+}
+
 // maxEndedPeriods limits the periods that a history lists. It is part of the state's format.
 const maxEndedPeriods = 1024
 
@@ -49,27 +58,24 @@ func (v View) history() hashedHistory {
 	return hashedHistory{}
 }
 
-// extendHistory stores h, extended by the log entry of the transaction.
-func (tx *txn) extendHistory(h hashedHistory, data []byte, beginsPeriod bool) {
+// extendHistory stores h with next as its current period.
+func (tx *txn) extendHistory(h hashedHistory, next Period) {
 	if !tx.view().UsesLevel(RecoveryLevel) {
 		return
 	}
-	point := h.Current.Last.next(tx.index, data)
-	switch {
-	case h.Current == Period{}:
-		h.Current.First = point
-	case beginsPeriod:
+	if h.Current != (Period{}) && h.Current.First != next.First {
 		kept := h.Ended[max(0, len(h.Ended)+1-maxEndedPeriods):]
 		h.Ended = slices.Concat(kept, []Period{h.Current})
-		h.Current.First = point
 	}
-	h.Current.Last = point
+	h.Current = next
 	put(tx, tableHistory, &h)
 }
 
 // history continues the current history. The time tells two restores apart that two leaders have begun from the same state.
 func (m *merge) history() error {
-	m.tx.extendHistory(m.current.history(), binary.BigEndian.AppendUint64([]byte("restore"), uint64(m.opts.Time)), true)
+	h := m.current.history()
+	point := h.Current.Last.next(m.tx.index, binary.BigEndian.AppendUint64([]byte("restore"), uint64(m.opts.Time)))
+	m.tx.extendHistory(h, Period{point, point})
 	return nil
 }
 
@@ -77,18 +83,17 @@ func (m *merge) history() error {
 func (v View) Period() Period { return v.history().Current }
 
 // Excludes reports whether the view's history is certain never to contain the end of another replica's period. It is false if that period
-// is older than all that the view lists, or may still lie ahead.
+// may have been dropped from the list, or may still lie ahead.
 func (v View) Excludes(other Period) bool {
 	h := v.history()
-	if other.First == h.Current.First {
+	if other == (Period{}) || other.First == h.Current.First {
 		return false
 	}
-	oldest := h.Current.First.Index
 	for _, ended := range h.Ended {
 		if ended.First == other.First {
 			return other.Last.Index > ended.Last.Index
 		}
-		oldest = min(oldest, ended.First.Index)
 	}
-	return oldest <= other.First.Index && other.First.Index <= h.Current.Last.Index
+	isForgotten := len(h.Ended) == maxEndedPeriods && other.First.Index < h.Ended[0].First.Index
+	return !isForgotten && other.First.Index <= v.index
 }

@@ -92,3 +92,13 @@ func TestForgottenHistoryIsUnknownAndNotExcluded(t *testing.T) {
 		}
 	}
 }
+
+func TestStateFromBeforeTheUpgradeExcludesAHashedHistory(t *testing.T) {
+	current, old := raised(t).Read().Period(), clustered(t)
+	for _, c := range []Command{&Barrier{Node: "node-a"}, &RaiseLevel{Time: 30, Level: RecoveryLevel}} {
+		old.must(c)
+		if !old.Read().Excludes(current) || old.Read().Excludes(Period{}) {
+			t.Errorf("after %T, the old state does not exclude exactly the hashed history", c)
+		}
+	}
+}

@@ -19,19 +19,22 @@ import (
 // of the Raft configuration.
 type streamLayer struct {
 	*transport.PeerStreams
-	ctx context.Context
-	id  string
-	log *slog.Logger
+	ctx   context.Context
+	id    string
+	log   *slog.Logger
+	hooks StreamHooks
+}
 
-	onDialError func(peer string, err error)
+// StreamHooks tell a node about Raft's connections. Each may be nil.
+type StreamHooks struct {
+	Accepted   func(voter transport.PeerConn)
+	DialFailed func(peer string, err error)
 }
 
 // NewStreamLayer returns the Raft stream layer of node id. Its streams are closed when ctx ends, because Raft's shutdown waits for
 // running calls, and sending a snapshot can take minutes.
-func NewStreamLayer(
-	ctx context.Context, streams *transport.PeerStreams, id string, log *slog.Logger, onDialError func(peer string, err error),
-) raft.StreamLayer {
-	return &streamLayer{streams, ctx, id, log, onDialError}
+func NewStreamLayer(ctx context.Context, streams *transport.PeerStreams, id string, log *slog.Logger, hooks StreamHooks) raft.StreamLayer {
+	return &streamLayer{streams, ctx, id, log, hooks}
 }
 
 type nodeAddr string
@@ -55,6 +58,9 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 		if ok && len(peer.Certificates()) > 0 {
 			id, err := crypto.IdentityOf(peer.Certificates()[0])
 			if err == nil && id.Role == string(raftfsm.RoleVoter) {
+				if s.hooks.Accepted != nil {
+					s.hooks.Accepted(peer)
+				}
 				return closeAtEnd(s.ctx, conn), nil
 			}
 			s.log.Error("closing a Raft stream from a node that is not a voter", "node", peer.Peer(), "role", id.Role)
@@ -72,7 +78,9 @@ func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	defer cancel()
 	conn, err := s.PeerStreams.Dial(ctx, string(address))
 	if err != nil {
-		s.onDialError(string(address), err)
+		if s.hooks.DialFailed != nil {
+			s.hooks.DialFailed(string(address), err)
+		}
 		return nil, err
 	}
 	return &boundedConn{Conn: &progressConn{Conn: closeAtEnd(s.ctx, conn)}}, nil
