@@ -160,6 +160,9 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 		if then, ok := old.Credential(c.ID); ok && then.State == CredentialActive && then.ObtainTime > c.ObtainTime {
 			continue // the archive's later version may replace it
 		}
+		if u, ok := after.User(c.User()); ok && u.RevokedIndex == after.index {
+			continue // the archive shows that the user has left
+		}
 		_, hasUser := before.User(c.User())
 		if hasUser && c.IsAccount() && c.State == CredentialActive && c.Attempt == nil && len(c.Sealed) > 0 {
 			if state := after.state(c.ID); state == "" || state == CredentialEmpty {
@@ -408,6 +411,13 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth(t *testing.T) {
 			}
 			if u, ok := before.User(x.User); ok && (u.Disabled || u.RevokedIndex != 0) {
 				refused = true
+			}
+			if u, ok := after.User(x.User); ok {
+				a, isBarred := before.Account(u.BarredBy) // this cluster has deactivated an account with the user's name
+				// A revocation without a later sign-in is repeated for a user whom both states have.
+				then, isArchived := old.User(x.User)
+				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index
+				refused = refused || isBarred && !a.Active || isRepeated
 			}
 			for r := range before.RevocationsAfter(0) {
 				_, both := old.Revocation(r.ID)
