@@ -174,6 +174,22 @@ func (l *life) holds(late time.Duration) {
 	}
 }
 
+// A file that does not fill up lasts a little longer than the shortest retention.
+func TestShortestRetentionDeletesDailyFiles(t *testing.T) {
+	for gap, want := range map[time.Duration]bool{day + time.Second: true, 25 * time.Hour: true, 2 * day: false} {
+		l := &life{t: t}
+		l.restart()
+		l.tidy()
+		for range 3 {
+			l.passed += gap
+			l.write()
+		}
+		if _, got, err := l.Outdated(MinRetention); got != want || err != nil {
+			t.Errorf("with files that begin %s apart, Outdated = %t, %v, want %t", gap, got, err, want)
+		}
+	}
+}
+
 // The remaining log must still verify.
 func TestRetentionAppliesToAnIdleNode(t *testing.T) {
 	l := &life{t: t}

@@ -21,6 +21,9 @@ const MinRetention = 24 * time.Hour
 // reportSlack covers the delay of a node's report to the leader, and the difference between their clocks.
 const reportSlack = 5 * time.Minute
 
+// maxUsualGap is how far apart the segments of a running node may begin. A segment ends only some time after it has reached segmentAge.
+const maxUsualGap = segmentAge + 2*time.Hour
+
 // Deletion says that at Time, by the leader's clock, a node had deleted its records older than Before.
 type Deletion struct {
 	Time   time.Time `json:"time"`
@@ -96,7 +99,7 @@ func oldestToKeep(segments []segment, now time.Time, keep time.Duration) (oldest
 		case began.After(now) || began.Before(since):
 		case now.Sub(began) > keep:
 			oldest, since = i, began
-		case began.Sub(since) > keep:
+		case began.Sub(since) > max(keep, maxUsualGap):
 			return 0, since, nil // ambiguous: either the node was down for long, or its clock was far behind
 		default:
 			return oldest, since, nil
