@@ -57,7 +57,7 @@ type Log struct {
 	uncleanEnd Position             // where the log ended after an unclean stop, or zero
 
 	committed     atomic.Int32                  // the calls of AppendCommitted whose records are not written yet
-	lastCommitted atomic.Pointer[chan struct{}] // closed once the records of the latest such call are written
+	lastCommitted atomic.Pointer[chan struct{}] // closed once the records of the latest such call are queued
 
 	mu sync.Mutex // protects the following
 	// file and size are copied from l.active after each write, so that other goroutines can read them under mu.
@@ -228,8 +228,8 @@ func (l *Log) resume(s segment) error {
 
 // Close writes pending records, syncs the log and closes it.
 func (l *Log) Close() error {
-	if written := l.lastCommitted.Load(); written != nil {
-		<-*written
+	if queued := l.lastCommitted.Load(); queued != nil {
+		<-*queued
 	}
 	l.mu.Lock()
 	l.closed = true
@@ -269,6 +269,26 @@ func (l *Log) appendUnsynced(r Record) error {
 		l.idle.Broadcast()
 	}
 	return err
+}
+
+// startAppend gives a record its place in the log without waiting for the disk. wait returns what appendUnsynced would.
+func (l *Log) startAppend(r Record) (wait func() error) {
+	b, err := l.add(&r)
+	if err != nil {
+		return func() error { return err }
+	}
+	defer l.mu.Unlock()
+	if b.done == nil {
+		b.done = make(chan struct{})
+	}
+	if !l.writing {
+		l.writing = true
+		go l.writeRest()
+	}
+	return func() error {
+		<-b.done
+		return b.err
+	}
 }
 
 // Note queues a record, which is written with the next batch or within noteDelay. A crash may lose it.

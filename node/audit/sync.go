@@ -22,6 +22,8 @@ const (
 	repairPatience = 2 * time.Second
 	// maxCommitted limits the calls of AppendCommitted whose records wait in memory while writes hang.
 	maxCommitted = 10_000
+	// maxQueued is how many records of one change may share a write. Calls wait for that write too.
+	maxQueued = 256
 )
 
 var errDiskHangs = fmt.Errorf("%w: the disk does not respond", ErrUnwritable)
@@ -35,11 +37,18 @@ func (r *Record) isChange() bool {
 // Append writes a record, and returns once it counts as written. Any error wraps ErrUnwritable, and the caller must then not perform the
 // recorded action.
 func (l *Log) Append(_ context.Context, r Record) error {
-	if err := l.appendUnsynced(r); err != nil || !r.isChange() {
-		return err
+	if !r.isChange() {
+		return l.appendUnsynced(r)
 	}
-	_, err := l.Head()
-	if err != nil { // the first record stays in the log, where it would read as a change that was made
+	awaitWrite := l.startAppend(r)
+	err := l.await(changePatience, func() error {
+		if err := awaitWrite(); err != nil {
+			return err
+		}
+		return l.sync()
+	})
+	// Unless its write has failed, the first record stays in the log, where it would read as a change that was made.
+	if errors.Is(err, errDiskHangs) || err != nil && awaitWrite() == nil {
 		r.Time, r.Status, r.Error = time.Time{}, "error", "the change may not have been made: "+err.Error()
 		l.Note(r)
 	}
@@ -68,32 +77,60 @@ func (l *Log) AppendCommitted(records iter.Seq[Record], isRepair bool) error {
 		l.committed.Add(-1)
 		return fmt.Errorf("%w: too many records wait for the disk", ErrUnwritable)
 	}
-	written := make(chan struct{})
-	previous := l.lastCommitted.Swap(&written)
+	queued := make(chan struct{})
+	previous := l.lastCommitted.Swap(&queued)
 	patience := changePatience
 	if isRepair {
 		patience = repairPatience
 	}
-	return l.await(patience, func() (failed error) {
+	return l.await(patience, func() error {
 		if previous != nil {
 			<-*previous
 		}
-		needsSync := false
+		change := committedChange{log: l}
 		for r := range records {
-			err := l.appendUnsynced(r)
-			needsSync = needsSync || err == nil && r.isChange()
-			if len(r.Groups) == 0 { // changes of groups come by the thousand, and must not use up the room in which revocations are held
-				err = l.holdIfFailed(r, err)
-			}
-			failed = cmp.Or(failed, err)
+			change.queue(r)
 		}
-		close(written)
+		close(queued) // before the wait, so that concurrent changes share a write
+		change.awaitWrites()
 		l.committed.Add(-1)
-		if !needsSync {
-			return failed
+		if !change.needsSync {
+			return change.err
 		}
-		return errors.Join(failed, l.sync())
+		return errors.Join(change.err, l.sync())
 	})
+}
+
+// committedChange writes the records of one call of AppendCommitted. They share writes, because all later changes wait for them.
+type committedChange struct {
+	log       *Log
+	queued    []queuedRecord
+	needsSync bool
+	err       error // the first failure
+}
+
+type queuedRecord struct {
+	Record
+	awaitWrite func() error
+}
+
+func (c *committedChange) queue(r Record) {
+	if len(c.queued) == maxQueued {
+		c.awaitWrites()
+	}
+	c.queued = append(c.queued, queuedRecord{r, c.log.startAppend(r)})
+}
+
+func (c *committedChange) awaitWrites() {
+	for _, r := range c.queued {
+		err := r.awaitWrite()
+		c.needsSync = c.needsSync || err == nil && r.isChange()
+		if len(r.Groups) == 0 { // changes of groups come by the thousand, and must not use up the room in which revocations are held
+			err = c.log.holdIfFailed(r.Record, err)
+		}
+		c.err = cmp.Or(c.err, err)
+	}
+	c.queued = c.queued[:0]
 }
 
 // Head syncs the log to disk and returns the Chain of the last record. That record and all earlier ones then survive a power failure.

@@ -82,6 +82,62 @@ func TestChangesShareSyncsAndCallsPassThem(t *testing.T) {
 	})
 }
 
+func TestCommandsShareWritesWhenEachWriteIsSynced(t *testing.T) {
+	for name, c := range map[string]struct{ commands, records int }{"large group": {1, 5000}, "many sign-ins": {200, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			l, syncs := onSlowDisk(t, time.Millisecond)
+			l.Sync = true
+			var want []string
+			var commands sync.WaitGroup
+			for _, count := range append(slices.Repeat([]int{c.records}, c.commands), 1) {
+				records := make([]Record, count)
+				for i := range records {
+					records[i] = Record{ID: fmt.Sprint(len(want)), Kind: KindUser}
+					want = append(want, records[i].ID)
+				}
+				commands.Go(func() {
+					if err := l.AppendCommitted(slices.Values(records), false); err != nil {
+						t.Errorf("%s: AppendCommitted = %v, want nil", name, err)
+					}
+				})
+				synctest.Wait()
+			}
+			commands.Wait()
+			if got := ids(t, l, Filter{}); !slices.Equal(got, want) || syncs.Load() > 50 {
+				t.Errorf("%s: got %d records with %d syncs, want %d in order with at most 50", name, len(got), syncs.Load(), len(want))
+			}
+		})
+	}
+}
+
+func TestHangingWriteRefusesAChangeAndDelaysNoCommandWithoutRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := onSlowDisk(t, time.Hour)
+		l.Sync = true // makes the write itself hang
+		began := time.Now()
+		if err := l.Append(t.Context(), Record{Kind: KindAdmin}); !errors.Is(err, ErrUnwritable) || time.Since(began) != changePatience {
+			t.Errorf("Append = %v after %s, want ErrUnwritable after %s", err, time.Since(began), changePatience)
+		}
+		_ = l.AppendCommitted(slices.Values([]Record{{Kind: KindLogin}}), false)
+		began = time.Now()
+		if err := l.AppendCommitted(slices.Values([]Record{}), false); err != nil || time.Since(began) > 0 {
+			t.Errorf("AppendCommitted without records = %v after %s, want nil at once", err, time.Since(began))
+		}
+	})
+}
+
+func TestFailedWriteHoldsTheRecordsOfACommandExceptGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, t.TempDir())
+		l.Sync = true
+		l.syncFile = func(*os.File) error { return errors.New("no space left") }
+		err := l.AppendCommitted(slices.Values([]Record{{Kind: KindUser}, {Kind: KindUser, Groups: []string{"g"}}}), true)
+		if !errors.Is(err, ErrHeld) || len(l.held.records) != 1 {
+			t.Errorf("AppendCommitted = %v and holds %d records, want ErrHeld and 1", err, len(l.held.records))
+		}
+	})
+}
+
 func TestFailedSyncRefusesAChangeAndHoldsARevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
