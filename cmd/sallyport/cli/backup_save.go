@@ -121,11 +121,8 @@ func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta api.Backu
 		return meta, err
 	}
 	defer done()
-	if meta, err = s.store(c, path, node.DownloadBackup); err != nil {
+	if meta, err = s.storeVerified(c, path, node.DownloadBackup); err != nil {
 		return meta, err
-	}
-	if err := s.verifyWithKey(c.Context(), path); err != nil {
-		return meta, fmt.Errorf("%s is saved, but could not be verified with --key: %w", path, err)
 	}
 	if err := node.ConfirmBackup(c.Context(), meta); err != nil {
 		note(c, "warning: the backup is saved, but the cluster has not recorded that, and may report it as missing: %v", err)
@@ -139,10 +136,30 @@ func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta api.Backu
 	return meta, nil
 }
 
-func (s *backupSaver) verifyWithKey(ctx context.Context, path string) error {
+// storeVerified is like store, but replaces an existing file only with an archive that --key opens. An archive that fails is kept too,
+// because the fault may lie with the key or its service.
+func (s *backupSaver) storeVerified(c *cobra.Command, path string, write archiveWriter) (meta api.BackupMeta, err error) {
 	if s.key == "" {
-		return nil
+		return s.store(c, path, write)
 	}
+	stored := path
+	if _, err := os.Lstat(path); err == nil {
+		stored += ".unverified"
+	}
+	if meta, err = s.store(c, stored, write); err != nil {
+		return meta, err
+	}
+	if err := s.verifyWithKey(c.Context(), stored); err != nil {
+		return meta, fmt.Errorf("%s is saved, but could not be verified with --key: %w", stored, err)
+	}
+	if stored != path {
+		err = os.Rename(stored, path)
+		_ = durable.SyncDir(filepath.Dir(path)) // as in store
+	}
+	return meta, err
+}
+
+func (s *backupSaver) verifyWithKey(ctx context.Context, path string) error {
 	source, kek, err := (&archive{key: s.key}).open(ctx, path)
 	if err != nil {
 		return err
