@@ -147,6 +147,7 @@ func (v View) AgentOfClient(id string) (*Agent, bool) {
 
 // agents restores the agents. Raising an agent's RevokedIndex invalidates its tokens and sessions from before the restore.
 func (m *merge) agents() error {
+	last := m.tx.index - 1 // every earlier record is at or below this, and merge.authorizations needs a later index
 	for a := range m.archive.Agents() {
 		next := *a
 		next.Meta = m.restored(a.Meta)
@@ -155,11 +156,11 @@ func (m *merge) agents() error {
 		next.Roles = m.rolesOf(a)
 		ended := m.agentRevoked(a)
 		if !m.opts.KeepTokens || ended {
-			next.RevokedIndex = m.tx.index - 1 // every earlier record is at or below this, and merge.authorizations needs a later index
+			next.RevokedIndex = last
 			next.AdmitIndex = 0
 		}
 		if !a.IsBlocked() && (!ended || m.wasOnlyRestored(a)) { // the agent's clients may obtain new tokens
-			next.AdmitIndex = m.tx.index
+			next.AdmitIndex = last // a later index would count as an operator's decision, and supersede a delayed revocation
 		}
 		put(m.tx, tableAgents, &next)
 	}
@@ -186,7 +187,7 @@ func (m *merge) agentRevoked(a *Agent) bool {
 func (m *merge) wasOnlyRestored(a *Agent) bool {
 	now, ok := m.current.Agent(a.Name)
 	return ok && !m.revoked[subject{RevokeAgent, a.Name}] && now.CreateTime == a.CreateTime && now.RevokedTime == a.RevokedTime &&
-		now.AdmitIndex == now.RevokedIndex+1
+		now.RevokedIndex != 0 && now.AdmitIndex == now.RevokedIndex
 }
 
 func (m *merge) agentDeleted(name string) bool {

@@ -321,3 +321,18 @@ func TestMergeRejectsInvalidInput(t *testing.T) {
 		}
 	}
 }
+
+// A node keeps accepting revocations while a restore stops the writes, and submits them afterwards.
+func TestRestoreDoesNotSupersedeADelayedRevocationOfAnAgent(t *testing.T) {
+	for _, keep := range []bool{false, true} {
+		r := populated(t)
+		archive := snapshotOf(t, r.State)
+		delayed := Revocation{ID: "delayed", Kind: RevokeAgent, Subject: "FinanceAgent", OriginIndex: r.Applied()}
+		r.must(&Barrier{})
+		r = restore(t, r, archive, keep)
+		r.must(&Revoke{Time: 1100, Revocation: delayed})
+		if a, _ := r.Read().Agent(delayed.Subject); !a.IsBlocked() {
+			t.Errorf("with KeepTokens %v, the agent is %+v, want it blocked", keep, a)
+		}
+	}
+}
