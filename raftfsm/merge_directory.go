@@ -10,7 +10,11 @@ import (
 // the backup. Otherwise each state may know of departures that the other lacks, so the result is their union, in which a deactivation wins.
 
 // hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people.
-func (m *merge) hasCurrentDirectory(idp string) bool { return m.knowsArchive && m.sameIssuer(idp) }
+// A provider that was deleted and applied again since the backup has lost its records.
+func (m *merge) hasCurrentDirectory(idp string) bool {
+	now, ok := m.current.IdentityProvider(idp)
+	return ok && m.knowsArchive && m.sameIssuer(idp) && now.CreateIndex <= m.archive.index
+}
 
 // users keeps the users of both states. It skips current users whose identity provider is missing from the archive or has another issuer
 // there, because their ids would refer to different people.
@@ -25,7 +29,7 @@ func (m *merge) users() error {
 		switch {
 		case !isKept:
 			put(m.tx, tableUsers, m.restoredUser(u))
-		case !m.knowsArchive && !now.Disabled:
+		case !m.hasCurrentDirectory(u.IdP) && !now.Disabled:
 			put(m.tx, tableUsers, m.unitedUser(now, u))
 		}
 	}
@@ -155,20 +159,17 @@ func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
 	return next
 }
 
-// wasDeleted reports whether an archived account, which the current state lacks, was deleted after an earlier restore had brought it back.
+// wasDeleted reports whether an archived account, which the current state lacks, was in this cluster and was deleted or erased here.
 func (m *merge) wasDeleted(a *Account) bool {
 	now, ok := m.current.User(a.User)
 	then, known := m.archive.User(a.User)
-	return ok && known && m.sameIssuer(a.IdP) && now.Disabled && now.CreateTime == then.CreateTime
+	return ok && known && m.sameIssuer(a.IdP) && now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
 }
 
 // leavers applies each state's departures to the other's records. It must follow the steps for everything that users hold.
 func (m *merge) leavers() error {
-	if m.knowsArchive {
-		return nil
-	}
 	view := m.tx.view()
-	shared := matching(m.tx, tableUsers, func(u *User) bool { return m.sameIssuer(u.IdP) })
+	shared := matching(m.tx, tableUsers, func(u *User) bool { return m.sameIssuer(u.IdP) && !m.hasCurrentDirectory(u.IdP) })
 	for _, u := range shared {
 		if err := m.applyArchivedDeparture(u.ID); err != nil {
 			return err

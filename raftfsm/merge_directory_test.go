@@ -61,6 +61,35 @@ func TestSecondRestoreKeepsWhatSCIMHasReportedSinceTheFirst(t *testing.T) {
 	}
 }
 
+func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t *testing.T) {
+	deleted, pruned := &DeleteIdentityProvider{Name: "corp"}, &DeleteIdentityProvider{Name: "corp", AsideUntil: asideUntil}
+	applied, leaves := provider("corp", 1), scimAccount("old", ann, false)
+	for name, c := range map[string]struct {
+		wasActive           bool
+		since               []Command
+		hasLeft, hasAccount bool
+	}{
+		"stays":                     {true, []Command{pruned, applied}, false, true},
+		"left before, and signs in": {false, []Command{deleted, applied, &PutUser{Time: 180, User: userOf("corp", "ann")}}, true, true},
+		"left since":                {true, []Command{leaves, pruned, applied}, true, true},
+		"erased since":              {true, []Command{leaves, &EraseUser{User: ann}, pruned, applied}, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := connected(t)
+			r.must(scimAccount("old", ann, c.wasActive), &PutGroup{Group: Group{ID: "g", IdP: "corp", Name: "staff"}})
+			archive := snapshotOf(t, r.State)
+			r.must(c.since...)
+			v := restore(t, r, archive, true).Read()
+			if u, _ := v.User(ann); u.Disabled != c.hasLeft || count(v.Groups()) != 1 {
+				t.Errorf("disabled: %v, with %d groups; want %v and 1", u.Disabled, count(v.Groups()), c.hasLeft)
+			}
+			if a, ok := v.AccountOf(ann); ok != c.hasAccount || ok && a.Active == c.hasLeft {
+				t.Errorf("the SCIM account is %+v; want one: %v, active: %v", a, c.hasAccount, !c.hasLeft)
+			}
+		})
+	}
+}
+
 func TestBackupFromAfterTheDiskSnapshotBringsItsLeavers(t *testing.T) {
 	r := connected(t)
 	old := rolledBack(r)
