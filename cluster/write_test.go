@@ -266,7 +266,7 @@ func TestOldMemberBlocksNewCommands(t *testing.T) {
 
 func TestMemberOfAnEarlierReleaseBlocksAllButRevocationsAndItsRemoval(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		s.form(3, 1)
+		s.formHeld()
 		s.mustPut("A")
 		s.nodes["e1"].stop()
 		leader, ctx := s.leader(), WithAuthor(testContext(t), "at-1")

@@ -30,7 +30,12 @@ func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
 	}
 	setLevel(Level)
 	r.must(&RaiseLevel{Time: 30, Level: RecoveryLevel}, &RaiseLevel{Time: 40, Level: RecoveryLevel})
-	setLevel(ReleasedLevel)
+	late := member("node-e", RoleEdge, "eu")
+	late.Level = ReleasedLevel
+	r.refuses(ErrConflict, &PutNode{Time: 50, Node: late})
+	late = member("node-v", RoleVoter, "eu")
+	late.Level = ReleasedLevel
+	r.refuses(ErrInvalid, admit("voter", late))
 	if v := r.Read(); !v.UsesLevel(RecoveryLevel) || v.LevelTime() != 30 {
 		t.Errorf("the level is in use: %v, since %d; want true, since 30", v.UsesLevel(RecoveryLevel), v.LevelTime())
 	}

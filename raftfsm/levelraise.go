@@ -42,6 +42,13 @@ func (v View) UsesLevel(level uint16) bool {
 	return ok && used.Level >= level
 }
 
+// usesLevelAbove reports whether a member of this level would block the formats in use. The leader checks that before it proposes a node's
+// record, but RaiseLevel can commit in between.
+func (v View) usesLevelAbove(level uint16) bool {
+	used, ok := store.Get(v.db, tableLevel, soleRecord)
+	return ok && used.Level > level
+}
+
 // WatchLevel fires when the level is raised.
 func (v View) WatchLevel() Watch { return watchTable(v, tableLevel) }
 

@@ -110,6 +110,9 @@ func (c *AdmitNode) apply(tx *txn) (any, error) {
 		return nil, ErrRemoved
 	case n.Role != t.Role, len(t.Regions) > 0 && !slices.Contains(t.Regions, n.Region):
 		return nil, ErrInvalid
+	case tx.view().usesLevelAbove(n.Level):
+		return nil, fmt.Errorf("%w: the cluster has just finished its upgrade: upgrade node %s, or remove its setting compatible-with",
+			ErrInvalid, n.ID)
 	}
 	if err := checkKeysUnique(tx, n); err != nil {
 		return nil, err
@@ -189,6 +192,8 @@ func (c *PutNode) apply(tx *txn) (any, error) {
 		return nil, ErrRemoved
 	case c.Node.Role != RoleVoter && c.Node.Role != RoleEdge, c.Node.Region != old.Region, clearsIdentity(old, &c.Node):
 		return nil, ErrInvalid
+	case tx.view().usesLevelAbove(c.Node.Level):
+		return nil, ErrConflict
 	}
 	if c.Node.KeyHash != old.KeyHash || !bytes.Equal(c.Node.WrapKey, old.WrapKey) {
 		if err := checkKeysUnique(tx, &c.Node); err != nil {
