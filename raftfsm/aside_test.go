@@ -258,3 +258,18 @@ func TestBackupFromBeforeAProvidersMoveUnblocksNoLeaver(t *testing.T) {
 		t.Errorf("the leaver is %+v after the restore, want her disabled", u)
 	}
 }
+
+func TestRestoreSetsAnAccountAsideDuringARefreshOnlyIfItsTokenIsRepeatable(t *testing.T) {
+	for isRepeatable, want := range map[bool]CredentialState{true: CredentialActive, false: CredentialEmpty} {
+		r, archive := connected(t), signedIn(t)
+		archive.must(ledgerAt("https://former.example"))
+		inFlight := begin("a2")
+		inFlight.Generation = 2
+		r.must(begin("a1"), renewed(func(n *Renewed) { n.Repeatable = isRepeatable }), inFlight)
+		r = restoredOver(r, archive)
+		r.must(undone())
+		if c, _ := r.Read().Credential(annLedger); c.State != want || c.Attempt != nil || sends(r.Read(), annLedger) {
+			t.Errorf("repeatable: %v: got %q, want it %s, idle and not sent as single-use", isRepeatable, shape(r.Read(), annLedger), want)
+		}
+	}
+}

@@ -35,7 +35,7 @@ func (m *merge) heldCredentials() error {
 			isBound = m.keepsSignIns(providerName(c.User()))
 		}
 		if !isBound {
-			unbound = append(unbound, c)
+			unbound = append(unbound, m.abandonRepeatableRefresh(c))
 		}
 	}
 	if err := m.unbind(unbound); err != nil {
@@ -45,6 +45,18 @@ func (m *merge) heldCredentials() error {
 		reactivateAt(m.tx, u, m.opts.Time)
 	}
 	return nil
+}
+
+// abandonRepeatableRefresh returns a credential without its refresh in flight if the stored token stays valid whatever the outcome. Only an
+// idle account can be set aside.
+func (m *merge) abandonRepeatableRefresh(c *Credential) *Credential {
+	if c.Attempt == nil || !c.Repeatable {
+		return c
+	}
+	doubtToken(m.tx, c) // the upstream may return with a stricter reuse rule
+	next := *c
+	next.Attempt = nil
+	return &next
 }
 
 // prefersArchived reports whether the archive's version of a user's credential replaces the current one.

@@ -148,7 +148,7 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 		was, _ := before.Credential(c.ID)
 		switch {
 		case len(c.RefreshHash) == 0:
-		case !isHeld(before, c):
+		case !isHeld(before, c), c.Aside != nil && was.Attempt != nil && was.Repeatable:
 			if c.Attempt != nil || !after.MayBeSpent(c) {
 				t.Fatalf("the refresh token of the restored credential %+v is trusted", c)
 			}
