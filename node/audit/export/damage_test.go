@@ -50,3 +50,16 @@ func TestUncleanStopIsExportedInThePlaceOfLostRecords(t *testing.T) {
 		t.Errorf("the receiver has %s, want the record of the unclean stop", text)
 	}
 }
+
+func TestFileExportEndsATornLineFirst(t *testing.T) {
+	for before, want := range map[string]string{"": "{}\n", "{}\n": "{}\n{}\n", `{"ti`: "{\"ti\n{}\n"} {
+		path := filepath.Join(t.TempDir(), "copy")
+		if err := os.WriteFile(path, []byte(before), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		_, err := file{path: path}.send(t.Context(), [][]byte{[]byte("{}")})
+		if got, _ := os.ReadFile(path); err != nil || string(got) != want {
+			t.Errorf("after %q, the file holds %q (err %v), want %q", before, got, err, want)
+		}
+	}
+}

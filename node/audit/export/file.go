@@ -27,11 +27,30 @@ func (f file) send(_ context.Context, lines [][]byte) ([]rejection, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = out.Write(append(bytes.Join(lines, []byte("\n")), '\n'))
-	if info, _ := out.Stat(); err == nil && info != nil && info.Mode().IsRegular() { // a pipe, such as /dev/stdout, cannot be synced
+	info, err := out.Stat()
+	isRegular := err == nil && info.Mode().IsRegular() // a pipe, such as /dev/stdout, can be neither read back nor synced
+	text := append(bytes.Join(lines, []byte("\n")), '\n')
+	if isRegular && f.endsInTornLine(info.Size()) {
+		text = append([]byte("\n"), text...)
+	}
+	_, err = out.Write(text)
+	if err == nil && isRegular {
 		err = out.Sync()
 	}
 	return nil, errors.Join(err, out.Close())
+}
+
+// endsInTornLine reports whether a crash or a full disk has left a partial line, which would spoil the next record. It opens the file
+// separately, because the node may be allowed only to write it.
+func (f file) endsInTornLine(size int64) bool {
+	in, err := os.Open(f.path)
+	if err != nil {
+		return false
+	}
+	defer in.Close()
+	var last [1]byte
+	_, err = in.ReadAt(last[:], size-1)
+	return err == nil && last[0] != '\n'
 }
 
 func (file) close() {}
