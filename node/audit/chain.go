@@ -71,7 +71,11 @@ func unlink(line []byte) (record []byte, c Chain, ok bool) {
 
 // Has reports whether the log has a readable record with the given hash, or starts from that hash. It reads the newest files first.
 func (l *Log) Has(ctx context.Context, wanted Chain) (bool, error) {
-	if start, err := startOf(l.Dir, l.Node); err != nil || start == wanted {
+	start, err := startOf(l.Dir, l.Node)
+	if IsCorrupt(err) {
+		start, err = l.resumedFrom, nil // the same hash if the log had no records
+	}
+	if err != nil || start == wanted {
 		return err == nil, err
 	}
 	l.flush()

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 var errCorrupt = errors.New("the file is damaged")
@@ -33,6 +35,26 @@ const tornMark = "!"
 
 // IsTorn reports whether a line, given without its newline, was never written completely. Any other line that is no record is damage.
 func IsTorn(line []byte) bool { return bytes.HasSuffix(line, []byte(tornMark)) }
+
+// lostMark takes the place of tornMark where records that were on disk are gone, so that every reader finds a damaged line there.
+const lostMark = "?"
+
+// mustBeRecord reports whether a line, given with its newline, is damage unless it is a record. A lone newline is the rest of a line that
+// has just filled the reader's buffer.
+func mustBeRecord(line []byte) bool {
+	text, isEnded := bytes.CutSuffix(line, []byte("\n"))
+	return isEnded && len(text) > 0 && !IsTorn(text)
+}
+
+// looksWhole is a check for damage that is cheap enough for every line of a search. It finds zeros and misplaced newlines.
+func looksWhole(line []byte) bool {
+	return bytes.HasPrefix(line, []byte("{")) && bytes.HasSuffix(line, []byte("}\n")) && bytes.IndexByte(line, 0) < 0
+}
+
+// isJSON is a faster json.Valid.
+func isJSON(line []byte) bool {
+	return jsontext.Value(line).IsValid(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+}
 
 // DamagedError names the log files that a search could not read completely. The search has yielded all other records.
 type DamagedError []string

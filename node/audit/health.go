@@ -33,6 +33,13 @@ func (l *Log) WatchWrites(ctx context.Context, check health.Check) {
 	}
 }
 
+// ReportLoss warns for a day if records that had been on disk were gone when the log was opened.
+func (l *Log) ReportLoss(conditions *health.Registry) {
+	if l.loss != "" {
+		conditions.Check(health.AuditLog, "lost").Notice(l.loss, "Check the disk, and run `sallyport audit verify`.", 24*time.Hour)
+	}
+}
+
 // Growth is how fast a log uses up its disk.
 type Growth struct {
 	// Bytes is the size of the log's files. Recent is the part of it that was written in the last Period.

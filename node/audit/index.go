@@ -43,6 +43,8 @@ type block struct {
 	Rows  rows        `cbor:"rows"`
 	// MarksFailures is set if Terms and Rows have failedDecision for each failed outcome. Older versions did not index failures.
 	MarksFailures bool `cbor:"marksFailures"`
+	// Damaged is set if a line is no record, so that Terms and Rows may lack its values. Versions up to 0.4.0 did not check that.
+	Damaged bool `cbor:"damaged,omitempty"`
 }
 
 // bloomFilter is a Bloom filter of terms. A term is the hash of a field's name and value.
@@ -94,12 +96,13 @@ type indexer struct {
 func (x *indexer) add(line []byte) {
 	x.last.Bytes += int64(len(line))
 	rest, ok := bytes.CutPrefix(line, []byte(`{"time":"`))
-	if !ok {
-		return // the line is not a valid audit record
-	}
 	stamp, _, _ := bytes.Cut(rest, []byte(`"`))
 	at, err := time.Parse(time.RFC3339Nano, string(stamp))
-	if err != nil {
+	hasTime := ok && err == nil
+	if mustBeRecord(line) && (!hasTime || !isJSON(line)) {
+		x.last.Damaged = true
+	}
+	if !hasTime {
 		return
 	}
 	if x.terms == nil {

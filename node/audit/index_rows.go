@@ -108,7 +108,7 @@ func (f *Filter) mayHaveTogether(s segment, b block) bool {
 			asked = append(asked, i)
 		}
 	}
-	if b.Rows.Bytes == 0 || len(asked)+min(len(f.Tokens), 1) < 2 {
+	if b.Damaged || b.Rows.Bytes == 0 || len(asked)+min(len(f.Tokens), 1) < 2 {
 		return true
 	}
 	packed := b.Rows.packed

@@ -52,9 +52,11 @@ type Log struct {
 	held   held
 	active activeSegment // the open log file; only the goroutine that set l.writing may use it
 
-	syncFile   func(*os.File) error // fsync, unless a test replaces it
-	running    *os.File             // see runningFile; nil if it could not be created
-	uncleanEnd Position             // where the log ended after an unclean stop, or zero
+	syncFile    func(*os.File) error // fsync, unless a test replaces it
+	running     *os.File             // see runningFile; nil if it could not be created
+	uncleanEnd  Position             // where the log ended after an unclean stop or a loss, or zero
+	resumedFrom Chain                // the hash from which this process continued the log
+	loss        string               // describes the synced records that were gone at the start, or is empty
 
 	committed     atomic.Int32                  // the calls of AppendCommitted whose records are not written yet
 	lastCommitted atomic.Pointer[chan struct{}] // closed once the records of the latest such call are queued
@@ -86,6 +88,7 @@ type activeSegment struct {
 	named time.Time // the time in the file name, which orders the segments
 	began time.Time // the wall time of the first write
 	torn  bool      // the segment may end in a partial line
+	lost  bool      // synced records are missing at the end, and lostMark is not written yet
 	chain Chain     // the hash of the last line written
 	sum   hash.Hash
 }
@@ -125,10 +128,11 @@ func openBy(by clock, c Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	uncleanStop, err := l.continueChain(segments)
+	gap, err := l.continueChain(segments)
 	if err != nil {
 		return nil, err
 	}
+	l.resumedFrom = l.chain
 	if err := l.loadHeld(); err != nil {
 		return nil, err
 	}
@@ -146,9 +150,9 @@ func openBy(by clock, c Config) (*Log, error) {
 	}
 	l.file, l.size = l.active.file, l.active.size
 	// A full disk must not prevent startup here either.
-	if uncleanStop != nil {
+	if gap != nil {
 		l.uncleanEnd = l.End()
-		_ = l.holdIfFailed(*uncleanStop, l.appendUnsynced(*uncleanStop))
+		_ = l.holdIfFailed(*gap, l.appendUnsynced(*gap))
 	}
 	_ = l.markRunning()
 	return l, nil
@@ -464,6 +468,11 @@ func (l *Log) failNext(err error) {
 // write appends lines to the current segment, rotating it first if it is full or old. It returns the number of bytes written.
 func (l *Log) write(lines []byte) (written int, err error) {
 	now := l.now()
+	if l.active.lost { // before the rotation, so that readers name the file that has lost the records
+		if err := l.terminateLine(lostMark); err != nil {
+			return 0, err
+		}
+	}
 	if l.active.size >= segmentBytes || l.active.isOld(now) {
 		if err := l.startSegment(); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrUnwritable, err)
@@ -473,7 +482,7 @@ func (l *Log) write(lines []byte) (written int, err error) {
 		l.active.began = now
 	}
 	if l.active.torn {
-		if err := l.terminateTornLine(); err != nil {
+		if err := l.terminateLine(tornMark); err != nil {
 			return 0, err
 		}
 	}
@@ -483,14 +492,14 @@ func (l *Log) write(lines []byte) (written int, err error) {
 	return written, nil
 }
 
-// terminateTornLine terminates a line truncated by a crash or a full disk, so that it does not corrupt the next record.
-func (l *Log) terminateTornLine() error {
-	n, err := l.active.file.Write([]byte(tornMark + "\n"))
+// terminateLine ends the last line with a mark, so that a partial line does not corrupt the next record.
+func (l *Log) terminateLine(mark string) error {
+	n, err := l.active.file.Write([]byte(mark + "\n"))
 	l.active.size += int64(n)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnwritable, err)
 	}
-	l.active.torn = false
+	l.active.torn, l.active.lost = false, false
 	return nil
 }
 

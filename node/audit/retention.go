@@ -75,7 +75,7 @@ func (l *Log) Outdated(keep time.Duration) (start Start, ok bool, err error) {
 		return start, false, err
 	}
 	noted, err := readStart(l.Dir)
-	if err != nil {
+	if err != nil && !IsCorrupt(err) { // Drop replaces a damaged start file
 		return start, false, err
 	}
 	if since.Before(noted.Time) {

@@ -90,7 +90,7 @@ func (f *Filter) mayHave(b block) bool {
 	if b.Since != 0 && (!f.Until.IsZero() && b.Since >= f.Until.UnixNano() || !f.Since.IsZero() && b.Until < f.Since.UnixNano()) {
 		return false
 	}
-	if len(b.Terms) == 0 {
+	if b.Damaged || len(b.Terms) == 0 {
 		return true
 	}
 	kind, decision := f.indexTerms(b)
@@ -244,7 +244,9 @@ func (l *Log) read(
 		}
 		isDamaged := false
 		text, err := b.text(file, s.compressed())
-		if err == nil {
+		if err == nil && b.Damaged { // decode every line, because the damage may have hit the values that the filter looks for
+			_, isDamaged, err = scanLines(ctx, text, Filter{}, func(r Record) bool { return !f.Match(r) || yield(r) })
+		} else if err == nil {
 			_, isDamaged, err = scanLines(ctx, text, f, yield)
 		}
 		if err != nil || isDamaged {

@@ -166,13 +166,13 @@ func scanLines(ctx context.Context, r io.Reader, f Filter, yield func(Record) bo
 		if err != nil {
 			return false, isDamaged, err
 		}
-		if slices.ContainsFunc(needed, func(text []byte) bool { return !bytes.Contains(line, text) }) || f.skips(line) {
+		isExcluded := slices.ContainsFunc(needed, func(text []byte) bool { return !bytes.Contains(line, text) }) || f.skips(line)
+		if isExcluded && looksWhole(line) {
 			continue
 		}
 		var rec Record
 		if json.Unmarshal(bytes.TrimSpace(line), &rec) != nil {
-			// A lone newline is the rest of a line that has just filled the buffer.
-			isDamaged = isDamaged || len(line) > 1 && !IsTorn(line[:len(line)-1])
+			isDamaged = isDamaged || mustBeRecord(line)
 			continue
 		}
 		if f.Match(rec) && !yield(rec) {

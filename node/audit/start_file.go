@@ -23,17 +23,21 @@ type startText struct {
 	Node  string    `json:"node,omitempty"` // empty if an older version wrote it
 }
 
-// readStart returns the zero value if the start file does not exist.
+// readStart returns the zero value if the start file does not exist, and also with an error for which IsCorrupt is true.
 func readStart(dir string) (start startText, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, startFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return start, nil
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &start)
-	}
 	if err != nil {
 		return start, fmt.Errorf("read the audit log's start file: %w", err)
+	}
+	err = json.Unmarshal(text, &start)
+	if err == nil && start.Chain != "" {
+		_, err = ParseChain(start.Chain)
+	}
+	if err != nil {
+		return startText{}, fmt.Errorf("read the audit log's %s: %w: %w", startFile, errCorrupt, err)
 	}
 	return start, nil
 }

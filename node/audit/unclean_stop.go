@@ -21,11 +21,19 @@ import (
 const (
 	// ChangeUncleanStop is the Record.Change with which a node records that it had stopped without closing its log.
 	ChangeUncleanStop = "unclean stop"
+	// changeRecordsLost is the Record.Change with which a node records that the end of its closed log was gone at the next start.
+	changeRecordsLost = "records lost"
+
+	// A record that is more than maxSyncLag newer than the running file is taken to be from 0.4.0, and so does not date the unclean stop. A
+	// mistake only makes the time in doubt longer.
+	maxSyncLag = 10 * syncInterval
 
 	// runningFile exists while the log is open. It holds runningHead and a point up to which the log is on disk. It is overwritten in place
 	// and not synced, so the point may be an earlier one after a power failure.
 	runningFile = "running"
 	runningHead = "sallyport-running-1\n"
+	// stoppedFile is the name of the running file after a clean stop.
+	stoppedFile = "stopped"
 	// cutSuffix ends the name of a file with the unsynced lines that followed a hole in a segment.
 	cutSuffix = ".cut"
 )
@@ -45,6 +53,7 @@ func parseSyncPoint(content []byte) (p syncPoint, ok bool) {
 }
 
 func (l *Log) runningPath() string { return filepath.Join(l.Dir, runningFile) }
+func (l *Log) stoppedPath() string { return filepath.Join(l.Dir, stoppedFile) }
 
 // noteSynced updates the running file.
 func (l *Log) noteSynced(p syncPoint) {
@@ -59,10 +68,11 @@ func (l *Log) markRunning() (err error) {
 	if err != nil {
 		return err
 	}
+	_ = os.Remove(l.stoppedPath()) // the running file takes precedence anyway
 	return errors.Join(l.sync(), l.running.Sync(), durable.SyncDir(l.Dir))
 }
 
-// markStopped syncs the log, and removes the running file if that has worked.
+// markStopped syncs the log, and renames the running file if that has worked.
 func (l *Log) markStopped() error {
 	_, err := l.Head()
 	if l.running == nil {
@@ -71,23 +81,46 @@ func (l *Log) markStopped() error {
 	if err := errors.Join(err, l.running.Close()); err != nil {
 		return err
 	}
-	if os.Remove(l.runningPath()) == nil { // a failure only costs a needless record at the next start
+	if os.Rename(l.runningPath(), l.stoppedPath()) == nil { // a failure only costs a needless record at the next start
 		_ = durable.SyncDir(l.Dir)
 	}
 	return nil
 }
 
-// continueChain sets the hash from which the log continues. After an unclean stop it returns the record of that stop, and otherwise nil.
+// lastRun is what the running file or the stopped file says. Version 0.4.0 ignores both, and may have continued the log since.
+type lastRun struct {
+	wasClean bool
+	synced   syncPoint // zero if unknown
+	syncTime time.Time // zero if unknown
+}
+
+func (l *Log) readLastRun() (run lastRun, err error) {
+	path := l.runningPath()
+	if info, err := os.Stat(path); err == nil {
+		run.syncTime = info.ModTime().UTC()
+	} else if errors.Is(err, fs.ErrNotExist) {
+		run.wasClean, path = true, l.stoppedPath()
+	}
+	content, _ := os.ReadFile(path) // without the file, the point is unknown
+	if err := format.CheckHead(path, content, runningHead); errors.Is(err, format.ErrVersion) {
+		return run, err
+	}
+	if synced, ok := parseSyncPoint(content); ok {
+		run.synced = synced
+	}
+	return run, nil
+}
+
+// continueChain sets the hash from which the log continues. It returns the record of an unclean stop or a loss, or nil.
 func (l *Log) continueChain(segments []segment) (*Record, error) {
-	content, err := os.ReadFile(l.runningPath())
-	wasClean := errors.Is(err, fs.ErrNotExist)
-	if err := format.CheckHead(l.runningPath(), content, runningHead); errors.Is(err, format.ErrVersion) {
+	run, err := l.readLastRun()
+	if err != nil {
 		return nil, err
 	}
+	isKnown := run.synced != syncPoint{}
 	var detail string
-	synced, isKnown := parseSyncPoint(content)
-	if isKnown {
-		if file, err := l.cutAtHole(segments, synced); err != nil { // a full disk must not prevent startup
+	if isKnown && !run.wasClean {
+		if file, err := l.cutAtHole(segments, run.synced); err != nil { // a full disk must not prevent startup
 			detail = "; the end of the log could not be repaired: " + err.Error()
 		} else if file != "" {
 			detail = "; parts of them are in " + file
@@ -98,21 +131,40 @@ func (l *Log) continueChain(segments []segment) (*Record, error) {
 		return nil, err
 	}
 	l.chain = last.Chain
-	if wasClean {
-		return nil, nil
+	// If retention has deleted the point's file, an intact start file knows better where the chain ended.
+	isExpired := isKnown && err == nil && len(segments) > 0 && run.synced.Segment < segments[0].name()
+	if isKnown && !isExpired && last.Chain != run.synced.Chain && !run.synced.Before(last.Position) {
+		l.chain = run.synced.Chain // so that Verify finds the gap, even if the cluster never learnt of these records
+		l.active.lost = err == nil // a file that cannot be read needs no mark, and an intact copy may yet replace it
 	}
-	if isKnown && last.Chain != synced.Chain && !synced.Before(last.Position) {
-		l.chain = synced.Chain // so that Verify finds the gap, even if the cluster never learnt of these records
+	if l.active.lost {
+		l.loss = "audit records that were on disk are missing, from " + describeSince(last.time) + " until the node stopped"
+	}
+
+	r := &Record{ID: rand.Text(), Kind: KindNode, Subject: "node/" + l.Node}
+	if run.wasClean {
+		if !l.active.lost {
+			return nil, nil
+		}
+		r.Change, r.Reason = changeRecordsLost, l.loss
+		return r, nil
+	}
+	if l.active.lost {
 		detail += "; records that were already on disk are gone too, which a power failure does not explain"
 	}
-	since := "the start of the log"
-	if !last.time.IsZero() {
-		since = last.time.UTC().Format(time.RFC3339)
+	r.Change, r.MissingSince = ChangeUncleanStop, last.time
+	if isExpired || last.time.Sub(run.syncTime) > maxSyncLag {
+		r.MissingSince = run.syncTime
 	}
-	return &Record{
-		ID: rand.Text(), Kind: KindNode, Change: ChangeUncleanStop, Subject: "node/" + l.Node, MissingSince: last.time,
-		Reason: "the node was killed or lost power: records since " + since + " may be missing" + detail,
-	}, nil
+	r.Reason = "the node was killed or lost power: records since " + describeSince(r.MissingSince) + " may be missing" + detail
+	return r, nil
+}
+
+func describeSince(since time.Time) string {
+	if since.IsZero() {
+		return "the start of the log"
+	}
+	return since.UTC().Format(time.RFC3339)
 }
 
 // cutAtHole handles a power failure after which later pages of the newest segment are on disk and earlier ones are zeros. The records

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -71,7 +72,7 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 	c := checker{verified: &v, dir: dir, known: known}
 	for _, s := range segments {
 		if err := c.segment(s); err != nil {
-			return v, err
+			return v, errors.Join(v.err(), err)
 		}
 	}
 	if v.Records == 0 {
@@ -116,9 +117,9 @@ func auditIn(dir string) ([]segment, error) {
 	}
 	start, err := readStart(dir)
 	switch {
-	case err != nil:
+	case err != nil && !IsCorrupt(err):
 		return nil, err
-	case start.Chain != "":
+	case err != nil || start.Chain != "":
 		return nil, fmt.Errorf("%w: all segments (*%s) are missing in %s", ErrTampered, segmentSuffix, dir)
 	case len(files) == 0:
 		return nil, fmt.Errorf("%s is empty: even a node that has recorded nothing has an audit segment (*%s)", dir, segmentSuffix)
@@ -184,8 +185,10 @@ func (c *checker) segment(s segment) error {
 			if err := c.line(line[:len(line)-1], name, number); err != nil {
 				return fmt.Errorf("%w (%s:%d)", err, name, number)
 			}
-		case !errors.Is(err, io.EOF):
+		case IsCorrupt(err):
 			c.addBreak("%s cannot be read from line %d: %v", name, number, err)
+		case !errors.Is(err, io.EOF): // an error of the disk says nothing about the records
+			return fmt.Errorf("read audit segment %s from line %d: %w", name, number, err)
 		case len(line) > 0:
 			c.verified.Cut++
 		}
@@ -202,7 +205,9 @@ func (c *checker) line(line []byte, file string, number int) error {
 	var r Record
 	if !whole || json.Unmarshal(record, &r) != nil {
 		// A truncated line never counted as a record, so the hash chain skips it.
-		v.Cut++
+		if !bytes.HasSuffix(line, []byte(lostMark)) {
+			v.Cut++
+		}
 		return nil
 	}
 	if v.Records == 0 {
@@ -279,6 +284,10 @@ func (c *checker) begin(node string) (err error) {
 	c.past = map[Chain]time.Time{}
 	maps.Copy(c.past, c.reported.Past)
 	c.at, err = startOf(c.dir, node)
+	if IsCorrupt(err) {
+		c.addBreak("%s is damaged, so the records were checked from the start that the cluster stores", startFile)
+		c.at, err = cmp.Or(c.reported.Start, firstChain(node)), nil
+	}
 	delete(c.past, c.at)                    // the node reported the starting hash itself while its log was empty
 	c.reachesHead = c.at == c.reported.Head // the log was empty at the last report
 	c.reachesStart = c.reported.Start == Chain{} && c.at == firstChain(node) || c.at == c.reported.Start

@@ -66,6 +66,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	n.audit.ReportLoss(n.health)
 	n.exports, err = export.Start(export.Config{
 		Destinations: n.cfg.AuditExport, OTLPEndpoint: n.cfg.OTLPEndpoint, Getenv: os.Getenv, Audit: n.audit, Health: n.health, Logger: log,
 	})
