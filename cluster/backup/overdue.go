@@ -13,7 +13,9 @@ const maxAge = 48 * time.Hour
 // only from raftfsm.RecoveryLevel on, so the time before that does not count.
 func IsOverdue(v raftfsm.View, now time.Time) bool {
 	limit := now.Add(-maxAge)
-	return v.UsesLevel(raftfsm.RecoveryLevel) && max(v.LevelTime(), v.LastBackupTime()) < limit.UnixMilli() && hasAccountBefore(v, limit)
+	// A time far in the future comes from a wrong clock, and must not silence the alert until then.
+	isRecent := func(millis int64) bool { return now.Sub(time.UnixMilli(millis)).Abs() <= maxAge }
+	return v.UsesLevel(raftfsm.RecoveryLevel) && !isRecent(v.LevelTime()) && !isRecent(v.LastBackupTime()) && hasAccountBefore(v, limit)
 }
 
 // IsExpected reports whether the cluster has backups or should have them.

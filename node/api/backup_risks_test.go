@@ -22,6 +22,7 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 		"never saved":     {saved: never, now: 3 * day, want: "no backup is recorded"},
 		"an old backup":   {saved: day, now: 3*day + time.Hour, want: "the last backup was saved at"},
 		"a recent backup": {saved: day, now: 3*day - time.Hour},
+		"a wrong clock":   {saved: 30 * day, now: 5 * day, want: "the last backup was saved at"},
 		"no account":      {noAccount: true, saved: never, now: 30 * day},
 		"a new account":   {level: -30 * day, saved: never, now: day},
 		"just upgraded":   {level: 29 * day, saved: never, now: 30 * day},

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -10,11 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
 // archiveListFile lists the archives that `backup save --keep` has written to a directory. Neither a file's name nor its content could tell
@@ -37,9 +40,15 @@ type listedArchive struct {
 
 // pruneArchives adds the verified archive at path to its directory's list, and deletes all but the newest keep intact archives of its
 // cluster. Other clusters' archives stay: after a disaster, the backups of a new, empty cluster must not displace them.
-func pruneArchives(path, cluster string, keep int, report func(line string)) error {
+func pruneArchives(ctx context.Context, path, cluster string, keep int, report func(line string)) error {
 	dir := filepath.Dir(path)
 	listPath := filepath.Join(dir, archiveListFile)
+	unlock, err := lockArchiveList(ctx, listPath+".lock")
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	removePartialArchives(dir, report)
 	older, err := readArchiveList(listPath)
 	if err != nil {
 		return err
@@ -81,6 +90,40 @@ func pruneArchives(path, cluster string, keep int, report func(line string)) err
 	}
 	err = durable.Replace(listPath, func(f *os.File) error { return jsonv2.MarshalWrite(f, archiveList{archiveListFormat, remaining}) })
 	return errors.Join(append(failures, err)...)
+}
+
+// lockArchiveList waits until no other command prunes the directory. The lock is a file, because voters may share a network file system.
+// If it is taken over too early, an archive may go unlisted, and then stays for good.
+func lockArchiveList(ctx context.Context, path string) (unlock func(), err error) {
+	const abandonedAfter = 10 * time.Minute
+	unlock = func() { _ = os.Remove(path) }
+	for range retry.Poll(ctx, 100*time.Millisecond) {
+		f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+		switch {
+		case err == nil:
+			return unlock, f.Close()
+		case !errors.Is(err, fs.ErrExist):
+			return nil, err
+		case isUntouchedFor(path, abandonedAfter):
+			return unlock, nil
+		}
+	}
+	return nil, context.Cause(ctx)
+}
+
+// removePartialArchives deletes the temporary files of saves to a directory that were killed.
+func removePartialArchives(dir string, report func(line string)) {
+	names, _ := fs.Glob(os.DirFS(dir), ".sallyport-*.tar.gz*.tmp") // the pattern is valid
+	for _, name := range names {
+		if file := filepath.Join(dir, name); isUntouchedFor(file, 12*time.Hour) && os.Remove(file) == nil {
+			report("deleted the incomplete " + file)
+		}
+	}
+}
+
+func isUntouchedFor(path string, d time.Duration) bool {
+	info, err := os.Lstat(path)
+	return err == nil && time.Since(info.ModTime()).Abs() > d
 }
 
 func readArchiveList(path string) ([]listedArchive, error) {

@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 )
 
 func TestPruningDeletesOnlyItsOwnSurplusArchives(t *testing.T) {
@@ -32,7 +34,7 @@ func TestPruningDeletesOnlyItsOwnSurplusArchives(t *testing.T) {
 				case "remove":
 					err = errors.Join(err, os.Remove(path))
 				case "save", "other":
-					err = errors.Join(err, pruneArchives(path, verb, 2, func(string) {}))
+					err = errors.Join(err, pruneArchives(t.Context(), path, verb, 2, func(string) {}))
 				}
 				if err != nil {
 					t.Fatalf("%s: %v", step, err)
@@ -42,6 +44,40 @@ func TestPruningDeletesOnlyItsOwnSurplusArchives(t *testing.T) {
 				t.Errorf("the directory has %q (err %v), want %s", got, err, c.want)
 			}
 		})
+	}
+}
+
+func TestConcurrentPruningLosesTrackOfNoArchive(t *testing.T) {
+	dir := t.TempDir()
+	var saves sync.WaitGroup
+	for _, name := range strings.Split("abcdefgh", "") {
+		saves.Go(func() {
+			path := filepath.Join(dir, name)
+			err := os.WriteFile(path, make([]byte, 1<<20), 0o600)
+			if err = errors.Join(err, pruneArchives(t.Context(), path, "c", 2, func(string) {})); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	saves.Wait()
+	if got, _ := fs.Glob(os.DirFS(dir), "?"); len(got) != 2 {
+		t.Errorf("the directory has %q, want two archives", got)
+	}
+}
+
+func TestPruningCleansUpAfterAKilledSave(t *testing.T) {
+	dir := t.TempDir()
+	const running, day = ".sallyport-2.tar.gz.7.tmp", 24 * time.Hour
+	for name, age := range map[string]time.Duration{"a": 0, running: 0, ".sallyport-1.tar.gz.7.tmp": day, archiveListFile + ".lock": day} {
+		path, at := filepath.Join(dir, name), time.Now().Add(-age)
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chtimes(path, at, at)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err := pruneArchives(t.Context(), filepath.Join(dir, "a"), "c", 1, func(string) {})
+	want := running + " " + archiveListFile + " a"
+	if got, _ := fs.Glob(os.DirFS(dir), "*"); err != nil || strings.Join(got, " ") != want {
+		t.Errorf("the directory has %q (err %v), want %s", got, err, want)
 	}
 }
 

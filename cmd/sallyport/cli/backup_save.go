@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	cipher "filippo.io/age"
@@ -86,7 +87,10 @@ cluster that were saved to the same directory with --keep.
 }
 
 func (s *backupSaver) checkFlags(target string) error {
+	info, err := os.Stat(target)
 	switch {
+	case target != "-" && err == nil && !info.IsDir() && !info.Mode().IsRegular():
+		return usagef("%s is a pipe or device, which saving would replace with a file: save to - and redirect the output", target)
 	case s.keep < 0:
 		return usagef("--keep must not be negative")
 	case s.keep > 0 && target == "-":
@@ -130,7 +134,7 @@ func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta api.Backu
 	if s.keep == 0 {
 		return meta, nil
 	}
-	if err := pruneArchives(path, meta.Cluster, s.keep, func(line string) { note(c, "%s", line) }); err != nil {
+	if err := pruneArchives(c.Context(), path, meta.Cluster, s.keep, func(line string) { note(c, "%s", line) }); err != nil {
 		return meta, fmt.Errorf("%s is saved, but older archives could not be deleted: %w", path, err)
 	}
 	return meta, nil
@@ -150,6 +154,10 @@ func (s *backupSaver) storeVerified(c *cobra.Command, path string, write archive
 		return meta, err
 	}
 	if err := s.verifyWithKey(c.Context(), stored); err != nil {
+		// A schedule that fails every night must not fill the disk, which may be the node's.
+		if latest := filepath.Join(filepath.Dir(path), "sallyport-latest.unverified"); s.keep > 0 && os.Rename(stored, latest) == nil {
+			stored = latest
+		}
 		return meta, fmt.Errorf("%s is saved, but could not be verified with --key: %w", stored, err)
 	}
 	if stored != path {
@@ -174,6 +182,9 @@ func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta 
 		return meta, usagef("--stopped needs --data-dir: give the data directory of the stopped voter")
 	}
 	node, err := server.OpenStopped(dir)
+	if errors.Is(err, syscall.EROFS) {
+		return meta, fmt.Errorf("%w: copy the data directory, which need not include audit/, to a writable disk and save from the copy", err)
+	}
 	if err != nil {
 		return meta, err
 	}
