@@ -63,12 +63,28 @@ func (tx *txn) extendHistory(h hashedHistory, next Period) {
 	if !tx.view().UsesLevel(RecoveryLevel) {
 		return
 	}
-	if h.Current != (Period{}) && h.Current.First != next.First {
+	if h.Current == (Period{}) {
+		first := next.Last.next(tx.index, tx.view().earlierHistory())
+		next = Period{first, first}
+	} else if h.Current.First != next.First {
 		kept := h.Ended[max(0, len(h.Ended)+1-maxEndedPeriods):]
 		h.Ended = slices.Concat(kept, []Period{h.Current})
 	}
 	h.Current = next
 	put(tx, tableHistory, &h)
+}
+
+// earlierHistory stands in for the log entries from before RecoveryLevel, so that a replica which has already diverged is noticed. It
+// holds only what every version computes alike: the count of restores, and the revocations.
+func (v View) earlierHistory() []byte {
+	var summary []byte
+	if c, ok := v.Cluster(); ok {
+		summary = binary.BigEndian.AppendUint64(summary, c.Incarnation)
+	}
+	for r := range store.All(v.db, tableRevocations) {
+		summary = binary.BigEndian.AppendUint64(append(summary, r.ID...), r.CreateIndex)
+	}
+	return summary
 }
 
 // history continues the current history. The time tells two restores apart that two leaders have begun from the same state.

@@ -107,3 +107,23 @@ func TestStateFromBeforeTheUpgradeExcludesAHashedHistory(t *testing.T) {
 		}
 	}
 }
+
+func TestDivergenceFromBeforeTheUpgradeChangesTheHash(t *testing.T) {
+	current, _ := clustered(t).Read().Cluster()
+	afterRestore := *current
+	afterRestore.Incarnation++
+	points := map[Point]Command{}
+	for _, c := range []Command{
+		&Barrier{Node: "node-a"},
+		&PutCluster{Cluster: afterRestore},
+		&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeAgent, Subject: "a"}},
+	} {
+		r := clustered(t)
+		r.must(&PutAgent{Agent: Agent{Name: "a"}}, c, &RaiseLevel{Time: 20, Level: RecoveryLevel})
+		point := r.Read().Period().Last
+		if other, isSame := points[point]; isSame {
+			t.Errorf("the histories with %T and %T begin with the same hash", c, other)
+		}
+		points[point] = c
+	}
+}
