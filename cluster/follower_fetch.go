@@ -43,7 +43,8 @@ type follower struct {
 const sourceBackoff = 30 * time.Second
 
 var errDiverged = errors.New(
-	"this node has entries that were lost when the cluster was recovered or rolled back: if a restart fails too, remove it and join it again",
+	"this node has applied writes that the cluster has lost, as in a recovery or rollback, and forgets them at a restart: "+
+		"if that fails too, remove it and join it again",
 )
 
 // onLeaderIndex processes the leader's response to a freshness check. The response says whether this node is a follower, and gives the

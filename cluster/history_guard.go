@@ -19,9 +19,9 @@ import (
 const pathLacks = "/history/lacks"
 
 var (
-	errLeaderLacksWrites = errors.New("the leader lacks writes that this node has applied, so this node may be the only one with the " +
-		"current state. If the other voters have returned from old disks, stop them and run `sallyport node recover` on this one. " +
-		"If a restore was interrupted, the cluster was recovered without this node, or its own disk is the old one, remove it and join it again")
+	errLeaderLacksWrites = errors.New("the leader lacks writes that this node has applied. If a restore was interrupted, the cluster was " +
+		"recovered without this node, or this node has returned from an old disk, remove it and join it again. If the other voters have " +
+		"returned from old disks, this node may be the only current one: stop them, and run `sallyport node recover` here")
 	errRestoreNotCommitted = errors.New(
 		"this node has stored a restored backup that the cluster did not commit: remove the node, join it again, and repeat the restore",
 	)

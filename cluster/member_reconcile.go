@@ -176,7 +176,16 @@ func (mb *membership) trackHealth(healthy map[string]time.Duration, id string) {
 
 func (mb *membership) isStable(healthy map[string]time.Duration, id string) bool {
 	since, ok := healthy[id]
-	return ok && mb.bootTime()-since >= stableFor
+	return ok && mb.bootTime()-since >= stableFor && mb.sharesHistory(id)
+}
+
+// sharesHistory reports whether a node has shown that it has this leader's history. A voter that was given up in a recovery can return with
+// another, and then stops. With a vote, it would take the majority with it.
+func (mb *membership) sharesHistory(id string) bool {
+	got, _ := mb.reports.latest(id)
+	own, known := mb.state.PointAt(got.Point.Index)
+	wasConfirmed := got.Age >= 0
+	return wasConfirmed && (known && own == got.Point || !mb.Read().UsesLevel(raftfsm.RecoveryLevel))
 }
 
 // demoteDead takes the vote from a voter that has been unreachable for too long, so that it no longer counts towards the quorum. The voter

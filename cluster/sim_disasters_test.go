@@ -63,6 +63,17 @@ func (s *sim) copyDisks(nodes ...*simNode) (putBack func()) {
 
 // recoverAlone continues the cluster on a stopped voter, and removes the other voters.
 func (n *simNode) recoverAlone() {
+	n.s.t.Helper()
+	n.continueAlone()
+	for _, id := range n.dir.OtherVoters() {
+		if _, err := n.RemoveNode(testContext(n.s.t), id, "test", false); err != nil {
+			n.s.t.Fatalf("remove the lost %s: %v", id, err)
+		}
+	}
+}
+
+// continueAlone is recoverAlone without the removals.
+func (n *simNode) continueAlone() {
 	s := n.s
 	s.t.Helper()
 	stopped := n.stopped()
@@ -76,11 +87,6 @@ func (n *simNode) recoverAlone() {
 	n.doomed = false
 	startAll(n)
 	s.until(n.id+" leads and serves", time.Minute, func() bool { return n.Leads() && n.fresh() })
-	for _, id := range n.dir.OtherVoters() {
-		if _, err := n.RemoveNode(testContext(s.t), id, "test", false); err != nil {
-			s.t.Fatalf("remove the lost %s: %v", id, err)
-		}
-	}
 }
 
 func (s *sim) saveBackup() []byte {
