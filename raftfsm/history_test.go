@@ -127,3 +127,16 @@ func TestDivergenceFromBeforeTheUpgradeChangesTheHash(t *testing.T) {
 		points[point] = c
 	}
 }
+
+func TestArchiveFromALostLogStaysUnknownAfterASecondRecovery(t *testing.T) {
+	before, lost, current := raised(t), raised(t), raised(t)
+	lost.must(&PutAgent{Agent: Agent{Name: "a"}})
+	for range 2 {
+		current.must(&Barrier{Node: "node-a", Recovered: current.Applied()})
+	}
+	for archive, want := range map[*replica]bool{before: true, lost: false} {
+		if m, err := newMerge(current.Read(), archive.Read(), MergeOptions{}); err != nil || m.knowsArchive != want {
+			t.Errorf("the cluster continues the archive of index %d: %v, want %v (err %v)", archive.Applied(), !want, want, err)
+		}
+	}
+}

@@ -127,7 +127,8 @@ func newMerge(current, archive View, opts MergeOptions) (*merge, error) {
 			m.sameLog = false // the logs diverged before the backup
 		}
 	}
-	m.knowsArchive = m.sameLog && (here.RecoveredIndex == there.RecoveredIndex || archive.index <= here.RecoveredIndex)
+	m.knowsArchive = m.sameLog && !current.Excludes(archive.Period()) &&
+		(here.RecoveredIndex == there.RecoveredIndex || archive.index <= here.RecoveredIndex)
 	index := current.index + 1
 	if !m.sameLog {
 		index += archive.index
