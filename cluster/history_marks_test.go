@@ -86,7 +86,8 @@ func TestMarkEndsIfTheRestoredStateWasNeverStored(t *testing.T) {
 
 func TestMarkedNodeDoesNotServeUnderAnAllowance(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		s.change = func(c *Config) { c.LongestAllowance = func(raftfsm.View) time.Duration { return time.Hour } }
+		hour := func(raftfsm.View) time.Duration { return time.Hour }
+		s.change = func(c *Config) { c.LongestAllowance, c.ReadyAllowance = hour, hour }
 		voters, _ := s.form(3, 0)
 		former := s.leader()
 		former.dieInRestore(former)
@@ -94,6 +95,12 @@ func TestMarkedNodeDoesNotServeUnderAnAllowance(t *testing.T) {
 		former.start()
 		if _, err := former.Freshness().Within(time.Hour); err == nil {
 			t.Error("the node serves a restored state that the cluster has not committed")
+		}
+		former.stop()
+		other := except(voters, former)[0]
+		other.start()
+		if _, err := other.Freshness().Within(time.Hour); err != nil {
+			t.Errorf("a voter without a mark does not serve either: %v", err)
 		}
 	})
 }
