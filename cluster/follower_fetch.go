@@ -43,7 +43,7 @@ type follower struct {
 const sourceBackoff = 30 * time.Second
 
 var errDiverged = errors.New(
-	"this node has applied writes that the cluster has lost, as in a recovery or rollback, and forgets them at a restart: " +
+	"this node has applied writes that were lost when the cluster was recovered or rolled back, and forgets them at a restart: " +
 		"if that fails too, remove it and join it again",
 )
 

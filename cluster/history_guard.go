@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -105,18 +106,30 @@ func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntrie
 	if !conflicts && lg.questionsLeft == 0 || lg.givesWay(applied, leader.id) {
 		return nil
 	}
-	if lg.questionsLeft > 0 {
-		lacks, err := lg.askLeader(ctx, leader.id, applied)
-		conflicts = conflicts || lacks
-		lg.questionsLeft--
-		if err == nil {
-			lg.questionsLeft = 0
-		}
-	}
 	if conflicts {
+		lg.proofs.Invalidate()
+		lg.tellLeader(ctx, leader.id, applied)
 		return lg.stop()
 	}
+	lg.questionsLeft--
+	switch lacks, err := lg.askLeader(ctx, leader.id, applied); {
+	case lacks:
+		return lg.stop()
+	case err == nil:
+		lg.questionsLeft = 0
+	}
 	return nil
+}
+
+// tellLeader tries for a while to have the leader report the lost writes, because this node is about to exit.
+func (lg *logGuard) tellLeader(ctx context.Context, leader string, applied appliedEntry) {
+	ctx, cancel := context.WithTimeout(ctx, 4*lg.timing.rpc)
+	defer cancel()
+	for range retry.Poll(ctx, lg.timing.rpc/10) {
+		if _, err := lg.askLeader(ctx, leader, applied); err == nil {
+			return
+		}
+	}
 }
 
 // givesWay reports whether the node has nothing to defend against a leader. A recovery applies each survivor's uncommitted entries too,
@@ -149,7 +162,6 @@ func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnap
 	}
 	lacks, err := lg.askLeader(ctx, leader, applied)
 	if err != nil {
-		lg.callers.locate(lg.dir, leader) // a node that is far behind would learn the leader's address only from the snapshot
 		return fmt.Errorf("ask the leader whether its snapshot may replace this node's log: %w", err)
 	}
 	if lacks {
@@ -169,6 +181,9 @@ func (lg *logGuard) askLeader(ctx context.Context, leader string, applied applie
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
 	if err != nil && applied.Period == (raftfsm.Period{}) && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
 		return false, nil
+	}
+	if err != nil {
+		lg.callers.locate(lg.dir, leader) // a node that is behind would learn the leader's address only from what it is checking
 	}
 	return lacks, err
 }
