@@ -52,6 +52,16 @@ func replaceState(ctx context.Context, w *writer, gap uint64, merge func() (*raf
 	return err
 }
 
+// awaitRestore lets a running restore end before a shutdown, because Raft panics if it is shut down while it loads the restored state. The
+// wait is limited, because a restore never ends after a failed write to the log.
+func (w *writer) awaitRestore() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if w.restores.Acquire(ctx, 1) == nil {
+		w.restores.Release(1)
+	}
+}
+
 // mergeReader streams the snapshot that a restore installs: the archive merged with the current state. The merge runs only when Raft starts
 // reading. By then Raft has aborted the writes in flight and accepts no new ones, so the snapshot misses no acknowledged write.
 //

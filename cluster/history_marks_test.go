@@ -39,8 +39,8 @@ func TestMarkedVoterAndOneOtherElectNobodyUntilARecovery(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former := s.leader()
-		former.dieInRestore(former)
 		except(voters, former)[0].crash()
+		former.dieInRestore(former)
 		former.start()
 		s.remains("there is no leader", 15*time.Second, func() bool { return s.leads() == nil })
 		if problems := strings.Join(former.Problems(), "; "); !strings.Contains(problems, "interrupted during a restore") ||

@@ -335,6 +335,7 @@ func (n *Node) Identity() *pki.NodeIdentity { return n.identity }
 func (n *Node) Shutdown() error {
 	n.cancel()
 	n.healing.Wait() // healLivelock may be about to replace the Raft instance
+	n.writer.awaitRestore()
 	err := n.currentRaft().stop()
 	return errors.Join(err, n.closeFiles())
 }
