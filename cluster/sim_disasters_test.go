@@ -112,7 +112,7 @@ func (n *simNode) beginRestore(archive []byte) <-chan error {
 	return ended
 }
 
-// dieInRestore crashes the leader as soon as the first of the given nodes has stored the restored state.
+// dieInRestore cuts off and stops the leader as soon as the first of the given nodes has stored the restored state.
 func (n *simNode) dieInRestore(storing ...*simNode) {
 	n.s.wires.delay(5 * time.Millisecond)
 	ended := n.beginRestore(n.s.saveBackup())

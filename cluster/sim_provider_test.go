@@ -15,8 +15,9 @@ import (
 // fails the test if a token is sent again without an owner's choice since its last use.
 type rotatingProvider struct {
 	*sim
-	choices int
-	sent    map[string]int // by the token's hash, the value of choices at its last use
+	choices   int
+	chosenFor raftfsm.Cluster // the record at the last choice, which a restore or recovery ends
+	sent      map[string]int  // by the token's hash, the value of choices at its last use
 }
 
 const providerUpstream, providerIssuer = "ledger", "https://as.example"
@@ -83,6 +84,7 @@ func (p *rotatingProvider) allowTrials() {
 	c := p.leader().record()
 	p.commit(&raftfsm.TryRefreshTokens{Time: time.Now().UnixMilli(), Incarnation: c.Incarnation, RecoveredIndex: c.RecoveredIndex})
 	p.choices++
+	p.chosenFor = *c
 }
 
 func (p *rotatingProvider) refreshAll() {
@@ -105,10 +107,12 @@ func (p *rotatingProvider) refresh(id string) (renewed bool) {
 	}
 	view := leader.Read()
 	if c, _ = view.Credential(id); view.MaySendSingleUse(c) {
+		record := leader.record()
+		isChosen := record.Incarnation == p.chosenFor.Incarnation && record.RecoveredIndex == p.chosenFor.RecoveredIndex
 		switch choices, isSpent := p.sent[string(c.RefreshHash)]; {
 		case !isSpent:
 			end.Outcome, end.Renewed = raftfsm.RefreshRenewed, p.issue(id, c.Generation+1)
-		case choices == p.choices:
+		case choices == p.choices, !isChosen:
 			p.t.Errorf("the refresh token of %s was sent twice without an owner's choice", id)
 		default:
 			end.Outcome = raftfsm.RefreshExpired
