@@ -105,7 +105,9 @@ func lockArchiveList(ctx context.Context, path string) (unlock func(), err error
 		case !errors.Is(err, fs.ErrExist):
 			return nil, err
 		case isUntouchedFor(path, abandonedAfter):
-			return unlock, nil
+			if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return nil, err
+			}
 		}
 	}
 	return nil, context.Cause(ctx)

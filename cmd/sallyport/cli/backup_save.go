@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -154,8 +155,9 @@ func (s *backupSaver) storeVerified(c *cobra.Command, path string, write archive
 		return meta, err
 	}
 	if err := s.verifyWithKey(c.Context(), stored); err != nil {
-		// A schedule that fails every night must not fill the disk, which may be the node's.
-		if latest := filepath.Join(filepath.Dir(path), "sallyport-latest.unverified"); s.keep > 0 && os.Rename(stored, latest) == nil {
+		// A schedule that fails every night must not fill the disk, which may be the node's. Nor may it replace a lost cluster's archive.
+		latest := filepath.Join(filepath.Dir(path), "sallyport-"+url.PathEscape(meta.Cluster)+".unverified")
+		if s.keep > 0 && os.Rename(stored, latest) == nil {
 			stored = latest
 		}
 		return meta, fmt.Errorf("%s is saved, but could not be verified with --key: %w", stored, err)
