@@ -26,6 +26,8 @@ var (
 	errRestoreNotCommitted = errors.New(
 		"this node has stored a restored backup that the cluster did not commit: remove the node, join it again, and repeat the restore",
 	)
+	errLeaderBeforeUpgrade = errors.New("the leader runs an earlier release, although this node has seen the upgrade end. If the other " +
+		"voters have returned from old disks, stop them, and run `sallyport node recover` on this node")
 )
 
 // logGuard keeps a leader from overwriting entries that this node has applied. In Raft every leader has all committed entries, so a
@@ -92,8 +94,8 @@ func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
 	return nil
 }
 
-// maxQuestions limits the attempts of checkEntries to ask one leader, because each holds up the log.
-const maxQuestions = 2
+// maxQuestions limits the attempts of checkEntries to ask one leader. Its entries are refused meanwhile, and it may need this node to commit.
+const maxQuestions = 3
 
 // checkEntries asks each new leader, and compares the entries that it sends. Neither is enough alone: the question can fail, and a leader
 // from an old disk may send no entry that conflicts, because its log is too short or it uses a term for the second time.
@@ -111,13 +113,18 @@ func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntrie
 		lg.tellLeader(ctx, leader.id, applied)
 		return lg.stop()
 	}
-	lg.questionsLeft--
 	switch lacks, err := lg.askLeader(ctx, leader.id, applied); {
 	case lacks:
 		return lg.stop()
-	case err == nil:
-		lg.questionsLeft = 0
+	case errors.Is(err, errLeaderBeforeUpgrade):
+		return err
+	case err != nil && lg.questionsLeft > 1:
+		lg.questionsLeft--
+		return fmt.Errorf("ask the leader whether its log continues this node's: %w", err)
+	case err != nil:
+		lg.log.Warn("following a leader that could not be asked about its history", "leader", leader.id, "error", err)
 	}
+	lg.questionsLeft = 0
 	return nil
 }
 
@@ -179,7 +186,10 @@ func (lg *logGuard) askLeader(ctx context.Context, leader string, applied applie
 	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2) // the leader waits for the response to its own request
 	defer cancel()
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
-	if err != nil && applied.Period == (raftfsm.Period{}) && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
+	if err != nil && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
+		if applied.Period != (raftfsm.Period{}) {
+			return false, errLeaderBeforeUpgrade
+		}
 		return false, nil
 	}
 	if err != nil {

@@ -2,9 +2,12 @@ package cluster
 
 import (
 	"net"
+	"net/http"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -101,6 +104,39 @@ func TestOldMajorityCannotAppendToTheCurrentVoter(t *testing.T) {
 			t.Error("the recovered state is a mixture of both histories")
 		}
 	})
+}
+
+func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
+	const requests = 10
+	for name, c := range map[string]struct {
+		level   uint16
+		status  int
+		refused int
+	}{
+		"a leader that cannot answer":           {raftfsm.Level, http.StatusServiceUnavailable, maxQuestions - 1},
+		"an earlier release during the upgrade": {raftfsm.ReleasedLevel, http.StatusNotFound, 0},
+		"an earlier release after the upgrade":  {raftfsm.Level, http.StatusNotFound, requests},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.level = c.level
+				voters, _ := s.form(2, 0)
+				leader, n := voters[0], voters[1]
+				for _, method := range []string{"GET ", "POST "} { // a pattern with a host takes precedence
+					leader.peerNet.members.mux.HandleFunc(method+leader.id+pathLacks, func(w http.ResponseWriter, _ *http.Request) {
+						w.WriteHeader(c.status)
+					})
+				}
+				guard := &logGuard{replica: n.replica, peerNet: n.peerNet, runner: n.runner}
+				request := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte(leader.id)}, Term: n.currentRaft().CurrentTerm() + 1}
+				for i := range requests {
+					if err := guard.check(testContext(t), raft.RPC{Command: request}); (err != nil) != (i < c.refused) {
+						t.Errorf("request %d: got the error %v, want only the first %d refused", i+1, err, c.refused)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
