@@ -45,3 +45,20 @@ func TestNodeGetsItsVoteInABusyCluster(t *testing.T) {
 		})
 	})
 }
+
+// Below raftfsm.RecoveryLevel, a confirmation is the only evidence of a node's history.
+func TestVoteNeedsAConfirmationSinceTheNodeReturned(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.level = raftfsm.ReleasedLevel
+		mb := s.bootstrap("v1").membership
+		healthy := map[string]time.Duration{"v2": mb.bootTime() - stableFor}
+		for age, want := range map[time.Duration]bool{-1: false, stableFor / 2: true, 2 * stableFor: false} {
+			if err := mb.reports.add("v2", Report{Age: age}, 0, time.Minute); err != nil {
+				t.Fatal(err)
+			}
+			if got := mb.isStable(healthy, "v2"); got != want {
+				t.Errorf("a node that was confirmed %s ago may vote: %t, want %t", age, got, want)
+			}
+		}
+	})
+}

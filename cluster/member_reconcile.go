@@ -176,15 +176,15 @@ func (mb *membership) trackHealth(healthy map[string]time.Duration, id string) {
 
 func (mb *membership) isStable(healthy map[string]time.Duration, id string) bool {
 	since, ok := healthy[id]
-	return ok && mb.bootTime()-since >= stableFor && mb.sharesHistory(id)
+	return ok && mb.bootTime()-since >= stableFor && mb.sharesHistory(id, since)
 }
 
 // sharesHistory reports whether a node has shown that it has this leader's history. A voter that was given up in a recovery can return with
 // another, and then stops. With a vote, it would take the majority with it.
-func (mb *membership) sharesHistory(id string) bool {
+func (mb *membership) sharesHistory(id string, healthySince time.Duration) bool {
 	got, _ := mb.reports.latest(id)
 	own, known := mb.state.PointAt(got.Point.Index)
-	wasConfirmed := got.Age >= 0
+	wasConfirmed := got.Age >= 0 && got.at-got.Age >= healthySince // an earlier confirmation may be from another leader
 	return wasConfirmed && (known && own == got.Point || !mb.Read().UsesLevel(raftfsm.RecoveryLevel))
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestReturningVotersStopWhenTheyReachTheSurvivor(t *testing.T) {
@@ -66,30 +67,35 @@ func TestEdgeCannotTellAVoterThatItWasRemoved(t *testing.T) {
 
 // A service manager keeps restarting the lost voters, which the operator has not removed yet.
 func TestLostVotersWithAnotherHistoryDoNotStopTheSurvivor(t *testing.T) {
-	simulate(t, func(t *testing.T, s *sim) {
-		voters, _ := s.form(3, 0)
-		survivor, lost := voters[0], voters[1:]
-		crashAll(voters...)
-		survivor.continueAlone()
-		s.wires.isolate(survivor.id)
-		lost[0].doomed, lost[1].doomed = true, true
-		startAll(lost...)
-		s.until("the lost voters serve", time.Minute, lost[0].fresh)
-		s.wires.heal()
-		for range 30 {
-			s.remains("the survivor leads as the only voter", time.Second, func() bool {
-				voting, _ := configuration(survivor.Node)
-				return len(voting) == 1 && survivor.Leads() && survivor.fresh()
-			})
-			for _, n := range lost {
-				if n.reason() != nil {
-					n.crash()
-					startAll(n)
+	for name, level := range map[string]uint16{"upgraded": raftfsm.Level, "compatible with the last release": raftfsm.ReleasedLevel} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.level = level
+				voters, _ := s.form(3, 0)
+				survivor, lost := voters[0], voters[1:]
+				crashAll(voters...)
+				survivor.continueAlone()
+				s.wires.isolate(survivor.id)
+				lost[0].doomed, lost[1].doomed = true, true
+				startAll(lost...)
+				s.until("the lost voters serve", time.Minute, lost[0].fresh)
+				s.wires.heal()
+				for range 30 {
+					s.remains("the survivor leads as the only voter", time.Second, func() bool {
+						voting, _ := configuration(survivor.Node)
+						return len(voting) == 1 && survivor.Leads() && survivor.fresh()
+					})
+					for _, n := range lost {
+						if n.reason() != nil {
+							n.crash()
+							startAll(n)
+						}
+					}
 				}
-			}
-		}
-		if lost[0].fresh() || lost[1].fresh() {
-			t.Error("a lost voter serves")
-		}
-	})
+				if lost[0].fresh() || lost[1].fresh() {
+					t.Error("a lost voter serves")
+				}
+			})
+		})
+	}
 }
