@@ -266,3 +266,19 @@ func TestAnInterruptedReplacementOfALostSnapshotKeepsTheOlderOne(t *testing.T) {
 		t.Fatalf("the node cannot start from the older snapshot and the log: %v", err)
 	}
 }
+
+func TestOlderSnapshotWithDamagedMetadataIsDeleted(t *testing.T) {
+	f := newRaftFiles(t)
+	f.setTerm()
+	f.apply(1, 9)
+	f.snapshot(3)
+	older := f.snaps.Newest().ID
+	f.snapshot(6)
+	f.must(os.Truncate(filepath.Join(f.snaps.dir, older, "meta.json"), 5))
+	f.snapshot(9)
+	listed, err := f.snaps.List()
+	f.must(err)
+	if stored, err := os.ReadDir(f.snaps.dir); len(stored) != 2 || len(listed) != 2 {
+		t.Errorf("the directory has %v, of which %d are readable; want the two newest (err %v)", stored, len(listed), err)
+	}
+}

@@ -69,6 +69,18 @@ func (s *Snapshots) removePartial(prefix string) error {
 	return err
 }
 
+// removeUnlisted deletes the older snapshots whose metadata is damaged. The Raft library would keep them for good.
+func (s *Snapshots) removeUnlisted(listed []*raft.SnapshotMeta) {
+	complete, _ := fs.Glob(os.DirFS(s.dir), "*[0-9]")
+	for _, name := range complete {
+		var term, index uint64
+		_, err := fmt.Sscanf(name, "%d-%d-", &term, &index)
+		if err == nil && term <= listed[0].Term && index < listed[0].Index && !isListed(listed, name) {
+			_ = s.remove(name) // the next snapshot tries again
+		}
+	}
+}
+
 func (s *Snapshots) remove(name string) error {
 	if err := os.RemoveAll(filepath.Join(s.dir, name)); err != nil {
 		return fmt.Errorf("remove a snapshot: %w", err)
@@ -146,6 +158,7 @@ func (s *snapshotSink) Close() error {
 	}
 	if taken, _ := s.store.List(); len(taken) > 0 {
 		s.store.newest.Store(taken[0])
+		s.store.removeUnlisted(taken)
 	}
 	return s.store.log.recordSnapshot(s.at)
 }

@@ -72,9 +72,13 @@ func (s *Snapshots) IsNewestLost() bool {
 		return true
 	}
 	// The Raft library does not list a snapshot whose metadata is missing or damaged.
-	if taken, err := s.List(); err == nil && !slices.ContainsFunc(taken, func(meta *raft.SnapshotMeta) bool { return meta.ID == id }) {
+	if taken, err := s.List(); err == nil && !isListed(taken, id) {
 		return true
 	}
 	unreadable := s.unreadable.Load()
 	return unreadable != nil && *unreadable == id
+}
+
+func isListed(listed []*raft.SnapshotMeta, id string) bool {
+	return slices.ContainsFunc(listed, func(meta *raft.SnapshotMeta) bool { return meta.ID == id })
 }
