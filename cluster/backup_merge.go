@@ -52,14 +52,19 @@ func replaceState(ctx context.Context, w *writer, gap uint64, merge func() (*raf
 	return err
 }
 
+// restoreGrace fits into what a service manager's minute leaves after running calls have had their time.
+const restoreGrace = 20 * time.Second
+
 // awaitRestore lets a running restore end before a shutdown, because Raft panics if it is shut down while it loads the restored state. The
 // wait is limited, because a restore never ends after a failed write to the log.
 func (w *writer) awaitRestore() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), restoreGrace)
 	defer cancel()
-	if w.restores.Acquire(ctx, 1) == nil {
-		w.restores.Release(1)
+	if w.restores.Acquire(ctx, 1) != nil {
+		w.log.Warn("stopping during a restore, which may have to be repeated")
+		return
 	}
+	w.restores.Release(1)
 }
 
 // mergeReader streams the snapshot that a restore installs: the archive merged with the current state. The merge runs only when Raft starts
