@@ -192,13 +192,3 @@ func TestDamagedStartFileStopsNothing(t *testing.T) {
 		})
 	}
 }
-
-func TestVerifyDoesNotCallAReadErrorTampering(t *testing.T) {
-	dir, head := writtenAudit(t)
-	names, _ := filepath.Glob(filepath.Join(dir, "*.jsonl"))
-	succeeds(t, errors.Join(os.Remove(names[1]), os.Mkdir(names[1], 0o700))) // a directory can be opened, but not read
-	_, err := Verify(dir, func(string) (Known, bool) { return Known{Head: head}, true })
-	if err == nil || errors.Is(err, ErrTampered) {
-		t.Errorf("Verify = %v, want a read error", err)
-	}
-}

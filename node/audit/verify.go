@@ -32,6 +32,8 @@ type Verified struct {
 	UncleanStops []UncleanStop `json:"uncleanStops,omitempty"`
 	// Breaks says where the log is not as it was written. Proven then leaves out the records before a break in the chain.
 	Breaks []string `json:"breaks,omitempty"`
+	// Unchecked says what read errors have kept from being checked. Proven leaves out the records up to the first one after such an error.
+	Unchecked []string `json:"unchecked,omitempty"`
 }
 
 // UncleanStop says that a node was killed or lost power between two times. MissingSince is zero if the log had no record yet.
@@ -45,6 +47,8 @@ const maxBreaksPerFile = 20
 
 // ErrTampered means that an audit log was modified after it was written.
 var ErrTampered = errors.New("the audit log is not as it was written")
+
+var errUnchecked = errors.New("part of the audit log could not be checked")
 
 // Known holds the hashes that the cluster stores for one node's audit log.
 type Known struct {
@@ -62,8 +66,8 @@ type Known struct {
 func MayBeDeleted(reported, start time.Time) bool { return reported.Before(start.Add(reportSlack)) }
 
 // Verify checks a copy of a node's audit log against the hashes that known returns for that node. known returns false for a node that has
-// reported none. An error that wraps ErrTampered says where the log differs. Verify goes on after a break, so that an old
-// fault does not hide a later one.
+// reported none. An error that wraps ErrTampered says where the log differs. Verify goes on after a break or a read error, so that an
+// old fault does not hide a later one.
 func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err error) {
 	segments, err := auditIn(dir)
 	if err != nil {
@@ -76,6 +80,9 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 		}
 	}
 	if v.Records == 0 {
+		if len(v.Unchecked) > 0 {
+			return v, v.err()
+		}
 		if err := c.withoutRecords(); err != nil {
 			return v, errors.Join(v.err(), err)
 		}
@@ -84,11 +91,15 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 	if problem := v.YoungestDeletion.problem(v.Node, MinRetention); problem != "" {
 		c.addBreak("%s", problem)
 	}
-	if !c.reachesHead {
+	switch {
+	case c.reachesHead:
+	case c.hasGapBefore(len(c.pastFound)):
+		c.addUnchecked("the last record that node %s reported to the cluster is not in the part that could be read", v.Node)
+	default:
 		c.addBreak("the last record that node %s reported to the cluster is missing: the log was truncated, "+
 			"or this copy was made before that report", v.Node)
 	}
-	if !c.reachesStart {
+	if !c.reachesStart && (!c.hasEarlyGap || c.reported.Start == Chain{}) {
 		c.addBreak("the beginning is missing")
 	}
 	c.checkPast()
@@ -96,13 +107,17 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 }
 
 func (v *Verified) err() error {
-	switch len(v.Breaks) {
+	return errors.Join(listError(ErrTampered, v.Breaks), listError(errUnchecked, v.Unchecked))
+}
+
+func listError(kind error, findings []string) error {
+	switch len(findings) {
 	case 0:
 		return nil
 	case 1:
-		return fmt.Errorf("%w: %s", ErrTampered, v.Breaks[0])
+		return fmt.Errorf("%w: %s", kind, findings[0])
 	}
-	return fmt.Errorf("%w:\n  %s", ErrTampered, strings.Join(v.Breaks, "\n  "))
+	return fmt.Errorf("%w:\n  %s", kind, strings.Join(findings, "\n  "))
 }
 
 // auditIn lists the log files in dir, or explains why there are none. Even a log without records has one file.
@@ -140,26 +155,54 @@ type checker struct {
 	pastFound    []time.Time         // when the node reported the earlier hashes that have been found
 	unbroken     int                 // the records since the last break in the chain
 	breaksInFile int
+
+	// A gap is a part of the log that could not be read. A reported hash that may lie in a gap is not missing.
+	gaps        []int // the length of pastFound at each gap before the head
+	hasEarlyGap bool  // a gap precedes all found hashes of Known.Past, so it may hold the start
+	reachesPast bool  // a hash of Known.Past has been found
+	followsGap  bool  // the hash that precedes the next record is unknown
 }
 
 func (c *checker) addBreak(format string, args ...any) {
 	c.verified.Breaks = append(c.verified.Breaks, fmt.Sprintf(format, args...))
 }
 
+func (c *checker) addUnchecked(format string, args ...any) {
+	c.verified.Unchecked = append(c.verified.Unchecked, fmt.Sprintf(format, args...))
+}
+
+// addGap reports a read error, which says nothing about the records.
+func (c *checker) addGap(err error) {
+	c.addUnchecked("%v", err)
+	c.followsGap = true
+	if !c.reachesHead {
+		c.gaps = append(c.gaps, len(c.pastFound))
+		c.hasEarlyGap = c.hasEarlyGap || !c.reachesPast
+	}
+}
+
+// hasGapBefore reports whether a gap lies between pastFound[i] and its predecessor. len(pastFound) stands for the head.
+func (c *checker) hasGapBefore(i int) bool { return slices.Contains(c.gaps, i) }
+
 // checkPast adds one break for each series of reported hashes that the log lacks.
 func (c *checker) checkPast() {
 	missing := slices.SortedFunc(maps.Values(c.past), time.Time.Compare)
 	for len(missing) > 0 {
-		count := len(missing)
-		if next := slices.IndexFunc(c.pastFound, missing[0].Before); next >= 0 {
+		count, next := len(missing), len(c.pastFound)
+		if i := slices.IndexFunc(c.pastFound, missing[0].Before); i >= 0 {
+			next = i
 			count, _ = slices.BinarySearchFunc(missing, c.pastFound[next], time.Time.Compare)
 		}
 		var until string
 		if count > 1 {
 			until = " to at least " + missing[count-1].UTC().Format(time.DateTime)
 		}
-		c.addBreak("the record that node %s reported to the cluster at %s is missing: the log was rewritten from there%s",
-			c.verified.Node, missing[0].UTC().Format(time.DateTime), until)
+		node, since := c.verified.Node, missing[0].UTC().Format(time.DateTime)
+		if c.hasGapBefore(next) {
+			c.addUnchecked("the records that node %s reported to the cluster from %s%s are not in the part that could be read", node, since, until)
+		} else {
+			c.addBreak("the record that node %s reported to the cluster at %s is missing: the log was rewritten from there%s", node, since, until)
+		}
 		missing = missing[count:]
 	}
 }
@@ -172,7 +215,8 @@ func (c *checker) segment(s segment) error {
 		return nil
 	}
 	if err != nil {
-		return err
+		c.addGap(err)
+		return nil
 	}
 	defer f.Close()
 	c.breaksInFile = 0
@@ -187,8 +231,8 @@ func (c *checker) segment(s segment) error {
 			}
 		case IsCorrupt(err):
 			c.addBreak("%s cannot be read from line %d: %v", name, number, err)
-		case !errors.Is(err, io.EOF): // an error of the disk says nothing about the records
-			return fmt.Errorf("read audit segment %s from line %d: %w", name, number, err)
+		case !errors.Is(err, io.EOF):
+			c.addGap(fmt.Errorf("read audit segment %s from line %d: %w", name, number, err))
 		case len(line) > 0:
 			c.verified.Cut++
 		}
@@ -223,7 +267,10 @@ func (c *checker) line(line []byte, file string, number int) error {
 	}
 	v.Records++
 	c.unbroken++
-	if c.at.next(record) != chain || r.Node != v.Node {
+	if c.followsGap {
+		c.unbroken = 0
+	}
+	if !c.followsGap && c.at.next(record) != chain || r.Node != v.Node {
 		c.unbroken = 0
 		c.breaksInFile++
 		if c.breaksInFile <= maxBreaksPerFile {
@@ -232,6 +279,7 @@ func (c *checker) line(line []byte, file string, number int) error {
 		}
 	}
 	c.at = chain
+	c.followsGap = false
 	if r.Kind == KindNode && r.Change == ChangeUncleanStop {
 		v.UncleanStops = append(v.UncleanStops, UncleanStop{r.MissingSince, r.Time})
 	}
@@ -243,6 +291,8 @@ func (c *checker) line(line []byte, file string, number int) error {
 	if reported, ok := c.past[chain]; ok {
 		c.pastFound = append(c.pastFound, reported)
 		delete(c.past, chain)
+		_, isKept := c.reported.Past[chain]
+		c.reachesPast = c.reachesPast || isKept
 	}
 	c.reachesStart = c.reachesStart || chain == c.reported.Start // a copy made before the last deletion of old files starts earlier
 	return nil
@@ -284,12 +334,17 @@ func (c *checker) begin(node string) (err error) {
 	c.past = map[Chain]time.Time{}
 	maps.Copy(c.past, c.reported.Past)
 	c.at, err = startOf(c.dir, node)
+	if err != nil {
+		c.at = cmp.Or(c.reported.Start, firstChain(node))
+	}
 	if IsCorrupt(err) {
 		c.addBreak("%s is damaged, so the records were checked from the start that the cluster stores", startFile)
-		c.at, err = cmp.Or(c.reported.Start, firstChain(node)), nil
+	} else if err != nil {
+		c.addUnchecked("%v", err)
+		c.followsGap = true // a copy may start earlier than the cluster says
 	}
 	delete(c.past, c.at)                    // the node reported the starting hash itself while its log was empty
 	c.reachesHead = c.at == c.reported.Head // the log was empty at the last report
 	c.reachesStart = c.reported.Start == Chain{} && c.at == firstChain(node) || c.at == c.reported.Start
-	return err
+	return nil
 }

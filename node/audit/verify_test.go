@@ -254,3 +254,81 @@ func TestVerifyDoesNotTakeTheNodesWordForDeletions(t *testing.T) {
 		}
 	}
 }
+
+func TestVerifyGoesOnAfterAReadError(t *testing.T) {
+	const start = 3 // the index of the start file, after the three segments
+	changed := func(text []byte) []byte { return bytes.Replace(text, []byte(`"2.2"`), []byte(`"2.x"`), 1) }
+	truncated := func(text []byte) []byte { return bytes.Join(slices.Collect(bytes.Lines(text))[:4], nil) }
+	// Permissions do not stop root.
+	for fault, replace := range map[string]func(path string) error{
+		"open": func(path string) error { return os.Symlink(path, path) },
+		"read": func(path string) error { return os.Mkdir(path, 0o700) },
+	} {
+		for name, c := range map[string]struct {
+			unread          []int
+			changeLast      func([]byte) []byte
+			changeKnown     func(k *Known, chains []Chain)
+			records, proven int
+			wantBreak       string
+		}{
+			"the first":       {unread: []int{0}, records: 10, proven: 9},
+			"the second":      {unread: []int{1}, records: 10, proven: 4},
+			"the last":        {unread: []int{2}, records: 10},
+			"all":             {unread: []int{0, 1, 2}},
+			"the start file":  {unread: []int{start}, records: 15, proven: 14},
+			"a later change":  {unread: []int{0}, changeLast: changed, records: 10, proven: 2, wantBreak: "2.x does not follow"},
+			"a truncated end": {unread: []int{0}, changeLast: truncated, records: 9, wantBreak: "the log was truncated"},
+			"a later rewrite": {
+				unread: []int{0}, records: 10, proven: 9, wantBreak: "the log was rewritten",
+				changeKnown: func(k *Known, _ []Chain) { k.Past[firstChain("gone")] = time.Unix(9, 0) },
+			},
+			"an unread start": {
+				unread: []int{0}, records: 10, proven: 9, changeKnown: func(k *Known, chains []Chain) { k.Start = chains[0] },
+			},
+			"a missing start": {
+				unread: []int{1}, records: 10, proven: 4, wantBreak: "the beginning is missing",
+				changeKnown: func(k *Known, _ []Chain) { k.Start = firstChain("gone") },
+			},
+		} {
+			t.Run(fault+"/"+name, func(t *testing.T) {
+				dir, head := writtenAudit(t)
+				paths, _ := filepath.Glob(filepath.Join(dir, "*.jsonl"))
+				var chains []Chain
+				for i, path := range paths {
+					text, err := os.ReadFile(path)
+					succeeds(t, err)
+					for line := range bytes.Lines(text) {
+						chain, _ := lastOf(line)
+						chains = append(chains, chain)
+					}
+					if i == 2 && c.changeLast != nil {
+						succeeds(t, os.WriteFile(path, c.changeLast(text), 0o600))
+					}
+				}
+				known := Known{Head: head, Past: map[Chain]time.Time{}}
+				for _, i := range []int64{2, 7, 11} {
+					known.Past[chains[i]] = time.Unix(i, 0)
+				}
+				if c.changeKnown != nil {
+					c.changeKnown(&known, chains)
+				}
+				paths = append(paths, filepath.Join(dir, startFile))
+				for _, i := range c.unread {
+					succeeds(t, errors.Join(os.Remove(paths[i]), replace(paths[i])))
+				}
+				v, err := Verify(dir, func(string) (Known, bool) { return known, true })
+				for _, i := range c.unread {
+					if err == nil || !strings.Contains(err.Error(), filepath.Base(paths[i])) {
+						t.Fatalf("Verify = %v, want an error that names %s", err, paths[i])
+					}
+				}
+				if errors.Is(err, ErrTampered) != (c.wantBreak != "") || len(v.Breaks) > 1 || !strings.Contains(err.Error(), c.wantBreak) {
+					t.Errorf("Verify = %v, want only the break %q", err, c.wantBreak)
+				}
+				if v.Records != c.records || v.Proven != c.proven {
+					t.Errorf("Verify proved %d of %d records, want %d of %d", v.Proven, v.Records, c.proven, c.records)
+				}
+			})
+		}
+	}
+}

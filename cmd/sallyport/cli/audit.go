@@ -154,7 +154,8 @@ those, so a node can delete up to a day more than it claims without being notice
 			return err
 		}
 		found, failed := api.VerifyAudit(given[0], heads, formerCluster)
-		if failed != nil && len(found.Breaks) == 0 {
+		isPartlyRead := found.Records > 0 && len(found.Unchecked) > 0
+		if failed != nil && len(found.Breaks) == 0 && !isPartlyRead {
 			return failed
 		}
 		if deletion := found.YoungestDeletion; retention > 0 {

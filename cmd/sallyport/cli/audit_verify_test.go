@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -84,6 +85,10 @@ func TestAuditVerifyTellsNamesakesApart(t *testing.T) {
 		return dir
 	}
 	present, former, unique, forged := report("a", ""), report("a", "lost"), report("b", "lost"), t.TempDir()
+	unreadable := report("c", "lost")
+	if err := os.Mkdir(filepath.Join(unreadable, "0.jsonl"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	write(present, "a")
 	write(forged, "a")
 	answerWith(t, heads)
@@ -98,6 +103,7 @@ func TestAuditVerifyTellsNamesakesApart(t *testing.T) {
 		{former, "lost", 0, "PROVEN"},
 		{former, "typo", 1, "no backup of a cluster"},
 		{unique, "", 0, "PROVEN"},
+		{unreadable, "", 1, "PROVEN"},
 		{forged, "", 1, "not as it was written"},
 	} {
 		args := []string{"audit", "verify", c.dir}
