@@ -91,6 +91,9 @@ func (a *Authenticator) verifyJWT(
 
 func (a *Authenticator) verifyOwnJWT(raw string) (*verifiedJWT, error) {
 	t, err := a.Own(raw)
+	if errors.Is(err, ErrToken) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrToken, err)
 	}

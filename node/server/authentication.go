@@ -92,7 +92,7 @@ func guardedTransport(view raftfsm.View) http.RoundTripper {
 func verifyOwnToken(authServer *authserver.Server, raw string) (*identity.Issued, error) {
 	t, err := authServer.Parse(raw)
 	if errors.Is(err, authserver.ErrUnknownKey) {
-		return nil, fmt.Errorf("%w: %w", identity.ErrUnknown, err)
+		return nil, fmt.Errorf("%w: the signing key is unknown", identity.ErrUnknown)
 	}
 	if err != nil {
 		return nil, err

@@ -114,7 +114,7 @@ func wrongSignatures(c *callers) {
 	c.closed("notes", good[:len(good)-4]+"AAAA", "its signature is wrong")
 	c.closed(
 		"notes", c.company.access("alice", map[string]any{"iss": publicAddress, "sallyport": map[string]any{"agent": "A"}}),
-		"not a valid access token of this gateway",
+		"the signing key is unknown",
 	)
 	c.opens("notes", good)
 }

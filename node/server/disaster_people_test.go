@@ -33,6 +33,7 @@ type drill struct {
 	browser          *browser // of busy, as are the editor and its refresh token
 	editor           *app
 	editorToken      string
+	accessToken      string // of the editor
 	archive          bytes.Buffer
 	kek              *crypto.KEK
 }
@@ -51,7 +52,7 @@ func newDrill(t *testing.T) *drill {
 		`/mcp","credential":{"grant":"authorization_code","reuse":"non-rotating"}}`)
 	d.gone, d.idle, d.busy = d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki")
 	d.editor = d.newApp(f)
-	_, d.editorToken = d.editor.redeem(f, "", d.editor.code(d.browser), nil)
+	d.accessToken, d.editorToken = d.editor.redeem(f, "", d.editor.code(d.browser), nil)
 	_, err := d.client().SaveBackup(t.Context(), &d.archive)
 	d.must(err)
 	d.kek, err = crypto.OpenKEK(t.Context(), filepath.Join(f.cfg.DataDir, "node.key"))
@@ -141,6 +142,8 @@ func (d *drill) loseAllNodes() []api.AccountSurvival {
 	early := d.connectPerson("crm")
 	d.browser.client.Jar = cookies
 	counts := d.restore()
+	_, refusal := d.try(d.node(), "notes", d.accessToken)
+	hold(d.t, "an old access token to be called invalid once", strings.Count(refusal, " valid") == 1, refusal)
 	hold(d.t, "the new cluster's own account to continue", d.refresh("crm", early))
 	return counts
 }
