@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -153,7 +154,11 @@ func (bk *backups) archiveKeys(a *backup.Archive, sent map[string][]byte) (backu
 			return keys, nil
 		}
 	}
-	return a.Unwrap(bk.kek)
+	keys, err := a.Unwrap(bk.kek)
+	if errors.Is(err, crypto.ErrWrongKEK) {
+		return nil, fmt.Errorf("the archive is %w than the leader's: pass the key %s as --key", crypto.ErrWrongKEK, a.Meta.DescribeKeys())
+	}
+	return keys, err
 }
 
 // install merges the archive's state with the current state and installs the result. lost describes the secrets that could not be

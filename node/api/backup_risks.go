@@ -60,6 +60,13 @@ func RetireBackupKey(voters []BackupKey, node string) *RetiredBackupKey {
 	return &RetiredBackupKey{voters[i], slices.Delete(slices.Clone(voters), i, i+1)}
 }
 
+// omitAbsent keeps the notice from recommending the key of another lost voter, which the operator is about to remove too.
+func (r *RetiredBackupKey) omitAbsent(members []Member) {
+	r.Remaining = slices.DeleteFunc(r.Remaining, func(k BackupKey) bool {
+		return slices.ContainsFunc(members, func(m Member) bool { return m.ID == k.Node && m.IsAbsent() })
+	})
+}
+
 // isShared reports whether the same --key still opens new backups.
 func (r RetiredBackupKey) isShared() bool {
 	return slices.ContainsFunc(r.Remaining, func(k BackupKey) bool {
@@ -80,7 +87,11 @@ func (r RetiredBackupKey) Notice() string {
 	for _, k := range r.Remaining {
 		names = append(names, k.String())
 	}
-	return key + " opens no new backup: keep the key " + strings.Join(names, " or ")
+	choice := strings.Join(names, " or ")
+	if len(names) > 1 {
+		choice = "of a voter that stays: " + choice
+	}
+	return key + " opens no new backup, only earlier ones; for new backups, keep the key " + choice
 }
 
 // backupRisks reports missing backups, and keys that have recently stopped opening them.

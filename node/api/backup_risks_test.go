@@ -48,6 +48,18 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 	}
 }
 
+func TestDoctorSaysThatTrialsWaitForTheUpgrade(t *testing.T) {
+	b := newBench(t)
+	b.connect("rt")
+	b.apply(&raftfsm.Barrier{Recovered: b.store.Read().Index()})
+	for _, want := range []string{"or finish the upgrade", "or have an owner try"} {
+		if risks := disasterRisks(b.store.Read(), b.now); len(risks) != 1 || !strings.Contains(risks[0].Remedy, want) {
+			t.Errorf("risks = %+v, want the remedy %q", risks, want)
+		}
+		b.apply(&raftfsm.RaiseLevel{Time: b.now.UnixMilli(), Level: raftfsm.RecoveryLevel})
+	}
+}
+
 func wantRisk(t *testing.T, risks []Risk, want string) {
 	t.Helper()
 	if want == "" && len(risks) > 0 || want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, want)) {
@@ -67,11 +79,12 @@ func TestDoctorNamesARemovedVotersKeyForAWeek(t *testing.T) {
 
 func TestRemovalSaysWhetherAKeyStillOpensBackups(t *testing.T) {
 	for want, voters := range map[string][]BackupKey{
-		"1f of node a opens no new backup: keep the key 2e of node b": {{"a", "1f", ""}, {"b", "2e", ""}},
-		"1f of node a still opens":                                    {{"a", "1f", ""}, {"b", "1f", ""}},
-		"hashivault://k of node a still opens":                        {{"a", "1f", "hashivault://k"}, {"b", "2e", "hashivault://k"}},
-		"keep the key hashivault://b of node b":                       {{"a", "1f", "hashivault://a"}, {"b", "2e", "hashivault://b"}},
-		"key of node a opens no new backup, unless":                   {{Node: "a"}, {Node: "b"}},
+		"for new backups, keep the key 2e of node b":       {{"a", "1f", ""}, {"b", "2e", ""}},
+		"a voter that stays: 2e of node b or 3d of node c": {{"a", "1f", ""}, {"b", "2e", ""}, {"c", "3d", ""}},
+		"1f of node a still opens":                         {{"a", "1f", ""}, {"b", "1f", ""}},
+		"hashivault://k of node a still opens":             {{"a", "1f", "hashivault://k"}, {"b", "2e", "hashivault://k"}},
+		"keep the key hashivault://b of node b":            {{"a", "1f", "hashivault://a"}, {"b", "2e", "hashivault://b"}},
+		"key of node a opens no new backup, unless":        {{Node: "a"}, {Node: "b"}},
 	} {
 		if got := RetireBackupKey(voters, "a").Notice(); !strings.Contains(got, want) {
 			t.Errorf("Notice = %q, want %q", got, want)

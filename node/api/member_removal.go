@@ -97,6 +97,9 @@ func (a *api) registerRemoval(routes huma.API) {
 func (a *api) removeMember(ctx context.Context, id string, force, compromised bool) (Removal, error) {
 	view := a.Store.Read()
 	r := Removal{Exposed: a.exposedCredentials(id), BackupKey: RetireBackupKey(backupKeys(view), id)}
+	if r.BackupKey != nil && !r.BackupKey.isShared() {
+		r.BackupKey.omitAbsent(a.Cluster.Members(ctx))
+	}
 	m, known := view.Node(id)
 	if known {
 		r.findWaysBack(view, m, a.now())

@@ -90,6 +90,10 @@ func disasterRisks(v raftfsm.View, now time.Time) []Risk {
 			Kind: "leavers", Subject: "identityprovider/" + n.Provider, Message: DescribeUnconfirmed(n), Remedy: LeaverRemedy,
 		})
 	}
+	remedy := "Tell these users, or have an owner try each token once with `sallyport credential try-once`."
+	if !v.UsesLevel(raftfsm.RecoveryLevel) {
+		remedy = "Tell these users, or finish the upgrade on every node: only then can an owner have each token tried once."
+	}
 	for _, n := range upstream.CountSurvival(v) {
 		if n.Triable == 0 || !hasRecentlyWithheld(v, n.Upstream, since) {
 			continue
@@ -101,7 +105,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []Risk {
 		risks = append(risks, Risk{
 			Kind: "accounts", Subject: subject,
 			Message: fmt.Sprintf("%s: %d, because their single-use refresh tokens may have been spent before a restore or recovery", who, n.Triable),
-			Remedy:  "Tell these users, or have an owner try each token once with `sallyport credential try-once`.",
+			Remedy:  remedy,
 		})
 	}
 	return risks

@@ -78,3 +78,11 @@ func confirm(c *cobra.Command, what string) error {
 		return c.Context().Err()
 	}
 }
+
+// confirmPreview is confirm for a command that has shown its effects, and may have no terminal.
+func confirmPreview(c *cobra.Command, what string) error {
+	if _, canAsk := terminal(c); !canAsk {
+		return usagef("this was a preview, and nothing was changed: give --yes to %s", what)
+	}
+	return confirm(c, what)
+}

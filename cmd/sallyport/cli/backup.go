@@ -27,8 +27,8 @@ func (a *app) backupRestore() *cobra.Command {
 keeps its nodes, certificate authority, keys and admin tokens, and its users' accounts and sign-ins. Revocations that it
 knows stay in force, and nobody regains a role.
 
-The command shows what the restore invalidates and asks for confirmation. Without a terminal it needs --yes. The
-archive's gateway tokens and admin tokens become invalid unless you pass --keep-tokens.
+The command shows what the restore invalidates and asks for confirmation. Without a terminal it stops after that
+preview unless you pass --yes. The archive's gateway tokens and admin tokens become invalid unless you pass --keep-tokens.
 
 --key is the key-encryption key of one of the archive's voters. It is required unless the archive is from this
 cluster and the keys have not been rotated since. The key does not leave this machine.`,
@@ -61,7 +61,7 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 		}
 		noteRestorePreview(c, foreseen, keepTokens)
 		if !yes {
-			if err := confirm(c, "replace the cluster's state with the archive"); err != nil {
+			if err := confirmPreview(c, "replace the cluster's state with the archive"); err != nil {
 				return err
 			}
 		}
@@ -69,14 +69,8 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 		if err != nil {
 			return err
 		}
-		return a.print(c, restored, func(t *table) { printRestored(t, restored, keepTokens) })
+		return a.print(c, restored, func(t *table) { printRestored(t, restored, foreseen.Preview, keepTokens) })
 	})
-	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		if _, asked := terminal(c); !yes && !asked {
-			return usagef("a restore replaces the cluster's state with the archive: give --yes to confirm without a terminal")
-		}
-		return nil
-	}
 	from.flags(c)
 	c.Flags().BoolVar(&keepTokens, "keep-tokens", false, "keep the archive's tokens valid, except those known to be revoked")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
@@ -107,16 +101,23 @@ func noteRestorePreview(c *cobra.Command, r api.Restored, keepTokens bool) {
 	}
 }
 
-func printRestored(t *table, r api.Restored, keepTokens bool) {
+func printRestored(t *table, r api.Restored, preview *api.Foreseen, keepTokens bool) {
 	n := r.Records
 	t.line(fmt.Sprintf("restored cluster %s as of %s (index %d in the archive, %d now, incarnation %d)", r.Archive.Cluster,
 		r.Archive.Time.Local().Format(time.RFC3339), r.Archive.Index, r.Index, r.Incarnation))
-	t.line(fmt.Sprintf("there are now %d agents, %d upstreams, %d policies, %d credentials, %d gateway tokens", n.Agents, n.Upstreams,
-		n.Policies, n.Credentials, n.GatewayTokens))
+	t.line(fmt.Sprintf("there are now %d agents, %d upstreams, %d policies, %d credentials", n.Agents, n.Upstreams, n.Policies, n.Credentials))
 	t.line(
 		fmt.Sprintf("now invalid: %d gateway tokens and %d admin tokens of the archive", r.GatewayTokensRefused, r.AdminTokensRefused),
 	)
-	if !keepTokens && r.GatewayTokensRefused > 0 {
+	// The preview counts the tokens that stop working, whereas the result counts those of the archive that do not work.
+	if preview != nil && (preview.Ends.Gateway < r.GatewayTokensRefused || preview.Ends.Admin < r.AdminTokensRefused) {
+		t.line("the preview left out those that were already revoked or expired")
+	}
+	endsOthers := preview != nil && preview.Ends.Gateway > r.GatewayTokensRefused
+	if endsOthers {
+		t.line("also invalid, and counted in the preview: the gateway tokens that the archive lacks")
+	}
+	if endsOthers || !keepTokens && r.GatewayTokensRefused > 0 {
 		t.line("issue new ones with `sallyport token issue`")
 	}
 	for _, who := range r.RolesLeftOut {

@@ -252,10 +252,12 @@ func (s *backupSaver) store(c *cobra.Command, path string, write archiveWriter) 
 		meta, err = s.encrypt(c.Context(), file, write)
 		return err
 	})
-	if !created {
-		err = fmt.Errorf("write the archive: %w", err)
-	}
-	if err != nil {
+	switch {
+	case !created && errors.Is(err, os.ErrNotExist):
+		return meta, fmt.Errorf("write the archive: the directory %s does not exist: create it first", filepath.Dir(path))
+	case !created:
+		return meta, fmt.Errorf("write the archive: %w", err)
+	case err != nil:
 		return meta, err
 	}
 	_ = durable.SyncDir(filepath.Dir(path)) // some backup file systems cannot sync a directory

@@ -36,13 +36,10 @@ accounts and asks for confirmation. Without a terminal it needs --yes.`,
 		if !hasTriable(trials.Accounts) {
 			return a.print(c, trials, func(t *table) { t.line("no refresh token is waiting for this choice") })
 		}
-		noteSurvival(c, trials.Accounts)
+		noteTriable(c, trials.Accounts)
 		note(c, "%s", trialPrice)
 		if !yes {
-			if _, asked := terminal(c); !asked {
-				return usagef("give --yes to confirm without a terminal")
-			}
-			if err := confirm(c, "try each of these refresh tokens once"); err != nil {
+			if err := confirmPreview(c, "try each of these refresh tokens once"); err != nil {
 				return err
 			}
 		}
@@ -50,7 +47,7 @@ accounts and asks for confirmation. Without a terminal it needs --yes.`,
 			return err
 		}
 		return a.print(c, trials, func(t *table) {
-			t.line("each token is tried once, when its access token has expired; `sallyport credential list` shows the results")
+			t.line("each token will be tried once, when its access token has expired; `sallyport credential list` then shows the results")
 		})
 	})
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
@@ -59,6 +56,18 @@ accounts and asks for confirmation. Without a terminal it needs --yes.`,
 
 func hasTriable(accounts []api.AccountSurvival) bool {
 	return slices.ContainsFunc(accounts, func(n api.AccountSurvival) bool { return n.Triable > 0 })
+}
+
+func noteTriable(c *cobra.Command, accounts []api.AccountSurvival) {
+	for _, n := range accounts {
+		holders := "accounts at " + n.Upstream
+		if provider, ok := strings.CutPrefix(n.Upstream, "@"); ok {
+			holders = "sign-ins at " + provider
+		}
+		if n.Triable > 0 {
+			note(c, "%s with a refresh token to try: %d", holders, n.Triable)
+		}
+	}
 }
 
 // trialAdvice follows counts for which hasTriable holds.

@@ -63,7 +63,10 @@ func (a *app) nodeList() *cobra.Command {
 		Use:   "list",
 		Short: "List the cluster's nodes and their health",
 		Long: `List the cluster's nodes and their health. The leader reports every node's lag, staleness and readiness. Other nodes
-report their own, and whether their peers seem alive. -o json shows why a node is not serving.`,
+report their own, and whether their peers seem alive. -o json shows why a node is not serving.
+
+The leader lists a voter without a vote as "joining" while it hears from it. Otherwise the state is "non-voter", as
+for the lost voters after a recovery.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		members, err := node.Members(ctx)
@@ -88,7 +91,7 @@ func memberState(m *api.Member) string {
 		return "leader"
 	case m.Voter:
 		return "voter"
-	case m.Role == "voter":
+	case m.Role == "voter" && !m.IsAbsent():
 		return "joining"
 	default:
 		return "non-voter"

@@ -69,8 +69,13 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum(t *testing.T) {
 	}
 
 	a.start()
+	if list := a.does("node", "list"); strings.Contains(list, "joining") {
+		t.Errorf("node list calls a lost voter joining:\n%s", list)
+	}
 	for _, id := range []string{"b", "c"} {
-		a.does("node", "remove", id)
+		if text := a.does("node", "remove", id); id == "b" && strings.Contains(text, "of node c") {
+			t.Errorf("the removal of b recommends the key of the lost voter c: %s", text)
+		}
 	}
 	a.lists(2, 1)
 	a.put(agent("After"))
