@@ -160,8 +160,18 @@ func (m *merge) agents() error {
 			next.AdmitIndex = 0
 		}
 		if !a.IsBlocked() && (!ended || m.wasOnlyRestored(a)) { // the agent's clients may obtain new tokens
-			next.AdmitIndex = last // a later index would count as an operator's decision, and supersede a delayed revocation
+			next.AdmitIndex = next.RevokedIndex // a later index would count as an operator's decision, and supersede a delayed revocation
 		}
+		if now, ok := m.current.Agent(a.Name); ok {
+			next.RevokedTime = max(a.RevokedTime, now.RevokedTime)
+		}
+		put(m.tx, tableAgents, &next)
+	}
+	// The built-in agent works without a record, so dropping its record would undo its revocation.
+	_, isRestored := m.archive.Agent(AgentInteractive)
+	if now, ok := m.current.Agent(AgentInteractive); ok && !isRestored && now.RevokedTime != 0 {
+		next := Agent{Meta: now.Meta, Name: now.Name, RevokedIndex: now.RevokedIndex, RevokedTime: now.RevokedTime, AdmitIndex: now.AdmitIndex}
+		next.ModifyIndex, next.ModifyTime = m.tx.index, m.opts.Time
 		put(m.tx, tableAgents, &next)
 	}
 	return nil

@@ -30,6 +30,8 @@ type Cluster struct {
 	RecoveredIndex uint64 `cbor:"11,keyasint,omitempty"`
 	// TrialIndex is the log index of this incarnation's TryRefreshTokens. It has no effect once RecoveredIndex has reached it.
 	TrialIndex uint64 `cbor:"30,keyasint,omitempty" since:"12"`
+	// RestoreIndex is the log index of the last restore or rollback.
+	RestoreIndex uint64 `cbor:"31,keyasint,omitempty" since:"12"`
 }
 
 // GossipKey is a sealed encryption key for gossip between nodes.
@@ -96,6 +98,7 @@ func (c *PutCluster) apply(tx *txn) (any, error) {
 	}
 	c.Cluster.RecoveredIndex = old.RecoveredIndex
 	c.Cluster.TrialIndex = old.TrialIndex
+	c.Cluster.RestoreIndex = old.RestoreIndex
 	if err := c.resolveCAKey(tx, old); err != nil {
 		return nil, err
 	}
@@ -207,6 +210,9 @@ func (m *merge) cluster() error {
 	next := *here
 	next.Incarnation = max(here.Incarnation, there.Incarnation) + 1
 	next.TrialIndex = 0
+	if m.current.UsesLevel(RecoveryLevel) {
+		next.RestoreIndex = m.tx.index
+	}
 	// An archive that is ahead of its own cluster, with no recovery to explain that, reveals a rollback that was not marked.
 	if m.opts.rolledBack || m.sameCluster && !m.sameLog && here.RecoveredIndex <= there.RecoveredIndex {
 		next.RecoveredIndex = m.current.index

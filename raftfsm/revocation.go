@@ -88,6 +88,9 @@ func superseded(tx *txn, r Revocation) bool {
 	if r.OriginIndex == 0 {
 		return false
 	}
+	if c, ok := tx.view().Cluster(); ok {
+		r.OriginIndex = max(r.OriginIndex, c.RestoreIndex) // a restore gives old decisions new indexes, so only those after it count
+	}
 	switch r.Kind {
 	case RevokeAgent:
 		a, ok := store.Get(tx.db, tableAgents, r.Subject)

@@ -88,15 +88,16 @@ func (v View) Stopped(upstream string) (SubjectKind, bool) {
 // WatchStops fires when a stop is imposed or lifted.
 func (v View) WatchStops() Watch { return watchTable(v, tableStops) }
 
-// stops keeps the stops of both states. The current state wins for those that are in both.
+// stops keeps the current stops, and adds those that are in effect in the archive unless this cluster has lifted them since. The archive's
+// lifted stops are left out, because they could supersede a delayed revocation.
 func (m *merge) stops() error {
-	for s := range store.All(m.archive.db, tableStops) {
-		next := *s
-		next.Meta = m.restored(s.Meta)
-		next.RevokedIndex = m.mapIndex(s.RevokedIndex)
-		next.AdmitIndex = m.mapIndex(s.AdmitIndex)
-		put(m.tx, tableStops, &next)
-	}
 	putAll(m.tx, tableStops, store.All(m.current.db, tableStops))
+	for s := range store.All(m.archive.db, tableStops) {
+		now, ok := store.Get(m.current.db, tableStops, s.ID)
+		if !s.inEffect() || ok && (now.inEffect() || m.knowsArchive || now.ModifyTime > s.ModifyTime) {
+			continue
+		}
+		put(m.tx, tableStops, &Stop{Meta: m.restored(s.Meta), ID: s.ID, RevokedIndex: m.mapIndex(s.RevokedIndex)})
+	}
 	return nil
 }
