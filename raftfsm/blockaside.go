@@ -37,7 +37,8 @@ func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) erro
 	}
 	var blocks []*BlockAside
 	for u := range before.Users() {
-		if u.IdP != p.Name || !u.Disabled && u.RevokedIndex == 0 && u.AdmitIndex == 0 {
+		wasRevoked := u.RevokedIndex != 0 || u.RevokedTime != 0 && before.UsesLevel(RecoveryLevel) // a restore may bring only the time
+		if u.IdP != p.Name || !u.Disabled && !wasRevoked && u.AdmitIndex == 0 {
 			continue
 		}
 		b := newBlock("user", u.Subject)
@@ -108,6 +109,8 @@ func returnDisabledUser(tx *txn, u User, now int64) error {
 			return err
 		}
 		u.RevokedTime = now
+	} else if ok && tx.view().UsesLevel(RecoveryLevel) {
+		u.RevokedTime = max(u.RevokedTime, current.RevokedTime)
 	}
 	if own, ok := store.First(tx.db, accountsByUser, u.ID); ok && own.Active {
 		remove(tx, tableAccounts, own)
@@ -149,9 +152,7 @@ func (v View) BlocksAsideAt(idp string) iter.Seq[*BlockAside] {
 // blocksAside keeps the blocks of both states. Restoring a backup from before an edit undoes that edit, so its blocks return. This step
 // must follow those for providers, users and everything that users hold.
 func (m *merge) blocksAside() error {
-	for _, v := range []View{m.archive, m.current} {
-		putAll(m.tx, tableBlocksAside, store.All(v.db, tableBlocksAside))
-	}
+	putAll(m.tx, tableBlocksAside, store.All(m.current.db, tableBlocksAside))
 	for p := range m.current.IdentityProviders() {
 		if m.sameIssuer(p.Name) {
 			continue
@@ -160,10 +161,31 @@ func (m *merge) blocksAside() error {
 			return err
 		}
 	}
+	for b := range store.All(m.archive.db, tableBlocksAside) {
+		put(m.tx, tableBlocksAside, m.unitedBlock(b))
+	}
 	for p := range m.archive.IdentityProviders() {
 		if err := returnBlocks(m.tx, p, m.opts.Time); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// unitedBlock combines an archived block with the one that this cluster has for the same person. A deactivation in either wins.
+func (m *merge) unitedBlock(then *BlockAside) *BlockAside {
+	now, ok := store.Get(m.tx.db, tableBlocksAside, then.ID)
+	if !ok {
+		return then
+	}
+	if now.User == nil || then.User == nil {
+		return now
+	}
+	next := *now
+	if then.User.Disabled && !now.User.knowsDepartureOf(then.User) {
+		next = *then
+	}
+	next.User = new(*next.User)
+	next.User.RevokedTime = max(now.User.RevokedTime, then.User.RevokedTime)
+	return &next
 }

@@ -153,6 +153,9 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 		return endSignInsAt(tx, p.Name, c.Time)
 	default:
 		p.FormerIssuers = nil
+		if tx.view().UsesLevel(RecoveryLevel) {
+			p.CreateIndex = tx.index // see merge.hasCurrentDirectory
+		}
 		if old != nil {
 			if err := setBlocksAside(tx, tx.view(), old, c.AsideUntil); err != nil {
 				return err
@@ -230,6 +233,9 @@ func (m *merge) identityProviders() error {
 	for p := range m.archive.IdentityProviders() {
 		next := *p
 		next.Meta = m.restored(p.Meta)
+		if !m.hasCurrentDirectory(p.Name) {
+			next.CreateIndex = m.tx.index // other archives from before this restore may still know more
+		}
 		if _, err := m.secret(IdentityProviderSecret(p.Name), p.SecretGeneration); err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 // the backup. Otherwise each state may know of departures that the other lacks, so the result is their union, in which a deactivation wins.
 
 // hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people.
-// A provider that was deleted and applied again since the backup has lost its records.
+// A provider loses its records when it is deleted or gets another issuer. It has had them without a break since its CreateIndex.
 func (m *merge) hasCurrentDirectory(idp string) bool {
 	now, ok := m.current.IdentityProvider(idp)
 	return ok && m.knowsArchive && m.sameIssuer(idp) && now.CreateIndex <= m.archive.index
@@ -29,7 +29,7 @@ func (m *merge) users() error {
 		switch {
 		case !isKept:
 			put(m.tx, tableUsers, m.restoredUser(u))
-		case !m.hasCurrentDirectory(u.IdP) && !now.Disabled:
+		case !m.hasCurrentDirectory(u.IdP):
 			put(m.tx, tableUsers, m.unitedUser(now, u))
 		}
 	}
@@ -60,7 +60,7 @@ func (m *merge) wasConfirmed(u *User) bool {
 // unitedUser combines the details of the later sign-in with the current marks of access. merge.leavers adds the archive's departures.
 func (m *merge) unitedUser(now, then *User) *User {
 	next := *now
-	if then.LoginTime > max(now.LoginTime, now.RevokedTime) {
+	if !now.Disabled && then.LoginTime > max(now.LoginTime, now.RevokedTime) {
 		next = *then
 		next.Meta, next.RestoreTime = now.Meta, now.RestoreTime
 		next.RevokedIndex, next.GrantIndex = now.RevokedIndex, now.GrantIndex
@@ -85,6 +85,7 @@ func (m *merge) accounts() error {
 		}
 		next := *a
 		next.Meta, next.EndIndex = m.restored(a.Meta), m.mapIndex(a.EndIndex)
+		next.ModifyTime = a.ModifyTime // the next restore compares it with that of another archive
 		next.Groups = nil
 		for _, id := range a.Groups {
 			next.Groups = append(next.Groups, groupIDs[id])
@@ -143,17 +144,17 @@ func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
 		return next // the name has passed to another person
 	}
 	switch {
+	case then.ModifyTime > now.ModifyTime:
+		next.Groups, next.ModifyTime = groups, then.ModifyTime
 	case now.ID != then.ID:
 		// The provider has created the account again, and has reported the members of the groups that it has created again.
 		next.Groups = slices.Concat(now.Groups, filter(groups, func(id string) bool {
 			_, isCurrent := m.current.Group(id)
 			return !isCurrent
 		}))
-	case then.ModifyTime > now.ModifyTime:
-		next.Groups = groups
 	}
 	if _, isLinked := m.archive.User(then.User); now.Active && !then.Active && !isLinked { // merge.leavers handles linked accounts
-		next.Active, next.EndIndex = false, m.tx.index
+		next.Active, next.EndIndex = false, m.mapIndex(then.EndIndex)
 	}
 	next.ModifyIndex = m.tx.index
 	return next
@@ -183,7 +184,9 @@ func (m *merge) leavers() error {
 	}
 	for _, u := range shared {
 		u, _ = view.User(u.ID)
-		a, isMatched := view.BlockingAccount(u)
+		unadmitted := *u
+		unadmitted.AdmitIndex = 0 // an admission in one state does not override a deactivation in the other
+		a, isMatched := view.BlockingAccount(&unadmitted)
 		if !isMatched || u.Disabled || m.current.spares(u, a) || m.archive.spares(u, a) {
 			continue
 		}
@@ -199,7 +202,7 @@ func (m *merge) applyArchivedDeparture(user string) error {
 	now, ok := m.current.User(user)
 	then, known := m.archive.User(user)
 	switch {
-	case !ok || !known || now.Disabled, now.RevokedIndex != 0 && now.RevokedTime == then.RevokedTime:
+	case !ok || !known || now.knowsDepartureOf(then):
 		return nil
 	case then.Disabled:
 		cause := then.BarredBy
@@ -215,9 +218,15 @@ func (m *merge) applyArchivedDeparture(user string) error {
 	return nil
 }
 
+// knowsDepartureOf reports whether a user is disabled already, or has the same last revocation as their archived record.
+func (u *User) knowsDepartureOf(then *User) bool {
+	return u.Disabled || u.RevokedIndex != 0 && u.RevokedTime == then.RevokedTime
+}
+
 // spares reports whether v has both a user and an inactive account, and so has already decided that they are different people.
+// It has not if its record of the user lacks the name that matches, unless an operator has admitted them.
 func (v View) spares(u *User, a *Account) bool {
-	_, hasUser := v.User(u.ID)
+	known, hasUser := v.User(u.ID)
 	account, hasAccount := v.Account(a.ID)
-	return hasUser && hasAccount && !account.Active
+	return hasUser && hasAccount && !account.Active && (known.AdmitIndex != 0 || slices.Contains(v.MatchingAccounts(known), account))
 }

@@ -63,6 +63,7 @@ func TestSecondRestoreKeepsWhatSCIMHasReportedSinceTheFirst(t *testing.T) {
 
 func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t *testing.T) {
 	deleted, pruned := &DeleteIdentityProvider{Name: "corp"}, &DeleteIdentityProvider{Name: "corp", AsideUntil: asideUntil}
+	raised := &RaiseLevel{Time: 1, Level: RecoveryLevel}
 	applied, leaves := provider("corp", 1), scimAccount("old", ann, false)
 	for name, c := range map[string]struct {
 		wasActive           bool
@@ -71,6 +72,7 @@ func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t
 	}{
 		"stays":                     {true, []Command{pruned, applied}, false, true},
 		"left before, and signs in": {false, []Command{deleted, applied, &PutUser{Time: 180, User: userOf("corp", "ann")}}, true, true},
+		"the issuer was changed":    {true, []Command{raised, corpAt("https://typo.example"), applied}, false, true},
 		"left since":                {true, []Command{leaves, pruned, applied}, true, true},
 		"erased since":              {true, []Command{leaves, &EraseUser{User: ann}, pruned, applied}, true, false},
 	} {

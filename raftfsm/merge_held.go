@@ -71,7 +71,7 @@ func (m *merge) prefersArchived(now *Credential) bool {
 	case m.knowsArchive:
 		return false
 	case then.State == CredentialRevoked:
-		return then.ModifyTime > now.ObtainTime
+		return then.ModifyTime >= now.ObtainTime // a restore revokes a credential without changing its time
 	}
 	isRefreshable := now.State == CredentialActive && len(now.RefreshHash) > 0 && !m.current.MayBeSpent(now)
 	return !isRefreshable && then.State == CredentialActive && then.ObtainTime > now.ObtainTime

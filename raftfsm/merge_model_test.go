@@ -1,0 +1,303 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// This model states what docs/backup.md promises about people. Things happen to ann, and nothing happens to bob.
+
+var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
+
+// personFacts is what a state has learned about the ann of one issuer.
+type personFacts struct {
+	// departures has a bit for each step that shut her out. lifted has those that a cluster knew when it let her in again.
+	departures, lifted uint64
+	mayBeOut           bool // a deactivation in either state wins, even over a later return
+	// These are the times of the last such steps.
+	revoked, joinedGroup, leftGroup int64
+}
+
+type directoryFacts struct {
+	ann [len(modelIssuers)]personFacts
+	// since is the time from which the cluster has had the provider's records without a break.
+	since int64
+}
+
+type modelArchive struct {
+	state *State
+	facts directoryFacts
+}
+
+type directoryModel struct {
+	r        *replica
+	link     string // Account.User of ann's accounts: empty if they match her only by name
+	steps    int
+	facts    directoryFacts
+	archives map[string]modelArchive
+	// hasDeleted is set once the provider has been deleted, which revokes its users' refresh tokens for good.
+	hasDeleted bool
+}
+
+// runDirectoryModel returns the first broken promise. Steps that are impossible at their turn do nothing.
+func runDirectoryModel(t *testing.T, link string, steps []string) error {
+	m := &directoryModel{r: connected(t), link: link, archives: map[string]modelArchive{}}
+	m.r.must(anew("bob", bob, 1, "bob's")...)
+	m.r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	for i, step := range steps {
+		m.steps++
+		if err := errors.Join(m.run(step), m.check()); err != nil {
+			return fmt.Errorf("with accounts linked to %q, after %q: %w", link, strings.Join(steps[:i+1], ", "), err)
+		}
+	}
+	return nil
+}
+
+func (m *directoryModel) now() int64    { return 100 + int64(m.steps) }
+func (m *directoryModel) newID() string { return fmt.Sprint("id", m.steps) }
+
+// person returns the facts that apply at the current issuer, or nil without a provider.
+func (m *directoryModel) person() *personFacts {
+	for i, issuer := range modelIssuers {
+		if p, ok := m.r.Read().IdentityProvider("corp"); ok && p.Issuer == issuer {
+			return &m.facts.ann[i]
+		}
+	}
+	return nil
+}
+
+func (m *directoryModel) run(step string) error {
+	switch verb, name, _ := strings.Cut(step, " "); verb {
+	case "wait":
+	case "save":
+		archive := &State{} // Merge only reads it
+		archive.current.Store(new(m.r.Read()))
+		m.archives[name] = modelArchive{archive, m.facts}
+	case "restore":
+		if archive, ok := m.archives[name]; ok {
+			return m.restore(archive)
+		}
+	case "new-cluster":
+		bootstrap := founding()
+		bootstrap.Cluster.ID = m.newID()
+		m.r, m.facts = newReplica(m.r.t), directoryFacts{since: m.now()}
+		m.r.must(bootstrap, &RaiseLevel{Time: 1, Level: RecoveryLevel})
+	case "delete-provider":
+		_ = m.r.do(&DeleteIdentityProvider{Name: "corp", Time: m.now()})
+		m.facts, m.hasDeleted = directoryFacts{since: m.now()}, true
+	case "prune-provider":
+		_ = m.r.do(&DeleteIdentityProvider{Name: "corp", Time: m.now(), AsideUntil: asideUntil})
+		m.loseDirectory()
+	case "apply":
+		m.applyProvider(0)
+	case "change-issuer":
+		m.applyProvider(1)
+	default:
+		if p := m.person(); p != nil {
+			m.runForAnn(p, step)
+		}
+	}
+	return nil
+}
+
+func (m *directoryModel) applyProvider(issuer int) {
+	if m.person() != &m.facts.ann[issuer] {
+		m.loseDirectory()
+	}
+	c := corpAt(modelIssuers[issuer])
+	c.Time = m.now()
+	m.r.must(c)
+}
+
+// loseDirectory forgets the groups. Blocks are set aside, and so stay known.
+func (m *directoryModel) loseDirectory() {
+	m.facts.since = m.now()
+	for i := range m.facts.ann {
+		m.facts.ann[i].joinedGroup, m.facts.ann[i].leftGroup = 0, 0
+	}
+}
+
+// runForAnn takes the effect of a command on her access from the state, because other tests cover the commands themselves.
+func (m *directoryModel) runForAnn(p *personFacts, step string) {
+	now, wasOut, accountID := m.now(), m.isOut(), m.newID()
+	account, hasAccount := m.r.Read().AccountNamed("corp", annsEmail)
+	if hasAccount {
+		accountID = account.ID
+	}
+	switch step {
+	case "sign-in":
+		m.signIn()
+	case "activate", "deactivate", "delete":
+		c := annsAccount(m.link, step == "activate")
+		c.Time, c.Account.ID = now, accountID
+		m.r.must(c)
+		p.joinedGroup = now // a restore takes the groups of the record that changed last
+		if step == "delete" {
+			m.r.must(&DeleteAccount{Time: now, ID: accountID})
+		}
+	case "block", "admit":
+		_ = m.r.do(&PutAccess{Time: now, User: ann, Barred: step == "block"})
+	case "erase":
+		_ = m.r.do(&EraseUser{Time: now, User: ann})
+	case "revoke":
+		m.r.must(&Revoke{Time: now, Revocation: Revocation{ID: m.newID(), Kind: RevokeUser, Subject: ann}})
+		p.revoked = now
+	case "join-group":
+		if hasAccount {
+			_ = m.r.do(&PutGroup{Time: now, Group: Group{ID: m.newID(), IdP: "corp", Name: "staff"}})
+			for g := range m.r.Read().Groups() {
+				m.r.must(&PutMembers{Time: now, Group: g.ID, Add: []string{accountID}})
+			}
+			p.joinedGroup = now
+		}
+	case "leave-group":
+		if hasAccount && len(account.Groups) > 0 {
+			m.r.must(&PutMembers{Time: now, Group: account.Groups[0], Remove: []string{accountID}})
+			p.leftGroup = now
+		}
+	default:
+		m.r.t.Fatalf("unknown step %q", step)
+	}
+	if _, ok := m.r.Read().AccountNamed("corp", annsEmail); !ok {
+		p.joinedGroup, p.leftGroup = 0, 0
+	}
+	p.mayBeOut = m.isOut()
+	if !p.mayBeOut {
+		p.lifted = p.departures
+	} else if !wasOut {
+		p.departures |= 1 << m.steps
+	}
+}
+
+func (m *directoryModel) signIn() {
+	id := m.newID()
+	p, _ := m.r.Read().IdentityProvider("corp")
+	flow, c := loginFlow(id, "corp"), session(id, byte(m.now()), id, id)
+	flow.Flow.Issuer = p.Issuer
+	c.Time, c.User, c.MatchByName = m.now(), annWithEmail(), true
+	c.User.LoginTime = m.now()
+	m.r.must(flow, take(id, id))
+	if m.isOut() {
+		m.r.refuses(ErrRevoked, c)
+	} else {
+		m.r.must(c)
+	}
+}
+
+func (m *directoryModel) isOut() bool {
+	v, named := m.r.Read(), annWithEmail()
+	if u, ok := v.User(ann); ok {
+		named.Disabled, named.AdmitIndex = u.Disabled, u.AdmitIndex
+	}
+	_, isMatched := v.BlockingAccount(&named)
+	return named.Disabled || isMatched
+}
+
+func (m *directoryModel) restore(archive modelArchive) error {
+	before, person := m.r.Read(), m.person()
+	s, err := Merge(m.r.State, archive.state, MergeOptions{KeepTokens: true, Time: m.now(), Reseal: sameValue})
+	if err != nil {
+		return err
+	}
+	m.r = restored(m.r.t, written(m.r.t, s))
+	if person != m.person() {
+		m.loseDirectory()
+	}
+	if m.facts.since != archive.facts.since {
+		m.facts.since = m.now()
+		for i, then := range archive.facts.ann {
+			m.facts.ann[i].add(then)
+		}
+	}
+	kept := []CredentialState{CredentialActive, CredentialAside}
+	if m.hasDeleted {
+		kept = append(kept, CredentialUncertain, CredentialEmpty)
+	}
+	for _, v := range []View{before, archive.state.Read()} {
+		if got := m.r.Read().state(bobLedger); v.state(bobLedger) == CredentialActive && !slices.Contains(kept, got) {
+			return fmt.Errorf("bob's account is %q, want one of %q", got, kept)
+		}
+	}
+	return nil
+}
+
+func (p *personFacts) add(other personFacts) {
+	p.departures |= other.departures
+	p.lifted |= other.lifted
+	p.mayBeOut = p.mayBeOut || other.mayBeOut
+	p.revoked = max(p.revoked, other.revoked)
+	p.joinedGroup = max(p.joinedGroup, other.joinedGroup)
+	p.leftGroup = max(p.leftGroup, other.leftGroup)
+}
+
+func (m *directoryModel) check() error {
+	v, p := m.r.Read(), m.person()
+	u, hasUser := v.User(ann)
+	account, hasAccount := v.AccountNamed("corp", annsEmail)
+	switch {
+	case p == nil:
+	case p.departures&^p.lifted != 0 && !m.isOut():
+		return errors.New("ann has access, want the leaver out")
+	case !p.mayBeOut && m.isOut():
+		return errors.New("ann is shut out, want her to have access")
+	case p.revoked != 0 && (!hasUser || u.RevokedTime < p.revoked):
+		return errors.New("the provider's earlier tokens for ann are valid, want them revoked")
+	case (p.revoked != 0 || hasUser && u.Disabled) && v.state(annLedger) == CredentialActive:
+		return errors.New("ann's connected account is active, want it revoked")
+	case p.leftGroup > p.joinedGroup && hasAccount && len(account.Groups) > 0:
+		return errors.New("ann is in the group that she has left")
+	}
+	return nil
+}
+
+// directoryRound lists the choices for each turn of a round. Rounds reach far more conflicts between states than steps in any order do.
+func directoryRound() [][]string {
+	forAnn := strings.Fields("sign-in activate activate deactivate deactivate delete revoke block admit erase join-group leave-group wait")
+	mishaps := strings.Fields("wait wait wait wait apply change-issuer prune-provider delete-provider new-cluster new-cluster")
+	saves := []string{"save A", "save B", "save C"}
+	repairs := []string{"restore A", "restore B", "restore C", "apply", "wait"}
+	return [][]string{forAnn, forAnn, forAnn, saves, slices.Concat(forAnn, saves), mishaps, slices.Concat(repairs, saves), repairs, repairs}
+}
+
+func TestRestoresKeepLeaversOutAndOthersIn(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		var steps []string
+		for _, choices := range slices.Repeat(directoryRound(), 7) { // personFacts has bits for 63 steps
+			steps = append(steps, rapid.SampledFrom(choices).Draw(rt, "step"))
+		}
+		link := rapid.SampledFrom([]string{ann, ""}).Draw(rt, "link")
+		if link == "" { // the manual promises nothing for admitted users whom SCIM knows only by name
+			steps = filter(steps, func(step string) bool { return step != "admit" })
+		}
+		if err := runDirectoryModel(t, link, steps); err != nil {
+			rt.Fatal(err)
+		}
+	})
+}
+
+// Random histories seldom reach these.
+func TestRareSequencesOfRestores(t *testing.T) {
+	for _, steps := range []string{
+		"sign-in, save A, deactivate, save B, delete-provider, restore A, restore B",
+		"activate, join-group, save A, leave-group, save B, new-cluster, restore A, restore B",
+		"activate, join-group, save A, delete, activate, join-group, leave-group, save B, change-issuer, restore A, restore B",
+		"save A, block, prune-provider, save B, new-cluster, restore A, revoke, restore B, apply",
+		"save A, revoke, prune-provider, restore A, prune-provider, apply",
+		"save A, new-cluster, apply, revoke, restore A, sign-in, save B, new-cluster, restore A, sign-in, restore B",
+		"block, save A, revoke, save B, new-cluster, restore A, restore B",
+		"block, save A, revoke, save B, new-cluster, restore A, prune-provider, restore B",
+		"save A, admit, sign-in, save B, new-cluster, restore A, deactivate, restore B",
+		"sign-in, activate, save A, deactivate, admit, save B, new-cluster, restore A, restore B",
+	} {
+		for _, link := range []string{ann, ""} {
+			if err := runDirectoryModel(t, link, strings.Split(steps, ", ")); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}
