@@ -98,15 +98,12 @@ func (x *indexSchema) matches(e entry, key string) bool {
 	return ok && (rest == "" || x.stopsAtNUL && rest[0] == 0)
 }
 
-func (db *DB) first(x *indexSchema, key string) (record any) {
+func (db *DB) first(x *indexSchema, key string) any {
 	t := db.tables[x.table.Number]
-	t.indexes[x.position].entries.Ascend(entry{key: key}, func(e entry) bool {
-		if x.matches(e, key) {
-			record = db.read(t, e.id)
-		}
-		return false
-	})
-	return record
+	if e, ok := t.indexes[x.position].entries.seek(key); ok && x.matches(e, key) {
+		return db.read(t, e.id)
+	}
+	return nil
 }
 
 func (db *DB) lookup(x *indexSchema, key string) iter.Seq[any] {

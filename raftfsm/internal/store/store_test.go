@@ -134,7 +134,7 @@ func TestEveryVersionAgreesWithAMap(t *testing.T) {
 			versions = append(versions, next)
 		}
 	}
-	if height := latest.db.tables[people.Schema.Number].records.Height(); height < 3 {
+	if height := latest.db.tables[people.Schema.Number].records.(recordBTree).Height(); height < 3 {
 		t.Errorf("the tree has %d levels, want at least 3 so that inner nodes are split", height)
 	}
 	// Deleting all records merges the inner nodes again.

@@ -1,19 +1,11 @@
 package store
 
-import (
-	"slices"
-	"strings"
-
-	"github.com/tidwall/btree"
-)
-
-// degree gives a tree's nodes 15 to 31 items, so that a write copies at most 1 kB for each level.
-const degree = 16
+import "slices"
 
 // tableData is one version of a table.
 type tableData struct {
 	schema  *Schema
-	records *btree.Map[string, any]
+	records recordTree
 	indexes []indexData
 	changed *Signal
 	// loops counts the running loops over the table, while it belongs to a writable version.
@@ -22,42 +14,31 @@ type tableData struct {
 
 // indexData is one version of an index.
 type indexData struct {
-	entries *btree.BTreeG[entry]
+	entries entryTree
 	changed *Signal
 	isOwn   bool // the entries were copied for this version of the table
 }
 
-// entry names a record instead of pointing to it, so that a write leaves the entries of unchanged keys alone.
-type entry struct{ key, id string }
-
-func (e entry) less(other entry) bool {
-	order := strings.Compare(e.key, other.key)
-	return order < 0 || order == 0 && e.id < other.id
-}
-
 func newTableData(s *Schema) *tableData {
-	t := &tableData{schema: s, records: btree.NewMap[string, any](degree), changed: NewSignal()}
+	t := &tableData{schema: s, records: newRecordTree(), changed: NewSignal()}
 	for range s.indexes {
-		entries := btree.NewBTreeGOptions(entry.less, btree.Options{Degree: degree, NoLocks: true})
-		t.indexes = append(t.indexes, indexData{entries: entries, changed: NewSignal()})
+		t.indexes = append(t.indexes, indexData{entries: newEntryTree(), changed: NewSignal()})
 	}
 	return t
 }
 
 // copy returns the next version of the table. It shares each index until an entry of that index changes.
 func (t *tableData) copy() *tableData {
-	header := *t.records // Copy writes to its receiver, which other goroutines may be reading
-	next := &tableData{schema: t.schema, records: header.Copy(), indexes: slices.Clone(t.indexes), changed: NewSignal()}
+	next := &tableData{schema: t.schema, records: t.records.fork(), indexes: slices.Clone(t.indexes), changed: NewSignal()}
 	for i := range next.indexes {
 		next.indexes[i].isOwn = false
 	}
 	return next
 }
 
-func (x *indexData) writable() *btree.BTreeG[entry] {
+func (x *indexData) writable() entryTree {
 	if !x.isOwn {
-		header := *x.entries // as in tableData.copy
-		*x = indexData{entries: header.Copy(), changed: NewSignal(), isOwn: true}
+		*x = indexData{entries: x.entries.fork(), changed: NewSignal(), isOwn: true}
 	}
 	return x.entries
 }
