@@ -4,11 +4,10 @@
 package lru
 
 import (
+	"container/list"
 	"math"
 	"sync"
 	"time"
-
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // Limits bounds a Cache. A zero field sets no limit.
@@ -20,33 +19,27 @@ type Limits struct {
 
 // Cache is a bounded map that is safe for concurrent use. It starts no goroutine: expired entries are dropped when they are read,
 // evicted, or visited by DeleteFunc.
+//
+// Go compiles a generic type again in every package that can reach it through fields, and the program has dozens of caches. So the list
+// behind a Cache is not generic.
 type Cache[K comparable, V any] struct {
-	limits Limits
+	limits  Limits
+	release func(V)
 
 	mu      sync.Mutex
-	entries recencyList[K, entry[V]]
+	entries map[K]*list.Element // each holds an *entry[K, V]
+	recency list.List           // the least recently used entry is first
 	bytes   int
 }
 
-// recencyList is the part of simplelru.LRU that a Cache uses. Go compiles the generic types that a struct's fields can reach again in every
-// importer, and an interface stops that.
-type recencyList[K comparable, V any] interface {
-	Add(key K, value V) (evicted bool)
-	Get(key K) (V, bool)
-	Peek(key K) (V, bool)
-	Remove(key K) (present bool)
-	RemoveOldest() (K, V, bool)
-	Keys() []K
-	Len() int
-}
-
-type entry[V any] struct {
+type entry[K comparable, V any] struct {
+	key     K
 	value   V
 	size    int
 	expires time.Time // zero if the entry does not expire
 }
 
-func (e entry[V]) isExpired() bool { return !e.expires.IsZero() && !time.Now().Before(e.expires) }
+func hasPassed(expiry time.Time) bool { return !expiry.IsZero() && !time.Now().Before(expiry) }
 
 // New returns an empty cache.
 func New[K comparable, V any](limits Limits) *Cache[K, V] {
@@ -62,13 +55,7 @@ func NewWithRelease[K comparable, V any](limits Limits, release func(V)) *Cache[
 	if limits.Bytes <= 0 {
 		limits.Bytes = math.MaxInt
 	}
-	c := &Cache[K, V]{limits: limits}
-	// NewLRU fails only for a size below one.
-	c.entries, _ = simplelru.NewLRU(limits.Entries, func(_ K, e entry[V]) {
-		c.bytes -= e.size
-		release(e.value)
-	})
-	return c
+	return &Cache[K, V]{limits: limits, release: release, entries: map[K]*list.Element{}}
 }
 
 // Get returns the value of key and marks it as recently used.
@@ -106,7 +93,7 @@ func (c *Cache[K, V]) Take(key K) (V, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	value, ok := c.get(key)
-	c.entries.Remove(key)
+	c.remove(key)
 	return value, ok
 }
 
@@ -117,9 +104,11 @@ func (c *Cache[K, V]) Delete(key K) { c.Take(key) }
 func (c *Cache[K, V]) DeleteFunc(drop func(K, V) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, key := range c.entries.Keys() {
-		if e, _ := c.entries.Peek(key); e.isExpired() || drop(key, e.value) {
-			c.entries.Remove(key)
+	for next := c.recency.Front(); next != nil; {
+		e := next.Value.(*entry[K, V])
+		next = next.Next()
+		if hasPassed(e.expires) || drop(e.key, e.value) {
+			c.remove(e.key)
 		}
 	}
 }
@@ -128,30 +117,44 @@ func (c *Cache[K, V]) DeleteFunc(drop func(K, V) bool) {
 func (c *Cache[K, V]) Len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.entries.Len()
+	return len(c.entries)
 }
 
 func (c *Cache[K, V]) get(key K) (value V, ok bool) {
-	e, ok := c.entries.Get(key)
-	if ok && e.isExpired() {
-		c.entries.Remove(key)
+	element, ok := c.entries[key]
+	if !ok {
 		return value, false
 	}
-	return e.value, ok
+	e := element.Value.(*entry[K, V])
+	if hasPassed(e.expires) {
+		c.remove(key)
+		return value, false
+	}
+	c.recency.MoveToBack(element)
+	return e.value, true
 }
 
 func (c *Cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
-	c.entries.Remove(key)
+	c.remove(key)
 	if size > c.limits.Bytes {
 		return
 	}
-	e := entry[V]{value: value, size: size}
+	e := &entry[K, V]{key: key, value: value, size: size}
 	if ttl != 0 {
 		e.expires = time.Now().Add(ttl)
 	}
-	c.entries.Add(key, e)
+	c.entries[key] = c.recency.PushBack(e)
 	c.bytes += size
-	for c.bytes > c.limits.Bytes {
-		c.entries.RemoveOldest()
+	for c.bytes > c.limits.Bytes || len(c.entries) > c.limits.Entries {
+		c.remove(c.recency.Front().Value.(*entry[K, V]).key)
+	}
+}
+
+func (c *Cache[K, V]) remove(key K) {
+	if element, ok := c.entries[key]; ok {
+		e := c.recency.Remove(element).(*entry[K, V])
+		delete(c.entries, key)
+		c.bytes -= e.size
+		c.release(e.value)
 	}
 }
