@@ -194,7 +194,8 @@ func (h *history) checkComplete(before, after View, c *CompleteRefresh) {
 		h.t.Fatalf("%+v was accepted although it is not the last of the attempts %+v", c, list)
 	}
 	p := list[i]
-	if p.outcome != "" && p.outcome != RefreshUncertain {
+	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || p.Again && p.outcome == RefreshKept // a failed retry resolves nothing
+	if !isOpen {
 		h.t.Fatalf("%+v was accepted although the attempt already had the outcome %q", c, p.outcome)
 	}
 	p.outcome = c.Outcome
