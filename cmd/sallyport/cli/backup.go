@@ -71,6 +71,14 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 		}
 		return a.print(c, restored, func(t *table) { printRestored(t, restored, foreseen.Preview, keepTokens) })
 	})
+	restore := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		err := restore(c, args)
+		if _, canAsk := terminal(c); !yes && !canAsk {
+			return usagef("%v", err) // a missing --yes has one exit code, whether or not the preview succeeds
+		}
+		return err
+	}
 	from.flags(c)
 	c.Flags().BoolVar(&keepTokens, "keep-tokens", false, "keep the archive's tokens valid, except those known to be revoked")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
