@@ -26,8 +26,7 @@ var (
 	errRestoreNotCommitted = errors.New(
 		"this node has stored a restored backup that the cluster did not commit: remove the node, join it again, and repeat the restore",
 	)
-	errLeaderBeforeUpgrade = errors.New("the leader runs an earlier release, although this node has seen the upgrade end. If the other " +
-		"voters have returned from old disks, stop them, and run `sallyport node recover` on this node")
+	errLeaderBeforeUpgrade = errors.New("the leader runs an earlier release, although its follower has seen the upgrade end")
 )
 
 // logGuard keeps a leader from overwriting entries that this node has applied. In Raft every leader has all committed entries, so a
@@ -94,7 +93,7 @@ func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
 	return nil
 }
 
-// maxQuestions limits the attempts of checkEntries to ask one leader. Its entries are refused meanwhile, and it may need this node to commit.
+// maxQuestions limits the attempts of checkEntries to ask one leader. Its entries are refused meanwhile, which can hold up commits.
 const maxQuestions = 3
 
 // checkEntries asks each new leader, and compares the entries that it sends. Neither is enough alone: the question can fail, and a leader
@@ -188,6 +187,7 @@ func (lg *logGuard) askLeader(ctx context.Context, leader string, applied applie
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
 	if err != nil && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
 		if applied.Period != (raftfsm.Period{}) {
+			lg.noticeOtherHistory(lg.id) // that leader cannot report it
 			return false, errLeaderBeforeUpgrade
 		}
 		return false, nil
@@ -229,7 +229,7 @@ func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEn
 	return lacks, nil
 }
 
-// noticeOtherHistory reports on the leader that a voter has applied writes which the leader lacks.
+// noticeOtherHistory reports that a voter has applied writes which the leader lacks.
 func (rp *replica) noticeOtherHistory(voter string) {
 	rp.conditions.Check(health.Node, voter+"/history").Notice(
 		fmt.Sprintf("voter %s has applied writes that the leader lacks, which may include revocations", voter),

@@ -119,6 +119,7 @@ func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
+				s.reportConditions()
 				s.level = c.level
 				voters, _ := s.form(2, 0)
 				leader, n := voters[0], voters[1]
@@ -133,6 +134,9 @@ func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
 					if err := guard.check(testContext(t), raft.RPC{Command: request}); (err != nil) != (i < c.refused) {
 						t.Errorf("request %d: got the error %v, want only the first %d refused", i+1, err, c.refused)
 					}
+				}
+				if got, want := n.warnsOf(n.id+"/history"), c.refused == requests; got != want {
+					t.Errorf("the follower reports lost writes: %t, want %t", got, want)
 				}
 			})
 		})
