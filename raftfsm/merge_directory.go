@@ -184,10 +184,8 @@ func (m *merge) leavers() error {
 	}
 	for _, u := range shared {
 		u, _ = view.User(u.ID)
-		unadmitted := *u
-		unadmitted.AdmitIndex = 0 // an admission in one state does not override a deactivation in the other
-		a, isMatched := view.BlockingAccount(&unadmitted)
-		if !isMatched || u.Disabled || m.current.spares(u, a) || m.archive.spares(u, a) {
+		a, isBlocked := m.blockingAccount(u)
+		if !isBlocked || u.Disabled {
 			continue
 		}
 		if err := blockUser(m.tx, m.opts.Time, u.ID, a.ID); err != nil {
@@ -195,6 +193,21 @@ func (m *merge) leavers() error {
 		}
 	}
 	return nil
+}
+
+// blockingAccount finds an inactive account that matches a merged user by name, and from which neither state has exempted them.
+func (m *merge) blockingAccount(u *User) (*Account, bool) {
+	view, unadmitted := m.tx.view(), *u
+	unadmitted.AdmitIndex = 0 // an admission in one state does not override a deactivation in the other
+	if _, isMatched := view.BlockingAccount(&unadmitted); !isMatched {
+		return nil, false
+	}
+	for _, a := range view.MatchingAccounts(u) {
+		if !m.current.spares(u, a) && !m.archive.spares(u, a) {
+			return a, true
+		}
+	}
+	return nil, false
 }
 
 // applyArchivedDeparture disables or revokes a current user as the archive has, unless the cluster has seen that departure before.

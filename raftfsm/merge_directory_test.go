@@ -164,3 +164,18 @@ func TestRestoreBelowTheNewLevelWritesNothingNewer(t *testing.T) {
 		t.Errorf("restoring a newer archive = %v, want ErrNewerArchive", err)
 	}
 }
+
+func TestAdmissionPastOneAccountDoesNotHideTheArchivesOther(t *testing.T) {
+	user := annWithEmail()
+	inactive := func(id string) *PutAccount {
+		return &PutAccount{Time: 90, MatchByName: true, Account: Account{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}
+	}
+	for _, archived := range []string{"a", "z"} { // before and after the cluster's own
+		archive, r := populated(t), newCluster(t)
+		archive.must(provider("corp", 1), inactive(archived))
+		r.must(provider("corp", 1), &PutUser{Time: 80, User: user}, inactive("m"), &PutAccess{User: ann})
+		if u, _ := restoredOver(r, archive).Read().User(ann); !u.Disabled || u.BarredBy != archived {
+			t.Errorf("the user is %+v, want her blocked by account %s", u, archived)
+		}
+	}
+}

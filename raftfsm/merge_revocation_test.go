@@ -59,3 +59,12 @@ func TestRestoreKeepsTheProvidersTokensOfAnAgentRevoked(t *testing.T) {
 		}
 	}
 }
+
+func TestEarlierArchiveDoesNotImposeAStopThatALaterOneHasLifted(t *testing.T) {
+	earlier, later := populated(t), populated(t)
+	earlier.must(revocationAt(70, RevokeEverything, Everything))
+	later.must(revocationAt(70, RevokeEverything, Everything), &Admit{Time: 80, Kind: RevokeEverything, Subject: Everything})
+	if _, isStopped := restoredOver(restoredOver(newCluster(t), later), earlier).Read().Stopped("crm"); isStopped {
+		t.Error("the stop is in effect again")
+	}
+}

@@ -43,7 +43,8 @@ type Revocation struct {
 	// Origin is the node that accepted the revocation, and OriginIndex is that node's applied index at the time.
 	Origin      string `cbor:"7,keyasint,omitempty"`
 	OriginIndex uint64 `cbor:"8,keyasint,omitempty"`
-	// Superseded is true if the subject was revoked and granted again after OriginIndex. This revocation then had no effect.
+	// Superseded is true if the subject was revoked and granted again after OriginIndex and the last restore. This revocation then had
+	// no effect.
 	Superseded bool `cbor:"9,keyasint,omitempty"`
 	// Author is the id of the admin token that requested the revocation, if any. It travels here until it becomes the log entry's author.
 	Author string `cbor:"10,keyasint,omitempty" since:"9"`

@@ -89,15 +89,20 @@ func (v View) Stopped(upstream string) (SubjectKind, bool) {
 func (v View) WatchStops() Watch { return watchTable(v, tableStops) }
 
 // stops keeps the current stops, and adds those that are in effect in the archive unless this cluster has lifted them since. The archive's
-// lifted stops are left out, because they could supersede a delayed revocation.
+// lifted stops lose their indexes, which could supersede a delayed revocation.
 func (m *merge) stops() error {
 	putAll(m.tx, tableStops, store.All(m.current.db, tableStops))
 	for s := range store.All(m.archive.db, tableStops) {
 		now, ok := store.Get(m.current.db, tableStops, s.ID)
-		if !s.inEffect() || ok && (now.inEffect() || m.knowsArchive || now.ModifyTime > s.ModifyTime) {
+		if ok && (!s.inEffect() || now.inEffect() || m.knowsArchive || now.ModifyTime > s.ModifyTime) {
 			continue
 		}
-		put(m.tx, tableStops, &Stop{Meta: m.restored(s.Meta), ID: s.ID, RevokedIndex: m.mapIndex(s.RevokedIndex)})
+		next := Stop{Meta: m.restored(s.Meta), ID: s.ID}
+		next.ModifyTime = s.ModifyTime // the next restore compares it with that of another archive
+		if s.inEffect() {
+			next.RevokedIndex = m.mapIndex(s.RevokedIndex)
+		}
+		put(m.tx, tableStops, &next)
 	}
 	return nil
 }
