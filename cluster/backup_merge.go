@@ -52,7 +52,7 @@ func replaceState(ctx context.Context, w *writer, gap uint64, merge func() (*raf
 	return err
 }
 
-// restoreGrace fits into what a service manager's minute leaves after running calls have had their time.
+// restoreGrace is how long a shutdown waits for a restore. The systemd unit allows 60 seconds, and running calls may take 30 of them.
 const restoreGrace = 20 * time.Second
 
 // awaitRestore lets a running restore end before a shutdown, because Raft panics if it is shut down while it loads the restored state. The

@@ -64,8 +64,8 @@ type Member struct {
 	CertificateExpires time.Time         `json:"certificateExpires"`
 }
 
-// IsAbsent reports whether a node has no vote and no current status report, like a voter that a recovery has left out. Health would
-// not do, because gossip can still call a lost node alive.
+// IsAbsent reports whether a node has no vote and no current status report, like a voter that a recovery has left out. It ignores
+// Health, because gossip can still call a lost node alive.
 func (m Member) IsAbsent() bool { return !m.Voter && m.Serving == "unknown" }
 
 func (a *api) registerMembers(routes huma.API) {
