@@ -22,6 +22,8 @@ type Account struct {
 	Attributes []byte `cbor:"8,keyasint,omitempty"`
 	// Groups holds the sorted ids of the account's groups. PutAccount leaves them unchanged: use PutMembers.
 	Groups []string `cbor:"9,keyasint,omitempty"`
+	// DeletedGroups holds the sorted names of groups that were deleted while the account was a member. PutAccount leaves them unchanged.
+	DeletedGroups []string `cbor:"110,keyasint,omitempty" since:"12"`
 	// Emails holds the first MaxEmails email addresses in Attributes.
 	Emails []string `cbor:"10,keyasint,omitempty"`
 	// EndIndex is the log index at which the account was deactivated, if that also blocked users with a matching email or login.
@@ -77,12 +79,14 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 		return nil, ErrExists
 	}
 	var before *Meta
+	a.DeletedGroups = nil
 	old, exists := store.Get(tx.db, tableAccounts, a.ID)
 	a.Groups, a.EndIndex = nil, 0
 	if exists {
 		if old.IdP != a.IdP {
 			return nil, ErrExists
 		}
+		a.DeletedGroups = old.DeletedGroups
 		before, a.Groups = &old.Meta, old.Groups
 		if !a.Active {
 			a.EndIndex = old.EndIndex

@@ -14,6 +14,8 @@ type Group struct {
 	IdP        string `cbor:"3,keyasint"`
 	Name       string `cbor:"4,keyasint"` // unique within the identity provider; policies refer to the group by this name
 	ExternalID string `cbor:"5,keyasint,omitempty"`
+	// FormerNames holds, sorted, the earlier display names and external ids that rules used. PutGroup derives it from KeepNames.
+	FormerNames []string `cbor:"110,keyasint,omitempty" since:"12"`
 }
 
 func (g *Group) externalKey() string {
@@ -28,6 +30,8 @@ type PutGroup struct {
 	Time   int64  `cbor:"1,keyasint"`
 	Group  Group  `cbor:"2,keyasint"`
 	Expect Expect `cbor:"3,keyasint,omitempty"`
+	// KeepNames selects the stored group's present and former names that it remembers afterwards.
+	KeepNames []string `cbor:"110,keyasint,omitempty" since:"12"`
 }
 
 // DeleteGroup removes a group, but not the accounts of its members.
@@ -36,6 +40,8 @@ type DeleteGroup struct {
 	ID   string `cbor:"2,keyasint"`
 	// Remember sets IdentityProvider.HadGroups if no group of the provider remains.
 	Remember bool `cbor:"3,keyasint,omitempty" since:"11"`
+	// KeepNames selects the group's present and former names that its members remember in Account.DeletedGroups.
+	KeepNames []string `cbor:"110,keyasint,omitempty" since:"12"`
 }
 
 // PutMembers changes a group's members. It first removes the accounts in Remove, or all members if Replace is set, and then adds those in
@@ -60,16 +66,19 @@ func (c *PutGroup) apply(tx *txn) (any, error) {
 		return nil, ErrExists
 	}
 	var before *Meta
+	g.FormerNames = nil
 	if old, ok := store.Get(tx.db, tableGroups, g.ID); ok {
 		if old.IdP != g.IdP {
 			return nil, ErrExists
 		}
 		before = &old.Meta
+		g.FormerNames = old.namesAmong(tx.view(), c.KeepNames)
 	}
 	if err := stamp(tx, c.Time, &g.Meta, before, c.Expect); err != nil {
 		return nil, err
 	}
 	put(tx, tableGroups, g)
+	g.takeNames(tx)
 	return nil, nil
 }
 
@@ -78,8 +87,11 @@ func (c *DeleteGroup) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
+	kept := g.namesAmong(tx.view(), c.KeepNames)
 	for _, a := range membersOf(tx.db, g.ID) {
-		a.setMembership(tx, c.Time, g.ID, false)
+		member := *a
+		member.DeletedGroups = uniteNames(a.DeletedGroups, kept)
+		member.setMembership(tx, c.Time, g.ID, false)
 	}
 	remove(tx, tableGroups, g)
 	p, ok := store.Get(tx.db, tableProviders, g.IdP)
@@ -165,14 +177,6 @@ func (v View) GroupsAt(idp string) iter.Seq[*Group] {
 // GroupByExternalID finds a group by the id that it has at its identity provider.
 func (v View) GroupByExternalID(idp, id string) (*Group, bool) {
 	return store.First(v.db, groupsByExternalID, UserID(idp, id))
-}
-
-// GroupNamesVersion compares equal for views that have the same groups, with the same names and external ids. Their members may differ.
-type GroupNamesVersion struct{ names, externalIDs *store.Signal }
-
-// GroupNamesVersion identifies the names of the view's groups.
-func (v View) GroupNamesVersion() GroupNamesVersion {
-	return GroupNamesVersion{store.WatchIndex(v.db, groupsByName), store.WatchIndex(v.db, groupsByExternalID)}
 }
 
 // ProvisionsGroups reports whether SCIM is the source of a provider's groups. It is from the first group on, because many providers

@@ -64,6 +64,9 @@ var (
 	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })
 	groupsByExternalID = store.NewIndex(tableGroups, (*Group).externalKey)
 
+	groupsByFormerName     = store.NewMultiIndex(tableGroups, func(g *Group) []string { return groupNameKeys(g.IdP, g.FormerNames) })
+	accountsByDeletedGroup = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return groupNameKeys(a.IdP, a.DeletedGroups) })
+
 	authorizationsByUser   = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.User })
 	authorizationsByClient = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.Client })
 	authorizationsBySignIn = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.Session })

@@ -98,6 +98,7 @@ func (m *merge) accounts() error {
 		next.Groups = slices.Compact(slices.Sorted(slices.Values(next.Groups)))
 		put(m.tx, tableAccounts, &next)
 	}
+	m.formerGroupNames(groupIDs)
 	return nil
 }
 

@@ -31,6 +31,25 @@ type UpdateUserClaims struct {
 	GroupsProblem string   `cbor:"6,keyasint,omitempty"`
 	// Claims replace User.Claims.
 	Claims map[string]string `cbor:"7,keyasint,omitempty"`
+	// Contact replaces the user's name, login and address, unless it is nil.
+	Contact *Contact `cbor:"110,keyasint,omitzero" since:"12"`
+}
+
+// Contact holds the fields of a User by which people know them.
+type Contact struct {
+	Name          string `cbor:"1,keyasint,omitempty"`
+	Login         string `cbor:"2,keyasint,omitempty"`
+	Email         string `cbor:"3,keyasint,omitempty"`
+	EmailVerified bool   `cbor:"4,keyasint,omitempty"`
+}
+
+// Contact returns the user's name, login and address.
+func (u *User) Contact() Contact { return Contact{u.Name, u.Login, u.Email, u.EmailVerified} }
+
+// SetContact changes the name, login and address of a record that is not stored yet.
+func (u *User) SetContact(c Contact) {
+	u.Name, u.Login = c.Name, c.Login
+	u.Email, u.EmailVerified = c.Email, c.EmailVerified
 }
 
 func (c *StartSignInChecks) apply(tx *txn) (any, error) {
@@ -68,6 +87,9 @@ func (c *UpdateUserClaims) apply(tx *txn) (any, error) {
 	}
 	next := *old
 	next.Claims, next.ClaimsTime = c.Claims, signIn.ObtainTime
+	if c.Contact != nil {
+		next.SetContact(*c.Contact)
+	}
 	switch {
 	case c.GroupsKnown:
 		next.Groups = c.Groups

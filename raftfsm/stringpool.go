@@ -62,6 +62,7 @@ func (u *User) shareStrings(p *stringPool) {
 func (a *Account) shareStrings(p *stringPool) {
 	p.share(&a.IdP)
 	p.shareList(a.Groups)
+	p.shareList(a.DeletedGroups)
 }
 
 func (a *Authorization) shareStrings(p *stringPool) {

@@ -18,6 +18,8 @@ var featuresOfLevel = []string{
 	"the comparison of the nodes' histories",
 	"backups that any voter's key opens",
 	"the record of backups",
+	"the former names of groups",
+	"new addresses at a refresh",
 	"the retry of single-use refresh tokens",
 	"the pause for leavers from the time of a restore",
 	"separate audit heads for a rebuilt cluster",

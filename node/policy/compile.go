@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/cedar-policy/cedar-go"
 	"github.com/cedar-policy/cedar-go/types"
@@ -44,6 +45,8 @@ type compiled struct {
 	listed decisionCache[bool]
 	// broken is set if a stored policy cannot be parsed. All requests are then denied, because that policy might be a forbid.
 	broken error
+	// namedGroups is built when NamesGroup first needs it.
+	namedGroups atomic.Pointer[namedGroups]
 }
 
 // source is one permit or forbid statement, with the data that depends on the current set of policies and roles.

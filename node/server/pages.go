@@ -40,10 +40,10 @@ func pagePaths() []string {
 
 func newPages(
 	c *cluster.Node, peers *forward.Peers, users *userpages.Handler, authServer *authserver.Server, providers *issuers.Introspector,
-	revoke *revoker.Revoker, records *clusterlog.Log, log *slog.Logger,
+	revoke *revoker.Revoker, records *clusterlog.Log, namesGroup func(string) bool, log *slog.Logger,
 ) pages {
 	publicURL := func() string { return addresses.ClusterURL(c.Read()) }
-	provisioning := scim.New(scim.Config{Store: c, End: revoke.User, PublicURL: publicURL, Logger: log})
+	provisioning := scim.New(scim.Config{Store: c, End: revoke.User, NamesGroup: namesGroup, PublicURL: publicURL, Logger: log})
 	receiver := idpevents.New(idpevents.Config{
 		Store: c, Verifier: providers, End: revoke.User, EndSession: revoke.Session, PublicURL: publicURL, Logger: log,
 		EndAdminToken: revoke.SignOut,

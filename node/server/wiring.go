@@ -176,7 +176,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	users.AddConsentPage(authServer)
 	users.AddApprovalPages(approvals)
 	users.AddAdminConfirmationPage(confirmations)
-	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, log)
+	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, log)
 	secrets := vault.New(os.Getenv)
 	admin := api.Config{
 		Store: c, Control: keys.Named(raftfsm.KeyringControl), Data: keys, Session: sessionKeys, Policies: policies,

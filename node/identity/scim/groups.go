@@ -3,6 +3,7 @@ package scim
 import (
 	"errors"
 	"net/http"
+	"slices"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -120,15 +121,28 @@ func (g groups) remove(r *request) (*response, error) {
 		if err := g.update(r, func(*groupChange) error { return nil }); err != nil {
 			return nil, err
 		}
-	} else if _, _, err := g.record(r); err != nil {
+	}
+	_, old, err := g.record(r)
+	if err != nil {
 		return nil, err
 	}
-	command := &raftfsm.DeleteGroup{Time: g.now().UnixMilli(), ID: r.id, Remember: true}
-	err := g.apply(r.Context(), "delete group "+r.id, command)
+	command := &raftfsm.DeleteGroup{Time: g.now().UnixMilli(), ID: r.id, Remember: true, KeepNames: g.namesInRules(old)}
+	err = g.apply(r.Context(), "delete group "+r.id, command)
 	if err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 		return nil, err
 	}
 	return &response{status: http.StatusNoContent}, nil
+}
+
+// namesInRules returns the present and former names of a stored group that must outlast its renaming or deletion, because rules use them.
+func (g groups) namesInRules(old *raftfsm.Group) []string {
+	view := g.store.Read()
+	if old.ID == "" || !view.UsesLevel(raftfsm.RecoveryLevel) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Concat(view.GroupNames(old), old.FormerNames), func(name string) bool {
+		return !g.namesGroup(raftfsm.UserID(old.IdP, name))
+	})
 }
 
 // update applies change to a group, and retries if the group is modified concurrently.
@@ -160,8 +174,9 @@ func (g groups) put(r *request, old *raftfsm.Group, change *groupChange) error {
 	if next.Name == "" {
 		return badRequest(invalidValue, "displayName is missing.")
 	}
-	if *next != *old || r.Header.Get("If-Match") != "" {
-		err := g.apply(r.Context(), "put group "+next.ID, &raftfsm.PutGroup{Time: now, Group: *next, Expect: &old.ModifyIndex})
+	if next.Name != old.Name || next.ExternalID != old.ExternalID || r.Header.Get("If-Match") != "" {
+		command := &raftfsm.PutGroup{Time: now, Group: *next, Expect: &old.ModifyIndex, KeepNames: g.namesInRules(old)}
+		err := g.apply(r.Context(), "put group "+next.ID, command)
 		if errors.Is(err, raftfsm.ErrExists) {
 			return errTaken("group", "displayName")
 		}

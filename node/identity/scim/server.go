@@ -31,6 +31,8 @@ type Config struct {
 	Store Store
 	// End revokes all access of a user (a raftfsm.User.ID), and returns once every node has confirmed. Its error is logged.
 	End func(ctx context.Context, user, reason string) error
+	// NamesGroup reports whether a rule names a group, which is given as IDP#NAME.
+	NamesGroup func(group string) bool
 	// PublicURL returns the base of the URLs in responses.
 	PublicURL func() string
 	Logger    *slog.Logger
@@ -43,11 +45,13 @@ type Server struct {
 	publicURL func() string
 	log       *slog.Logger
 	now       func() time.Time
+
+	namesGroup func(group string) bool
 }
 
 // New returns a Server.
 func New(c Config) *Server {
-	return &Server{store: c.Store, end: c.End, publicURL: c.PublicURL, log: c.Logger, now: time.Now}
+	return &Server{store: c.Store, end: c.End, publicURL: c.PublicURL, log: c.Logger, now: time.Now, namesGroup: c.NamesGroup}
 }
 
 // request is an authenticated request from the identity provider idp.
