@@ -65,6 +65,11 @@ type IdentityProvider struct {
 	Description string `cbor:"60,keyasint,omitempty"`
 	// FormerIssuers are the issuers from which the provider has moved with its users. Only PutIdentityProvider sets it.
 	FormerIssuers []string `cbor:"91,keyasint,omitempty" since:"11"`
+	// PeopleIndex is the log index since which the provider's subjects have named the same people. The gateway's JWTs with a lower index are
+	// refused. ClaimsIndex is the index since which its claims have been read in the same way. Facts that were traded at a lower index are
+	// doubted. Both are 0 until the provider is first written at level 12, and a command cannot choose them.
+	PeopleIndex uint64 `cbor:"125,keyasint,omitempty" since:"12"`
+	ClaimsIndex uint64 `cbor:"126,keyasint,omitempty" since:"12"`
 }
 
 // ClientKey holds the settings of the assertions with which the gateway authenticates to an identity provider (RFC 7523 section 2.2).
@@ -142,6 +147,7 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 // provider.
 func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 	p := &c.Provider
+	p.setTokenIndexes(tx.view(), old, tx.index)
 	switch {
 	case c.KeepAccounts && (old == nil || old.UserClaim != p.UserClaim):
 		return ErrInvalid
@@ -153,6 +159,7 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 		return endSignInsAt(tx, p.Name, c.Time)
 	default:
 		p.FormerIssuers = nil
+		p.setTokenIndexes(tx.view(), nil, tx.index)
 		if tx.view().UsesLevel(RecoveryLevel) {
 			p.CreateIndex = tx.index // see merge.hasCurrentDirectory
 		}
@@ -233,6 +240,7 @@ func (m *merge) identityProviders() error {
 	for p := range m.archive.IdentityProviders() {
 		next := *p
 		next.Meta = m.restored(p.Meta)
+		m.setTokenIndexes(&next)
 		if !m.hasCurrentDirectory(p.Name) {
 			next.CreateIndex = m.tx.index // other archives from before this restore may still know more
 		}
