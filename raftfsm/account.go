@@ -48,6 +48,8 @@ type PutAccount struct {
 	Expect  Expect  `cbor:"3,keyasint,omitempty"`
 	// MatchByName makes a deactivation also block users who have no account of their own and whose email or login matches this account.
 	MatchByName bool `cbor:"4,keyasint,omitempty"`
+	// AsideUntil is as in Revocation, for the users who become disabled.
+	AsideUntil int64 `cbor:"116,keyasint,omitempty" since:"12"`
 }
 
 // PutAccess blocks or unblocks a user, overriding any account that matches only by email or login. It fails with ErrConflict if it
@@ -56,9 +58,13 @@ type PutAccess struct {
 	Time   int64  `cbor:"1,keyasint"`
 	User   string `cbor:"2,keyasint"`
 	Barred bool   `cbor:"3,keyasint,omitempty"`
+	// AsideUntil is as in Revocation, for the users who become disabled.
+	AsideUntil int64 `cbor:"116,keyasint,omitempty" since:"12"`
+	// LiftsSuspension is set if an operator unblocks the user, and not their identity provider.
+	LiftsSuspension bool `cbor:"117,keyasint,omitempty" since:"12"`
 }
 
-// DeleteAccount removes an account and disables the linked user.
+// DeleteAccount removes an account and disables the linked user. It ends the grace period of an earlier deactivation.
 type DeleteAccount struct {
 	Time int64  `cbor:"1,keyasint"`
 	ID   string `cbor:"2,keyasint"`
@@ -95,16 +101,16 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &a.Meta, before, c.Expect); err != nil {
 		return nil, err
 	}
-	if exists && old.User != a.User {
-		if err := setAccess(tx, c.Time, old.User, false); err != nil {
+	if exists && old.User != a.User && !tx.view().AreAliases(old.User, a.User) {
+		if err := setAccess(tx, c.Time, old.User, false, 0); err != nil {
 			return nil, err
 		}
 	}
-	if err := setAccess(tx, c.Time, a.User, a.Active); err != nil {
+	if err := setAccess(tx, c.Time, a.User, a.Active, c.AsideUntil); err != nil {
 		return nil, err
 	}
 	if c.MatchByName {
-		if err := a.updateMatchingUsers(tx, c.Time, old); err != nil {
+		if err := a.updateMatchingUsers(tx, c.Time, old, c.AsideUntil); err != nil {
 			return nil, err
 		}
 	}
@@ -117,15 +123,20 @@ func (c *DeleteAccount) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if err := setAccess(tx, c.Time, a.User, false); err != nil {
+	if err := setAccess(tx, c.Time, a.User, false, 0); err != nil {
 		return nil, err
 	}
-	remove(tx, tableAccounts, a)
+	for _, user := range tx.view().AffectedUsers(a) {
+		if err := destroyAccountsAside(tx, c.Time, user); err != nil {
+			return nil, err
+		}
+	}
+	a.replaceWithDigests(tx, c.Time)
 	return nil, nil
 }
 
 // setAccess enables or disables a user, who may never have signed in. Enabling a user does not restore revoked tokens or sessions.
-func setAccess(tx *txn, now int64, id string, enabled bool) error {
+func setAccess(tx *txn, now int64, id string, enabled bool, asideUntil int64) error {
 	if id == "" {
 		return nil
 	}
@@ -144,7 +155,7 @@ func setAccess(tx *txn, now int64, id string, enabled bool) error {
 	case ok && u.Disabled != enabled:
 		return nil
 	case !enabled:
-		if err := revokeUser(tx, now, id); err != nil {
+		if err := revokeUsers(tx, now, tx.view().withAliases(id), asideUntil); err != nil {
 			return err
 		}
 		u, _ = store.Get(tx.db, tableUsers, id)

@@ -59,25 +59,26 @@ func matchingUsers(db *store.DB, a *Account) []*User {
 	})
 }
 
-// blockingAccount finds an inactive account that blocks a user by matching their email or login. Users with their own account are exempt.
-func blockingAccount(db *store.DB, u *User) (*Account, bool) {
-	if _, own := store.First(db, accountsByUser, u.ID); own {
-		return nil, false
-	}
-	var found *Account
-	for _, a := range findByMatchKeys(db, accountsByMatchKey, u.matchKeys()) {
+// matchByName returns the active accounts that match a user who has no account of their own. Only if there are none can an inactive or
+// deleted account block the user.
+func (v View) matchByName(u *User) (active []*Account, block Block) {
+	keys := u.matchKeys()
+	for _, a := range findByMatchKeys(v.db, accountsByMatchKey, keys) {
 		if a.Active {
-			return nil, false
-		}
-		if cmp.Or(a.EndIndex, a.ModifyIndex) > u.AdmitIndex {
-			found = a
+			active = append(active, a)
+		} else if cmp.Or(a.EndIndex, a.ModifyIndex) > u.AdmitIndex {
+			block.Account = a.ID
 		}
 	}
-	return found, found != nil
+	if len(active) > 0 {
+		return active, Block{}
+	}
+	block.HasDeletedName = block.Account == "" && v.hasDeletedName(keys, u.AdmitIndex)
+	return nil, block
 }
 
 // updateMatchingUsers blocks the matching users when an account is deactivated, and unblocks them when it is reactivated.
-func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account) error {
+func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account, asideUntil int64) error {
 	if a.Active {
 		for _, u := range usersBlockedBy(tx.db, a.ID) {
 			u.enable(tx, now)
@@ -92,7 +93,7 @@ func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account) error {
 		if u.Disabled {
 			continue
 		}
-		if err := blockUser(tx, now, u.ID, a.ID); err != nil {
+		if err := blockUser(tx, now, u.ID, a.ID, asideUntil); err != nil {
 			return err
 		}
 	}
@@ -104,8 +105,8 @@ func usersBlockedBy(db *store.DB, account string) []*User {
 }
 
 // blockUser revokes and disables a user. account is the matching account that causes the block, or empty if an operator does.
-func blockUser(tx *txn, now int64, id, account string) error {
-	if err := revokeUser(tx, now, id); err != nil {
+func blockUser(tx *txn, now int64, id, account string, asideUntil int64) error {
+	if err := revokeUsers(tx, now, tx.view().withAliases(id), asideUntil); err != nil {
 		return err
 	}
 	u, _ := store.Get(tx.db, tableUsers, id)
@@ -133,7 +134,7 @@ func (c *PutAccess) apply(tx *txn) (any, error) {
 		if ok && u.Disabled {
 			return nil, nil
 		}
-		return nil, blockUser(tx, c.Time, c.User, "")
+		return nil, blockUser(tx, c.Time, c.User, "", c.AsideUntil)
 	}
 	if !ok {
 		u = newUser(c.User)
@@ -141,14 +142,44 @@ func (c *PutAccess) apply(tx *txn) (any, error) {
 			return nil, ErrNotFound
 		}
 	}
-	next := *u
-	next.AdmitIndex = tx.index
-	next.enable(tx, c.Time)
+	u.admit(tx, c.Time)
+	if err := admitAliases(tx, c.Time, c.User); err != nil {
+		return nil, err
+	}
+	if c.LiftsSuspension {
+		setSuspended(tx, c.Time, c.User, false)
+	}
 	return nil, nil
 }
 
+func (u *User) admit(tx *txn, now int64) {
+	next := *u
+	next.AdmitIndex = tx.index
+	next.enable(tx, now)
+}
+
+// admitAliases lifts the blocks that a user would inherit from their aliases. It fails with ErrConflict if an inactive account causes one.
+func admitAliases(tx *txn, now int64, id string) error {
+	_, hasAccount := tx.view().AccountOf(id)
+	for _, alias := range tx.view().aliasesToUpdate(id) {
+		switch linked, ok := tx.view().AccountOf(alias.ID); {
+		case !ok || linked.Active:
+			alias.admit(tx, now)
+		case !hasAccount:
+			return ErrConflict
+		}
+	}
+	return nil
+}
+
 // BlockingAccount finds an inactive account that blocks a user by matching their email or login. The user does not need to have a record.
-func (v View) BlockingAccount(u *User) (*Account, bool) { return blockingAccount(v.db, u) }
+func (v View) BlockingAccount(u *User) (*Account, bool) {
+	if _, hasAccount := v.AccountOf(u.ID); hasAccount {
+		return nil, false
+	}
+	_, block := v.matchByName(u)
+	return v.Account(block.Account)
+}
 
 // AffectedUsers lists the ids of the users whom an account affects: the linked user, and matching users whom it blocks or would block if
 // it were deactivated. Users who began to match after the deactivation are different people and are not listed.

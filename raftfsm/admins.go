@@ -61,7 +61,7 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 		return nil
 	}
 	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
-	if !ok || u.Disabled || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
+	if !ok || u.IsBlocked() || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
 		c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex) {
 		return ErrRevoked
 	}

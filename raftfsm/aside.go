@@ -26,6 +26,8 @@ type Aside struct {
 	NeedsSignIn bool `cbor:"4,keyasint,omitempty"`
 	// RefreshTime holds Credential.RefreshTime, which is 0 meanwhile so that the account is never due.
 	RefreshTime int64 `cbor:"5,keyasint,omitempty"`
+	// AccessEnded is set, with NeedsSignIn, if the cause is not an edit but a revocation of the user: see Revocation.AsideUntil.
+	AccessEnded bool `cbor:"119,keyasint,omitempty" since:"12"`
 }
 
 // AsidePeriod is how long an edit or a restore can be undone with users' accounts.
@@ -114,6 +116,7 @@ func setAside(tx *txn, before View, list []*Credential, now, until int64) {
 func (r *Credential) setNeedsSignIn(tx *txn, now int64, needs bool) *Credential {
 	next, aside := *r, *r.Aside
 	aside.NeedsSignIn = needs
+	aside.AccessEnded = aside.AccessEnded && needs
 	next.Aside = &aside
 	next.save(tx, now)
 	return &next
@@ -135,7 +138,7 @@ func reactivateAt(tx *txn, u *Upstream, now int64) {
 
 // reactivateFor brings back the accounts that waited for a user's sign-in.
 func reactivateFor(tx *txn, user string, now int64) {
-	for _, c := range slices.Collect(store.Lookup(tx.db, credentialsBySubject, UserSubject(user))) {
+	for _, c := range credentialsOfUser(tx, user) {
 		if c.Aside == nil || !c.Aside.NeedsSignIn {
 			continue
 		}
@@ -173,7 +176,10 @@ func dropAside(tx *txn, list []*Credential, state CredentialState, now int64) (d
 		if old.Aside == nil {
 			continue
 		}
-		next := *old
+		next, state := *old, state
+		if old.AwaitsUser() {
+			state = CredentialRevoked
+		}
 		if err := next.dropTokens(tx, state); err != nil {
 			return 0, err
 		}

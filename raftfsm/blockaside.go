@@ -105,7 +105,7 @@ func returnAccount(tx *txn, a Account, now int64) {
 // returnDisabledUser stores a disabled user. After a restore or with KeepAccounts, the user may have access, which then ends.
 func returnDisabledUser(tx *txn, u User, now int64) error {
 	if current, ok := store.Get(tx.db, tableUsers, u.ID); ok && !current.Disabled {
-		if err := revokeUser(tx, now, u.ID); err != nil {
+		if err := revokeUser(tx, now, u.ID, 0); err != nil {
 			return err
 		}
 		u.RevokedTime = now

@@ -6,8 +6,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// EraseUser removes the personal data of a disabled user, with the inactive accounts that their identity provider has provisioned. The
-// id, Sub and the marks of revocations stay, so that the user remains blocked. It fails with ErrConflict if the user is not disabled.
+// EraseUser removes the personal data of a disabled user and their aliases, with the inactive accounts that their identity provider has
+// provisioned. The id, Sub, the marks of revocations and each DeletedName stay, so that the user remains blocked. It fails with ErrConflict
+// if the user is not disabled.
 type EraseUser struct {
 	Time int64  `cbor:"1,keyasint"`
 	User string `cbor:"2,keyasint"`
@@ -18,29 +19,47 @@ func (c *EraseUser) apply(tx *txn) (any, error) {
 	switch {
 	case !ok:
 		return nil, ErrNotFound
-	case !old.Disabled:
+	case !old.Disabled && !(tx.view().UsesLevel(RecoveryLevel) && tx.view().BlockOf(old).Disabled != ""):
 		return nil, ErrConflict
 	}
-	removeInactiveAccounts(tx, old)
-	for _, held := range slices.Collect(store.Lookup(tx.db, credentialsBySubject, UserSubject(c.User))) {
+	if err := old.erase(tx, c.Time); err != nil {
+		return nil, err
+	}
+	for _, alias := range tx.view().aliasesToUpdate(c.User) {
+		if tx.view().BlockOf(alias).Disabled == "" {
+			continue // the person has an active account under this id
+		}
+		if err := alias.erase(tx, c.Time); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
+}
+
+func (u *User) erase(tx *txn, now int64) error {
+	if err := destroyAccountsAside(tx, now, u.ID); err != nil {
+		return err
+	}
+	removeInactiveAccounts(tx, now, u)
+	for _, held := range credentialsOfUser(tx, u.ID) {
 		next := *held
 		next.Account, next.Claims, next.Problem = "", "", "" // the last two can quote the authorization server
 		put(tx, tableCredentials, &next)
 	}
-	old.withoutPersonalData().save(tx, c.Time)
-	return nil, nil
+	u.withoutPersonalData().save(tx, now)
+	return nil
 }
 
 // withoutPersonalData returns a copy of a user that has only the ids and the marks that decide about access.
 func (u *User) withoutPersonalData() *User {
 	return &User{
-		Meta: u.Meta, ID: u.ID, IdP: u.IdP, Subject: u.Subject, Sub: u.Sub, Disabled: u.Disabled,
+		Meta: u.Meta, ID: u.ID, IdP: u.IdP, Subject: u.Subject, Sub: u.Sub, Disabled: u.Disabled, Suspended: u.Suspended,
 		RevokedIndex: u.RevokedIndex, RevokedTime: u.RevokedTime, GrantIndex: u.GrantIndex, AdmitIndex: u.AdmitIndex,
 	}
 }
 
 // removeInactiveAccounts deletes the inactive accounts that are linked to a user, block them or have their name.
-func removeInactiveAccounts(tx *txn, u *User) {
+func removeInactiveAccounts(tx *txn, now int64, u *User) {
 	accounts := findByMatchKeys(tx.db, accountsByMatchKey, u.matchKeys())
 	own, _ := store.First(tx.db, accountsByUser, u.ID)
 	barring, _ := store.Get(tx.db, tableAccounts, u.BarredBy)
@@ -53,6 +72,6 @@ func removeInactiveAccounts(tx *txn, u *User) {
 		if a.Active {
 			continue
 		}
-		remove(tx, tableAccounts, a)
+		a.replaceWithDigests(tx, now)
 	}
 }

@@ -41,6 +41,7 @@ var (
 	requestsBySeq = store.NewIndex(tableRequests, func(r *request) string { return numberKey(r.Seq) })
 
 	usersByBlockingAccount = store.NewIndex(tableUsers, func(u *User) string { return u.BarredBy })
+	usersBySub             = store.NewIndex(tableUsers, func(u *User) string { return u.Sub })
 
 	sessionsByHash = store.NewIndex(tableSessions, func(s *Session) string { return string(s.Hash[:]) })
 	sessionsByUser = store.NewIndex(tableSessions, func(s *Session) string { return s.User })

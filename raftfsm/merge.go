@@ -60,7 +60,7 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		m.agents, m.upstreams, m.policies, m.gatewayTokens, m.adminTokens, // from the archive
 		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.toolsets, m.teams,
 		m.heldCredentials, m.credentials, m.revokedCredentials, m.registrations, m.sessions, m.authorizations, // mostly what people hold
-		m.accounts, m.leavers, // the directory
+		m.accounts, m.deletedNames, m.leavers, m.suspensions, // the directory
 		m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.blocksAside, // from both states
 	} {
 		if err := step(); err != nil {

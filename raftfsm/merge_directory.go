@@ -50,7 +50,7 @@ func (m *merge) restoredUser(u *User) *User {
 
 // wasConfirmed reports whether nothing in the archive suggests that a user has left. A restore must not postpone the pause of the others.
 func (m *merge) wasConfirmed(u *User) bool {
-	if u.Disabled || m.archive.IsUnconfirmed(u) {
+	if u.IsBlocked() || m.archive.IsUnconfirmed(u) {
 		return false
 	}
 	signIn, ok := m.archive.SignInOf(u)
@@ -64,7 +64,7 @@ func (m *merge) unitedUser(now, then *User) *User {
 		next = *then
 		next.Meta, next.RestoreTime = now.Meta, now.RestoreTime
 		next.RevokedIndex, next.GrantIndex = now.RevokedIndex, now.GrantIndex
-		next.Disabled, next.BarredBy = false, ""
+		next.Disabled, next.BarredBy, next.Suspended = false, "", now.Suspended
 	}
 	next.RevokedTime = max(now.RevokedTime, then.RevokedTime)
 	next.AdmitIndex = max(now.AdmitIndex, m.mapIndex(then.AdmitIndex))
@@ -189,7 +189,7 @@ func (m *merge) leavers() error {
 		if !isBlocked || u.Disabled {
 			continue
 		}
-		if err := blockUser(m.tx, m.opts.Time, u.ID, a.ID); err != nil {
+		if err := blockUser(m.tx, m.opts.Time, u.ID, a.ID, 0); err != nil {
 			return err
 		}
 	}
@@ -225,9 +225,9 @@ func (m *merge) applyArchivedDeparture(user string) error {
 				cause = merged.ID
 			}
 		}
-		return blockUser(m.tx, m.opts.Time, user, cause)
+		return blockUser(m.tx, m.opts.Time, user, cause, m.archivedDeadline(user))
 	case then.RevokedIndex > then.GrantIndex && then.RevokedTime > now.LoginTime:
-		return revokeUser(m.tx, m.opts.Time, user)
+		return revokeUser(m.tx, m.opts.Time, user, m.archivedDeadline(user))
 	}
 	return nil
 }

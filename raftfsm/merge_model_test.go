@@ -141,11 +141,11 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 			m.r.must(&DeleteAccount{Time: now, ID: accountID})
 		}
 	case "block", "admit":
-		_ = m.r.do(&PutAccess{Time: now, User: ann, Barred: step == "block"})
+		_ = m.r.do(&PutAccess{Time: now, User: ann, Barred: step == "block", LiftsSuspension: step == "admit"})
 	case "erase":
 		_ = m.r.do(&EraseUser{Time: now, User: ann})
-	case "revoke":
-		m.r.must(&Revoke{Time: now, Revocation: Revocation{ID: m.newID(), Kind: RevokeUser, Subject: ann}})
+	case "revoke", "suspend":
+		m.r.must(&Revoke{Time: now, Revocation: Revocation{ID: m.newID(), Kind: RevokeUser, Subject: ann, Suspends: step == "suspend"}})
 		p.revoked = now
 	case "join-group":
 		if hasAccount {
@@ -190,12 +190,7 @@ func (m *directoryModel) signIn() {
 }
 
 func (m *directoryModel) isOut() bool {
-	v, named := m.r.Read(), annWithEmail()
-	if u, ok := v.User(ann); ok {
-		named.Disabled, named.AdmitIndex = u.Disabled, u.AdmitIndex
-	}
-	_, isMatched := v.BlockingAccount(&named)
-	return named.Disabled || isMatched
+	return m.r.Read().StandingOf(new(annWithEmail())).IsBlocked
 }
 
 func (m *directoryModel) restore(archive modelArchive) error {
@@ -258,6 +253,7 @@ func (m *directoryModel) check() error {
 // directoryRound lists the choices for each turn of a round. Rounds reach far more conflicts between states than steps in any order do.
 func directoryRound() [][]string {
 	forAnn := strings.Fields("sign-in activate activate deactivate deactivate delete revoke block admit erase join-group leave-group wait")
+	forAnn = append(forAnn, "suspend")
 	mishaps := strings.Fields("wait wait wait wait apply change-issuer prune-provider delete-provider new-cluster new-cluster")
 	saves := []string{"save A", "save B", "save C"}
 	repairs := []string{"restore A", "restore B", "restore C", "apply", "wait"}

@@ -29,6 +29,7 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 	removeAll(tx, tableAuthorized, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) })
 	removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp })
 	removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp })
+	removeAll(tx, tableDeletedNames, func(n *DeletedName) bool { return n.IdP == idp })
 	if err := dropCredentialsOfUsersAt(tx, idp, now, asideUntil); err != nil {
 		return err
 	}

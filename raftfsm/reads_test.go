@@ -9,7 +9,7 @@ import (
 // withColleagues returns a state in which each of n people has one record in each table that a revocation searches.
 func withColleagues(t *testing.T, n int) *replica {
 	r := clustered(t)
-	r.must(provider("corp", 1))
+	r.must(provider("corp", 1), &RaiseLevel{Level: RecoveryLevel})
 	r.next++
 	tx := &txn{db: r.Read().db.Fork(), index: r.next}
 	put(tx, tableGroups, &Group{ID: "all", IdP: "corp", Name: "all"})
@@ -18,6 +18,8 @@ func withColleagues(t *testing.T, n int) *replica {
 		user, signIn := UserID("corp", name), UserID("corp", "sign-in-"+name)
 		granted := Authorization{ID: name, User: user, Session: signIn}
 		put(tx, tableUsers, newUser(user))
+		put(tx, tableUsers, &User{ID: user + "-alias", IdP: "corp", Subject: name + "-alias", Sub: name})
+		put(tx, tableDeletedNames, &DeletedName{ID: name, IdP: "corp"})
 		put(tx, tableAccounts, &Account{ID: name, IdP: "corp", UserName: name, User: user, Active: true, Groups: []string{"all"}})
 		put(tx, tableSessions, &Session{ID: name, User: user, Provider: signIn})
 		put(tx, tableFlows, &Flow{ID: name, User: user})
@@ -37,10 +39,14 @@ func TestWorkForOnePersonReadsNoRecordsOfColleagues(t *testing.T) {
 	const user, signIn = "corp#p0", "corp#sign-in-p0"
 	applying := func(commands ...Command) func(*replica) { return func(r *replica) { r.must(commands...) } }
 	for name, work := range map[string]func(*replica){
-		"a revocation":         applying(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: user}}),
-		"a sign-out":           applying(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeSession, Subject: signIn}}),
-		"a deactivation":       applying(&PutAccount{Account: Account{ID: "p0", IdP: "corp", UserName: "p0", User: user}, MatchByName: true}),
-		"an erasure":           applying(&DeleteAccount{ID: "p0"}, &EraseUser{User: user}),
+		"a revocation":   applying(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: user}}),
+		"a sign-out":     applying(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeSession, Subject: signIn}}),
+		"a deactivation": applying(&PutAccount{Account: Account{ID: "p0", IdP: "corp", UserName: "p0", User: user}, MatchByName: true}),
+		"an erasure":     applying(&DeleteAccount{ID: "p0"}, &EraseUser{User: user}),
+		"a suspension":   applying(suspensionOf(user), admissionOf(user)),
+		"a check of a user": func(r *replica) {
+			r.Read().StandingOf(&User{ID: "corp#new", IdP: "corp", Subject: "new", Email: "new@corp"})
+		},
 		"leaving a group":      applying(&PutMembers{Group: "all", Remove: []string{"p0"}}),
 		"a check of a sign-in": func(r *replica) { r.Read().Revoked(RevokeSession, signIn, 1) },
 		"a check for new tokens": func(r *replica) {

@@ -193,7 +193,7 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 // only sign that the user has left.
 func revokeRejectedUser(tx *txn, now int64, identity *Credential) error {
 	user := strings.TrimPrefix(identity.Subject, UserSubject(""))
-	if err := revokeUser(tx, now, user); err != nil {
+	if err := revokeUser(tx, now, user, 0); err != nil {
 		return err
 	}
 	r := Revocation{

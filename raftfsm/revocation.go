@@ -50,6 +50,10 @@ type Revocation struct {
 	Author string `cbor:"10,keyasint,omitempty" since:"9"`
 	// SignOut is true if the subject is an admin token that ends because of a logout.
 	SignOut bool `cbor:"11,keyasint,omitempty" since:"9"`
+	// AsideUntil, in Unix milliseconds, keeps a user's accounts for a sign-in before that time. If it is 0, they are destroyed.
+	AsideUntil int64 `cbor:"116,keyasint,omitempty" since:"12"`
+	// Suspends also sets User.Suspended.
+	Suspends bool `cbor:"118,keyasint,omitempty" since:"12"`
 }
 
 // Revoke applies and records a revocation.
@@ -74,13 +78,26 @@ func (c *Revoke) apply(tx *txn) (any, error) {
 	switch {
 	case r.SignOut && r.Kind == RevokeToken:
 		err = signOut(tx, c.Time, r.Subject)
-	case !r.Superseded:
+	case r.Superseded:
+	case r.Kind == RevokeUser:
+		err = r.applyToUser(tx, c.Time)
+	default:
 		err = revokeSubject(tx, c.Time, r.Kind, r.Subject)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return nil, putRevocation(tx, c.Time, r)
+}
+
+func (r *Revocation) applyToUser(tx *txn, now int64) error {
+	if err := revokeUsers(tx, now, tx.view().RevokedWith(r.Subject), r.AsideUntil); err != nil {
+		return err
+	}
+	if r.Suspends {
+		setSuspended(tx, now, r.Subject, true)
+	}
+	return nil
 }
 
 // superseded reports whether the subject was revoked and then granted again after r.OriginIndex. A revocation that a partition delayed must
@@ -106,6 +123,9 @@ func superseded(tx *txn, r Revocation) bool {
 		return ok && c.State != CredentialRevoked && c.RevokedIndex > r.OriginIndex
 	case RevokeUser:
 		u, ok := store.Get(tx.db, tableUsers, r.Subject)
+		if r.Suspends { // a sign-in is the user's own decision, and must not cancel a suspension
+			return ok && u.RevokedIndex > r.OriginIndex && u.AdmitIndex > u.RevokedIndex
+		}
 		return ok && u.RevokedIndex > r.OriginIndex && u.GrantIndex > u.RevokedIndex
 	case RevokeUpstream, RevokeEverything:
 		s, ok := store.Get(tx.db, tableStops, stopID(r.Kind, r.Subject))
@@ -138,7 +158,7 @@ func (v View) lastRevocation(kind SubjectKind, subject string) (index uint64) {
 	return index
 }
 
-// revokeSubject applies a revocation to the records of its subject.
+// revokeSubject applies a revocation to the records of a subject other than a user.
 func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 	switch kind {
 	case RevokeToken:
@@ -187,8 +207,6 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			next.saveDropped(tx, now)
 			return nil
 		}
-	case RevokeUser:
-		return revokeUser(tx, now, subject)
 	case RevokeSession:
 		return revokeSignIn(tx, subject)
 	case RevokeUpstream, RevokeEverything:

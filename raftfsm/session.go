@@ -79,10 +79,10 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if err := putUser(tx, c.Time, &c.User); err != nil {
 		return nil, err
 	}
-	if c.User.Disabled {
+	if c.User.IsBlocked() || tx.view().UsesLevel(RecoveryLevel) && tx.view().StandingOf(&c.User).IsBlocked {
 		return nil, ErrRevoked
 	}
-	if _, barred := blockingAccount(tx.db, &c.User); c.MatchByName && barred {
+	if _, barred := tx.view().BlockingAccount(&c.User); c.MatchByName && barred {
 		return nil, ErrRevoked
 	}
 	signedIn := c.User

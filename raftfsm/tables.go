@@ -55,6 +55,7 @@ var (
 	tableLastBackup              = store.NewTable(51, "last_backup", func(*LastBackup) string { return soleRecord })
 	tableStalenessBounds         = store.NewTable(86, "staleness_bounds", func(b *StalenessBound) string { return b.Node })
 	tableBlocksAside             = store.NewTable(91, "blocks_aside", func(b *BlockAside) string { return b.ID })
+	tableDeletedNames            = store.NewTable(93, "deleted_names", func(n *DeletedName) string { return n.ID })
 	tableLevel                   = store.NewTable(100, "level", func(*levelInUse) string { return soleRecord })
 	tableHistory                 = store.NewTable(101, "history", func(*hashedHistory) string { return soleRecord })
 )
@@ -117,6 +118,7 @@ var tables = []table{
 	{Schema: tableLastBackup.Schema},
 	{Schema: tableStalenessBounds.Schema},
 	{Schema: tableBlocksAside.Schema},
+	{Schema: tableDeletedNames.Schema},
 	{Schema: tableLevel.Schema},
 	{Schema: tableHistory.Schema},
 }

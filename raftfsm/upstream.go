@@ -280,6 +280,8 @@ func (c *PutUpstream) bind(tx *txn, old *Upstream) error {
 		if err := dropUserCredentials(tx, u.Name, c.Time, c.AsideUntil); err != nil {
 			return err
 		}
+	default:
+		moveAwaitingAccounts(tx, old, u, c.Time)
 	}
 	reactivateAt(tx, u, c.Time)
 	return nil

@@ -23,6 +23,8 @@ type User struct {
 	RevokedTime  int64  `cbor:"9,keyasint,omitempty"`
 	// Disabled is true while the user is blocked, by their identity provider or by an operator.
 	Disabled bool `cbor:"10,keyasint,omitempty"`
+	// Suspended is an operator's block, which the identity provider cannot lift. Use IsBlocked to decide about access.
+	Suspended bool `cbor:"115,keyasint,omitempty" since:"12"`
 	// GrantIndex is the log index at which the user last signed in or was enabled again.
 	GrantIndex uint64 `cbor:"11,keyasint,omitempty"`
 	// Groups holds the groups reported at the last sign-in, at GroupsTime in Unix milliseconds. If none could be determined, GroupsTime is 0
@@ -78,6 +80,14 @@ func (u *User) save(tx *txn, now int64) {
 	put(tx, tableUsers, u)
 }
 
+// copyMarks copies the fields that decide about access. An identity provider's claims never change them.
+func (u *User) copyMarks(from *User) {
+	u.RevokedIndex, u.RevokedTime = from.RevokedIndex, from.RevokedTime
+	u.GrantIndex, u.AdmitIndex = from.GrantIndex, from.AdmitIndex
+	u.Disabled, u.BarredBy = from.Disabled, from.BarredBy
+	u.Suspended = from.Suspended
+}
+
 func (c *PutUser) apply(tx *txn) (any, error) { return nil, putUser(tx, c.Time, &c.User) }
 
 func putUser(tx *txn, now int64, u *User) error {
@@ -88,20 +98,10 @@ func putUser(tx *txn, now int64, u *User) error {
 		return ErrNotFound
 	}
 	var before *Meta
-	u.RevokedIndex = 0
-	u.RevokedTime = 0
-	u.Disabled = false
-	u.BarredBy = ""
-	u.GrantIndex = 0
-	u.AdmitIndex = 0
+	u.copyMarks(&User{})
 	if old, ok := store.Get(tx.db, tableUsers, u.ID); ok {
 		before = &old.Meta
-		u.RevokedIndex = old.RevokedIndex
-		u.RevokedTime = old.RevokedTime
-		u.GrantIndex = old.GrantIndex
-		u.Disabled = old.Disabled
-		u.BarredBy = old.BarredBy
-		u.AdmitIndex = old.AdmitIndex
+		u.copyMarks(old)
 	}
 	if err := stamp(tx, now, &u.Meta, before, nil); err != nil {
 		return err
@@ -111,10 +111,13 @@ func putUser(tx *txn, now int64, u *User) error {
 }
 
 // revokeUser revokes all of a user's sessions, tokens, authorizations and credentials. It creates a record for a user who has never signed
-// in, so that tokens which the identity provider issued earlier are refused.
-func revokeUser(tx *txn, now int64, id string) error {
-	dropped, err := dropAside(tx, slices.Collect(tx.view().CredentialsOf(UserSubject(id))), CredentialRevoked, now)
-	if err != nil {
+// in, so that tokens which the identity provider issued earlier are refused. Accounts are set aside, unless asideUntil is 0.
+func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
+	held := credentialsOfUser(tx, id)
+	hadAccountsAside := slices.ContainsFunc(held, func(c *Credential) bool { return c.Aside != nil })
+	if asideUntil != 0 {
+		setUserAccountsAside(tx, now, id, asideUntil)
+	} else if _, err := dropAside(tx, held, CredentialRevoked, now); err != nil {
 		return err
 	}
 	u, ok := store.Get(tx.db, tableUsers, id)
@@ -122,7 +125,7 @@ func revokeUser(tx *txn, now int64, id string) error {
 		u = newUser(id)
 		_, hasProvider := store.Get(tx.db, tableProviders, u.IdP)
 		switch {
-		case !hasProvider && dropped > 0:
+		case !hasProvider && hadAccountsAside:
 			return nil // the provider was pruned, and nothing else is left of the user
 		case !hasProvider, !isValidName(u.Subject):
 			return ErrNotFound
@@ -137,7 +140,7 @@ func revokeUser(tx *txn, now int64, id string) error {
 	removeEach(tx, tableCodes, store.Lookup(tx.db, codesByUser, id))
 	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsByUser, id))
 	for c := range tx.view().CredentialsOf(UserSubject(id)) {
-		if c.State == CredentialRevoked || c.IsIdentity() && c.State == CredentialEnded {
+		if c.State == CredentialRevoked || c.Aside != nil || c.IsIdentity() && c.State == CredentialEnded {
 			continue
 		}
 		next := *c
@@ -157,6 +160,15 @@ func revokeUser(tx *txn, now int64, id string) error {
 	next.GroupsTime = 0
 	next.GroupsProblem = ""
 	next.save(tx, now)
+	return nil
+}
+
+func revokeUsers(tx *txn, now int64, ids []string, asideUntil int64) error {
+	for _, id := range ids {
+		if err := revokeUser(tx, now, id, asideUntil); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -194,8 +206,8 @@ func (m *merge) userRevoked(id string) bool {
 	case !ok:
 		return false
 	case m.sameLog && then != nil:
-		return now.Disabled || now.RevokedIndex != then.RevokedIndex
+		return now.IsBlocked() || now.RevokedIndex != then.RevokedIndex
 	default:
-		return now.Disabled || now.RevokedIndex != 0
+		return now.IsBlocked() || now.RevokedIndex != 0
 	}
 }

@@ -1,0 +1,143 @@
+package raftfsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
+
+// One person can have several user ids, and a block or revocation of one must hold for the others:
+//
+//   - Aliases are a provider's users with the same sub claim. A change of IdentityProvider.UserClaim gives everybody one.
+//   - A user without an account inherits from the users of the accounts that match by name: see accountmatch.go.
+
+// IsBlocked reports whether the user's own record denies all access. View.StandingOf adds the blocks that the user inherits.
+func (u *User) IsBlocked() bool { return u.Disabled || u.Suspended }
+
+// Standing combines a user's own blocks and revocations with those that they inherit.
+type Standing struct {
+	// IsBlocked is also true while a revocation is pending.
+	IsBlocked bool
+	// RevokedIndex and RevokedTime are those of the latest revocation, as in User.
+	RevokedIndex uint64
+	RevokedTime  int64
+}
+
+// Block is the cause for which a user is denied all access. At most one field is set.
+type Block struct {
+	// Suspended and Disabled are the id of the user who has that mark, which may be another id of the same person.
+	Suspended, Disabled string
+	// Account is the id of an inactive account that matches by name.
+	Account string
+	// HasDeletedName is true if a deleted account matches by name.
+	HasDeletedName bool
+}
+
+// StandingOf returns the standing of a user, who need not be stored. Email, Login and Sub may come from a token.
+func (v View) StandingOf(u *User) Standing {
+	standing, _ := v.judgeUser(u)
+	return standing
+}
+
+// BlockOf explains StandingOf. It returns the zero value unless the user has a committed block.
+func (v View) BlockOf(u *User) Block {
+	_, block := v.judgeUser(u)
+	return block
+}
+
+func (v View) judgeUser(given *User) (standing Standing, block Block) {
+	u := *given
+	if stored, ok := v.User(u.ID); ok && stored != given {
+		u.copyMarks(stored)
+		u.Sub = cmp.Or(u.Sub, stored.Sub)
+	}
+	inherit := func(from *User, inheritsDisabled, inheritsSuspended bool) {
+		standing.IsBlocked = standing.IsBlocked || v.hasPendingRevocation(Subject{RevokeUser, from.ID})
+		standing.RevokedIndex = max(standing.RevokedIndex, from.RevokedIndex)
+		standing.RevokedTime = max(standing.RevokedTime, from.RevokedTime)
+		switch {
+		case from.Disabled && inheritsDisabled && block.Disabled == "":
+			block = Block{Disabled: from.ID}
+		case from.Suspended && inheritsSuspended:
+			block = cmp.Or(block, Block{Suspended: from.ID})
+		}
+	}
+	inherit(&u, true, true)
+	_, hasAccount := v.AccountOf(u.ID)
+	for _, alias := range v.AliasesOf(&u) {
+		inherit(alias, !hasAccount, true) // moving an account to the person's new id disables the old id
+	}
+	if !hasAccount && store.Len(v.db, tableAccounts)+store.Len(v.db, tableDeletedNames) > 0 {
+		active, byName := v.matchByName(&u)
+		for _, a := range active {
+			if linked, ok := v.User(a.User); ok {
+				inherit(linked, false, u.AdmitIndex < linked.RevokedIndex)
+			}
+		}
+		if block.Disabled == "" {
+			block = cmp.Or(byName, block)
+		}
+	}
+	standing.IsBlocked = standing.IsBlocked || block != Block{}
+	return standing, block
+}
+
+// subClaim returns the user's sub claim. For a user who has never signed in, that is a guess.
+func (u *User) subClaim() string { return cmp.Or(u.Sub, u.Subject) }
+
+// AliasesOf returns the other users of the same identity provider who have exactly the user's sub claim.
+func (v View) AliasesOf(u *User) (aliases []*User) {
+	sub := u.subClaim()
+	if sub != u.Subject {
+		if other, ok := v.User(UserID(u.IdP, sub)); ok && other.Sub == "" {
+			aliases = append(aliases, other)
+		}
+	}
+	if _, ok := store.First(v.db, usersBySub, sub); !ok { // the common case, which then allocates no iterator
+		return aliases
+	}
+	others := slices.Collect(store.Lookup(v.db, usersBySub, sub))
+	return append(aliases, slices.DeleteFunc(others, func(other *User) bool { return other.IdP != u.IdP || other.ID == u.ID })...)
+}
+
+// AreAliases reports whether commands treat two user ids as one person.
+func (v View) AreAliases(id, other string) bool {
+	return slices.ContainsFunc(v.aliasesToUpdate(id), func(alias *User) bool { return alias.ID == other })
+}
+
+// aliasesToUpdate is AliasesOf for commands. The previous release applies a command only to the user whom it names.
+func (v View) aliasesToUpdate(id string) []*User {
+	if id == "" || !v.UsesLevel(RecoveryLevel) {
+		return nil
+	}
+	u, ok := v.User(id)
+	if !ok {
+		u = newUser(id)
+	}
+	return v.AliasesOf(u)
+}
+
+// withAliases returns a user's id, followed by those of aliasesToUpdate.
+func (v View) withAliases(id string) []string {
+	ids := []string{id}
+	for _, alias := range v.aliasesToUpdate(id) {
+		ids = append(ids, alias.ID)
+	}
+	return ids
+}
+
+// RevokedWith returns a user's id, followed by those of the stored users who inherit that user's revocations.
+func (v View) RevokedWith(id string) []string {
+	ids := v.withAliases(id)
+	own, ok := v.AccountOf(id)
+	if !ok || !own.Active || !v.UsesLevel(RecoveryLevel) {
+		return ids
+	}
+	for _, u := range findByMatchKeys(v.db, usersByMatchKey, own.matchKeys()) {
+		if _, hasAccount := v.AccountOf(u.ID); !hasAccount && !slices.Contains(ids, u.ID) {
+			ids = append(ids, u.ID)
+		}
+	}
+	return ids
+}
