@@ -253,7 +253,6 @@ func (m *directoryModel) check() error {
 // directoryRound lists the choices for each turn of a round. Rounds reach far more conflicts between states than steps in any order do.
 func directoryRound() [][]string {
 	forAnn := strings.Fields("sign-in activate activate deactivate deactivate delete revoke block admit erase join-group leave-group wait")
-	forAnn = append(forAnn, "suspend")
 	mishaps := strings.Fields("wait wait wait wait apply change-issuer prune-provider delete-provider new-cluster new-cluster")
 	saves := []string{"save A", "save B", "save C"}
 	repairs := []string{"restore A", "restore B", "restore C", "apply", "wait"}

@@ -23,7 +23,7 @@ type Admission struct {
 }
 
 // registerAdmissions adds the operation that lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
-// mistaken for a deactivated account, and on a stopped upstream.
+// suspended or mistaken for a deactivated account, and on a stopped upstream.
 func (a *api) registerAdmissions(routes huma.API) {
 	type admitInput struct{ Body AdmissionRequest }
 	type admitOutput struct{ Body Admission }
@@ -74,9 +74,10 @@ func (in AdmissionRequest) description() string {
 	return in.Kind + " " + in.ID
 }
 
-// admitUser unblocks a user who was disabled because their email or user name matched someone else's inactive SCIM account.
+// admitUser unblocks a user who was suspended, or disabled because their email or login matched someone else's inactive SCIM account.
 func (a *api) admitUser(ctx context.Context, c change) (admitted string, err error) {
-	_, err = a.commit(ctx, c, &raftfsm.PutAccess{Time: a.now(), User: c.user})
+	command := &raftfsm.PutAccess{Time: a.now(), User: c.user, LiftsSuspension: a.Store.Read().UsesLevel(raftfsm.RecoveryLevel)}
+	_, err = a.commit(ctx, c, command)
 	switch {
 	case errors.Is(err, raftfsm.ErrConflict):
 		return "", huma.Error409Conflict(

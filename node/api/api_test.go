@@ -159,6 +159,7 @@ func (c *fixedCluster) Revoke(ctx context.Context, e RevokeRequest) (Ended, erro
 	}
 	c.ends++
 	revoked := raftfsm.Revocation{ID: fmt.Sprint("rv-", c.ends), Kind: e.Kind, Subject: e.Subject, Reason: e.Reason, By: e.By}
+	revoked.AsideUntil, revoked.Suspends = e.AsideUntil, e.Suspends
 	res, err := c.store.Apply(ctx, &raftfsm.Revoke{Time: 1, Revocation: revoked})
 	out.Index = res.Index
 	if out.State == "" {

@@ -74,6 +74,8 @@ func hasAccountsAside(v raftfsm.View, name ResourceName) bool {
 	return countIf(accountsOf(v, name), func(c *raftfsm.Credential) bool { return c.Aside != nil }) > 0
 }
 
+func isAsideByEdit(c *raftfsm.Credential) bool { return c.Aside != nil && !c.AwaitsUser() }
+
 // compareAccounts counts what an edit does to users' accounts, from the states before and after it.
 func compareAccounts(e *edit, before, after raftfsm.View) (changes AccountChanges, destroyed int) {
 	oldProvider, _ := before.IdentityProvider(e.Name)

@@ -90,7 +90,7 @@ func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 
 // countBlocks counts the disabled users of an identity provider, with those whose blocks are set aside.
 func countBlocks(v raftfsm.View, idp string) int {
-	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.Disabled }) +
+	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.IsBlocked() }) +
 		countIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser)
 }
 

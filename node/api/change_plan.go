@@ -153,7 +153,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dry
 		queue = queue[n:]
 	}
 	for _, e := range edits {
-		if e.keepsAccounts && hasAccountsAside(p.draft.Read(), e.ResourceName) {
+		if e.keepsAccounts && countIf(accountsOf(p.draft.Read(), e.ResourceName), isAsideByEdit) > 0 {
 			e.addNotes("accounts that an earlier change has set aside are not kept: undo that change, then repeat this one")
 		}
 	}
@@ -271,6 +271,7 @@ func (p *changePlan) try(e *edit) (err error) {
 	e.countAccounts(before, after)
 	e.noteBlocksAside(before, after)
 	p.steps = append(p.steps, e)
+	e.noteUserClaim(before, after)
 	return err
 }
 

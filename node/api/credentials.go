@@ -73,6 +73,9 @@ func newCredential(c *raftfsm.Credential) *Credential {
 		out.AsideUntil, out.Refreshable = at(c.Aside.Until), false
 		out.Problem = "a change has set this account aside: undo it before " + formatExpiry(c.Aside.Until)
 	}
+	if c.AwaitsUser() {
+		out.Problem = awaitedSignIn(c)
+	}
 	if c.IsRejected() {
 		out.Rejected, out.Problem = at(c.RejectTime), cmp.Or(out.Problem, "the upstream rejects this credential with status 401")
 	}

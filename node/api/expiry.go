@@ -112,11 +112,13 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []Risk) {
 	return risks
 }
 
-// asideRisks reports the accounts that are set aside, once for each upstream.
+// asideRisks reports the accounts that edits have set aside, once for each upstream.
 func asideRisks(v raftfsm.View) (risks []Risk) {
 	byUpstream := map[string][]*raftfsm.Credential{}
 	for c := range v.AccountsAside() {
-		byUpstream[c.Upstream] = append(byUpstream[c.Upstream], c)
+		if isAsideByEdit(c) { // password changes and departures are routine
+			byUpstream[c.Upstream] = append(byUpstream[c.Upstream], c)
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byUpstream)) {
 		accounts := byUpstream[name]

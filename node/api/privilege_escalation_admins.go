@@ -32,13 +32,23 @@ func adminsField(v raftfsm.View, c raftfsm.Command) string {
 			return provider
 		}
 	case *raftfsm.PutAccess:
-		idp, subject, _ := strings.Cut(c.User, "#")
-		if p, ok := v.IdentityProvider(idp); ok && !c.Barred &&
-			(slices.Contains(p.Admins.Entries(), raftfsm.AdminUser+subject) || p.Admins.HasGroups() && !p.Provisions()) {
+		if !c.Barred && slices.ContainsFunc(v.RevokedWith(c.User), func(id string) bool { return mayRegainAdminRole(v, id) }) {
 			return "the access of a user who may have an admin role"
 		}
 	}
 	return ""
+}
+
+// mayRegainAdminRole reports whether admitting a user could give them an admin role. SCIM's groups give roles only to users with an active
+// account, whom nothing but a suspension blocks.
+func mayRegainAdminRole(v raftfsm.View, id string) bool {
+	idp, subject, _ := strings.Cut(id, "#")
+	p, ok := v.IdentityProvider(idp)
+	if !ok {
+		return false
+	}
+	isSuspended := v.BlockOf(&raftfsm.User{ID: id, IdP: idp, Subject: subject}).Suspended != ""
+	return slices.Contains(p.Admins.Entries(), raftfsm.AdminUser+subject) || p.Admins.HasGroups() && (!p.Provisions() || isSuspended)
 }
 
 // checkProvisionedAdmins guards the change that makes SCIM groups grant admin roles. Before that change, an admin with the lesser role

@@ -162,6 +162,8 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 // notRefreshable explains why c cannot be refreshed and what to do instead, or returns "" if it can be refreshed.
 func notRefreshable(v raftfsm.View, c *raftfsm.Credential) string {
 	switch {
+	case c.AwaitsUser():
+		return awaitedSignIn(c)
 	case c.Aside != nil:
 		return "a change has set it aside; undo that change before " + formatExpiry(c.Aside.Until) + ", or " + replacementAdvice(v, c)
 	case c.Shared() && c.Subject != raftfsm.SubjectGateway:

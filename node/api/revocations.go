@@ -30,6 +30,7 @@ type Revocation struct {
 	Time   time.Time `json:"time"`
 	// Superseded is true if the subject was granted access again before the commit, so that nothing was revoked.
 	Superseded bool `json:"superseded,omitempty"`
+	Suspend    bool `json:"suspend,omitempty" doc:"The revocation suspended its user."`
 }
 
 // RevocationRequest is the body of a request to revoke access.
@@ -40,6 +41,8 @@ type RevocationRequest struct {
 	Wait   bool   `json:"wait,omitempty" doc:"Respond only when every node has confirmed, or must have stopped serving."`
 	Now    bool   `json:"now,omitempty" doc:"Revoke a credential at its issuer now, even if that ends the user's other connections."`
 	Exact  bool   `json:"exact,omitempty" doc:"Take id as a user's id, even if it is another user's email address or login."`
+
+	Suspend bool `json:"suspend,omitempty" doc:"Block the user until they are admitted, and set their accounts aside for seven days."`
 
 	signOut bool // a logout, which lets the token's pending changes take effect (see Revocation.SignOut)
 }
@@ -74,6 +77,9 @@ type RevokeRequest struct {
 	Record audit.Record
 	// SignOut marks the logout of an admin token. Unlike a revocation, it lets the token's uncommitted changes take effect.
 	SignOut bool
+	// AsideUntil and Suspends are as in raftfsm.Revocation.
+	AsideUntil int64
+	Suspends   bool
 	// Wait makes the call block until every node has either confirmed the revocation or been cut off for so long that it refuses calls.
 	Wait bool
 }
@@ -103,7 +109,7 @@ func (a *api) registerRevocations(routes huma.API) {
 				}
 				out.Body.Items = append(out.Body.Items, &Revocation{
 					ID: r.ID, Kind: string(r.Kind), Of: r.Subject, Reason: r.Reason, By: r.By, Index: r.CreateIndex, Time: at(r.CreateTime),
-					Superseded: r.Superseded,
+					Superseded: r.Superseded, Suspend: r.Suspends,
 				})
 			}
 			return out, nil
@@ -166,6 +172,9 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 	if in.Now && in.Kind != string(raftfsm.RevokeCredential) {
 		return nil, huma.Error422UnprocessableEntity("now applies only to credentials: omit it for kind " + in.Kind)
 	}
+	if err := checkSuspension(a.Store.Read(), in); err != nil {
+		return nil, err
+	}
 	subject, agent, ended, err := a.resolveSubject(ctx, in)
 	if err != nil {
 		return nil, err
@@ -178,10 +187,16 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 		ended, warning = revokedUser(a.Store.Read(), subject)
 	}
 	who, before := caller(ctx), a.Store.Read()
-	p, err := a.Cluster.Revoke(ctx, RevokeRequest{
+	request := RevokeRequest{
 		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: in.signOut,
 		Record: audit.Record{Token: who.tokenID, By: who.by(), User: who.user, Address: who.address, Agent: agent},
-	})
+	}
+	if in.Suspend {
+		request.Suspends, request.AsideUntil = true, a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
+		request.Record.Change = "suspend"
+		ended = suspendedUser(before, subject)
+	}
+	p, err := a.Cluster.Revoke(ctx, request)
 	if err == nil && p.State == revocation.StateCommitted && in.Kind == string(raftfsm.RevokeCredential) {
 		if err := a.rememberRevoked(ctx, before, subject); err != nil {
 			a.Log.WarnContext(ctx, "cannot remember a revoked value, so only an operator can replace it", "credential", subject, "error", err)

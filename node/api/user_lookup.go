@@ -165,7 +165,7 @@ func describeUser(v raftfsm.View, id string) string {
 	if name := identity.UserName(v, id); name != "" {
 		details = append(details, name)
 	}
-	if u, ok := v.User(id); ok && u.Disabled {
+	if u, ok := v.User(id); ok && u.IsBlocked() {
 		details = append(details, "blocked")
 	}
 	if len(details) == 0 {
@@ -182,12 +182,19 @@ func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 		return ended, ""
 	}
 	_, hasAccount := v.AccountOf(id)
-	if !hasAccount && !v.HasGatewayTokenFor(id) {
+	revoked := v.RevokedWith(id)
+	if hasAccount && len(revoked) == 1 {
+		warning = "nobody has signed in with the id " + id + ", so the gateway recognizes this person's tokens only if they carry that " +
+			"subject, or the email address or login that SCIM reports"
+	}
+	if !hasAccount && !v.HasGatewayTokenFor(id) && len(revoked) == 1 {
 		ended = "the tokens that the identity provider has issued so far for the id " + id
 		warning = "nobody has signed in with the id " + id + ", so no known user's access has ended"
 	}
 	others := matchUsers(v, id)
-	delete(others, id)
+	for _, other := range revoked {
+		delete(others, other)
+	}
 	if len(others) > 0 {
 		warning = cmp.Or(warning, "nobody has signed in with the id "+id) + ". Not revoked, but with this name: " + listUsers(v, others.ids())
 	}

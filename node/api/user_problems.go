@@ -88,12 +88,19 @@ func (p *UserProblems) add(kind, upstream, message, remedy string) {
 
 func (p *UserProblems) addAccess(v raftfsm.View, u *raftfsm.User, now time.Time) {
 	switch status := statusOf(v, u, now); {
-	case status == UserDisabled && u.BarredBy != "":
+	case status == UserSuspended:
+		p.add("access", "", "An administrator has suspended the user.", "Run `sallyport admit user`. The user then signs in again.")
+		return
+	case status == UserDisabled && (u.BarredBy != "" || v.BlockOf(u).Disabled == ""):
 		p.add("access", "", "The user is blocked, because their email address or login matches an account that was deactivated.",
 			"If that account was somebody else's, run `sallyport admit user`.")
 		return
 	case status == UserDisabled:
 		p.add("access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")
+		return
+	case status == UserRevoked && countIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
+		p.add("access", "", "The user's tokens and apps were revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC.",
+			"The user signs in again from their app.")
 		return
 	case status == UserRevoked:
 		p.add("access", "", "The user's access was revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC, with their apps and accounts.",
@@ -124,7 +131,7 @@ func signInURL(v raftfsm.View, u *raftfsm.User) string {
 func (p *UserProblems) addAccounts(v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for c := range v.CredentialsOf(raftfsm.UserSubject(u.ID)) {
 		isLostByEdit := c.State == raftfsm.CredentialEmpty || c.State == raftfsm.CredentialAside
-		if repairedBy(c, now.UnixMilli()) != NeedsUser && !isLostByEdit || u.Disabled {
+		if repairedBy(c, now.UnixMilli()) != NeedsUser && !isLostByEdit || u.IsBlocked() {
 			continue
 		}
 		cause := cmp.Or(newCredential(c).Problem, "it is "+string(c.State))
@@ -139,6 +146,8 @@ func (p *UserProblems) addAccounts(v raftfsm.View, u *raftfsm.User, now time.Tim
 		case c.IsIdentity() && c.State != raftfsm.CredentialEmpty:
 			p.add("account", "", "The user's sign-in can no longer be renewed: "+cause+".", "The user signs in again at "+signInURL(v, u))
 		case !hasUpstream, c.Grant.OnBehalf() && c.State == raftfsm.CredentialEmpty: // the gateway needs nothing from the user
+		case c.AwaitsUser():
+			p.add("account", c.Upstream, "The account at "+c.Upstream+" cannot be used: "+cause+".", "The user signs in again at "+signInURL(v, u))
 		case c.State == raftfsm.CredentialAside && !c.Grant.OnBehalf():
 			p.add("account", c.Upstream, "The account at "+c.Upstream+" cannot be used: "+cause+".",
 				"Ask an operator to undo the change. Only if it stays, the user connects again at "+publicURL(v)+"/connect/"+c.Upstream)

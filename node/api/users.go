@@ -33,7 +33,9 @@ type User struct {
 	PausesAt  time.Time `json:"pausesAt,omitzero" doc:"When the user's agents pause, unless the identity provider confirms the user first."`
 	// Disabled is true if the identity provider has deactivated the user.
 	Disabled bool       `json:"disabled,omitempty"`
-	Status   UserStatus `json:"status,omitempty" enum:"active,paused,revoked,disabled" doc:"A sign-in ends paused and revoked."`
+	Status   UserStatus `json:"status,omitempty" enum:"active,paused,revoked,suspended,disabled" doc:"A sign-in ends paused and revoked."`
+	// Suspended is true until an administrator admits the user, also while Status is disabled.
+	Suspended bool `json:"suspended,omitempty"`
 	// Groups are set only for a single user, and for roles that may read the audit log.
 	Groups *UserGroups `json:"groups,omitempty"`
 	// Account is set only if the identity provider provisions accounts by SCIM.
@@ -48,18 +50,21 @@ type User struct {
 // UserStatus says whether a user's calls can succeed.
 type UserStatus string
 
-// A paused or revoked user becomes active by signing in. A disabled user cannot sign in.
+// A paused or revoked user becomes active by signing in. A suspended or disabled user cannot sign in.
 const (
-	UserActive   UserStatus = "active"
-	UserPaused   UserStatus = "paused"
-	UserRevoked  UserStatus = "revoked"
-	UserDisabled UserStatus = "disabled"
+	UserActive    UserStatus = "active"
+	UserPaused    UserStatus = "paused"
+	UserRevoked   UserStatus = "revoked"
+	UserSuspended UserStatus = "suspended"
+	UserDisabled  UserStatus = "disabled"
 )
 
 func statusOf(v raftfsm.View, u *raftfsm.User, now time.Time) UserStatus {
 	pause := identity.PauseTime(v, u)
-	switch {
-	case u.Disabled:
+	switch block := v.BlockOf(u); {
+	case block.Suspended != "":
+		return UserSuspended
+	case block != raftfsm.Block{}:
 		return UserDisabled
 	case u.RevokedIndex > u.GrantIndex:
 		return UserRevoked
@@ -142,10 +147,12 @@ func authorizationsOf(v raftfsm.View, user string) (list []*Authorization) {
 }
 
 func newUser(v raftfsm.View, r *raftfsm.User, now time.Time) *User {
+	status := statusOf(v, r, now)
 	return &User{
 		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: r.Name, Email: r.Email, Created: at(r.CreateTime), LastLogin: at(r.LoginTime),
 		Disabled: r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: identity.PauseTime(v, r),
-		Today: dailyUse(v, raftfsm.CapUser, r.ID), Login: r.Login, EmailVerified: r.EmailVerified, Status: statusOf(v, r, now),
+		Today: dailyUse(v, raftfsm.CapUser, r.ID), Login: r.Login, EmailVerified: r.EmailVerified, Status: status,
+		Suspended: r.Suspended || status == UserSuspended,
 	}
 }
 

@@ -126,5 +126,5 @@ func accessLifetime(view raftfsm.View, user string) time.Duration {
 // mayAct reports false for a deactivated user. For a user who has never signed in, the policies decide.
 func mayAct(view raftfsm.View, user string) bool {
 	u, ok := view.User(user)
-	return !ok || !u.Disabled
+	return !ok || !u.IsBlocked()
 }

@@ -236,7 +236,7 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 		return ErrRevoked // deleting a provider or changing its issuer deletes its users
 	case !ok:
 		user = &raftfsm.User{ID: t.user, IdP: idp, Subject: subject} // the user has never signed in at the gateway
-	case user.Disabled, t.provider != "" && t.mayPredate(user.RevokedTime):
+	case user.IsBlocked(), t.provider != "" && t.mayPredate(user.RevokedTime):
 		return ErrRevoked
 	}
 	c.User, c.UserLimits = user, provider.UserLimits

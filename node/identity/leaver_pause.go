@@ -58,7 +58,7 @@ func LeaverWarnings(view raftfsm.View, p *raftfsm.IdentityProvider) []string {
 	}
 	var users, unchecked int
 	for u := range view.Users() {
-		if u.IdP != p.Name || u.Disabled || u.RevokedIndex > u.GrantIndex || view.IsProvisioned(u) {
+		if u.IdP != p.Name || u.IsBlocked() || u.RevokedIndex > u.GrantIndex || view.IsProvisioned(u) {
 			continue
 		}
 		users++

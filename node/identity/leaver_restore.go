@@ -18,7 +18,7 @@ type UnconfirmedUsers struct {
 func CountUnconfirmed(view raftfsm.View, now time.Time, isUnconfirmed func(*raftfsm.User) bool) []UnconfirmedUsers {
 	list := []UnconfirmedUsers{}
 	for u := range view.Users() { // sorted by id, and so by provider
-		if u.Disabled || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) {
+		if u.IsBlocked() || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) {
 			continue
 		}
 		pause := PauseTime(view, u)

@@ -294,6 +294,8 @@ func (m *Manager) checkRenewable(u *raftfsm.Upstream, user string, c *raftfsm.Cr
 		return m.missingCredential(u, "no account is connected yet")
 	case c.State == raftfsm.CredentialActive && len(c.RefreshHash) > 0:
 		return nil
+	case c.AwaitsUser():
+		return m.missingCredential(u, "the account is set aside until the user signs in again")
 	case c.State == raftfsm.CredentialAside:
 		return m.missingCredential(u, "the server's settings have changed since the account was connected")
 	case c.State == raftfsm.CredentialRevoked:

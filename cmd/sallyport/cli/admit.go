@@ -17,9 +17,9 @@ func (a *app) admit() *cobra.Command {
 		Short: "Lift the block on an agent's clients, a user, an upstream, a pod or everything",
 		Long: `Lift a block.
 
-For an agent, admit the clients (spec.clients) that its revocation blocked. For a user, admit someone who was
-blocked for sharing a name with a user who left. For an upstream or everything, resume the calls that "sallyport
-revoke" stopped. For a pod, lift the bar from "sallyport node remove --compromised".`,
+For an agent, admit the clients (spec.clients) that its revocation blocked. For a user, lift a suspension, or admit
+someone who was blocked for sharing a name with a user who left. For an upstream or everything, resume the calls that
+"sallyport revoke" stopped. For a pod, lift the bar from "sallyport node remove --compromised".`,
 		Args: subjectArgs("agent", "user", "upstream", "pod"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		answer, err := node.Admit(ctx, api.AdmissionRequest{Kind: args[0], ID: args[len(args)-1]})

@@ -122,7 +122,7 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR.`
 	root.AddCommand(
 		a.node(), a.doctor(), a.keys(), a.backup(),
 		a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema(),
-		a.token(), a.credential(), a.revoke(), a.admit(), a.call(), a.agent(), a.policy(), a.tool(), a.approval(), a.audit(),
+		a.token(), a.credential(), a.revoke(), a.suspend(), a.admit(), a.call(), a.agent(), a.policy(), a.tool(), a.approval(), a.audit(),
 		a.importCommand(), a.connect(), a.whoami(), a.tools(), hostCommand(a.version), a.demo(), sampleServerCommand(),
 		a.login(), a.logout(), a.profiles(),
 		a.completion(), a.versionCommand(),

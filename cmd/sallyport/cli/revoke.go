@@ -36,13 +36,17 @@ because its clock may be ahead.`,
 		return a.submitRevocation(ctx, c, node, request)
 	})
 	revocationFlags(c, &reason, &wait)
-	c.Flags().BoolVar(&exact, "exact", false, "take a user's ID literally, even if it is another user's email address or login")
+	exactUserFlag(c, &exact)
 	return c
 }
 
 func revocationFlags(c *cobra.Command, reason *string, wait *bool) {
 	c.Flags().StringVar(reason, "reason", "", "reason to record in the audit log")
 	c.Flags().BoolVar(wait, "wait", false, "wait until every node has confirmed or has stopped serving")
+}
+
+func exactUserFlag(c *cobra.Command, exact *bool) {
+	c.Flags().BoolVar(exact, "exact", false, "take a user's ID literally, even if it is another user's email address or login")
 }
 
 // submitRevocation submits a revocation and reports how far it has propagated.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-jose/go-jose/v4"
 	jsonv2 "github.com/go-json-experiment/json"
@@ -83,6 +84,9 @@ type Provisioning struct {
 	Token Secret `json:"token,omitzero"`
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
+	// Grace is how long a deactivated user's connected accounts are kept, in case the deactivation is a mistake: at most 7d. Access ends at
+	// once. By default, the accounts are destroyed at once too.
+	Grace Duration `json:"grace,omitzero"`
 }
 
 // Events configures which security event tokens (RFC 8417) are accepted.
@@ -198,7 +202,10 @@ func (s *IdentityProviderSpec) validateDeprovisioning(p *Problems) {
 	if token := s.Provisioning.Token.Value(); !token.Empty() && len(token.Expose()) < minProvisioningToken {
 		p.add("/spec/provisioning/token", "has fewer than %d characters: generate a token with `openssl rand -hex 32`", minProvisioningToken)
 	}
-	if s.Provisioning.Subject != "" && !s.Provisioning.Token.Given() {
+	if grace := time.Duration(s.Provisioning.Grace); grace != 0 && (grace < time.Second || grace > raftfsm.AsidePeriod) {
+		p.add("/spec/provisioning/grace", "%s is not between 1s and 7d", grace)
+	}
+	if (s.Provisioning.Subject != "" || s.Provisioning.Grace != 0) && !s.Provisioning.Token.Given() {
 		p.add("/spec/provisioning/token", "is missing: the provider needs this token to provision users")
 	}
 	if s.Events.Issuer != "" {
@@ -262,6 +269,7 @@ func (i *IdentityProvider) Record() raftfsm.IdentityProvider {
 		UserClaim:          s.Claims.User,
 		AgentClaim:         s.Claims.Agent,
 		ProvisionedSubject: s.Provisioning.Subject,
+		ProvisioningGrace:  time.Duration(s.Provisioning.Grace).Milliseconds(),
 		EventIssuer:        s.Events.Issuer,
 		EventAudiences:     s.Events.Audiences,
 		LogoutEndsUser:     s.Logout == logoutUser,
@@ -310,6 +318,7 @@ func IdentityProviderOf(r *raftfsm.IdentityProvider) *IdentityProvider {
 	}
 	if r.Provisions() {
 		i.Spec.Provisioning = Provisioning{Token: StoredSecret(), Subject: r.ProvisionedSubject}
+		i.Spec.Provisioning.Grace = Duration(time.Duration(r.ProvisioningGrace) * time.Millisecond)
 	}
 	if r.Admins != nil {
 		i.Spec.Admins = Admins(*r.Admins)

@@ -120,7 +120,7 @@ func (in Inspector) subject(g Grantee) *subject {
 	if user, ok := in.View.User(g.User); ok {
 		s.request.Email = user.Email
 		s.request.Claims = user.Claims
-		s.isBarred = user.Disabled
+		s.isBarred = user.IsBlocked()
 		s.request.Groups, s.request.GroupsUnknown = identity.GroupsOf(in.View, g.User, in.Now)
 	}
 	s.survey = in.Policies.Survey(s.request)

@@ -38,7 +38,7 @@ type Revoker struct {
 // Revoke audits and submits a revocation, and returns its progress.
 func (n *Revoker) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, error) {
 	r := raftfsm.Revocation{ID: "rv-" + strings.ToLower(rand.Text()[:16]), Kind: e.Kind, Subject: e.Subject, Reason: e.Reason, By: e.By}
-	r.SignOut = e.SignOut
+	r.SignOut, r.AsideUntil, r.Suspends = e.SignOut, e.AsideUntil, e.Suspends
 	out := api.Ended{ID: r.ID, Recorded: true}
 	e.Record.ID = "ad-" + strings.ToLower(rand.Text()[:16])
 	e.Record.Kind = audit.KindAdmin
@@ -89,9 +89,11 @@ func (n *Revoker) RevokeAndWait(ctx context.Context, e api.RevokeRequest) error 
 	return nil
 }
 
-// User revokes all access of a user at their identity provider's request.
-func (n *Revoker) User(ctx context.Context, user, reason string) error {
-	return n.RevokeAndWait(ctx, api.RevokeRequest{Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider"})
+// User revokes all access of a user at their identity provider's request. asideUntil is as in raftfsm.Revocation.
+func (n *Revoker) User(ctx context.Context, user, reason string, asideUntil int64) error {
+	return n.RevokeAndWait(ctx, api.RevokeRequest{
+		Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider", AsideUntil: asideUntil,
+	})
 }
 
 // Session revokes a session that has been logged out at its identity provider.

@@ -37,20 +37,25 @@ func (e *Events) userEvents(commit cluster.Commit, address string) iter.Seq[audi
 	}
 }
 
-func accessChange(r audit.Record, before, after raftfsm.View) []audit.Record {
+func accessChange(r audit.Record, before, after raftfsm.View) (records []audit.Record) {
 	old, existed := before.User(r.User)
 	current, exists := after.User(r.User)
-	switch wasDisabled := existed && old.Disabled; {
-	case existed && !exists:
-		r.Change = "remove"
-	case exists && current.Disabled && !wasDisabled:
-		r.Change = "deactivate"
-	case exists && !current.Disabled && wasDisabled:
-		r.Change = "reactivate"
-	default:
-		return nil
+	add := func(change string, hasHappened bool) {
+		if hasHappened {
+			r.Change = change
+			records = append(records, r)
+		}
 	}
-	return []audit.Record{r}
+	add("remove", existed && !exists)
+	if !exists {
+		return records
+	}
+	wasDisabled, wasSuspended := existed && old.Disabled, existed && old.Suspended
+	add("deactivate", current.Disabled && !wasDisabled)
+	add("reactivate", !current.Disabled && wasDisabled)
+	add("suspend", current.Suspended && !wasSuspended)
+	add("admit", !current.Suspended && wasSuspended)
+	return records
 }
 
 func (e *Events) groupChanges(base audit.Record, before, after raftfsm.View) (records []audit.Record) {
@@ -90,10 +95,10 @@ func affectedUsers(c raftfsm.Command, before, after raftfsm.View) (users iter.Se
 	case *raftfsm.UpdateUserClaims:
 		return one(c.User), "at a refresh of the sign-in"
 	case *raftfsm.PutAccess:
-		return one(c.User), "by an administrator"
+		return distinct(after.RevokedWith(c.User)), "by an administrator"
 	case *raftfsm.Revoke:
 		if c.Revocation.Kind == raftfsm.RevokeUser {
-			return one(c.Revocation.Subject), "by a revocation"
+			return distinct(after.RevokedWith(c.Revocation.Subject)), "by a revocation"
 		}
 	case *raftfsm.PutAccount:
 		return usersOfAccount(c.Account.ID, before, after), bySCIM

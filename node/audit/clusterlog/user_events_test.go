@@ -74,6 +74,11 @@ func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
 		{"rename", group("finance"), "corp#bob leave corp#staff; corp#bob join corp#finance"},
 		{"deactivate", account("ada", false), "corp#ada deactivate"},
 		{"reactivate", account("ada", true), "corp#ada reactivate"},
+		{
+			"suspend", &raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#ada", Suspends: true}},
+			"corp#ada suspend",
+		},
+		{"admit", &raftfsm.PutAccess{User: "corp#ada", LiftsSuspension: true}, "corp#ada admit"},
 		{"delete the account", &raftfsm.DeleteAccount{ID: "ada"}, "corp#ada deactivate"},
 		{"delete the group", &raftfsm.DeleteGroup{ID: "g"}, "corp#bob leave corp#finance"},
 		{"delete the provider", &raftfsm.DeleteIdentityProvider{Name: "corp"}, "corp#ada remove; corp#bob remove"},

@@ -26,13 +26,18 @@ const (
 	enable
 )
 
-// effectOf maps an event type to its effect. It knows CAEP 1.0, RISC 1.0, the Shared Signals Framework and Google's OAuth token events.
-func effectOf(e event) effect {
+// name returns the event type in the form "caep session-revoked", or "" for a type outside the OpenID namespace.
+func (e event) name() string {
 	name, ok := strings.CutPrefix(e.kind, openIDEvents)
 	if !ok {
-		return unknown
+		return ""
 	}
-	switch strings.Replace(name, "/event-type/", " ", 1) {
+	return strings.Replace(name, "/event-type/", " ", 1)
+}
+
+// effectOf maps an event type to its effect. It knows CAEP 1.0, RISC 1.0, the Shared Signals Framework and Google's OAuth token events.
+func effectOf(e event) effect {
+	switch e.name() {
 	case "caep session-revoked":
 		// Okta names no initiator for an ordinary sign-out (https://developer.okta.com/docs/reference/ssf-transmitter-sets/).
 		if e.Initiator == "user" || e.Initiator == "" {
@@ -74,6 +79,23 @@ func (e event) isOwnFactorChange() bool {
 	return e.Initiator == "user" && isFactor && (e.ChangeType == "update" || e.ChangeType == "delete")
 }
 
+// isOwnPasswordChange ignores change_type, because Okta sends "revoke" for a routine change.
+func (e event) isOwnPasswordChange() bool {
+	return e.name() == "caep credential-change" && e.Initiator == "user" && e.CredentialType == "password"
+}
+
+// asideDeadline returns until when the user whose access an event ends keeps their connected accounts, or 0 if they lose them at once.
+func (s *Server) asideDeadline(p *raftfsm.IdentityProvider, e event) int64 {
+	switch now := s.config.Now(); {
+	case !s.config.Store.Read().UsesLevel(raftfsm.RecoveryLevel):
+	case e.isOwnPasswordChange() && !p.LogoutEndsUser:
+		return now.Add(raftfsm.AsidePeriod).UnixMilli()
+	case e.name() == "risc account-disabled" && e.Reason != "hijacking": // a provider may report one deactivation by SCIM and by an event
+		return p.GraceDeadline(now.UnixMilli())
+	}
+	return 0
+}
+
 // applyEvent applies an event on every node, and ignores unknown event types. A known event that matches no user is refused, so that the
 // provider reports a failure instead of assuming that access has ended.
 func (s *Server) applyEvent(ctx context.Context, p *raftfsm.IdentityProvider, t *issuer.Token, e event) error {
@@ -100,9 +122,9 @@ func (s *Server) applyEvent(ctx context.Context, p *raftfsm.IdentityProvider, t 
 	}
 	for _, who := range about.matches {
 		if what == enable {
-			err = s.activate(ctx, who, true, e.time(t))
+			err = s.activate(ctx, who, true, e.time(t), 0)
 		} else {
-			err = s.revokeUser(ctx, who, what == disable, reason)
+			err = s.revokeUser(ctx, who, what == disable, reason, s.asideDeadline(p, e))
 		}
 		if err != nil {
 			return err
@@ -139,11 +161,11 @@ func errUnknownUser() error {
 
 // revokeUser revokes all of a user's access. If permanent is set, it first deactivates the account, so that the user cannot sign in again
 // between the two steps.
-func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reason string) error {
+func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reason string, asideUntil int64) error {
 	if permanent {
-		err := s.activate(ctx, who, false, time.Time{})
+		err := s.activate(ctx, who, false, time.Time{}, asideUntil)
 		if errors.Is(err, cluster.ErrOldNode) && who.user != "" { // an old member blocks the deactivation, but must not block the revocation
-			return errors.Join(err, s.end(ctx, who.user, reason))
+			return errors.Join(err, s.end(ctx, who.user, reason, asideUntil))
 		} else if err != nil {
 			return err
 		}
@@ -154,12 +176,12 @@ func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reas
 	if who.user == "" {
 		return nil
 	}
-	return s.end(ctx, who.user, reason)
+	return s.end(ctx, who.user, reason, asideUntil)
 }
 
 // activate sets whether a user's account is active, or blocks or unblocks a user who has no account. It restores access only if the record
 // has not changed since the event's time, because events can arrive late, out of order or replayed.
-func (s *Server) activate(ctx context.Context, who match, active bool, at time.Time) error {
+func (s *Server) activate(ctx context.Context, who match, active bool, at time.Time, asideUntil int64) error {
 	for who.account != "" {
 		account, ok := s.config.Store.Read().Account(who.account)
 		if !ok || account.Active == active || active && !at.After(time.UnixMilli(account.ModifyTime)) {
@@ -168,7 +190,7 @@ func (s *Server) activate(ctx context.Context, who match, active bool, at time.T
 		next := *account
 		next.Active = active
 		err := s.apply(ctx, &raftfsm.PutAccount{
-			Time: s.config.Now().UnixMilli(), Account: next, Expect: &account.ModifyIndex, MatchByName: true,
+			Time: s.config.Now().UnixMilli(), Account: next, Expect: &account.ModifyIndex, MatchByName: true, AsideUntil: asideUntil,
 		})
 		if err == nil || !errors.Is(err, raftfsm.ErrConflict) {
 			return err
@@ -180,7 +202,7 @@ func (s *Server) activate(ctx context.Context, who match, active bool, at time.T
 	if u, ok := s.config.Store.Read().User(who.user); active && (!ok || !u.Disabled || !at.After(time.UnixMilli(u.ModifyTime))) {
 		return nil
 	}
-	return s.apply(ctx, &raftfsm.PutAccess{Time: s.config.Now().UnixMilli(), User: who.user, Barred: !active})
+	return s.apply(ctx, &raftfsm.PutAccess{Time: s.config.Now().UnixMilli(), User: who.user, Barred: !active, AsideUntil: asideUntil})
 }
 
 func (s *Server) apply(ctx context.Context, c raftfsm.Command) error {

@@ -41,7 +41,9 @@ type Config struct {
 	Verifier Verifier
 	// End revokes all access of a user (a raftfsm.User.ID). EndSession revokes what derives from one sign-in (raftfsm.UserID(idp, sid)). Both
 	// return once every node has confirmed, and return raftfsm.ErrNotFound if there is nothing to revoke.
-	End, EndSession func(ctx context.Context, subject, reason string) error
+	// asideUntil is as in raftfsm.Revocation.
+	End        func(ctx context.Context, user, reason string, asideUntil int64) error
+	EndSession func(ctx context.Context, subject, reason string) error
 	// EndAdminToken revokes one admin token on every node, because its user has logged out at the identity provider.
 	EndAdminToken func(ctx context.Context, id, reason string) error
 	// Called reports whether any call was made on behalf of a user.
@@ -126,8 +128,8 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, p protocol, err er
 }
 
 // end revokes all access of a user. A user with nothing to revoke is not an error.
-func (s *Server) end(ctx context.Context, user, reason string) error {
-	if err := s.config.End(ctx, user, reason); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
+func (s *Server) end(ctx context.Context, user, reason string, asideUntil int64) error {
+	if err := s.config.End(ctx, user, reason, asideUntil); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 		return fmt.Errorf("end all access of a user: %w", err)
 	}
 	return nil
@@ -177,7 +179,7 @@ func (s *Server) endSession(ctx context.Context, p *raftfsm.IdentityProvider, ab
 		}
 	}
 	for _, who := range about.matches {
-		if err := s.revokeUser(ctx, who, false, reason); err != nil {
+		if err := s.revokeUser(ctx, who, false, reason, 0); err != nil {
 			return err
 		}
 	}

@@ -79,20 +79,22 @@ func (f *fixture) newNode() *Server {
 	log := slog.New(slog.NewTextHandler(&f.log, nil))
 	return New(Config{
 		Store: f.store, Verifier: issuer.New(issuer.Config{Logger: log, Now: f.now}), PublicURL: func() string { return publicURL }, Logger: log,
-		Now:           f.now,
-		End:           func(_ context.Context, subject, _ string) error { return f.end(raftfsm.RevokeUser, subject) },
-		EndSession:    func(_ context.Context, subject, _ string) error { return f.end(raftfsm.RevokeSession, subject) },
-		EndAdminToken: func(_ context.Context, id, _ string) error { return f.end(raftfsm.RevokeToken, id) },
+		Now: f.now,
+		End: func(_ context.Context, user, _ string, until int64) error {
+			return f.end(raftfsm.RevokeUser, user, until)
+		},
+		EndSession:    func(_ context.Context, subject, _ string) error { return f.end(raftfsm.RevokeSession, subject, 0) },
+		EndAdminToken: func(_ context.Context, id, _ string) error { return f.end(raftfsm.RevokeToken, id, 0) },
 		Called:        func(_ context.Context, user string) bool { return user == "corp#caller" },
 	})
 }
 
-func (f *fixture) end(kind raftfsm.SubjectKind, subject string) error {
+func (f *fixture) end(kind raftfsm.SubjectKind, subject string, asideUntil int64) error {
 	f.ended = append(f.ended, string(kind)+" "+subject)
 	if f.fail != nil {
 		return f.fail
 	}
-	r := raftfsm.Revocation{ID: fmt.Sprint("r", f.store.next), Kind: kind, Subject: subject}
+	r := raftfsm.Revocation{ID: fmt.Sprint("r", f.store.next), Kind: kind, Subject: subject, AsideUntil: asideUntil}
 	res, err := f.store.Apply(f.t.Context(), &raftfsm.Revoke{Time: f.now().UnixMilli(), Revocation: r})
 	return errors.Join(err, res.Err)
 }

@@ -93,6 +93,8 @@ type eventPayload struct {
 	ChangeDirection string         `json:"change_direction"`
 	Timestamp       float64        `json:"event_timestamp"`
 	Initiator       string         `json:"initiating_entity"` // who caused the event: admin, user, policy or system
+	// Reason is why an account was disabled. Other events may give this member any type.
+	Reason any `json:"reason"`
 }
 
 // read checks that t is a security event token addressed to this gateway, and returns its events.

@@ -370,3 +370,34 @@ func FuzzEvent(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyRoutineEventsKeepAccounts(t *testing.T) {
+	f := newFixture(t)
+	f.must(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}})
+	f.must(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+	for _, c := range []struct {
+		kind           string
+		payload        map[string]any
+		logoutEndsUser bool
+		want           time.Duration
+	}{
+		{kind: caep + "credential-change", payload: credentialChange("user", "revoke", "password"), want: raftfsm.AsidePeriod},
+		{kind: caep + "credential-change", payload: credentialChange("user", "update", "password"), logoutEndsUser: true},
+		{kind: caep + "credential-change", payload: credentialChange("admin", "update", "password")},
+		{kind: risc + "credential-compromise", payload: credentialChange("user", "update", "password")},
+		{kind: risc + "account-disabled", want: time.Hour},
+		{kind: risc + "account-disabled", payload: map[string]any{"reason": "hijacking"}},
+		{kind: risc + "account-purged", payload: map[string]any{"reason": []int{1}}},
+	} {
+		f.configure(func(p *raftfsm.IdentityProvider) {
+			p.ProvisioningGrace, p.LogoutEndsUser = time.Hour.Milliseconds(), c.logoutEndsUser
+		})
+		before := f.store.Applied()
+		f.want(f.push(f.Server, f.event(c.kind, email("alice@corp.example"), c.payload)), http.StatusAccepted, "user corp#alice")
+		for r := range f.store.Read().RevocationsAfter(before) {
+			if got := max(time.UnixMilli(r.AsideUntil).Sub(f.now()), 0); got != c.want {
+				t.Errorf("%s with %v keeps accounts for %s, want %s", c.kind, c.payload, got, c.want)
+			}
+		}
+	}
+}

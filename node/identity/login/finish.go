@@ -233,22 +233,25 @@ func (l *Login) storeSession(
 	return newCookie(sessionCookie, text, 0), nil
 }
 
-// explainBlock returns advice for the log if the user is blocked by a SCIM account that matches only by email or login name.
+// explainBlock returns advice for the log, unless the user is simply deactivated.
 func (l *Login) explainBlock(user raftfsm.User) string {
-	view, account := l.store.Read(), ""
-	if known, ok := view.User(user.ID); ok {
-		user.AdmitIndex, account = known.AdmitIndex, known.BarredBy
+	const advice = "; if that is someone else's, unblock the user with `sallyport admit user '%[1]s'`"
+	view := l.store.Read()
+	block := view.BlockOf(&user)
+	if known, ok := view.User(user.ID); ok && known.BarredBy != "" {
+		block.Account = known.BarredBy
 	}
-	if a, barred := view.BlockingAccount(&user); barred {
-		account = a.ID
+	switch {
+	case block.Account != "":
+		return fmt.Sprintf(": user %s shares a name with the inactive account %s"+advice, user.ID, block.Account)
+	case block.HasDeletedName:
+		return fmt.Sprintf(": user %s shares a name with a deleted account"+advice, user.ID)
+	case block.Suspended != "":
+		return fmt.Sprintf(": user %s is suspended until `sallyport admit user '%s'`", user.ID, block.Suspended)
+	case block.Disabled != "" && block.Disabled != user.ID:
+		return fmt.Sprintf(": user %s has the same sub claim as the disabled user %s", user.ID, block.Disabled)
 	}
-	if account == "" {
-		return ""
-	}
-	return fmt.Sprintf(
-		": user %s shares a name with the inactive account %s; if that is someone else's, unblock the user with `sallyport admit user '%s'`",
-		user.ID, account, user.ID,
-	)
+	return ""
 }
 
 // markCallbackUsed stores the sign-in as a flow record in the replicated state and consumes that record at once. Storing a session requires

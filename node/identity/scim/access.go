@@ -36,6 +36,7 @@ func (s *Server) apply(ctx context.Context, action string, c raftfsm.Command) er
 func (s *Server) put(ctx context.Context, old, next *raftfsm.Account) error {
 	matched := s.store.Read().AffectedUsers(next)
 	command := &raftfsm.PutAccount{Time: s.now().UnixMilli(), Account: *next, Expect: &old.ModifyIndex, MatchByName: true}
+	command.AsideUntil = s.graceDeadline(next)
 	err := s.apply(ctx, "put account "+next.ID, command)
 	if errors.Is(err, raftfsm.ErrExists) {
 		return s.conflictError(next)
@@ -55,8 +56,8 @@ func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.Account, matc
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	var errs []error
-	if old.User != "" && old.User != next.User {
-		errs = append(errs, s.end(ctx, old.User, "the identity provider gave the account to another user"))
+	if old.User != "" && old.User != next.User && !s.store.Read().AreAliases(old.User, next.User) {
+		errs = append(errs, s.end(ctx, old.User, "the identity provider gave the account to another user", 0))
 	}
 	for _, user := range matched {
 		if next.Active {
@@ -67,12 +68,21 @@ func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.Account, matc
 				"at the provider, map the attribute in provisioning.subject to the claim that identifies users",
 				"user", user, "account", next.ID)
 		}
-		errs = append(errs, s.end(ctx, user, "the identity provider deactivated the account"))
+		errs = append(errs, s.end(ctx, user, "the identity provider deactivated the account", s.graceDeadline(next)))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("end the access of account %s: %w", next.ID, err)
 	}
 	return nil
+}
+
+// graceDeadline returns until when the users of an inactive account keep their connected accounts, or 0 if they lose them at once.
+func (s *Server) graceDeadline(a *raftfsm.Account) int64 {
+	p, ok := s.store.Read().IdentityProvider(a.IdP)
+	if !ok || a.Active {
+		return 0
+	}
+	return p.GraceDeadline(s.now().UnixMilli())
 }
 
 // conflictError returns the conflict error for the attribute that another account already uses.

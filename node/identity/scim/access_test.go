@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -39,7 +40,7 @@ func TestDeactivationRevokesBeforeResponding(t *testing.T) {
 			if f.disabled("corp#x-bob") {
 				t.Fatal("a new user is disabled")
 			}
-			f.server.end = func(_ context.Context, user, _ string) error {
+			f.server.end = func(_ context.Context, user, _ string, _ int64) error {
 				if !f.disabled(user) {
 					t.Error("the user was disabled before the change was stored")
 				}
@@ -168,5 +169,28 @@ func TestReactivationRestoresNoRevokedAccess(t *testing.T) {
 	f.user("bob")
 	if f.disabled("corp#x-bob") || revoked() <= before {
 		t.Errorf("RevokedIndex went from %d to %d, want it raised, and the user enabled", before, revoked())
+	}
+}
+
+func TestBothStepsOfADeactivationCarryTheGrace(t *testing.T) {
+	f := newFixture(t)
+	id := f.user("bob")
+	stored, _ := f.Read().IdentityProvider("corp")
+	p := *stored
+	p.ProvisioningGrace = 500
+	f.must(&raftfsm.PutIdentityProvider{Provider: p})
+	var inAccount, inRevocation int64
+	f.server.now = func() time.Time { return time.UnixMilli(1000) }
+	f.intercept = func(c raftfsm.Command) error {
+		inAccount = c.(*raftfsm.PutAccount).AsideUntil
+		return nil
+	}
+	f.server.end = func(_ context.Context, _, _ string, asideUntil int64) error {
+		inRevocation = asideUntil
+		return nil
+	}
+	f.want(http.StatusOK, "PATCH", "/Users/"+id, deactivation)
+	if inAccount != 1500 || inRevocation != 1500 {
+		t.Errorf("the deadline is %d in the account's write and %d in the revocation, want 1500 in both", inAccount, inRevocation)
 	}
 }

@@ -74,7 +74,7 @@ func newFixture(t testing.TB) *fixture {
 		NamesGroup: func(group string) bool { return group == "corp#temps" },
 		Store: f.store, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 		PublicURL: func() string { return "https://gateway.example" },
-		End: func(ctx context.Context, user, _ string) error {
+		End: func(ctx context.Context, user, _ string, _ int64) error {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}

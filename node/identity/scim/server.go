@@ -30,7 +30,8 @@ type Store interface {
 type Config struct {
 	Store Store
 	// End revokes all access of a user (a raftfsm.User.ID), and returns once every node has confirmed. Its error is logged.
-	End func(ctx context.Context, user, reason string) error
+	// asideUntil is as in raftfsm.Revocation.
+	End func(ctx context.Context, user, reason string, asideUntil int64) error
 	// NamesGroup reports whether a rule names a group, which is given as IDP#NAME.
 	NamesGroup func(group string) bool
 	// PublicURL returns the base of the URLs in responses.
@@ -41,7 +42,7 @@ type Config struct {
 // Server serves the SCIM endpoints of all identity providers. It is safe for concurrent use.
 type Server struct {
 	store     Store
-	end       func(ctx context.Context, user, reason string) error
+	end       func(ctx context.Context, user, reason string, asideUntil int64) error
 	publicURL func() string
 	log       *slog.Logger
 	now       func() time.Time

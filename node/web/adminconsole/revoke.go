@@ -12,7 +12,9 @@ import (
 func revoke(q *request) error {
 	kind, id := q.Value("kind"), q.Value("id")
 	own := kind == "token" && id == q.Self.Token || kind == "user" && id == q.Self.User
-	answer, err := q.api.Revoke(q.ctx, api.RevocationRequest{Kind: kind, ID: id, Reason: q.Value("reason"), Wait: own})
+	suspend := q.Value("suspend")
+	request := api.RevocationRequest{Kind: kind, ID: id, Reason: q.Value("reason"), Wait: own, Suspend: suspend != ""}
+	answer, err := q.api.Revoke(q.ctx, request)
 	if err != nil {
 		return err
 	}
@@ -23,7 +25,7 @@ func revoke(q *request) error {
 	if _, _, err := crypto.ParseToken(id); err == nil {
 		id = "TOKEN" // keep the secret out of the URL
 	}
-	to := link("revocation", "revocation", answer.ID, "origin", answer.Origin, "kind", kind, "id", id, "back", q.Back())
+	to := link("revocation", "revocation", answer.ID, "origin", answer.Origin, "kind", kind, "id", id, "suspend", suspend, "back", q.Back())
 	http.Redirect(q.w, q.r, to, http.StatusSeeOther)
 	return nil
 }

@@ -1,0 +1,33 @@
+package api
+
+import (
+	"fmt"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// checkSuspension refuses a suspension before it is pushed to the nodes, because the previous release cannot decode it.
+func checkSuspension(v raftfsm.View, in RevocationRequest) error {
+	switch {
+	case !in.Suspend:
+		return nil
+	case in.Kind != string(raftfsm.RevokeUser):
+		return huma.Error422UnprocessableEntity("suspend applies only to users: omit it for kind " + in.Kind)
+	case !v.UsesLevel(raftfsm.RecoveryLevel):
+		return huma.Error409Conflict("users can be suspended only after every node is upgraded and runs without the setting " +
+			"compatible-with: until then, deactivate the user at the identity provider and run `sallyport revoke user`")
+	}
+	return nil
+}
+
+// suspendedUser describes what suspending an id ends.
+func suspendedUser(v raftfsm.View, id string) string {
+	return fmt.Sprintf("the access of user %s until `sallyport admit user '%s'`", describeUser(v, id), id)
+}
+
+// awaitedSignIn explains an account that was set aside when its user's access ended.
+func awaitedSignIn(c *raftfsm.Credential) string {
+	return "the account was set aside when the user's access ended, and returns if they sign in before " + formatExpiry(c.Aside.Until)
+}

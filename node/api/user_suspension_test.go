@@ -1,0 +1,60 @@
+package api
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
+	const suspension, admission = `{"kind":"user","id":"ada.e","suspend":true}`, `{"kind":"user","id":"corp#00u7"}`
+	b := newOffice(t, ada())
+	b.wants(b.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
+	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+	b.wants(b.do(RoleOperator, "POST", PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity, "users")
+	b.wants(b.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusCreated, "until `sallyport admit user")
+	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"suspended"`)
+	for r := range b.store.Read().RevocationsAfter(0) {
+		if want := b.now.Add(raftfsm.AsidePeriod).UnixMilli(); r.AsideUntil != want {
+			t.Errorf("the accounts are aside until %d, want %d", r.AsideUntil, want)
+		}
+	}
+
+	stored, _ := b.store.Read().IdentityProvider("corp")
+	p := *stored
+	p.ProvisioningHash, p.Admins = []byte("hash"), &raftfsm.Admins{Owner: []string{raftfsm.AdminGroup + "admins"}}
+	b.apply(&raftfsm.PutIdentityProvider{Provider: p})
+	b.wants(b.do(RoleSecurity, "POST", "/v1/admissions", admission), http.StatusForbidden, "may have an admin role")
+	b.wants(b.do(RoleOwner, "POST", "/v1/admissions", admission), http.StatusOK, "must sign in again")
+	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"active"`)
+}
+
+func TestGraceIsStoredAndBounded(t *testing.T) {
+	const path = "/v1/identityproviders/corp"
+	withGrace := func(grace string) string {
+		return `{"provisioning":{"token":"` + strings.Repeat("t", 32) + `","grace":"` + grace + `"},` + providerSpec[1:]
+	}
+	b := newOffice(t)
+	b.wants(b.put(path, withGrace("8d")), http.StatusUnprocessableEntity, "between 1s and 7d")
+	b.put(path, withGrace("90m"))
+	b.wants(b.do(RoleViewer, "GET", path, ""), http.StatusOK, `"grace":"1h30m`)
+}
+
+func TestNewUserClaimCountsBlocksWithoutASub(t *testing.T) {
+	b := newOffice(t, raftfsm.User{Subject: "known", Sub: "s"})
+	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+	b.apply(&raftfsm.PutAccess{User: "corp#known", Barred: true})
+	b.apply(&raftfsm.PutAccess{User: "corp#unknown", Barred: true})
+	withClaim := func(claim string) raftfsm.View {
+		b.put("/v1/identityproviders/corp", strings.Replace(providerSpec, `"claims":{`, `"claims":{"user":"`+claim+`",`, 1))
+		return b.store.Read()
+	}
+	var e edit
+	e.Kind, e.Name = "IdentityProvider", "corp"
+	e.noteUserClaim(withClaim("email"), withClaim("oid"))
+	if len(e.Notes) != 1 || !strings.Contains(e.Notes[0], "1 user block may not apply") {
+		t.Errorf("the notes are %q, want one about 1 user block", e.Notes)
+	}
+}
