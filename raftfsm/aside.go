@@ -194,7 +194,7 @@ func dropAside(tx *txn, list []*Credential, state CredentialState, now int64) (d
 
 // saveDropped stores a credential whose tokens were dropped. It deletes one that had outlived its upstream only by being set aside.
 func (r *Credential) saveDropped(tx *txn, now int64) {
-	if _, ok := store.Get(tx.db, tableUpstreams, r.Upstream); !ok && !r.IsIdentity() {
+	if _, ok := store.Get(tx.db, tableUpstreams, r.Upstream); !ok && !r.IsIdentity() && !r.outlivesUpstream(tx) {
 		remove(tx, tableCredentials, r)
 		return
 	}

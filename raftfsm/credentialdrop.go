@@ -5,7 +5,7 @@ import "slices"
 // dropTokens clears a credential's tokens and increments its generation. It queues the token for revocation at the authorization server,
 // unless that server has already rejected it.
 func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
-	if (len(r.RefreshHash) > 0 || r.Revocable) && state != CredentialEnded && r.RevocationURL != "" {
+	if r.hasRevocableToken() && state != CredentialEnded {
 		d := &PendingTokenRevocation{
 			ID: RefreshSecret(r.ID, r.Generation), Generation: r.Generation, Upstream: r.Upstream, Issuer: r.Issuer, RevocationURL: r.RevocationURL,
 			ClientID: r.ClientID, DueTime: 1, Access: r.Revocable,
@@ -25,6 +25,16 @@ func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
 	r.Aside = nil
 	r.Generation++
 	return nil
+}
+
+func (r *Credential) hasRevocableToken() bool {
+	return (len(r.RefreshHash) > 0 || r.Revocable) && r.RevocationURL != ""
+}
+
+// outlivesUpstream reports whether a credential without tokens is kept when a prune or a restore removes its upstream. Without the
+// record of a user's revocation, the gateway would obtain the credential again once the upstream returns.
+func (r *Credential) outlivesUpstream(tx *txn) bool {
+	return !r.Shared() && !r.IsIdentity() && r.RevokedIndex != 0 && tx.view().UsesLevel(RecoveryLevel)
 }
 
 // dropUserCredentials empties users' credentials for an upstream, when the configuration that they were obtained under goes away. It sets

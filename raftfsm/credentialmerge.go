@@ -36,7 +36,7 @@ func (m *merge) credentials() error {
 		if err != nil {
 			return err
 		}
-		if hasUpstream || next.Aside != nil || c.IsIdentity() {
+		if hasUpstream || next.Aside != nil || c.IsIdentity() || next.outlivesUpstream(m.tx) {
 			put(m.tx, tableCredentials, &next)
 		}
 	}

@@ -143,6 +143,7 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	doubtLateToken(tx, n, f.Attempt)
+	reinstateClientOf(tx, n)
 	f.finish(tx, c.Time)
 	put(tx, tableCredentials, n)
 	return nil, nil

@@ -134,6 +134,7 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 	if err := c.bindUsers(tx, old); err != nil {
 		return nil, err
 	}
+	retireProviderClient(tx, tx.view(), p.Name, p)
 	var generation uint64
 	if exists {
 		generation = old.SecretGeneration
@@ -142,6 +143,7 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	put(tx, tableProviders, p)
+	reinstateClients(tx)
 	return nil, returnBlocks(tx, p, c.Time)
 }
 
@@ -210,6 +212,7 @@ func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
 	if err := deleteUsersOf(tx, c.Name, c.Time, c.AsideUntil); err != nil {
 		return nil, err
 	}
+	retireProviderClient(tx, tx.view(), c.Name, nil)
 	deleteSecret(tx, IdentityProviderSecret(c.Name))
 	remove(tx, tableProviders, p)
 	return nil, nil

@@ -92,7 +92,7 @@ func (m *merge) unbind(list []*Credential) error {
 		if err := emptyCredentials(m.tx, []*Credential{c}, now); err != nil {
 			return err
 		}
-		if _, ok := view.Upstream(c.Upstream); !ok && !c.IsIdentity() {
+		if _, ok := view.Upstream(c.Upstream); !ok && !c.IsIdentity() && !c.outlivesUpstream(m.tx) {
 			remove(m.tx, tableCredentials, c)
 		}
 	}

@@ -30,7 +30,7 @@ func (r *resealing) reseal(v SealedValue) (map[string][]byte, error) {
 	if place == SealedHashKey {
 		return map[string][]byte{"": under(KeyringSession)}, nil
 	}
-	if place == SealedClientSecret || place == SealedSecret {
+	if place == SealedClientSecret || place == SealedSecret || place == SealedRetiredSecret {
 		return map[string][]byte{"": under(KeyringControl)}, nil
 	}
 	return map[string][]byte{"eu": under(KeyringData("eu")), "us": under(KeyringData("us"))}, nil

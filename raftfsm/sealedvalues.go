@@ -14,18 +14,19 @@ type SealedPlace string
 
 // The places of sealed values.
 const (
-	SealedCAKey        SealedPlace = "ca"
-	SealedNextCAKey    SealedPlace = "nextCA"
-	SealedGossipKey    SealedPlace = "gossip"
-	SealedClientSecret SealedPlace = "clientSecret"
-	SealedCredential   SealedPlace = "credential"
-	SealedSecret       SealedPlace = "secret"
-	SealedHashKey      SealedPlace = "hashKey"
-	SealedBackupProof  SealedPlace = "backupProof"
+	SealedCAKey         SealedPlace = "ca"
+	SealedNextCAKey     SealedPlace = "nextCA"
+	SealedGossipKey     SealedPlace = "gossip"
+	SealedClientSecret  SealedPlace = "clientSecret"
+	SealedCredential    SealedPlace = "credential"
+	SealedSecret        SealedPlace = "secret"
+	SealedHashKey       SealedPlace = "hashKey"
+	SealedBackupProof   SealedPlace = "backupProof"
+	SealedRetiredSecret SealedPlace = "retiredSecret"
 )
 
 func (p SealedPlace) level() uint16 {
-	if p == SealedBackupProof {
+	if p == SealedBackupProof || p == SealedRetiredSecret {
 		return RecoveryLevel
 	}
 	return 0
@@ -42,8 +43,12 @@ var sealedFields = []sealedField{
 	}),
 	{place: SealedGossipKey, keyring: KeyringSession, name: "gossip key SLOT", values: gossipKeys, reseal: (*Reseal).gossipKey},
 	single(SealedClientSecret, KeyringControl, "the client secret of upstream ID", func(u *Upstream) (*[]byte, Binding, uint64) {
-		return &u.ClientSecret, Binding{"upstream", u.Name, u.SecretGeneration}, u.ModifyIndex
+		return &u.ClientSecret, u.secretBinding(), u.ModifyIndex
 	}),
+	{
+		place: SealedRetiredSecret, keyring: KeyringControl, name: "a retired client secret of ID",
+		values: retiredSecrets, reseal: (*Reseal).retiredSecret,
+	},
 	single(SealedHashKey, KeyringSession, "the key of redaction ID", func(r *Redaction) (*[]byte, Binding, uint64) {
 		return &r.HashKey, Binding{HashKeyKind, r.Name, 1}, r.ModifyIndex
 	}),
@@ -68,7 +73,7 @@ type SealedValue struct {
 	Place   SealedPlace
 	Keyring string
 	Binding Binding
-	// Slot tells the values of one record apart: it is the region of a credential's copy, or the generation of a gossip key.
+	// Slot tells values with the same Binding.ID apart: a credential's region, a gossip key's generation, or a retired client's id.
 	Slot   string
 	Sealed []byte
 	// ModifyIndex is that of the record, so the plaintext has not changed since. Resealing does not advance it.

@@ -209,7 +209,7 @@ type PutUpstream struct {
 type DeleteUpstream struct {
 	Name string `cbor:"1,keyasint"`
 	// AsideUntil is as in PutUpstream, and Time is set with it. If it is 0, accounts that were set aside earlier are dropped too, even if the
-	// upstream no longer exists.
+	// upstream no longer exists. So are the records of revocations: see Credential.outlivesUpstream.
 	AsideUntil int64 `cbor:"91,keyasint,omitempty" since:"11"`
 	Time       int64 `cbor:"92,keyasint,omitempty" since:"11"`
 }
@@ -240,6 +240,7 @@ func (c *PutUpstream) apply(tx *txn) (any, error) {
 		dropTools(tx, c.Upstream.Name)
 	}
 	put(tx, tableUpstreams, &c.Upstream)
+	reinstateClients(tx)
 	if err := c.putOriginCredential(tx, SubjectHeaders, c.Headers, len(c.Upstream.FixedHeaders) > 0); err != nil {
 		return nil, err
 	}
@@ -277,6 +278,7 @@ func (c *PutUpstream) bind(tx *txn, old *Upstream) error {
 	case alike:
 		return nil
 	case !c.KeepAccounts || u.Grant.OnBehalf():
+		retireUpstreamClients(tx, old)
 		if err := dropUserCredentials(tx, u.Name, c.Time, c.AsideUntil); err != nil {
 			return err
 		}
@@ -357,24 +359,33 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 }
 
 func (c *DeleteUpstream) apply(tx *txn) (any, error) {
-	if c.AsideUntil == 0 {
-		dropped, err := dropAside(tx, credentialsOf(tx, c.Name), CredentialEmpty, c.Time)
-		if _, exists := store.Get(tx.db, tableUpstreams, c.Name); err != nil || dropped > 0 && !exists {
+	isPrune := c.AsideUntil != 0
+	isLeftByPrune := func(held *Credential) bool { return held.Aside != nil || held.outlivesUpstream(tx) }
+	u, exists := store.Get(tx.db, tableUpstreams, c.Name)
+	if !exists && (isPrune || !slices.ContainsFunc(credentialsOf(tx, c.Name), isLeftByPrune)) {
+		return nil, ErrNotFound
+	}
+	if !isPrune {
+		if _, err := dropAside(tx, credentialsOf(tx, c.Name), CredentialEmpty, c.Time); err != nil {
 			return nil, err
 		}
 	}
-	u, ok := store.Get(tx.db, tableUpstreams, c.Name)
-	if !ok {
-		return nil, ErrNotFound
+	if !exists {
+		for _, held := range credentialsOf(tx, c.Name) {
+			if isLeftByPrune(held) {
+				remove(tx, tableCredentials, held)
+			}
+		}
+		return nil, nil
 	}
+	retireUpstreamClients(tx, u)
 	if err := dropUserCredentials(tx, c.Name, cmp.Or(c.Time, u.ModifyTime), c.AsideUntil); err != nil {
 		return nil, err
 	}
 	for _, held := range credentialsOf(tx, c.Name) {
-		if held.Aside != nil {
-			continue
+		if !isPrune || !isLeftByPrune(held) {
+			remove(tx, tableCredentials, held)
 		}
-		remove(tx, tableCredentials, held)
 	}
 	remove(tx, tableUpstreams, u)
 	dropTools(tx, c.Name)

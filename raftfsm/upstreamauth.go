@@ -4,6 +4,23 @@ package raftfsm
 // from its grant.
 func (u *Upstream) HasOriginSecrets() bool { return len(u.FixedHeaders) > 0 || len(u.ClientCert) > 0 }
 
+// ConfiguredServer returns the issuer that credentials record for the upstream's configured authorization server, or "". No metadata ties
+// endpoints that are given by hand to an issuer, so their token endpoint stands for it: that is where the secrets go.
+func (u *Upstream) ConfiguredServer() string {
+	if u.AuthorizeURL != "" {
+		return u.TokenURL
+	}
+	return u.Issuer
+}
+
+// HasClient reports whether a client at an issuer is the one that the upstream configures. A previous issuer must never get its secret.
+func (u *Upstream) HasClient(issuer, clientID string) bool {
+	own := u.ConfiguredServer()
+	return clientID == u.ClientID && (own == "" || issuer == own)
+}
+
+func (u *Upstream) secretBinding() Binding { return Binding{"upstream", u.Name, u.SecretGeneration} }
+
 // UserHeaders returns the names of the headers for which each user enters a value.
 func (u *Upstream) UserHeaders() []string {
 	switch {

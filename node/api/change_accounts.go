@@ -67,6 +67,11 @@ func hasAnythingAside(v raftfsm.View, name ResourceName) bool {
 			return true
 		}
 	}
+	if name.Kind == manifest.KindUpstream {
+		for range v.CredentialsAt(name.Name) { // includes the records of revocations
+			return true
+		}
+	}
 	return hasAccountsAside(v, name)
 }
 

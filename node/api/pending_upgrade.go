@@ -23,6 +23,8 @@ var featuresOfLevel = []string{
 	"the suspension of users",
 	"accounts that outlast a password change or a deactivation",
 	"blocks that outlast a SCIM deletion or a new user claim",
+	"revocations with a removed client's secret",
+	"revoked credentials that outlast a prune",
 	"the retry of single-use refresh tokens",
 	"the pause for leavers from the time of a restore",
 	"separate audit heads for a rebuilt cluster",

@@ -69,10 +69,15 @@ func newAuthServerClients(version string) *authServerClients {
 // of returns the client for an upstream's authorization server. An issuer that the operator configured may be on any network. One that the
 // upstream names must be public, in the Cluster's spec.networks, or on loopback if the upstream is too.
 func (o *authServerClients) of(view raftfsm.View, u *raftfsm.Upstream) (*authServerClient, error) {
+	return o.within(u, allowedNetworks(view, u))
+}
+
+// within is like of, with the allowed networks given.
+func (o *authServerClients) within(u *raftfsm.Upstream, networks []string) (*authServerClient, error) {
 	if !needsOriginAccess(u) {
-		return o.get(u.CACert, allowedNetworks(view, u))
+		return o.get(u.CACert, networks)
 	}
-	return o.getWithAccess(u.CACert, allowedNetworks(view, u), fmt.Sprint(u.ModifyIndex, " ", u.Name), o.origin.access(u))
+	return o.getWithAccess(u.CACert, networks, fmt.Sprint(u.ModifyIndex, " ", u.Name), o.origin.access(u))
 }
 
 func allowedNetworks(view raftfsm.View, u *raftfsm.Upstream) []string {

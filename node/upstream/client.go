@@ -86,7 +86,7 @@ func publicURL(view raftfsm.View) (string, error) {
 // clientAuth returns the credentials of one of the gateway's clients at an issuer. The client is configured in the upstream, described by
 // the metadata document, or dynamically registered.
 func (m *Manager) clientAuth(view raftfsm.View, u *raftfsm.Upstream, issuer, clientID string) (tokenclient.ClientAuth, error) {
-	if own := configuredServer(u); clientID == u.ClientID && (own == "" || issuer == own) { // never send the secret to a previous issuer
+	if u.HasClient(issuer, clientID) {
 		return m.configuredClient(u, issuer)
 	}
 	if DocumentBase(clientID) != "" {

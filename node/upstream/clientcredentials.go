@@ -61,7 +61,7 @@ func (m *Manager) clientCredentials(ctx context.Context, u *raftfsm.Upstream) (g
 // tokenEndpoint returns an upstream's token endpoint, from the configuration or else by discovery. It ignores the scopes that the upstream
 // publishes: no user consents to them, so the upstream could obtain a more powerful token than intended.
 func (m *Manager) tokenEndpoint(ctx context.Context, o *authServerClient, u *raftfsm.Upstream) (tokenTarget, error) {
-	p := tokenTarget{issuer: configuredServer(u), url: u.TokenURL, resource: resourceOf(u, "")}
+	p := tokenTarget{issuer: u.ConfiguredServer(), url: u.TokenURL, resource: resourceOf(u, "")}
 	if p.url != "" {
 		return p, nil
 	}

@@ -93,7 +93,7 @@ func (m *Manager) Describe(ctx context.Context, user, upstream string) (_ Connec
 // discoverTarget discovers an upstream's authorization server, and checks that it supports the authorization code grant with PKCE.
 func (m *Manager) discoverTarget(ctx context.Context, o *authServerClient, u *raftfsm.Upstream) (*target, error) {
 	t := &target{authServerClient: o, upstream: u}
-	if configuredServer(u) == "" && u.ClientID != "" {
+	if u.ConfiguredServer() == "" && u.ClientID != "" {
 		// A configured client belongs to one server. The upstream must not be able to choose where its secret is sent.
 		return nil, fmt.Errorf("%w: spec.credential.clientID needs spec.credential.issuer", ErrServer)
 	}
@@ -113,7 +113,7 @@ func (m *Manager) discoverTarget(ctx context.Context, o *authServerClient, u *ra
 	if !profile.OmitResource && (!found.legacy || u.Resource != "") {
 		t.resource = resourceOf(u, found.resource.Resource)
 	}
-	if configuredServer(u) != "" && len(u.Scopes) == 0 {
+	if u.ConfiguredServer() != "" && len(u.Scopes) == 0 {
 		found = t.publishedScopes(ctx, m)
 	}
 	t.isPartial = found.isPartial
@@ -148,18 +148,9 @@ type foundServer struct {
 	isPartial bool // the challenge or the resource metadata is missing because a request failed
 }
 
-// configuredServer returns the issuer that credentials record for an upstream's configured authorization server, or "". No metadata ties
-// endpoints that are given by hand to an issuer, so their token endpoint stands for it: that is where the secrets go.
-func configuredServer(u *raftfsm.Upstream) string {
-	if u.AuthorizeURL != "" {
-		return u.TokenURL
-	}
-	return u.Issuer
-}
-
 // findServer returns the configured authorization server, else the one in the upstream's metadata, else the upstream itself.
 func (m *Manager) findServer(ctx context.Context, o *authServerClient, u *raftfsm.Upstream) (found foundServer, err error) {
-	issuer := configuredServer(u)
+	issuer := u.ConfiguredServer()
 	if u.AuthorizeURL != "" {
 		found.server = discovery.ServerMetadata{
 			Issuer: issuer, AuthorizationEndpoint: u.AuthorizeURL, TokenEndpoint: u.TokenURL, RevocationEndpoint: u.RevocationURL,

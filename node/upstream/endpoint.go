@@ -35,7 +35,7 @@ func credentialProfile(view raftfsm.View, c *raftfsm.Credential) provider.Profil
 
 // Probe implements refresh.Endpoint.
 func (e endpoint) Probe(ctx context.Context, c *raftfsm.Credential) *refresh.Failure {
-	o, _, err := e.clientOf(c)
+	o, _, err := e.clientOf(e.store.Read(), c)
 	if err != nil {
 		return nil // without an HTTP client no refresh can be sent either, and the refresh itself reports that error
 	}
@@ -205,8 +205,7 @@ func (e endpoint) RevokeTokens(ctx context.Context, c *raftfsm.Credential, r raf
 }
 
 // clientOf returns the HTTP client and the client authentication for a credential's server. It also works if the upstream was deleted.
-func (e endpoint) clientOf(c *raftfsm.Credential) (*authServerClient, tokenclient.ClientAuth, error) {
-	view := e.store.Read()
+func (e endpoint) clientOf(view raftfsm.View, c *raftfsm.Credential) (*authServerClient, tokenclient.ClientAuth, error) {
 	if c.IsIdentity() {
 		p, ok := providerOf(view, c)
 		if !ok {
@@ -228,12 +227,17 @@ func (e endpoint) clientOf(c *raftfsm.Credential) (*authServerClient, tokenclien
 	if err != nil {
 		return nil, tokenclient.ClientAuth{}, err
 	}
-	auth, err := e.clientAuth(view, u, c.Issuer, c.ClientID)
-	if errors.Is(err, ErrClientUnknown) {
-		// Try as a public client. Many servers allow any holder of a token to revoke it.
-		auth, err = tokenclient.ClientAuth{Method: raftfsm.ClientAuthNone, ClientID: c.ClientID}, nil
-	}
+	auth, err := e.knownOrPublicClient(view, u, c.Issuer, c.ClientID)
 	return o, auth, err
+}
+
+// knownOrPublicClient is clientAuth, but takes an unknown client for a public one. Many servers allow any holder of a token to revoke it.
+func (e endpoint) knownOrPublicClient(view raftfsm.View, u *raftfsm.Upstream, issuer, clientID string) (tokenclient.ClientAuth, error) {
+	auth, err := e.clientAuth(view, u, issuer, clientID)
+	if errors.Is(err, ErrClientUnknown) {
+		return tokenclient.ClientAuth{Method: raftfsm.ClientAuthNone, ClientID: clientID}, nil
+	}
+	return auth, err
 }
 
 const revocationTimeout = 20 * time.Second
@@ -247,7 +251,7 @@ func (e endpoint) revokeAtServer(ctx context.Context, d *raftfsm.PendingTokenRev
 	if err := e.checkSafeToRevoke(d, token); err != nil {
 		return err
 	}
-	o, auth, err := e.clientOf(&raftfsm.Credential{Upstream: d.Upstream, Issuer: d.Issuer, ClientID: d.ClientID})
+	o, auth, err := e.revokingClient(d)
 	if err != nil {
 		return err
 	}

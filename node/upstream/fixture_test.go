@@ -104,6 +104,7 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 	n1 := raftfsm.Node{ID: "n1", Role: raftfsm.RoleVoter, Region: "eu", ClusterAddr: "127.0.0.1:7443", WrapKey: key.Public()}
+	n1.Level = raftfsm.Level
 	if _, err := f.store.Apply(t.Context(), &raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c1"}, Node: n1, Keyrings: records}); err != nil {
 		t.Fatal(err)
 	}

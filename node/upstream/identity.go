@@ -147,17 +147,8 @@ func anywhere() []string { return []string{"0.0.0.0/0", "::/0"} }
 
 // providerAuth returns the gateway's client authentication at an identity provider.
 func (m *Manager) providerAuth(view raftfsm.View, p *raftfsm.IdentityProvider) (tokenclient.ClientAuth, error) {
-	auth := tokenclient.ClientAuth{Method: p.ClientAuth, ClientID: p.ClientID, Audience: p.Issuer}
-	if p.ClientKey != nil {
-		s := clientassertion.ForProvider(p, crypto.Secret{})
-		auth.KeyID = s.KeyID
-		auth.Certificate = s.Certificate
-		auth.Algorithm = s.Algorithm
-		auth.Audience = s.Audience
-		auth.IsAudienceConfigured = true
-	}
+	auth := providerAuthWithoutSecret(p)
 	if p.SecretGeneration == 0 {
-		auth.Method = raftfsm.ClientAuthNone
 		return auth, nil
 	}
 	sealed, ok := view.Secret(raftfsm.IdentityProviderSecret(p.Name))
@@ -170,6 +161,22 @@ func (m *Manager) providerAuth(view raftfsm.View, p *raftfsm.IdentityProvider) (
 		return auth, fmt.Errorf("open the client secret of identity provider %s: %w", p.Name, err)
 	}
 	return auth, nil
+}
+
+func providerAuthWithoutSecret(p *raftfsm.IdentityProvider) tokenclient.ClientAuth {
+	auth := tokenclient.ClientAuth{Method: p.ClientAuth, ClientID: p.ClientID, Audience: p.Issuer}
+	if p.ClientKey != nil {
+		s := clientassertion.ForProvider(p, crypto.Secret{})
+		auth.KeyID = s.KeyID
+		auth.Certificate = s.Certificate
+		auth.Algorithm = s.Algorithm
+		auth.Audience = s.Audience
+		auth.IsAudienceConfigured = true
+	}
+	if p.SecretGeneration == 0 {
+		auth.Method = raftfsm.ClientAuthNone
+	}
+	return auth
 }
 
 // providerOf returns the identity provider of a sign-in, unless its issuer or client id has changed since.
@@ -196,7 +203,7 @@ func (e endpoint) refreshIdentity(
 	if err != nil {
 		return unsent(err)
 	}
-	o, auth, err := e.clientOf(c)
+	o, auth, err := e.clientOf(view, c)
 	if err != nil {
 		return unsent(err)
 	}
