@@ -19,6 +19,7 @@ var (
 	replacedGatewayTokens = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return flagKey(t.ReplacedBy != "") })
 
 	adminTokensByHash   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })
+	adminTokensByIssuer = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.IssuedBy })
 	adminTokensByName   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.Name })
 	adminTokensBySignIn = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.Session })
 	adminTokensByUser   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return t.User })

@@ -31,7 +31,7 @@ func (c *Purge) apply(tx *txn) (any, error) {
 // purgeTokens deletes expired gateway tokens, admin tokens and join tokens.
 func (c *Purge) purgeTokens(tx *txn) (count int) {
 	count += removeAll(tx, tableGatewayTokens, func(t *GatewayToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
-	count += removeAll(tx, tableAdminTokens, func(t *AdminToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
+	count += purgeAdminTokens(tx, c.ExpiredBefore)
 	count += removeAll(tx, tableJoinTokens, func(t *JoinToken) bool { return t.ExpireTime < c.ExpiredBefore })
 	return count
 }

@@ -24,7 +24,7 @@ type AdminToken struct {
 	Expires  time.Time  `json:"expires,omitzero"`
 	User     string     `json:"user,omitempty" doc:"The user that the token belongs to, as IDP#SUB. It is revoked when their access is."`
 	SignIn   string     `json:"signIn,omitempty" doc:"The browser session that the token came from, as named in the audit log."`
-	IssuedBy string     `json:"issuedBy,omitempty" doc:"The admin token that issued this one. Revoking that token does not revoke this one."`
+	IssuedBy string     `json:"issuedBy,omitempty" doc:"The admin token that issued this one. See withIssued in the operation revoke."`
 }
 
 // AdminTokenRequest is the body of a request to issue an admin token.

@@ -40,6 +40,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
+	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -105,6 +106,8 @@ type Config struct {
 	Vault   Vault
 	// Rewrap moves the key that encrypts this node's other keys to a key management service or a file.
 	Rewrap func(ctx context.Context, to string) error
+	// ParseAccessToken checks the signature of an access token that the gateway issued.
+	ParseAccessToken func(string) (*authserver.AccessToken, error)
 	// Confirmations holds the administrator sign-ins that users have confirmed on this node.
 	Confirmations *admins.Confirmations
 	// Activity collects the last hour's call statistics and the conditions from every reachable node.

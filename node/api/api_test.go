@@ -111,6 +111,8 @@ type fixedCluster struct {
 	lost     bool     // a join token is not recorded
 	// catchUp brings the replica up to date. It is nil if the replica does not lag.
 	catchUp func()
+	// revoking serializes parallel calls of Revoke.
+	revoking sync.Mutex
 }
 
 func (c *fixedCluster) Status(context.Context) Status {
@@ -151,6 +153,8 @@ func (c *fixedCluster) LongestAllowance() time.Duration { return c.allowance }
 func (c *fixedCluster) MaxStaleness() time.Duration { return time.Minute }
 
 func (c *fixedCluster) Revoke(ctx context.Context, e RevokeRequest) (Ended, error) {
+	c.revoking.Lock()
+	defer c.revoking.Unlock()
 	e.Record.ID, e.Record.Kind, e.Record.Change, e.Record.Subject = "ad-1", audit.KindAdmin, "revoke", string(e.Kind)+"/"+e.Subject
 	out := Ended{Progress: c.progress, ID: "rv-1", Recorded: c.audit.Append(ctx, e.Record) == nil}
 	c.waited = e.Wait
@@ -230,9 +234,9 @@ func newBench(t *testing.T) *bench {
 	monitor := access.NewMonitor(b.store, b.cluster)
 	go monitor.Run(t.Context(), b.cluster)
 	b.handler = New(Config{
-		Refresher: idleRefresher{},
-		Monitor:   monitor,
-		Store:     b.store, Control: b.keys.Named(raftfsm.KeyringControl), Data: b.keys, Session: b.keys.Named(raftfsm.KeyringSession),
+		Refresher: idleRefresher{}, ParseAccessToken: parseTestAccessToken,
+		Monitor: monitor,
+		Store:   b.store, Control: b.keys.Named(raftfsm.KeyringControl), Data: b.keys, Session: b.keys.Named(raftfsm.KeyringSession),
 		Policies: policy.New(b.store), Audit: b.audit, Cluster: b.cluster,
 		Activity: func(context.Context, activity.Query) map[string]*activity.Report { return nil },
 		Usage:    func(context.Context, usage.Query) (usage.Merged, error) { return b.usage, nil },

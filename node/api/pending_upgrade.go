@@ -25,6 +25,7 @@ var featuresOfLevel = []string{
 	"blocks that outlast a SCIM deletion or a new user claim",
 	"revocations with a removed client's secret",
 	"revoked credentials that outlast a prune",
+	"the tracing of admin tokens through expired ones",
 	"the retry of single-use refresh tokens",
 	"the pause for leavers from the time of a restore",
 	"separate audit heads for a rebuilt cluster",

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -36,7 +36,7 @@ type Revocation struct {
 // RevocationRequest is the body of a request to revoke access.
 type RevocationRequest struct {
 	Kind   string `json:"kind" enum:"token,agent,credential,user,upstream,everything" doc:"The type of the subject to revoke."`
-	ID     string `json:"id" minLength:"1" maxLength:"512" doc:"The subject's name or id, the token itself, or everything."`
+	ID     string `json:"id" minLength:"1" maxLength:"8192" doc:"The subject's name or id, the token itself, or everything."`
 	Reason string `json:"reason,omitempty" maxLength:"256"`
 	Wait   bool   `json:"wait,omitempty" doc:"Respond only when every node has confirmed, or must have stopped serving."`
 	Now    bool   `json:"now,omitempty" doc:"Revoke a credential at its issuer now, even if that ends the user's other connections."`
@@ -44,7 +44,28 @@ type RevocationRequest struct {
 
 	Suspend bool `json:"suspend,omitempty" doc:"Block the user until they are admitted, and set their accounts aside for seven days."`
 
+	WithIssued bool `json:"withIssued,omitempty" doc:"Also revoke the admin tokens that derive from this admin token, except the caller's."`
+
 	signOut bool // a logout, which lets the token's pending changes take effect (see Revocation.SignOut)
+}
+
+// maxSubjectLength limits the names and ids of subjects. Only a token's value can be longer.
+const maxSubjectLength = 512
+
+func (in RevocationRequest) validate() error {
+	switch kind := raftfsm.SubjectKind(in.Kind); {
+	case in.Now && kind != raftfsm.RevokeCredential:
+		return huma.Error422UnprocessableEntity("now applies only to credentials: omit it for kind " + in.Kind)
+	case kind == raftfsm.RevokeToken:
+		return nil
+	case in.WithIssued:
+		return huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
+	case isWholeToken(in.ID): // the audit log would record it as the subject's name
+		return huma.Error422UnprocessableEntity("the id is a token: revoke it with the kind token")
+	case utf8.RuneCountInString(in.ID) > maxSubjectLength:
+		return huma.Error422UnprocessableEntity(fmt.Sprintf("the id has more than %d characters", maxSubjectLength))
+	}
+	return nil
 }
 
 // RevocationAnswer reports the progress and the subject of a revocation.
@@ -63,10 +84,14 @@ type RevocationAnswer struct {
 	OnStale      []string  `json:"onStale,omitempty" nullable:"false" doc:"Upstreams that missing nodes serve under an allowance."`
 	// Ended is a readable description of the revoked subject.
 	Ended string `json:"ended"`
-	// Warning is set if the subject is probably not the one that was meant.
+	// Warning is set if the subject is probably not the one that was meant, or if access is left.
 	Warning string `json:"warning,omitempty"`
 	// Recorded is false if the audit log could not be written. The revocation takes effect anyway.
 	Recorded bool `json:"recorded"`
+
+	AdminToken    string   `json:"adminToken,omitempty" doc:"The id of the subject, if it is an admin token."`
+	IssuedValid   []string `json:"issuedValid,omitempty" nullable:"false" doc:"The admin tokens that derive from the subject and stay valid."`
+	IssuedRevoked []string `json:"issuedRevoked,omitempty" nullable:"false" doc:"The admin tokens that were revoked because of withIssued."`
 }
 
 // RevokeRequest is a request to revoke a subject's access, with the reason and the requester.
@@ -169,8 +194,8 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 }
 
 func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnswer, error) {
-	if in.Now && in.Kind != string(raftfsm.RevokeCredential) {
-		return nil, huma.Error422UnprocessableEntity("now applies only to credentials: omit it for kind " + in.Kind)
+	if err := in.validate(); err != nil {
+		return nil, err
 	}
 	if err := checkSuspension(a.Store.Read(), in); err != nil {
 		return nil, err
@@ -195,6 +220,9 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 		request.Suspends, request.AsideUntil = true, a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
 		request.Record.Change = "suspend"
 		ended = suspendedUser(before, subject)
+	}
+	if _, ok := before.AdminToken(subject); in.WithIssued || ok && request.Kind == raftfsm.RevokeToken && !in.signOut {
+		return a.revokeAdminToken(ctx, request, ended, in.WithIssued)
 	}
 	p, err := a.Cluster.Revoke(ctx, request)
 	if err == nil && p.State == revocation.StateCommitted && in.Kind == string(raftfsm.RevokeCredential) {
@@ -221,13 +249,17 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 	if err != nil {
 		return nil, err
 	}
-	a.Log.InfoContext(
-		ctx, "admin change", "method", "revoke", "kind", in.Kind, "name", subject, "by", who.short(), "state", p.State, "index", p.Index,
-	)
-	a.followed.Put(p.ID, followed{p, ended})
-	answer := a.revocationAnswer(p, ended)
+	answer := a.followRevocation(ctx, request, p, ended)
 	answer.Warning = warning
 	return answer, nil
+}
+
+// followRevocation logs a submitted revocation, keeps it for queries about its progress, and returns the first answer.
+func (a *api) followRevocation(ctx context.Context, r RevokeRequest, p Ended, ended string) *RevocationAnswer {
+	a.Log.InfoContext(ctx, "admin change",
+		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", caller(ctx).short(), "state", p.State, "index", p.Index)
+	a.followed.Put(p.ID, followed{p, ended})
+	return a.revocationAnswer(p, ended)
 }
 
 func (a *api) revocationAnswer(p Ended, ended string) *RevocationAnswer {
@@ -297,32 +329,7 @@ func (a *api) knownSubject(ctx context.Context, in RevocationRequest) (id, agent
 	case string(raftfsm.RevokeEverything):
 		return raftfsm.Everything, "", "the use of all upstreams, until `sallyport admit everything`", nil
 	}
-
-	id = in.ID
-	if _, hash, err := crypto.ParseToken(in.ID); err == nil {
-		if t, ok := v.GatewayTokenByHash(hash); ok {
-			id = t.ID
-		} else if t, ok := v.AdminTokenByHash(hash); ok {
-			id = t.ID
-		} else {
-			return "", "", "", nothingToRevoke(in.Kind)
-		}
-	}
-	if t, ok := v.GatewayToken(id); ok {
-		return id, t.Agent, fmt.Sprintf("token %s of agent %s", id, t.Agent), nil
-	}
-	if t, ok := v.Authorization(id); ok {
-		return id, t.Agent, fmt.Sprintf("authorization %s of client %s for user %s", id, t.Client, t.User), nil
-	}
-	if t, ok := v.AdminToken(id); ok {
-		if who := caller(ctx); who.tokenID != id && !(authz{roles: security}).permits(who.role) {
-			return "", "", "", huma.Error403Forbidden(
-				"the role " + string(who.role) + " may revoke gateway tokens and its own admin token: use a token of the role owner or security",
-			)
-		}
-		return id, "", fmt.Sprintf("admin token %s (%s)", id, t.Role), nil
-	}
-	return "", "", "", nothingToRevoke(in.Kind)
+	return a.knownToken(ctx, v, in.ID)
 }
 
 // otherNames names the upstreams through which the server of a stopped upstream can still be called, or returns "".

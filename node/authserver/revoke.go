@@ -1,7 +1,6 @@
 package authserver
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net/http"
@@ -42,13 +41,8 @@ func (s *Server) authorizationToRevoke(view raftfsm.View, c *client, token strin
 	if token == "" {
 		return "", refuse(invalidRequest, "The token parameter is missing")
 	}
-	if id, ok := authorizationOf(token); ok {
-		a, ok := view.Authorization(id)
-		// The authorization id appears in logs, so it proves nothing. The family is known only to holders of a token, spent or not.
-		if !ok || a.Client != c.id || !bytes.Equal(a.Family, hashOf(familyOf(token))) {
-			return "", nil
-		}
-		return id, nil
+	if a, ok := AuthorizationOfRefreshToken(view, token); ok && a.Client == c.id {
+		return a.ID, nil
 	}
 	t, err := s.Verify(token)
 	switch {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -37,4 +38,21 @@ func TestConsoleShowsWhichNodesConfirmedARevocation(t *testing.T) {
 
 	late.restart()
 	f.reached("the late node to confirm", stateOf("late", "confirmed"))
+}
+
+func TestConsoleEndsALeakedAdminTokenAndThoseIssuedWithIt(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	owner, holder := p.operator(f), p.operator(f)
+	owner.post("signin", "token="+f.owner)
+	leaked := regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=owner").text)
+	holder.post("signin", "token="+leaked)
+	holder.post("settings", "role=viewer")
+
+	shown := owner.post("revoke", "kind=token&id="+leaked)
+	owner.shows(shown, http.StatusOK, "Revoke those too")
+	id := regexp.MustCompile(`name="id" value="(at-\w+)"`).FindStringSubmatch(shown.text)
+	hold(t, "the token's id, and not its value", id != nil && !strings.Contains(shown.text, leaked), shown.text)
+	owner.shows(owner.post("revoke", "kind=token&withIssued=true&id="+id[1]), http.StatusOK, "and 1 admin token issued with it")
 }

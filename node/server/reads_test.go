@@ -174,6 +174,10 @@ func userEvents() []personalEvent {
 		{"connecting an account", func(e *colleague) { e.browser.connect("/connect/crm") }},
 		{"authorizing a client", (*colleague).authorize},
 		{"a client's refresh", func(e *colleague) { _, e.refresh = e.app.renew(e.node, "", e.refresh) }},
+		{"revoking a leaked refresh token", func(e *colleague) {
+			e.ends("token", e.refresh)
+			e.authorize()
+		}},
 		{"an account's refresh", func(e *colleague) { e.refreshCredential("crm") }},
 		{"a sign-in's refresh", func(e *colleague) { e.refreshCredential("@corp") }},
 	}...)

@@ -183,7 +183,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Audit: records, Denials: denials, Monitor: n.monitor, Rewrap: n.key.Rewrap, Confirmations: confirmations,
 		Activity: activity.Share(c, &n.telemetry.Activity, countCalls(totals), n.health, n.diskForecast()), Discover: n.creds.Preview,
 		Usage:     usage.Share(c, totals),
-		NodeFiles: n.bundleFiles, Refresher: n.creds,
+		NodeFiles: n.bundleFiles, Refresher: n.creds, ParseAccessToken: authServer.Parse,
 		Cluster: n.clusterAPI, ListTools: listTools(n.gateway, tools.Await), Log: log, Version: n.version, Vault: secrets,
 	}
 	n.adminAPI = forward.NewAdmin(peers, api.New(admin), n.clusterAPI.ServeNodes)

@@ -14,7 +14,7 @@ import (
 
 func (a *app) revoke() *cobra.Command {
 	var reason string
-	var wait, exact bool
+	var wait, exact, withIssued bool
 	c := adminCommand(&cobra.Command{
 		Use:   "revoke agent|token|credential|user|upstream ID | everything",
 		Short: "Revoke an agent, token, credential or user, or block one or all upstreams",
@@ -25,6 +25,9 @@ can issue a new token, and a user can sign in again.
 Name a user by id (IDP#SUB), email address or login. An id that matches nobody is revoked with a warning: that refuses
 the tokens which the identity provider has issued for it so far, but does not prevent a later sign-in.
 
+Name a token by its id or its value. An editor's access or refresh token ends that editor's authorization. Revoking an
+admin token names the admin tokens that were issued with it, which stay valid unless you add --with-issued.
+
 "revoke upstream" and "revoke everything" are for emergencies. They block all calls to one or all upstreams until
 "sallyport admit".
 
@@ -32,11 +35,12 @@ After a user is revoked, the access tokens that their identity provider issues i
 because its clock may be ahead.`,
 		Args: subjectArgs("agent", "token", "credential", "user", "upstream"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
-		request := api.RevocationRequest{Kind: args[0], ID: args[len(args)-1], Reason: reason, Wait: wait, Exact: exact}
+		request := api.RevocationRequest{Kind: args[0], ID: args[len(args)-1], Reason: reason, Wait: wait, Exact: exact, WithIssued: withIssued}
 		return a.submitRevocation(ctx, c, node, request)
 	})
 	revocationFlags(c, &reason, &wait)
 	exactUserFlag(c, &exact)
+	withIssuedFlag(c, &withIssued)
 	return c
 }
 
@@ -47,6 +51,10 @@ func revocationFlags(c *cobra.Command, reason *string, wait *bool) {
 
 func exactUserFlag(c *cobra.Command, exact *bool) {
 	c.Flags().BoolVar(exact, "exact", false, "take a user's ID literally, even if it is another user's email address or login")
+}
+
+func withIssuedFlag(c *cobra.Command, withIssued *bool) {
+	c.Flags().BoolVar(withIssued, "with-issued", false, "also revoke the admin tokens that derive from this admin token, except yours")
 }
 
 // submitRevocation submits a revocation and reports how far it has propagated.

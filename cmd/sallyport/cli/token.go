@@ -126,10 +126,12 @@ func (a *app) tokenRevoke() *cobra.Command {
 		return a.submitRevocation(ctx, c, node, r)
 	})
 	c.PreRunE = func(_ *cobra.Command, given []string) (err error) {
-		r.ID, err = tokenReference(given[0])
+		r.ID = given[0] // the node verifies a token's value before it revokes anything
+		_, err = tokenReference(r.ID)
 		return err
 	}
 	revocationFlags(c, &r.Reason, &r.Wait)
+	withIssuedFlag(c, &r.WithIssued)
 	return c
 }
 

@@ -3,27 +3,30 @@ package adminconsole
 import (
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
 )
 
 // revoke submits a revocation and redirects to its progress page. A user who revokes their own session could not load that page, so the
-// request waits for the result instead.
+// request waits for the result instead. So does one by a token's value, which may be the session's, and one for several tokens.
 func revoke(q *request) error {
 	kind, id := q.Value("kind"), q.Value("id")
+	withIssued, isValue := q.Value("withIssued") != "", kind == "token" && api.ContainsToken(id)
 	own := kind == "token" && id == q.Self.Token || kind == "user" && id == q.Self.User
 	suspend := q.Value("suspend")
-	request := api.RevocationRequest{Kind: kind, ID: id, Reason: q.Value("reason"), Wait: own, Suspend: suspend != ""}
-	answer, err := q.api.Revoke(q.ctx, request)
+	waits := own || isValue || withIssued
+	if isValue {
+		q.r.Form.Set("id", "TOKEN") // keep the secret out of the page
+	}
+	answer, err := q.api.Revoke(q.ctx, api.RevocationRequest{
+		Kind: kind, ID: id, Reason: q.Value("reason"), Wait: waits, WithIssued: withIssued, Suspend: suspend != "",
+	})
 	if err != nil {
 		return err
 	}
 	// The progress page has no warning, and Origin is empty if the node is too old to report progress.
-	if own || answer.Warning != "" || answer.Settled() || answer.Origin == "" {
+	if waits || answer.Warning != "" || answer.Settled() || answer.Origin == "" {
+		q.Here = q.Back()
 		return q.render("revoked", "Revocation", data{"Answer": answer})
-	}
-	if _, _, err := crypto.ParseToken(id); err == nil {
-		id = "TOKEN" // keep the secret out of the URL
 	}
 	to := link("revocation", "revocation", answer.ID, "origin", answer.Origin, "kind", kind, "id", id, "suspend", suspend, "back", q.Back())
 	http.Redirect(q.w, q.r, to, http.StatusSeeOther)
