@@ -124,7 +124,7 @@ func TestRevocationOutlivesAPrune(t *testing.T) {
 		want string
 	}{
 		"undone":                      {pruned(undone()).Read(), revoked},
-		"revoked again":               {pruned(revokeLedger("again")).Read(), revoked},
+		"revoked again":               {pruned(revokeLedger("again")).Read(), "revoked 3 due 0 failures 0"},
 		"an older backup":             {viewAfterRestore(t, pruned(), signedIn(t)), revoked},
 		"restored into a new cluster": {viewAfterRestore(t, clusterWithoutResources(t), pruned()), "revoked 3 due 0 failures 0"},
 		"deleted":                     {pruned(&DeleteUpstream{Name: "ledger"}).Read(), "none"},
