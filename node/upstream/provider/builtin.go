@@ -3,6 +3,7 @@ package provider
 import (
 	"net/http"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -37,7 +38,7 @@ func unauthorized() ErrorPattern {
 }
 
 // shipped returns the built-in profiles. A field is left unset if the provider does not document that behaviour.
-func shipped() []entry { return slices.Concat(identityProviders(), services()) }
+var shipped = sync.OnceValue(func() []entry { return slices.Concat(identityProviders(), services()) })
 
 func identityProviders() []entry {
 	return []entry{

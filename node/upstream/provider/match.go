@@ -15,35 +15,54 @@ type urlPattern struct {
 	tokenPath string
 }
 
-func (p urlPattern) matches(issuer, tokenURL string) bool {
+// location holds the parts of an issuer and a token endpoint that patterns compare.
+type location struct {
+	// hosts has the labels of each given URL's host. It is nil unless all of them use https and the default port.
+	hosts     [][]string
+	tokenPath string
+}
+
+func locate(issuer, tokenURL string) (at location) {
+	if u, err := url.Parse(tokenURL); err == nil && u.Host != "" {
+		at.tokenPath = u.Path
+	}
+	for _, raw := range []string{issuer, tokenURL} {
+		if raw == "" {
+			continue
+		}
+		u, err := url.Parse(raw)
+		if err != nil || u.Scheme != "https" || u.User != nil || (u.Port() != "" && u.Port() != "443") {
+			return location{tokenPath: at.tokenPath}
+		}
+		at.hosts = append(at.hosts, strings.Split(strings.ToLower(u.Hostname()), "."))
+	}
+	return at
+}
+
+func (p urlPattern) matches(at location) bool {
 	if p.tokenPath != "" {
-		u, err := url.Parse(tokenURL)
-		return err == nil && u.Host != "" && strings.HasSuffix(u.Path, p.tokenPath)
+		return strings.HasSuffix(at.tokenPath, p.tokenPath)
 	}
-	if issuer == "" && tokenURL == "" {
-		return false
-	}
-	return (issuer == "" || p.matchesURL(issuer)) && (tokenURL == "" || p.matchesURL(tokenURL))
-}
-
-// matchesURL reports whether a URL uses https and the default port at one of the hosts.
-func (p urlPattern) matchesURL(raw string) bool {
-	u, err := url.Parse(raw)
-	if err != nil || u.Scheme != "https" || u.User != nil || (u.Port() != "" && u.Port() != "443") {
-		return false
-	}
-	host := strings.ToLower(u.Hostname())
-	return slices.ContainsFunc(p.hosts, func(pattern string) bool { return hostMatches(host, pattern) })
-}
-
-func hostMatches(host, pattern string) bool {
-	labels, want := strings.Split(host, "."), strings.Split(pattern, ".")
-	if want[0] == "" { // a leading dot
-		want = want[1:]
-		if len(labels) <= len(want) {
+	for _, labels := range at.hosts {
+		if !slices.ContainsFunc(p.hosts, func(pattern string) bool { return hostMatches(labels, pattern) }) {
 			return false
 		}
-		labels = labels[len(labels)-len(want):]
 	}
-	return slices.EqualFunc(labels, want, func(label, want string) bool { return label != "" && (want == "*" || want == label) })
+	return at.hosts != nil
+}
+
+func hostMatches(labels []string, pattern string) bool {
+	pattern, isDomain := strings.CutPrefix(pattern, ".")
+	extra := len(labels) - strings.Count(pattern, ".") - 1
+	if extra < 0 || isDomain != (extra > 0) {
+		return false
+	}
+	for _, label := range labels[extra:] {
+		want, rest, _ := strings.Cut(pattern, ".")
+		if label == "" || want != "*" && want != label {
+			return false
+		}
+		pattern = rest
+	}
+	return true
 }

@@ -86,15 +86,16 @@ func Default() Profile {
 }
 
 // For returns the profile for an issuer and its token endpoint, either of which may be empty. If the two do not belong to the same known
-// provider, it returns Default.
+// provider, it returns Default. The profile's slices and maps are shared and must not be modified.
 func For(issuer, tokenURL string) Profile {
+	at := locate(issuer, tokenURL)
 	for _, known := range shipped() {
-		if known.where.matches(issuer, tokenURL) {
+		if known.where.matches(at) {
 			return known.withStandardErrors()
 		}
 	}
 	p := Default()
-	p.ScopesNameAPI = urlPattern{tokenPath: entraTokenPath}.matches(issuer, tokenURL)
+	p.ScopesNameAPI = urlPattern{tokenPath: entraTokenPath}.matches(at)
 	return p
 }
 

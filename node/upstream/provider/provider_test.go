@@ -223,3 +223,11 @@ func TestVerdictsAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// The leader looks a profile up several times for each refresh.
+func TestLookupDoesNotAllocateForEachProfile(t *testing.T) {
+	got := testing.AllocsPerRun(10, func() { For("https://login.example", "https://login.example/token") })
+	if limit := len(shipped()); int(got) >= limit {
+		t.Errorf("a lookup makes %.0f allocations, want fewer than the %d profiles", got, limit)
+	}
+}
