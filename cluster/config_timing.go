@@ -24,9 +24,8 @@ const (
 	ManyRegions Preset = "many-regions"
 )
 
-// maxBatchEntries lets the entries of refreshes fill raftnet.MaxBatchBytes. A node that is behind gets one batch for each round trip, so
-// with the default of 64 it could never catch up with 100,000 people from 160 ms away.
-const maxBatchEntries = 192
+// maxBatchEntries is the most that Raft allows. Package raftnet limits batches by their bytes instead.
+const maxBatchEntries = 1024
 
 // timing holds the Raft settings of a preset. lease is how long a leader continues without hearing from a quorum. commit is how long an
 // idle replica may wait to learn that an entry is committed.

@@ -9,35 +9,20 @@ import (
 )
 
 // Raft limits a batch by its number of entries and gives it the same timeout as a heartbeat. On a slow link, a few dozen large entries
-// would time out and be resent forever. This file limits batches by size and extends the timeout while data flows.
+// would time out and be resent forever. So batches are limited by size, and the timeout is extended while data flows.
 
 const (
-	// MaxBatchBytes limits the size of the log entries sent in one call. A 1 Mbit/s link carries this much within the shortest call timeout,
-	// two seconds.
+	// MaxBatchBytes limits the size of the log entries sent in one call, until the link has proved faster. A 1 Mbit/s link carries this
+	// much within the shortest call timeout, two seconds.
 	MaxBatchBytes = 256 << 10
 	// chunkBytes is the size of the pieces in which progressConn writes. The timeout restarts after each piece.
 	chunkBytes = 16 << 10
 )
 
-// limitBatch returns the leading entries that fit in MaxBatchBytes, and at least one. Raft continues after the last entry sent.
-func limitBatch(entries []*raft.Log) []*raft.Log {
-	size := 0
-	for i, l := range entries {
-		if size += len(l.Data); size > MaxBatchBytes && i > 0 {
-			return entries[:i]
-		}
-	}
-	return entries
-}
-
 // slowLinkAllowance returns how much longer than usual a call with these entries may take. It grows with their size, and equals patience
 // for a full batch.
 func slowLinkAllowance(entries []*raft.Log, patience time.Duration) time.Duration {
-	bytes := 0
-	for _, l := range entries {
-		bytes += len(l.Data)
-	}
-	return patience * time.Duration(bytes) / MaxBatchBytes
+	return patience * time.Duration(sizeOf(entries)) / MaxBatchBytes
 }
 
 // progressConn restarts its deadline after every chunk written, so a large write succeeds as long as it makes progress.

@@ -22,6 +22,8 @@ type Transport struct {
 	DiskHangs   func() bool
 	MayCampaign func() bool
 	RPCs        <-chan raft.RPC // if not nil, Raft reads incoming calls here instead of from the network
+
+	batches batchSizes
 }
 
 // Consumer implements raft.Transport.
@@ -64,20 +66,29 @@ func (t *Transport) AppendEntries(
 	if t.DiskHangs() {
 		return errDiskHangs
 	}
-	args.Entries = limitBatch(args.Entries)
-	started := t.Acks.Tick()
+	hasBacklog := sizeOf(args.Entries) > MaxBatchBytes
+	args.Entries = limitBatch(args.Entries, t.batches.limit(id))
+	started, began := t.Acks.Tick(), time.Now()
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 	if err == nil {
 		err = t.Edges.checkAppend(id, args, resp)
 	}
-	if err == nil && resp.Success && resp.Term == args.Term {
+	isAccepted := err == nil && resp.Success && resp.Term == args.Term
+	if isAccepted {
 		t.Acks.record(id, args.Term, started)
+	}
+	if hasBacklog {
+		t.batches.adjust(id, isAccepted, time.Since(began), t.Timeout)
 	}
 	return err
 }
 
-// AppendEntriesPipeline implements raft.Transport.
+// AppendEntriesPipeline implements raft.Transport. A pipeline sends only one small batch for each new write, so a peer that is behind gets
+// none. Raft then sends what it has in a round of plain calls, and asks again.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	if t.batches.endRound(id) {
+		return nil, raft.ErrPipelineReplicationNotSupported
+	}
 	p, err := t.NetworkTransport.AppendEntriesPipeline(id, target)
 	if err != nil {
 		return nil, err // not wrapped, because Raft compares it with ==
@@ -93,12 +104,20 @@ type boundedPipeline struct {
 	transport *Transport
 }
 
+// maxPipelineBacklog is how many bytes may wait for a peer before its pipeline ends.
+const maxPipelineBacklog = 4 * MaxBatchBytes
+
+var errFallenBehind = errors.New("the node has fallen behind, so replication continues in larger batches")
+
 // AppendEntries implements raft.AppendPipeline.
 func (p boundedPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if p.transport.DiskHangs() {
 		return nil, errDiskHangs
 	}
-	args.Entries = limitBatch(args.Entries)
+	if len(limitBatch(args.Entries, maxPipelineBacklog)) < len(args.Entries) {
+		return nil, errFallenBehind
+	}
+	args.Entries = limitBatch(args.Entries, MaxBatchBytes)
 	limit := time.AfterFunc(2*p.transport.Timeout+slowLinkAllowance(args.Entries, p.transport.Timeout), func() { _ = p.Close() })
 	defer limit.Stop()
 	return p.AppendPipeline.AppendEntries(args, resp)
