@@ -17,12 +17,16 @@ func (rep *reporter) readiness() []health.Condition {
 		}
 	}
 	fresh := health.Condition{Kind: health.Freshness, State: health.OK}
-	if _, err := rep.fresh.Within(rep.allowance(rep.Read())); err != nil {
+	allowance := rep.allowance(rep.Read())
+	if _, err := rep.fresh.Within(allowance); err != nil {
 		fresh.State, fresh.Message = health.Failing, err.Error()
 		fresh.Remedy = "Check that a majority of the voters is running, that this node can reach them, and that its clock is correct."
 		if isolated := rep.diagnosis.isolation(); isolated != nil {
 			fresh.Message, fresh.Remedy = isolated.problem+": "+fresh.Message, isolated.remedy
 		}
+	} else if allowance == 0 && rep.fresh.IsCatchingUp() {
+		fresh.State, fresh.Message = health.Warning, "the node is still catching up with the leader"
+		fresh.Remedy = "Wait. If this lasts, check the node's CPU, its disk and its link to the leader."
 	}
 	disk := health.Condition{Kind: health.Disk, State: health.OK}
 	if rep.disk.Low() {

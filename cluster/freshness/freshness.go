@@ -43,6 +43,7 @@ type Tracker struct {
 	// valid only while epoch is even and unchanged since the check began.
 	epoch       atomic.Uint64
 	invalidated atomic.Bool
+	hasKeptUp   atomic.Bool // see IsCatchingUp
 	// lastErr is the error of the last check, or nil if it succeeded.
 	lastErr atomic.Pointer[error]
 }
@@ -90,6 +91,10 @@ func (f *Tracker) IsOverdue() bool {
 	age, ok := f.ageOf(p)
 	return !ok || p.resumed || age > f.bound/5+roundTrip
 }
+
+// IsCatchingUp reports whether no check since the start has succeeded within half of the bound. The proof of a slower check can expire
+// before the next one ends, so the node would serve calls only now and then.
+func (f *Tracker) IsCatchingUp() bool { return !f.hasKeptUp.Load() }
 
 // Wait blocks until Check succeeds or ctx ends.
 func (f *Tracker) Wait(ctx context.Context) error {
@@ -148,6 +153,9 @@ func (f *Tracker) Poll(ctx context.Context, prove func(context.Context) error, l
 		pause := retryAfter
 		switch {
 		case err == nil:
+			if f.boot()-began.boot <= f.bound/2 {
+				f.hasKeptUp.Store(true)
+			}
 			f.last.Store(&began)
 			age, ok := f.Staleness()
 			if !ok {

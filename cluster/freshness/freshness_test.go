@@ -69,3 +69,29 @@ func TestSlowCheckIsFollowedByAnotherBeforeItsProofExpires(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeIsCatchingUpUntilAProofOutlastsTheNextCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, lag := time.Now(), make(chan time.Duration)
+		f := New(10*time.Second, func() time.Duration { return time.Since(start) })
+		go f.Poll(t.Context(), func(ctx context.Context) error {
+			select {
+			case d := <-lag:
+				time.Sleep(d)
+			case <-ctx.Done():
+			}
+			return ctx.Err()
+		}, slog.New(slog.DiscardHandler))
+		for _, check := range []struct {
+			lag  time.Duration
+			want bool
+		}{{9 * time.Second, true}, {6 * time.Second, true}, {time.Second, false}, {9 * time.Second, false}} {
+			lag <- check.lag
+			time.Sleep(check.lag)
+			synctest.Wait()
+			if got := f.IsCatchingUp(); got != check.want {
+				t.Errorf("after a check of %s, IsCatchingUp = %t, want %t", check.lag, got, check.want)
+			}
+		}
+	})
+}
