@@ -32,7 +32,9 @@ var mechanisms = []string{
 }
 
 // leaves may be imported by every package under node and cmd.
-var leaves = []string{"node/config", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking"}
+var leaves = []string{
+	"node/config", "node/person", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking",
+}
 
 // parts must not import each other. Higher packages, such as node/gateway, node/api and node/server, combine them.
 var parts = []string{
@@ -82,6 +84,7 @@ var allowed = map[string][]string{
 	"node/keys/kms":        {"crypto", "transport", "node/keys/vault"},
 	"node/keys/nodekey":    {"crypto", "internal/format", "internal/durable", "node/keys/kms"},
 	"node/keys/signing":    belowParts,
+	"node/person":          nil,
 	"node/access":          {"raftfsm"},
 	"node/acme":            belowParts,
 	"node/clientassertion": base,

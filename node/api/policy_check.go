@@ -156,20 +156,17 @@ func (a *api) policyRequest(ctx context.Context, in PolicyRequest) (_ policy.Req
 	if err != nil {
 		return policy.Request{}, err
 	}
-	unknown := ""
-	if in.User != "" && !in.assumesGroups() {
-		in.Groups, unknown = identity.GroupsOf(view, in.User, a.Clock())
+	facts := identity.FactsOf(view, in.User, a.Clock())
+	if in.assumesGroups() {
+		facts = facts.WithGroups(in.Groups)
 	}
 	out := policy.Request{
-		Agent: in.Agent, Roles: roles, Labels: labels, User: in.User, Groups: in.Groups, GroupsUnknown: unknown,
+		Agent: in.Agent, Roles: roles, Labels: labels, User: in.User, Facts: facts,
 		Action: in.Action, Upstream: in.Upstream, Item: in.Item, Arguments: arguments, Era: in.Era, Network: in.Network, Headers: in.Headers,
 		Time: a.Clock(),
 	}
 	if in.Action == "tools/call" {
 		out.Item = policy.FullToolName(view, in.Upstream, in.Item)
-	}
-	if user, ok := view.User(in.User); ok {
-		out.Email, out.Claims = user.Email, user.Claims
 	}
 	return out, nil
 }

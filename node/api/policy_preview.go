@@ -260,11 +260,6 @@ func (a *api) replayRequest(view raftfsm.View, c callKey) policy.Request {
 	if agent, ok := view.Agent(c.agent); ok {
 		r.Roles, r.Labels = agent.Roles, agent.Labels
 	}
-	if c.user != "" {
-		r.Groups, r.GroupsUnknown = identity.GroupsOf(view, c.user, a.Clock())
-		if user, ok := view.User(c.user); ok {
-			r.Email, r.Claims = user.Email, user.Claims
-		}
-	}
+	r.Facts = identity.FactsOf(view, c.user, a.Clock())
 	return r
 }

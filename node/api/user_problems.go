@@ -112,7 +112,7 @@ func (p *UserProblems) addAccess(v raftfsm.View, u *raftfsm.User, now time.Time)
 	}
 	provider, ok := v.IdentityProvider(u.IdP)
 	hasGroups := ok && (provider.Provisions() || provider.GroupsClaim != "")
-	if _, unknown := identity.GroupsOf(v, u.ID, now); unknown != "" && hasGroups {
+	if unknown := identity.FactsOf(v, u.ID, now).GroupsUnknown; unknown != "" && hasGroups {
 		p.add("groups", "", "The user's groups are not known: "+unknown+".", "Until they are, no policy for a group permits the user anything.")
 	}
 }

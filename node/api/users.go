@@ -76,10 +76,11 @@ func statusOf(v raftfsm.View, u *raftfsm.User, now time.Time) UserStatus {
 
 // UserGroups are a user's groups as policies see them.
 type UserGroups struct {
-	Names   []string  `json:"names" nullable:"false" doc:"As IDP#NAME."`
-	Unknown string    `json:"unknown,omitempty" doc:"Why the groups are not known, which differs from having none."`
-	Source  string    `json:"source,omitempty" enum:"scim,claim,request" doc:"claim is that of the last sign-in or its refresh."`
-	Time    time.Time `json:"time,omitzero" doc:"When the claim was last read."`
+	Names    []string  `json:"names" nullable:"false" doc:"As IDP#NAME."`
+	Doubtful []string  `json:"doubtful,omitempty" nullable:"false" doc:"Former names, and claimed groups that SCIM omits. They only restrict."`
+	Unknown  string    `json:"unknown,omitempty" doc:"Why the groups are not known, which differs from having none."`
+	Source   string    `json:"source,omitempty" enum:"scim,claim,request" doc:"claim is that of the last sign-in or its refresh."`
+	Time     time.Time `json:"time,omitzero" doc:"When the claim was last read."`
 }
 
 // Describe names the source of the groups in words.
@@ -88,11 +89,14 @@ func (g *UserGroups) Describe() string {
 }
 
 func groupsOfUser(v raftfsm.View, id string, now time.Time) *UserGroups {
-	names, unknown := identity.GroupsOf(v, id, now)
-	groups := &UserGroups{Names: append([]string{}, names...), Unknown: unknown}
+	facts := identity.FactsOf(v, id, now)
+	groups := &UserGroups{Names: append([]string{}, facts.Groups...), Unknown: facts.GroupsUnknown}
+	if d := facts.Doubts; d != nil {
+		groups.Doubtful = slices.Compact(slices.Sorted(slices.Values(slices.Concat(d.ClaimedGroups, d.FormerGroups))))
+	}
 	slices.Sort(groups.Names)
 	switch u, _ := v.User(id); {
-	case unknown != "":
+	case groups.Unknown != "":
 	case identity.HasProvisionedGroups(v, u):
 		groups.Source = "scim"
 	default:

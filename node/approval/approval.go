@@ -104,7 +104,7 @@ func qualifies(view raftfsm.View, a *raftfsm.Approval, user, approver string, no
 	if !ok || user == a.User {
 		return false
 	}
-	groups, _ := identity.GroupsOf(view, user, now) // unknown groups qualify for nothing
+	groups := identity.FactsOf(view, user, now).Groups // unknown and doubtful groups qualify for nothing
 	return slices.Contains(role.Users, user) || slices.ContainsFunc(groups, func(g string) bool { return slices.Contains(role.Groups, g) })
 }
 

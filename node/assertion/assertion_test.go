@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -43,7 +44,8 @@ type inCall struct{}
 func newFixture(t *testing.T) *fixture {
 	f := &fixture{t: t, state: statetest.New(t, "https://gateway.example")}
 	f.caller = identity.Caller{
-		Agent: &raftfsm.Agent{Name: "Helper"}, User: &raftfsm.User{ID: "corp#alice", Email: "alice@corp.example"}, Groups: []string{"corp#sales"},
+		Agent: &raftfsm.Agent{Name: "Helper"}, User: &raftfsm.User{ID: "corp#alice"},
+		Facts: person.Facts{Email: "alice@corp.example", Groups: []string{"corp#sales"}},
 	}
 	f.putUpstream(func(*raftfsm.Upstream) {})
 	f.issuer = &Issuer{

@@ -148,7 +148,7 @@ func claimsOf(caller identity.Caller, wanted raftfsm.Assertion) claims {
 	}
 	c.Subject = caller.User.ID
 	if wanted.Email {
-		c.Email = caller.User.Email
+		c.Email = caller.Email
 	}
 	if wanted.Groups && caller.GroupsUnknown == "" {
 		c.Groups = []string{}

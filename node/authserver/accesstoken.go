@@ -15,6 +15,7 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -53,8 +54,8 @@ type AccessToken struct {
 	GrantExpires time.Time
 	// ProviderToken is nil unless the token embeds the identity provider's token that was traded for it.
 	ProviderToken *ProviderToken
-	// Groups is the groups claim of the traded token, so that policies judge both tokens alike.
-	Groups TradedGroups
+	// Traded holds the claims of the traded token, so that policies judge both tokens alike.
+	Traded person.Traded
 
 	key string // the id of the key that verified the token
 }
@@ -91,14 +92,7 @@ type ownClaims struct {
 	Index         uint64           `json:"index"`
 	GrantExpires  *jwt.NumericDate `json:"grant_exp,omitempty"`
 	ProviderToken *ProviderToken   `json:"provider_token,omitempty"`
-	TradedGroups
-}
-
-// TradedGroups is the encoding of identity.TradedGroups. A signed token has at most one of the fields.
-type TradedGroups struct {
-	Names     []string `json:"groups,omitzero"`
-	Digest    string   `json:"groups_digest,omitempty"`
-	IsUnknown bool     `json:"groups_unknown,omitempty"`
+	person.Traded
 }
 
 // sign encodes an access token as a signed JWT.
@@ -117,7 +111,7 @@ func (s *Server) sign(ctx context.Context, view raftfsm.View, t *AccessToken) (s
 		Client: t.Client, Scope: strings.Join(t.Scopes, " "), Act: act,
 		Own: ownClaims{
 			Agent: t.Agent, User: t.User, Authorization: t.Authorization, GatewayToken: t.GatewayToken, Session: t.Session, Origins: t.Origins,
-			Index: t.Index, GrantExpires: jwt.NewNumericDate(t.GrantExpires), ProviderToken: t.ProviderToken, TradedGroups: t.Groups,
+			Index: t.Index, GrantExpires: jwt.NewNumericDate(t.GrantExpires), ProviderToken: t.ProviderToken, Traded: t.Traded,
 		},
 	})
 	if err != nil {
@@ -174,7 +168,7 @@ func (s *Server) Parse(raw string) (*AccessToken, error) {
 		ID: c.ID, Agent: c.Own.Agent, User: c.Own.User, Client: c.Client,
 		Authorization: c.Own.Authorization, GatewayToken: c.Own.GatewayToken, Session: c.Own.Session, Origins: c.Own.Origins, Index: c.Own.Index,
 		Audience: c.Audience[0], Scopes: strings.Fields(c.Scope), Issued: c.IssuedAt.Time(), Expires: c.Expiry.Time(),
-		GrantExpires: c.Own.GrantExpires.Time(), ProviderToken: c.Own.ProviderToken, Groups: c.Own.TradedGroups, key: record.ID,
+		GrantExpires: c.Own.GrantExpires.Time(), ProviderToken: c.Own.ProviderToken, Traded: c.Own.Traded, key: record.ID,
 	}
 	if !t.HasValidKey(view) {
 		return nil, fmt.Errorf("%w: the signing key has been replaced", ErrToken)

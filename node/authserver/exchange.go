@@ -83,7 +83,7 @@ func (s *Server) exchange(ctx context.Context, r *tokenRequest) (*tokenResponse,
 	}
 	given, err := s.issue(ctx, r.view, AccessToken{
 		Agent: actor.agent, User: subject.User, Client: r.client.id, GatewayToken: actor.gatewayToken, Session: subject.Session,
-		Origins: subject.Origins, ProviderToken: embedded, Groups: subject.Groups,
+		Origins: subject.Origins, ProviderToken: embedded, Traded: subject.Traded,
 		Audience: resource, Scopes: scopes, Act: slices.Concat([]string{actor.agent}, subject.Act), Expires: subject.Expires,
 	})
 	if err != nil {

@@ -48,7 +48,7 @@ func (s *Server) redeemAssertion(ctx context.Context, r *tokenRequest) (*tokenRe
 	}
 	return s.issue(ctx, r.view, AccessToken{
 		Agent: r.client.agent, User: subject.User, Client: r.client.id, GatewayToken: r.client.gatewayToken, Session: subject.Session,
-		Audience: resource, Scopes: scopes, Act: slices.Concat([]string{r.client.agent}, subject.Act), Groups: subject.Groups,
+		Audience: resource, Scopes: scopes, Act: slices.Concat([]string{r.client.agent}, subject.Act), Traded: subject.Traded,
 	})
 }
 

@@ -39,29 +39,21 @@ func (s *Server) providerToken(r *tokenRequest, subject Subject, resource string
 	return &ProviderToken{Issued: subject.ProviderToken.Issued, Sealed: sealed}, nil
 }
 
-// signWithinLimit is sign for a token that may be too large. It then replaces the groups with their digest, the provider's token with a
-// marker, or both.
-func (s *Server) signWithinLimit(ctx context.Context, view raftfsm.View, t AccessToken) (text string, err error) {
-	var marker *ProviderToken
+// signWithinLimit is sign for a token that may be too large. It then shortens the traded claims, replaces the provider's token with a
+// marker, or does both.
+func (s *Server) signWithinLimit(ctx context.Context, view raftfsm.View, t AccessToken) (string, error) {
+	traded, embeddings := t.Traded, []*ProviderToken{t.ProviderToken}
 	if t.ProviderToken != nil {
-		marker = &ProviderToken{Issued: t.ProviderToken.Issued}
+		embeddings = append(embeddings, &ProviderToken{Issued: t.ProviderToken.Issued})
 	}
-	listed, digested := t.Groups, t.Groups
-	if t.Groups.Names != nil {
-		listed.Digest = ""
-		digested.Names = nil
-	}
-	choices := []struct {
-		token  *ProviderToken
-		groups TradedGroups
-	}{{t.ProviderToken, listed}, {t.ProviderToken, digested}, {marker, listed}, {marker, digested}}
-	for _, choice := range choices {
-		t.ProviderToken = choice.token
-		t.Groups = choice.groups
-		text, err = s.sign(ctx, view, &t)
-		if err != nil || len(text) <= maxEmbeddingBytes {
-			break
+	for _, embedding := range embeddings {
+		for _, form := range traded.Forms() {
+			t.ProviderToken, t.Traded = embedding, form
+			if text, err := s.sign(ctx, view, &t); err != nil || len(text) <= maxEmbeddingBytes {
+				return text, err
+			}
 		}
 	}
-	return text, err
+	t.Traded = traded.Shortest()
+	return s.sign(ctx, view, &t)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -46,8 +47,8 @@ type Subject struct {
 	// ProviderToken is set if the token is an identity provider's access token for this gateway (IsProviderToken), or embeds one.
 	ProviderToken   *ProviderToken
 	IsProviderToken bool
-	// Groups becomes AccessToken.Groups.
-	Groups TradedGroups
+	// Traded becomes AccessToken.Traded.
+	Traded person.Traded
 }
 
 // Config holds the dependencies of a Server.

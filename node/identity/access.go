@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -42,7 +41,7 @@ type verifiedToken struct {
 	act          []string  // the delegation chain, the calling agent first
 	grantExpires time.Time // see Issued.GrantExpires
 	hasValidKey  func(raftfsm.View) bool
-	traded       TradedGroups
+	traded       person.Traded
 
 	cached       atomic.Pointer[cachedCaller]
 	groups       groupsCache
@@ -83,18 +82,18 @@ func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken, gra
 	c := Caller{Token: t.id, Scoped: t.scoped, Scopes: t.scopes, Act: t.act, Expires: t.expires, verified: t, index: view.Index()}
 	c.Presented = t.presented
 	validAt := now.Add(-grace)
-	since, err := checkOrigins(view, t, validAt, &c)
+	userSince, err := checkOrigins(view, t, validAt, &c)
 	if err != nil {
 		return Caller{}, err
 	}
 	if !c.Expires.IsZero() && !validAt.Before(c.Expires) && !a.outlivesExpiry(view, t, validAt) {
 		return Caller{}, ErrExpired
 	}
-	c.Agent, err = resolveAgent(view, t, since)
+	c.Agent, err = resolveAgent(view, t)
 	if err != nil {
 		return Caller{}, err
 	}
-	if err := resolveUser(view, t, since, now, &c); err != nil {
+	if err := resolveUser(view, t, userSince, now, &c); err != nil {
 		return Caller{}, err
 	}
 	if isSignedOut(view, t) || t.hasValidKey != nil && !t.hasValidKey(view) {
@@ -133,15 +132,21 @@ func isSignedOut(view raftfsm.View, t *verifiedToken) bool {
 }
 
 // checkOrigins verifies that no gateway token, authorization or agent from which the token derives is revoked, and applies their expiry and
-// upstream restrictions to c. It returns the Raft index of the oldest of those records: a revocation after that index applies to the token.
-func checkOrigins(view raftfsm.View, t *verifiedToken, validAt time.Time, c *Caller) (since uint64, err error) {
-	since = cmp.Or(t.index, math.MaxUint64)
+// upstream restrictions to c. A revocation of the token's user applies from the Raft index userSince on. Only the token's own age counts
+// for that, and the age of the origins that name the user: an app's gateway token is older than most revocations of its users.
+func checkOrigins(view raftfsm.View, t *verifiedToken, validAt time.Time, c *Caller) (userSince uint64, err error) {
+	userSince = raftfsm.Now
+	if issued := t.issueIndex(); issued != raftfsm.Now {
+		userSince = issued + 1 // the node that issued the token had already applied a revocation at that index
+	}
 	for _, id := range t.origins {
 		if record, ok := view.GatewayToken(id); ok {
 			if err := c.applyGatewayToken(view, record, validAt); err != nil {
 				return 0, err
 			}
-			since = min(since, record.CreateIndex)
+			if record.User == t.user {
+				userSince = min(userSince, record.CreateIndex)
+			}
 			continue
 		}
 		granted, ok := view.Authorization(id)
@@ -152,7 +157,9 @@ func checkOrigins(view raftfsm.View, t *verifiedToken, validAt time.Time, c *Cal
 		if !exists && granted.Agent != raftfsm.AgentInteractive || view.Revoked(raftfsm.RevokeAgent, granted.Agent, granted.CreateIndex) {
 			return 0, ErrRevoked
 		}
-		since = min(since, granted.CreateIndex)
+		if granted.User == t.user {
+			userSince = min(userSince, granted.CreateIndex)
+		}
 	}
 	// Check the delegating agents by name too: one that authenticated with a key has no token among t.origins. Names that are not agents of
 	// this gateway are never revoked.
@@ -161,10 +168,16 @@ func checkOrigins(view raftfsm.View, t *verifiedToken, validAt time.Time, c *Cal
 			return 0, ErrRevoked
 		}
 	}
-	if t.provider != "" { // a provider's token has no Raft index of issue, so mayPredate compares its time with committed revocations instead
-		return raftfsm.Now, nil
+	return userSince, nil
+}
+
+// issueIndex returns the Raft index at which the gateway signed the token. It is raftfsm.Now for a gateway token, whose record has the
+// index, and for a provider's token, whose time mayPredate compares instead.
+func (t *verifiedToken) issueIndex() uint64 {
+	if t.provider != "" || t.index == 0 {
+		return raftfsm.Now
 	}
-	return since, nil
+	return t.index
 }
 
 // applyGatewayToken checks a gateway token, and limits the caller to its lifetime and its upstreams.
@@ -189,8 +202,8 @@ func (c *Caller) applyGatewayToken(view raftfsm.View, record *raftfsm.GatewayTok
 	return nil
 }
 
-// resolveAgent returns the calling agent, unless the agent was revoked at a Raft index later than since.
-func resolveAgent(view raftfsm.View, t *verifiedToken, since uint64) (*raftfsm.Agent, error) {
+// resolveAgent returns the calling agent, unless it was revoked after the token was issued.
+func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 	name := t.agent
 	if t.provider != "" {
 		name = raftfsm.AgentInteractive
@@ -205,7 +218,7 @@ func resolveAgent(view raftfsm.View, t *verifiedToken, since uint64) (*raftfsm.A
 	}
 	agent, ok := view.Agent(name)
 	switch {
-	case view.Revoked(raftfsm.RevokeAgent, name, since):
+	case view.Revoked(raftfsm.RevokeAgent, name, t.issueIndex()):
 		return nil, ErrRevoked
 	case !ok && name == raftfsm.AgentInteractive:
 		return &raftfsm.Agent{Name: name}, nil
@@ -220,42 +233,41 @@ func (t *verifiedToken) mayPredate(revoked int64) bool {
 	return mayPredate(t.issued, revoked)
 }
 
-// resolveUser sets the user of c, with the groups and attributes, unless the user is disabled or was revoked at a Raft index later than
-// since.
+// resolveUser sets the user of c and their facts, unless the user is blocked, or was revoked at or after the Raft index since.
 func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Time, c *Caller) error {
 	if t.user == "" {
 		return nil
 	}
-	idp, subject, _ := strings.Cut(t.user, "#")
-	user, ok := view.User(t.user)
-	provider, configured := view.IdentityProvider(idp)
-	switch {
-	case view.Revoked(raftfsm.RevokeUser, t.user, since):
+	user, isStored := userOrNewcomer(view, t.user)
+	provider, ok := view.IdentityProvider(user.IdP)
+	if !ok || t.predatesPeopleOf(provider, isStored) {
 		return ErrRevoked
-	case !configured, !ok && t.provider == "" && t.index < provider.ModifyIndex:
-		return ErrRevoked // deleting a provider or changing its issuer deletes its users
-	case !ok:
-		user = &raftfsm.User{ID: t.user, IdP: idp, Subject: subject} // the user has never signed in at the gateway
-	case user.IsBlocked(), t.provider != "" && t.mayPredate(user.RevokedTime):
+	}
+	s := sources{view: view, provider: provider, user: user, token: t.userClaims(view, provider, user), cache: &t.groups}
+	named := *user
+	named.Sub = cmp.Or(user.Sub, s.token.Sub)
+	named.Email = cmp.Or(s.token.Email, user.Email)
+	named.Login = cmp.Or(s.token.Login, user.Login)
+	standing := view.StandingOf(&named)
+	if standing.IsBlocked || standing.RevokedIndex >= since || t.provider != "" && t.mayPredate(standing.RevokedTime) {
 		return ErrRevoked
 	}
 	c.User, c.UserLimits = user, provider.UserLimits
-	c.Groups, c.GroupsUnknown = resolveGroups(view, provider, user, t.groupsClaim(view, provider, user), now, &t.groups)
+	c.Facts = s.resolve(now)
 	if t.provider == "" {
 		pause := PauseTime(view, user)
-		c.Claims, c.Paused = user.Claims, !pause.IsZero() && !now.Before(pause)
+		c.Paused = !pause.IsZero() && !now.Before(pause)
 		c.SignInRenewsGroups = GroupsExpired(view, provider, user, now) && isOfMCPClient(view, t)
-		return nil
-	}
-	c.Claims = t.claims.attributes
-	// Deactivating a SCIM account disables only users who have a stored record. To catch the others, match the token's email and login against
-	// the SCIM accounts too.
-	named := *user
-	named.Email, named.Login = cmp.Or(t.claims.email, user.Email), cmp.Or(t.claims.login, user.Login)
-	if _, blocked := view.BlockingAccount(&named); blocked {
-		return ErrRevoked
 	}
 	return nil
+}
+
+// predatesPeopleOf reports whether the gateway signed the token at a time when the user's id may have named somebody else.
+func (t *verifiedToken) predatesPeopleOf(p *raftfsm.IdentityProvider, isUserStored bool) bool {
+	if p.PeopleIndex == 0 { // an older release has written the provider, so any edit may have changed the issuer
+		return !isUserStored && t.issueIndex() < p.ModifyIndex
+	}
+	return t.issueIndex() < p.PeopleIndex
 }
 
 // isOfMCPClient reports whether the token was issued directly to a client that the user authorized in a browser.

@@ -1,9 +1,11 @@
 package identity
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -13,12 +15,23 @@ const (
 	maxAttributeBytes = 1 << 10
 )
 
-// userClaims are the claims about the user in an access token of an identity provider.
+// userClaims are the claims about the user in a token of an identity provider, which the caller has presented or traded.
 type userClaims struct {
-	groups     GroupsClaim
+	person.Names
+	groups GroupsClaim
+	// someGroups is what a traded token has kept of a groups claim that it does not list in full.
+	someGroups []string
 	attributes map[string]string
-	// email and login match the user to SCIM accounts that carry no subject.
-	email, login string
+	// attributesOmitted and isAccessToken are as in person.Traded.
+	attributesOmitted, isAccessToken bool
+}
+
+func readUserClaims(p *raftfsm.IdentityProvider, t *issuer.Token) userClaims {
+	names := person.Names{
+		Sub: t.Subject, Login: cmp.Or(t.String("preferred_username"), t.String("upn"), t.String("unique_name")), Email: t.String("email"),
+		EmailUnverified: strings.Trim(string(t.Claim("email_verified")), `"`) == "false", // some providers send a string
+	}
+	return userClaims{Names: names, groups: ReadGroups(p, t), attributes: ReadAttributes(p, t)}
 }
 
 // GroupsClaim is the result of reading the groups claim of a token. It is zero if the provider has no such claim configured.

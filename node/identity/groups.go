@@ -12,19 +12,6 @@ import (
 // GroupsLifetime is how long the groups from a sign-in, or from its last refresh, are trusted.
 const GroupsLifetime = 24 * time.Hour
 
-// GroupsOf returns a user's groups from SCIM or from the sign-in. If they are unknown, it returns the reason instead.
-func GroupsOf(view raftfsm.View, user string, now time.Time) (groups []string, unknown string) {
-	u, ok := view.User(user)
-	if !ok {
-		return nil, "the user has never signed in"
-	}
-	p, ok := view.IdentityProvider(u.IdP)
-	if !ok {
-		return nil, "the user's identity provider has been deleted"
-	}
-	return resolveGroups(view, p, u, GroupsClaim{}, now, new(groupsCache))
-}
-
 // HasProvisionedGroups reports whether a user's groups come from SCIM rather than from a claim.
 func HasProvisionedGroups(view raftfsm.View, u *raftfsm.User) bool {
 	p, ok := view.IdentityProvider(u.IdP)
@@ -39,34 +26,6 @@ func takesGroupsFromSCIM(view raftfsm.View, p *raftfsm.IdentityProvider) bool {
 // will too. If that sign-in omits the groups after all, they no longer count as expired, which rules out a sign-in loop.
 func GroupsExpired(view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User, now time.Time) bool {
 	return p.GroupsClaim != "" && u.GroupsTime != 0 && now.Sub(time.UnixMilli(u.GroupsTime)) > GroupsLifetime && !view.ProvisionsGroups(p)
-}
-
-// resolveGroups returns a user's groups or the reason why they are unknown, which is never the same as having none. Once SCIM supplies
-// groups, it takes precedence over the claim in the presented token, and that claim over the groups of the sign-in.
-func resolveGroups(
-	view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User, claim GroupsClaim, now time.Time, cache *groupsCache,
-) (groups []string, unknown string) {
-	switch {
-	case takesGroupsFromSCIM(view, p):
-		account, ok := view.AccountOf(u.ID)
-		if !ok {
-			return nil, "identity provider " + p.Name + " supplies groups by SCIM, but has not provisioned this user"
-		}
-		return cache.provisioned(view, account), ""
-	case p.GroupsClaim == "":
-		return nil, "identity provider " + p.Name + " has no source of groups: set its spec.claims.groups or spec.provisioning"
-	case claim.Known:
-		return cache.claimed(p.Name, claim.Names), ""
-	case claim.Problem != "":
-		return nil, claim.Problem
-	case u.GroupsTime == 0 && u.GroupsProblem != "":
-		return nil, u.GroupsProblem
-	case u.GroupsTime == 0:
-		return nil, "no sign-in has supplied them yet, so the user has to sign in" + atLoginURL(view, p)
-	case GroupsExpired(view, p, u, now):
-		return nil, "they are more than 24 hours old, so the user has to sign in again" + atLoginURL(view, p)
-	}
-	return cache.claimed(p.Name, u.Groups), ""
 }
 
 var uuid = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)

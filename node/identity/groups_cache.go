@@ -7,40 +7,70 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// groupsCache remembers the qualified names of one user's groups. A caller is resolved again after every write to the state, which in a
-// large company means for every call, and naming the groups would be most of that work.
-type groupsCache struct{ last atomic.Pointer[namedGroups] }
+// groupNames holds the qualified names of one user's groups. See person.Doubts for the last two lists.
+type groupNames struct{ names, onlyClaimed, former []string }
 
-type namedGroups struct {
-	// source holds the ids of provisioned groups, or the names in a claim if version is zero.
-	source  []string
-	version raftfsm.GroupNamesVersion
-	names   []string
+// groupsCache remembers one user's groupNames. A caller is resolved again after every write to the state, which in a large company means
+// for every call, and naming the groups would be most of that work.
+type groupsCache struct{ last atomic.Pointer[cachedGroups] }
+
+type cachedGroups struct {
+	directory directoryVersion
+	claimed   []string
+	groupNames
 }
 
-// provisioned returns the qualified names of an account's groups.
-func (c *groupsCache) provisioned(view raftfsm.View, account *raftfsm.Account) []string {
-	return c.get(account.Groups, view.GroupNamesVersion(), func() []string {
+// directoryVersion identifies what SCIM says about one user's groups. It is zero if they come from a claim.
+type directoryVersion struct {
+	record *raftfsm.Account
+	names  raftfsm.GroupNamesVersion
+}
+
+// provisioned returns the names of a SCIM record's groups, and of the claimed groups that it omits.
+func (c *groupsCache) provisioned(view raftfsm.View, record *raftfsm.Account, claimed []string) groupNames {
+	return c.get(directoryVersion{record, view.GroupNamesVersion()}, claimed, func() groupNames {
 		var names []string
-		for _, id := range account.Groups {
+		for _, id := range record.Groups {
 			if g, ok := view.Group(id); ok {
 				names = append(names, namesOf(view, g)...)
 			}
 		}
-		return qualifyGroups(account.IdP, names)
+		return groupNames{
+			names:       qualifyGroups(record.IdP, names),
+			onlyClaimed: qualifyGroups(record.IdP, difference(claimed, names)),
+			former:      qualifyGroups(record.IdP, difference(view.FormerGroupNames(record), names)),
+		}
 	})
 }
 
-// claimed returns the qualified names of the groups in a claim.
-func (c *groupsCache) claimed(idp string, names []string) []string {
-	return c.get(names, raftfsm.GroupNamesVersion{}, func() []string { return qualifyGroups(idp, names) })
+// difference returns the names that are not among the excluded ones, each once.
+func difference(names, excluded []string) (rest []string) {
+	if len(names) == 0 {
+		return nil
+	}
+	seen := make(map[string]bool, len(excluded))
+	for _, name := range excluded {
+		seen[name] = true
+	}
+	for _, name := range names {
+		if !seen[name] {
+			seen[name] = true
+			rest = append(rest, name)
+		}
+	}
+	return rest
 }
 
-func (c *groupsCache) get(source []string, version raftfsm.GroupNamesVersion, name func() []string) []string {
-	if last := c.last.Load(); last != nil && last.version == version && slices.Equal(last.source, source) {
-		return last.names
+// claimed returns the names of the groups in a claim.
+func (c *groupsCache) claimed(idp string, names []string) groupNames {
+	return c.get(directoryVersion{}, names, func() groupNames { return groupNames{names: qualifyGroups(idp, names)} })
+}
+
+func (c *groupsCache) get(directory directoryVersion, claimed []string, name func() groupNames) groupNames {
+	if last := c.last.Load(); last != nil && last.directory == directory && slices.Equal(last.claimed, claimed) {
+		return last.groupNames
 	}
 	names := name()
-	c.last.Store(&namedGroups{source, version, names})
+	c.last.Store(&cachedGroups{directory, claimed, names})
 	return names
 }

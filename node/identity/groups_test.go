@@ -41,7 +41,9 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 			s.do(c)
 		}
 		p, _ := s.Read().IdentityProvider("corp")
-		got, unknown := resolveGroups(s.Read(), p, &raftfsm.User{ID: ann}, GroupsClaim{Names: []string{id}, Known: true}, time.Now(), &cache)
+		known := sources{s.Read(), p, &raftfsm.User{ID: ann}, userClaims{groups: GroupsClaim{Names: []string{id}, Known: true}}, &cache}
+		facts := known.resolve(time.Now())
+		got, unknown := facts.Groups, facts.GroupsUnknown
 		if want := qualifyGroups("corp", step.want); !slices.Equal(got, want) || unknown != "" {
 			t.Errorf("%s: groups = %q (unknown: %q), want %q", step.name, got, unknown, want)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -79,8 +80,8 @@ type Issued struct {
 	HasValidKey func(raftfsm.View) bool
 	// Presented is set, without its Bearer, if the token embeds the identity provider's token that was traded for it.
 	Presented *PresentedToken
-	// Groups is zero unless a token of the identity provider was traded for this one.
-	Groups TradedGroups
+	// Traded is zero unless a token of the identity provider was traded for this one.
+	Traded person.Traded
 }
 
 // Caller is the authenticated sender of a request.
@@ -88,13 +89,11 @@ type Caller struct {
 	Agent *raftfsm.Agent
 	// User is the user for whom the agent acts. It is nil if the agent acts for itself.
 	User *raftfsm.User
-	// Groups are the user's groups, each prefixed with its identity provider (IDP#NAME). If they are unknown, GroupsUnknown explains why.
-	Groups        []string
-	GroupsUnknown string
+	// Facts describe User to rules. They are zero without a user.
+	person.Facts
 	// SignInRenewsGroups is set for an MCP client whose user's groups have expired. Unlike other callers, it can start a new sign-in.
 	SignInRenewsGroups bool
-	// Claims are the user's attributes that policies can read. UserLimits are the user's rate limits across all agents.
-	Claims     map[string]string
+	// UserLimits are the user's rate limits across all agents.
 	UserLimits raftfsm.Limits
 	// Paused is set if the identity provider has not confirmed the user for a day. No call may reach an upstream then.
 	Paused bool
@@ -140,6 +139,8 @@ type Config struct {
 	// IsExtended reports whether an access token of the gateway that expired at the given time is still accepted, because its client cannot
 	// reach the leader for a new one. It may be nil.
 	IsExtended func(expires time.Time) bool
+	// NamesGroup reports whether any rule names a group, given as IDP#NAME. It may be nil.
+	NamesGroup func(group string) bool
 	// Used receives the ids of gateway tokens and authorizations at their first use, and then at most once per UseEvery. It may be nil.
 	Used func(ids []string, at time.Time)
 }

@@ -102,10 +102,10 @@ func (a *Authenticator) verifyOwnJWT(raw string) (*verifiedJWT, error) {
 	}
 	token := &verifiedToken{
 		id: t.ID, origins: t.Origins, session: t.Session, agent: t.Agent, user: t.User, index: t.Index, scoped: true, scopes: t.Scopes,
-		act: t.Act, expires: t.Expires, grantExpires: t.GrantExpires, hasValidKey: t.HasValidKey, traded: t.Groups,
+		act: t.Act, expires: t.Expires, grantExpires: t.GrantExpires, hasValidKey: t.HasValidKey, traded: t.Traded,
 	}
-	if t.Groups.Names != nil { // a token carries either the names or their digest
-		token.traded.Digest = digestGroups(t.Groups.Names)
+	if t.Traded.Groups != nil { // a token carries either the names or their digest
+		token.traded.GroupsDigest = digestGroups(t.Traded.Groups)
 	}
 	if len(t.Origins) > 0 {
 		token.id = t.Origins[0]
@@ -179,6 +179,7 @@ func (a *Authenticator) checkAccessToken(
 	}
 	token.index = view.Index()
 	if token.user != "" {
+		token.claims.isAccessToken = true
 		token.presented = &PresentedToken{Bearer: sha256.Sum256([]byte(raw)), Issued: t.Issued}
 	}
 	jwt := &verifiedJWT{token: token, audience: t.Audience, providerIndex: p.ModifyIndex, validUntil: t.Expires}
@@ -234,9 +235,6 @@ func readProviderToken(p *raftfsm.IdentityProvider, t *issuer.Token) (*verifiedT
 	if sid := t.String("sid"); sid != "" {
 		out.session = raftfsm.UserID(p.Name, sid)
 	}
-	out.claims = userClaims{
-		groups: ReadGroups(p, t), attributes: ReadAttributes(p, t),
-		email: t.String("email"), login: cmp.Or(t.String("preferred_username"), t.String("upn"), t.String("unique_name")),
-	}
+	out.claims = readUserClaims(p, t)
 	return out, nil
 }

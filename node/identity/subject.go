@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -27,8 +28,8 @@ type Subject struct {
 	Agent string
 	// Presented is set if the token is an identity provider's access token for this gateway, or embeds one.
 	Presented *PresentedToken
-	// Groups is what the new token carries on of the groups claim.
-	Groups TradedGroups
+	// Traded is what the new token carries on of the claims about the user.
+	Traded person.Traded
 }
 
 var errNoPublicURL = errors.New("spec.publicURL of the Cluster is not set")
@@ -78,6 +79,7 @@ func (s Subject) forGateway(p *raftfsm.IdentityProvider, t *issuer.Token) Subjec
 		return s
 	}
 	s.Presented = &PresentedToken{Issued: t.Issued}
+	s.Traded.IsOfAccessToken = true
 	return s
 }
 
@@ -118,9 +120,7 @@ func (a *Authenticator) providerSubject(view raftfsm.View, p *raftfsm.IdentityPr
 		return Subject{}, err
 	}
 	s := Subject{User: token.user, Session: token.session, Expires: t.Expires, Client: token.client, ID: t.ID, Type: t.Type}
-	if !takesGroupsFromSCIM(view, p) {
-		s.Groups = newTradedGroups(token.claims.groups)
-	}
+	s.Traded = a.withGroupsInRules(view, p, token.claims.toTraded())
 	return s, nil
 }
 
@@ -136,8 +136,14 @@ func (a *Authenticator) ownSubject(raw string) (Subject, error) {
 	if _, err := a.resolveCaller(t, 0); err != nil {
 		return Subject{}, err
 	}
-	return Subject{
+	s := Subject{
 		User: t.user, Session: t.session, Expires: t.expires, Act: t.act, Origins: t.origins, Resource: jwt.audience, Scope: t.scopes, ID: t.id,
-		Type: "at+jwt", Presented: t.presented, Groups: t.tradedGroups(a.State.Read()),
-	}, nil
+		Type: "at+jwt", Presented: t.presented,
+	}
+	view := a.State.Read()
+	idp, _, _ := strings.Cut(t.user, "#")
+	if p, ok := view.IdentityProvider(idp); ok {
+		s.Traded = a.withGroupsInRules(view, p, t.currentTraded(p))
+	}
+	return s, nil
 }

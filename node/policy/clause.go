@@ -42,11 +42,11 @@ func (c Clause) IsSameStatement(o Clause) bool {
 }
 
 // clause describes the statement with the conditions of rest.
-func (s *statement) clause(action string, rest *ast.Policy) Clause {
+func (s *source) clause(action string, rest *ast.Policy) Clause {
 	name, number, _ := strings.Cut(s.id, "#")
 	c := Clause{Policy: name, Effect: EffectPermit, Holder: "everyone", Scope: cmp.Or(upstreamOf(s.resource), "*") + "/*"}
 	c.Statement, _ = strconv.Atoi(cmp.Or(number, "1")) // statements wrote the number
-	if s.asks(action) {
+	if s.asks(action) && s.unknownFact == "" {
 		c.Effect = EffectApproval
 		c.Approver = s.approver
 		c.Needs = DescribeApprovers([]string{s.approver})
@@ -61,7 +61,9 @@ func (s *statement) clause(action string, rest *ast.Policy) Clause {
 	if s.resource.Type != typeLabel && strings.Contains(string(s.resource.ID), "/") {
 		c.Scope = string(s.resource.ID)
 	}
-	if len(rest.Conditions) > 0 {
+	if s.unknownFact != "" {
+		c.Condition = "while the user's " + s.unknownFact + " is unknown"
+	} else if len(rest.Conditions) > 0 {
 		bare := ast.Permit()
 		bare.Conditions = rest.Conditions
 		c.Condition = decided.ReplaceAllString(shortConditions(cedar.NewPolicyFromAST((*publicast.Policy)(bare))), "$1")

@@ -40,6 +40,7 @@ type compiled struct {
 	labels          map[string][]string // each upstream's labels, as NAME=VALUE
 	reads           reads               // the context attributes that any policy reads
 	tools           map[string]hint     // tool annotations by tool id, loaded only if a policy reads them
+	hasPersonal     bool                // some statement isPersonal
 	// Lists have their own cache, so that one long list does not evict the decisions on everybody's calls.
 	plans  decisionCache[*plan]
 	listed decisionCache[bool]
@@ -55,6 +56,7 @@ type source struct {
 	position       int             // position among all statements, for a stable order
 	shadow         bool            // the policy is on trial: evaluated and audited, but not enforced
 	groupProviders map[string]bool // the identity providers whose groups the conditions depend on
+	unknownFact    string          // set in the copy of a forbid that withUnknownFacts makes fail
 }
 
 // statement is one parsed permit or forbid. It depends only on the Cedar text, so snapshots can share it.
@@ -175,6 +177,7 @@ func (c *compiled) add(v raftfsm.View, one *statement, shadow bool) {
 		c.hintReaders = c.hintReaders.with(s)
 	}
 	c.addMentions(one)
+	c.hasPersonal = c.hasPersonal || s.isPersonal
 	maps.Copy(c.patterns, s.patterns)
 	c.reads.add(s.reads)
 }

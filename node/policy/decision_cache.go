@@ -1,11 +1,10 @@
 package policy
 
 import (
-	"maps"
 	"net/netip"
-	"slices"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -30,9 +29,10 @@ const (
 // cacheKey names either one caller or an audience. A caller's further attributes are stored in the entry and compared on lookup. The zero
 // key stands for a result that must not be cached.
 type cacheKey struct {
-	agent, user string
-	agentIndex  uint64
-	network     netip.Addr
+	agent, user     string
+	agentIndex      uint64
+	network         netip.Addr
+	isSecondReading bool
 
 	audience      string
 	isInteractive bool // the audience's agent is the built-in one, which needs no permit
@@ -43,11 +43,8 @@ type cacheKey struct {
 }
 
 type cacheEntry[T bool | *plan] struct {
-	email   string
-	groups  []string
-	unknown string // why the user's groups are unknown; empty if they are known
-	claims  map[string]string
-	result  T
+	facts  *person.Facts // nil in the entry of an audience
+	result T
 }
 
 // callerKey returns the key of a result that holds for the request's caller. It is zero if the agent is not a stored one (as in
@@ -58,6 +55,7 @@ func (c *compiled) callerKey(r *Request) cacheKey {
 	}
 	key := c.itemKey(r)
 	key.agent, key.agentIndex, key.user = r.Agent, r.AgentIndex, r.User
+	key.isSecondReading = r.isSecondReading
 	if c.reads[attrNetwork] {
 		key.network = r.Network
 	}
@@ -95,7 +93,7 @@ func (k *cacheKey) isZero() bool { return k.agentIndex == 0 && k.audience == "" 
 // getOrDecide returns the cached result for a request, or else that of decide, which also says whether its result may be cached.
 func (d decisionCache[T]) getOrDecide(c *compiled, key cacheKey, r *Request, decide func(*query) (result T, isStable bool)) T {
 	if !key.isZero() {
-		if known, ok := d.cache.Get(key); ok && (key.audience != "" || known.isFor(r)) {
+		if known, ok := d.cache.Get(key); ok && (key.audience != "" || known.facts.HasSameReading(&r.Facts)) {
 			return known.result
 		}
 	}
@@ -105,11 +103,7 @@ func (d decisionCache[T]) getOrDecide(c *compiled, key cacheKey, r *Request, dec
 	case key.audience != "":
 		d.cache.Put(key, &cacheEntry[T]{result: result})
 	default:
-		d.cache.Put(key, &cacheEntry[T]{r.Email, r.Groups, r.GroupsUnknown, r.Claims, result})
+		d.cache.Put(key, &cacheEntry[T]{new(r.Facts), result})
 	}
 	return result
-}
-
-func (e *cacheEntry[T]) isFor(r *Request) bool {
-	return e.email == r.Email && e.unknown == r.GroupsUnknown && slices.Equal(e.groups, r.Groups) && maps.Equal(e.claims, r.Claims)
 }

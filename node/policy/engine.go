@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -43,15 +43,11 @@ type Request struct {
 	Labels     map[string]string
 	// User is the user that the agent acts for, if any. Then both must be permitted, except that the built-in agent "interactive" needs no
 	// permit and only must not be forbidden.
-	User   string
-	Email  string
-	Groups []string // the user's groups, each prefixed with its identity provider (IDP#NAME)
-	Claims map[string]string
-	// GroupsUnknown is the reason that the user's groups could not be determined, or "" if they are known.
-	GroupsUnknown string
-	Action        string // an MCP method that acts on one item, such as tools/call
-	Upstream      string
-	Item          string
+	User string
+	person.Facts
+	Action   string // an MCP method that acts on one item, such as tools/call
+	Upstream string
+	Item     string
 	// Arguments is the call's JSON arguments object, or nil.
 	Arguments jsontext.Value
 	Era       string     // "modern" for MCP 2026-07-28, "legacy" for earlier revisions
@@ -63,59 +59,8 @@ type Request struct {
 	Hints Hints
 	// Version selects the policies that decide the request.
 	Version Version
-}
 
-// Decision is the result of a Request, with its explanation.
-type Decision struct {
-	Allowed bool
-	// Approvers is set if the call may proceed once each of these roles, or ApproverUser, has approved it. It is sorted. Allowed is false
-	// then, so that code which does not handle approvals denies the call.
-	Approvers []string
-	// Policies names the policies that determined the result. If Approvers is set, they are those that ask for the approval.
-	Policies []string
-	// Errors describes the evaluation errors that caused a denial.
-	Errors []string
-	// SuggestedPolicy is a suggested permit, set if no existing permit applies to the request.
-	SuggestedPolicy string
-	// Unmet names the permits that would allow the request if their conditions were true.
-	Unmet []string
-	// UnmetConditions holds the conditions of the permits in Unmet, as far as they may be shown to the caller.
-	UnmetConditions []string
-	// Causes says which arguments are missing, have the wrong type or are over a limit, for the policies in Unmet and Errors.
-	Causes []string
-	// DeniedPrincipal names the principal, agent or user, that has no permit. GroupsUnknown is copied from the request if a permit needs
-	// groups.
-	DeniedPrincipal, GroupsUnknown string
-	// Shadow describes the result if the policies in trial mode (shadow policies) were enforced. It is empty if the result would be the same.
-	Shadow string
-}
-
-// Reason explains a denial, or the need for an approval, in a form that may be shown to the caller.
-func (d Decision) Reason() string {
-	unmet, causes := "", ""
-	if len(d.Causes) > 0 {
-		causes = ": " + strings.Join(d.Causes, "; ")
-	}
-	if len(d.Unmet) > 0 {
-		unmet = ": the conditions of " + strings.Join(d.Unmet, ", ") + " do not hold"
-		if len(d.UnmetConditions) > 0 {
-			unmet += " (" + strings.Join(d.UnmetConditions, "; ") + ")"
-		}
-	}
-	switch {
-	case len(d.Errors) > 0:
-		return "a policy that forbids could not be evaluated: " + strings.Join(d.Errors, "; ") + causes
-	case d.NeedsApproval():
-		return "policy " + strings.Join(d.Policies, ", ") + " requires " + DescribeApprovers(d.Approvers)
-	case len(d.Policies) > 0:
-		return "forbidden by policy " + strings.Join(d.Policies, ", ")
-	case d.GroupsUnknown != "":
-		return "no policy permits it to " + d.DeniedPrincipal + ", whose groups are not known: " + d.GroupsUnknown
-	case d.DeniedPrincipal != "":
-		return "no policy permits it to " + d.DeniedPrincipal + unmet + causes
-	default:
-		return "no policy permits it" + unmet + causes
-	}
+	isSecondReading bool
 }
 
 // parsed returns the already parsed statements of the current policies, or nil if none have been compiled yet.
@@ -165,10 +110,8 @@ func (d Decision) Verdict() resourceuri.Verdict {
 	return resourceuri.Unmatched
 }
 
-func (c *compiled) check(r *Request) Decision {
-	if c.broken != nil {
-		return Decision{Errors: []string{c.broken.Error()}}
-	}
+// checkReading decides a request without regard to its doubts.
+func (c *compiled) checkReading(r *Request) Decision {
 	p := c.plans.getOrDecide(c, c.callerKey(r), r, func(q *query) (*plan, bool) {
 		p := q.plan()
 		if !p.read[attrArguments] && !p.read.volatile() {
@@ -250,9 +193,7 @@ func (q *query) decide(p *plan) Decision {
 	}
 	d := judged(false)
 	if slices.ContainsFunc(concerned, sources.hasShadow) || q.GroupsUnknown != "" && q.dependentOnGroups().hasShadow() {
-		if then := judged(true); then.Allowed != d.Allowed || !slices.Equal(then.Approvers, d.Approvers) {
-			d.Shadow = then.describeShadow()
-		}
+		return d.withTrial(judged(true))
 	}
 	return d
 }
@@ -267,17 +208,6 @@ func (s sources) enforced(shadow bool) sources {
 		return s
 	}
 	return slices.DeleteFunc(slices.Clone(s), func(p *source) bool { return p.shadow })
-}
-
-// describeShadow describes d as the result that a call would have if the shadow (trial) policies were enforced.
-func (d Decision) describeShadow() string {
-	if d.Allowed {
-		return "would be allowed by " + strings.Join(d.Policies, ", ")
-	}
-	if d.NeedsApproval() {
-		return "would need " + DescribeApprovers(d.Approvers) + ": policy " + strings.Join(d.Policies, ", ")
-	}
-	return "would be denied: " + d.Reason()
 }
 
 // evaluate evaluates the request for one agent or user. If shadow is true, the policies in trial mode (shadow policies) are enforced too.
@@ -298,7 +228,10 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 	var failedForbids []string
 	// Cedar ignores a policy whose evaluation fails. Deny instead if that policy is a forbid, or an error would bypass it.
 	for _, failed := range diagnostic.Errors {
-		if concerned.forbids(string(failed.PolicyID)) {
+		if s := concerned.find(string(failed.PolicyID)); s.unknownFact != "" {
+			d.Allowed, d.UnknownFact = false, q.describeUnknown(s.unknownFact)
+			d.Errors = append(d.Errors, s.id+": "+d.UnknownFact)
+		} else if s.forbid {
 			d.Allowed, failedForbids = false, append(failedForbids, string(failed.PolicyID))
 			d.Errors = append(d.Errors, fmt.Sprintf("%s: %s", failed.PolicyID, failed.Message))
 		}
@@ -336,6 +269,9 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 		if permits {
 			d.GroupsUnknown = r.GroupsUnknown
 		}
+		if fact := q.unknownFactOfPermits(who.uid); fact != "" {
+			d.UnknownFact = q.describeUnknown(fact)
+		}
 	}
 	if blamed := append(failedForbids, d.Unmet...); len(blamed) > 0 {
 		d.Causes = causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)
@@ -354,13 +290,9 @@ func (s sources) withExplicitAction() (out sources) {
 	return out
 }
 
-func (s sources) forbids(id string) bool {
-	for _, p := range s {
-		if p.id == id {
-			return p.forbid
-		}
-	}
-	return true
+// find returns the statement with an id that is known to be in the list.
+func (s sources) find(id string) *source {
+	return s[slices.IndexFunc(s, func(p *source) bool { return p.id == id })]
 }
 
 // MayList reports whether an item appears in the caller's lists. It does if, with the arguments unknown, some permit may apply and no
@@ -372,10 +304,9 @@ func (e *Engine) MayList(r Request) bool {
 	return e.load(&r).mayList(r)
 }
 
-func (c *compiled) mayList(r Request) bool {
-	if c.broken != nil {
-		return false
-	}
+func (c *compiled) mayList(r Request) bool { return c.passesBoth(r, c.mayListReading) }
+
+func (c *compiled) mayListReading(r Request) bool {
 	return c.listed.getOrDecide(c, c.audienceKey(&r), &r, func(q *query) (isListed, isStable bool) {
 		p := q.plan()
 		if isStable = !p.read.volatile(); !p.read[attrArguments] {

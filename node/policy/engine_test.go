@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -319,8 +320,8 @@ func TestConditionsReadTheRequestContext(t *testing.T) {
 	}})
 	s.apply(&raftfsm.PutTools{Upstream: "crm", Tools: []raftfsm.Tool{{Name: "get", Digest: []byte("d"), ReadOnly: true}}})
 	r := Request{
-		Agent: "A", AgentIndex: 1, Labels: map[string]string{"owner": "ada"}, User: "corp#ann", Email: "ann@corp.example",
-		Claims: map[string]string{"department": "sales"},
+		Agent: "A", AgentIndex: 1, Labels: map[string]string{"owner": "ada"}, User: "corp#ann",
+		Facts:  person.Facts{Email: "ann@corp.example", Claims: map[string]string{"department": "sales"}},
 		Action: "tools/call", Upstream: "crm", Item: "get", Era: "modern", Network: netip.MustParseAddr("10.1.2.3"),
 		Time: time.Date(2026, 12, 17, 9, 0, 0, 0, time.UTC),
 	}

@@ -29,6 +29,9 @@ const (
 	attrUpstream types.String = "upstream"
 )
 
+// attrEmail is an attribute of users.
+const attrEmail types.String = "email"
+
 func entityTypes() []types.EntityType {
 	return []types.EntityType{
 		typeAgent, typeRole, typeUser, typeGroup, typeTool, typePrompt, typeResource, typeUpstream, typeLabel, typeHeaders, typeAction,
@@ -88,7 +91,7 @@ func (q *query) Get(uid types.EntityUID) (types.Entity, bool) {
 		out.Tags = stringRecord(q.Claims)
 		idp, subject := splitUser(q.User)
 		out.Attributes = types.NewRecord(types.RecordMap{
-			"idp": types.String(idp), "subject": types.String(subject), "email": types.String(q.Email),
+			"idp": types.String(idp), "subject": types.String(subject), attrEmail: types.String(q.Email),
 		})
 	case uid == uidHeaders:
 		out.Tags = stringRecord(q.Headers)

@@ -6,14 +6,24 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 )
 
-// UnknownGroups returns an explanation for the caller if the user's groups are unknown and can change what the request's principals may do
-// on r.Upstream. Otherwise it returns "".
+// UnknownFacts returns an explanation for the caller if a fact about the user is unknown and can change what the request's principals may
+// do on r.Upstream. Otherwise it returns "".
 //
 // It ignores the request's action, item and context. The gateway and the token endpoint therefore agree on whether a client must sign in
 // again, although only the gateway sees the call.
-func (e *Engine) UnknownGroups(r Request) string {
+func (e *Engine) UnknownFacts(r Request) string {
 	c := e.load(&r)
-	if idp, _ := splitUser(r.User); r.GroupsUnknown == "" || c.broken != nil || len(c.byGroupProvider[idp]) == 0 {
+	if c.broken != nil {
+		return ""
+	}
+	if explanation := c.explainUnknownGroups(r); explanation != "" || r.Unknown == nil || !c.hasPersonal {
+		return explanation
+	}
+	return c.query(r).explainUnknownFact()
+}
+
+func (c *compiled) explainUnknownGroups(r Request) string {
+	if idp, _ := splitUser(r.User); r.GroupsUnknown == "" || len(c.byGroupProvider[idp]) == 0 {
 		return ""
 	}
 	q, depends := c.query(r), false

@@ -3,6 +3,7 @@ package policy
 import (
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -39,15 +40,15 @@ func TestUnknownGroupsAreReportedOnlyWhereTheyMatter(t *testing.T) {
 		s := newStore(t, map[string]string{"p": c.policy})
 		s.apply(&raftfsm.PutRole{Role: raftfsm.Role{Name: "support", Groups: []string{"corp#staff"}}})
 		s.apply(&raftfsm.PutRole{Role: raftfsm.Role{Name: "named", Users: []string{"corp#ann"}, Groups: []string{"corp#staff"}}})
-		r := Request{Agent: raftfsm.AgentInteractive, User: "corp#ann", GroupsUnknown: "expired", Upstream: "crm"}
+		r := Request{Agent: raftfsm.AgentInteractive, User: "corp#ann", Facts: person.Facts{GroupsUnknown: "expired"}, Upstream: "crm"}
 		if c.agent != "" {
 			r.Agent = c.agent
 		}
-		if got := New(s).UnknownGroups(r); (got != "") != c.want {
+		if got := New(s).UnknownFacts(r); (got != "") != c.want {
 			t.Errorf("%s: got the explanation %q, want one: %t", name, got, c.want)
 		}
 		r.GroupsUnknown = ""
-		if got := New(s).UnknownGroups(r); got != "" {
+		if got := New(s).UnknownFacts(r); got != "" {
 			t.Errorf("%s: got %q for known groups, want no explanation", name, got)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -198,7 +199,10 @@ func TestForbidOfAGroupAtOneUpstreamSparesOthersWhileGroupsAreUnknown(t *testing
 	e := New(newStore(t, map[string]string{"p": `permit (principal, action, resource);
 		forbid (principal, action, resource) when { principal in Group::"corp#guests" && resource in Upstream::"eng" };`}))
 	for upstream, want := range map[string]bool{"eng": false, "crm": true} {
-		r := Request{Agent: "A", User: "corp#ann", GroupsUnknown: "the directory is down", Action: "tools/call", Upstream: upstream, Item: "a"}
+		r := Request{
+			Agent: "A", User: "corp#ann", Facts: person.Facts{GroupsUnknown: "the directory is down"},
+			Action: "tools/call", Upstream: upstream, Item: "a",
+		}
 		if d := e.Check(r); d.Allowed != want {
 			t.Errorf("%s: got %+v, want allowed = %v", upstream, d, want)
 		}

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -21,7 +22,10 @@ func TestMissingGroupsAreThoseThatWouldPermitTheCall(t *testing.T) {
 		"ledger/read": "corp#audit corp#finance", "ledger/close": "corp#finance corp#leads", "ledger/pay": "corp#finance",
 		"ledger/purge": "", "wiki/read": "", "crm/read": "",
 	} {
-		r := Request{Agent: raftfsm.AgentInteractive, User: "corp#ada", Groups: []string{"corp#staff"}, Action: "tools/call"}
+		r := Request{
+			Agent: raftfsm.AgentInteractive, User: "corp#ada", Facts: person.Facts{Groups: []string{"corp#staff"}},
+			Action: "tools/call",
+		}
 		r.Upstream, r.Item, _ = strings.Cut(tool, "/")
 		if got := strings.Join(New(s).MissingGroups(r), " "); got != want {
 			t.Errorf("the missing groups for %s are %q, want %q", tool, got, want)

@@ -9,7 +9,9 @@ import (
 
 func TestNamesGroupFollowsEveryKindOfRule(t *testing.T) {
 	groups := []string{"corp#temps"}
-	cedar := func(text string) raftfsm.Command { return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: text}} }
+	cedar := func(text string) raftfsm.Command {
+		return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: text}}
+	}
 	for _, rule := range []raftfsm.Command{
 		cedar(`forbid (principal in Group::"corp#temps", action, resource);`),
 		cedar(`permit (principal, action, resource) unless { principal in [Group::"corp#temps", User::"corp#ann"] };`),

@@ -38,12 +38,9 @@ func (p *Preview) Compare(before, after Request, argumentsKnown bool) (now, then
 
 // describe describes the decision on a request: allowed, denied, the approvals that it needs, or the unknown input that it depends on.
 func (c *compiled) describe(r Request, argumentsKnown bool) string {
-	q, read := c.query(r), reads{}
-	for _, who := range principals(r) {
-		concerned, _ := q.candidates(who.uid)
-		for _, p := range concerned.enforced(false) {
-			read.add(p.reads)
-		}
+	read := reads{}
+	for _, p := range c.deciding(r) {
+		read.add(p.reads)
 	}
 	switch {
 	case read[attrNetwork] && !r.Network.IsValid():
@@ -58,6 +55,17 @@ func (c *compiled) describe(r Request, argumentsKnown bool) string {
 		return Depends + "the arguments"
 	}
 	return c.check(&r).Summary()
+}
+
+// deciding returns the enforced statements that can apply to either reading of a request.
+func (c *compiled) deciding(r Request) (found sources) {
+	for _, reading := range c.readings(r) {
+		for _, who := range principals(r) {
+			concerned, _ := c.query(reading).candidates(who.uid)
+			found = append(found, concerned.enforced(false)...)
+		}
+	}
+	return found
 }
 
 // Summary returns Allowed, Denied, or a text such as "needs approval by role leads".
@@ -75,13 +83,13 @@ func (d Decision) Summary() string {
 func (c *compiled) basis(r Request) []string {
 	q := c.query(r)
 	list := []string{fmt.Sprint(r.Labels), fmt.Sprint(q.parents(q.resource))}
-	for _, who := range principals(r) {
-		list = append(list, fmt.Sprint(q.parents(who.uid)))
-		concerned, _ := q.candidates(who.uid)
-		for _, p := range concerned.enforced(false) {
-			list = append(list, string(p.policy.MarshalCedar()))
+	for _, reading := range c.readings(r) {
+		for _, who := range principals(r) {
+			list = append(list, fmt.Sprint(who.uid, c.query(reading).parents(who.uid)))
 		}
 	}
-	slices.Sort(list)
-	return list
+	for _, p := range c.deciding(r) {
+		list = append(list, string(p.policy.MarshalCedar()))
+	}
+	return sortedSet(list)
 }

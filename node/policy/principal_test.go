@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -129,7 +130,10 @@ func TestAgentAndUserMustBothBePermitted(t *testing.T) {
 		for i, text := range c.policies {
 			s.put(string(rune('a'+i)), text)
 		}
-		r := Request{Agent: c.agent, User: c.user, Groups: c.groups, GroupsUnknown: c.unknown, Action: "tools/call", Upstream: "crm", Item: "get"}
+		r := Request{
+			Agent: c.agent, User: c.user, Facts: person.Facts{Groups: c.groups, GroupsUnknown: c.unknown},
+			Action: "tools/call", Upstream: "crm", Item: "get",
+		}
 		e := New(s)
 		d := e.Check(r)
 		if d.Allowed != c.allowed || !c.allowed && !strings.Contains(d.Reason(), c.says) || !strings.Contains(d.SuggestedPolicy, c.suggestion) {

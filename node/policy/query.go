@@ -28,7 +28,12 @@ func (c *compiled) appendHolders(list []types.EntityUID, r *Request, who types.E
 }
 
 // heldBy returns the statements that can apply to an agent or user at the request's upstream, whatever the action and the item.
-func (q *query) heldBy(who types.EntityUID) (found sources) {
+func (q *query) heldBy(who types.EntityUID) sources {
+	return q.withUnknownFacts(who, q.writtenFor(who))
+}
+
+// writtenFor is heldBy without regard to unknown facts.
+func (q *query) writtenFor(who types.EntityUID) (found sources) {
 	for _, holder := range q.c.appendHolders(nil, &q.Request, who) {
 		found = q.c.byPrincipal[holder].appendAt(found, q.places)
 	}

@@ -30,6 +30,8 @@ type Survey struct {
 	held []map[string][]*source
 	// open holds the caller's permits that are not limited to named upstreams, evaluated as far as the caller alone decides them.
 	open []openPermit
+	// second surveys the second reading of the user, if there is one.
+	second *Survey
 }
 
 type openPermit struct {
@@ -40,11 +42,15 @@ type openPermit struct {
 // Survey prepares the questions about the agent and user of r. The request's action, item and context are ignored.
 func (v Version) Survey(r Request) *Survey {
 	s := &Survey{c: v.compiled, caller: r}
+	if doubts := s.c.relevantDoubts(&r); doubts != nil {
+		s.second = v.Survey(r.secondReading(doubts))
+	}
 	q := s.c.query(r)
 	for _, who := range principals(r) {
 		held := map[string][]*source{}
 		for _, holder := range unique(q.c.appendHolders(nil, &q.Request, who.uid)) {
-			for _, p := range sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder() {
+			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder()
+			for _, p := range q.withUnknownFacts(who.uid, written) {
 				if p.shadow || !p.forbid && who.needsNoPermit {
 					continue
 				}
@@ -107,6 +113,14 @@ func (c *compiled) mayCover(scope types.EntityUID, p *ast.Policy, upstream strin
 
 // Outlook returns how the caller's calls of an item are decided. An empty item stands for all items of the action on the upstream.
 func (s *Survey) Outlook(action, upstream, item string) Outlook {
+	first := s.outlookOfReading(action, upstream, item)
+	if s.second == nil {
+		return first
+	}
+	return stricterOutlook(first, s.second.outlookOfReading(action, upstream, item))
+}
+
+func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {
 	r := s.caller
 	r.Action = action
 	r.Upstream = upstream

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -74,8 +75,8 @@ func TestOutlookAgreesWithEveryDecision(t *testing.T) {
 		engine := New(s)
 		for _, r := range []Request{
 			{Agent: "A", Roles: []string{"desk"}},
-			{Agent: raftfsm.AgentInteractive, User: "i#u", Groups: []string{"i#g"}},
-			{Agent: raftfsm.AgentInteractive, User: "i#u", GroupsUnknown: "too old"},
+			{Agent: raftfsm.AgentInteractive, User: "i#u", Facts: person.Facts{Groups: []string{"i#g"}}},
+			{Agent: raftfsm.AgentInteractive, User: "i#u", Facts: person.Facts{GroupsUnknown: "too old"}},
 		} {
 			survey := surveyOf(s, r)
 			for _, target := range []string{"tools/call crm get", "tools/call crm put", "tools/call hr get", "prompts/get crm get"} {

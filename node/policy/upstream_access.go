@@ -14,9 +14,10 @@ import (
 // must not reach the upstream at all.
 func (e *Engine) MayUse(r Request) bool {
 	c := e.load(&r)
-	if c.broken != nil {
-		return false
-	}
+	return c.passesBoth(r, c.mayUseReading)
+}
+
+func (c *compiled) mayUseReading(r Request) bool {
 	// No item has an empty action, so the result shares the cache of MayList.
 	r.Action = ""
 	r.Item = ""
@@ -43,9 +44,10 @@ func (e *Engine) UserMayUseSoon(r Request) bool { return e.reachSoon(r, principa
 
 func (e *Engine) reachSoon(r Request, all []principal) bool {
 	c := e.load(&r)
-	if c.broken != nil {
-		return false
-	}
+	return c.passesBoth(r, func(r Request) bool { return c.reachSoonReading(r, all) })
+}
+
+func (c *compiled) reachSoonReading(r Request, all []principal) bool {
 	nextHour := r.Time.Truncate(time.Hour).Add(time.Hour)
 	key := c.audienceKey(&r)
 	for _, who := range all {

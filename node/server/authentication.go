@@ -34,7 +34,7 @@ func newAuthentication(
 ) (auth *identity.Authenticator, authServer *authserver.Server) {
 	auth = identity.New(identity.Config{
 		State: c, Providers: providers, Used: uses.Note, IsExtended: access.Expiry{State: c, Freshness: c.Freshness()}.IsExtended,
-		Own: func(raw string) (*identity.Issued, error) { return verifyOwnToken(authServer, raw) },
+		Own: func(raw string) (*identity.Issued, error) { return verifyOwnToken(authServer, raw) }, NamesGroup: policies.NamesGroup,
 	})
 	authServer = authserver.New(authserver.Config{
 		Store: c, Control: c.Keys().Named(raftfsm.KeyringControl),
@@ -65,7 +65,7 @@ func newAuthentication(
 func toSubject(s identity.Subject, err error) (authserver.Subject, error) {
 	subject := authserver.Subject{
 		User: s.User, Session: s.Session, Expires: s.Expires, Act: s.Act, Client: s.Client, ID: s.ID, Type: s.Type, Resource: s.Resource,
-		Scope: s.Scope, Origins: s.Origins, Agent: s.Agent, Groups: authserver.TradedGroups(s.Groups),
+		Scope: s.Scope, Origins: s.Origins, Agent: s.Agent, Traded: s.Traded,
 	}
 	if p := s.Presented; p != nil {
 		subject.ProviderToken = &authserver.ProviderToken{Issued: jwt.NewNumericDate(p.Issued), Sealed: p.Sealed}
@@ -99,7 +99,7 @@ func verifyOwnToken(authServer *authserver.Server, raw string) (*identity.Issued
 	}
 	out := &identity.Issued{
 		ID: t.ID, Agent: t.Agent, User: t.User, Session: t.Session, Index: t.Index, Audience: t.Audience, Scopes: t.Scopes, Act: t.Act,
-		Expires: t.Expires, GrantExpires: t.GrantExpires, HasValidKey: t.HasValidKey, Groups: identity.TradedGroups(t.Groups),
+		Expires: t.Expires, GrantExpires: t.GrantExpires, HasValidKey: t.HasValidKey, Traded: t.Traded,
 	}
 	if p := t.ProviderToken; p != nil {
 		out.Presented = &identity.PresentedToken{Issued: p.Issued.Time(), Sealed: p.Sealed}

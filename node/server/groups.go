@@ -21,8 +21,7 @@ func needsFreshGroups(view raftfsm.View, rules *policy.Engine, a *raftfsm.Author
 	if p, ok := view.IdentityProvider(user.IdP); !ok || !identity.GroupsExpired(view, p, user, now) {
 		return false
 	}
-	r := policy.Request{Agent: a.Agent, User: user.ID, Email: user.Email, Claims: user.Claims}
-	_, r.GroupsUnknown = identity.GroupsOf(view, user.ID, now)
+	r := policy.Request{Agent: a.Agent, User: user.ID, Facts: identity.FactsOf(view, user.ID, now)}
 	if agent, ok := view.Agent(a.Agent); ok {
 		r.Roles, r.Labels = agent.Roles, agent.Labels
 	}
@@ -35,7 +34,7 @@ func needsFreshGroups(view raftfsm.View, rules *policy.Engine, a *raftfsm.Author
 	for u := range view.Upstreams() {
 		covered := name == "" || name == u.Name || isSet && setExists && toolset.Covers(set, u)
 		r.Upstream = u.Name
-		if covered && rules.UnknownGroups(r) != "" {
+		if covered && rules.UnknownFacts(r) != "" {
 			return true
 		}
 	}

@@ -139,7 +139,7 @@ func unwire(t *testing.T, r release, dir string, bootstrap bool) unwired {
 	log := slog.New(slog.DiscardHandler)
 	n := unwired{&Node{
 		cfg: cfg, version: "test", log: log, url: "https://127.0.0.1:29500", publicMux: http.NewServeMux(),
-		events: clusterlog.NewEvents(identity.GroupsOf, log), done: make(chan struct{}),
+		events: clusterlog.NewEvents(identity.FactsOf, log), done: make(chan struct{}),
 	}}
 	n.adminMux = n.publicMux
 	cleanUp(t, func() {

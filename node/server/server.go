@@ -154,7 +154,7 @@ func start(ctx context.Context, n *Node) (*Node, error) {
 	n.log = n.warnings.tee(n.log)
 	n.started = time.Now()
 	n.done = make(chan struct{})
-	n.events = clusterlog.NewEvents(identity.GroupsOf, n.log)
+	n.events = clusterlog.NewEvents(identity.FactsOf, n.log)
 	n.health = health.New(n.log)
 	for _, step := range []func(context.Context) error{
 		n.openDir, n.listenPublic, n.listenCluster, n.enterCluster,

@@ -32,7 +32,6 @@ func TestTradedTokenHasTheGroupsOfTheUsersToken(t *testing.T) {
 	}
 	x.denied("notes", trade(tooMany), "no sign-in has supplied them")
 
-	x.browse().open("/login?idp=corp") // without a user record, the edit would revoke the token
 	earlier := x.traded(chat, x.userToken("alice", map[string]any{"groups": []string{"staff"}}), "")
 	x.opens("notes", earlier)
 	x.provider("corp", x.company, `,"audiences":["sallyport"],"claims":{"groups":"roles"}`)
@@ -95,6 +94,8 @@ func TestTradedTokenIsNeverJudgedByOutdatedStoredGroups(t *testing.T) {
 	guest := x.traded(chat, x.userToken("bob", map[string]any{"groups": []string{"guests"}}), "")
 	staff := x.traded(chat, x.userToken("bob", map[string]any{"groups": []string{"staff"}}), "")
 	x.provider("corp", x.company, settings+`,"scopes":["profile"]`)
+	x.denied("notes", guest, "forbidden by policy guests")
+	x.provider("corp", x.company, `,"audiences":["sallyport"],"claims":{"groups":"groups","attributes":["site"]}`)
 	x.denied("notes", guest, "differ from those of the last sign-in")
 	x.opens("notes", staff)
 }

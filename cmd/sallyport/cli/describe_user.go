@@ -103,6 +103,9 @@ func groupsText(g *api.UserGroups) string {
 	if !g.Time.IsZero() {
 		text += " at " + formatTime(g.Time)
 	}
+	if len(g.Doubtful) > 0 {
+		return text + "); for forbids, redactions and checks also " + strings.Join(g.Doubtful, ", ")
+	}
 	return text + ")"
 }
 

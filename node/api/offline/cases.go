@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -92,8 +93,8 @@ func (c *Configuration) try(test *manifest.TestCase, now time.Time) (failure str
 func (c *Configuration) request(test *manifest.TestCase, now time.Time) (r policy.Request, u *raftfsm.Upstream, err error) {
 	view := c.state.Read()
 	r = policy.Request{
-		Agent: test.Agent, User: test.User, Groups: test.Groups, Email: test.Email, Claims: test.Claims, Arguments: test.Arguments,
-		Era: cmp.Or(test.Era, "modern"), Time: cmp.Or(test.Time, now), Headers: map[string]string{},
+		Agent: test.Agent, User: test.User, Facts: person.Facts{Groups: test.Groups, Email: test.Email, Claims: test.Claims},
+		Arguments: test.Arguments, Era: cmp.Or(test.Era, "modern"), Time: cmp.Or(test.Time, now), Headers: map[string]string{},
 	}
 	r.Network, _ = netip.ParseAddr(test.Network) // an empty address is unknown
 	method, id := test.Item()
@@ -145,7 +146,7 @@ func (c *Configuration) call(r policy.Request, u *raftfsm.Upstream, sample jsont
 	if decision.NeedsApproval() {
 		got.verdict, got.reason = manifest.ExpectAsked, decision.Reason()
 	}
-	call := redaction.Call{Agent: r.Agent, User: r.User, Groups: r.Groups, Upstream: r.Upstream, Arguments: true}
+	call := redaction.Call{Agent: r.Agent, User: r.User, Facts: r.Facts, Upstream: r.Upstream, Arguments: true}
 	if r.Action == "tools/call" {
 		call.Tool = r.Item
 	}

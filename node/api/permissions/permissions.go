@@ -118,10 +118,8 @@ func (in Inspector) subject(g Grantee) *subject {
 		s.request.Roles, s.request.Labels = agent.Roles, agent.Labels
 	}
 	if user, ok := in.View.User(g.User); ok {
-		s.request.Email = user.Email
-		s.request.Claims = user.Claims
-		s.isBarred = user.IsBlocked()
-		s.request.Groups, s.request.GroupsUnknown = identity.GroupsOf(in.View, g.User, in.Now)
+		s.isBarred = in.View.StandingOf(user).IsBlocked
+		s.request.Facts = identity.FactsOf(in.View, g.User, in.Now)
 	}
 	s.survey = in.Policies.Survey(s.request)
 	return s
@@ -279,8 +277,7 @@ func promptsAndResources(s *subject, upstream string) (items []ItemAccess) {
 // guards lists the redactions and checks of a tool, of any tool, or of prompts and resources.
 func (in Inspector) guards(s *subject, upstream, tool string, anyTool bool) (found []ItemGuard) {
 	call := redaction.Call{
-		Agent: s.request.Agent, User: s.User, Groups: s.request.Groups, GroupsUnknown: s.request.GroupsUnknown != "",
-		Upstream: upstream, Tool: tool, AnyTool: anyTool,
+		Agent: s.request.Agent, User: s.User, Facts: s.request.Facts, Upstream: upstream, Tool: tool, AnyTool: anyTool,
 	}
 	for r := range in.View.Redactions() {
 		if call.IsSelectedBy(r.Agents, r.Groups, r.Upstreams, r.Tools) {

@@ -15,14 +15,14 @@ import (
 // Events turns committed Raft commands, such as joins and revocations, into audit records.
 type Events struct {
 	// Append is audit.Log.AppendCommitted. It must be set before the cluster starts.
-	Append   func(records iter.Seq[audit.Record], isRepair bool) error
-	groupsOf GroupsOf
-	log      *slog.Logger
+	Append  func(records iter.Seq[audit.Record], isRepair bool) error
+	factsOf FactsOf
+	log     *slog.Logger
 }
 
 // NewEvents returns Events without Append.
-func NewEvents(groupsOf GroupsOf, log *slog.Logger) *Events {
-	return &Events{groupsOf: groupsOf, log: log}
+func NewEvents(factsOf FactsOf, log *slog.Logger) *Events {
+	return &Events{factsOf: factsOf, log: log}
 }
 
 // Committed writes the records for a command, and waits until they are on disk. The leader calls it after every commit, before it

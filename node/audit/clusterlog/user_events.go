@@ -8,14 +8,15 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // groupsPerRecord keeps the record of a user with thousands of groups small enough for syslog.
 const groupsPerRecord = 100
 
-// GroupsOf returns a user's groups as the policies see them at a time.
-type GroupsOf func(view raftfsm.View, user string, now time.Time) (groups []string, unknown string)
+// FactsOf returns what the policies know about a user at a time.
+type FactsOf func(view raftfsm.View, user string, now time.Time) person.Facts
 
 // userEvents yields the records of the users whose groups or access a command has changed. It compares the states around the command,
 // because a command also affects users whom it does not name.
@@ -60,8 +61,8 @@ func accessChange(r audit.Record, before, after raftfsm.View) (records []audit.R
 
 func (e *Events) groupChanges(base audit.Record, before, after raftfsm.View) (records []audit.Record) {
 	// At the zero time no groups have expired. A sign-in after a long absence is thus compared with the sign-in before it.
-	old, _ := e.groupsOf(before, base.User, time.Time{})
-	current, _ := e.groupsOf(after, base.User, time.Time{})
+	old := e.factsOf(before, base.User, time.Time{}).Groups
+	current := e.factsOf(after, base.User, time.Time{}).Groups
 	base.Change = audit.ChangeLeave
 	for groups := range slices.Chunk(without(old, current), groupsPerRecord) {
 		base.Groups = groups

@@ -25,7 +25,7 @@ type directory struct {
 }
 
 func newDirectory(t *testing.T, provider raftfsm.IdentityProvider) directory {
-	d := directory{statetest.New(t, "https://gw.example"), NewEvents(identity.GroupsOf, slog.New(slog.DiscardHandler))}
+	d := directory{statetest.New(t, "https://gw.example"), NewEvents(identity.FactsOf, slog.New(slog.DiscardHandler))}
 	provider.Name, provider.Issuer = "corp", issuer
 	d.state.Must(&raftfsm.PutIdentityProvider{Provider: provider})
 	return d

@@ -294,11 +294,11 @@ func (a *Aggregate) discover(ctx context.Context, req *pipeline.Request, out *pi
 			instructions = append(instructions, p.upstream+": "+pipeline.Truncate(text, maxInstructions))
 		}
 	}
-	if reason := a.filters.Policies.UnknownGroups(req, req.Upstream); reason != "" {
+	if reason := a.filters.Policies.UnknownFacts(req, req.Upstream); reason != "" {
 		// Put the warning in the instructions too, because most clients show those to the model but ignore _meta.
 		instructions = append(instructions, "Some tools may be missing, because "+reason)
 	}
-	missing = a.filters.Policies.WithUnknownGroups(req, missing)
+	missing = a.filters.Policies.WithUnknownFacts(req, missing)
 	result := mcp.Object{
 		{Name: "supportedVersions", Value: mcp.Texts(mcp.Versions())},
 		{Name: "capabilities", Value: capabilities.JSON()},

@@ -105,7 +105,7 @@ type loader struct {
 func (a *Aggregate) loader(req *pipeline.Request, guard *access.Guard, method string) loader {
 	caller, version := &req.Caller, selectionVersion(a.state.Read(), req)
 	selection := sha256.Sum256(fmt.Appendf(
-		nil, "%d %q %q %q %q %t %q %t %q %q %q", caller.Agent.ModifyIndex, caller.Groups, caller.GroupsUnknown, caller.Claims, caller.Scopes,
+		caller.AppendCacheKey(nil), "%d %q %t %q %t %q %q %q", caller.Agent.ModifyIndex, caller.Scopes,
 		caller.Paused, req.Client.Era, mayBeginTasks(req), hostOf(req), req.Scope.Toolset, version,
 	))
 	return loader{Aggregate: a, req: req, guard: guard, method: method, selection: selection, selectionVersion: version}

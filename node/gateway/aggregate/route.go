@@ -49,7 +49,7 @@ func (a *Aggregate) namesUsableUpstream(req *pipeline.Request, shown string) boo
 	if !isPrefixed || !exists {
 		return false
 	}
-	return a.filters.Policies.MayUse(req, u) || a.filters.Policies.UnknownGroups(req, u) != ""
+	return a.filters.Policies.MayUse(req, u) || a.filters.Policies.UnknownFacts(req, u) != ""
 }
 
 func (a *Aggregate) route(ctx context.Context, req *pipeline.Request) (*pipeline.Request, error) {

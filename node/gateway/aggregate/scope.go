@@ -115,9 +115,9 @@ func selectionVersion(view raftfsm.View, req *pipeline.Request) (version string)
 // unknownUpstreams reports the names in ?upstreams= that the caller cannot use, so that a typo does not look like an empty server.
 func (a *Aggregate) unknownUpstreams(req *pipeline.Request) (missing mcp.Object) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(req.Scope.Upstreams))) {
-		if u, ok := a.state.Read().Upstream(name); !ok || !a.filters.Policies.MayUse(req, u) && a.filters.Policies.UnknownGroups(req, u) == "" {
+		if u, ok := a.state.Read().Upstream(name); !ok || !a.filters.Policies.MayUse(req, u) && a.filters.Policies.UnknownFacts(req, u) == "" {
 			missing = append(missing, unavailable(name, pipeline.NoUpstream(name)))
 		}
 	}
-	return a.filters.Policies.WithUnknownGroups(req, missing)
+	return a.filters.Policies.WithUnknownFacts(req, missing)
 }

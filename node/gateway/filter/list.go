@@ -107,7 +107,7 @@ func (f *Filter) list(result mcp.Object, cursor string) (mcp.Object, error) {
 		result = f.withVerdicts(withPageHash(result, member, page), member, verdicts)
 	}
 	if !f.req.Subrequest { // for a subrequest, the merged list at /mcp adds this note once for all upstreams
-		leftOut = f.Policies.WithUnknownGroups(f.req, leftOut)
+		leftOut = f.Policies.WithUnknownFacts(f.req, leftOut)
 	}
 	if len(leftOut) > 0 {
 		meta := mcp.ObjectOrEmpty(result.Get("_meta"))

@@ -64,8 +64,8 @@ func (d *Authorized) authorizeUpstream() error {
 	if err := d.checkGroupsExpired(); err != nil || d.authority.cfg.Policies.permitsAnything(req, req.Upstream) {
 		return err
 	}
-	if reason := d.authority.cfg.Policies.UnknownGroups(req, req.Upstream); reason != "" {
-		return d.Deny(reason, unknownGroupsAdvice)
+	if reason := d.authority.cfg.Policies.UnknownFacts(req, req.Upstream); reason != "" {
+		return d.Deny(reason, unknownFactsAdvice)
 	}
 	who := "agent " + req.Caller.Agent.Name
 	if req.Caller.IsUsersApp() {
@@ -79,11 +79,11 @@ func (d *Authorized) authorizeUpstream() error {
 func (d *Authorized) denyByPolicy(query policy.Request) error {
 	reason := NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item) + ": " + d.decision.Reason()
 	advice := "ask an operator to change the policy"
-	if d.decision.GroupsUnknown != "" {
+	if d.decision.GroupsUnknown != "" || d.decision.UnknownFact != "" {
 		if err := d.checkGroupsExpired(); err != nil {
 			return err
 		}
-		return d.Deny(reason, unknownGroupsAdvice)
+		return d.Deny(reason, unknownFactsAdvice)
 	}
 	if d.decision.SuggestedPolicy != "" {
 		advice = "ask an operator for a policy such as: " + d.decision.SuggestedPolicy
@@ -113,7 +113,7 @@ func NotAllowed(req *pipeline.Request, action, item string) string {
 func (d *Authorized) Deny(reason, advice string) error {
 	req, policies := d.req, d.authority.cfg.Policies
 	d.recordDenial(reason)
-	if req.Prefixed && !req.IsAggregate() && !policies.MayUse(req, req.Upstream) && policies.UnknownGroups(req, req.Upstream) == "" &&
+	if req.Prefixed && !req.IsAggregate() && !policies.MayUse(req, req.Upstream) && policies.UnknownFacts(req, req.Upstream) == "" &&
 		!d.isInCatalogue() {
 		hidden := pipeline.NoUpstream(req.Upstream.Name) // /mcp does not reveal upstreams that the caller may not use
 		hidden.Status = pipeline.Denied

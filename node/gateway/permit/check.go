@@ -176,7 +176,7 @@ func (a *Authority) checkCall(req *pipeline.Request, query redaction.Call, trace
 			return token.JWT, nil
 		},
 	}
-	if query.User != "" && !query.GroupsUnknown {
+	if query.User != "" && query.GroupsUnknown == "" {
 		call.Groups = append([]string{}, query.Groups...)
 	}
 	switch {

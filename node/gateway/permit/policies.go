@@ -22,7 +22,7 @@ type Decider interface {
 	Check(policy.Request) policy.Decision
 	MayList(policy.Request) bool
 	MayUse(policy.Request) bool
-	UnknownGroups(policy.Request) string
+	UnknownFacts(policy.Request) string
 	ReadsHints(policy.Request) bool
 }
 
@@ -171,12 +171,9 @@ func queryFor(req *pipeline.Request, u *raftfsm.Upstream, action, item string) p
 	caller := &req.Caller
 	query := policy.Request{
 		Agent: caller.Agent.Name, AgentIndex: max(caller.Agent.ModifyIndex, 1), Roles: caller.Agent.Roles, Labels: caller.Agent.Labels,
-		User: caller.UserID(), Groups: caller.Groups, GroupsUnknown: caller.GroupsUnknown, Claims: caller.Claims,
+		User: caller.UserID(), Facts: caller.Facts,
 		Action: action, Upstream: u.Name, Item: item, Era: req.Client.Era, Time: req.Began, Headers: req.ForwardedHeaders(u),
 		Version: req.Policies,
-	}
-	if caller.User != nil {
-		query.Email = caller.User.Email
 	}
 	if address, err := netip.ParseAddrPort(req.Client.RemoteAddr); err == nil {
 		query.Network = address.Addr()

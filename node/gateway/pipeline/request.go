@@ -273,8 +273,7 @@ func (r *Request) ForwardedHeaders(u *raftfsm.Upstream) map[string]string {
 // RedactionQuery returns the description of the request by which its redaction rules are looked up.
 func (r *Request) RedactionQuery() redaction.Call {
 	q := redaction.Call{
-		Agent: r.Caller.Agent.Name, User: r.Caller.UserID(), Groups: r.Caller.Groups, GroupsUnknown: r.Caller.GroupsUnknown != "",
-		Upstream: r.Upstream.Name,
+		Agent: r.Caller.Agent.Name, User: r.Caller.UserID(), Facts: r.Caller.Facts, Upstream: r.Upstream.Name,
 		// A session's GET stream can carry messages about any tool, so the redactions of all tools apply to it.
 		AnyTool: r.Message == nil || r.Message.Kind == mcp.Response || r.IsStream() && r.Client.Era == "legacy",
 	}

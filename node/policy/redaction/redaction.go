@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -143,11 +144,10 @@ func (e *Engine) At(view raftfsm.View) Version {
 type Call struct {
 	Agent string
 	// User is the user that the agent acts for, if any.
-	User   string
-	Groups []string // the user's groups, each prefixed with its identity provider (IDP#NAME)
-	// GroupsUnknown is true if the user's groups could not be determined. The user then counts as a member of every group of their provider.
-	GroupsUnknown bool
-	Upstream      string
+	User string
+	// Facts describe User. A rule for a group applies to everybody who may be in it.
+	person.Facts
+	Upstream string
 	// Tool is the called tool, or empty for prompts and resources. AnyTool is set for a stream that can carry data from any tool.
 	Tool    string
 	AnyTool bool
@@ -231,7 +231,7 @@ func (q Call) IsSelectedBy(agents, groups, upstreams, tools []string) bool {
 	}
 	idp, _, _ := strings.Cut(q.User, "#")
 	return slices.ContainsFunc(groups, func(group string) bool {
-		return slices.Contains(q.Groups, group) || q.GroupsUnknown && strings.HasPrefix(group, idp+"#")
+		return q.MayBeIn(group) && strings.HasPrefix(group, idp+"#")
 	})
 }
 

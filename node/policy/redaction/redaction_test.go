@@ -6,6 +6,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -29,18 +30,24 @@ func TestForSelectsApplicableRules(t *testing.T) {
 		{"other tool", about, Call{Agent: "Support", Upstream: "crm", Tool: "put"}, false},
 		{"no tool", about, Call{Agent: "Support", Upstream: "crm"}, false},
 		{"any tool", about, Call{Agent: "Support", Upstream: "crm", AnyTool: true}, true},
-		{"group", about, Call{Agent: "Finance", User: "corp#ann", Groups: []string{"corp#guests"}, Upstream: "crm", Tool: "get"}, true},
+		{
+			"group", about,
+			Call{Agent: "Finance", User: "corp#ann", Facts: person.Facts{Groups: []string{"corp#guests"}}, Upstream: "crm", Tool: "get"},
+			true,
+		},
 		{
 			"group of another provider", about,
-			Call{Agent: "Finance", User: "other#ann", Groups: []string{"other#guests"}, Upstream: "crm", Tool: "get"},
+			Call{Agent: "Finance", User: "other#ann", Facts: person.Facts{Groups: []string{"other#guests"}}, Upstream: "crm", Tool: "get"},
 			false,
 		},
 		{
-			"groups that nobody knows", about, Call{Agent: "Finance", User: "corp#ann", GroupsUnknown: true, Upstream: "crm", Tool: "get"}, true,
+			"groups that nobody knows", about,
+			Call{Agent: "Finance", User: "corp#ann", Facts: person.Facts{GroupsUnknown: "expired"}, Upstream: "crm", Tool: "get"},
+			true,
 		},
 		{
 			"unknown groups of another provider", about,
-			Call{Agent: "Finance", User: "other#ann", GroupsUnknown: true, Upstream: "crm", Tool: "get"},
+			Call{Agent: "Finance", User: "other#ann", Facts: person.Facts{GroupsUnknown: "expired"}, Upstream: "crm", Tool: "get"},
 			false,
 		},
 		{"everybody", everybody, Call{Agent: "X", Upstream: "crm"}, true},

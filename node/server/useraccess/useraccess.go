@@ -148,10 +148,7 @@ func (a Access) requestOf(user, agent string) policy.Request {
 	if stored, ok := view.Agent(agent); ok {
 		r.AgentIndex, r.Roles, r.Labels = stored.ModifyIndex, stored.Roles, stored.Labels
 	}
-	r.Groups, r.GroupsUnknown = identity.GroupsOf(view, user, now)
-	if u, ok := view.User(user); ok {
-		r.Email, r.Claims = u.Email, u.Claims
-	}
+	r.Facts = identity.FactsOf(view, user, now)
 	return r
 }
 

@@ -10,32 +10,32 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-const unknownGroupsAdvice = "have the user sign in again, or ask an operator to check where the identity provider's groups come from"
+const unknownFactsAdvice = "have the user sign in again, or ask an operator to check where the identity provider's groups and claims come from"
 
-// UnknownGroups returns an explanation if the policies for an upstream depend on the user's groups and those groups are not known.
+// UnknownFacts returns an explanation if the policies for an upstream depend on a fact about the user that is not known.
 // Otherwise it returns "". For a request to /mcp it checks all upstreams that the URL selects.
-func (p *Policies) UnknownGroups(req *pipeline.Request, u *raftfsm.Upstream) string {
-	if req.Caller.GroupsUnknown == "" || tokenRestriction(req, u) != "" {
+func (p *Policies) UnknownFacts(req *pipeline.Request, u *raftfsm.Upstream) string {
+	if req.Caller.GroupsUnknown == "" && req.Caller.Unknown == nil || tokenRestriction(req, u) != "" {
 		return ""
 	}
 	if u.Name != "" {
-		return p.Decider.UnknownGroups(queryFor(req, u, "", ""))
+		return p.Decider.UnknownFacts(queryFor(req, u, "", ""))
 	}
 	view := p.State.Read()
 	set, hasSet := view.Toolset(req.Scope.Toolset)
 	for each := range view.Upstreams() {
 		isSelected := len(req.Scope.Upstreams) == 0 || slices.Contains(req.Scope.Upstreams, each.Name)
-		if reason := p.UnknownGroups(req, each); reason != "" && isSelected && (!hasSet || toolset.Covers(set, each)) {
+		if reason := p.UnknownFacts(req, each); reason != "" && isSelected && (!hasSet || toolset.Covers(set, each)) {
 			return reason
 		}
 	}
 	return ""
 }
 
-// WithUnknownGroups adds the explanation from UnknownGroups, if any, to omitted, which maps the names of items missing from a list to
+// WithUnknownFacts adds the explanation from UnknownFacts, if any, to omitted, which maps the names of items missing from a list to
 // reasons. The key is "*", because the caller may not be entitled to know which items are affected.
-func (p *Policies) WithUnknownGroups(req *pipeline.Request, omitted mcp.Object) mcp.Object {
-	if reason := p.UnknownGroups(req, req.Upstream); reason != "" {
+func (p *Policies) WithUnknownFacts(req *pipeline.Request, omitted mcp.Object) mcp.Object {
+	if reason := p.UnknownFacts(req, req.Upstream); reason != "" {
 		return omitted.Set("*", mcp.Quote(reason))
 	}
 	return omitted
@@ -45,7 +45,7 @@ func (p *Policies) WithUnknownGroups(req *pipeline.Request, omitted mcp.Object) 
 // client then tries its refresh token, which is rejected for the same reason, and so opens a browser for the sign-in.
 func (d *Authorized) checkGroupsExpired() error {
 	req := d.req
-	if !req.Caller.SignInRenewsGroups || !req.WantsResponse() || d.authority.cfg.Policies.UnknownGroups(req, req.Upstream) == "" {
+	if !req.Caller.SignInRenewsGroups || !req.WantsResponse() || d.authority.cfg.Policies.UnknownFacts(req, req.Upstream) == "" {
 		return nil
 	}
 	d.recordDenial(identity.ErrGroupsExpired.Error())

@@ -1,0 +1,115 @@
+package identity
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/person"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// provisionedCompany has ann in the group inner, and reads the attribute kind.
+func provisionedCompany(t *testing.T, emails ...string) (*store, *Authenticator) {
+	s, a, _ := company(t)
+	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+		Name: "corp", Issuer: login, GroupsClaim: "groups", Attributes: []string{"kind"}, ProvisioningHash: make([]byte, 32),
+	}})
+	s.do(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true, Emails: emails}})
+	s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "inner"}})
+	s.do(&raftfsm.PutMembers{Group: "g", Add: []string{"ac"}})
+	return s, a
+}
+
+func trade(t *testing.T, s *store, a *Authenticator, claims map[string]string) Issued {
+	t.Helper()
+	subject, err := a.Subject(t.Context(), strings.TrimPrefix(token(t, claims).Get("Authorization"), "Bearer "))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Issued{Agent: "A", User: subject.User, Index: s.Read().Index(), Expires: subject.Expires, Traded: subject.Traded}
+}
+
+func summarize(f person.Facts) string {
+	text := fmt.Sprintf("%s/%s", f.Email, f.Claims["kind"])
+	if d := f.Doubts; d != nil {
+		text += fmt.Sprintf(" doubt %s/%s/%s", d.Email, d.Claims["kind"], strings.Join(d.ClaimedGroups, ","))
+	}
+	if u := f.Unknown; u != nil {
+		text += fmt.Sprintf(" unknown %t/%s", u.Email, strings.Join(u.Claims, ","))
+	}
+	return text
+}
+
+func TestPresentedAndTradedTokensHaveTheSameFacts(t *testing.T) {
+	type claims = map[string]string
+	signIn := raftfsm.User{LoginTime: 1, Email: "old", Claims: claims{"kind": "temp"}, Groups: []string{"inner", "outer"}, GroupsTime: 1}
+	for name, test := range map[string]struct {
+		stored raftfsm.User
+		scim   []string
+		token  claims
+		want   string // each part has the address, the attribute and the groups
+	}{
+		"nothing is supplied":     {token: claims{}, want: "/ unknown true/kind"},
+		"an unverified address":   {token: claims{"email": "new", "email_verified": "false"}, want: "/ unknown true/kind"},
+		"only the token supplies": {token: claims{"email": "new", "kind": "temp", "groups": "outer"}, want: "/temp doubt new//corp#outer"},
+		"only SCIM supplies":      {scim: []string{"new"}, token: claims{}, want: "/ doubt new// unknown false/kind"},
+		"a sign-in had nothing":   {stored: raftfsm.User{LoginTime: 1}, token: claims{}, want: "/"},
+		"only a sign-in supplies": {signIn, []string{"alias", "OLD"}, claims{}, "old/ doubt /temp/corp#outer"},
+		"the token is newer":      {signIn, nil, claims{"email": "old", "kind": "staff", "groups": "inner"}, "old/staff"},
+		"SCIM has a new address":  {signIn, []string{"new"}, claims{"kind": "temp", "groups": "inner"}, "old/temp doubt new//"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, a := provisionedCompany(t, test.scim...)
+			test.stored.ID, test.stored.IdP, test.stored.Subject = ann, "corp", "ann"
+			s.do(&raftfsm.PutUser{User: test.stored})
+			test.token["sub"] = "ann"
+			presented, err := a.Authenticate(t.Context(), token(t, test.token), "/mcp/x")
+			if got := summarize(presented.Facts); err != nil || got != test.want || !slices.Equal(presented.Groups, []string{"corp#inner"}) {
+				t.Errorf("presented: %q in %q (error %v), want %q in corp#inner", got, presented.Groups, err, test.want)
+			}
+			traded, err := present(t, s, trade(t, s, a, test.token))
+			if err != nil || !reflect.DeepEqual(traded.Facts, presented.Facts) {
+				t.Errorf("traded: %q (error %v), want %q", summarize(traded.Facts), err, test.want)
+			}
+		})
+	}
+}
+
+func TestShortenedTradedTokenEscapesNoRule(t *testing.T) {
+	s, a := provisionedCompany(t)
+	a.NamesGroup = func(group string) bool { return group == "corp#outer" }
+	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann", LoginTime: 1, Claims: map[string]string{"kind": "staff"}}})
+	issued := trade(t, s, a, map[string]string{"sub": "ann", "kind": "temp", "groups": "outer"})
+	var got []string
+	for _, form := range issued.Traded.Forms() {
+		issued.Traded = form
+		c, err := present(t, s, issued)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, summarize(c.Facts))
+	}
+	const whole, omitted = "/temp doubt //corp#outer", "/ doubt //corp#outer unknown false/kind"
+	if want := []string{whole, whole, omitted, omitted}; !slices.Equal(got, want) {
+		t.Errorf("the forms have the facts %q, want %q", got, want)
+	}
+}
+
+func TestUsersRevocationSparesLaterTradesOfAnOlderApp(t *testing.T) {
+	s, _, _ := company(t)
+	s.do(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "app", Agent: "A", Hash: [32]byte{1}}})
+	issued := Issued{Agent: "A", User: ann, Origins: []string{"app"}, Expires: time.Now().Add(time.Hour)}
+	before := s.Read().Index()
+	s.do(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: ann}})
+	for index, want := range map[uint64]error{before: ErrRevoked, s.Read().Index(): nil} {
+		issued.Index = index
+		if _, err := present(t, s, issued); !errors.Is(err, want) {
+			t.Errorf("a token of index %d, with a revocation at %d: got %v, want %v", index, before+1, err, want)
+		}
+	}
+}

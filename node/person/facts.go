@@ -1,0 +1,118 @@
+// Package person holds what the gateway knows about a user. Package identity resolves these facts, and policies, redactions and checks
+// read them. A doubtful or unknown fact can take access away, and never gives it.
+package person
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Facts describe one user. The slices, maps and pointers are shared and must not be modified.
+type Facts struct {
+	Email string
+	// Groups are prefixed with their identity provider (IDP#NAME). If they are unknown, GroupsUnknown explains why.
+	Groups        []string
+	GroupsUnknown string
+	// Claims are the attributes that policies read as tags.
+	Claims map[string]string
+	// Unknown is nil if the email address and every attribute is either known or known to be absent.
+	Unknown *Unknown
+	// Doubts is nil if all sources agree.
+	Doubts *Doubts
+}
+
+// Unknown lists the facts, other than groups, that the user may have although no source has supplied them.
+type Unknown struct {
+	Email  bool
+	Claims []string
+	// Reason explains the cause and the remedy to the caller.
+	Reason string
+}
+
+// Doubts holds what the sources of lower precedence say about a user, as far as it differs. Together with the other facts it forms the
+// second reading of the user. Policies must allow both readings.
+type Doubts struct {
+	// ClaimedGroups are in a groups claim, but not among the user's groups in SCIM. FormerGroups are the earlier names of the user's groups.
+	ClaimedGroups, FormerGroups []string
+	// Claims are attributes of the last sign-in that the caller's token lacks.
+	Claims map[string]string
+	// Email is another address of the user. EmailSource names where it comes from.
+	Email, EmailSource string
+}
+
+// IsEmpty reports whether nothing is in doubt.
+func (d *Doubts) IsEmpty() bool {
+	return len(d.ClaimedGroups)+len(d.FormerGroups)+len(d.Claims) == 0 && d.Email == ""
+}
+
+// Describe names each disagreeing source. It leaves out addresses and the values of attributes, because denials are audited.
+func (d *Doubts) Describe() (sources []string) {
+	if d == nil {
+		return nil
+	}
+	if len(d.ClaimedGroups) > 0 {
+		sources = append(sources, "the groups claim lists "+strings.Join(d.ClaimedGroups, ", ")+", although SCIM does not")
+	}
+	if len(d.FormerGroups) > 0 {
+		sources = append(sources, "a renamed or deleted group of the user was called "+strings.Join(d.FormerGroups, ", "))
+	}
+	if len(d.Claims) > 0 {
+		sources = append(sources, "the last sign-in supplied "+strings.Join(slices.Sorted(maps.Keys(d.Claims)), ", ")+", which the token lacks")
+	}
+	if d.Email != "" {
+		sources = append(sources, d.EmailSource+" has an email address that no sign-in has confirmed")
+	}
+	return sources
+}
+
+// Assuming returns the facts as they are if the doubts are true.
+func (f Facts) Assuming(d *Doubts) Facts {
+	f.Doubts = nil
+	f.Groups = slices.Concat(f.Groups, d.ClaimedGroups, d.FormerGroups)
+	if d.Email != "" {
+		f.Email = d.Email
+	}
+	if len(d.Claims) > 0 {
+		claims := maps.Clone(d.Claims)
+		maps.Copy(claims, f.Claims)
+		f.Claims = claims
+	}
+	return f
+}
+
+// WithGroups returns the facts of the user as a member of exactly these groups.
+func (f Facts) WithGroups(groups []string) Facts {
+	f.Groups, f.GroupsUnknown = groups, ""
+	if f.Doubts != nil {
+		rest := *f.Doubts
+		rest.ClaimedGroups, rest.FormerGroups = nil, nil
+		f.Doubts = &rest
+	}
+	return f
+}
+
+// MayBeIn reports whether either reading has the user in a group of their own identity provider, or the groups are unknown.
+func (f *Facts) MayBeIn(group string) bool {
+	return f.GroupsUnknown != "" || slices.Contains(f.Groups, group) ||
+		f.Doubts != nil && (slices.Contains(f.Doubts.ClaimedGroups, group) || slices.Contains(f.Doubts.FormerGroups, group))
+}
+
+// HasSameReading reports whether two sets of facts are equal apart from their doubts.
+func (f *Facts) HasSameReading(other *Facts) bool {
+	return f.Email == other.Email && f.GroupsUnknown == other.GroupsUnknown && slices.Equal(f.Groups, other.Groups) &&
+		maps.Equal(f.Claims, other.Claims) && f.Unknown.equal(other.Unknown)
+}
+
+func (u *Unknown) equal(other *Unknown) bool {
+	if u == nil || other == nil {
+		return u == other
+	}
+	return u.Email == other.Email && u.Reason == other.Reason && slices.Equal(u.Claims, other.Claims)
+}
+
+// AppendCacheKey appends a text that differs whenever any of the facts does.
+func (f *Facts) AppendCacheKey(key []byte) []byte {
+	return fmt.Appendf(key, "%q %q %q %q %#v %#v ", f.Email, f.Groups, f.GroupsUnknown, f.Claims, f.Unknown, f.Doubts)
+}
