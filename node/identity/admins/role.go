@@ -2,17 +2,14 @@
 package admins
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// GroupsLifetime is how long the groups reported at a sign-in can grant an admin role.
-const GroupsLifetime = time.Hour
 
 // RoleOf returns the highest admin role that a user currently has. If there is none, the error explains why and can be shown to the user.
 func RoleOf(v raftfsm.View, user string, now time.Time) (string, error) {
@@ -24,7 +21,7 @@ func RoleOf(v raftfsm.View, user string, now time.Time) (string, error) {
 	if !ok || p.Admins == nil {
 		return "", fmt.Errorf("identity provider %s gives no admin roles: ask an owner to set spec.admins", u.IdP)
 	}
-	groups, unknown := groupIDs(v, p, u, now)
+	groups, unknown := identity.AdminGroupsOf(v, p, u, now)
 	matches := func(entry string) bool { return isMember(entry, u, groups) }
 	switch a := p.Admins; {
 	case slices.ContainsFunc(a.Owner, matches):
@@ -53,7 +50,7 @@ func IsAuditor(v raftfsm.View, user string, now time.Time) bool {
 	if !ok || p.Admins == nil {
 		return false
 	}
-	groups, _ := groupIDs(v, p, u, now)
+	groups, _ := identity.AdminGroupsOf(v, p, u, now)
 	return slices.ContainsFunc(p.Admins.Auditor, func(entry string) bool { return isMember(entry, u, groups) })
 }
 
@@ -70,7 +67,7 @@ func TeamsOf(v raftfsm.View, user string, now time.Time) (teams []string) {
 	if !ok {
 		return nil
 	}
-	groups, _ := groupIDs(v, p, u, now)
+	groups, _ := identity.AdminGroupsOf(v, p, u, now)
 	matches := func(qualified string) bool {
 		entry, ofProvider := strings.CutPrefix(qualified, u.IdP+"#")
 		return ofProvider && isMember(entry, u, groups)
@@ -101,29 +98,6 @@ func activeUser(v raftfsm.View, id string) (*raftfsm.User, bool) {
 func isMember(entry string, u *raftfsm.User, groups []string) bool {
 	id, isGroup := strings.CutPrefix(entry, raftfsm.AdminGroup)
 	return entry == raftfsm.AdminUser+u.Subject || isGroup && slices.Contains(groups, id)
-}
-
-// groupIDs returns the user's groups, or the reason why they are unknown. It omits the names of provisioned groups, because many
-// directories let anyone create or rename a group.
-func groupIDs(v raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User, now time.Time) (ids []string, unknown string) {
-	switch {
-	case p.Provisions():
-		account, ok := v.AccountOf(u.ID)
-		if !ok {
-			return nil, "the identity provider has not provisioned this user"
-		}
-		for _, id := range account.Groups {
-			if g, ok := v.Group(id); ok {
-				ids = append(ids, g.ID, cmp.Or(g.ExternalID, g.ID))
-			}
-		}
-		return ids, ""
-	case u.GroupsTime == 0:
-		return nil, cmp.Or(u.GroupsProblem, "the last sign-in reported none")
-	case now.Sub(time.UnixMilli(u.GroupsTime)) > GroupsLifetime:
-		return nil, "the last sign-in was more than an hour ago; sign in again"
-	}
-	return u.Groups, ""
 }
 
 // signInAge is the maximum age of a browser session that confirms an admin sign-in. It is short because the session cookie is valid for a
