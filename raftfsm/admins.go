@@ -60,6 +60,9 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 	if c.Token.User == "" {
 		return nil
 	}
+	if p, ok := tx.view().IdentityProvider(providerName(c.Token.User)); ok && p.PeopleIndex > c.CheckedIndex {
+		return ErrRevoked // the check was of a namesake
+	}
 	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
 	if !ok || u.IsBlocked() || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
 		c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex) {

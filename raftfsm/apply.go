@@ -83,7 +83,7 @@ func runCommand(db *store.DB, index uint64, e logEntry) (Result, *txn) {
 		tx.remember(e.id, ErrAuthorRevoked)
 		return Result{Index: index, Err: ErrAuthorRevoked}, tx
 	}
-	value, err := e.command.apply(tx)
+	value, err := applyToAllHolders(tx, e.command)
 	if err != nil {
 		tx = &txn{db: db.Fork(), index: index}
 	}

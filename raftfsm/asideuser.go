@@ -5,7 +5,12 @@ import "slices"
 // setUserAccountsAside makes a user's accounts wait for their next sign-in. It never extends a deadline.
 func setUserAccountsAside(tx *txn, now int64, user string, until int64) {
 	setAside(tx, tx.view(), credentialsOfUser(tx, user), now, until)
-	for _, c := range credentialsOfUser(tx, user) {
+	awaitUser(tx, credentialsOfUser(tx, user), now, until)
+}
+
+// awaitUser is setUserAccountsAside for those listed accounts that are aside already.
+func awaitUser(tx *txn, list []*Credential, now, until int64) {
+	for _, c := range list {
 		if c.Aside == nil {
 			continue
 		}

@@ -10,6 +10,8 @@ import (
 
 // BlockAside keeps a person out after an edit or prune of their identity provider has been undone. It has no effect meanwhile, because the
 // same subject at another issuer is another person. Exactly one of User and Account is set.
+//
+// From level 12 on, edits write a DormantDirectory instead, but existing records still return.
 type BlockAside struct {
 	ID  string `cbor:"1,keyasint"`
 	IdP string `cbor:"2,keyasint"`
@@ -154,7 +156,7 @@ func (v View) BlocksAsideAt(idp string) iter.Seq[*BlockAside] {
 func (m *merge) blocksAside() error {
 	putAll(m.tx, tableBlocksAside, store.All(m.current.db, tableBlocksAside))
 	for p := range m.current.IdentityProviders() {
-		if m.sameIssuer(p.Name) {
+		if m.sameIssuer(p.Name) || m.current.UsesLevel(RecoveryLevel) {
 			continue
 		}
 		if err := setBlocksAside(m.tx, m.current, p, m.asideUntil()); err != nil {

@@ -71,12 +71,13 @@ func TestBlocksReturnWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 			"an edit of level 10":         {steps{&PutIdentityProvider{Provider: typo.Provider}, undo}, false},
 		} {
 			t.Run(cause+"/"+name, func(t *testing.T) {
-				r := connected(t)
-				for _, command := range slices.Concat(blocking, c.do) {
-					r.must(command)
-					r = restored(t, snapshotOf(t, r.State))
+				for _, r := range []*replica{connected(t), upgraded(connected(t))} {
+					for _, command := range slices.Concat(blocking, c.do) {
+						r.must(command)
+						r = restored(t, snapshotOf(t, r.State))
+					}
+					r.wantsAnnsSignIn(c.isBlocked)
 				}
-				r.wantsAnnsSignIn(c.isBlocked)
 			})
 		}
 	}

@@ -105,6 +105,7 @@ var commands = []struct {
 	88: {"TryRefreshTokens", empty[TryRefreshTokens], 12},
 	89: {"PutBackupKey", empty[PutBackupKey], 12},
 	90: {"RecordBackup", empty[RecordBackup], 12},
+	91: {"DeactivateDormantAccount", empty[DeactivateDormantAccount], 12},
 }
 
 type commandType uint16

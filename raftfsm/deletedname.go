@@ -74,7 +74,7 @@ func (v View) knowsDeletion(name *DeletedName) bool {
 // merge.accounts.
 func (m *merge) deletedNames() error {
 	for name := range store.All(m.current.db, tableDeletedNames) {
-		if m.sameIssuer(name.IdP) {
+		if m.samePeople(name.IdP) {
 			put(m.tx, tableDeletedNames, name)
 		}
 	}
@@ -95,7 +95,7 @@ func (m *merge) deletedNames() error {
 
 // missedDeletion reports whether one state has deleted an account that is active in the other. merge.leavers handles linked accounts.
 func (m *merge) missedDeletion(a *Account) bool {
-	if !a.Active || a.User != "" || !m.sameIssuer(a.IdP) || m.hasCurrentDirectory(a.IdP) {
+	if !a.Active || a.User != "" || !m.samePeople(a.IdP) || m.hasCurrentDirectory(a.IdP) {
 		return false
 	}
 	isOnlyDeletedIn := func(v, other View) bool {

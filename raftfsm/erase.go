@@ -41,13 +41,17 @@ func (u *User) erase(tx *txn, now int64) error {
 		return err
 	}
 	removeInactiveAccounts(tx, now, u)
-	for _, held := range credentialsOfUser(tx, u.ID) {
+	eraseFromCredentials(tx, u.ID)
+	u.withoutPersonalData().save(tx, now)
+	return nil
+}
+
+func eraseFromCredentials(tx *txn, user string) {
+	for _, held := range credentialsOfUser(tx, user) {
 		next := *held
 		next.Account, next.Claims, next.Problem = "", "", "" // the last two can quote the authorization server
 		put(tx, tableCredentials, &next)
 	}
-	u.withoutPersonalData().save(tx, now)
-	return nil
 }
 
 // withoutPersonalData returns a copy of a user that has only the ids and the marks that decide about access.

@@ -65,7 +65,7 @@ type IdentityProvider struct {
 	ClientKey *ClientKey `cbor:"40,keyasint,omitempty"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
-	// FormerIssuers are the issuers from which the provider has moved with its users. Only PutIdentityProvider sets it.
+	// FormerIssuers are the issuers from which the provider has moved with its users. A command cannot choose them.
 	FormerIssuers []string `cbor:"91,keyasint,omitempty" since:"11"`
 	// PeopleIndex is the log index since which the provider's subjects have named the same people. The gateway's JWTs with a lower index are
 	// refused. ClaimsIndex is the index since which its claims have been read in the same way. Facts that were traded at a lower index are
@@ -94,6 +94,10 @@ func (p *IdentityProvider) HasUsersOf(issuer string) bool {
 	return p.Issuer == issuer || slices.Contains(p.FormerIssuers, issuer)
 }
 
+func (p *IdentityProvider) sharesIssuerWith(o *IdentityProvider) bool {
+	return p.HasUsersOf(o.Issuer) || slices.ContainsFunc(o.FormerIssuers, p.HasUsersOf)
+}
+
 // PutIdentityProvider creates or replaces an identity provider. Secret is the sealed client secret, and is set only for a new
 // SecretGeneration. Changing the issuer deletes the provider's users, ends their sessions, revokes their gateway tokens, and drops their
 // credentials and revokes them at the authorization servers.
@@ -102,7 +106,7 @@ type PutIdentityProvider struct {
 	Provider IdentityProvider `cbor:"2,keyasint"`
 	Secret   []byte           `cbor:"3,keyasint,omitempty"`
 	Expect   Expect           `cbor:"4,keyasint,omitempty"`
-	// AsideUntil is as in PutUpstream. It also sets the users' blocks aside: see BlockAside.
+	// AsideUntil is as in PutUpstream. It also keeps the provider's people: see DormantDirectory.
 	AsideUntil int64 `cbor:"91,keyasint,omitempty" since:"11"`
 	// KeepAccounts makes a new issuer end only the users' sign-ins. It fails with ErrInvalid if the provider is new or UserClaim changes.
 	KeepAccounts bool `cbor:"92,keyasint,omitempty" since:"11"`
@@ -112,7 +116,7 @@ type PutIdentityProvider struct {
 type DeleteIdentityProvider struct {
 	Name string `cbor:"1,keyasint"`
 	Time int64  `cbor:"2,keyasint,omitempty"`
-	// AsideUntil is as in DeleteUpstream, and applies to the users' blocks too.
+	// AsideUntil is as in DeleteUpstream, and applies to the provider's people too.
 	AsideUntil int64 `cbor:"91,keyasint,omitempty" since:"11"`
 }
 
@@ -147,8 +151,8 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 	return nil, returnBlocks(tx, p, c.Time)
 }
 
-// bindUsers sets FormerIssuers, and deletes the provider's users if their subjects may now name other people. old is nil for a new
-// provider.
+// bindUsers sets FormerIssuers, and deletes the provider's users if their subjects may now name other people. It wakes the people of the
+// new issuer. old is nil for a new provider.
 func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 	p := &c.Provider
 	p.setTokenIndexes(tx.view(), old, tx.index)
@@ -160,7 +164,13 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 		return nil
 	case c.KeepAccounts:
 		p.FormerIssuers = append(filter(old.FormerIssuers, func(issuer string) bool { return issuer != p.Issuer }), old.Issuer)
-		return endSignInsAt(tx, p.Name, c.Time)
+		if err := endSignInsAt(tx, p.Name, c.Time); err != nil {
+			return err
+		}
+		if tx.view().UsesLevel(RecoveryLevel) {
+			p.continueFrom(old)
+		}
+		return wakePeople(tx, tx, p, true, c.Time)
 	default:
 		p.FormerIssuers = nil
 		p.setTokenIndexes(tx.view(), nil, tx.index)
@@ -168,11 +178,14 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 			p.CreateIndex = tx.index // see merge.hasCurrentDirectory
 		}
 		if old != nil {
-			if err := setBlocksAside(tx, tx.view(), old, c.AsideUntil); err != nil {
+			if err := setPeopleAside(tx, old, c.AsideUntil); err != nil {
 				return err
 			}
 		}
-		return deleteUsersOf(tx, p.Name, c.Time, c.AsideUntil)
+		if err := deleteUsersOf(tx, p.Name, c.Time, c.AsideUntil); err != nil {
+			return err
+		}
+		return wakePeople(tx, tx, p, false, c.Time)
 	}
 }
 
@@ -199,14 +212,18 @@ func (c *DeleteIdentityProvider) apply(tx *txn) (any, error) {
 			return nil, err
 		}
 		blocks := removeAll(tx, tableBlocksAside, func(b *BlockAside) bool { return b.IdP == c.Name })
-		if dropped+blocks > 0 && !ok {
+		dormant := tx.view().DormantAt(c.Name)
+		for _, d := range dormant {
+			d.delete(tx)
+		}
+		if dropped+blocks+len(dormant) > 0 && !ok {
 			return nil, nil
 		}
 	}
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if err := setBlocksAside(tx, tx.view(), p, c.AsideUntil); err != nil {
+	if err := setPeopleAside(tx, p, c.AsideUntil); err != nil {
 		return nil, err
 	}
 	if err := deleteUsersOf(tx, c.Name, c.Time, c.AsideUntil); err != nil {
@@ -236,7 +253,7 @@ func (v View) WatchIdentityProviders() Watch { return watchTable(v, tableProvide
 func (m *merge) sameIssuer(idp string) bool {
 	then, ok := m.archive.IdentityProvider(idp)
 	now, known := m.current.IdentityProvider(idp)
-	return ok && known && (now.HasUsersOf(then.Issuer) || slices.ContainsFunc(then.FormerIssuers, now.HasUsersOf))
+	return ok && known && now.sharesIssuerWith(then)
 }
 
 // identityProviders restores a provider even if its client secret cannot be unsealed. It keeps SecretGeneration, so that the missing secret
@@ -246,6 +263,9 @@ func (m *merge) identityProviders() error {
 		next := *p
 		next.Meta = m.restored(p.Meta)
 		m.setTokenIndexes(&next)
+		if m.samePeople(p.Name) && m.current.UsesLevel(RecoveryLevel) {
+			next.continueFrom(m.directories[p.Name])
+		}
 		if !m.hasCurrentDirectory(p.Name) {
 			next.CreateIndex = m.tx.index // other archives from before this restore may still know more
 		}

@@ -86,6 +86,9 @@ var (
 
 	dailyCountsByDay = store.NewIndex(tableDailyCounts, func(c *DailyCount) string { return dayPrefix(c.Day, c.Key.Kind) })
 
+	dormantDirectories = store.NewIndex(tableDormant, func(r *dormantRecord) string { return flagKey(r.Directory != nil) })
+	dormantByPerson    = store.NewMultiIndex(tableDormant, (*dormantRecord).personKeys)
+
 	blocksAsideByProvider = store.NewIndex(tableBlocksAside, func(b *BlockAside) string { return b.IdP })
 )
 

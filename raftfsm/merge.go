@@ -34,7 +34,7 @@ const maxCounter = 1 << 56
 //
 // Agents, upstreams, policies, shared credentials, tokens, settings and identity providers come from archive. The cluster record (with the
 // next incarnation), nodes, keyrings, join tokens, request ids, admin tokens and pending token revocations come from current. Revisions and
-// registrations come from both. So do users and provisioned accounts, as far as they belong to the archive's identity providers.
+// registrations come from both. So do users and provisioned accounts, which are dormant unless the archive has their issuer.
 //
 // People keep the accounts, sign-ins, sessions and grants that they hold in current. The archive adds the other accounts and sign-ins,
 // whose refresh tokens may be spent: see View.MayBeSpent. Its sessions, flows, grants and codes never return, because they may have
@@ -54,13 +54,13 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		return nil, fmt.Errorf("restore a backup: %w", err)
 	}
 	for _, step := range []func() error{
-		m.level, m.history,
+		m.swapPeople, m.level, m.history,
 		m.cluster, m.nodes, m.auditHeads, m.joinTokens, m.keyringsAndRequests, m.revocations, m.acmeOrders, // cluster membership and bookkeeping
 		m.pendingTokenRevocations, m.users, m.stalenessBounds, m.backups, m.revokedValues, // from the current state, or from both
 		m.agents, m.upstreams, m.policies, m.gatewayTokens, m.adminTokens, // from the archive
 		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.toolsets, m.teams,
 		m.heldCredentials, m.credentials, m.revokedCredentials, m.registrations, m.sessions, m.authorizations, // mostly what people hold
-		m.accounts, m.deletedNames, m.leavers, m.suspensions, // the directory
+		m.directory, m.dormant,
 		m.retiredClients,
 		m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.blocksAside, // from both states
 	} {
@@ -87,6 +87,8 @@ type merge struct {
 	sameCluster, sameLog bool
 	// knowsArchive is true if current continues the archive's state. It is false for a backup from a part of the log that was lost since.
 	knowsArchive bool
+	// directories holds, by name, the provider of each directory that is live in both current and archive. See merge.swapPeople.
+	directories map[string]*IdentityProvider
 	// revoked holds the subjects that were revoked after the backup.
 	revoked map[subject]bool
 	tx      *txn

@@ -10,17 +10,31 @@ import (
 // the backup. Otherwise each state may know of departures that the other lacks, so the result is their union, in which a deactivation wins.
 
 // hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people.
-// A provider loses its records when it is deleted or gets another issuer. It has had them without a break since its CreateIndex.
+// A directory loses records when it is deleted or purged. It has had them without a break, live or dormant, since the provider's
+// CreateIndex. PeopleIndex is no substitute, because it also rises when a complete directory wakes.
 func (m *merge) hasCurrentDirectory(idp string) bool {
-	now, ok := m.current.IdentityProvider(idp)
-	return ok && m.knowsArchive && m.sameIssuer(idp) && now.CreateIndex <= m.archive.index
+	return m.knowsArchive && m.samePeople(idp) && m.directories[idp].CreateIndex <= m.archive.index
+}
+
+// samePeople reports whether a provider's user ids name the same people in m.current and m.archive.
+func (m *merge) samePeople(idp string) bool { return m.directories[idp] != nil }
+
+// directory merges everything about people except their user records. It must follow the steps for users and everything that they hold.
+// Commands run it and merge.users too, through unitePeople, so a change of their results needs a new level.
+func (m *merge) directory() error {
+	for _, step := range []func() error{m.accounts, m.deletedNames, m.leavers, m.suspensions} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // users keeps the users of both states. It skips current users whose identity provider is missing from the archive or has another issuer
 // there, because their ids would refer to different people.
 func (m *merge) users() error {
 	for u := range m.current.Users() {
-		if m.sameIssuer(u.IdP) && !m.opts.rolledBack {
+		if m.samePeople(u.IdP) && !m.opts.rolledBack {
 			put(m.tx, tableUsers, u)
 		}
 	}
@@ -75,7 +89,7 @@ func (m *merge) unitedUser(now, then *User) *User {
 func (m *merge) accounts() error {
 	groupIDs := m.groups()
 	for a := range m.current.Accounts() {
-		if m.sameIssuer(a.IdP) {
+		if m.samePeople(a.IdP) {
 			put(m.tx, tableAccounts, a)
 		}
 	}
@@ -105,7 +119,7 @@ func (m *merge) accounts() error {
 // groups merges the groups, and returns the id that each of the archive's has afterwards.
 func (m *merge) groups() map[string]string {
 	for g := range m.current.Groups() {
-		if m.sameIssuer(g.IdP) {
+		if m.samePeople(g.IdP) {
 			put(m.tx, tableGroups, g)
 		}
 	}
@@ -165,13 +179,13 @@ func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
 func (m *merge) wasDeleted(a *Account) bool {
 	now, ok := m.current.User(a.User)
 	then, known := m.archive.User(a.User)
-	return ok && known && m.sameIssuer(a.IdP) && now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
+	return ok && known && m.samePeople(a.IdP) && now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
 }
 
 // leavers applies each state's departures to the other's records. It must follow the steps for everything that users hold.
 func (m *merge) leavers() error {
 	view := m.tx.view()
-	shared := matching(m.tx, tableUsers, func(u *User) bool { return m.sameIssuer(u.IdP) && !m.hasCurrentDirectory(u.IdP) })
+	shared := matching(m.tx, tableUsers, func(u *User) bool { return m.samePeople(u.IdP) && !m.hasCurrentDirectory(u.IdP) })
 	for _, u := range shared {
 		if err := m.applyArchivedDeparture(u.ID); err != nil {
 			return err

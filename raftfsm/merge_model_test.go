@@ -92,7 +92,7 @@ func (m *directoryModel) run(step string) error {
 		m.facts, m.hasDeleted = directoryFacts{since: m.now()}, true
 	case "prune-provider":
 		_ = m.r.do(&DeleteIdentityProvider{Name: "corp", Time: m.now(), AsideUntil: asideUntil})
-		m.loseDirectory()
+		m.swapDirectory()
 	case "apply":
 		m.applyProvider(0)
 	case "change-issuer":
@@ -107,20 +107,15 @@ func (m *directoryModel) run(step string) error {
 
 func (m *directoryModel) applyProvider(issuer int) {
 	if m.person() != &m.facts.ann[issuer] {
-		m.loseDirectory()
+		m.swapDirectory()
 	}
 	c := corpAt(modelIssuers[issuer])
 	c.Time = m.now()
 	m.r.must(c)
 }
 
-// loseDirectory forgets the groups. Blocks are set aside, and so stay known.
-func (m *directoryModel) loseDirectory() {
-	m.facts.since = m.now()
-	for i := range m.facts.ann {
-		m.facts.ann[i].joinedGroup, m.facts.ann[i].leftGroup = 0, 0
-	}
-}
+// swapDirectory notes that a later restore may unite directories. Dormant people keep their blocks and groups.
+func (m *directoryModel) swapDirectory() { m.facts.since = m.now() }
 
 // runForAnn takes the effect of a command on her access from the state, because other tests cover the commands themselves.
 func (m *directoryModel) runForAnn(p *personFacts, step string) {
@@ -166,6 +161,9 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	if _, ok := m.r.Read().AccountNamed("corp", annsEmail); !ok {
 		p.joinedGroup, p.leftGroup = 0, 0
 	}
+	for i := range m.facts.ann { // a departure also reaches the dormant ann, if there is one
+		m.facts.ann[i].mayBeOut = m.facts.ann[i].mayBeOut || slices.Contains([]string{"deactivate", "delete", "block", "erase", "suspend"}, step)
+	}
 	p.mayBeOut = m.isOut()
 	if !p.mayBeOut {
 		p.lifted = p.departures
@@ -201,7 +199,7 @@ func (m *directoryModel) restore(archive modelArchive) error {
 	}
 	m.r = restored(m.r.t, written(m.r.t, s))
 	if person != m.person() {
-		m.loseDirectory()
+		m.swapDirectory()
 	}
 	if m.facts.since != archive.facts.since {
 		m.facts.since = m.now()

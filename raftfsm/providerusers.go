@@ -27,16 +27,19 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 	}
 	removeAll(tx, tableCodes, func(c *Code) bool { return strings.HasPrefix(c.Authorization.User, own) })
 	removeAll(tx, tableAuthorized, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) })
-	removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp })
-	removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp })
-	removeAll(tx, tableDeletedNames, func(n *DeletedName) bool { return n.IdP == idp })
 	if err := dropCredentialsOfUsersAt(tx, idp, now, asideUntil); err != nil {
 		return err
 	}
-	for _, u := range matching(tx, tableUsers, func(u *User) bool { return u.IdP == idp }) {
-		remove(tx, tableUsers, u)
-	}
+	removePeople(tx, idp)
 	return nil
+}
+
+// removePeople deletes the records that DormantDirectory.save copies.
+func removePeople(tx *txn, idp string) {
+	removeAll(tx, tableUsers, func(u *User) bool { return u.IdP == idp })
+	removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp })
+	removeAll(tx, tableDeletedNames, func(n *DeletedName) bool { return n.IdP == idp })
+	removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp })
 }
 
 // endSignInsAt ends the sessions and flows of an identity provider's users, and drops the tokens that the provider issued to the gateway.

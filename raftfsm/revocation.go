@@ -80,7 +80,7 @@ func (c *Revoke) apply(tx *txn) (any, error) {
 		err = signOut(tx, c.Time, r.Subject)
 	case r.Superseded:
 	case r.Kind == RevokeUser:
-		err = r.applyToUser(tx, c.Time)
+		err = r.applyToAllHolders(tx, c.Time)
 	default:
 		err = revokeSubject(tx, c.Time, r.Kind, r.Subject)
 	}

@@ -15,7 +15,7 @@ func setSuspended(tx *txn, now int64, id string, isSuspended bool) {
 // for everything that users hold.
 func (m *merge) suspensions() error {
 	for then := range m.archive.Users() {
-		if !then.Suspended || !m.sameIssuer(then.IdP) || m.hasCurrentDirectory(then.IdP) {
+		if !then.Suspended || !m.samePeople(then.IdP) || m.hasCurrentDirectory(then.IdP) {
 			continue
 		}
 		now, ok := m.current.User(then.ID)

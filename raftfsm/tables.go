@@ -56,6 +56,7 @@ var (
 	tableStalenessBounds         = store.NewTable(86, "staleness_bounds", func(b *StalenessBound) string { return b.Node })
 	tableBlocksAside             = store.NewTable(91, "blocks_aside", func(b *BlockAside) string { return b.ID })
 	tableDeletedNames            = store.NewTable(93, "deleted_names", func(n *DeletedName) string { return n.ID })
+	tableDormant                 = store.NewTable(96, "dormant", (*dormantRecord).id)
 	tableRetiredClients          = store.NewTable(98, "retired_clients", (*RetiredClient).id)
 	tableLevel                   = store.NewTable(100, "level", func(*levelInUse) string { return soleRecord })
 	tableHistory                 = store.NewTable(101, "history", func(*hashedHistory) string { return soleRecord })
@@ -120,6 +121,7 @@ var tables = []table{
 	{Schema: tableStalenessBounds.Schema},
 	{Schema: tableBlocksAside.Schema},
 	{Schema: tableDeletedNames.Schema},
+	{Schema: tableDormant.Schema},
 	{Schema: tableRetiredClients.Schema},
 	{Schema: tableLevel.Schema},
 	{Schema: tableHistory.Schema},

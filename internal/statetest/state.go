@@ -77,6 +77,15 @@ func (s *State) Must(commands ...raftfsm.Command) {
 	}
 }
 
+// RaiseLevel finishes the upgrade, so that the formats of this version may be written.
+func (s *State) RaiseLevel() {
+	s.t.Helper()
+	old, _ := s.Read().Node("n1")
+	upgraded := *old
+	upgraded.Level = raftfsm.Level
+	s.Must(&raftfsm.PutNode{Node: upgraded}, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level})
+}
+
 // PutProvider creates or replaces the named identity provider record for p. change, if not nil, can edit the record first.
 func (s *State) PutProvider(name string, p *oauthtest.Provider, secret string, change func(*raftfsm.IdentityProvider)) {
 	s.t.Helper()

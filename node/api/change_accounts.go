@@ -63,6 +63,9 @@ func isConnectedAccount(c *raftfsm.Credential) bool {
 // hasAnythingAside reports whether deleting a resource destroys something even if it has been pruned already.
 func hasAnythingAside(v raftfsm.View, name ResourceName) bool {
 	if name.Kind == manifest.KindIdentityProvider {
+		if len(v.DormantAt(name.Name)) > 0 {
+			return true
+		}
 		for range v.BlocksAsideAt(name.Name) {
 			return true
 		}

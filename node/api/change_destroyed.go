@@ -31,14 +31,19 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost Losse
 			return countIf(v.Tools(e.Name), func(t *raftfsm.Tool) bool { return u.Pin && len(t.Approved) > 0 })
 		})
 	case e.Kind == manifest.KindIdentityProvider:
-		compare(LostUser, func(v raftfsm.View) int { return countIf(v.Users(), func(*raftfsm.User) bool { return true }) })
-		compare(LostUserBlock, func(v raftfsm.View) int { return countBlocks(v, e.Name) })
+		comparePeople := func(kind LossKind, number func(raftfsm.View, string) int) {
+			if !keepsAccounts(e.command) { // a move only unites the live and the dormant records of a person
+				compare(kind, func(v raftfsm.View) int { return number(v, e.Name) })
+			}
+		}
+		comparePeople(LostUser, countUsers)
+		comparePeople(LostUserBlock, countBlocks)
 		compare(LostSession, func(v raftfsm.View) int { return countIf(v.Sessions(), func(*raftfsm.Session) bool { return true }) })
 		compare(LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokens(), isActive(v)) })
 		compare(LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.RevokedIndex == 0 })
 		})
-		compare(LostProvisionedAccount, func(v raftfsm.View) int { return countProvisioned(v, e.Name) })
+		comparePeople(LostProvisionedAccount, countProvisioned)
 	case e.Kind == manifest.KindTeam:
 		compare(LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.Team == e.Name && t.RevokedIndex == 0 })
@@ -83,24 +88,36 @@ func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 	case manifest.KindUpstream:
 		return e.Outcome == Deleted && credentialRevoked(before, e.Name)
 	case manifest.KindIdentityProvider:
-		return countBlocks(before, e.Name) > countBlocks(after, e.Name)
+		return !keepsAccounts(e.command) && countBlocks(before, e.Name) > countBlocks(after, e.Name)
 	}
 	return false
+}
+
+// countUsers counts the live and dormant users of an identity provider.
+func countUsers(v raftfsm.View, idp string) int {
+	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).Users
 }
 
 // countBlocks counts the disabled users of an identity provider, with those whose blocks are set aside.
 func countBlocks(v raftfsm.View, idp string) int {
 	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.IsBlocked() }) +
-		countIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser)
+		countIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser) + v.CountDormant(v.DormantAt(idp)).BlockedUsers
 }
 
-// countProvisioned counts the SCIM records of an identity provider, with the inactive ones that are set aside.
+// countProvisioned counts the SCIM records of an identity provider, with those that are set aside.
 func countProvisioned(v raftfsm.View, idp string) int {
-	return countIf(v.Accounts(), func(a *raftfsm.Account) bool { return a.IdP == idp }) +
+	return countIf(v.Accounts(), func(a *raftfsm.Account) bool { return a.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).Accounts +
 		countIf(v.BlocksAsideAt(idp), func(b *raftfsm.BlockAside) bool { return b.Account != nil })
 }
 
-// noteBlocksAside says that blocks stop applying, because the new issuer or name may let the same people sign in.
+// noteBlocksEnd says that blocks stop applying, because the new issuer or name may let the same people sign in.
+func (e *edit) noteBlocksEnd(n int) {
+	if n > 0 {
+		e.addNotes("the change sets aside " + count(n, "user block") + " until it is undone: blocks do not apply at another issuer or name")
+	}
+}
+
+// noteBlocksAside takes the place of countDormant until the cluster uses level 12.
 func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	if e.Kind != manifest.KindIdentityProvider {
 		return
@@ -109,9 +126,7 @@ func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	for b := range before.BlocksAsideAt(e.Name) {
 		known[b.ID] = true
 	}
-	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }); n > 0 {
-		e.addNotes("the change sets aside " + count(n, "user block") + " until it is undone: blocks do not apply at another issuer or name")
-	}
+	e.noteBlocksEnd(countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }))
 	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.Account != nil && !known[b.ID] }); n > 0 {
 		e.addNotes("the change sets aside " + count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
 	}

@@ -36,6 +36,7 @@ type edit struct {
 	command raftfsm.Command // nil if nothing changes
 	version uint64          // the ModifyIndex of the resource that the plan is based on
 	revoked bool            // see raftfsm.Edit.Revoked
+	woken   raftfsm.PeopleCount
 	err     error
 }
 
@@ -269,6 +270,7 @@ func (p *changePlan) try(e *edit) (err error) {
 	}
 	e.Losses, e.revoked = destroyedBy(e, before, after, p.api.Clock()), erasesRevocation(e, before, after)
 	e.countAccounts(before, after)
+	e.countDormant(before, after)
 	e.noteBlocksAside(before, after)
 	p.steps = append(p.steps, e)
 	e.noteUserClaim(before, after)

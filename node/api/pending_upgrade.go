@@ -18,6 +18,7 @@ var featuresOfLevel = []string{
 	"the comparison of the nodes' histories",
 	"backups that any voter's key opens",
 	"the record of backups",
+	"dormant users",
 	"the former names of groups",
 	"new addresses at a refresh",
 	"the suspension of users",

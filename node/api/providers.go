@@ -95,7 +95,13 @@ func (a *api) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	if err != nil {
 		return p, err
 	}
-	p.warnings = append(p.warnings, warnings...)
+	ofDormant, err := checkDormantAdmins(v, &next)
+	if err != nil {
+		return p, err
+	}
+	p.warnings = slices.Concat(p.warnings, warnings, ofDormant)
+	isReturn := exists && slices.Contains(old.FormerIssuers, next.Issuer) && old.UserClaim == next.UserClaim
+	command.KeepAccounts = isReturn && caller(ctx).role == RoleOwner // an owner has vouched that both issuers have the same people
 	next.NamedClients = namesClients(&next, old)
 	command.Provider = next
 	p.command = command

@@ -317,7 +317,7 @@ func (a *api) knownSubject(ctx context.Context, in RevocationRequest) (id, agent
 		if in.Exact {
 			return in.ID, "", "", nil
 		}
-		id, err = findUser(ctx, v, in.ID)
+		id, err = findLeaver(ctx, v, in.ID)
 		return id, "", "", err
 	case string(raftfsm.RevokeAgent):
 		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, count(a.activeTokens(v, in.ID), "active token")), nil

@@ -142,9 +142,8 @@ func (e *edit) describeUnrestoredLosses() (texts []string) {
 	if e.undoes == nil {
 		return nil
 	}
-	returning := e.Accounts.Restored + e.Accounts.AfterSignIn
 	for _, lost := range ParseLosses(e.undoes.Destroyed) {
-		switch {
+		switch returning := e.returning(lost.Kind); {
 		case !lost.SetAside:
 			texts = append(texts, lost.amount())
 		case e.command == nil:

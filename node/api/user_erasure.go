@@ -21,11 +21,15 @@ func (a *api) registerUserErasure(routes huma.API) {
 		"Erase the name, email address, login and claims of a disabled user, who stays blocked")
 	erase.DefaultStatus = http.StatusNoContent
 	huma.Register(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
-		u, err := findKnownUser(ctx, a.Store.Read(), in.ID)
+		v := a.Store.Read()
+		id, err := findLeaver(ctx, v, in.ID)
 		if err != nil {
 			return nil, err
 		}
-		return nil, a.problem(ctx, a.eraseUser(ctx, change{kind: "user", name: u.ID, user: u.ID, reason: in.Reason}, in.Block))
+		if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
+			return nil, errNoUser(in.ID)
+		}
+		return nil, a.problem(ctx, a.eraseUser(ctx, change{kind: "user", name: id, user: id, reason: in.Reason}, in.Block))
 	})
 }
 

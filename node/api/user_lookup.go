@@ -78,7 +78,12 @@ func resolveUser(v raftfsm.View, text string) (string, error) {
 	if _, isExact := v.User(text); isExact || text == "" {
 		return text, nil
 	}
-	switch ids := matchUsers(v, text).ids(); {
+	return matchUsers(v, text).only(v, text)
+}
+
+// only returns the one user whom text has matched.
+func (m userMatches) only(v raftfsm.View, text string) (string, error) {
+	switch ids := m.ids(); {
 	case len(ids) == 1:
 		return ids[0], nil
 	case len(ids) > 1:
@@ -178,7 +183,7 @@ func describeUser(v raftfsm.View, id string) string {
 func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 	ended = "user " + describeUser(v, id) + " with all their tokens and connections"
 	u, isStored := v.User(id)
-	if isStored && u.LoginTime != 0 {
+	if isStored && u.LoginTime != 0 || !isStored && v.HasDormantUser(id) {
 		return ended, ""
 	}
 	_, hasAccount := v.AccountOf(id)

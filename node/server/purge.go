@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
@@ -23,7 +24,7 @@ func purgeExpired(ctx context.Context, c *cluster.Node) {
 		case now := <-tick.C:
 			command = &raftfsm.Purge{ExpiredBefore: now.Add(-keepExpired).UnixMilli(), RecordedBefore: now.Add(-keepEvents).UnixMilli()}
 		case now := <-flows.C:
-			if v := c.Read(); !hasShortLivedRecords(v, now) && !hasOverdueAccounts(v, now) {
+			if v := c.Read(); !hasShortLivedRecords(v, now) && !hasOverdueAccounts(v, now) && !hasOverduePeople(v, now) {
 				continue
 			}
 			command = &raftfsm.Purge{Time: now.UnixMilli()}
@@ -57,4 +58,8 @@ func hasOverdueAccounts(v raftfsm.View, now time.Time) bool {
 		return c.Aside.Until <= now.UnixMilli()
 	}
 	return false
+}
+
+func hasOverduePeople(v raftfsm.View, now time.Time) bool {
+	return slices.ContainsFunc(v.DormantDirectories(), func(d *raftfsm.DormantDirectory) bool { return d.IsOverdue(now.UnixMilli()) })
 }

@@ -105,6 +105,10 @@ func affectedUsers(c raftfsm.Command, before, after raftfsm.View) (users iter.Se
 		return usersOfAccount(c.Account.ID, before, after), bySCIM
 	case *raftfsm.DeleteAccount:
 		return usersOfAccount(c.ID, before, after), bySCIM
+	case *raftfsm.DeactivateDormantAccount:
+		if account, ok := before.DormantAccount(c.IdP, c.ID); ok {
+			return slices.Values(before.UsersOfPerson(account)), bySCIM
+		}
 	case *raftfsm.PutMembers:
 		return usersOfMembers(c, before, after), bySCIM
 	case *raftfsm.PutGroup:
@@ -180,6 +184,16 @@ func usersOfChangedProviders(before, after raftfsm.View) iter.Seq[string] {
 		if current, ok := after.IdentityProvider(old.Name); !ok || current.ModifyIndex != old.ModifyIndex {
 			changed = append(changed, old.Name)
 		}
+	}
+	var woken []string
+	for p := range after.IdentityProviders() {
+		if len(before.DirectoriesWokenBy(p)) > 0 {
+			woken = slices.AppendSeq(woken, usersOfProviders(after, p.Name))
+			changed = append(changed, p.Name)
+		}
+	}
+	if len(woken) > 0 { // the log shows that they left their groups, and must show their return
+		return distinct(slices.AppendSeq(woken, usersOfProviders(before, changed...)))
 	}
 	return usersOfProviders(before, changed...)
 }

@@ -38,6 +38,9 @@ func (r *request) members(accounts []*raftfsm.Account) []any {
 func (g groups) record(r *request) (raftfsm.View, *raftfsm.Group, error) {
 	view := g.store.Read()
 	record, ok := view.Group(r.id)
+	if !ok && view.HasDormantGroup(r.idp.Name, r.id) {
+		return view, nil, errDormant("group")
+	}
 	if !ok || record.IdP != r.idp.Name {
 		return view, nil, notFound("group")
 	}
@@ -160,7 +163,10 @@ func (g groups) update(r *request, change func(*groupChange) error) error {
 		if err := change(&next); err != nil {
 			return err
 		}
-		if err = g.put(r, old, &next); !errors.Is(err, raftfsm.ErrConflict) {
+		if err = g.put(r, old, &next); err == nil {
+			return r.checkMembersAreLive(g.store.Read(), &next.members)
+		}
+		if !errors.Is(err, raftfsm.ErrConflict) {
 			return err
 		}
 	}

@@ -18,6 +18,9 @@ type users struct{ *Server }
 // account returns the account in the request path. Accounts of other identity providers are reported as not found.
 func (u users) account(r *request) (raftfsm.View, *raftfsm.Account, error) {
 	view := u.store.Read()
+	if _, ok := r.dormantAccount(view, r.id); ok {
+		return view, nil, errDormant("user")
+	}
 	a, ok := view.Account(r.id)
 	if !ok || a.IdP != r.idp.Name {
 		return view, nil, notFound("user")
@@ -62,7 +65,7 @@ func (u users) replace(r *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = u.update(r, func(attributes object) error {
+	return u.answerUpdate(r, func(attributes object) error {
 		// Keep the externalId if the request has none. Okta omits it from updates, and treating that as a removal would revoke every user whose
 		// profile changes.
 		externalID := attributes["externalId"]
@@ -70,10 +73,6 @@ func (u users) replace(r *request) (*response, error) {
 		attributes["externalId"] = externalID
 		return operation{name: opReplace, value: body}.apply(attributes)
 	})
-	if err != nil {
-		return nil, err
-	}
-	return u.answer(r, http.StatusOK)
 }
 
 func (u users) modify(r *request) (*response, error) {
@@ -85,7 +84,14 @@ func (u users) modify(r *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := u.update(r, func(attributes object) error { return patch(attributes, operations) }); err != nil {
+	return u.answerUpdate(r, func(attributes object) error { return patch(attributes, operations) })
+}
+
+func (u users) answerUpdate(r *request, change func(attributes object) error) (*response, error) {
+	if a, ok := r.dormantAccount(u.store.Read(), r.id); ok {
+		return u.updateDormant(r, a, change)
+	}
+	if err := u.update(r, change); err != nil {
 		return nil, err
 	}
 	return u.answer(r, http.StatusOK)
@@ -93,6 +99,9 @@ func (u users) modify(r *request) (*response, error) {
 
 // remove deactivates an account before deleting it, so that the account still exists for the provider's retry if the revocation fails.
 func (u users) remove(r *request) (*response, error) {
+	if a, ok := r.dormantAccount(u.store.Read(), r.id); ok {
+		return u.removeDormant(r, a)
+	}
 	deactivate := func(attributes object) error {
 		attributes["active"] = false
 		return nil

@@ -1,0 +1,67 @@
+package api
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func withProvisionedAlice(t *testing.T) *bench {
+	b := newBench(t)
+	b.connect("rt")
+	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+	account := raftfsm.Account{ID: "ac", IdP: "corp", UserName: "alice@corp.example", User: "corp#alice", Active: true}
+	b.apply(&raftfsm.PutAccount{Account: account})
+	return b
+}
+
+func corpWithSCIM(more string) string {
+	settings := `{"provisioning":{"token":"` + strings.Repeat("0123456789", 5) + `"},` + more
+	return changeBody("", document("/v1/identityproviders/corp", strings.Replace(providerSpec, "{", settings, 1)))
+}
+
+func TestChangesCountDormantPeople(t *testing.T) {
+	b := withProvisionedAlice(t)
+	lost := b.change(RoleOwner, PathChanges, changeBody("", movedProvider())).Items[0].Losses
+	deleted := b.change(RoleOwner, PathChanges+"?dryRun=true", `{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`).Items[0].Losses
+	for _, kind := range []LossKind{LostUser, LostProvisionedAccount} {
+		aside, destroyed := Loss{kind, 1, true}, Loss{kind, 1, false}
+		if !slices.Contains(lost, aside) || slices.Contains(lost, destroyed) || !slices.Contains(deleted, destroyed) {
+			t.Errorf("the edit costs %v and a deletion %v, want %v and %v", lost, deleted, aside, destroyed)
+		}
+	}
+	notes := fmt.Sprint(b.change(RoleOwner, PathChanges, corpWithSCIM("")).Items[0].Notes)
+	if !strings.Contains(notes, "brings back 1 user") || !strings.Contains(notes, "full synchronization") {
+		t.Errorf("the undo has the notes %s, want the count of users and the advice to synchronize", notes)
+	}
+}
+
+func TestDormantUserIsErasedByAddress(t *testing.T) {
+	b := withProvisionedAlice(t)
+	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
+	b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "is not disabled")
+	b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example?block=true", ""), http.StatusNoContent, "")
+	b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusNotFound, "")
+}
+
+func TestOnlyAnOwnersReturnToAFormerIssuerKeepsAccounts(t *testing.T) {
+	for role, want := range map[Role]raftfsm.CredentialState{RoleOwner: raftfsm.CredentialActive, RoleSecurity: raftfsm.CredentialAside} {
+		b := withProvisionedAlice(t)
+		b.change(RoleOwner, PathChanges, changeBody(`"keepAccounts":[{"kind":"IdentityProvider","name":"corp"}],`, movedProvider()))
+		b.change(role, PathChanges, corpWithSCIM(""))
+		b.wantsAccount(want)
+	}
+}
+
+func TestWakingAGroupAsAdminsNamesItsMembers(t *testing.T) {
+	b := withProvisionedAlice(t)
+	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "platform"}})
+	b.apply(&raftfsm.PutMembers{Group: "g", Add: []string{"ac"}})
+	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
+	undo := corpWithSCIM(`"admins":{"owner":["group:g"]},`)
+	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, undo), http.StatusOK, "become administrators")
+}

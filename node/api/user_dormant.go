@@ -1,0 +1,26 @@
+package api
+
+import (
+	"context"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// findLeaver is findUser for operations that end access. If no live user has the name, it also finds a dormant one.
+func findLeaver(ctx context.Context, v raftfsm.View, text string) (string, error) {
+	if _, isExact := v.User(text); isExact || caller(ctx).role == RoleTeam {
+		return findUser(ctx, v, text)
+	}
+	if v.HasDormantUser(text) {
+		return text, nil
+	}
+	found := matchUsers(v, text)
+	if len(found) == 0 {
+		for _, d := range v.DormantDirectories() {
+			name := strings.TrimPrefix(text, raftfsm.UserID(d.Provider.Name, ""))
+			found.add(v.DormantNamed(d, name), d.Provider.Name, name)
+		}
+	}
+	return found.only(v, text)
+}

@@ -1,0 +1,158 @@
+package raftfsm
+
+import (
+	"bytes"
+	"maps"
+	"reflect"
+	"slices"
+	"testing"
+)
+
+func upgraded(r *replica) *replica {
+	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	return r
+}
+
+// mistakes returns the edits that make the people of corp dormant. corpAt(modelIssuers[0]) undoes them.
+func mistakes() map[string]Command {
+	return map[string]Command{
+		"a typo":  corpAt(modelIssuers[1]),
+		"a prune": &DeleteIdentityProvider{Name: "corp", Time: 30, AsideUntil: asideUntil},
+	}
+}
+
+func peopleIn(v View) []any {
+	return []any{slices.Collect(v.Users()), slices.Collect(v.Accounts()), slices.Collect(v.Groups()), slices.Collect(All[DeletedName](v))}
+}
+
+func TestUndoingAnEditBringsPeopleBackUnchanged(t *testing.T) {
+	for name, mistake := range mistakes() {
+		r := upgraded(connected(t))
+		archive := restored(t, snapshotOf(t, r.State))
+		r.must(annsAccount(ann, true), &PutGroup{Group: Group{ID: "g", IdP: "corp", Name: "staff"}}, &PutMembers{Group: "g", Add: []string{"ac"}},
+			&PutAccount{Account: Account{ID: "gone", IdP: "corp", UserName: "bob", User: bob}}, &DeleteAccount{ID: "gone"})
+		want := peopleIn(r.Read())
+		r.must(mistake)
+		if got := peopleIn(r.Read()); !reflect.DeepEqual(got, peopleIn(newReplica(t).Read())) {
+			t.Errorf("after %s the live people are %v, want none", name, got)
+		}
+		_ = r.do(&PutAccount{Account: Account{ID: "namesake", IdP: "corp", UserName: "bob", User: bob, Active: true}})
+		for how, r := range map[string]*replica{
+			"a restart": restored(t, snapshotOf(t, r.State)), "an earlier backup": restoredOver(r, archive), "a later one": restoredOver(r, r),
+		} {
+			r.must(corpAt(modelIssuers[0]))
+			if got := peopleIn(r.Read()); !reflect.DeepEqual(got, want) || r.Read().state(annLedger) != CredentialAside {
+				t.Errorf("after %s, %s and the undo, the people are %v, want %v, and ann's account still aside", name, how, got, want)
+			}
+		}
+	}
+}
+
+func TestProviderRemembersItsGroupsAndIssuersAfterAnUndo(t *testing.T) {
+	for name, mistake := range mistakes() {
+		r, moved := upgraded(connected(t)), keptAt("https://new.example")
+		moved.Provider.ProvisioningHash = []byte("hash")
+		r.must(moved, &PutGroup{Group: Group{ID: "g", IdP: "corp", Name: "staff"}}, &DeleteGroup{ID: "g", Remember: true})
+		r.must(mistake, &PutIdentityProvider{Provider: moved.Provider})
+		if p, _ := r.Read().IdentityProvider("corp"); !p.HadGroups || !slices.Equal(p.FormerIssuers, modelIssuers[:1]) {
+			t.Errorf("after %s was undone, HadGroups is %v and FormerIssuers %q, want them as before", name, p.HadGroups, p.FormerIssuers)
+		}
+	}
+}
+
+func TestDeparturesReachLiveAndDormantHolders(t *testing.T) {
+	type steps = []Command
+	typo, prune, undo := mistakes()["a typo"], mistakes()["a prune"], corpAt(modelIssuers[0])
+	revoke := &Revoke{Time: 40, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann}}
+	suspend := &Revoke{Time: 40, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann, Suspends: true, AsideUntil: asideUntil}}
+	grace := &DeactivateDormantAccount{IdP: "corp", ID: "ac", AsideUntil: asideUntil}
+	for _, link := range []string{ann, ""} {
+		anew, leaves := annsAccount(link, true), annsAccount(link, false)
+		anew.Account.ID, leaves.Account.ID = "new", "new"
+		for name, c := range map[string]struct {
+			do        steps
+			isBlocked bool
+			account   CredentialState
+		}{
+			"nothing":                   {steps{typo, anew}, false, CredentialActive},
+			"the dormant id":            {steps{typo, &DeactivateDormantAccount{IdP: "corp", ID: "ac"}}, true, CredentialRevoked},
+			"the dormant id with grace": {steps{typo, grace}, true, CredentialAside},
+			"a deletion during grace": {
+				steps{typo, grace, &DeactivateDormantAccount{IdP: "corp", ID: "ac", Deletes: true}}, true, CredentialRevoked,
+			},
+			"the new id":                {steps{typo, anew, leaves}, true, CredentialRevoked},
+			"the new id, reactivated":   {steps{typo, anew, leaves, anew}, true, CredentialRevoked},
+			"the new id, deleted":       {steps{typo, anew, &DeleteAccount{ID: "new"}}, true, CredentialRevoked},
+			"the new id after the undo": {steps{typo, anew, undo, &DeactivateDormantAccount{IdP: "corp", ID: "new"}}, true, CredentialRevoked},
+			"a block after a prune":     {steps{prune, &PutAccess{User: ann, Barred: true}}, true, CredentialRevoked},
+			"a revocation":              {steps{typo, revoke}, false, CredentialRevoked},
+			"a suspension":              {steps{prune, suspend}, true, CredentialAside},
+		} {
+			t.Run(name+"/"+link, func(t *testing.T) {
+				r := upgraded(connected(t))
+				r.must(&PutUser{User: annWithEmail()}, annsAccount(link, true))
+				r.must(append(c.do, undo)...)
+				r.wantsAnnsSignIn(c.isBlocked)
+				u, _ := r.Read().User(ann)
+				if got := r.Read().state(annLedger); got != c.account || (u.RevokedIndex == 0) != (got == CredentialActive) {
+					t.Errorf("her account is %q and RevokedIndex %d, want %q, and a revocation unless it is active", got, u.RevokedIndex, c.account)
+				}
+			})
+		}
+	}
+}
+
+func TestUndoKeepsTheOrderOfAnAdmissionAndADeactivation(t *testing.T) {
+	for _, mistake := range mistakes() {
+		r := upgraded(connected(t))
+		r.must(&PutAccess{User: ann}, annsAccount("", false), mistake, corpAt(modelIssuers[0])) // her record has no address
+		r.wantsAnnsSignIn(true)
+	}
+}
+
+func TestDormantPersonalDataIsErasedAndPurged(t *testing.T) {
+	block := &PutAccess{User: ann, Barred: true}
+	for _, mistake := range mistakes() {
+		for name, c := range map[string]struct {
+			do        []Command
+			isBlocked bool
+		}{
+			"an erasure":            {[]Command{block, &EraseUser{User: ann}}, true},
+			"the purge of a leaver": {[]Command{block, &Purge{Time: asideUntil}}, true},
+			"the purge":             {[]Command{&Purge{Time: asideUntil}}, false},
+			"a deletion":            {[]Command{block, &DeleteIdentityProvider{Name: "corp"}}, false},
+		} {
+			r := upgraded(connected(t))
+			r.must(&PutUser{User: annWithEmail()}, annsAccount(ann, true), mistake, &Purge{Time: asideUntil - 1})
+			r.refuses(ErrConflict, &EraseUser{User: ann})
+			r.must(c.do...)
+			if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) || (Count[dormantRecord](r.Read()) > 0) != c.isBlocked {
+				t.Errorf("%s leaves her address or %d dormant records, want only her block, if any", name, Count[dormantRecord](r.Read()))
+			}
+			r.must(corpAt(modelIssuers[0]))
+			r.wantsAnnsSignIn(c.isBlocked)
+		}
+	}
+}
+
+func TestAdminTokenForANamesakeIsRefusedAfterAnUndo(t *testing.T) {
+	r := upgraded(connected(t))
+	r.must(corpAt(modelIssuers[1]), &PutUser{User: annWithEmail()})
+	issue := &PutAdminToken{Token: AdminToken{ID: "a", Role: "owner", Hash: hashOf(77), User: ann}, CheckedIndex: r.next}
+	r.must(corpAt(modelIssuers[0]))
+	r.refuses(ErrRevoked, issue)
+}
+
+func TestWorkForOneDormantPersonReadsNoRecordsOfColleagues(t *testing.T) {
+	readsAmong := func(people int) map[string]int {
+		r := upgraded(withColleagues(t, people))
+		r.must(corpAt(modelIssuers[1]))
+		reads := r.Read().CountReads()
+		r.must(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: "corp#p0"}},
+			&DeactivateDormantAccount{IdP: "corp", ID: "p0", Deletes: true}, &EraseUser{User: "corp#p0"})
+		return reads()
+	}
+	if few, many := readsAmong(2), readsAmong(50); !maps.Equal(few, many) {
+		t.Errorf("a departure reads %v among 50 dormant people, want %v as among 2", many, few)
+	}
+}
