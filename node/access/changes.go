@@ -22,8 +22,16 @@ type Changes struct {
 	revoked    []raftfsm.Subject
 }
 
-func revoking(r raftfsm.Revocation) Changes {
-	return Changes{revoked: []raftfsm.Subject{{Kind: r.Kind, ID: r.Subject}}}
+// revoking returns the changes of one revocation. That of a user covers the person's other ids.
+func revoking(view raftfsm.View, r *raftfsm.Revocation) (c Changes) {
+	ids := []string{r.Subject}
+	if r.Kind == raftfsm.RevokeUser {
+		ids = view.RevokedWith(r.Subject)
+	}
+	for _, id := range ids {
+		c.revoked = append(c.revoked, raftfsm.Subject{Kind: r.Kind, ID: id})
+	}
+	return c
 }
 
 // With returns the union of two Changes.
@@ -61,11 +69,11 @@ func NewTracker(fullInterval time.Duration) *Tracker { return &Tracker{fullInter
 func (t *Tracker) Next(view raftfsm.View) (c Changes) {
 	c.isAnything = time.Since(t.lastFull) >= t.fullInterval || slices.ContainsFunc(t.watches, raftfsm.Watch.Fired)
 	for r := range view.RevocationsAfter(t.index) {
-		if c.isAnything || len(c.revoked) == maxSubjects {
+		if c.isAnything || len(c.revoked) >= maxSubjects {
 			c = Changes{isAnything: true}
 			break
 		}
-		c.revoked = append(c.revoked, raftfsm.Subject{Kind: r.Kind, ID: r.Subject})
+		c.revoked = append(c.revoked, revoking(view, r).revoked...)
 	}
 	t.index = view.Index()
 	if c.isAnything {

@@ -46,6 +46,9 @@ func TestRevocationEvaluatesOnlyTheWorkThatItMayConcern(t *testing.T) {
 			}
 		}
 		apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}})
+		apply(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}})
+		apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+		apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alias", IdP: "corp", Subject: "alias", Sub: "leaver"}})
 		node := new(freshNode)
 		monitor := NewMonitor(state, node)
 		leaver, colleague, admin := &countingHolder{user: "corp#leaver"}, &countingHolder{user: "corp#colleague"}, new(countingHolder)
@@ -63,6 +66,7 @@ func TestRevocationEvaluatesOnlyTheWorkThatItMayConcern(t *testing.T) {
 			{"start", func() {}, [3]int32{1, 1, 1}},
 			{"pushed revocation", func() { node.push(revocation) }, [3]int32{1, 0, 1}},
 			{"committed revocation", func() { apply(&raftfsm.Revoke{Revocation: revocation}) }, [3]int32{1, 0, 1}},
+			{"alias", func() { node.push(raftfsm.Revocation{Kind: raftfsm.RevokeUser, Subject: "corp#alias"}) }, [3]int32{1, 0, 1}},
 			{"credential", func() { node.push(raftfsm.Revocation{Kind: raftfsm.RevokeCredential, Subject: "crm:gateway"}) }, [3]int32{0, 1, 1}},
 			{"new agent", func() { apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}) }, [3]int32{1, 1, 1}},
 			{"time", func() { time.Sleep(fullSweepInterval) }, [3]int32{1, 1, 1}},

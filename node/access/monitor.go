@@ -75,7 +75,7 @@ func (m *Monitor) open() []*Guard {
 // Run ends idle work that may not continue, until ctx ends.
 func (m *Monitor) Run(ctx context.Context, pending Pending) {
 	// The sweep runs inside the callback, so the work has ended before this node confirms the revocation.
-	defer pending.Added(func(r raftfsm.Revocation) { m.sweep(revoking(r)) })()
+	defer pending.Added(func(r raftfsm.Revocation) { m.sweep(revoking(m.state.Read(), &r)) })()
 	health.ReportJob(ctx, nil)
 	tracker := NewTracker(fullSweepInterval)
 	for ctx.Err() == nil {

@@ -36,7 +36,7 @@ func (a *api) registerReview(routes huma.API) {
 				list = pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *Reach {
 					r := &Reach{ID: u.ID, Detail: u.Email, LastSeen: at(u.LoginTime), Upstreams: []string{}}
 					r.addTokenUse(v.GatewayTokensFor(u.ID))
-					if !u.IsBlocked() {
+					if !v.StandingOf(u).IsBlocked {
 						r.Upstreams, r.GroupsUnknown = inspector.Upstreams(permissions.Grantee{User: u.ID})
 					}
 					return r

@@ -23,7 +23,7 @@ var featuresOfLevel = []string{
 	"new addresses at a refresh",
 	"the suspension of users",
 	"accounts that outlast a password change or a deactivation",
-	"blocks that outlast a SCIM deletion or a new user claim",
+	"blocks that outlast a deletion or a new user claim",
 	"revocations with a removed client's secret",
 	"revoked credentials that outlast a prune",
 	"the tracing of admin tokens through expired ones",

@@ -183,7 +183,7 @@ func (a *api) issueToken(ctx context.Context, in TokenRequest) (*IssuedToken, er
 	}
 	if _, err := a.commit(ctx, change{method: "issue", kind: "token", name: record.ID, agent: in.Agent, user: in.User}, command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
-			return nil, huma.Error409Conflict(fmt.Sprintf("user %s has no access: their identity provider has deactivated them", in.User))
+			return nil, huma.Error409Conflict("user " + in.User + " has no access: they are suspended, or deactivated at their identity provider")
 		}
 		if errors.Is(err, raftfsm.ErrNotFound) {
 			return nil, huma.Error409Conflict(fmt.Sprintf("agent %q was deleted meanwhile: apply it again, then repeat", in.Agent))

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -16,8 +17,8 @@ func (c Caller) MayBeAffectedBy(s raftfsm.Subject) bool {
 		return true
 	}
 	switch s.Kind {
-	case raftfsm.RevokeUser:
-		return s.ID == t.user
+	case raftfsm.RevokeUser: // through its names, a traded token can inherit the revocation of any user
+		return s.ID == t.user || t.traded.Names != person.Names{}
 	case raftfsm.RevokeToken:
 		return s.ID == t.id || slices.Contains(t.origins, s.ID)
 	case raftfsm.RevokeAgent:

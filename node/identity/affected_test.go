@@ -34,4 +34,8 @@ func TestCallerKnowsWhichRevocationsMayAffectIt(t *testing.T) {
 	if !editor.MayBeAffectedBy(raftfsm.Subject{Kind: raftfsm.RevokeEverything}) {
 		t.Error("an emergency stop does not affect the caller")
 	}
+	editor.verified.traded.Email = "ann@corp.example"
+	if !editor.MayBeAffectedBy(raftfsm.Subject{Kind: raftfsm.RevokeUser, ID: "corp#nickname"}) {
+		t.Error("a traded token with an address is not affected by the revocation of another id")
+	}
 }

@@ -76,7 +76,7 @@ func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
 		{"reactivate", account("ada", true), "corp#ada reactivate"},
 		{
 			"suspend", &raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#ada", Suspends: true}},
-			"corp#ada suspend",
+			"corp#ada revoke; corp#ada suspend",
 		},
 		{"admit", &raftfsm.PutAccess{User: "corp#ada", LiftsSuspension: true}, "corp#ada admit"},
 		{"delete the account", &raftfsm.DeleteAccount{ID: "ada"}, "corp#ada deactivate"},

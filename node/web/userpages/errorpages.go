@@ -44,7 +44,7 @@ const (
 	NoPublicURL Outcome = "no-public-url"
 	// Return means that the page to return to after the sign-in is outside the gateway.
 	Return Outcome = "return"
-	// Disabled means that the identity provider has deactivated the user.
+	// Disabled means that the identity provider has deactivated the user, or that an operator has suspended them.
 	Disabled Outcome = "disabled"
 	// Busy means that too many sign-ins are in progress.
 	Busy Outcome = "busy"
@@ -149,7 +149,7 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		Disabled: {
 			http.StatusForbidden, "You have no access",
-			"Your company account is deactivated. If that is a mistake, ask your IT team.",
+			"Your company account is deactivated, or your access is suspended. If that is a mistake, ask your IT team.",
 		},
 		Busy: {http.StatusServiceUnavailable, "Too many users are signing in", "Try again in a few minutes."},
 		BadValue: {
