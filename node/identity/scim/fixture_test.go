@@ -72,7 +72,7 @@ func newFixture(t testing.TB) *fixture {
 	f := &fixture{store: &store{State: state}, t: t}
 	f.server = New(Config{
 		NamesGroup: func(group string) bool { return group == "corp#temps" },
-		Store: f.store, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
+		Store:      f.store, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),
 		PublicURL: func() string { return "https://gateway.example" },
 		End: func(ctx context.Context, user, _ string, _ int64) error {
 			if ctx.Err() != nil {
