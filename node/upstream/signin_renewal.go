@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
@@ -63,7 +64,13 @@ func (m *Manager) hasExpiredClaims(view raftfsm.View, c *raftfsm.Credential) boo
 		return false
 	}
 	p, ok := providerOf(view, c)
-	return ok && (len(p.Attributes) > 0 || p.GroupsClaim != "" && !view.ProvisionsGroups(p))
+	return ok && (len(p.Attributes) > 0 || p.GroupsClaim != "" && (!view.ProvisionsGroups(p) || hasClaimedGroups(view, c)))
+}
+
+// hasClaimedGroups reports whether a sign-in has supplied groups. Forbids read them under SCIM too, but there the claim is often absent.
+func hasClaimedGroups(view raftfsm.View, c *raftfsm.Credential) bool {
+	u, ok := view.User(strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
+	return ok && u.GroupsTime != 0
 }
 
 // renewClaims runs on the leader for signInRenewals. It checks the need again, so that an edge cannot have a sign-in refreshed at will.

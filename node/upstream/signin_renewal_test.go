@@ -63,3 +63,21 @@ func TestOnlyCallsRefreshASignInWhoseClaimsHaveExpired(t *testing.T) {
 		})
 	}
 }
+
+func TestClaimsExpireUnderSCIMOnlyIfTheSignInSuppliesGroups(t *testing.T) {
+	f, s := newFixture(t), newBothServers(t)
+	f.must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+		Name: "corp", Issuer: s.URL, ClientID: "at corp", Scopes: []string{raftfsm.ScopeOffline}, GroupsClaim: "groups",
+		ProvisioningHash: []byte("hash"),
+	}})
+	f.must(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "staff"}})
+	f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("old")}, "refresh 1", time.Now().Add(time.Hour))
+	f.clock.Add(int64(2 * time.Hour))
+	signIn, _ := identityOf(f.store.Read(), ann)
+	for groupsTime, want := range map[int64]bool{0: false, 1: true} {
+		f.must(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann", GroupsTime: groupsTime}})
+		if got := f.hasExpiredClaims(f.store.Read(), signIn); got != want {
+			t.Errorf("with groups of the time %d, the claims have expired: %t, want %t", groupsTime, got, want)
+		}
+	}
+}

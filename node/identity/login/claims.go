@@ -40,7 +40,7 @@ func (l *Login) identifyUser(ctx context.Context, p *provider, g Granted, nonce 
 		return raftfsm.User{}, "", failed(OutcomeIdentity, "the ID token belongs to another sign-in: its nonce is wrong")
 	}
 	var userinfoErr error
-	wanted := append(policyClaims(l.store.Read(), record), cmp.Or(record.UserClaim, "sub"), "name", "email")
+	wanted := append(requiredClaims(l.store.Read(), record), cmp.Or(record.UserClaim, "sub"), "name", "email")
 	if missing := p.claimsToFetch(token, wanted); len(missing) > 0 {
 		if userinfoErr = l.addUserinfo(ctx, p, record, g.Access, token, missing); userinfoErr != nil {
 			l.log.Warn("cannot read the claims that an ID token lacks", "provider", record.Name, "claims", missing, "error", userinfoErr)
@@ -52,18 +52,13 @@ func (l *Login) identifyUser(ctx context.Context, p *provider, g Granted, nonce 
 			OutcomeIdentity, "the ID token's claim %q is empty, too long or not printable: check spec.claims.user", cmp.Or(record.UserClaim, "sub"),
 		)
 	}
-	username, email := token.String("preferred_username"), token.String("email")
 	user = raftfsm.User{
 		ID: raftfsm.UserID(record.Name, subject), IdP: record.Name, Subject: subject, LoginTime: l.now().UnixMilli(),
-		Name: cmp.Or(displayable(token.String("name")), displayable(username)), Claims: identity.ReadAttributes(record, token),
-		Login: displayable(cmp.Or(username, token.String("upn"), email)), // version 1 tokens of Microsoft Entra have upn
+		Claims: identity.ReadAttributes(record, token),
 	}
+	user.SetContact(readContact(token, raftfsm.Contact{}))
 	if user.Subject != token.Subject && len(token.Subject) <= maxSubjectBytes {
 		user.Sub = token.Subject
-	}
-	if verified := string(token.Claim("email_verified")); verified != `false` && verified != `"false"` { // some providers send a string
-		user.Email = displayable(email)
-		user.EmailVerified = user.Email != "" && (verified == `true` || verified == `"true"`)
 	}
 	switch groups := identity.ReadGroups(record, token); {
 	case groups.Missing && userinfoErr != nil:
@@ -81,8 +76,9 @@ func (l *Login) identifyUser(ctx context.Context, p *provider, g Granted, nonce 
 	return user, session, nil
 }
 
-// policyClaims returns the names of the claims on which policies can depend.
-func policyClaims(view raftfsm.View, record *raftfsm.IdentityProvider) []string {
+// requiredClaims returns the claims that are a policy's only source of a fact, and so are worth a request to the userinfo endpoint. Other
+// claims, such as the groups of a provider with SCIM, are read where they arrive anyway.
+func requiredClaims(view raftfsm.View, record *raftfsm.IdentityProvider) []string {
 	names := slices.Clone(record.Attributes)
 	if record.GroupsClaim != "" && !view.ProvisionsGroups(record) {
 		names = append(names, record.GroupsClaim)
@@ -115,7 +111,7 @@ func (p *provider) claimsToFetch(token *issuer.Token, wanted []string) []string 
 }
 
 // addUserinfo copies the named claims from the userinfo endpoint into token. In the code flow, OpenID Connect Core section 5.4 lets a
-// provider return profile claims only there.
+// provider return profile claims only there. The groups, name and address come along if token lacks them.
 func (l *Login) addUserinfo(
 	ctx context.Context, p *provider, record *raftfsm.IdentityProvider, access crypto.Secret, token *issuer.Token, names []string,
 ) error {
@@ -136,6 +132,11 @@ func (l *Login) addUserinfo(
 	// Userinfo must be about the same user as the token (OpenID Connect Core section 5.3.2).
 	if token.Subject == "" || info.String("sub") != token.Subject {
 		return errors.New("the userinfo endpoint returned the claims of another user than the ID token")
+	}
+	for _, name := range p.claimsToFetch(token, []string{record.GroupsClaim, "name", "email"}) {
+		if size := len(info.Claim(name)); size > 0 && size <= maxClaimBytes {
+			names = append(names, name)
+		}
 	}
 	if slices.Contains(names, "email") {
 		names = append(names, "email_verified") // the verified flag must come from the same source as the email address

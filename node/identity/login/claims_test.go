@@ -188,13 +188,13 @@ func TestGroupsFollowRefreshes(t *testing.T) {
 				f.serveClaims(nil, r.userinfo)
 				before := f.provider.Requests("/userinfo") - signIns.uses
 				f.commitRefresh()
-				_, refreshed := scanSignIns(f.state.Read(), 0)
+				_, refreshed := scanSignIns(f.state.Read(), scanRange{})
 				RefreshFollower{f.Login, signIns}.updateAll(t.Context(), refreshed)
 				if unrecorded := f.provider.Requests("/userinfo") - signIns.uses - before; unrecorded != 0 {
 					t.Errorf("%d userinfo requests have no audit record, want 0", unrecorded)
 				}
 			}
-			unstarted, left := scanSignIns(f.state.Read(), 0)
+			unstarted, left := scanSignIns(f.state.Read(), scanRange{})
 			if u, _ := f.state.Read().User("corp#alice"); groupsOf(u) != c.want || len(left) > 0 || !slices.Equal(unstarted, []string{"corp"}) {
 				t.Errorf("got the groups %q, %d unread refreshes and the unstarted providers %q, want %q, 0 and corp",
 					groupsOf(u), len(left), unstarted, c.want)
@@ -210,7 +210,7 @@ func TestClaimsAreReadAgainAfterAnOutage(t *testing.T) {
 	f.serveClaims(nil, nil)
 	f.commitRefresh()
 	follower := RefreshFollower{f.Login, new(fakeSignIns)}
-	_, failed := scanSignIns(f.state.Read(), 0)
+	_, failed := scanSignIns(f.state.Read(), scanRange{})
 	for _, step := range []struct {
 		after      time.Duration
 		wantGroups string

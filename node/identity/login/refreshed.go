@@ -29,7 +29,7 @@ type SignIns interface {
 	RecordUse(context.Context, *raftfsm.Credential) error
 }
 
-// RefreshFollower updates users' groups and attributes whenever their sign-in has been refreshed. It works from the committed tokens, so
+// RefreshFollower updates users' stored claims whenever their sign-in has been refreshed. It works from the committed tokens, so
 // that a slow userinfo endpoint cannot delay the storing of a single-use refresh token, and a new leader can continue the work.
 type RefreshFollower struct {
 	Login   *Login
@@ -47,6 +47,8 @@ const (
 	// next hourly refresh tries again.
 	minClaimsRetry, maxClaimsRetry = 2 * time.Second, 5 * time.Minute
 	maxClaimsFailures              = 9
+	// maxUnmarkedAge spares a new leader the verification of everybody's ID token. The next hourly refresh brings a change that it misses.
+	maxUnmarkedAge = 5 * time.Minute
 )
 
 // refreshedSignIn is a sign-in whose newest tokens have not been read yet.
@@ -56,9 +58,12 @@ type refreshedSignIn struct {
 	credential *raftfsm.Credential
 	failures   int // of reading the claims of these tokens
 	retryAt    time.Time
+	// isUnmarked is set if the provider has no requiredClaims. The user is then written only if something has changed, so ClaimsTime does not
+	// show whether the tokens were read.
+	isUnmarked bool
 }
 
-// Run updates users' groups and attributes after each refresh of their sign-in, until ctx ends. Only the leader runs it.
+// Run updates users' stored claims after each refresh of their sign-in, until ctx ends. Only the leader runs it.
 func (f RefreshFollower) Run(ctx context.Context) {
 	var failed []refreshedSignIn
 	var cursor scanCursor
@@ -117,7 +122,7 @@ func stillCurrent(view raftfsm.View, failed []refreshedSignIn) (current []refres
 		u, hasUser := view.User(s.user.ID)
 		p, hasProvider := view.IdentityProvider(s.provider.Name)
 		if hasCredential && hasUser && hasProvider && c.State == raftfsm.CredentialActive && c.Generation == s.credential.Generation &&
-			u.ClaimsTime == c.ObtainTime {
+			(s.isUnmarked || u.ClaimsTime == c.ObtainTime) {
 			s.credential = c
 			s.user = u
 			s.provider = p
@@ -133,40 +138,52 @@ type scanCursor struct {
 	lastFull time.Time
 }
 
-// advance returns the log index after which the scan of view begins. Every maxScanPause it returns 0, because a sign-in can become due
-// without changing, for example when its provider gets a groups claim.
-func (c *scanCursor) advance(view raftfsm.View, now time.Time) (after uint64) {
-	after = c.index
+// scanRange selects the sign-ins of one scan. The zero value selects all.
+type scanRange struct {
+	after uint64 // a log index
+	// Unmarked sign-ins must also have changed after the log index unmarkedAfter, and have been refreshed since unmarkedSince.
+	unmarkedAfter uint64
+	unmarkedSince time.Time
+}
+
+// advance returns the range for the scan of view. Every maxScanPause it begins at 0, because a sign-in can become due without changing, for
+// example when its provider gets a groups claim.
+func (c *scanCursor) advance(view raftfsm.View, now time.Time) scanRange {
+	r := scanRange{after: c.index, unmarkedAfter: c.index, unmarkedSince: now.Add(-maxUnmarkedAge)}
 	c.index = view.Index()
 	if now.Sub(c.lastFull) >= maxScanPause {
 		c.lastFull = now
-		return 0
+		r.after = 0
 	}
-	return after
+	return r
 }
 
-// scanSignIns returns the identity providers whose periodic sign-in checks have not been started, and the sign-ins that were refreshed
-// since their user's claims were last updated. It examines only the sign-ins that changed after the given log index.
-func scanSignIns(view raftfsm.View, after uint64) (unstarted []string, refreshed []refreshedSignIn) {
-	withClaims := map[string]*raftfsm.IdentityProvider{} // by the Upstream of their sign-ins
+// scanSignIns returns the identity providers whose periodic sign-in checks have not been started, and the sign-ins in a range that were
+// refreshed since their user's claims were last updated.
+func scanSignIns(view raftfsm.View, r scanRange) (unstarted []string, refreshed []refreshedSignIn) {
+	templates := map[string]refreshedSignIn{} // by the Upstream of a provider's sign-ins
+	after := r.unmarkedAfter
 	for p := range view.IdentityProviders() {
 		if p.ChecksSince == 0 && hasSignIns(view, p) {
 			unstarted = append(unstarted, p.Name)
 		}
-		if len(policyClaims(view, p)) > 0 {
-			withClaims[raftfsm.IdentityUpstream(p.Name)] = p
+		s := refreshedSignIn{provider: p, isUnmarked: len(requiredClaims(view, p)) == 0}
+		templates[raftfsm.IdentityUpstream(p.Name)] = s
+		if !s.isUnmarked {
+			after = r.after
 		}
 	}
-	if len(withClaims) == 0 {
-		return unstarted, nil
-	}
 	for c := range view.SignInsChangedAfter(after) {
-		p, hasClaims := withClaims[c.Upstream]
-		if !hasClaims || c.State != raftfsm.CredentialActive || c.LastAttempt == "" || c.Failures > 0 {
+		s, hasProvider := templates[c.Upstream]
+		if !hasProvider || c.State != raftfsm.CredentialActive || c.LastAttempt == "" || c.Failures > 0 {
+			continue
+		}
+		if s.isUnmarked && (c.ModifyIndex <= r.unmarkedAfter || time.UnixMilli(c.ObtainTime).Before(r.unmarkedSince)) {
 			continue
 		}
 		if u, ok := view.User(strings.TrimPrefix(c.Subject, raftfsm.UserSubject(""))); ok && c.ObtainTime > max(u.LoginTime, u.ClaimsTime) {
-			refreshed = append(refreshed, refreshedSignIn{provider: p, user: u, credential: c})
+			s.user, s.credential = u, c
+			refreshed = append(refreshed, s)
 		}
 	}
 	return unstarted, refreshed
@@ -179,7 +196,7 @@ func hasSignIns(view raftfsm.View, p *raftfsm.IdentityProvider) bool {
 	return false
 }
 
-// update stores the groups and attributes from a refreshed sign-in. If some could not be read, it stores the others and returns false.
+// update stores the claims from a refreshed sign-in. If some could not be read, it stores the others and returns false.
 func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead bool, _ error) {
 	token := &issuer.Token{Subject: cmp.Or(s.user.Sub, s.user.Subject), Claims: map[string]jsontext.Value{}}
 	complete, err := f.readClaims(ctx, s, token)
@@ -195,15 +212,30 @@ func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead
 	}
 	maps.Copy(command.Claims, s.user.Claims)
 	maps.Copy(command.Claims, identity.ReadAttributes(s.provider, token))
+	view := f.Login.store.Read()
+	if contact := readContact(token, s.user.Contact()); contact != s.user.Contact() && view.UsesLevel(raftfsm.RecoveryLevel) {
+		command.Contact = &contact
+	}
 	// Some providers never repeat the groups in a refresh. A missing claim therefore counts only if the operator has said what it means, or
-	// if an earlier refresh had the claim.
+	// if an earlier refresh had the claim. It never counts under SCIM, where the userinfo endpoint is not asked for it.
 	groups := identity.ReadGroups(s.provider, token)
-	if !groups.Missing || complete && (groups.Known || s.user.GroupsTime > s.user.LoginTime) {
+	if !groups.Missing || complete && !view.ProvisionsGroups(s.provider) && (groups.Known || s.user.GroupsTime > s.user.LoginTime) {
 		command.Groups = groups.Names
 		command.GroupsKnown = groups.Known
 		command.GroupsProblem = groups.Problem
 	}
+	if s.isUnmarked && command.Contact == nil && !changesGroups(command, s.user) {
+		return err == nil, nil
+	}
 	return err == nil, f.apply(ctx, command)
+}
+
+// changesGroups ignores the order of the groups, which providers do not keep.
+func changesGroups(c *raftfsm.UpdateUserClaims, u *raftfsm.User) bool {
+	if !c.GroupsKnown {
+		return c.GroupsProblem != "" && c.GroupsProblem != u.GroupsProblem
+	}
+	return u.GroupsTime == 0 || !slices.Equal(slices.Sorted(slices.Values(c.Groups)), slices.Sorted(slices.Values(u.Groups)))
 }
 
 // readClaims fills token from the refreshed ID token and the userinfo endpoint. complete is false if one of them failed or neither exists,
@@ -228,7 +260,7 @@ func (f RefreshFollower) readClaims(ctx context.Context, s refreshedSignIn, toke
 		}
 		*token = *verified
 	}
-	missing := p.claimsToFetch(token, policyClaims(f.Login.store.Read(), s.provider))
+	missing := p.claimsToFetch(token, requiredClaims(f.Login.store.Read(), s.provider))
 	if len(missing) == 0 {
 		return !id.Empty(), nil
 	}
