@@ -75,7 +75,7 @@ type ChangeAnswer struct {
 	Items []ChangedResource `json:"items" nullable:"false"`
 	// Warnings are about resources that are not part of the change, such as a redaction that a deletion leaves without an upstream.
 	Warnings []string `json:"warnings,omitempty" nullable:"false"`
-	// Notes repeats the Warnings that a strict change may have: those about the resources of another team.
+	// Notes repeats the Warnings that a strict change may have: those that only inform, and those about the resources of another team.
 	Notes []string `json:"notes,omitempty" nullable:"false"`
 	// Calls lists the last day's audited calls that would be decided differently, and Unexamined says what that list does not cover. Both are
 	// set only for preview=true.

@@ -336,7 +336,7 @@ func (p *changePlan) answer(ctx context.Context, dryRun bool) ChangeAnswer {
 		item := written[ResourceName{w.Kind, w.Name}]
 		if item == nil {
 			answer.Warnings = append(answer.Warnings, w.String())
-			if p.concernsOtherTeam(w) {
+			if w.IsNote || p.concernsOtherTeam(w) {
 				answer.Notes = append(answer.Notes, w.String())
 			}
 			continue

@@ -1,40 +1,90 @@
 package references
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// checkGuardedGroup reports a group in a forbid, a redaction or a check that matches no known group, so that the guard covers nobody.
-// Only SCIM tells of all groups. Otherwise the group may just have no member who has signed in, so the warning is a note.
+func (x *index) knownGroups(p *raftfsm.IdentityProvider) map[string]bool {
+	known, isCached := x.groups[p.Name]
+	if !isCached {
+		known = identity.KnownGroups(x.view, p)
+		x.groups[p.Name] = known
+	}
+	return known
+}
+
+// checkGuardedGroup reports a group in a forbid, a redaction or a check that matches no known group.
 func (c *checker) checkGuardedGroup(pointer, prefix, id string) {
+	if fate, remedy := c.formerGroup(id); fate != "" {
+		c.report(pointer, prefix+fate+", so this holds for its members only until another group takes the name: "+remedy)
+	} else if problem, isCertain := c.unknownGroup(id, true); problem != "" {
+		c.addWarning(Warning{Pointer: pointer, Message: prefix + problem, IsNote: !isCertain})
+	}
+}
+
+// checkPermittedGroup is checkGuardedGroup for a permit or a role. Only the author hears of an unknown group, which may be created later.
+func (c *checker) checkPermittedGroup(pointer, prefix, id string) {
+	if fate, remedy := c.formerGroup(id); fate != "" {
+		c.addWarning(Warning{Pointer: pointer, Message: prefix + fate + ", so this gives nobody access: " + remedy, IsNote: true})
+	} else if problem, _ := c.unknownGroup(id, false); problem != "" && len(c.notes) < maxWarnings {
+		c.notes = append(c.notes, Warning{
+			Kind: c.head.Kind, Name: c.head.Metadata.Name, Pointer: pointer, Message: prefix + problem, IsNote: true,
+		})
+	}
+}
+
+func (c *checker) checkPermittedGroups(pointer string, groups []string) {
+	c.reportEach(pointer, groups, c.userOrGroup)
+	for i, group := range groups {
+		c.checkPermittedGroup(fmt.Sprint(pointer, "/", i), "", group)
+	}
+}
+
+// formerGroup says what has become of a group, if id is only a former name.
+func (c *checker) formerGroup(id string) (fate, remedy string) {
+	idp, name, _ := strings.Cut(id, "#")
+	if p, ok := c.view.IdentityProvider(idp); !ok || !c.view.ProvisionsGroups(p) || c.knownGroups(p)[name] {
+		return "", ""
+	}
+	if g, ok := c.view.GroupFormerlyNamed(idp, name); ok {
+		remedy = "give the group a name that is not another group's id"
+		if names := c.view.GroupNames(g); len(names) > 0 {
+			remedy = "write " + idp + "#" + strings.Join(names, " or "+idp+"#")
+		}
+		return "the group " + id + " has been renamed", remedy
+	}
+	if c.view.RemembersDeletedGroup(idp, name) {
+		return "the group " + id + " has been deleted", "name the group that replaces it, or remove the name"
+	}
+	return "", ""
+}
+
+// unknownGroup returns the problem with a name that matches no known group. Only SCIM tells of all groups. Otherwise the group may just
+// have no member who has signed in, so the problem is not certain.
+func (c *checker) unknownGroup(id string, isGuard bool) (problem string, isCertain bool) {
 	idp, name, _ := strings.Cut(id, "#")
 	p, ok := c.view.IdentityProvider(idp)
 	if !ok || c.mustStop() {
-		return
+		return "", false
 	}
-	known, isCached := c.groups[idp]
-	if !isCached {
-		known = identity.KnownGroups(c.view, p)
-		c.groups[idp] = known
-	}
-	w := Warning{Kind: c.head.Kind, Name: c.head.Metadata.Name, Pointer: pointer}
-	switch {
+	switch known := c.knownGroups(p); {
 	case known[name]:
-		return
 	case c.view.ProvisionsGroups(p):
-		w.Message = "SCIM has supplied no group " + id + ", so this applies to nobody: provision the group, or give its name or externalId"
+		reach := "to nobody"
+		if isGuard && p.GroupsClaim != "" {
+			reach = "only to users whose groups claim lists it"
+		}
+		return "SCIM has supplied no group " + id + ", so this applies " + reach + ": provision the group, or give its name or externalId", true
 	case len(known) > 0:
-		w.Message, w.IsNote = "no user who has signed in is in the group "+id+": check that the provider's claim spells it so", true
+		return "no user who has signed in is in the group " + id + ": check that the provider's claim spells it so", false
 	case p.Provisions() && p.GroupsClaim == "" && c.hasAccounts(idp):
-		w.Message = "SCIM has supplied no groups, so " + id + " matches nobody: provision groups, or set spec.claims.groups of the provider"
-	default:
-		return
+		return "SCIM has supplied no groups, so " + id + " matches nobody: provision groups, or set spec.claims.groups of the provider", true
 	}
-	w.Message = prefix + w.Message
-	c.warnings = append(c.warnings, w)
+	return "", false
 }
 
 func (c *checker) hasAccounts(idp string) bool {
@@ -44,15 +94,4 @@ func (c *checker) hasAccounts(idp string) bool {
 		}
 	}
 	return false
-}
-
-// checkForbiddenGroups is checkGuardedGroup for the groups that a name in a forbid stands for, directly or as a role.
-func (c *checker) checkForbiddenGroups(position string, r policy.Reference) {
-	if r.Type == "Group" {
-		c.checkGuardedGroup("/spec/cedar", position, r.ID)
-	} else if role, ok := c.view.Role(r.ID); ok && r.Type == "Role" {
-		for _, group := range role.Groups {
-			c.checkGuardedGroup("/spec/cedar", position+"role "+role.Name+": ", group)
-		}
-	}
 }

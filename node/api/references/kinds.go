@@ -23,7 +23,9 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 	case *manifest.Cluster:
 		c.checkCluster(&r.Spec)
 	case *manifest.Team:
-		c.reportEach("/spec/admins", r.Spec.Admins, c.userOrGroup)
+		c.checkTeamAdmins(r.Spec.Admins)
+	case *manifest.IdentityProvider:
+		c.checkProviderAdmins(&r.Spec)
 	case *manifest.Upstream:
 		c.checkToolLimits(r.Spec.ToolLimits)
 		if w, found := x.secondName(new(r.Record())); found && w.IsNote {
@@ -41,7 +43,7 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 		}
 	case *manifest.Role:
 		c.reportEach("/spec/agents", r.Spec.Agents, c.agent)
-		c.reportEach("/spec/groups", r.Spec.Groups, c.userOrGroup)
+		c.checkPermittedGroups("/spec/groups", r.Spec.Groups)
 		c.reportEach("/spec/users", r.Spec.Users, c.userOrGroup)
 	case *manifest.Policy:
 		c.checkPolicy(&r.Spec)
@@ -51,6 +53,7 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 		c.checkSelection(r.Spec.Agents, r.Spec.Groups, r.Spec.Upstreams, r.Spec.Tools)
 		if r.Spec.Approver != "" {
 			c.report("/spec/approver", c.approver(r.Spec.Approver))
+			c.checkApproverMembers("/spec/approver", "", r.Spec.Approver)
 		}
 	case *manifest.Toolset:
 		c.checkToolset(&r.Spec)
@@ -93,7 +96,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		at := fmt.Sprint("/spec/allow/", i)
 		c.reportEach(at+"/agents", rule.Agents, c.agent)
 		c.reportEach(at+"/roles", rule.Roles, c.role)
-		c.reportEach(at+"/groups", rule.Groups, c.userOrGroup)
+		c.checkPermittedGroups(at+"/groups", rule.Groups)
 		c.reportEach(at+"/users", rule.Users, c.userOrGroup)
 		c.reportEach(at+"/tools", rule.Tools, c.permittedTool)
 		c.reportEach(at+"/prompts", rule.Prompts, c.item)
@@ -103,6 +106,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		}
 		if a := rule.Approval; a != nil {
 			c.addWarning(Warning{Pointer: at + "/approval/by", Message: c.approver(a.By), IsNote: c.needsAdministrator(a.By), about: a.By})
+			c.checkApproverMembers(at+"/approval/by", "", a.By)
 			for _, name := range slices.Sorted(maps.Keys(a.Unless)) {
 				c.checkBounds(pointerTo(at+"/approval/unless", name), a.Unless[name])
 			}
@@ -135,8 +139,11 @@ func (c *checker) checkCedar(text string) {
 		if problem := c.entity(r); problem != "" {
 			isNote := r.Type == policy.TypeApprover && c.needsAdministrator(r.ID)
 			c.addWarning(Warning{Pointer: "/spec/cedar", Message: position + problem, IsNote: isNote})
-		} else if r.InForbid {
-			c.checkForbiddenGroups(position, r)
+		} else {
+			c.checkPeople(position, r)
+		}
+		if r.Type == policy.TypeApprover {
+			c.checkApproverMembers("/spec/cedar", position, r.ID)
 		}
 	}
 }

@@ -20,7 +20,7 @@ type Warning struct {
 	Name    string        `json:"name"`
 	Pointer string        `json:"pointer,omitempty" doc:"The field, as a JSON pointer."`
 	Message string        `json:"message"`
-	// IsNote means that the warning only says that a check was not possible or that a limit applies, and so is no sign of a mistake.
+	// IsNote means that the warning does not fail a strict change, because it is uncertain, only informs, or leaves nothing unguarded.
 	IsNote bool `json:"-"`
 
 	about string // the name in the field, if the warning is about one
@@ -93,7 +93,7 @@ func OfChange(ctx context.Context, before, after raftfsm.View, written func(mani
 	return warnings
 }
 
-// keepsNamesOf reports whether every name that matches something in before still does, and no role has become unfit to approve.
+// keepsNamesOf reports whether every name that matches something in before still does, and no role has become unfit for its rules.
 // Tools change only together with their upstream.
 func (x *index) keepsNamesOf(before raftfsm.View) bool {
 	c, old := checker{index: x}, checker{index: newIndex(before)}
@@ -107,6 +107,11 @@ func (x *index) keepsNamesOf(before raftfsm.View) bool {
 	}
 	for r := range before.Roles() {
 		if problem := c.approver(r.Name); c.role(r.Name) != "" || problem != "" && problem != old.approver(r.Name) {
+			return false
+		}
+	}
+	for r := range x.view.Roles() {
+		if then, _ := before.Role(r.Name); then != r && x.mayMislead(r) {
 			return false
 		}
 	}

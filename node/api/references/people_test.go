@@ -1,0 +1,84 @@
+package references
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func corpWithSCIM(owners ...string) raftfsm.Command {
+	return &raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+		Name: "corp", Issuer: "https://corp.example", GroupsClaim: "groups", ProvisioningHash: []byte("hash"),
+		Admins: &raftfsm.Admins{Owner: owners},
+	}}
+}
+
+func TestRulesThatNameNobodyAreReported(t *testing.T) {
+	type commands = []raftfsm.Command
+	rule := func(effect, who string) raftfsm.Command {
+		return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "x", Cedar: effect + " (principal in " + who + ", action, resource);"}}
+	}
+	user := func(name string, isVerified bool) raftfsm.Command {
+		return &raftfsm.PutUser{User: raftfsm.User{
+			ID: "corp#" + name, IdP: "corp", Subject: name, Email: name + "@corp", EmailVerified: isVerified, LoginTime: 1, Groups: []string{"it"},
+		}}
+	}
+	account := func(isActive bool) raftfsm.Command {
+		return &raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "cy@corp", User: "corp#cy", Active: isActive}}
+	}
+	group := func(name string) raftfsm.Command {
+		return &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: name, ExternalID: "7"}, KeepNames: []string{"temps"}}
+	}
+	role := func(users, groups string) raftfsm.Command {
+		return &raftfsm.PutRole{Role: raftfsm.Role{Name: "x", Users: strings.Fields(users), Groups: strings.Fields(groups), Protected: true}}
+	}
+	temps, joins := group("temps"), &raftfsm.PutMembers{Group: "g", Add: []string{"ac"}}
+	renamed, deleted := group("agency"), &raftfsm.DeleteGroup{ID: "g", Remember: true, KeepNames: []string{"temps"}}
+	forbid, permit := rule("forbid", `Group::"corp#temps"`), rule("permit", `Group::"corp#temps"`)
+	approval := rule(`@approval("x") forbid`, `Agent::"a"`)
+	team := &raftfsm.PutTeam{Team: raftfsm.Team{Name: "t", Admins: []string{"corp#group:temps"}}}
+	const warning, risk, note = "warning", "note and risk", "note"
+	for name, c := range map[string]struct {
+		commands       commands // the last one is the change
+		written        manifest.Kind
+		severity, text string
+	}{
+		"a verified address":     {commands{rule("forbid", `User::"corp#Ann@corp"`)}, "Policy", warning, "write corp#ann"},
+		"a SCIM userName":        {commands{rule("forbid", `User::"corp#cy@corp"`)}, "Policy", warning, "write corp#cy"},
+		"an unverified address":  {commands{rule("forbid", `User::"corp#bob@corp"`)}, "Policy", "", ""},
+		"an id like an address":  {commands{user("ann@corp", true), rule("forbid", `User::"corp#ann@corp"`)}, "Policy", "", ""},
+		"an address in a role":   {commands{rule("forbid", `Role::"x"`), role("corp#bob corp#ann@corp", "")}, "Role", warning, "write corp#ann"},
+		"a renamed forbid":       {commands{temps, renamed, forbid}, "Policy", warning, "write corp#agency or corp#7"},
+		"a renamed permit":       {commands{temps, renamed, permit}, "Policy", risk, "write corp#agency or corp#7"},
+		"a deleted group":        {commands{temps, joins, deleted, forbid}, "Policy", warning, "has been deleted"},
+		"a permit's typo":        {commands{group("staff"), permit}, "Policy", note, "no group corp#temps"},
+		"admins by name":         {commands{temps, corpWithSCIM("group:temps")}, "IdentityProvider", risk, "write group:7"},
+		"admins by id":           {commands{temps, corpWithSCIM("group:g", "group:7", "user:temps")}, "IdentityProvider", "", ""},
+		"admins by claim":        {commands{corpWithSCIM("group:it")}, "IdentityProvider", risk, "the groups claim gives none"},
+		"a team by name":         {commands{temps, team}, "Team", risk, "write corp#group:7"},
+		"an approver":            {commands{temps, joins, role("", "corp#temps"), approval}, "Policy", "", ""},
+		"an approver who is new": {commands{role("corp#dee", ""), approval}, "Policy", "", ""},
+		"the approver has left":  {commands{temps, joins, account(false), role("", "corp#temps"), approval}, "Policy", risk, "no known member"},
+		"a leaver gets the role": {commands{account(false), approval, role("corp#cy", "")}, "Role", risk, "no known member"},
+	} {
+		state, last := newState(t), len(c.commands)-1
+		apply(t, state, corpWithSCIM(), user("ann", true), user("bob", false), account(true))
+		before, after := apply(t, state, c.commands[:last]...), apply(t, state, c.commands[last])
+		found := OfChange(t.Context(), before, after, func(k manifest.Kind, _ string) bool { return k == c.written })
+		severity := note
+		switch {
+		case len(found) == 0:
+			severity = ""
+		case !found[0].IsNote:
+			severity = warning
+		case slices.Contains(Check(t.Context(), after), found[0]):
+			severity = risk
+		}
+		if severity != c.severity || len(found) > 1 || len(found) == 1 && !strings.Contains(found[0].Message, c.text) {
+			t.Errorf("%s: got %v as %q, want %q as %q", name, found, severity, c.text, c.severity)
+		}
+	}
+}
