@@ -12,6 +12,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-json-experiment/json/jsontext"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -37,8 +38,10 @@ type RefreshFollower struct {
 }
 
 const (
-	// Scans for refreshed sign-ins are at least minScanPause apart. The pause is also at least scanPauseFactor times as long as the last scan.
+	// Scans for refreshed sign-ins are on average at least minScanPause apart. A burst is allowed, or the write that begins a refresh would
+	// delay the reading of its result. Each pause is at least scanPauseFactor times as long as the last scan.
 	minScanPause    = 250 * time.Millisecond
+	scanBurst       = 16
 	scanPauseFactor = 20
 	// maxScanPause is how soon a failed write is noticed if no credential changes, and how often all sign-ins are examined.
 	maxScanPause         = time.Minute
@@ -67,11 +70,12 @@ type refreshedSignIn struct {
 func (f RefreshFollower) Run(ctx context.Context) {
 	var failed []refreshedSignIn
 	var cursor scanCursor
+	scans := rate.NewLimiter(rate.Every(minScanPause), scanBurst)
 	for {
 		view, began := f.Login.store.Read(), time.Now()
 		changed := view.WatchCredentials()
 		unstarted, refreshed := scanSignIns(view, cursor.advance(view, began))
-		pause := max(minScanPause, scanPauseFactor*time.Since(began))
+		pause := scanPauseFactor * time.Since(began)
 		var startErr, updateErr error
 		for _, name := range unstarted {
 			startErr = cmp.Or(f.apply(ctx, &raftfsm.StartSignInChecks{Time: f.Login.now().UnixMilli(), Provider: name}), startErr)
@@ -88,7 +92,7 @@ func (f RefreshFollower) Run(ctx context.Context) {
 		idle, cancel := context.WithTimeout(ctx, timeout)
 		_ = changed.Wait(idle)
 		cancel()
-		if retry.Sleep(ctx, pause) != nil {
+		if retry.Sleep(ctx, max(pause, scans.Reserve().Delay())) != nil {
 			return
 		}
 	}
