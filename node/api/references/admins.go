@@ -48,8 +48,8 @@ func (c *checker) adminGroup(p *raftfsm.IdentityProvider, qualifier, entry strin
 	if g, ok := c.view.GroupNamed(p.Name, id); ok {
 		return problem + "a group's display name does not count: write " + qualifier + raftfsm.AdminGroup + cmp.Or(g.ExternalID, g.ID)
 	}
-	if len(c.knownGroups(p)) == 0 {
-		return "" // the provider is new, or files are being checked without a cluster
+	if c.isUnused(p) {
+		return ""
 	}
 	return problem + "the groups claim gives none at a provider with SCIM, and SCIM has supplied no group with that id: " +
 		"provision the group, or name its members as " + qualifier + raftfsm.AdminUser + "SUBJECT"

@@ -3,19 +3,7 @@ package references
 import (
 	"fmt"
 	"strings"
-
-	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-func (x *index) knownGroups(p *raftfsm.IdentityProvider) map[string]bool {
-	known, isCached := x.groups[p.Name]
-	if !isCached {
-		known = identity.KnownGroups(x.view, p)
-		x.groups[p.Name] = known
-	}
-	return known
-}
 
 // checkGuardedGroup reports a group in a forbid, a redaction or a check that matches no known group.
 func (c *checker) checkGuardedGroup(pointer, prefix, id string) {
@@ -30,10 +18,8 @@ func (c *checker) checkGuardedGroup(pointer, prefix, id string) {
 func (c *checker) checkPermittedGroup(pointer, prefix, id string) {
 	if fate, remedy := c.formerGroup(id); fate != "" {
 		c.addWarning(Warning{Pointer: pointer, Message: prefix + fate + ", so this gives nobody access: " + remedy, IsNote: true})
-	} else if problem, _ := c.unknownGroup(id, false); problem != "" && len(c.notes) < maxWarnings {
-		c.notes = append(c.notes, Warning{
-			Kind: c.head.Kind, Name: c.head.Metadata.Name, Pointer: pointer, Message: prefix + problem, IsNote: true,
-		})
+	} else if problem, _ := c.unknownGroup(id, false); problem != "" {
+		c.noteForAuthor(pointer, prefix+problem)
 	}
 }
 
@@ -47,7 +33,7 @@ func (c *checker) checkPermittedGroups(pointer string, groups []string) {
 // formerGroup says what has become of a group, if id is only a former name.
 func (c *checker) formerGroup(id string) (fate, remedy string) {
 	idp, name, _ := strings.Cut(id, "#")
-	if p, ok := c.view.IdentityProvider(idp); !ok || !c.view.ProvisionsGroups(p) || c.knownGroups(p)[name] {
+	if p, ok := c.view.IdentityProvider(idp); !ok || !c.view.ProvisionsGroups(p) || c.knowsGroup(p, name) {
 		return "", ""
 	}
 	if g, ok := c.view.GroupFormerlyNamed(idp, name); ok {
@@ -65,33 +51,20 @@ func (c *checker) formerGroup(id string) (fate, remedy string) {
 
 // unknownGroup returns the problem with a name that matches no known group. Only SCIM tells of all groups. Otherwise the group may just
 // have no member who has signed in, so the problem is not certain.
-func (c *checker) unknownGroup(id string, isGuard bool) (problem string, isCertain bool) {
+func (x *index) unknownGroup(id string, isGuard bool) (problem string, isCertain bool) {
 	idp, name, _ := strings.Cut(id, "#")
-	p, ok := c.view.IdentityProvider(idp)
-	if !ok || c.mustStop() {
-		return "", false
-	}
-	switch known := c.knownGroups(p); {
-	case known[name]:
-	case c.view.ProvisionsGroups(p):
+	switch p, ok := x.view.IdentityProvider(idp); {
+	case !ok, x.knowsGroup(p, name):
+	case x.view.ProvisionsGroups(p):
 		reach := "to nobody"
 		if isGuard && p.GroupsClaim != "" {
 			reach = "only to users whose groups claim lists it"
 		}
 		return "SCIM has supplied no group " + id + ", so this applies " + reach + ": provision the group, or give its name or externalId", true
-	case len(known) > 0:
+	case len(x.directoryOf(p).claimed) > 0:
 		return "no user who has signed in is in the group " + id + ": check that the provider's claim spells it so", false
-	case p.Provisions() && p.GroupsClaim == "" && c.hasAccounts(idp):
+	case p.Provisions() && p.GroupsClaim == "" && x.directoryOf(p).hasAccounts:
 		return "SCIM has supplied no groups, so " + id + " matches nobody: provision groups, or set spec.claims.groups of the provider", true
 	}
 	return "", false
-}
-
-func (c *checker) hasAccounts(idp string) bool {
-	for a := range c.view.Accounts() {
-		if a.IdP == idp {
-			return true
-		}
-	}
-	return false
 }

@@ -44,7 +44,7 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 	case *manifest.Role:
 		c.reportEach("/spec/agents", r.Spec.Agents, c.agent)
 		c.checkPermittedGroups("/spec/groups", r.Spec.Groups)
-		c.reportEach("/spec/users", r.Spec.Users, c.userOrGroup)
+		c.checkPermittedUsers("/spec/users", r.Spec.Users)
 	case *manifest.Policy:
 		c.checkPolicy(&r.Spec)
 	case *manifest.Redaction:
@@ -97,7 +97,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		c.reportEach(at+"/agents", rule.Agents, c.agent)
 		c.reportEach(at+"/roles", rule.Roles, c.role)
 		c.checkPermittedGroups(at+"/groups", rule.Groups)
-		c.reportEach(at+"/users", rule.Users, c.userOrGroup)
+		c.checkPermittedUsers(at+"/users", rule.Users)
 		c.reportEach(at+"/tools", rule.Tools, c.permittedTool)
 		c.reportEach(at+"/prompts", rule.Prompts, c.item)
 		c.reportEach(at+"/resources", rule.Resources, c.item)
@@ -140,7 +140,7 @@ func (c *checker) checkCedar(text string) {
 			isNote := r.Type == policy.TypeApprover && c.needsAdministrator(r.ID)
 			c.addWarning(Warning{Pointer: "/spec/cedar", Message: position + problem, IsNote: isNote})
 		} else {
-			c.checkPeople(position, r)
+			c.checkPeople(position, r, found)
 		}
 		if r.Type == policy.TypeApprover {
 			c.checkApproverMembers("/spec/cedar", position, r.ID)

@@ -23,7 +23,6 @@ const (
 // index holds the lookups that are too slow to repeat for each resource. Each is built when it is first needed.
 type index struct {
 	view       raftfsm.View
-	groups     map[string]map[string]bool // identity.KnownGroups, by provider
 	upstreams  func() []*raftfsm.Upstream
 	agentRoles func() map[string]bool
 	servers    func() map[string][]*raftfsm.Upstream // by ServerOf
@@ -31,12 +30,13 @@ type index struct {
 	guards     map[*raftfsm.Upstream][]guard
 
 	representatives map[string][]*raftfsm.Upstream // by ServerOf
+	directories     map[string]*directory          // by identity provider
+	emptyRoles      map[string]bool                // the results of lacksMembers
 }
 
 func newIndex(v raftfsm.View) *index {
 	x := &index{
 		view:      v,
-		groups:    map[string]map[string]bool{},
 		guards:    map[*raftfsm.Upstream][]guard{},
 		upstreams: sync.OnceValue(func() []*raftfsm.Upstream { return slices.Collect(v.Upstreams()) }),
 		agentRoles: sync.OnceValue(func() map[string]bool {
@@ -49,6 +49,8 @@ func newIndex(v raftfsm.View) *index {
 			return roles
 		}),
 		representatives: map[string][]*raftfsm.Upstream{},
+		directories:     map[string]*directory{},
+		emptyRoles:      map[string]bool{},
 	}
 	x.servers, x.forbids = sync.OnceValue(x.upstreamsByServer), sync.OnceValue(x.centralForbids)
 	return x
@@ -61,6 +63,8 @@ type checker struct {
 	head     *manifest.Envelope
 	steps    int
 	warnings []Warning
+	// noted counts the warnings that are notes. They have their own limit, because stopping the check fails a strict change.
+	noted int
 	// unlisted is an upstream that has listed no tools, so that a name could not be compared with them.
 	unlisted string
 	// notes are only for the author of a change, because they may describe what was intended.
@@ -68,7 +72,7 @@ type checker struct {
 }
 
 func (c *checker) mustStop() bool {
-	return c.steps > maxSteps || len(c.warnings) >= maxWarnings || c.ctx.Err() != nil
+	return c.steps > maxSteps || len(c.warnings)-c.noted >= maxWarnings || c.ctx.Err() != nil
 }
 
 func (c *checker) report(pointer, problem string) { c.reportName(pointer, "", problem) }
@@ -80,9 +84,19 @@ func (c *checker) reportName(pointer, name, problem string) {
 
 // addWarning adds a warning about the resource that is being checked, unless its message is empty.
 func (c *checker) addWarning(w Warning) {
-	if w.Message != "" && !c.mustStop() {
-		w.Kind, w.Name = c.head.Kind, c.head.Metadata.Name
-		c.warnings = append(c.warnings, w)
+	if w.Message == "" || c.mustStop() || w.IsNote && c.noted >= maxWarnings {
+		return
+	}
+	if w.IsNote {
+		c.noted++
+	}
+	w.Kind, w.Name = c.head.Kind, c.head.Metadata.Name
+	c.warnings = append(c.warnings, w)
+}
+
+func (c *checker) noteForAuthor(pointer, problem string) {
+	if len(c.notes) < maxWarnings {
+		c.notes = append(c.notes, Warning{Kind: c.head.Kind, Name: c.head.Metadata.Name, Pointer: pointer, Message: problem, IsNote: true})
 	}
 }
 

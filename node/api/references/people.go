@@ -1,15 +1,17 @@
 package references
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// checkPeople checks the users and groups that a name in Cedar stands for. The role of a permit has its own notes.
-func (c *checker) checkPeople(position string, r policy.Reference) {
+// checkPeople checks the users and groups that r stands for, which is one of all names in a policy. The role of a permit has its own notes.
+func (c *checker) checkPeople(position string, r policy.Reference, all []policy.Reference) {
 	const at = "/spec/cedar"
 	switch role, isRole := c.view.Role(r.ID); {
 	case r.Type == "Group" && r.InForbid:
@@ -17,85 +19,139 @@ func (c *checker) checkPeople(position string, r policy.Reference) {
 	case r.Type == "Group":
 		c.checkPermittedGroup(at, position, r.ID)
 	case r.Type == "User" && r.InForbid:
-		c.checkForbiddenUser(position, r.ID)
+		c.checkForbiddenUser(position, r.ID, c.isTeams(), func(id string) bool {
+			return slices.ContainsFunc(all, func(other policy.Reference) bool { return other.InForbid && other.ID == id })
+		})
+	case r.Type == "User":
+		c.checkPermittedUser(at, position, r.ID)
 	case r.Type == "Role" && r.InForbid && isRole:
 		position += "role " + role.Name + ": "
 		for _, group := range role.Groups {
 			c.checkGuardedGroup(at, position, group)
 		}
+		isForTeam := c.isTeams() || c.isTeamRole(role)
 		for _, user := range role.Users {
-			c.checkForbiddenUser(position, user)
+			c.checkForbiddenUser(position, user, isForTeam, func(id string) bool { return slices.Contains(role.Users, id) })
 		}
 	}
 }
 
-// checkForbiddenUser reports an address in the place of an id. Teams may not look users up by address, so their policies are skipped.
-func (c *checker) checkForbiddenUser(prefix, id string) {
-	if meant := c.usersWithAddress(id); len(meant) > 0 && !c.isTeams() {
-		c.report("/spec/cedar", prefix+id+" matches nobody, because rules name users only by id: write "+strings.Join(meant, " or "))
+// checkForbiddenUser reports a name that is not a user's present id. isNamed reports whether the rule also has another id.
+func (c *checker) checkForbiddenUser(prefix, id string, isForTeam bool, isNamed func(id string) bool) {
+	w := Warning{Pointer: "/spec/cedar", IsNote: true}
+	if problem, isCertain := c.mistakenUser(id, isForTeam); problem != "" {
+		w.Message, w.IsNote = prefix+problem, !isCertain
+	} else if newer := c.newerID(id); newer != "" && !isNamed(newer) {
+		w.Message = prefix + "the user " + id + " has a new id since spec.claims.user of the provider changed: add " + newer
+	}
+	c.addWarning(w)
+}
+
+func (c *checker) checkPermittedUser(pointer, prefix, id string) {
+	if problem, _ := c.mistakenUser(id, c.isTeams()); problem != "" {
+		c.noteForAuthor(pointer, prefix+problem)
 	}
 }
 
-// usersWithAddress returns the ids of the users whose verified address or SCIM userName stands in id, unless id is a known person's own.
-// Other names do not count, because a user could choose one to make a strict pipeline fail.
-func (x *index) usersWithAddress(id string) (ids []string) {
-	_, hasAccount := x.view.AccountOf(id)
-	if u, ok := x.view.User(id); hasAccount || ok && u.LoginTime != 0 { // revoking a mistyped id also leaves a record
-		return nil
+func (c *checker) checkPermittedUsers(pointer string, users []string) {
+	c.reportEach(pointer, users, c.userOrGroup)
+	for i, user := range users {
+		c.checkPermittedUser(fmt.Sprint(pointer, "/", i), "", user)
 	}
+}
+
+// mistakenUser returns the problem with an address or login in the place of an id.
+func (x *index) mistakenUser(id string, isForTeam bool) (problem string, isCertain bool) {
+	const cause = " matches nobody, because rules name users only by id: "
+	switch meant, isCertain := x.usersMeantBy(id, isForTeam); {
+	case isCertain:
+		return id + cause + "write " + strings.Join(meant, " or "), true
+	case len(meant) > 0:
+		return id + " probably" + cause + "check whether you mean " + strings.Join(meant, " or "), false
+	case isForTeam && x.looksLikeAddress(id):
+		return id + " probably" + cause + "ask an administrator for the id", false
+	}
+	return "", false
+}
+
+// maxSuggestions bounds the ids in a message, because many users can share an unverified address.
+const maxSuggestions = 5
+
+// usersMeantBy returns the ids of the users whose address or login stands in id, unless id is a known person's own. Only a verified address
+// and a SCIM userName are certain, because a user could choose another name to make a strict pipeline fail. Teams may not look users up.
+func (x *index) usersMeantBy(id string, isForTeam bool) (ids []string, isCertain bool) {
+	if isForTeam || x.isKnownUser(id) {
+		return nil, false
+	}
+	var certain []string
 	idp, name, _ := strings.Cut(id, "#")
-	users, _ := x.view.Named(idp, name)
-	for _, u := range users {
-		if u.EmailVerified && strings.EqualFold(u.Email, name) {
-			ids = append(ids, u.ID)
+	users, accounts := x.view.Named(idp, name)
+	add := func(user string, isVerified bool) {
+		switch {
+		case user == "" || user == id:
+		case isVerified:
+			certain = append(certain, user)
+		default:
+			ids = append(ids, user)
 		}
 	}
-	if a, ok := x.view.AccountNamed(idp, name); ok && a.User != "" && !slices.Contains(ids, a.User) {
-		ids = append(ids, a.User)
+	for _, u := range users {
+		add(u.ID, u.EmailVerified && strings.EqualFold(u.Email, name))
 	}
-	return ids
-}
-
-// checkApproverMembers reports a role of approvers whose entries match no unblocked user. The directory causes that, so it is a note.
-func (c *checker) checkApproverMembers(pointer, prefix, name string) {
-	if role, ok := c.view.Role(name); ok && name != policy.ApproverUser && c.lacksMembers(role) {
-		c.addWarning(Warning{
-			Pointer: pointer, IsNote: true,
-			Message: prefix + "role " + name + " has no known member who is not blocked, so calls may wait in vain: add an approver to the role",
-		})
+	for _, a := range accounts {
+		add(a.User, strings.EqualFold(a.UserName, name))
 	}
-}
-
-// lacksMembers reports whether a role has users or groups, and none of them yields an unblocked user.
-func (x *index) lacksMembers(role *raftfsm.Role) bool {
-	return len(role.Users)+len(role.Groups) > 0 &&
-		!slices.ContainsFunc(role.Users, x.mayBeUnblocked) && !slices.ContainsFunc(role.Groups, x.mayHaveUnblockedMember)
-}
-
-// mayBeUnblocked is also true for the id of somebody who has not signed in yet.
-func (x *index) mayBeUnblocked(user string) bool {
-	if u, ok := x.view.User(user); ok {
-		return !u.Disabled
+	if len(certain) > 0 {
+		ids = certain
 	}
-	return user != "" && len(x.usersWithAddress(user)) == 0
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+	return ids[:min(len(ids), maxSuggestions)], len(certain) > 0
 }
 
-// mayHaveUnblockedMember is also true while the provider has supplied no groups at all.
-func (x *index) mayHaveUnblockedMember(group string) bool {
-	idp, name, _ := strings.Cut(group, "#")
+// isKnownUser asks for more than a record, because revoking a mistyped id also leaves one.
+func (x *index) isKnownUser(id string) bool {
+	_, hasAccount := x.view.AccountOf(id)
+	u, ok := x.view.User(id)
+	return hasAccount || ok && u.LoginTime != 0
+}
+
+// looksLikeAddress does not depend on who has the address. With a spec.claims.user, addresses may well be ids.
+func (x *index) looksLikeAddress(id string) bool {
+	idp, name, _ := strings.Cut(id, "#")
 	p, ok := x.view.IdentityProvider(idp)
+	return ok && p.UserClaim == "" && strings.Contains(name, "@") && !x.isKnownUser(id)
+}
+
+// newerID returns the id under which a user last signed in, or "" if that is id.
+func (x *index) newerID(id string) (newer string) {
+	u, ok := x.view.User(id)
 	if !ok {
-		return true // a missing provider has its own warning
+		return ""
 	}
-	if !x.view.ProvisionsGroups(p) {
-		known := x.knownGroups(p) // blocking a user clears their claimed groups
-		return len(known) == 0 || known[name]
+	last := u.LoginTime
+	for _, alias := range x.view.AliasesOf(u) {
+		if alias.LoginTime > last {
+			newer, last = alias.ID, alias.LoginTime
+		}
 	}
-	g, ok := x.view.GroupNamed(idp, name)
-	return ok && slices.ContainsFunc(x.view.Members(g.ID), func(a *raftfsm.Account) bool { return x.mayBeUnblocked(a.User) })
+	return newer
+}
+
+func (x *index) isTeamRole(role *raftfsm.Role) bool {
+	return manifest.Owner(x.view, manifest.KindRole, role.Name) != nil
 }
 
 // mayMislead reports whether the members of a role can cause a warning about a rule that names the role.
 func (x *index) mayMislead(role *raftfsm.Role) bool {
-	return x.lacksMembers(role) || slices.ContainsFunc(role.Users, func(id string) bool { return len(x.usersWithAddress(id)) > 0 })
+	isForTeam := x.isTeamRole(role)
+	isMistakenUser := func(id string) bool {
+		problem, _ := x.mistakenUser(id, isForTeam)
+		return problem != "" || x.newerID(id) != ""
+	}
+	isUnknownGroup := func(id string) bool {
+		problem, _ := x.unknownGroup(id, true)
+		return problem != ""
+	}
+	return slices.ContainsFunc(role.Users, isMistakenUser) || slices.ContainsFunc(role.Groups, isUnknownGroup) || x.lacksMembers(role)
 }

@@ -1,6 +1,7 @@
 package references
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -9,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func corpWithSCIM(owners ...string) raftfsm.Command {
+func corpWithSCIM(owners ...string) *raftfsm.PutIdentityProvider {
 	return &raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "corp", Issuer: "https://corp.example", GroupsClaim: "groups", ProvisioningHash: []byte("hash"),
 		Admins: &raftfsm.Admins{Owner: owners},
@@ -40,6 +41,17 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 	forbid, permit := rule("forbid", `Group::"corp#temps"`), rule("permit", `Group::"corp#temps"`)
 	approval := rule(`@approval("x") forbid`, `Agent::"a"`)
 	team := &raftfsm.PutTeam{Team: raftfsm.Team{Name: "t", Admins: []string{"corp#group:temps"}}}
+	owner := func(owns ...raftfsm.NamePattern) raftfsm.Command {
+		return &raftfsm.PutTeam{Team: raftfsm.Team{Name: "t", Owns: owns}}
+	}
+	byRole, byAddress := rule("forbid", `Role::"x"`), rule("forbid", `User::"corp#ann@corp"`)
+	suspend := func(id string) raftfsm.Command {
+		return &raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: id, Kind: raftfsm.RevokeUser, Subject: id, Suspends: true}}
+	}
+	noAnn, noBob := suspend("corp#ann"), suspend("corp#bob")
+	newID := &raftfsm.PutUser{User: raftfsm.User{ID: "corp#42", IdP: "corp", Subject: "42", Sub: "ann", LoginTime: 2}}
+	onlySCIM := corpWithSCIM("group:it")
+	onlySCIM.Provider.GroupsClaim = ""
 	const warning, risk, note = "warning", "note and risk", "note"
 	for name, c := range map[string]struct {
 		commands       commands // the last one is the change
@@ -48,9 +60,9 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 	}{
 		"a verified address":     {commands{rule("forbid", `User::"corp#Ann@corp"`)}, "Policy", warning, "write corp#ann"},
 		"a SCIM userName":        {commands{rule("forbid", `User::"corp#cy@corp"`)}, "Policy", warning, "write corp#cy"},
-		"an unverified address":  {commands{rule("forbid", `User::"corp#bob@corp"`)}, "Policy", "", ""},
+		"an unverified address":  {commands{rule("forbid", `User::"corp#bob@corp"`)}, "Policy", risk, "you mean corp#bob"},
 		"an id like an address":  {commands{user("ann@corp", true), rule("forbid", `User::"corp#ann@corp"`)}, "Policy", "", ""},
-		"an address in a role":   {commands{rule("forbid", `Role::"x"`), role("corp#bob corp#ann@corp", "")}, "Role", warning, "write corp#ann"},
+		"an address in a role":   {commands{byRole, role("corp#bob corp#ann@corp", "")}, "", warning, "write corp#ann"},
 		"a renamed forbid":       {commands{temps, renamed, forbid}, "Policy", warning, "write corp#agency or corp#7"},
 		"a renamed permit":       {commands{temps, renamed, permit}, "Policy", risk, "write corp#agency or corp#7"},
 		"a deleted group":        {commands{temps, joins, deleted, forbid}, "Policy", warning, "has been deleted"},
@@ -63,6 +75,18 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 		"an approver who is new": {commands{role("corp#dee", ""), approval}, "Policy", "", ""},
 		"the approver has left":  {commands{temps, joins, account(false), role("", "corp#temps"), approval}, "Policy", risk, "no known member"},
 		"a leaver gets the role": {commands{account(false), approval, role("corp#cy", "")}, "Role", risk, "no known member"},
+		"a suspended approver":   {commands{noAnn, role("corp#ann", ""), approval}, "Policy", risk, "no known member"},
+		"a suspended alias":      {commands{noAnn, newID, role("corp#42", ""), approval}, "Policy", risk, "no known member"},
+		"one claimant is left":   {commands{noAnn, role("", "corp#it"), approval}, "Policy", "", ""},
+		"no claimant is left":    {commands{noAnn, noBob, role("", "corp#it"), approval}, "Policy", risk, "no known member"},
+		"SCIM replaces a claim":  {commands{onlySCIM}, "IdentityProvider", risk, "the groups claim gives none"},
+		"a permit's address":     {commands{rule("permit", `User::"corp#ann@corp"`)}, "Policy", note, "write corp#ann"},
+		"a role's address":       {commands{role("corp#ann@corp", "")}, "Role", note, "write corp#ann"},
+		"a role's former name":   {commands{temps, renamed, byRole, role("corp#ann", "corp#temps")}, "", warning, "has been renamed"},
+		"a team's forbid":        {commands{owner("policy/x"), byAddress}, "Policy", risk, "ask an administrator"},
+		"a team's role":          {commands{owner("role/x"), role("corp#ann@corp", ""), byRole}, "Policy", risk, "ask an administrator"},
+		"a former id":            {commands{newID, rule("forbid", `User::"corp#ann"`)}, "Policy", risk, "add corp#42"},
+		"both ids":               {commands{newID, role("corp#ann corp#42", ""), byRole}, "Policy", "", ""},
 	} {
 		state, last := newState(t), len(c.commands)-1
 		apply(t, state, corpWithSCIM(), user("ann", true), user("bob", false), account(true))
@@ -80,5 +104,16 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 		if severity != c.severity || len(found) > 1 || len(found) == 1 && !strings.Contains(found[0].Message, c.text) {
 			t.Errorf("%s: got %v as %q, want %q as %q", name, found, severity, c.text, c.severity)
 		}
+	}
+}
+
+func TestManyNotesDoNotBecomeAWarning(t *testing.T) {
+	var owners []string
+	for i := range maxWarnings + 1 {
+		owners = append(owners, fmt.Sprint("group:", i))
+	}
+	view := apply(t, newState(t), corpWithSCIM(owners...), &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "staff"}})
+	if found := Check(t.Context(), view); len(found) != maxWarnings || !found[len(found)-1].IsNote {
+		t.Errorf("got %v, want %d notes", found, maxWarnings)
 	}
 }
