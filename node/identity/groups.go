@@ -2,8 +2,6 @@ package identity
 
 import (
 	"net/url"
-	"regexp"
-	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -28,41 +26,14 @@ func GroupsExpired(view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.Us
 	return p.GroupsClaim != "" && u.GroupsTime != 0 && now.Sub(time.UnixMilli(u.GroupsTime)) > GroupsLifetime && !view.ProvisionsGroups(p)
 }
 
-var uuid = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
-
-// namesOf returns the names by which rules refer to a provisioned group: its display name, and its externalId, which is what the tokens of
-// Entra ID call it. Many directories let anyone name a group, so a display name does not count if it could be the id of another group.
-func namesOf(view raftfsm.View, g *raftfsm.Group) (names []string) {
-	if g.ExternalID != "" {
-		names = append(names, g.ExternalID)
+// namesOfClaimedGroup returns all names of a group in a claim. The tokens of Entra ID list ids, while a rule may use the display name that
+// SCIM has for the group, or had.
+func namesOfClaimedGroup(view raftfsm.View, idp, claimed string) (present, former []string) {
+	g, ok := view.GroupNamed(idp, claimed)
+	if !ok {
+		return []string{claimed}, nil
 	}
-	_, isID := view.GroupByExternalID(g.IdP, g.Name)
-	if mayBeID := uuid.MatchString(g.Name) && g.ExternalID != ""; !isID && !mayBeID { // that other group need not be provisioned
-		names = slices.Insert(names, 0, g.Name)
-	}
-	return names
-}
-
-// KnownGroups returns the names of a provider's groups that the gateway has seen: those of SCIM, or else those of users' last sign-ins.
-func KnownGroups(view raftfsm.View, p *raftfsm.IdentityProvider) map[string]bool {
-	known := map[string]bool{}
-	add := func(names []string) {
-		for _, name := range names {
-			known[name] = true
-		}
-	}
-	if view.ProvisionsGroups(p) {
-		for g := range view.GroupsAt(p.Name) {
-			add(namesOf(view, g))
-		}
-	} else if p.GroupsClaim != "" {
-		for u := range view.Users() {
-			if u.IdP == p.Name {
-				add(u.Groups)
-			}
-		}
-	}
-	return known
+	return view.GroupNames(g), g.FormerNames
 }
 
 func atLoginURL(view raftfsm.View, p *raftfsm.IdentityProvider) string {

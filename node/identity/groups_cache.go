@@ -32,13 +32,20 @@ func (c *groupsCache) provisioned(view raftfsm.View, record *raftfsm.Account, cl
 		var names []string
 		for _, id := range record.Groups {
 			if g, ok := view.Group(id); ok {
-				names = append(names, namesOf(view, g)...)
+				names = append(names, view.GroupNames(g)...)
 			}
+		}
+		var onlyClaimed []string
+		former := view.FormerGroupNames(record)
+		for _, name := range difference(claimed, names) {
+			present, earlier := namesOfClaimedGroup(view, record.IdP, name)
+			onlyClaimed = append(onlyClaimed, present...)
+			former = append(former, earlier...)
 		}
 		return groupNames{
 			names:       qualifyGroups(record.IdP, names),
-			onlyClaimed: qualifyGroups(record.IdP, difference(claimed, names)),
-			former:      qualifyGroups(record.IdP, difference(view.FormerGroupNames(record), names)),
+			onlyClaimed: qualifyGroups(record.IdP, difference(onlyClaimed, names)),
+			former:      qualifyGroups(record.IdP, difference(former, names)),
 		}
 	})
 }

@@ -37,3 +37,18 @@ func TestAColleaguesWritesLeaveTheResolvedGroupsAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestNestedMemberIsDoubtedUnderEveryNameOfTheGroup(t *testing.T) {
+	s, a := provisionedCompany(t)
+	header := token(t, map[string]string{"sub": "ann", "groups": "7"})
+	for _, name := range []string{"temps", "agency"} {
+		s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "outer", IdP: "corp", Name: name, ExternalID: "7"}, KeepNames: []string{"temps"}})
+		c, err := a.Authenticate(t.Context(), header, "/mcp/x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !c.MayBeIn("corp#7") || !c.MayBeIn("corp#temps") || !c.MayBeIn("corp#"+name) || len(c.Groups) != 1 {
+			t.Errorf("named %s: got the groups %q and the doubts %+v, want only inner, and the other names in doubt", name, c.Groups, c.Doubts)
+		}
+	}
+}
