@@ -16,6 +16,13 @@ import (
 // pollInterval is how often the leader looks for work.
 const pollInterval = 200 * time.Millisecond
 
+// pauseAfterScan returns how long the leader waits after it has found so many due credentials. Each scan reads the whole backlog again,
+// so at a fixed interval a leader that has fallen behind would have ever less time to catch up. Renew does not wait for a scan.
+func pauseAfterScan(due int) time.Duration {
+	const perCredential, longest = 200 * time.Microsecond, 10 * time.Second
+	return min(max(time.Duration(due)*perCredential, pollInterval), longest)
+}
+
 // Run runs on the leader until ctx ends. It queues the credentials that are due for a refresh, and abandons refreshes whose result is
 // overdue. Refreshes in flight continue after it returns.
 func (r *Refresher) Run(ctx context.Context) {
@@ -28,7 +35,9 @@ func (r *Refresher) Run(ctx context.Context) {
 	var nextGiveUp time.Time
 	health.ReportJob(ctx, nil) // a failed refresh is the condition of its credential or token endpoint
 	for {
+		due := 0
 		for c := range r.Store.Read().CredentialsDue(time.Now().UnixMilli()) {
+			due++
 			switch {
 			case r.mayRefresh(c):
 				r.enqueue(c)
@@ -39,7 +48,7 @@ func (r *Refresher) Run(ctx context.Context) {
 				backoff.Reset()
 			}
 		}
-		if retry.Sleep(ctx, pollInterval) != nil {
+		if retry.Sleep(ctx, pauseAfterScan(due)) != nil {
 			return
 		}
 	}
