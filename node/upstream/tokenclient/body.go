@@ -108,15 +108,23 @@ func (m members) nested(name string) (members, bool) {
 // scalars returns all string, number and boolean fields as strings.
 func (m members) scalars() map[string]string {
 	plain := map[string]string{}
-	for name, value := range m {
-		switch value.Kind() {
-		case '"':
-			plain[name] = unquote(value)
-		case '0', 't', 'f':
-			plain[name] = string(value)
+	for name := range m {
+		if text, ok := m.scalar(name); ok {
+			plain[name] = text
 		}
 	}
 	return plain
+}
+
+// scalar returns one element of scalars, without copying the tokens beside it.
+func (m members) scalar(name string) (text string, ok bool) {
+	switch value := m[name]; value.Kind() {
+	case '"':
+		return unquote(value), true
+	case '0', 't', 'f':
+		return string(value), true
+	}
+	return "", false
 }
 
 // isError reports whether the body is an error: it has an error field (RFC 6749 section 5.2), or ok is false, as at Slack.

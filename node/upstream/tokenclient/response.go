@@ -168,7 +168,8 @@ func (f *fields) token(name string) crypto.Secret {
 // none. Keycloak sends 0 for tokens that never expire.
 func (m members) lifetime(names ...string) time.Duration {
 	for _, name := range names {
-		seconds, err := strconv.ParseFloat(m.scalars()[name], 64)
+		text, _ := m.scalar(name)
+		seconds, err := strconv.ParseFloat(text, 64)
 		if err == nil && seconds > 0 && !math.IsInf(seconds, 0) {
 			return time.Duration(min(seconds, maxLifetime.Seconds()) * float64(time.Second))
 		}
