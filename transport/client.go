@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -100,10 +101,23 @@ func NewClient(config ClientConfig) *Client {
 	return c
 }
 
+type largeDownloadKey struct{}
+
+// WithLargeDownload makes a Client try TCP first for a GET request. QUIC sends only while its goroutines get to run, so a busy node
+// delivers a few megabytes a second.
+func WithLargeDownload(ctx context.Context) context.Context {
+	return context.WithValue(ctx, largeDownloadKey{}, true)
+}
+
 // RoundTrip implements http.RoundTripper.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL == nil || r.URL.Scheme != "https" || c.usesTCP(r.URL.Host) {
 		return c.tcp.RoundTrip(r)
+	}
+	if r.Method == http.MethodGet && r.Context().Value(largeDownloadKey{}) != nil {
+		if answer, err := c.tcp.RoundTrip(r); err == nil {
+			return answer, nil
+		}
 	}
 
 	body := holdBody(r)

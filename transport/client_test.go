@@ -67,6 +67,25 @@ func TestClientPrefersHTTP3(t *testing.T) {
 	get(t, client, strings.Replace(server.url, "127.0.0.1", "localhost", 1), "HTTP/3.0 ")
 }
 
+func TestLargeDownloadPrefersTCP(t *testing.T) {
+	server := startServer(t, echo, nil)
+	for want, isTCPBlocked := range map[string]bool{"HTTP/2.0 ": false, "HTTP/3.0 ": true} {
+		client := newTestClient(t, server.pair)
+		if isTCPBlocked {
+			client.tcp.DialContext = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+		}
+		r, err := http.NewRequestWithContext(WithLargeDownload(t.Context()), http.MethodGet, server.url, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		answer, err := client.RoundTrip(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		checkAnswer(t, answer, want)
+	}
+}
+
 func TestClientFallsBackToTCP(t *testing.T) {
 	server, pair := startWithoutUDP(t, echo)
 	transport := newTestClient(t, pair)

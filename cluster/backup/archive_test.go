@@ -470,3 +470,17 @@ func BenchmarkArchive(b *testing.B) {
 		}
 	})
 }
+
+type writeCounter int
+
+func (c *writeCounter) Write(p []byte) (int, error) {
+	*c++
+	return len(p), nil
+}
+
+func TestArchiveIsWrittenInLargePieces(t *testing.T) {
+	var writes writeCounter
+	if err := newSample(t, 100).writer(t).Write(&writes); err != nil || writes != 1 {
+		t.Errorf("a small archive took %d writes (error %v), want 1", writes, err)
+	}
+}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"archive/tar"
+	"bufio"
 	"bytes"
 	"compress/gzip"
 	"context"
@@ -100,8 +101,10 @@ func (w *Writer) Write(to io.Writer) error {
 }
 
 func (w *Writer) write(to io.Writer) error {
+	// gzip writes as little as 240 bytes at a time, and each write to a connection costs a frame.
+	buffered := bufio.NewWriterSize(to, 1<<20)
 	// Choose the fastest level, because most of the content is ciphertext and hashes, which do not compress.
-	zipped, err := gzip.NewWriterLevel(to, gzip.BestSpeed)
+	zipped, err := gzip.NewWriterLevel(buffered, gzip.BestSpeed)
 	if err != nil {
 		return err
 	}
@@ -125,7 +128,7 @@ func (w *Writer) write(to io.Writer) error {
 	if err := out.add(nameSums, sums); err != nil {
 		return err
 	}
-	return errors.Join(out.tar.Close(), zipped.Close())
+	return errors.Join(out.tar.Close(), zipped.Close(), buffered.Flush())
 }
 
 func digest(text []byte) []byte {

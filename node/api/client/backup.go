@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // ForNode returns a client for another node of the same cluster, with the same token.
@@ -42,12 +44,12 @@ func (c *Client) ConfirmBackup(ctx context.Context, archive api.BackupMeta) erro
 }
 
 func (c *Client) getBackup(ctx context.Context, w io.Writer, header http.Header) (api.BackupMeta, error) {
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: api.PathBackup, header: header})
+	resp, err := c.send(transport.WithLargeDownload(ctx), request{method: http.MethodGet, path: api.PathBackup, header: header})
 	if err != nil {
 		return api.BackupMeta{}, err
 	}
 	defer resp.Body.Close()
-	meta, err := api.ReadBackup(io.TeeReader(resp.Body, w))
+	meta, err := api.ReadBackup(bufio.NewReaderSize(io.TeeReader(resp.Body, w), 256<<10))
 	if err != nil {
 		return meta, fmt.Errorf("verify the downloaded backup: %w", err)
 	}
