@@ -24,7 +24,7 @@ func (rep *reporter) readiness() []health.Condition {
 		if isolated := rep.diagnosis.isolation(); isolated != nil {
 			fresh.Message, fresh.Remedy = isolated.problem+": "+fresh.Message, isolated.remedy
 		}
-	} else if allowance == 0 && rep.fresh.IsCatchingUp() {
+	} else if allowance <= rep.fresh.Bound() && rep.fresh.IsCatchingUp() {
 		fresh.State, fresh.Message = health.Warning, "the node is still catching up with the leader"
 		fresh.Remedy = "Wait. If this lasts, check the node's CPU, its disk and its link to the leader."
 	}
