@@ -31,8 +31,8 @@ type Unknown struct {
 	Reason string
 }
 
-// Doubts holds what the sources of lower precedence say about a user, as far as it differs. Together with the other facts it forms the
-// second reading of the user. Policies must allow both readings.
+// Doubts holds what the sources of lower precedence say about a user, as far as it differs. Together with the other facts it forms
+// further readings of the user. Policies must allow every reading.
 type Doubts struct {
 	// ClaimedGroups are in a groups claim, but not among the user's groups in SCIM. FormerGroups are the earlier names of the user's groups.
 	ClaimedGroups, FormerGroups []string
@@ -67,6 +67,34 @@ func (d *Doubts) Describe() (sources []string) {
 	return sources
 }
 
+// Combinations returns the doubts for each way in which some of their sources can be right, each combination after its own parts. One
+// source must not cancel another, as an outdated claim of an exempt group would cancel the forbid for a renamed group.
+func (d *Doubts) Combinations() (combinations []Doubts) {
+	combine := func(differs bool, add func(Doubts) Doubts) {
+		if !differs {
+			return
+		}
+		earlier := combinations
+		combinations = append(combinations, add(Doubts{}))
+		for _, c := range earlier {
+			combinations = append(combinations, add(c))
+		}
+	}
+	combine(len(d.ClaimedGroups) > 0, func(c Doubts) Doubts { c.ClaimedGroups = d.ClaimedGroups; return c })
+	combine(len(d.FormerGroups) > 0, func(c Doubts) Doubts { c.FormerGroups = d.FormerGroups; return c })
+	combine(len(d.Claims) > 0, func(c Doubts) Doubts { c.Claims = d.Claims; return c })
+	combine(d.Email != "", func(c Doubts) Doubts { c.Email, c.EmailSource = d.Email, d.EmailSource; return c })
+	return combinations
+}
+
+// Groups returns all doubtful groups. d may be nil.
+func (d *Doubts) Groups() []string {
+	if d == nil {
+		return nil
+	}
+	return slices.Concat(d.ClaimedGroups, d.FormerGroups)
+}
+
 // Assuming returns the facts as they are if the doubts are true.
 func (f Facts) Assuming(d *Doubts) Facts {
 	f.Doubts = nil
@@ -93,7 +121,7 @@ func (f Facts) WithGroups(groups []string) Facts {
 	return f
 }
 
-// MayBeIn reports whether either reading has the user in a group of their own identity provider, or the groups are unknown.
+// MayBeIn reports whether any reading has the user in a group of their own identity provider, or the groups are unknown.
 func (f *Facts) MayBeIn(group string) bool {
 	return f.GroupsUnknown != "" || slices.Contains(f.Groups, group) ||
 		f.Doubts != nil && (slices.Contains(f.Doubts.ClaimedGroups, group) || slices.Contains(f.Doubts.FormerGroups, group))

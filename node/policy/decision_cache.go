@@ -29,10 +29,10 @@ const (
 // cacheKey names either one caller or an audience. A caller's further attributes are stored in the entry and compared on lookup. The zero
 // key stands for a result that must not be cached.
 type cacheKey struct {
-	agent, user     string
-	agentIndex      uint64
-	network         netip.Addr
-	isSecondReading bool
+	agent, user string
+	agentIndex  uint64
+	network     netip.Addr
+	reading     uint8
 
 	audience      string
 	isInteractive bool // the audience's agent is the built-in one, which needs no permit
@@ -55,7 +55,7 @@ func (c *compiled) callerKey(r *Request) cacheKey {
 	}
 	key := c.itemKey(r)
 	key.agent, key.agentIndex, key.user = r.Agent, r.AgentIndex, r.User
-	key.isSecondReading = r.isSecondReading
+	key.reading = r.reading
 	if c.reads[attrNetwork] {
 		key.network = r.Network
 	}

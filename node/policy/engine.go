@@ -60,7 +60,7 @@ type Request struct {
 	// Version selects the policies that decide the request.
 	Version Version
 
-	isSecondReading bool
+	reading uint8 // numbers the readings of the user, so that their cached results do not displace each other
 }
 
 // parsed returns the already parsed statements of the current policies, or nil if none have been compiled yet.
@@ -304,7 +304,7 @@ func (e *Engine) MayList(r Request) bool {
 	return e.load(&r).mayList(r)
 }
 
-func (c *compiled) mayList(r Request) bool { return c.passesBoth(r, c.mayListReading) }
+func (c *compiled) mayList(r Request) bool { return c.passesEachReading(r, c.mayListReading) }
 
 func (c *compiled) mayListReading(r Request) bool {
 	return c.listed.getOrDecide(c, c.audienceKey(&r), &r, func(q *query) (isListed, isStable bool) {

@@ -57,7 +57,7 @@ func (c *compiled) describe(r Request, argumentsKnown bool) string {
 	return c.check(&r).Summary()
 }
 
-// deciding returns the enforced statements that can apply to either reading of a request.
+// deciding returns the enforced statements that can apply to any reading of a request.
 func (c *compiled) deciding(r Request) (found sources) {
 	for _, reading := range c.readings(r) {
 		for _, who := range principals(r) {

@@ -6,14 +6,15 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
 	"github.com/sallyport-gateway/sallyport/node/person"
 )
 
-// Where the sources disagree about a user, a request is decided twice: without the doubtful facts, and with them. It must pass both times,
+// Where the sources disagree about a user, a request is decided without the doubtful facts, and again with them. It must pass each time,
 // so a doubtful fact can trigger a forbid but cannot satisfy a permit.
 
-// relevantDoubts returns the doubts about a request's user that some policy could notice, or nil.
-func (c *compiled) relevantDoubts(r *Request) *person.Doubts {
+// relevantDoubts returns the combinations of those doubts about a request's user that some policy could notice.
+func (c *compiled) relevantDoubts(r *Request) []person.Doubts {
 	if r.Doubts == nil {
 		return nil
 	}
@@ -22,10 +23,7 @@ func (c *compiled) relevantDoubts(r *Request) *person.Doubts {
 	if !c.hasPersonal {
 		d.Email, d.Claims = "", nil
 	}
-	if d.IsEmpty() {
-		return nil
-	}
-	return new(d)
+	return d.Combinations()
 }
 
 // mentionedGroups returns the groups that a policy or a role names.
@@ -39,50 +37,56 @@ func (c *compiled) mentionedGroups(groups []string) (mentioned []string) {
 	return mentioned
 }
 
-// secondReading returns the request as it is if the doubts are true.
-func (r Request) secondReading(d *person.Doubts) Request {
-	r.Facts, r.isSecondReading = r.Assuming(d), true
+// assuming returns the request as it is if d, which is element i of its relevantDoubts, is true.
+func (r Request) assuming(i int, d person.Doubts) Request {
+	r.Facts, r.reading = r.Assuming(&d), uint8(i+1)
 	return r
 }
 
-// readings returns the one or two readings of a request.
+// readings returns a request, followed by its doubtful readings.
 func (c *compiled) readings(r Request) []Request {
-	if d := c.relevantDoubts(&r); d != nil {
-		return []Request{r, r.secondReading(d)}
+	readings := []Request{r}
+	for i, d := range c.relevantDoubts(&r) {
+		readings = append(readings, r.assuming(i, d))
 	}
-	return []Request{r}
+	return readings
 }
 
-// passesBoth reports whether each reading of a request passes a test.
-func (c *compiled) passesBoth(r Request, passes func(Request) bool) bool {
+// passesEachReading reports whether each reading of a request passes a test.
+func (c *compiled) passesEachReading(r Request, passes func(Request) bool) bool {
 	if c.broken != nil || !passes(r) {
 		return false
 	}
-	d := c.relevantDoubts(&r)
-	return d == nil || passes(r.secondReading(d))
+	for i, d := range c.relevantDoubts(&r) {
+		if !passes(r.assuming(i, d)) {
+			return false
+		}
+	}
+	return true
 }
 
-// check decides both readings of a request.
+// check decides every reading of a request.
 func (c *compiled) check(r *Request) Decision {
 	if c.broken != nil {
 		return Decision{Errors: []string{c.broken.Error()}}
 	}
-	first := c.checkReading(r)
-	doubts := c.relevantDoubts(r)
-	if doubts == nil {
-		return first
+	decision := c.checkReading(r)
+	for i, d := range c.relevantDoubts(r) {
+		doubtful := c.checkReading(new(r.assuming(i, d)))
+		if !doubtful.Allowed {
+			doubtful.Doubt = strings.Join(d.Describe(), "; ")
+			doubtful.SuggestedPolicy = ""
+		}
+		decision = stricter(decision, doubtful).withTrial(stricter(decision.onTrial(), doubtful.onTrial()))
 	}
-	second := c.checkReading(new(r.secondReading(doubts)))
-	if !second.Allowed {
-		second.Doubt = strings.Join(doubts.Describe(), "; ")
-		second.SuggestedPolicy = ""
-	}
-	return stricter(first, second).withTrial(stricter(first.onTrial(), second.onTrial()))
+	return decision
 }
 
-// stricter returns the first denial. Without one, the approvals of both decisions add up.
+// stricter returns the first denial, and prefers a forbid to a missing permit. Without a denial, the approvals of both decisions add up.
 func stricter(first, second Decision) Decision {
 	switch {
+	case first.Verdict() == resourceuri.Unmatched && second.Verdict() == resourceuri.Forbidden && !second.NeedsApproval():
+		return second // a URI's normal form can do without a permit, but must not be forbidden
 	case second.Allowed || !first.Allowed && !first.NeedsApproval():
 		return first
 	case first.Allowed || !second.NeedsApproval():
@@ -91,6 +95,7 @@ func stricter(first, second Decision) Decision {
 	both := Decision{
 		Approvers: sortedSet(slices.Concat(first.Approvers, second.Approvers)),
 		Policies:  sortedSet(slices.Concat(first.Policies, second.Policies)),
+		Doubt:     first.Doubt,
 	}
 	if len(both.Policies) > len(first.Policies) {
 		both.Doubt = second.Doubt

@@ -35,6 +35,8 @@ func TestDoubtfulAndUnknownFactsOnlyTakeAccessAway(t *testing.T) {
 	wasContractor := person.Facts{Doubts: &person.Doubts{Claims: map[string]string{"type": "contractor"}}}
 	moved := person.Facts{Email: "old@corp", Doubts: &person.Doubts{Email: "new@corp", EmailSource: "SCIM"}}
 	stranger := person.Facts{Unknown: &person.Unknown{Email: true, Claims: []string{"type"}, Reason: "sign in"}}
+	twoSources := person.Facts{Doubts: &person.Doubts{FormerGroups: []string{"corp#outer"}, ClaimedGroups: []string{"corp#other"}}}
+	const inOther = `principal in Group::"corp#other"`
 	const inOuter, noType = `principal in Group::"corp#outer"`, "attribute type of user corp#ann is not known: sign in"
 	for name, test := range map[string]struct {
 		cedar  string
@@ -53,6 +55,8 @@ func TestDoubtfulAndUnknownFactsOnlyTakeAccessAway(t *testing.T) {
 		"a new address is forbidden":       {forbidWhen(`principal.email == "new@corp"`), moved, "SCIM has an email address"},
 		"and so is the old one":            {forbidWhen(`principal.email == "old@corp"`), moved, "forbidden"},
 		"both addresses are permitted":     {permitWhen(`principal.email like "*@corp"`), moved, ""},
+		"one doubt does not lift another":  {forbidWhen(inOuter + " && !(" + inOther + ")"), twoSources, "was called corp#outer"},
+		"two doubts add up":                {forbidWhen(inOuter + " && " + inOther), twoSources, "SCIM does not; a renamed"},
 
 		"an unknown attribute is forbidden": {forbidWhen(isContractor), stranger, noType},
 		"and so is its absence":             {forbidWhen(`!principal.hasTag("type")`), stranger, noType},
@@ -114,6 +118,29 @@ func TestUnknownFactsAreExplainedOnlyWhereTheyMatter(t *testing.T) {
 		permitAgents + `forbid (principal, action, resource) when { ` + isContractor + ` };`: false, // no value would reveal the upstream
 	} {
 		if got := New(newStore(t, map[string]string{"p": cedar})).UnknownFacts(r); (got != "") != want {
+			t.Errorf("%s: got the explanation %q, want one: %t", cedar, got, want)
+		}
+	}
+}
+
+func TestDoubtfulForbidHoldsForAURIsNormalForm(t *testing.T) {
+	e := New(newStore(t, map[string]string{"p": permitAgents + `
+		permit (principal is User, action, resource == Resource::"pay/FILE:///a");
+		forbid (principal in Group::"corp#outer", action, resource == Resource::"pay/file:///a");`}))
+	for doubts, want := range map[*person.Doubts]bool{nil: true, {FormerGroups: []string{"corp#outer"}}: false} {
+		r := callWith(person.Facts{Doubts: doubts})
+		r.Action, r.Item = "resources/read", "FILE:///a"
+		if _, d := CheckAllForms(e.Check, r); d.Allowed != want {
+			t.Errorf("with the doubts %v, allowed = %t (%s), want %t", doubts, d.Allowed, d.Reason(), want)
+		}
+	}
+}
+
+func TestSurveyNamesOnlyAnUnknownFactThatIsRead(t *testing.T) {
+	r := callWith(person.Facts{Unknown: &person.Unknown{Claims: []string{"type"}, Reason: "sign in"}})
+	for cedar, want := range map[string]bool{permitWhen(isContractor): true, permitEverybody: false} {
+		version, _ := New(newStore(t, map[string]string{"p": cedar})).Current()
+		if got := version.Survey(r).UnknownFact(); strings.Contains(got, "attribute type") != want {
 			t.Errorf("%s: got the explanation %q, want one: %t", cedar, got, want)
 		}
 	}

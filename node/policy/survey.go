@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -30,8 +31,9 @@ type Survey struct {
 	held []map[string][]*source
 	// open holds the caller's permits that are not limited to named upstreams, evaluated as far as the caller alone decides them.
 	open []openPermit
-	// second surveys the second reading of the user, if there is one.
-	second *Survey
+	// doubtful surveys the further readings of the user.
+	doubtful    []*Survey
+	unknownFact string
 }
 
 type openPermit struct {
@@ -42,14 +44,15 @@ type openPermit struct {
 // Survey prepares the questions about the agent and user of r. The request's action, item and context are ignored.
 func (v Version) Survey(r Request) *Survey {
 	s := &Survey{c: v.compiled, caller: r}
-	if doubts := s.c.relevantDoubts(&r); doubts != nil {
-		s.second = v.Survey(r.secondReading(doubts))
+	for _, reading := range s.c.readings(r)[1:] {
+		s.doubtful = append(s.doubtful, v.Survey(reading))
 	}
 	q := s.c.query(r)
 	for _, who := range principals(r) {
 		held := map[string][]*source{}
 		for _, holder := range unique(q.c.appendHolders(nil, &q.Request, who.uid)) {
 			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder()
+			s.unknownFact = cmp.Or(s.unknownFact, q.describeUnknownOf(who.uid, written))
 			for _, p := range q.withUnknownFacts(who.uid, written) {
 				if p.shadow || !p.forbid && who.needsNoPermit {
 					continue
@@ -82,6 +85,9 @@ func (s *Survey) DependsOnUnknownGroups() bool {
 	return s.caller.GroupsUnknown != "" && len(s.c.byGroupProvider[idp]) > 0
 }
 
+// UnknownFact explains why an email address or attribute that a policy for the caller reads is unknown, or returns "".
+func (s *Survey) UnknownFact() string { return s.unknownFact }
+
 // MayConcern quickly rules out upstreams on which the caller has no permit. Only Outlook is exact.
 func (s *Survey) MayConcern(upstream string) bool {
 	return len(s.held[len(s.held)-1][upstream]) > 0 ||
@@ -113,11 +119,11 @@ func (c *compiled) mayCover(scope types.EntityUID, p *ast.Policy, upstream strin
 
 // Outlook returns how the caller's calls of an item are decided. An empty item stands for all items of the action on the upstream.
 func (s *Survey) Outlook(action, upstream, item string) Outlook {
-	first := s.outlookOfReading(action, upstream, item)
-	if s.second == nil {
-		return first
+	outlook := s.outlookOfReading(action, upstream, item)
+	for _, other := range s.doubtful {
+		outlook = stricterOutlook(outlook, other.outlookOfReading(action, upstream, item))
 	}
-	return stricterOutlook(first, s.second.outlookOfReading(action, upstream, item))
+	return outlook
 }
 
 func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {

@@ -37,6 +37,19 @@ func (q *query) describeUnknown(fact string) string {
 	return "the " + fact + " of user " + q.User + " is not known: " + q.Unknown.Reason
 }
 
+// describeUnknownOf explains the first unknown fact that one of the statements reads, or returns "".
+func (q *query) describeUnknownOf(who types.EntityUID, statements sources) string {
+	if q.Unknown == nil {
+		return ""
+	}
+	for _, s := range statements.enforced(false) {
+		if fact := q.unknownFactOf(who, s); fact != "" {
+			return q.describeUnknown(fact)
+		}
+	}
+	return ""
+}
+
 // unknownFactOfPermits names an unknown fact that a permit for the requested item reads, or returns "".
 func (q *query) unknownFactOfPermits(who types.EntityUID) string {
 	if q.Unknown == nil {

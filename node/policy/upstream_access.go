@@ -14,7 +14,7 @@ import (
 // must not reach the upstream at all.
 func (e *Engine) MayUse(r Request) bool {
 	c := e.load(&r)
-	return c.passesBoth(r, c.mayUseReading)
+	return c.passesEachReading(r, c.mayUseReading)
 }
 
 func (c *compiled) mayUseReading(r Request) bool {
@@ -44,7 +44,7 @@ func (e *Engine) UserMayUseSoon(r Request) bool { return e.reachSoon(r, principa
 
 func (e *Engine) reachSoon(r Request, all []principal) bool {
 	c := e.load(&r)
-	return c.passesBoth(r, func(r Request) bool { return c.reachSoonReading(r, all) })
+	return c.passesEachReading(r, func(r Request) bool { return c.reachSoonReading(r, all) })
 }
 
 func (c *compiled) reachSoonReading(r Request, all []principal) bool {

@@ -33,6 +33,9 @@ func (in Inspector) notesOn(s *subject) (notes []string) {
 	if s.survey.DependsOnUnknownGroups() {
 		notes = append(notes, "The user's groups are not known, so permits for groups do not apply now: "+s.request.GroupsUnknown+".")
 	}
+	if unknown := s.survey.UnknownFact(); unknown != "" {
+		notes = append(notes, "A token of the user may get more access, because "+unknown+".")
+	}
 	for _, doubt := range s.request.Doubts.Describe() {
 		notes = append(notes, "Forbids also consider that "+doubt+".")
 	}

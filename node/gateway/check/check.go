@@ -138,13 +138,15 @@ func (p Payload) size() int {
 
 // Call is what a service learns of a call.
 type Call struct {
-	Agent    string   `json:"agent"`
-	User     string   `json:"user,omitempty"`
-	Groups   []string `json:"groups,omitzero"` // absent if they are unknown
-	Upstream string   `json:"upstream"`
-	Method   string   `json:"method"`
-	Item     string   `json:"item,omitempty"` // the upstream's own name of the tool or prompt, or the URI
-	Trace    string   `json:"trace,omitempty"`
+	Agent  string   `json:"agent"`
+	User   string   `json:"user,omitempty"`
+	Groups []string `json:"groups,omitzero"` // absent if they are unknown
+	// DoubtfulGroups may be a reason to deny the call, but not to allow it.
+	DoubtfulGroups []string `json:"doubtfulGroups,omitempty"`
+	Upstream       string   `json:"upstream"`
+	Method         string   `json:"method"`
+	Item           string   `json:"item,omitempty"` // the upstream's own name of the tool or prompt, or the URI
+	Trace          string   `json:"trace,omitempty"`
 	Payload
 
 	// MayAsk is set if the call can wait for an approval.

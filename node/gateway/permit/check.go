@@ -178,6 +178,7 @@ func (a *Authority) checkCall(req *pipeline.Request, query redaction.Call, trace
 	}
 	if query.User != "" && query.GroupsUnknown == "" {
 		call.Groups = append([]string{}, query.Groups...)
+		call.DoubtfulGroups = query.Doubts.Groups()
 	}
 	switch {
 	case query.Tool != "": // also for a request about the tool's task

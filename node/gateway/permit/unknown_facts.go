@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-const unknownFactsAdvice = "have the user sign in again, or ask an operator to check where the identity provider's groups and claims come from"
+const unknownFactsAdvice = "have the user sign in again, or ask an operator to check the identity provider's groups and claims"
 
 // UnknownFacts returns an explanation if the policies for an upstream depend on a fact about the user that is not known.
 // Otherwise it returns "". For a request to /mcp it checks all upstreams that the URL selects.
