@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// maxEmbeddingBytes is the largest access token that embeds a provider's token. It leaves room below the 8 KiB to which proxies commonly
+// maxTradedBytes is the size above which a traded access token is shortened. It leaves room below the 8 KiB to which proxies commonly
 // limit a header.
-const maxEmbeddingBytes = 7 << 10
+const maxTradedBytes = 7 << 10
 
 // ProviderToken is the identity provider's access token that was traded for one of the gateway. The new token embeds it for the upstreams
 // with spec.credential.presentedToken.
@@ -49,7 +49,7 @@ func (s *Server) signWithinLimit(ctx context.Context, view raftfsm.View, t Acces
 	for _, embedding := range embeddings {
 		for _, form := range traded.Forms() {
 			t.ProviderToken, t.Traded = embedding, form
-			if text, err := s.sign(ctx, view, &t); err != nil || len(text) <= maxEmbeddingBytes {
+			if text, err := s.sign(ctx, view, &t); err != nil || len(text) <= maxTradedBytes {
 				return text, err
 			}
 		}

@@ -248,8 +248,8 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	named.Sub = cmp.Or(user.Sub, s.token.Sub)
 	named.Email = cmp.Or(s.token.Email, user.Email)
 	named.Login = cmp.Or(s.token.Login, user.Login)
-	standing := view.StandingOf(&named)
-	if standing.IsBlocked || standing.RevokedIndex >= since || t.provider != "" && t.mayPredate(standing.RevokedTime) {
+	isRenamed := isStored && (named.Email != user.Email || named.Login != user.Login) // a new name must not shed the old one's revocations
+	if t.isEndedBy(view.StandingOf(&named), since) || isRenamed && t.isEndedBy(view.StandingOf(user), since) {
 		return ErrRevoked
 	}
 	c.User, c.UserLimits = user, provider.UserLimits
@@ -260,6 +260,11 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 		c.SignInRenewsGroups = GroupsExpired(view, provider, user, now) && isOfMCPClient(view, t)
 	}
 	return nil
+}
+
+// isEndedBy reports whether the token's user is blocked, or was revoked at or after the Raft index since.
+func (t *verifiedToken) isEndedBy(standing raftfsm.Standing, since uint64) bool {
+	return standing.IsBlocked || standing.RevokedIndex >= since || t.provider != "" && t.mayPredate(standing.RevokedTime)
 }
 
 // predatesPeopleOf reports whether the gateway signed the token at a time when the user's id may have named somebody else.

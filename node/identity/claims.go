@@ -22,8 +22,8 @@ type userClaims struct {
 	// someGroups is what a traded token has kept of a groups claim that it does not list in full.
 	someGroups []string
 	attributes map[string]string
-	// attributesOmitted and isAccessToken are as in person.Traded.
-	attributesOmitted, isAccessToken bool
+	// groupsOmitted, attributesOmitted and isAccessToken are as in person.Traded.
+	groupsOmitted, attributesOmitted, isAccessToken bool
 }
 
 func readUserClaims(p *raftfsm.IdentityProvider, t *issuer.Token) userClaims {

@@ -81,6 +81,9 @@ func (s *sources) groups(record *raftfsm.Account, now time.Time) (groups groupNa
 		if record == nil {
 			return groupNames{}, "identity provider " + p.Name + " supplies groups by SCIM, but has not provisioned this user"
 		}
+		if s.token.groupsOmitted {
+			return groupNames{}, "the traded token had no room for them: filter the claim at the provider, or present the user's own token"
+		}
 		return s.cache.provisioned(s.view, record, s.claimedGroups()), ""
 	case p.GroupsClaim == "":
 		return groupNames{}, "identity provider " + p.Name + " has no source of groups: set its spec.claims.groups or spec.provisioning"
@@ -153,7 +156,7 @@ func (s *sources) otherEmail(record *raftfsm.Account) (email, source string) {
 
 func (s *sources) whyUnknown() string {
 	if s.token.attributesOmitted {
-		return "the traded token had no room for it, or spec.claims has changed since the trade: trade a new token, or present the user's own"
+		return "the traded token had no room for it, or predates an edit of the identity provider: trade a new token, or present the user's own"
 	}
 	return "no token or sign-in has supplied it, so the user has to sign in" + atLoginURL(s.view, s.provider)
 }

@@ -85,6 +85,11 @@ func TestShortenedTradedTokenEscapesNoRule(t *testing.T) {
 	a.NamesGroup = func(group string) bool { return group == "corp#outer" }
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann", LoginTime: 1, Claims: map[string]string{"kind": "staff"}}})
 	issued := trade(t, s, a, map[string]string{"sub": "ann", "kind": "temp", "groups": "outer"})
+	shortest := issued
+	shortest.Traded = issued.Traded.Shortest()
+	if c, err := present(t, s, shortest); err != nil || !c.MayBeIn("corp#outer") {
+		t.Errorf("the shortest form has the groups %q (error %v), want unknown groups", c.Groups, err)
+	}
 	var got []string
 	for _, form := range issued.Traded.Forms() {
 		issued.Traded = form
@@ -111,5 +116,24 @@ func TestUsersRevocationSparesLaterTradesOfAnOlderApp(t *testing.T) {
 		if _, err := present(t, s, issued); !errors.Is(err, want) {
 			t.Errorf("a token of index %d, with a revocation at %d: got %v, want %v", index, before+1, err, want)
 		}
+	}
+}
+
+func TestAnotherAddressInATokenShedsNoInheritedRevocation(t *testing.T) {
+	s, a := provisionedCompany(t, "ann@corp")
+	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#app", IdP: "corp", Subject: "app", LoginTime: 1, Email: "ann@corp"}})
+	issued := trade(t, s, a, map[string]string{"sub": "app", "email": "other@corp"})
+	s.do(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: ann}})
+	if _, err := present(t, s, issued); !errors.Is(err, ErrRevoked) {
+		t.Errorf("got %v, want %v", err, ErrRevoked)
+	}
+}
+
+func TestShortenedTradedTokenKeepsTheIDOfAGroupThatARuleNames(t *testing.T) {
+	s, a := provisionedCompany(t)
+	s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "o", IdP: "corp", Name: "outer", ExternalID: "7f3a"}})
+	a.NamesGroup = func(group string) bool { return group == "corp#outer" }
+	if got := trade(t, s, a, map[string]string{"sub": "ann", "groups": "7f3a"}).Traded.GroupsInRules; !slices.Equal(got, []string{"7f3a"}) {
+		t.Errorf("the token keeps the groups %q, want 7f3a", got)
 	}
 }

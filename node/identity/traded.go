@@ -27,7 +27,10 @@ func (c *userClaims) toTraded() person.Traded {
 // withGroupsInRules prepares claims for a token that may have no room for all groups. Without SCIM, their digest suffices.
 func (a *Authenticator) withGroupsInRules(view raftfsm.View, p *raftfsm.IdentityProvider, traded person.Traded) person.Traded {
 	if traded.Groups != nil && a.NamesGroup != nil && takesGroupsFromSCIM(view, p) {
-		isUnnamed := func(name string) bool { return !a.NamesGroup(raftfsm.UserID(p.Name, name)) }
+		isUnnamed := func(claimed string) bool {
+			present, former := namesOfClaimedGroup(view, p.Name, claimed)
+			return !slices.ContainsFunc(qualifyGroups(p.Name, slices.Concat(present, former)), a.NamesGroup)
+		}
 		traded.GroupsInRules = slices.DeleteFunc(slices.Clone(traded.Groups), isUnnamed)
 	}
 	return traded
@@ -63,7 +66,8 @@ func (t *verifiedToken) userClaims(view raftfsm.View, p *raftfsm.IdentityProvide
 	}
 	traded := t.currentTraded(p)
 	return userClaims{
-		Names: traded.Names, groups: tradedGroupsClaim(view, p, u, &traded), someGroups: traded.GroupsInRules,
+		Names: traded.Names, groups: tradedGroupsClaim(view, p, u, &traded),
+		someGroups: traded.GroupsInRules, groupsOmitted: traded.GroupsOmitted,
 		attributes: traded.Attributes, attributesOmitted: traded.AttributesOmitted, isAccessToken: traded.IsOfAccessToken,
 	}
 }

@@ -10,6 +10,8 @@ type Traded struct {
 	// GroupsDigest identifies the groups, and GroupsInRules lists those that a rule names. They stand in for Groups if that is left out.
 	GroupsDigest  string   `json:"groups_digest,omitempty"`
 	GroupsInRules []string `json:"groups_in_rules,omitempty"`
+	// GroupsOmitted is set if the token had no room even for GroupsInRules.
+	GroupsOmitted bool `json:"groups_omitted,omitempty"`
 	// GroupsUnknown is set if the claim was invalid, or if the provider said that the user has too many groups for its token.
 	GroupsUnknown bool `json:"groups_unknown,omitempty"`
 
@@ -51,6 +53,7 @@ func (t Traded) Forms() []Traded {
 func (t Traded) Shortest() Traded {
 	forms := t.Forms()
 	shortest := forms[len(forms)-1]
+	shortest.GroupsOmitted = shortest.GroupsOmitted || len(shortest.GroupsInRules) > 0
 	shortest.GroupsInRules = nil
 	return shortest
 }
