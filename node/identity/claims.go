@@ -2,6 +2,7 @@ package identity
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
@@ -31,7 +32,7 @@ func readUserClaims(p *raftfsm.IdentityProvider, t *issuer.Token) userClaims {
 		Sub: t.Subject, Login: cmp.Or(t.String("preferred_username"), t.String("upn"), t.String("unique_name")), Email: t.String("email"),
 		EmailUnverified: strings.Trim(string(t.Claim("email_verified")), `"`) == "false", // some providers send a string
 	}
-	return userClaims{Names: names, groups: ReadGroups(p, t), attributes: ReadAttributes(p, t)}
+	return userClaims{Names: names, groups: ReadGroups(p, t), attributes: readAttributes(p, t)}
 }
 
 // GroupsClaim is the result of reading the groups claim of a token. It is zero if the provider has no such claim configured.
@@ -68,21 +69,34 @@ func ReadGroups(p *raftfsm.IdentityProvider, t *issuer.Token) GroupsClaim {
 		": configure the provider to send it, or set spec.claims.missingGroups to empty if it does that for users without groups"}
 }
 
-// ReadAttributes reads the claims that spec.claims.attributes names. Only strings, numbers and booleans count.
-func ReadAttributes(p *raftfsm.IdentityProvider, t *issuer.Token) map[string]string {
+// unreadable is the value of an attribute whose claim is a list, an object or too long. Such an attribute is unknown, not absent.
+const unreadable = ""
+
+// AttributesToStore returns a token's attributes for raftfsm.User.Claims.
+func AttributesToStore(view raftfsm.View, p *raftfsm.IdentityProvider, t *issuer.Token) map[string]string {
+	attributes := readAttributes(p, t)
+	if !view.UsesLevel(raftfsm.RecoveryLevel) { // the previous release would make a tag of the marker
+		maps.DeleteFunc(attributes, func(_, value string) bool { return value == unreadable })
+	}
+	return attributes
+}
+
+// readAttributes reads the claims that spec.claims.attributes names. It leaves out those that are missing, null or empty.
+func readAttributes(p *raftfsm.IdentityProvider, t *issuer.Token) map[string]string {
 	var out map[string]string
 	for _, name := range p.Attributes {
-		value := t.String(name)
-		if raw := t.Claim(name); raw != nil && strings.ContainsRune("0tf", rune(raw.Kind())) {
+		value, raw := t.String(name), t.Claim(name)
+		if strings.ContainsRune("0tf", rune(raw.Kind())) {
 			value = string(raw)
 		}
-		if value == "" || len(value) > maxAttributeBytes {
-			continue
+		list, isList := t.Strings(name)
+		switch {
+		case raw.Kind() == '[' && isList && len(list) == 0:
+		case raw.Kind() == '[', raw.Kind() == '{', len(value) > maxAttributeBytes:
+			out = withEntry(out, name, unreadable)
+		case value != "":
+			out = withEntry(out, name, value)
 		}
-		if out == nil {
-			out = map[string]string{}
-		}
-		out[name] = value
 	}
 	return out
 }

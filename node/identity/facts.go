@@ -62,7 +62,7 @@ func (s *sources) resolve(now time.Time) person.Facts {
 		facts.Doubts = new(doubts)
 	}
 	if unknown.Email || unknown.Claims != nil {
-		unknown.Reason = s.whyUnknown()
+		unknown.Reason = s.whyUnknown(unknown.Claims)
 		facts.Unknown = new(unknown)
 	}
 	return facts
@@ -121,7 +121,7 @@ func (s *sources) attributes() (certain, doubtful map[string]string, unknown []s
 		switch claimed, stored := s.token.attributes[name], s.user.Claims[name]; {
 		case claimed != "":
 			certain = withEntry(certain, name, claimed)
-		case s.token.attributesOmitted, stored == "" && !s.hasSignedIn():
+		case s.token.attributesOmitted, s.isUnreadable(name), stored == "" && !s.hasSignedIn():
 			unknown = append(unknown, name)
 		case stored != "" && s.token.isAccessToken: // the user may have lost the attribute since
 			doubtful = withEntry(doubtful, name, stored)
@@ -130,6 +130,15 @@ func (s *sources) attributes() (certain, doubtful map[string]string, unknown []s
 		}
 	}
 	return certain, doubtful, unknown
+}
+
+// isUnreadable reports whether the token, or else the last sign-in, has a claim for an attribute that cannot be a tag.
+func (s *sources) isUnreadable(name string) bool {
+	value, ok := s.token.attributes[name]
+	if !ok {
+		value, ok = s.user.Claims[name]
+	}
+	return ok && value == unreadable
 }
 
 func withEntry(m map[string]string, key, value string) map[string]string {
@@ -154,9 +163,12 @@ func (s *sources) otherEmail(record *raftfsm.Account) (email, source string) {
 	return "", ""
 }
 
-func (s *sources) whyUnknown() string {
+func (s *sources) whyUnknown(attributes []string) string {
 	if s.token.attributesOmitted {
 		return "the traded token had no room for it, or predates an edit of the identity provider: trade a new token, or present the user's own"
+	}
+	if i := slices.IndexFunc(attributes, s.isUnreadable); i >= 0 {
+		return "the claim " + attributes[i] + " is a list, an object or above 1 KiB: have the identity provider send one short value"
 	}
 	return "no token or sign-in has supplied it, so the user has to sign in" + atLoginURL(s.view, s.provider)
 }

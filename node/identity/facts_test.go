@@ -9,6 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -59,6 +62,8 @@ func TestPresentedAndTradedTokensHaveTheSameFacts(t *testing.T) {
 		"only the token supplies": {token: claims{"email": "new", "kind": "temp", "groups": "outer"}, want: "/temp doubt new//corp#outer"},
 		"only SCIM supplies":      {scim: []string{"new"}, token: claims{}, want: "/ doubt new// unknown false/kind"},
 		"a sign-in had nothing":   {stored: raftfsm.User{LoginTime: 1}, token: claims{}, want: "/"},
+		"a sign-in had a list":    {raftfsm.User{LoginTime: 1, Claims: claims{"kind": unreadable}}, nil, claims{}, "/ unknown false/kind"},
+		"the value is too long":   {raftfsm.User{LoginTime: 1}, nil, claims{"kind": strings.Repeat("x", 1025)}, "/ unknown false/kind"},
 		"only a sign-in supplies": {signIn, []string{"alias", "OLD"}, claims{}, "old/ doubt /temp/corp#outer"},
 		"the token is newer":      {signIn, nil, claims{"email": "old", "kind": "staff", "groups": "inner"}, "old/staff"},
 		"SCIM has a new address":  {signIn, []string{"new"}, claims{"kind": "temp", "groups": "inner"}, "old/temp doubt new//"},
@@ -135,5 +140,18 @@ func TestShortenedTradedTokenKeepsTheIDOfAGroupThatARuleNames(t *testing.T) {
 	a.NamesGroup = func(group string) bool { return group == "corp#outer" }
 	if got := trade(t, s, a, map[string]string{"sub": "ann", "groups": "7f3a"}).Traded.GroupsInRules; !slices.Equal(got, []string{"7f3a"}) {
 		t.Errorf("the token keeps the groups %q, want 7f3a", got)
+	}
+}
+
+func TestOnlyEmptyClaimsCountAsAbsent(t *testing.T) {
+	p := &raftfsm.IdentityProvider{Attributes: []string{"kind"}}
+	for claim, want := range map[string]map[string]string{
+		`"a"`: {"kind": "a"}, `7`: {"kind": "7"}, `["a"]`: {"kind": unreadable}, `[1]`: {"kind": unreadable}, `{"a":1}`: {"kind": unreadable},
+		`""`: nil, `null`: nil, `[ ]`: nil,
+	} {
+		token := &issuer.Token{Claims: map[string]jsontext.Value{"kind": jsontext.Value(claim)}}
+		if got := readAttributes(p, token); !reflect.DeepEqual(got, want) {
+			t.Errorf("the claim %s gives the attributes %q, want %q", claim, got, want)
+		}
 	}
 }

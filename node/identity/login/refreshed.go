@@ -214,9 +214,9 @@ func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead
 	command := &raftfsm.UpdateUserClaims{
 		Time: f.Login.now().UnixMilli(), User: s.user.ID, Generation: s.credential.Generation, Claims: map[string]string{},
 	}
-	maps.Copy(command.Claims, s.user.Claims)
-	maps.Copy(command.Claims, identity.ReadAttributes(s.provider, token))
 	view := f.Login.store.Read()
+	maps.Copy(command.Claims, s.user.Claims)
+	maps.Copy(command.Claims, identity.AttributesToStore(view, s.provider, token))
 	if contact := readContact(token, s.user.Contact()); contact != s.user.Contact() && view.UsesLevel(raftfsm.RecoveryLevel) {
 		command.Contact = &contact
 	}
