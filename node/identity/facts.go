@@ -153,10 +153,8 @@ func withEntry(m map[string]string, key, value string) map[string]string {
 func (s *sources) otherEmail(record *raftfsm.Account) (email, source string) {
 	isStored := func(address string) bool { return strings.EqualFold(address, s.user.Email) }
 	switch {
-	case s.token.Email != "" && !s.token.EmailUnverified:
-		if s.token.Email != s.user.Email {
-			return s.token.Email, "the user's token"
-		}
+	case s.token.Email != "" && !s.token.EmailUnverified && s.token.Email != s.user.Email:
+		return s.token.Email, "the user's token"
 	case record != nil && len(record.Emails) > 0 && !slices.ContainsFunc(record.Emails, isStored):
 		return record.Emails[0], "SCIM"
 	}

@@ -57,16 +57,17 @@ func TestPresentedAndTradedTokensHaveTheSameFacts(t *testing.T) {
 		token  claims
 		want   string // each part has the address, the attribute and the groups
 	}{
-		"nothing is supplied":     {token: claims{}, want: "/ unknown true/kind"},
-		"an unverified address":   {token: claims{"email": "new", "email_verified": "false"}, want: "/ unknown true/kind"},
-		"only the token supplies": {token: claims{"email": "new", "kind": "temp", "groups": "outer"}, want: "/temp doubt new//corp#outer"},
-		"only SCIM supplies":      {scim: []string{"new"}, token: claims{}, want: "/ doubt new// unknown false/kind"},
-		"a sign-in had nothing":   {stored: raftfsm.User{LoginTime: 1}, token: claims{}, want: "/"},
-		"a sign-in had a list":    {raftfsm.User{LoginTime: 1, Claims: claims{"kind": unreadable}}, nil, claims{}, "/ unknown false/kind"},
-		"the value is too long":   {raftfsm.User{LoginTime: 1}, nil, claims{"kind": strings.Repeat("x", 1025)}, "/ unknown false/kind"},
-		"only a sign-in supplies": {signIn, []string{"alias", "OLD"}, claims{}, "old/ doubt /temp/corp#outer"},
-		"the token is newer":      {signIn, nil, claims{"email": "old", "kind": "staff", "groups": "inner"}, "old/staff"},
-		"SCIM has a new address":  {signIn, []string{"new"}, claims{"kind": "temp", "groups": "inner"}, "old/temp doubt new//"},
+		"nothing is supplied":       {token: claims{}, want: "/ unknown true/kind"},
+		"an unverified address":     {token: claims{"email": "new", "email_verified": "false"}, want: "/ unknown true/kind"},
+		"only the token supplies":   {token: claims{"email": "new", "kind": "temp", "groups": "outer"}, want: "/temp doubt new//corp#outer"},
+		"only SCIM supplies":        {scim: []string{"new"}, token: claims{}, want: "/ doubt new// unknown false/kind"},
+		"a sign-in had nothing":     {stored: raftfsm.User{LoginTime: 1}, token: claims{}, want: "/"},
+		"a sign-in had a list":      {raftfsm.User{LoginTime: 1, Claims: claims{"kind": unreadable}}, nil, claims{}, "/ unknown false/kind"},
+		"the value is too long":     {raftfsm.User{LoginTime: 1}, nil, claims{"kind": strings.Repeat("x", 1025)}, "/ unknown false/kind"},
+		"only a sign-in supplies":   {signIn, []string{"alias", "OLD"}, claims{}, "old/ doubt /temp/corp#outer"},
+		"the token is newer":        {signIn, nil, claims{"email": "old", "kind": "staff", "groups": "inner"}, "old/staff"},
+		"the token has the old one": {signIn, []string{"new"}, claims{"email": "old", "kind": "a", "groups": "inner"}, "old/a doubt new//"},
+		"SCIM has a new address":    {signIn, []string{"new"}, claims{"kind": "temp", "groups": "inner"}, "old/temp doubt new//"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, a := provisionedCompany(t, test.scim...)
