@@ -129,9 +129,10 @@ func (a *api) explainUser(d *PolicyDecision, question policy.Request, assumesGro
 		return
 	}
 	switch status := statusOf(view, u, question.Time); status {
+	case UserActive:
 	case UserRevoked:
 		d.Note = "the user has not signed in since their access was revoked, so only newer tokens work"
-	case UserDisabled, UserPaused:
+	default:
 		d.Note = "the user is " + string(status) + ", so their calls are refused whatever the policies say"
 	}
 }

@@ -88,7 +88,7 @@ func (a *api) revokeWithIssued(ctx context.Context, r RevokeRequest) (_ Ended, i
 	}
 }
 
-const msgOnlyAdminTokensIssue = "withIssued applies only to admin tokens: omit it"
+const msgOnlyAdminTokensIssue = "withIssued (--with-issued) applies only to admin tokens: omit it"
 
 // revokeTokens submits r for each token, even if some fail.
 func (a *api) revokeTokens(ctx context.Context, r RevokeRequest, ids []string) ([]Ended, error) {

@@ -16,6 +16,8 @@ func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
 	b.wants(b.do(RoleOperator, "POST", PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity, "users")
 	b.wants(b.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusCreated, "until `sallyport admit user")
 	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"suspended"`)
+	const question = `{"agent":"interactive","user":"corp#00u7","upstream":"u","item":"read"}`
+	b.wants(b.do(RoleSecurity, "POST", "/v1/policy/check", question), http.StatusOK, "the user is suspended")
 	for r := range b.store.Read().RevocationsAfter(0) {
 		if want := b.now.Add(raftfsm.AsidePeriod).UnixMilli(); r.AsideUntil != want {
 			t.Errorf("the accounts are aside until %d, want %d", r.AsideUntil, want)
