@@ -47,6 +47,16 @@ func (v View) RetiredClientFor(d *PendingTokenRevocation) (*RetiredClient, bool)
 	return store.Get(v.db, tableRetiredClients, d.tokenClient().id())
 }
 
+// CountRetiredSecrets counts the retired clients of an upstream, or of an IdentityUpstream, that have a secret.
+func (v View) CountRetiredSecrets(upstream string) (n int) {
+	for r := range store.All(v.db, tableRetiredClients) {
+		if r.Client.Upstream == upstream && len(r.Secret) > 0 {
+			n++
+		}
+	}
+	return n
+}
+
 // clientsInUse yields the client of each token at an upstream that has yet to be revoked. It repeats clients.
 func (v View) clientsInUse(upstream string) iter.Seq[TokenClient] {
 	return func(yield func(TokenClient) bool) {

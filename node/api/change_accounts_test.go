@@ -64,6 +64,25 @@ func TestStrictChangeSetsAccountsAsideAndRollbackBringsThemBack(t *testing.T) {
 	}
 }
 
+func TestPruneSaysThatAClientSecretStaysForRevocations(t *testing.T) {
+	for _, isUpgraded := range []bool{false, true} {
+		b := newBench(t)
+		b.put("/v1/identityproviders/corp", providerSpec)
+		b.put("/v1/clusters/default", `{"publicURL":"https://gateway.example"}`)
+		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
+		const client = `"issuer":"https://login.example","clientID":"c","clientSecret":"secret-value","grant"`
+		b.change(RoleOwner, PathChanges, changeBody("", document("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, client, 1))))
+		b.connect("rt")
+		if isUpgraded {
+			b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+		}
+		items := b.change(RoleOwner, PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/renamed", connectSpec))).Items
+		if notes := fmt.Sprint(items[len(items)-1].Notes); strings.Contains(notes, "old client's secret") != isUpgraded {
+			t.Errorf("the notes are %s, want one about the secret only after the upgrade (%t)", notes, isUpgraded)
+		}
+	}
+}
+
 func TestRollbackNamesTheAccountsThatDoNotReturn(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")

@@ -62,6 +62,20 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost Losse
 	return lost
 }
 
+// noteRetiredSecret qualifies the loss of a client's secret. The administrator cannot get it back, but the cluster still has a copy.
+func (e *edit) noteRetiredSecret(before, after raftfsm.View) {
+	name := e.Name
+	if e.Kind == manifest.KindIdentityProvider {
+		name = raftfsm.IdentityUpstream(e.Name)
+	} else if e.Kind != manifest.KindUpstream {
+		return
+	}
+	if after.CountRetiredSecrets(name) > before.CountRetiredSecrets(name) {
+		e.addNotes("a copy of the old client's secret stays only to revoke its remaining tokens, and an undo cannot use it: " +
+			"keep that client at the authorization server until they are revoked")
+	}
+}
+
 // countSecrets counts the placeholders for secrets in a JSON document.
 func countSecrets(k manifest.Kind, document []byte) int {
 	n := bytes.Count(document, []byte(`{"set":true}`)) // within a string, the quotes would be escaped

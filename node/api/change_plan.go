@@ -272,8 +272,9 @@ func (p *changePlan) try(e *edit) (err error) {
 	e.countAccounts(before, after)
 	e.countDormant(before, after)
 	e.noteBlocksAside(before, after)
-	p.steps = append(p.steps, e)
 	e.noteUserClaim(before, after)
+	e.noteRetiredSecret(before, after)
+	p.steps = append(p.steps, e)
 	return err
 }
 
