@@ -101,6 +101,11 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &a.Meta, before, c.Expect); err != nil {
 		return nil, err
 	}
+	for _, user := range tx.view().usersEscapingSuspension(old, a) {
+		if err := revokeAndSuspend(tx, c.Time, user, c.Time+AsidePeriod.Milliseconds()); err != nil {
+			return nil, err
+		}
+	}
 	if exists && old.User != a.User && !tx.view().AreAliases(old.User, a.User) {
 		if err := setAccess(tx, c.Time, old.User, false, 0); err != nil {
 			return nil, err
@@ -126,7 +131,7 @@ func (c *DeleteAccount) apply(tx *txn) (any, error) {
 	if err := setAccess(tx, c.Time, a.User, false, 0); err != nil {
 		return nil, err
 	}
-	for _, user := range tx.view().AffectedUsers(a) {
+	for _, user := range append(tx.view().AffectedUsers(a), tx.view().leaversNamedBy(a)...) {
 		if err := destroyAccountsAside(tx, c.Time, user); err != nil {
 			return nil, err
 		}

@@ -104,6 +104,20 @@ func usersBlockedBy(db *store.DB, account string) []*User {
 	return slices.Collect(store.Lookup(db, usersByBlockingAccount, account))
 }
 
+// leaversNamedBy returns the ids of the disabled users whom an inactive account blocks by name. A security event may have disabled one
+// first, whose BarredBy is then empty.
+func (v View) leaversNamedBy(a *Account) (ids []string) {
+	for _, u := range usersBlockedBy(v.db, a.ID) {
+		ids = append(ids, u.ID)
+	}
+	for _, u := range matchingUsers(v.db, a) {
+		if u.Disabled && u.BarredBy == "" && u.AdmitIndex < a.EndIndex {
+			ids = append(ids, u.ID)
+		}
+	}
+	return ids
+}
+
 // blockUser revokes and disables a user. account is the matching account that causes the block, or empty if an operator does.
 func blockUser(tx *txn, now int64, id, account string, asideUntil int64) error {
 	if err := revokeUsers(tx, now, tx.view().withAliases(id), asideUntil); err != nil {
@@ -147,7 +161,7 @@ func (c *PutAccess) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	if c.LiftsSuspension {
-		setSuspended(tx, c.Time, c.User, false)
+		liftSuspension(tx, c.Time, c.User)
 	}
 	return nil, nil
 }

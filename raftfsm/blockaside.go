@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -99,14 +100,25 @@ func returnAccount(tx *txn, a Account, now int64) {
 	if other, ok := tx.view().AccountOf(a.User); ok {
 		remove(tx, tableAccounts, other)
 	}
+	a.EndIndex = returnedIndex(tx, cmp.Or(a.EndIndex, a.ModifyIndex))
 	a.Meta = Meta{CreateIndex: tx.index, CreateTime: a.CreateTime, ModifyIndex: tx.index, ModifyTime: now}
-	a.EndIndex = tx.index
 	put(tx, tableAccounts, &a)
+}
+
+// returnedIndex returns the log index that an admission or a deactivation has once it is in force again. The previous release forgets
+// their order, so that the admission always wins.
+func returnedIndex(tx *txn, index uint64) uint64 {
+	if tx.view().UsesLevel(RecoveryLevel) {
+		return min(index, tx.index)
+	}
+	return tx.index
 }
 
 // returnDisabledUser stores a disabled user. After a restore or with KeepAccounts, the user may have access, which then ends.
 func returnDisabledUser(tx *txn, u User, now int64) error {
-	if current, ok := store.Get(tx.db, tableUsers, u.ID); ok && !current.Disabled {
+	current, ok := store.Get(tx.db, tableUsers, u.ID)
+	u.Suspended = ok && current.Suspended
+	if ok && !current.Disabled {
 		if err := revokeUser(tx, now, u.ID, 0); err != nil {
 			return err
 		}
@@ -136,7 +148,7 @@ func returnEnabledUser(tx *txn, old User, now int64) {
 	}
 	next.RevokedTime = max(next.RevokedTime, old.RevokedTime)
 	if old.AdmitIndex != 0 {
-		next.AdmitIndex = tx.index
+		next.AdmitIndex = max(next.AdmitIndex, returnedIndex(tx, old.AdmitIndex))
 	}
 	next.save(tx, now)
 }

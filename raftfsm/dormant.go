@@ -171,11 +171,16 @@ func purgeDormant(tx *txn, now int64) int {
 		}
 		rest := &DormantDirectory{Provider: d.Provider}
 		rest.Provider.CreateIndex, rest.Provider.HadGroups = tx.index, false
-		blocked := rest.open(tx.index, nil)
-		for r := range d.records(tx.view()) {
-			if r.User != nil && r.User.IsBlocked() {
-				put(blocked, tableUsers, r.User.withoutPersonalData())
+		blocked, people := rest.open(tx.index, nil), tx.view().DormantPeople(d)
+		for u := range people.Users() {
+			block := people.BlockOf(u)
+			if block == (Block{}) {
+				continue
 			}
+			kept := u.withoutPersonalData() // a block by name becomes the user's own, because the names go away
+			kept.Disabled = u.Disabled || block.Account != "" || block.HasDeletedName
+			kept.Suspended = u.Suspended || block.Suspended != ""
+			put(blocked, tableUsers, kept)
 		}
 		d.delete(tx)
 		if store.Len(blocked.db, tableUsers) > 0 {

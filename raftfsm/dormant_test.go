@@ -104,10 +104,48 @@ func TestDeparturesReachLiveAndDormantHolders(t *testing.T) {
 
 func TestUndoKeepsTheOrderOfAnAdmissionAndADeactivation(t *testing.T) {
 	for _, mistake := range mistakes() {
-		r := upgraded(connected(t))
-		r.must(&PutAccess{User: ann}, annsAccount("", false), mistake, corpAt(modelIssuers[0])) // her record has no address
-		r.wantsAnnsSignIn(true)
+		admission, deactivation := &PutAccess{User: ann}, annsAccount("", false) // her record has no address
+		for isBlocked, steps := range map[bool][]Command{true: {admission, deactivation}, false: {deactivation, admission}} {
+			for _, r := range []*replica{connected(t), upgraded(connected(t))} {
+				r.must(append(steps, mistake)...)
+				upgraded(r).must(corpAt(modelIssuers[0]))
+				r.wantsAnnsSignIn(isBlocked)
+			}
+		}
 	}
+}
+
+func TestEveryKindOfBlockOutlastsDormancy(t *testing.T) {
+	named, alias := &PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}
+	for cause, blocking := range map[string][]Command{
+		"a suspension":         {suspensionOf(ann)},
+		"a suspension by name": {named, annsAccount(annsNick, true), suspensionOf(annsNick)},
+		"a suspension by sub":  {alias, suspensionOf(annsNewID)},
+		"a block by sub":       {alias, annsAccount(annsNewID, false)},
+		"an inactive account":  {annsAccount("", false), named},
+		"a deleted account":    {annsAccount("", false), &DeleteAccount{ID: "ac"}, named},
+	} {
+		for name, mistake := range mistakes() {
+			for when, now := range map[string]int64{"before the purge": asideUntil - 1, "after the purge": asideUntil} {
+				t.Run(cause+"/"+name+"/"+when, func(t *testing.T) {
+					r := upgraded(connected(t))
+					earlier := restored(t, snapshotOf(t, r.State))
+					r.must(append(blocking, mistake, &Purge{Time: now})...)
+					for _, r := range []*replica{restoredOver(r, earlier), restoredOver(rebuiltAtLevel(t), r), r} {
+						r.must(corpAt(modelIssuers[0]))
+						r.wantsAnnsSignIn(true)
+					}
+				})
+			}
+		}
+	}
+}
+
+func rebuiltAtLevel(t *testing.T) *replica {
+	r, bootstrap := newReplica(t), founding()
+	bootstrap.Cluster.ID = "rebuilt"
+	r.must(bootstrap)
+	return upgraded(r)
 }
 
 func TestDormantPersonalDataIsErasedAndPurged(t *testing.T) {
@@ -154,5 +192,20 @@ func TestWorkForOneDormantPersonReadsNoRecordsOfColleagues(t *testing.T) {
 	}
 	if few, many := readsAmong(2), readsAmong(50); !maps.Equal(few, many) {
 		t.Errorf("a departure reads %v among 50 dormant people, want %v as among 2", many, few)
+	}
+}
+
+func TestRestoreDestroysTheAccountOfADormantLeaver(t *testing.T) {
+	archive := upgraded(connected(t))
+	archive.must(corpAt(modelIssuers[1]))
+	for isBlocked, want := range map[bool]CredentialState{true: CredentialRevoked, false: CredentialAside} {
+		r := rebuiltAtLevel(t)
+		r.must(corpAt(modelIssuers[0]), &PutAccess{Time: 50, User: ann, Barred: isBlocked})
+		r = restoredOver(r, archive)
+		if got := r.Read().state(annLedger); got != want {
+			t.Errorf("the account of a user who is blocked (%v) is %q, want %q", isBlocked, got, want)
+		}
+		r.must(corpAt(modelIssuers[0]))
+		r.wantsAnnsSignIn(isBlocked)
 	}
 }

@@ -58,7 +58,7 @@ func eraseFromCredentials(tx *txn, user string) {
 func (u *User) withoutPersonalData() *User {
 	return &User{
 		Meta: u.Meta, ID: u.ID, IdP: u.IdP, Subject: u.Subject, Sub: u.Sub, Disabled: u.Disabled, Suspended: u.Suspended,
-		RevokedIndex: u.RevokedIndex, RevokedTime: u.RevokedTime, GrantIndex: u.GrantIndex, AdmitIndex: u.AdmitIndex,
+		RevokedIndex: u.RevokedIndex, RevokedTime: u.RevokedTime, GrantIndex: u.GrantIndex, AdmitIndex: u.AdmitIndex, LiftIndex: u.LiftIndex,
 	}
 }
 

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
@@ -56,6 +57,7 @@ func (m *merge) restoredUser(u *User) *User {
 	next.RevokedIndex = m.mapIndex(u.RevokedIndex)
 	next.GrantIndex = m.mapIndex(u.GrantIndex)
 	next.AdmitIndex = m.mapIndex(u.AdmitIndex)
+	next.LiftIndex = m.mapIndex(u.LiftIndex)
 	if m.current.UsesLevel(RecoveryLevel) && m.wasConfirmed(u) {
 		next.RestoreTime = m.opts.Time
 	}
@@ -77,9 +79,9 @@ func (m *merge) unitedUser(now, then *User) *User {
 	if !now.Disabled && then.LoginTime > max(now.LoginTime, now.RevokedTime) {
 		next = *then
 		next.Meta, next.RestoreTime = now.Meta, now.RestoreTime
-		next.RevokedIndex, next.GrantIndex = now.RevokedIndex, now.GrantIndex
-		next.Disabled, next.BarredBy, next.Suspended = false, "", now.Suspended
+		next.copyMarks(now)
 	}
+	next.Sub = cmp.Or(next.Sub, then.Sub) // a block by id creates a record without it
 	next.RevokedTime = max(now.RevokedTime, then.RevokedTime)
 	next.AdmitIndex = max(now.AdmitIndex, m.mapIndex(then.AdmitIndex))
 	return &next

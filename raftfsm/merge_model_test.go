@@ -251,6 +251,7 @@ func (m *directoryModel) check() error {
 // directoryRound lists the choices for each turn of a round. Rounds reach far more conflicts between states than steps in any order do.
 func directoryRound() [][]string {
 	forAnn := strings.Fields("sign-in activate activate deactivate deactivate delete revoke block admit erase join-group leave-group wait")
+	forAnn = append(forAnn, "suspend")
 	mishaps := strings.Fields("wait wait wait wait apply change-issuer prune-provider delete-provider new-cluster new-cluster")
 	saves := []string{"save A", "save B", "save C"}
 	repairs := []string{"restore A", "restore B", "restore C", "apply", "wait"}
@@ -280,6 +281,10 @@ func TestRareSequencesOfRestores(t *testing.T) {
 		"activate, join-group, save A, leave-group, save B, new-cluster, restore A, restore B",
 		"activate, join-group, save A, delete, activate, join-group, leave-group, save B, change-issuer, restore A, restore B",
 		"save A, block, prune-provider, save B, new-cluster, restore A, revoke, restore B, apply",
+		"sign-in, save A, suspend, save B, new-cluster, restore A, restore B",
+		"suspend, save A, new-cluster, restore A, admit, restore A",
+		"activate, save A, delete, save B, new-cluster, restore A, restore B",
+		"activate, save A, delete, save B, new-cluster, restore B, restore A",
 		"save A, revoke, prune-provider, restore A, prune-provider, apply",
 		"save A, new-cluster, apply, revoke, restore A, sign-in, save B, new-cluster, restore A, sign-in, restore B",
 		"block, save A, revoke, save B, new-cluster, restore A, restore B",

@@ -95,7 +95,7 @@ func (r *Revocation) applyToUser(tx *txn, now int64) error {
 		return err
 	}
 	if r.Suspends {
-		setSuspended(tx, now, r.Subject, true)
+		suspend(tx, now, r.Subject)
 	}
 	return nil
 }
@@ -124,14 +124,29 @@ func superseded(tx *txn, r Revocation) bool {
 	case RevokeUser:
 		u, ok := store.Get(tx.db, tableUsers, r.Subject)
 		if r.Suspends { // a sign-in is the user's own decision, and must not cancel a suspension
-			return ok && u.RevokedIndex > r.OriginIndex && u.AdmitIndex > u.RevokedIndex
+			return ok && u.RevokedIndex > r.OriginIndex && u.LiftIndex > u.RevokedIndex
 		}
-		return ok && u.RevokedIndex > r.OriginIndex && u.GrantIndex > u.RevokedIndex
+		return ok && u.RevokedIndex > r.OriginIndex && u.GrantIndex > u.RevokedIndex && !r.destroysMoreThanLaterOnes(tx)
 	case RevokeUpstream, RevokeEverything:
 		s, ok := store.Get(tx.db, tableStops, stopID(r.Kind, r.Subject))
 		return ok && s.RevokedIndex > r.OriginIndex && !s.inEffect()
 	}
 	return false
+}
+
+// destroysMoreThanLaterOnes reports whether r destroys a user's accounts, which the revocations since OriginIndex have only set aside.
+func (r *Revocation) destroysMoreThanLaterOnes(tx *txn) bool {
+	wereSetAside := false
+	for later := range store.Lookup(tx.db, revocationsBySubject, r.Subject) {
+		if later.Kind != RevokeUser || later.Superseded || later.CreateIndex <= r.OriginIndex {
+			continue
+		}
+		if later.AsideUntil == 0 {
+			return false
+		}
+		wereSetAside = true
+	}
+	return wereSetAside && r.AsideUntil == 0
 }
 
 func hasTokenAfter(tx *txn, agent string, index uint64) bool {

@@ -72,7 +72,14 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 		active, byName := v.matchByName(&u)
 		for _, a := range active {
 			if linked, ok := v.User(a.User); ok {
-				inherit(linked, false, u.AdmitIndex < linked.RevokedIndex)
+				inherit(linked, false, u.inheritsSuspensionOf(linked))
+			}
+		}
+		if len(active) == 0 && u.AdmitIndex > u.LiftIndex { // a provider's event has exempted the user from inactive accounts
+			for _, a := range v.MatchingAccounts(&u) {
+				if linked, ok := v.User(a.User); ok && u.inheritsSuspensionOf(linked) {
+					inherit(linked, false, true)
+				}
 			}
 		}
 		if block.Disabled == "" {
@@ -131,8 +138,11 @@ func (v View) withAliases(id string) []string {
 func (v View) RevokedWith(id string) []string {
 	ids := v.withAliases(id)
 	own, ok := v.AccountOf(id)
-	if !ok || !own.Active || !v.UsesLevel(RecoveryLevel) {
+	if !ok || !v.UsesLevel(RecoveryLevel) {
 		return ids
+	}
+	if !own.Active { // their accounts may be aside for a grace period
+		return append(ids, filter(v.leaversNamedBy(own), func(leaver string) bool { return !slices.Contains(ids, leaver) })...)
 	}
 	for _, u := range findByMatchKeys(v.db, usersByMatchKey, own.matchKeys()) {
 		if _, hasAccount := v.AccountOf(u.ID); !hasAccount && !slices.Contains(ids, u.ID) {

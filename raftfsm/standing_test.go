@@ -10,11 +10,10 @@ import (
 // annsNewID is ann's id after a change of the claim that identifies users.
 const annsNewID = "corp#object-1"
 
-func connectedAtLevel(t testing.TB) *replica {
-	r := connected(t)
-	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
-	return r
-}
+// annsNick is the user of ann's account at a provider whose SCIM does not send her subject.
+const annsNick = "corp#nick"
+
+func connectedAtLevel(t testing.TB) *replica { return upgraded(connected(t)) }
 
 func annUnderNewID() User { return User{ID: annsNewID, IdP: "corp", Subject: "object-1", Sub: "ann"} }
 
@@ -99,8 +98,8 @@ func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
 
 func TestPendingRevocationsAreInherited(t *testing.T) {
 	r := connectedAtLevel(t)
-	r.must(annsAccount("corp#nick", true))
-	for pending, user := range map[string]User{"corp#nick": annWithEmail(), ann: annUnderNewID(), annsNewID: annUnderNewID()} {
+	r.must(annsAccount(annsNick, true))
+	for pending, user := range map[string]User{annsNick: annWithEmail(), ann: annUnderNewID(), annsNewID: annUnderNewID()} {
 		if !r.Read().With(&PendingSubjects{{RevokeUser, pending}: {}}).StandingOf(&user).IsBlocked {
 			t.Errorf("%s has access while the revocation of %s is pending", user.ID, pending)
 		}
@@ -115,6 +114,7 @@ func TestEndOfAccessSetsAccountsAsideOrDestroysThem(t *testing.T) {
 		c.AsideUntil = asideUntil
 		return c
 	}
+	event := &PutAccess{User: ann, Barred: true, AsideUntil: asideUntil}
 	deletion := &DeleteAccount{Time: 140, ID: annsAccount(ann, false).Account.ID}
 	password, back := userRevocation(ann, asideUntil), annSignsIn(corpAt("https://corp.example"))
 	kept := edited(func(c *PutUpstream) { c.Upstream.URL, c.KeepAccounts = "https://new.example", true })
@@ -122,23 +122,25 @@ func TestEndOfAccessSetsAccountsAsideOrDestroysThem(t *testing.T) {
 		do   steps
 		want CredentialState
 	}{
-		"a password change":            {steps{password}, aside},
-		"and a sign-in":                {append(steps{password}, back...), active},
-		"and a kept move":              {append(steps{password, kept}, back...), active},
-		"and an undone edit":           {steps{ledgerAt("https://typo.example"), password, undone()}, aside},
-		"and a repeat":                 {steps{password, userRevocation(ann, 9000), &Purge{Time: asideUntil}}, revoked},
-		"and a revocation":             {steps{password, userRevocation(ann, 0)}, revoked},
-		"during a refresh":             {steps{begin("a1"), password}, revoked},
-		"a lifted suspension":          {steps{suspensionOf(ann), admissionOf(ann)}, aside},
-		"a sign-in after it":           {append(steps{suspensionOf(ann), admissionOf(ann)}, back...), active},
-		"a suspended user leaves":      {steps{suspensionOf(ann), annsAccount(ann, false)}, revoked},
-		"a mistake within the grace":   {append(steps{deactivation(ann), annsAccount(ann, true)}, back...), active},
-		"the same by name":             {append(steps{deactivation(""), annsAccount("", true)}, back...), active},
-		"a deletion within the grace":  {steps{deactivation(ann), deletion}, revoked},
-		"a deletion by name":           {steps{deactivation(""), deletion}, revoked},
-		"an erasure within the grace":  {steps{deactivation(ann), &EraseUser{User: ann}}, revoked},
-		"a departure under a new id":   {steps{&PutUser{User: annUnderNewID()}, annsAccount(annsNewID, false)}, revoked},
-		"a revocation through a match": {steps{annsAccount("corp#nick", true), userRevocation("corp#nick", 0)}, revoked},
+		"a password change":             {steps{password}, aside},
+		"and a sign-in":                 {append(steps{password}, back...), active},
+		"and a kept move":               {append(steps{password, kept}, back...), active},
+		"and an undone edit":            {steps{ledgerAt("https://typo.example"), password, undone()}, aside},
+		"and a repeat":                  {steps{password, userRevocation(ann, 9000), &Purge{Time: asideUntil}}, revoked},
+		"and a revocation":              {steps{password, userRevocation(ann, 0)}, revoked},
+		"during a refresh":              {steps{begin("a1"), password}, revoked},
+		"a lifted suspension":           {steps{suspensionOf(ann), admissionOf(ann)}, aside},
+		"a sign-in after it":            {append(steps{suspensionOf(ann), admissionOf(ann)}, back...), active},
+		"a suspended user leaves":       {steps{suspensionOf(ann), annsAccount(ann, false)}, revoked},
+		"a mistake within the grace":    {append(steps{deactivation(ann), annsAccount(ann, true)}, back...), active},
+		"the same by name":              {append(steps{deactivation(""), annsAccount("", true)}, back...), active},
+		"a deletion within the grace":   {steps{deactivation(ann), deletion}, revoked},
+		"a deletion by name":            {steps{deactivation(""), deletion}, revoked},
+		"a deletion after an event":     {steps{event, deactivation(""), deletion}, revoked},
+		"a revocation within the grace": {steps{deactivation(annsNick), userRevocation(annsNick, 0)}, revoked},
+		"an erasure within the grace":   {steps{deactivation(ann), &EraseUser{User: ann}}, revoked},
+		"a departure under a new id":    {steps{&PutUser{User: annUnderNewID()}, annsAccount(annsNewID, false)}, revoked},
+		"a revocation through a match":  {steps{annsAccount(annsNick, true), userRevocation(annsNick, 0)}, revoked},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := connectedAtLevel(t)
@@ -178,4 +180,24 @@ func TestCommandsReachNoAliasesAndLeaveNoDigestsBeforeTheLevel(t *testing.T) {
 	if got, digests := r.Read().state(annLedger), Count[DeletedName](r.Read()); got != CredentialActive || digests != 0 {
 		t.Errorf("the old id's account is %s and there are %d digests, want it active and none", got, digests)
 	}
+}
+
+func TestPasswordChangeDoesNotSupersedeADelayedRevocation(t *testing.T) {
+	for until, want := range map[int64]CredentialState{0: CredentialRevoked, asideUntil + 1: CredentialActive} {
+		r, delayed := connectedAtLevel(t), userRevocation(ann, until)
+		delayed.Revocation.OriginIndex = r.Applied()
+		r.must(userRevocation(ann, asideUntil))
+		r.wantsAnnsSignIn(false)
+		r.must(delayed)
+		if got := r.Read().state(annLedger); got != want {
+			t.Errorf("after a delayed revocation with the deadline %d the account is %s, want %s", until, got, want)
+		}
+	}
+}
+
+func TestRestoreSuppliesTheSubOfAUserWhoWasBlockedByID(t *testing.T) {
+	archive, r := connectedAtLevel(t), rebuiltAtLevel(t)
+	archive.must(&PutUser{User: annUnderNewID()})
+	r.must(corpAt(modelIssuers[0]), &PutAccess{Time: 50, User: annsNewID, Barred: true})
+	restoredOver(r, archive).wantsAnnsSignIn(true)
 }

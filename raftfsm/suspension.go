@@ -1,14 +1,61 @@
 package raftfsm
 
-// setSuspended sets User.Suspended for a stored user and their aliases.
-func setSuspended(tx *txn, now int64, id string, isSuspended bool) {
+import "slices"
+
+// suspend sets User.Suspended for a stored user and their aliases. The caller revokes them.
+func suspend(tx *txn, now int64, id string) {
 	for _, id := range tx.view().withAliases(id) {
-		if u, ok := tx.view().User(id); ok && u.Suspended != isSuspended {
+		if u, ok := tx.view().User(id); ok && !u.Suspended {
 			next := *u
-			next.Suspended = isSuspended
+			next.Suspended = true
 			next.save(tx, now)
 		}
 	}
+}
+
+// liftSuspension ends the suspension of a stored user and their aliases, and exempts them from those that they inherit by name.
+func liftSuspension(tx *txn, now int64, id string) {
+	for _, id := range tx.view().withAliases(id) {
+		if u, ok := tx.view().User(id); ok {
+			next := *u
+			next.Suspended, next.LiftIndex = false, tx.index
+			next.save(tx, now)
+		}
+	}
+}
+
+// inheritsSuspensionOf reports whether u shares the suspension of a user whose account has u's name.
+func (u *User) inheritsSuspensionOf(linked *User) bool {
+	return linked.Suspended && u.LiftIndex < linked.RevokedIndex
+}
+
+// usersEscapingSuspension returns the ids under which a suspended person would have access once an account replaces old: that of a newly
+// linked user, and those that inherit the suspension by a name or a link that goes away. old may be nil.
+func (v View) usersEscapingSuspension(old, next *Account) (ids []string) {
+	if old == nil {
+		return nil
+	}
+	linked, ok := v.User(old.User)
+	if !ok || !linked.Suspended {
+		return nil
+	}
+	var stillMatching []*User
+	if next.User == old.User {
+		stillMatching = findByMatchKeys(v.db, usersByMatchKey, next.matchKeys())
+	} else if u, ok := v.User(next.User); next.User != "" && (!ok || u.inheritsSuspensionOf(linked)) {
+		ids = append(ids, next.User)
+	}
+	for _, u := range matchingUsers(v.db, old) {
+		if u.inheritsSuspensionOf(linked) && !slices.Contains(stillMatching, u) {
+			ids = append(ids, u.ID)
+		}
+	}
+	return ids
+}
+
+// revokeAndSuspend has the effects of a Revocation with Suspends.
+func revokeAndSuspend(tx *txn, now int64, id string, asideUntil int64) error {
+	return (&Revocation{Subject: id, AsideUntil: asideUntil, Suspends: true}).applyToUser(tx, now)
 }
 
 // suspensions applies the archive's suspensions to current users, unless the cluster has seen and lifted them. It must follow the steps
@@ -19,13 +66,12 @@ func (m *merge) suspensions() error {
 			continue
 		}
 		now, ok := m.current.User(then.ID)
-		if !ok || now.Suspended || now.RevokedTime == then.RevokedTime && now.AdmitIndex > now.RevokedIndex {
+		if !ok || now.Suspended || now.RevokedTime == then.RevokedTime && now.LiftIndex > now.RevokedIndex {
 			continue
 		}
-		if err := revokeUsers(m.tx, m.opts.Time, m.tx.view().RevokedWith(then.ID), m.archivedDeadline(then.ID)); err != nil {
+		if err := revokeAndSuspend(m.tx, m.opts.Time, then.ID, m.archivedDeadline(then.ID)); err != nil {
 			return err
 		}
-		setSuspended(m.tx, m.opts.Time, then.ID, true)
 	}
 	return nil
 }

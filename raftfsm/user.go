@@ -25,10 +25,12 @@ type User struct {
 	Disabled bool `cbor:"10,keyasint,omitempty"`
 	// Suspended is an operator's block, which the identity provider cannot lift. Use IsBlocked to decide about access.
 	Suspended bool `cbor:"115,keyasint,omitempty" since:"12"`
+	// LiftIndex is the log index at which an operator last admitted the user. Unlike AdmitIndex, a provider's event does not raise it.
+	LiftIndex uint64 `cbor:"121,keyasint,omitempty" since:"12"`
 	// GrantIndex is the log index at which the user last signed in or was enabled again.
 	GrantIndex uint64 `cbor:"11,keyasint,omitempty"`
 	// Groups holds the groups reported at the last sign-in, at GroupsTime in Unix milliseconds. If none could be determined, GroupsTime is 0
-	// and GroupsProblem gives the reason.
+	// and GroupsProblem gives the reason. A revocation clears only GroupsTime, after which Groups can take access away but not give it.
 	Groups        []string `cbor:"12,keyasint,omitempty"`
 	GroupsTime    int64    `cbor:"13,keyasint,omitempty"`
 	GroupsProblem string   `cbor:"14,keyasint,omitempty"`
@@ -85,7 +87,7 @@ func (u *User) copyMarks(from *User) {
 	u.RevokedIndex, u.RevokedTime = from.RevokedIndex, from.RevokedTime
 	u.GrantIndex, u.AdmitIndex = from.GrantIndex, from.AdmitIndex
 	u.Disabled, u.BarredBy = from.Disabled, from.BarredBy
-	u.Suspended = from.Suspended
+	u.Suspended, u.LiftIndex = from.Suspended, from.LiftIndex
 }
 
 func (c *PutUser) apply(tx *txn) (any, error) { return nil, putUser(tx, c.Time, &c.User) }
@@ -156,7 +158,9 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 	markTokensSeenBy(tx, now, id)
 	next := *u
 	next.RevokedIndex, next.RevokedTime = tx.index, now
-	next.Groups = nil
+	if !tx.view().UsesLevel(RecoveryLevel) {
+		next.Groups = nil
+	}
 	next.GroupsTime = 0
 	next.GroupsProblem = ""
 	next.save(tx, now)

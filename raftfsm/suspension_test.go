@@ -1,0 +1,60 @@
+package raftfsm
+
+import "testing"
+
+func TestProviderCannotLiftASuspensionThatIsInheritedByName(t *testing.T) {
+	disabled, enabled := &PutAccess{User: ann, Barred: true}, &PutAccess{User: ann}
+	renamed := annsAccount(annsNick, true)
+	renamed.Account.UserName = "married@corp.example"
+	for name, steps := range map[string][]Command{
+		"an event":                      {disabled, enabled},
+		"an event after a deactivation": {annsAccount(annsNick, false), enabled},
+		"a reactivation":                {annsAccount(annsNick, false), annsAccount(annsNick, true)},
+		"a new name":                    {renamed},
+		"her real subject":              {annsAccount(ann, true)},
+		"no subject":                    {annsAccount("", true)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := connectedAtLevel(t)
+			r.must(&PutUser{User: annWithEmail()}, annsAccount(annsNick, true), suspensionOf(annsNick))
+			r.must(steps...)
+			if !r.Read().StandingOf(new(annWithEmail())).IsBlocked {
+				t.Error("ann has access, want her suspended")
+			}
+			r.must(admissionOf(ann))
+			r.wantsAnnsSignIn(false)
+		})
+	}
+}
+
+func TestSuspensionMovesWithItsAccountToAUserWhoIsNotStored(t *testing.T) {
+	r := connectedAtLevel(t)
+	r.must(annsAccount(annsNick, true), suspensionOf(annsNick), annsAccount(dora, true))
+	if block := r.Read().BlockOf(newUser(dora)); block.Suspended != dora {
+		t.Errorf("the new user's block is %+v, want a suspension", block)
+	}
+}
+
+func TestSuspensionOutlastsTheReturnOfABlockFromThePreviousRelease(t *testing.T) {
+	r := connected(t)
+	r.must(annsAccount(ann, false), corpAt(modelIssuers[1]))
+	upgraded(r).must(suspensionOf(ann), keptAt(modelIssuers[0]), annsAccount(ann, true))
+	r.wantsAnnsSignIn(true)
+}
+
+func TestSuspendedUserKeepsAccountsAcrossDormancyAndRestores(t *testing.T) {
+	for name, edit := range map[string]Command{"no edit": corpAt(modelIssuers[0]), "a typo": corpAt(modelIssuers[1])} {
+		r := connectedAtLevel(t)
+		earlier := restored(t, snapshotOf(t, r.State))
+		r.must(suspensionOf(ann), edit)
+		for how, r := range map[string]*replica{
+			"an earlier backup": restoredOver(r, earlier), "a later one": restoredOver(r, r), "a new cluster": restoredOver(rebuiltAtLevel(t), r),
+		} {
+			r.must(corpAt(modelIssuers[0]), admissionOf(ann))
+			r.wantsAnnsSignIn(false)
+			if got := r.Read().state(annLedger); got != CredentialActive {
+				t.Errorf("after %s, %s, an admission and a sign-in, the account is %s, want it active", name, how, got)
+			}
+		}
+	}
+}
