@@ -57,18 +57,26 @@ func fill(a *raftfsm.Account, idp *raftfsm.IdentityProvider, attributes object) 
 	return nil
 }
 
-// emailsOf returns the first valid email addresses among a user's attributes.
-func emailsOf(attributes object) (emails []string) {
+// emailsOf returns the first valid email addresses among a user's attributes. The primary one comes first, because rules read it.
+func emailsOf(attributes object) []string {
+	var primary, others []string
 	for _, v := range valuesOf(get(attributes, "emails")) {
 		address, ok := v.(string)
+		isPrimary := false
 		if o, is := v.(object); is {
 			address, ok = get(o, "value").(string)
+			isPrimary, _ = boolean(get(o, "primary"))
 		}
-		if ok && isValidName(address) && len(emails) < raftfsm.MaxEmails {
-			emails = append(emails, address)
+		switch {
+		case !ok || !isValidName(address):
+		case isPrimary:
+			primary = append(primary, address)
+		default:
+			others = append(others, address)
 		}
 	}
-	return emails
+	emails := slices.Concat(primary, others)
+	return emails[:min(len(emails), raftfsm.MaxEmails)]
 }
 
 // externalIDOf validates the value of externalId, and returns "" if it is absent.
