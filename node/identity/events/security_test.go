@@ -401,3 +401,10 @@ func TestOnlyRoutineEventsKeepAccounts(t *testing.T) {
 		}
 	}
 }
+
+func TestEventEndsAnUnknownUserIfTheUserClaimIsExplicitlySub(t *testing.T) {
+	f := newFixture(t)
+	f.configure(func(p *raftfsm.IdentityProvider) { p.UserClaim = "sub" })
+	event := f.event(risc+"sessions-revoked", map[string]string{"format": "opaque", "id": "newcomer"}, nil)
+	f.want(f.push(f.Server, event), http.StatusAccepted, "user corp#newcomer")
+}

@@ -190,10 +190,13 @@ func findBySub(view raftfsm.View, p *raftfsm.IdentityProvider, sub string) (matc
 			matches = append(matches, matchOfUser(view, u.ID))
 		}
 	}
-	if len(matches) == 0 {
-		return []match{{sub: sub}}
+	switch {
+	case len(matches) > 0:
+		return matches
+	case p.UserClaim == "sub":
+		return []match{matchOfUser(view, raftfsm.UserID(p.Name, sub))}
 	}
-	return matches
+	return []match{{sub: sub}}
 }
 
 func matchOfUser(view raftfsm.View, user string) match {
