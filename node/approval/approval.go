@@ -94,7 +94,7 @@ func awaitedFrom(view raftfsm.View, a *raftfsm.Approval, user string, now time.T
 
 // qualifies reports whether a user can satisfy one entry of a.Approvers. Users cannot approve their own calls as members of a role.
 func qualifies(view raftfsm.View, a *raftfsm.Approval, user, approver string, now time.Time) bool {
-	if u, ok := view.User(user); !ok || u.IsBlocked() || view.Revoked(raftfsm.RevokeUser, user, raftfsm.Now) {
+	if u, ok := view.User(user); !ok || view.StandingOf(u).IsBlocked {
 		return false
 	}
 	if approver == policy.ApproverUser {

@@ -96,6 +96,19 @@ func (d desk) status(id string) Status {
 	return StatusOf(d.state.Read(), a, time.Now())
 }
 
+func TestUserWhoIsBlockedByNameCannotApprove(t *testing.T) {
+	withDesk(t, func(t *testing.T, d desk) {
+		id, err := d.ask("{}", "leads")
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "inactive", IdP: "corp", UserName: "lee"}})
+		if d.Decide(t.Context(), id, "corp#lee", true, "") == nil {
+			t.Error("lee's approval was accepted, want it refused")
+		}
+	})
+}
+
 func TestWhoMayApprove(t *testing.T) {
 	for _, tt := range []struct {
 		approvers, users string

@@ -53,6 +53,14 @@ func TestRoleOf(t *testing.T) {
 			if role, _ := RoleOf(pushed, "corp#ada", now); role != "" {
 				t.Errorf("role = %s with a pending revocation, want none", role)
 			}
+			s.RaiseLevel()
+			s.Must(
+				&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#alias", Suspends: true}},
+				&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alias", IdP: "corp", Subject: "alias", Sub: "ada"}},
+			)
+			if role, _ := RoleOf(s.Read(), "corp#ada", now); role != "" {
+				t.Errorf("role = %s with an inherited suspension, want none", role)
+			}
 		})
 	}
 }

@@ -91,7 +91,7 @@ func SignInRole(v raftfsm.View, user string, now time.Time) (string, error) {
 
 func activeUser(v raftfsm.View, id string) (*raftfsm.User, bool) {
 	u, ok := v.User(id)
-	return u, ok && !u.IsBlocked() && !v.Revoked(raftfsm.RevokeUser, id, raftfsm.Now)
+	return u, ok && !v.StandingOf(u).IsBlocked
 }
 
 // isMember reports whether an entry of the form in raftfsm.Admins names the user or one of their groups.

@@ -25,7 +25,10 @@ func TestPushedRevocationEndsABrowserSession(t *testing.T) {
 	f.serveClaims(claims{"sid": "one"}, nil)
 	f.signIn(f.browser)
 	s := f.sessions()[0]
+	user, _ := f.state.Read().User(s.User)
+	f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alias", IdP: "corp", Subject: "alias", Sub: user.Subject}})
 	for subject, want := range map[raftfsm.Subject]error{
+		{Kind: raftfsm.RevokeUser, ID: "corp#alias"}:  ErrNoSession,
 		{Kind: raftfsm.RevokeUser, ID: s.User}:        ErrNoSession,
 		{Kind: raftfsm.RevokeSession, ID: s.Provider}: ErrNoSession,
 		{Kind: raftfsm.RevokeUser, ID: "corp#other"}:  nil,
