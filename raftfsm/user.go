@@ -34,7 +34,7 @@ type User struct {
 	Groups        []string `cbor:"12,keyasint,omitempty"`
 	GroupsTime    int64    `cbor:"13,keyasint,omitempty"`
 	GroupsProblem string   `cbor:"14,keyasint,omitempty"`
-	// Claims holds the values of IdentityProvider.Attributes from the last sign-in.
+	// Claims holds the values of IdentityProvider.Attributes from the last sign-in. An empty value marks an unreadable claim.
 	Claims map[string]string `cbor:"15,keyasint,omitempty"`
 	// Sub is the sub claim, if UserClaim takes Subject from another claim. Logouts and security events identify users by sub.
 	Sub string `cbor:"16,keyasint,omitempty"`
