@@ -190,6 +190,7 @@ func (g groups) put(r *request, old *raftfsm.Group, change *groupChange) error {
 			return err
 		}
 	}
+	g.warnOfNestedGroups(change)
 	for _, command := range change.members.commands(next.ID, change.members.current(g.store.Read(), next.ID)) {
 		command.Time = now
 		if err := g.apply(r.Context(), "put members of group "+next.ID, command); err != nil {
@@ -197,4 +198,17 @@ func (g groups) put(r *request, old *raftfsm.Group, change *groupChange) error {
 		}
 	}
 	return nil
+}
+
+// warnOfNestedGroups logs once if a change adds groups as members. Refusing the request would also lose its changes to direct members.
+func (g groups) warnOfNestedGroups(change *groupChange) {
+	view := g.store.Read()
+	for id, isAdded := range change.members.in {
+		if member, ok := view.Group(id); ok && isAdded && member.IdP == change.group.IdP {
+			g.log.Warn("nested groups in SCIM are ignored, so rules for the outer group miss their members: "+
+				"name the inner groups in those rules too",
+				"idp", member.IdP, "group", change.group.Name, "member", member.Name)
+			return
+		}
+	}
 }

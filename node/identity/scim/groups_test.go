@@ -29,3 +29,12 @@ func TestGroupsKeepOnlyTheNamesThatRulesUse(t *testing.T) {
 		}
 	}
 }
+
+func TestNestedGroupIsReported(t *testing.T) {
+	f := newFixture(t)
+	inner, _ := f.want(http.StatusCreated, "POST", "/Groups", `{"displayName":"eu","members":[{"value":"`+f.user("ann")+`"}]}`)["id"].(string)
+	f.want(http.StatusCreated, "POST", "/Groups", `{"displayName":"temps","members":[{"value":"`+inner+`"}]}`)
+	if log := f.log.String(); strings.Count(log, "nested groups") != 1 || !strings.Contains(log, "group=temps") {
+		t.Errorf("the log is %q, want one warning about the nested groups of temps", log)
+	}
+}
