@@ -28,6 +28,8 @@ type Account struct {
 	Emails []string `cbor:"10,keyasint,omitempty"`
 	// EndIndex is the log index at which the account was deactivated, if that also blocked users with a matching email or login.
 	EndIndex uint64 `cbor:"11,keyasint,omitempty"`
+	// FormerNames holds earlier values of UserName, ExternalID and Emails in lower case, oldest first. PutAccount computes them.
+	FormerNames []string `cbor:"122,keyasint,omitempty" since:"12"`
 }
 
 // MaxEmails limits Account.Emails.
@@ -85,7 +87,8 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 		return nil, ErrExists
 	}
 	var before *Meta
-	a.DeletedGroups = nil
+	var previousUser *User
+	a.DeletedGroups, a.FormerNames = nil, nil
 	old, exists := store.Get(tx.db, tableAccounts, a.ID)
 	a.Groups, a.EndIndex = nil, 0
 	if exists {
@@ -93,6 +96,8 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 			return nil, ErrExists
 		}
 		a.DeletedGroups = old.DeletedGroups
+		a.FormerNames = tx.view().formerNames(a, old)
+		previousUser, _ = tx.view().User(old.User)
 		before, a.Groups = &old.Meta, old.Groups
 		if !a.Active {
 			a.EndIndex = old.EndIndex
@@ -114,6 +119,7 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 	if err := setAccess(tx, c.Time, a.User, a.Active, c.AsideUntil); err != nil {
 		return nil, err
 	}
+	passOnRevocation(tx, c.Time, previousUser, a.User)
 	if c.MatchByName {
 		if err := a.updateMatchingUsers(tx, c.Time, old, c.AsideUntil); err != nil {
 			return nil, err

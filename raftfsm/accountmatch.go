@@ -12,11 +12,6 @@ import (
 // does so by default. Such an account is matched to users by email address or login name. A match is enough to block a user, but never
 // grants access.
 
-// matchKeys returns the index keys under which the account is matched with users.
-func (a *Account) matchKeys() []string {
-	return buildMatchKeys(a.IdP, append([]string{a.UserName, a.ExternalID}, a.Emails...))
-}
-
 // matchKeys returns the index keys under which the user is matched with accounts.
 func (u *User) matchKeys() []string {
 	return buildMatchKeys(u.IdP, []string{u.Subject, u.Sub, u.Email, u.Login})
@@ -48,33 +43,32 @@ func findByMatchKeys[T any](db *store.DB, index store.Index[T], names []string) 
 // matchingUsers returns the users who match an account by email or login. It omits users who have their own account or match another active
 // one, because a new employee may have been given the address of a former one.
 func matchingUsers(db *store.DB, a *Account) []*User {
-	return slices.DeleteFunc(findByMatchKeys(db, usersByMatchKey, a.matchKeys()), func(u *User) bool {
-		if _, own := store.First(db, accountsByUser, u.ID); own {
-			return true
-		}
-		return slices.ContainsFunc(findByMatchKeys(db, accountsByMatchKey, u.matchKeys()), func(o *Account) bool {
-			return o.ID != a.ID &&
-				o.Active
-		})
+	return slices.DeleteFunc(findByMatchKeys(db, usersByMatchKey, a.blockingKeys()), func(u *User) bool {
+		_, hasAccount := store.First(db, accountsByUser, u.ID)
+		return hasAccount || hasActiveMatch(db, u, a.ID)
 	})
 }
 
-// matchByName returns the active accounts that match a user who has no account of their own. Only if there are none can an inactive or
-// deleted account block the user.
+// matchByName returns the active accounts that have a name of a user who has no account of their own. Only if there are none do former
+// names count, and can an inactive or deleted account block the user.
 func (v View) matchByName(u *User) (active []*Account, block Block) {
 	keys := u.matchKeys()
-	for _, a := range findByMatchKeys(v.db, accountsByMatchKey, keys) {
-		if a.Active {
-			active = append(active, a)
-		} else if cmp.Or(a.EndIndex, a.ModifyIndex) > u.AdmitIndex {
-			block.Account = a.ID
+	search := func(index store.Index[Account]) {
+		for _, a := range findByMatchKeys(v.db, index, keys) {
+			if a.Active {
+				active = append(active, a)
+			} else if cmp.Or(a.EndIndex, a.ModifyIndex) > u.AdmitIndex {
+				block.Account = a.ID
+			}
 		}
 	}
+	search(accountsByMatchKey)
 	if len(active) > 0 {
 		return active, Block{}
 	}
+	search(accountsByFormerKey)
 	block.HasDeletedName = block.Account == "" && v.hasDeletedName(keys, u.AdmitIndex)
-	return nil, block
+	return active, block
 }
 
 // updateMatchingUsers blocks the matching users when an account is deactivated, and unblocks them when it is reactivated.
@@ -202,8 +196,12 @@ func (v View) AffectedUsers(a *Account) (users []string) {
 		users = append(users, a.User)
 	}
 	others := usersBlockedBy(v.db, a.ID)
-	if old, ok := v.Account(a.ID); !ok || old.Active {
+	if old, ok := v.Account(a.ID); !ok {
 		others = append(others, matchingUsers(v.db, a)...)
+	} else if old.Active {
+		next := *a
+		next.FormerNames = v.formerNames(a, old)
+		others = append(others, matchingUsers(v.db, &next)...)
 	}
 	for _, u := range others {
 		if !slices.Contains(users, u.ID) {
@@ -213,9 +211,16 @@ func (v View) AffectedUsers(a *Account) (users []string) {
 	return users
 }
 
-// MatchingAccounts returns the accounts at the user's identity provider that match the user's subject, email or login.
+// MatchingAccounts returns the accounts at the user's identity provider that have or had the user's subject, email or login.
 func (v View) MatchingAccounts(u *User) []*Account {
-	return findByMatchKeys(v.db, accountsByMatchKey, u.matchKeys())
+	keys := u.matchKeys()
+	accounts := findByMatchKeys(v.db, accountsByMatchKey, keys)
+	for _, a := range findByMatchKeys(v.db, accountsByFormerKey, keys) {
+		if !slices.Contains(accounts, a) {
+			accounts = append(accounts, a)
+		}
+	}
+	return accounts
 }
 
 // Named returns the users and accounts of an identity provider with the given subject, email or login, ignoring case.

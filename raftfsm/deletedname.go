@@ -32,7 +32,7 @@ func (a *Account) deletedNames(tx *txn, now int64) (names []*DeletedName) {
 	if a.Active {
 		ended = tx.index
 	}
-	for _, key := range a.matchKeys() {
+	for _, key := range a.blockingKeys() {
 		names = append(names, &DeletedName{ID: digestMatchKey(key), IdP: a.IdP, EndIndex: ended, DeleteTime: now})
 	}
 	return names

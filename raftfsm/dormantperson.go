@@ -18,7 +18,7 @@ func (r *dormantRecord) personKeys() []string {
 }
 
 func (a *Account) personKeys() []string {
-	return append(a.matchKeys(), buildMatchKeys(a.IdP, []string{a.ID, newUser(a.User).Subject})...)
+	return append(a.blockingKeys(), buildMatchKeys(a.IdP, []string{a.ID, newUser(a.User).Subject})...)
 }
 
 // recordsOfPerson returns the directory's records that have one of the keys, or are connected with those through other keys.

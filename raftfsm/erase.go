@@ -65,7 +65,10 @@ func (u *User) withoutPersonalData() *User {
 // removeInactiveAccounts deletes the inactive accounts that are linked to a user, block them or have their name.
 func removeInactiveAccounts(tx *txn, now int64, u *User) {
 	accounts := findByMatchKeys(tx.db, accountsByMatchKey, u.matchKeys())
-	own, _ := store.First(tx.db, accountsByUser, u.ID)
+	own, hasAccount := store.First(tx.db, accountsByUser, u.ID)
+	if !hasAccount && len(accounts) == 0 { // otherwise an account that once had the name is another person's
+		accounts = findByMatchKeys(tx.db, accountsByFormerKey, u.matchKeys())
+	}
 	barring, _ := store.Get(tx.db, tableAccounts, u.BarredBy)
 	for _, a := range []*Account{own, barring} {
 		if a != nil && !slices.Contains(accounts, a) {

@@ -95,10 +95,11 @@ var (
 // Commands accept a NUL byte in these keys. They have always matched such a key up to that byte, and must go on doing
 // so, or replicas of different versions would diverge.
 var (
-	usersByMatchKey    = store.StopAtNUL(store.NewMultiIndex(tableUsers, (*User).matchKeys))
-	accountsByMatchKey = store.StopAtNUL(store.NewMultiIndex(tableAccounts, (*Account).matchKeys))
-	accountsByUser     = store.StopAtNUL(store.NewIndex(tableAccounts, func(a *Account) string { return a.User }))
-	sessionsBySignIn   = store.StopAtNUL(store.NewIndex(tableSessions, func(s *Session) string { return s.Provider }))
+	usersByMatchKey     = store.StopAtNUL(store.NewMultiIndex(tableUsers, (*User).matchKeys))
+	accountsByMatchKey  = store.StopAtNUL(store.NewMultiIndex(tableAccounts, (*Account).matchKeys))
+	accountsByFormerKey = store.StopAtNUL(store.NewMultiIndex(tableAccounts, (*Account).formerKeys))
+	accountsByUser      = store.StopAtNUL(store.NewIndex(tableAccounts, func(a *Account) string { return a.User }))
+	sessionsBySignIn    = store.StopAtNUL(store.NewIndex(tableSessions, func(s *Session) string { return s.Provider }))
 )
 
 // numberKey returns a key that sorts as the number does.

@@ -157,6 +157,9 @@ func (m *merge) sameAccount(a *Account) (*Account, bool) {
 // unitedAccount adds to a current account what only the archive knows. groups are the archived account's, under their merged ids.
 func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
 	next := *now
+	if now.IdP == then.IdP && (now.ID == then.ID || now.User == then.User) {
+		next.FormerNames = m.current.formerNames(now, then, now)
+	}
 	if now.IdP != then.IdP || now.User != then.User {
 		return next // the name has passed to another person
 	}
@@ -220,7 +223,7 @@ func (m *merge) blockingAccount(u *User) (*Account, bool) {
 		return nil, false
 	}
 	for _, a := range view.MatchingAccounts(u) {
-		if !m.current.spares(u, a) && !m.archive.spares(u, a) {
+		if !a.Active && !m.current.spares(u, a) && !m.archive.spares(u, a) {
 			return a, true
 		}
 	}

@@ -75,7 +75,7 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 				inherit(linked, false, u.inheritsSuspensionOf(linked))
 			}
 		}
-		if len(active) == 0 && u.AdmitIndex > u.LiftIndex { // a provider's event has exempted the user from inactive accounts
+		if u.AdmitIndex > u.LiftIndex && !hasActiveMatch(v.db, &u, "") { // a provider's event has exempted the user from inactive accounts
 			for _, a := range v.MatchingAccounts(&u) {
 				if linked, ok := v.User(a.User); ok && u.inheritsSuspensionOf(linked) {
 					inherit(linked, false, true)
@@ -144,7 +144,7 @@ func (v View) RevokedWith(id string) []string {
 	if !own.Active { // their accounts may be aside for a grace period
 		return append(ids, filter(v.leaversNamedBy(own), func(leaver string) bool { return !slices.Contains(ids, leaver) })...)
 	}
-	for _, u := range findByMatchKeys(v.db, usersByMatchKey, own.matchKeys()) {
+	for _, u := range append(findByMatchKeys(v.db, usersByMatchKey, own.matchKeys()), matchingUsers(v.db, own)...) {
 		if _, hasAccount := v.AccountOf(u.ID); !hasAccount && !slices.Contains(ids, u.ID) {
 			ids = append(ids, u.ID)
 		}

@@ -41,7 +41,7 @@ func (v View) usersEscapingSuspension(old, next *Account) (ids []string) {
 	}
 	var stillMatching []*User
 	if next.User == old.User {
-		stillMatching = findByMatchKeys(v.db, usersByMatchKey, next.matchKeys())
+		stillMatching = findByMatchKeys(v.db, usersByMatchKey, append(next.matchKeys(), old.formerKeys()...))
 	} else if u, ok := v.User(next.User); next.User != "" && (!ok || u.inheritsSuspensionOf(linked)) {
 		ids = append(ids, next.User)
 	}

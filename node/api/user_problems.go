@@ -93,7 +93,7 @@ func (p *UserProblems) addAccess(v raftfsm.View, u *raftfsm.User, now time.Time)
 		return
 	case status == UserDisabled && (u.BarredBy != "" || v.BlockOf(u).Disabled == ""):
 		p.add("access", "", "The user is blocked, because their email address or login matches an account that was deactivated.",
-			"If that account was somebody else's, run `sallyport admit user`.")
+			"If that account was somebody else's, or was deleted and the user has returned, run `sallyport admit user`.")
 		return
 	case status == UserDisabled:
 		p.add("access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")

@@ -239,6 +239,10 @@ func (l *Login) explainBlock(user raftfsm.User) string {
 	view := l.store.Read()
 	block := view.BlockOf(&user)
 	if known, ok := view.User(user.ID); ok && known.BarredBy != "" {
+		if _, exists := view.Account(known.BarredBy); !exists {
+			return fmt.Sprintf(": user %s was disabled by an account that is now deleted; "+
+				"if they have returned, unblock them with `sallyport admit user '%[1]s'`", user.ID)
+		}
 		block.Account = known.BarredBy
 	}
 	switch {
