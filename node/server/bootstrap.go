@@ -61,7 +61,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 		PodVoters: n.cfg.PodVoters, PodSharedName: n.cfg.PodSharedName,
 		GossipListen: n.cfg.GossipListen, GossipListener: n.gossipPort, Load: n.load, AuthorRevoked: n.events.AuthorRevoked,
 		LongestAllowance: access.LongestAllowance, ReadyAllowance: access.ReadyAllowance, RolledBack: n.events.RolledBack,
-		FindAddresses: n.finder.Find, OnBroadcast: n.budget.Receive, Logger: n.log, Health: n.health,
+		FindAddresses: n.finder.Find, OnBroadcast: n.budget.Receive, Logger: n.log, Health: n.health, BootTime: n.bootTime,
 		Committed: func(ctx context.Context, commit cluster.Commit) {
 			n.events.Committed(commit, forward.ClientAddress(ctx))
 		},

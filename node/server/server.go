@@ -66,6 +66,8 @@ type Node struct {
 	// Set only by Join.
 	joinToken     crypto.JoinToken
 	joinAddresses []string
+	// Set only by Simulate.
+	bootTime func() time.Duration
 
 	// openDir
 	dir    *cluster.DataDir
@@ -107,9 +109,9 @@ type Node struct {
 	gateway        *gateway.Gateway
 	pages          pages
 	adminAPI       *forward.Admin
-	jobs           map[string]func(context.Context) // run by serve; each must call health.ReportJob
+	jobs           map[string]func(context.Context) // run by runJobs; each must call health.ReportJob
 
-	// openFront, listenLocal and serve
+	// openFront, listenLocal and runJobs
 	plain  []*http.Server // the listeners without TLS
 	opsAt  net.Addr
 	local  *http.Server // nil if LocalSocket could not be created
@@ -151,23 +153,33 @@ func startWhenDiskHasSpace(ctx context.Context, cfg config.Node, log *slog.Logge
 }
 
 func start(ctx context.Context, n *Node) (*Node, error) {
+	err := n.build(ctx,
+		n.openDir, n.listenPublic, n.listenCluster, n.enterCluster,
+		withTimeout(n.openParts), withTimeout(n.awaitState), withTimeout(n.openFront), n.acceptClients,
+	)
+	if err != nil {
+		return nil, err
+	}
+	n.listenLocal(ctx)
+	n.runJobs()
+	n.serve()
+	n.log.Info("the node serves", "node", n.dir.Node, "url", n.url, "version", n.version)
+	return n, nil
+}
+
+// build runs the steps of a start. If one fails, it closes the parts that are open.
+func (n *Node) build(ctx context.Context, steps ...func(context.Context) error) error {
 	n.log = n.warnings.tee(n.log)
 	n.started = time.Now()
 	n.done = make(chan struct{})
 	n.events = clusterlog.NewEvents(identity.FactsOf, n.log)
 	n.health = health.New(n.log)
-	for _, step := range []func(context.Context) error{
-		n.openDir, n.listenPublic, n.listenCluster, n.enterCluster,
-		withTimeout(n.openParts), withTimeout(n.awaitState), withTimeout(n.openFront), n.acceptClients,
-	} {
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
-			return nil, errors.Join(err, n.abandon())
+			return errors.Join(err, n.abandon())
 		}
 	}
-	n.listenLocal(ctx)
-	n.serve()
-	n.log.Info("the node serves", "node", n.dir.Node, "url", n.url, "version", n.version)
-	return n, nil
+	return nil
 }
 
 // withTimeout limits a step to startTimeout. Joining has no limit, because it waits for other nodes.
@@ -228,16 +240,20 @@ func noNodeError(dataDir string) error {
 	)
 }
 
-// serve starts everything that runs until Shutdown.
+// serve answers clients until Shutdown.
 func (n *Node) serve() {
+	n.work.Go(func() { n.fail(n.public.Serve()) })
+	if n.admin != nil {
+		n.work.Go(func() { n.fail(n.admin.Serve()) })
+	}
+}
+
+// runJobs starts the background work, which runs until Shutdown.
+func (n *Node) runJobs() {
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
 	for name, run := range n.jobs {
 		n.work.Go(func() { n.health.RunJob(ctx, name, run) })
-	}
-	n.work.Go(func() { n.fail(n.public.Serve()) })
-	if n.admin != nil {
-		n.work.Go(func() { n.fail(n.admin.Serve()) })
 	}
 	n.work.Go(func() {
 		select {

@@ -43,7 +43,10 @@ func (n *Node) beginDrain() bool {
 func (n *Node) load() (calls int, draining bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return int(n.public.CallsInFlight()), n.draining
+	if n.public != nil { // a Simulated node has no listener
+		calls = int(n.public.CallsInFlight())
+	}
+	return calls, n.draining
 }
 
 // stopNotice is how long before the deadline of a shutdown the remaining calls are failed, so that their clients still get the error.
