@@ -134,6 +134,7 @@ var allowed = map[string][]string{
 	"test/faults":         nil,
 	"test/interop":        nil,
 	"test/kubernetes":     nil,
+	"test/people":         nil,
 }
 
 // with returns the folders of a group and some more.

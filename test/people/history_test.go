@@ -1,0 +1,78 @@
+package people
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+)
+
+// drawsPerHistory includes the steps that make no sense in their state, and are skipped.
+const drawsPerHistory = 80
+
+// opening begins half of the histories, with random arguments, so that people have something to lose.
+const opening = "edit-grace; provision; provision; name-group; name-group; join-or-leave; join-or-leave; connect; connect; issue"
+
+type step struct {
+	action
+	arguments map[string]string
+}
+
+type history []step
+
+// drawHistory leaves out some actions and people at random, so that the remaining ones meet more often.
+func drawHistory(seed uint64) (h history) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	var urn []action
+	for _, a := range actions {
+		if random.IntN(3) > 0 || strings.HasPrefix(a.name, "undo-") {
+			urn = append(urn, slices.Repeat([]action{a}, a.weight)...)
+		}
+	}
+	pick := func(values []string) string { return values[random.IntN(len(values))] }
+	values := maps.Clone(choices)
+	values["who"] = []string{pick(choices["who"]), pick(choices["who"])}
+	if random.IntN(2) == 0 {
+		h = parseHistory(opening)
+	}
+	for range drawsPerHistory {
+		h = append(h, step{action: urn[random.IntN(len(urn))], arguments: map[string]string{}})
+	}
+	for _, s := range h {
+		for name := range strings.FieldsSeq(s.action.arguments) {
+			s.arguments[name] = pick(values[name])
+		}
+	}
+	return h
+}
+
+func (h history) String() string {
+	var steps []string
+	for _, s := range h {
+		text := s.name
+		for name := range strings.FieldsSeq(s.action.arguments) {
+			if value := s.arguments[name]; value != "" {
+				text += " " + name + "=" + value
+			}
+		}
+		steps = append(steps, text)
+	}
+	return strings.Join(steps, "; ")
+}
+
+func parseHistory(text string) (h history) {
+	for line := range strings.SplitSeq(text, ";") {
+		name, arguments, _ := strings.Cut(strings.TrimSpace(line), " ")
+		i := slices.IndexFunc(actions, func(a action) bool { return a.name == name })
+		if i < 0 {
+			panic("the history has the unknown step " + name)
+		}
+		s := step{action: actions[i], arguments: map[string]string{}}
+		for argument := range strings.FieldsSeq(arguments) {
+			key, value, _ := strings.Cut(argument, "=")
+			s.arguments[key] = value
+		}
+		h = append(h, s)
+	}
+	return h
+}

@@ -1,0 +1,105 @@
+package people
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// caller returns the user for whom a token acts, or nil if the token is refused.
+func (m *model) caller(t *token) *user {
+	u := t.user
+	if t.kind == presentedToken {
+		u = m.user(t.under.issuer, u.name)
+		if !t.issued.After(u.revoked.Add(time.Minute)) { // the provider's clock may be ahead
+			return nil
+		}
+	}
+	if t.under.issuer != m.issuer || t.isRevoked() || u.isShutOut() || time.Now().After(t.expires) {
+		return nil
+	}
+	return u
+}
+
+// fact is one fact about a caller. A permit needs the first reading, and a forbid applies by either reading or if the fact is unknown.
+type fact struct {
+	first, second []string
+	unknown       bool
+}
+
+func (f fact) isStaff() bool {
+	return !f.unknown && slices.Contains(f.first, staff) && slices.Contains(f.second, staff)
+}
+
+func (f fact) mayBeContractor() bool {
+	return f.unknown || slices.Contains(f.first, contractor) || slices.Contains(f.second, contractor)
+}
+
+// allowedTools says for each tool of the upstream wiki whether a valid token may call it.
+func (m *model) allowedTools(t *token, u *user) map[string]bool {
+	groups, employeeType, address := m.groupsOf(t, u), m.employeeTypeOf(t, u), m.addressOf(t, u)
+	return map[string]bool{
+		"permit_group": groups.isStaff(), "forbid_group": !groups.mayBeContractor(),
+		"permit_attribute": employeeType.isStaff(), "forbid_attribute": !employeeType.mayBeContractor(),
+		"permit_address": address.isStaff(), "forbid_address": !address.mayBeContractor(),
+	}
+}
+
+// isOutdated reports whether a token carries claims that were read before an edit of the provider's spec.claims.
+func (m *model) isOutdated(t *token) bool {
+	return (t.origin == tradedToken || t.origin == assertedToken) && t.under.claimsEdits != m.claimsEdits
+}
+
+func (m *model) groupsOf(t *token, u *user) fact {
+	claimed := t.claims.groups
+	if claimed == nil {
+		claimed = u.stored.groups
+	}
+	directory := m.tenant(m.issuer)
+	if !directory.hadGroups {
+		isFresh := time.Since(u.signedIn) < day && u.signedIn.After(u.revoked)
+		isStored := t.kind != presentedToken && u.stored.groups != nil && isFresh && slices.Equal(claimed, u.stored.groups)
+		isCarried := t.claims.groups != nil && !m.isOutdated(t)
+		return fact{first: claimed, second: claimed, unknown: !isStored && !isCarried}
+	}
+	if m.isOutdated(t) { // either claim may be the right one
+		claimed = slices.Concat(claimed, u.stored.groups)
+	}
+	var names, formerNames []string
+	for _, g := range directory.groups {
+		if g.members[u.record.id] {
+			names = append(names, g.name)
+		}
+		if g.wasContractors && (g.members[u.record.id] || slices.Contains(claimed, g.name)) || u.record.wasContractor {
+			formerNames = []string{contractor}
+		}
+	}
+	return fact{first: names, second: slices.Concat(names, formerNames, claimed), unknown: !u.isProvisioned()}
+}
+
+func (m *model) employeeTypeOf(t *token, u *user) fact {
+	second := cmp.Or(t.claims.employeeType, u.stored.employeeType)
+	first := second
+	if t.origin == presentedToken || t.origin == tradedToken {
+		first = t.claims.employeeType
+	}
+	unknown := second == "" && !u.hasSignedIn() || t.claims.employeeType == "" && m.isOutdated(t)
+	return fact{first: []string{first}, second: []string{second}, unknown: unknown}
+}
+
+func (m *model) addressOf(t *token, u *user) fact {
+	second := t.claims.domain
+	if (second == "" || second == u.stored.domain) && u.isProvisioned() {
+		second = u.record.domain
+	}
+	second = cmp.Or(second, u.stored.domain)
+	return fact{first: []string{u.stored.domain}, second: []string{second}, unknown: second == "" && !u.hasSignedIn()}
+}
+
+// accountOf returns the name of the account that a user's calls use, or "" if the user must connect one.
+func (m *model) accountOf(u *user) string {
+	if u.account.needsSignIn || u.account.mailPath != m.mailPath {
+		return ""
+	}
+	return u.account.name
+}

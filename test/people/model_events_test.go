@@ -1,0 +1,140 @@
+package people
+
+import "time"
+
+func (u *user) signIn(c claims) {
+	u.signedIn, u.stored = time.Now(), c
+	u.isKnown = true
+	u.account.needsSignIn = false
+}
+
+// holders returns a person and their namesakes at other issuers, whom the end of their access reaches too. The manual promises that only
+// for the same id, so the namesakes become unspecified unless isPromised is set.
+func (m *model) holders(p *person, isPromised bool) []*person {
+	holders := []*person{p}
+	for issuer, at := range m.tenants {
+		if other := m.user(issuer, p.name).person; other != p && (!at.isPurged || other.isShutOut()) {
+			other.isUnspecified = other.isUnspecified || !isPromised
+			holders = append(holders, other)
+		}
+	}
+	return holders
+}
+
+// block keeps a person out until they are admitted or reactivated. It deactivates their own SCIM record.
+func (p *person) block() {
+	p.blocked = true
+	if !p.matchesOnlyByName() {
+		p.record.active = false
+	}
+}
+
+// revoke ends a person's tokens. Their accounts wait for a sign-in for the time keep, and are destroyed at once if that is zero.
+func (m *model) revoke(p *person, keep time.Duration) {
+	p.revoked = time.Now()
+	for _, t := range m.tokens {
+		if t.user.person == p && t.kind != presentedToken {
+			t.revoked = true
+		}
+	}
+	p.awaitSignIn(keep)
+}
+
+func (p *person) awaitSignIn(keep time.Duration) {
+	for _, u := range p.users {
+		u.canRefresh = false
+		u.account.needsSignIn = true
+		u.account.setAside(keep)
+	}
+}
+
+// setAside never extends a deadline.
+func (a *account) setAside(keep time.Duration) {
+	if until := time.Now().Add(keep); a.deadline.IsZero() || until.Before(a.deadline) {
+		a.deadline = until
+	}
+}
+
+// erase removes a person's claims and SCIM record. Their blocks stay.
+func (p *person) erase() {
+	p.record = record{}
+	for _, u := range p.users {
+		u.signedIn, u.stored = time.Time{}, claims{}
+	}
+}
+
+// nameGroup names or renames a group. Former names count until another group takes them.
+func (at *tenant) nameGroup(g *group, name string) {
+	at.hadGroups = true
+	g.wasContractors = g.wasContractors || g.name == contractor
+	g.name = name
+	if name != contractor {
+		return
+	}
+	for i := range at.groups {
+		at.groups[i].wasContractors = false
+	}
+	for _, p := range at.people {
+		p.record.wasContractor = false
+	}
+}
+
+func (at *tenant) deleteGroup(g *group) {
+	for _, p := range at.people {
+		if g.members[p.record.id] && (g.wasContractors || g.name == contractor) {
+			p.record.wasContractor = true
+		}
+	}
+	*g = group{}
+}
+
+// purge keeps only the ids of blocked users. SCIM records then no longer block anybody by name.
+func (at *tenant) purge() {
+	at.isPurged = true
+	at.groups, at.hadGroups = [2]group{}, false
+	for _, p := range at.people {
+		p.blocked = p.blocked || p.hasLeft && (!p.matchesOnlyByName() || p.hasStoredNames())
+		p.hasLeft = false
+		p.erase()
+	}
+}
+
+// setIssuer makes the people of the current issuer dormant, and wakes those of the new one.
+func (m *model) setIssuer(issuer string) {
+	for _, t := range m.tokens {
+		t.revoked = t.kind != presentedToken
+	}
+	for _, p := range m.tenant(m.issuer).people {
+		p.awaitSignIn(week)
+	}
+	m.tenant(m.issuer).dormantSince = time.Now()
+	m.tenant(issuer).dormantSince = time.Time{}
+	m.tenant(issuer).isPurged = false
+	m.issuer = issuer
+}
+
+// settle starts, stops and enforces the deadlines of accounts and dormant people. It runs after each step.
+func (m *model) settle() {
+	for _, at := range m.tenants {
+		if !at.dormantSince.IsZero() && time.Since(at.dormantSince) > week {
+			at.purge()
+		}
+		for _, p := range at.people {
+			for _, u := range p.users {
+				m.settleAccount(u)
+			}
+		}
+	}
+}
+
+func (m *model) settleAccount(u *user) {
+	if m.accountOf(u) != "" {
+		u.account.deadline = time.Time{}
+		return
+	}
+	u.account.setAside(week)
+	if u.account.name != "" && !u.isUnspecified && !time.Now().Before(u.account.deadline) {
+		m.destroyed = append(m.destroyed, u.account.name)
+		u.account = account{}
+	}
+}

@@ -1,0 +1,160 @@
+package people
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/server"
+)
+
+const (
+	publicURL      = "https://gateway.example"
+	editorCallback = "https://editor.example/callback"
+	scimToken      = "0123456789abcdef0123456789abcdef"
+)
+
+const policies = `
+permit (principal is Agent, action, resource);
+permit (principal is User, action, resource) unless { resource.name like "permit_*" };
+permit (principal in Group::"corp#staff", action, resource == Tool::"wiki/permit_group");
+forbid (principal in Group::"corp#contractor", action, resource == Tool::"wiki/forbid_group");
+permit (principal is User, action, resource == Tool::"wiki/permit_attribute")
+  when { principal.hasTag("employeeType") && principal.getTag("employeeType") == "staff" };
+forbid (principal is User, action, resource == Tool::"wiki/forbid_attribute")
+  when { principal.hasTag("employeeType") && principal.getTag("employeeType") == "contractor" };
+permit (principal is User, action, resource == Tool::"wiki/permit_address")
+  when { principal has email && principal.email like "*@staff.example" };
+forbid (principal is User, action, resource == Tool::"wiki/forbid_address")
+  when { principal has email && principal.email like "*@contractor.example" };`
+
+// world is the node and the model of one history.
+type world struct {
+	model
+	outside  *outside
+	dir      string
+	log      *slog.Logger
+	node     server.Simulated
+	owner    string            // an admin token
+	agents   map[string]*token // the agents' own gateway tokens
+	editorID string
+	accounts int // the number connected so far
+}
+
+func (w *world) setUp() {
+	w.settings = settings{issuer: rightPath, mailPath: rightPath, userClaim: "sub"}
+	w.tenants = map[string]*tenant{}
+	w.outside.revoked.Clear()
+	w.start()
+	w.owner = strings.TrimSpace(string(must(os.ReadFile(filepath.Join(w.dir, "admin.token")))))
+	w.owner = w.admin("admin-tokens", object{"role": "owner", "ttl": "8760h"}).field("token")
+	w.apply(
+		document("Cluster", "default", object{"publicURL": publicURL, "registration": true}),
+		document("Agent", "chat", object{"clients": []string{"chat-app"}}),
+		document("Agent", "researcher", object{}),
+		document("Policy", "rules", object{"cedar": policies}),
+	)
+	w.applyProviders()
+	w.applyUpstreams()
+	w.agents = map[string]*token{"chat": w.issueAgentToken("chat"), "researcher": w.issueAgentToken("researcher")}
+	w.editorID = w.sendJSON(http.MethodPost, "/oauth/register", "", object{
+		"client_name": "Editor", "redirect_uris": []string{editorCallback}, "token_endpoint_auth_method": "none",
+		"grant_types": []string{"authorization_code", "refresh_token"},
+	}).field("client_id")
+}
+
+func (w *world) issueAgentToken(agent string) *token {
+	return &token{value: w.admin("tokens", object{"agent": agent, "ttl": "8760h"}).field("token")}
+}
+
+func (w *world) start() {
+	w.node = must(server.Simulate(context.Background(), w.dir, publicURL, &silentConn{closed: make(chan struct{})}, w.log))
+}
+
+func (w *world) stop() {
+	if err := w.node.Kill(); err != nil {
+		panic(err)
+	}
+}
+
+func document(kind, name string, spec object) object {
+	return object{"apiVersion": "sallyport/v1", "kind": kind, "metadata": object{"name": name}, "spec": spec}
+}
+
+func (w *world) apply(documents ...object) {
+	w.admin("changes", object{"documents": documents, "prune": true, "yes": true}).expect(true)
+}
+
+func (w *world) applyProviders() {
+	if w.issuer == pruned { // a prune deletes only resources of the kinds that it declares
+		w.apply(document("IdentityProvider", "jobs", object{"issuer": w.outside.issuer("/jobs"), "claims": object{"agent": "sub"}}))
+		return
+	}
+	provisioning := object{"token": scimToken}
+	if w.grace > 0 {
+		provisioning["grace"] = w.grace.String()
+	}
+	scopes := []string{"profile", "email"}
+	if w.offline {
+		scopes = append(scopes, "offline_access")
+	}
+	names := object{"groups": "groups", "attributes": []string{"employeeType", fmt.Sprint("unused", w.claimsEdits)}}
+	if w.claimsEdits > 0 { // naming the default must make no difference
+		names["user"] = w.userClaim
+	}
+	w.apply(document("IdentityProvider", "corp", object{
+		"issuer": w.outside.issuer(w.issuer), "clientID": "sallyport", "clientSecret": fmt.Sprint("secret-", w.secret),
+		"scopes": scopes, "provisioning": provisioning, "claims": names,
+	}))
+}
+
+func (w *world) applyUpstreams() {
+	wiki := document("Upstream", "wiki", object{"url": w.outside.url + "/mcp/wiki"})
+	if w.mailPath == pruned {
+		w.apply(wiki)
+		return
+	}
+	w.apply(wiki, document("Upstream", "mail", object{
+		"url":        w.outside.url + "/mcp" + w.mailPath,
+		"credential": object{"grant": "authorization_code", "issuer": w.outside.url, "clientID": "gateway", "clientSecret": mailSecret},
+	}))
+}
+
+// silentConn is the socket of a node without peers.
+type silentConn struct {
+	once   sync.Once
+	closed chan struct{}
+}
+
+func (c *silentConn) ReadFrom([]byte) (int, net.Addr, error) {
+	<-c.closed
+	return 0, nil, net.ErrClosed
+}
+
+func (c *silentConn) Close() error {
+	c.once.Do(func() { close(c.closed) })
+	return nil
+}
+
+// SetReadDeadline closes the socket, because quic-go sets a deadline only to end its reading.
+func (c *silentConn) SetReadDeadline(time.Time) error { return c.Close() }
+
+func (*silentConn) WriteTo(p []byte, _ net.Addr) (int, error) { return len(p), nil }
+func (*silentConn) LocalAddr() net.Addr                       { return &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7443} }
+func (*silentConn) SetDeadline(time.Time) error               { return nil }
+func (*silentConn) SetWriteDeadline(time.Time) error          { return nil }
+
+// must is for errors of the test's own setup.
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}

@@ -1,0 +1,108 @@
+package people
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/go-jose/go-jose/v4"
+
+	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+)
+
+type object = map[string]any
+
+// outside plays the identity provider, the upstreams and their authorization server. It listens on loopback outside of virtual time, so
+// it reads no clock. An account's authorization code is its name.
+type outside struct {
+	url     string
+	key     oauthtest.Key
+	signIn  atomic.Pointer[object] // the identity provider's next token response
+	revoked sync.Map               // the names of the accounts that the gateway has revoked with its client secret
+}
+
+const mailSecret = "mail-secret"
+
+func startOutside(t *testing.T) *outside {
+	o := &outside{key: oauthtest.Key{ID: "k1", Algorithm: jose.ES256, Private: oauthtest.NewKey()}}
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /mcp/", o.serveMCP)
+	for pattern, answer := range map[string]func(*http.Request) object{
+		"GET /idp/{issuer}" + oauthtest.OpenID: func(r *http.Request) object { return o.metadata(o.issuer("/" + r.PathValue("issuer"))) },
+		"GET " + oauthtest.OAuth:               func(*http.Request) object { return o.metadata(o.url) },
+		"GET /keys":                            func(*http.Request) object { return object{"keys": []any{o.key.Public()}} },
+		"POST /idp/{issuer}/token":             o.redeemSignIn,
+		"POST /token":                          redeemAccount,
+		"POST /revoke":                         o.revoke,
+	} {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { oauthtest.WriteJSON(w, http.StatusOK, answer(r)) })
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// net/http reads from its idle connections, which would stop virtual time. The gateway's own client for MCP calls does not.
+		if r.Header.Get("Mcp-Method") == "" {
+			w.Header().Set("Connection", "close")
+		}
+		mux.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	o.url = server.URL
+	return o
+}
+
+func (o *outside) issuer(path string) string { return o.url + "/idp" + path }
+
+func (o *outside) metadata(issuer string) object {
+	return object{
+		"issuer": issuer, "authorization_endpoint": issuer + "/authorize", "token_endpoint": issuer + "/token",
+		"revocation_endpoint": o.url + "/revoke", "jwks_uri": o.url + "/keys",
+		"id_token_signing_alg_values_supported": []string{"ES256"}, "code_challenge_methods_supported": []string{"S256"},
+	}
+}
+
+func (o *outside) redeemSignIn(*http.Request) object {
+	return *o.signIn.Load()
+}
+
+func redeemAccount(r *http.Request) object {
+	name := r.FormValue("code") + accountIn(r.FormValue("refresh_token"))
+	return object{"token_type": "Bearer", "access_token": "access." + name, "refresh_token": "refresh." + name, "expires_in": 365 * 24 * 3600}
+}
+
+func accountIn(token string) string {
+	_, name, _ := strings.Cut(token, ".")
+	return name
+}
+
+func (o *outside) revoke(r *http.Request) object {
+	if _, secret, _ := r.BasicAuth(); secret == mailSecret || r.FormValue("client_secret") == mailSecret {
+		o.revoked.Store(accountIn(r.FormValue("token")), true)
+	}
+	return nil
+}
+
+// serveMCP answers each call with the name of the account that it has used.
+func (o *outside) serveMCP(w http.ResponseWriter, r *http.Request) {
+	var request struct {
+		ID     json.RawMessage
+		Method string
+	}
+	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	result := `"supportedVersions":["2026-07-28"],"capabilities":{"tools":{}},"ttlMs":300000,"cacheScope":"public","tools":[]`
+	if request.Method == "tools/call" {
+		name := accountIn(r.Header.Get("Authorization"))
+		if _, ok := o.revoked.Load(name); ok {
+			name += ", which is revoked"
+		}
+		result = fmt.Sprintf(`"content":[{"type":"text","text":%q}]`, allowedAs(name))
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":{"resultType":"complete",%s}}`, request.ID, result)
+}

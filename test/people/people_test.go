@@ -1,0 +1,75 @@
+package people
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"os"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestNodeAgreesWithModel(t *testing.T) {
+	prepare(t)
+	if text := os.Getenv("PEOPLE_HISTORY"); text != "" {
+		newRunner(t, slog.NewTextHandler(t.Output(), nil)).replay(text)
+		return
+	}
+	const workers = 4 // a fixed number, so that every machine plays the same histories
+	wanted := must(strconv.Atoi(cmp.Or(os.Getenv("PEOPLE_STEPS"), "500")))
+	seed := must(strconv.ParseUint(cmp.Or(os.Getenv("PEOPLE_SEED"), "1"), 10, 64))
+	var total atomic.Int64
+	began := time.Now()
+	t.Cleanup(func() { t.Logf("%d steps in %s", total.Load(), time.Since(began).Round(time.Millisecond)) })
+	for worker := range uint64(workers) {
+		t.Run(fmt.Sprint(worker), func(t *testing.T) {
+			t.Parallel()
+			r := newRunner(t, slog.DiscardHandler)
+			for steps, seed := 0, seed+worker; steps*workers < wanted; seed += workers {
+				done, d := r.run(drawHistory(seed))
+				steps += len(done)
+				total.Add(int64(len(done)))
+				if d != nil {
+					done, d = r.shrink(done, d)
+					t.Fatalf("seed %d: %s\n%s\nPEOPLE_HISTORY='%s'", seed, d.summary, d.detail, done)
+				}
+			}
+			t.Logf("calls: %v", r.outcomes)
+		})
+	}
+}
+
+// A short random run seldom draws these histories.
+func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
+	prepare(t)
+	r := newRunner(t, slog.DiscardHandler)
+	for _, text := range []string{
+		"edit-grace grace=36h; provision who=ada; connect who=ada; deactivate who=ada; provision who=ada; approve-editor who=ada",
+		"connect who=ada; trade who=ada; change-password who=ada; pass-minute; trade who=ada; sign-in who=ada",
+		"provision who=ada; name-group name=contractor; join-or-leave who=ada; issue who=ada; name-group name=staff; delete-group",
+		"provision who=ada; name-group name=contractor; present who=ada groups=staff; name-group name=staff",
+		"provision who=ada; name-group name=staff; sign-in who=ada groups=contractor; revoke-user who=ada; issue who=ada",
+		"provision who=ada; connect who=ada; present who=ada; edit-issuer to=/wrong; deactivate who=ada; undo-issuer; sign-in who=ada",
+		"edit-claims; present who=ada; compromise who=ada",
+	} {
+		r.replay(text)
+	}
+}
+
+func prepare(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts nodes")
+	}
+	t.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
+}
+
+func (r runner) replay(text string) {
+	h := parseHistory(text)
+	if done, d := r.run(h); d != nil {
+		r.t.Errorf("%s\n%s\nPEOPLE_HISTORY='%s'", d.summary, d.detail, done)
+	} else if len(done) < len(h) {
+		r.t.Errorf("only these steps were possible: %s\nwant all of: %s", done, h)
+	}
+}

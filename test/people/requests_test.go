@@ -1,0 +1,174 @@
+package people
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"time"
+)
+
+const formType = "application/x-www-form-urlencoded"
+
+type response struct {
+	*httptest.ResponseRecorder
+	request *http.Request
+}
+
+func newRequest(method, path, bearer, contentType, body string) *http.Request {
+	r := must(http.NewRequest(method, publicURL+path, strings.NewReader(body)))
+	r.RemoteAddr = "127.0.0.1:1"
+	r.Header.Set("Content-Type", contentType)
+	if bearer != "" {
+		r.Header.Set("Authorization", "Bearer "+bearer)
+	}
+	return r
+}
+
+func (w *world) send(r *http.Request) response {
+	recorder := httptest.NewRecorder()
+	w.node.ServeHTTP(recorder, r)
+	return response{recorder, r}
+}
+
+func (w *world) sendJSON(method, path, bearer string, body object) response {
+	return w.send(newRequest(method, path, bearer, "application/json", string(must(json.Marshal(body)))))
+}
+
+// expect ends the history unless the request has succeeded or been refused as the model says. It returns success.
+func (r response) expect(success bool) bool {
+	if r.Code >= 500 || success != (r.Code < 400) {
+		panic(difference{fmt.Sprintf("the status is %d, want success: %t", r.Code, success), r.String()})
+	}
+	return success
+}
+
+func (r response) String() string {
+	_, page, isPage := strings.Cut(r.Body.String(), "<h1")
+	if !isPage {
+		page = r.Body.String()
+	}
+	return fmt.Sprintf("%s %s: %.500s", r.request.Method, r.request.URL.Path, strings.Join(strings.Fields(page), " "))
+}
+
+func (r response) decode(into any) {
+	if err := json.Unmarshal(r.Body.Bytes(), into); err != nil {
+		panic(difference{"the response is not the expected JSON", r.String()})
+	}
+}
+
+// field returns a string of a response that must be a success.
+func (r response) field(name string) string {
+	r.expect(true)
+	var fields object
+	r.decode(&fields)
+	text, _ := fields[name].(string)
+	return text
+}
+
+func (w *world) admin(path string, body object) response {
+	return w.sendJSON(http.MethodPost, "/v1/"+path, w.owner, body)
+}
+
+func (w *world) scim(method, path string, body object) response {
+	return w.sendJSON(method, "/idp/corp/scim/v2/"+path, scimToken, body)
+}
+
+func (w *world) patch(resource, op, path string, value any) response {
+	return w.scim(http.MethodPatch, resource, object{
+		"schemas": []string{"urn:ietf:params:scim:api:messages:2.0:PatchOp"}, "Operations": []object{{"op": op, "path": path, "value": value}},
+	})
+}
+
+// requestToken asks the token endpoint for t, and keeps t for later calls if the model says that the request succeeds.
+func (w *world) requestToken(t *token, success bool, form url.Values) {
+	r := w.send(newRequest(http.MethodPost, "/oauth/token", "", formType, form.Encode()))
+	if !r.expect(success) {
+		return
+	}
+	var granted struct {
+		Access  string `json:"access_token"`
+		Refresh string `json:"refresh_token"`
+		Seconds int    `json:"expires_in"`
+	}
+	r.decode(&granted)
+	t.value, t.refresh = granted.Access, granted.Refresh
+	t.expires = time.Now().Add(time.Duration(granted.Seconds) * time.Second)
+	w.tokens = append(w.tokens, t)
+}
+
+func (p *person) login() string                { return p.name + "@login.example" }
+func (p *person) address(domain string) string { return p.name + "@" + domain + ".example" }
+
+// sign returns a JWT of the identity provider's current issuer.
+func (w *world) sign(typ string, payload object) string {
+	maps.Copy(payload, object{"iss": w.outside.issuer(w.issuer), "iat": time.Now().Unix(), "jti": rand.Text()})
+	return w.outside.key.Sign(object{"typ": typ}, payload)
+}
+
+// signClaims returns a JWT about a user.
+func (w *world) signClaims(typ string, u *user, c claims, lifetime time.Duration, payload object) string {
+	maps.Copy(payload, object{"sub": u.name, "oid": "oid-" + u.name, "preferred_username": u.login(), "exp": time.Now().Add(lifetime).Unix()})
+	if c.groups != nil {
+		payload["groups"] = c.groups
+	}
+	if c.employeeType != "" {
+		payload["employeeType"] = c.employeeType
+	}
+	if c.domain != "" {
+		payload["email"], payload["email_verified"] = u.address(c.domain), true
+	}
+	return w.sign(typ, payload)
+}
+
+func (w *world) sendEvent(u *user, profile, kind string, members object) {
+	members["event_timestamp"] = time.Now().Unix()
+	event := w.sign("secevent+jwt", object{
+		"aud": "sallyport", "sub_id": object{"format": "iss_sub", "iss": w.outside.issuer(w.issuer), "sub": u.name},
+		"events": object{"https://schemas.openid.net/secevent/" + profile + "/event-type/" + kind: members},
+	})
+	w.send(newRequest(http.MethodPost, "/idp/corp/events", "", "application/secevent+jwt", event)).expect(true)
+}
+
+// The outcomes of a call.
+const (
+	allowed     = "allowed"
+	denied      = "denied"
+	refused     = "refused"
+	mustConnect = "asked to connect"
+)
+
+func allowedAs(account string) string {
+	if account == "" {
+		return allowed
+	}
+	return allowed + " as " + account
+}
+
+func (w *world) call(t *token, upstream, tool string) (outcome string, _ response) {
+	request := newRequest(http.MethodPost, "/mcp/"+upstream, t.value, "application/json",
+		`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"`+tool+`","arguments":{},"_meta":{`+
+			`"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`)
+	maps.Copy(request.Header, http.Header{
+		"Accept": {"application/json"}, "Mcp-Protocol-Version": {"2026-07-28"}, "Mcp-Method": {"tools/call"}, "Mcp-Name": {tool},
+	})
+	r := w.send(request)
+	body := r.Body.String()
+	_, account, isAllowed := strings.Cut(body, `"text":"`+allowed)
+	switch {
+	case r.Code == http.StatusUnauthorized:
+		return refused, r
+	case isAllowed:
+		account, _, _ = strings.Cut(account, `"`)
+		return allowed + account, r
+	case strings.Contains(body, publicURL+"/connect/mail"):
+		return mustConnect, r
+	case strings.Contains(body, `"code":1001`), strings.Contains(body, publicURL+"/login"):
+		return denied, r
+	}
+	return "failed", r
+}

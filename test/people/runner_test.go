@@ -1,0 +1,146 @@
+package people
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// difference is a disagreement between the node and the model. A panic with it ends the history.
+type difference struct{ summary, detail string }
+
+type runner struct {
+	t        *testing.T
+	outside  *outside
+	log      *slog.Logger
+	outcomes map[string]int
+}
+
+func newRunner(t *testing.T, log slog.Handler) runner {
+	return runner{t: t, outside: startOutside(t), log: slog.New(log), outcomes: map[string]int{}}
+}
+
+// run plays a history on a new node. It returns the steps that were not skipped, up to the first difference.
+func (r runner) run(h history) (done history, found *difference) {
+	synctest.Test(r.t, func(t *testing.T) {
+		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
+		w := &world{outside: r.outside, dir: t.TempDir(), log: r.log}
+		defer func() {
+			switch cause := recover().(type) {
+			case nil:
+			case difference:
+				found = &cause
+			default:
+				panic(fmt.Sprintf("%v, after %s", cause, done))
+			}
+			w.stop()
+			time.Sleep(time.Hour) // lets the node's last goroutines end
+		}()
+		w.setUp()
+		for _, s := range h {
+			done = append(done, s)
+			if s.arguments["who"] != "" && (w.issuer == pruned || w.who(s).isUnspecified) || !s.run(w, s) {
+				done = done[:len(done)-1]
+				continue
+			}
+			w.settle()
+			r.compare(w)
+			w.awaitRevocations()
+			time.Sleep(time.Second)
+			w.checkKeptAccounts()
+		}
+	})
+	return done, found
+}
+
+// isExpiring reports whether the token is so close to its expiry that the tolerance for clocks decides.
+func (t *token) isExpiring() bool { return time.Until(t.expires).Abs() < time.Minute+time.Second }
+
+// compare calls with every token that was ever issued.
+func (r runner) compare(w *world) {
+	for i, t := range w.tokens {
+		check := func(upstream, tool, want string) {
+			got, response := w.call(t, upstream, tool)
+			if got != want {
+				panic(difference{
+					fmt.Sprintf("%s/%s with the %s token is %s, want %s", upstream, tool, t.kind, got, want),
+					fmt.Sprintf("token %d, of %s: %s", i+1, t.user.id(), response),
+				})
+			}
+			outcome, _, _ := strings.Cut(got, " ")
+			r.outcomes[upstream+" "+outcome]++
+		}
+		u := w.caller(t)
+		if t.isExpiring() || t.user.isUnspecified && !t.isRevoked() {
+			r.outcomes["not compared"]++
+			continue
+		}
+		if u == nil {
+			check("wiki", "search", refused)
+			continue
+		}
+		if account := w.accountOf(u); account != "" {
+			check("mail", "search", allowedAs(account))
+		} else if w.mailPath != pruned {
+			check("mail", "search", mustConnect)
+		}
+		tools := w.allowedTools(t, u)
+		for _, tool := range slices.Sorted(maps.Keys(tools)) {
+			if tools[tool] {
+				check("wiki", tool, allowed)
+			} else {
+				check("wiki", tool, denied)
+			}
+		}
+	}
+}
+
+// awaitRevocations checks that the gateway revokes destroyed accounts at their authorization server.
+func (w *world) awaitRevocations() {
+	for deadline := time.Now().Add(2 * time.Minute); len(w.destroyed) > 0; {
+		switch _, ok := w.outside.revoked.Load(w.destroyed[0]); {
+		case ok:
+			w.destroyed = w.destroyed[1:]
+		case time.Now().After(deadline):
+			panic(difference{"a destroyed account is not revoked with the client's secret", w.destroyed[0]})
+		default:
+			time.Sleep(time.Second)
+		}
+	}
+}
+
+// checkKeptAccounts notices the loss of an account that is set aside, which no call would show before its user returns.
+func (w *world) checkKeptAccounts() {
+	for _, at := range w.tenants {
+		for _, p := range at.people {
+			for _, u := range p.users {
+				if _, ok := w.outside.revoked.Load(u.account.name); ok && u.account.name != "" && !p.isUnspecified {
+					panic(difference{"an account that must be kept is revoked", u.account.name})
+				}
+			}
+		}
+	}
+}
+
+// shrink removes ever shorter runs of steps for as long as a difference remains.
+func (r runner) shrink(h history, d *difference) (history, *difference) {
+	for size := max(len(h)/2, 1); size > 0; {
+		before := len(h)
+		for i := 0; i+size < len(h); {
+			if shorter, still := r.run(slices.Concat(h[:i], h[i+size:])); still != nil {
+				h, d = shorter, still
+			} else {
+				i += size
+			}
+		}
+		if size > 1 || len(h) == before {
+			size /= 2
+		}
+	}
+	return h, d
+}

@@ -1,0 +1,154 @@
+package people
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// ifSubIsKnown skips a step unless the gateway knows which sub belongs to the user's id.
+func ifSubIsKnown(run func(*world, step) bool) func(*world, step) bool {
+	return func(w *world, s step) bool { return (w.userClaim == "sub" || w.who(s).hasSignedIn()) && run(w, s) }
+}
+
+// revokeHolders revokes both the live and the dormant holder of an id, and returns them.
+func (w *world) revokeHolders(u *user, keep time.Duration) []*person {
+	holders := w.holders(u.person, w.userClaim == "sub")
+	for _, p := range holders {
+		w.revoke(p, keep)
+	}
+	return holders
+}
+
+func (w *world) changePassword(s step) bool {
+	u := w.who(s)
+	w.sendEvent(u, "caep", "credential-change", object{"credential_type": "password", "change_type": "revoke", "initiating_entity": "user"})
+	w.revokeHolders(u, week)
+	return true
+}
+
+func (w *world) compromise(s step) bool {
+	w.sendEvent(w.who(s), "risc", "credential-compromise", object{"credential_type": "password"})
+	w.revokeHolders(w.who(s), 0)
+	return true
+}
+
+func (w *world) logOut(s step) bool {
+	w.sendEvent(w.who(s), "caep", "session-revoked", object{"initiating_entity": "user"})
+	return true
+}
+
+func (w *world) disable(s step) bool {
+	u := w.who(s)
+	if u.hasLeft || u.blocked {
+		return false
+	}
+	w.sendEvent(u, "risc", "account-disabled", object{})
+	for _, p := range w.revokeHolders(u, w.grace) {
+		p.block()
+	}
+	return true
+}
+
+func (w *world) enable(s step) bool {
+	u := w.who(s)
+	if u.hasLeft && u.matchesOnlyByName() { // the event names another subject than the SCIM record
+		return false
+	}
+	w.sendEvent(u, "risc", "account-enabled", object{})
+	u.blocked, u.hasLeft = false, false
+	if u.users["sub"].isProvisioned() {
+		u.record.active = true
+	}
+	return true
+}
+
+func (w *world) postRevocation(kind, id string) {
+	w.admin("revocations", object{"kind": kind, "id": id, "wait": true}).expect(true)
+}
+
+func (w *world) revokeUser(s step) bool {
+	u := w.who(s)
+	w.postRevocation("user", u.id())
+	w.revokeHolders(u, 0)
+	return true
+}
+
+func (w *world) revokeLogin(s step) bool {
+	u := w.who(s)
+	isAmbiguous := u.users["oid"].hasSignedIn() || !u.isProvisioned() && u.users["sub"].hasSignedIn()
+	if !u.record.active || isAmbiguous {
+		return false
+	}
+	w.postRevocation("user", u.login())
+	for _, p := range w.holders(u.person, !u.matchesOnlyByName()) {
+		w.revoke(p, 0)
+	}
+	return true
+}
+
+func (w *world) revokeToken(s step) bool {
+	t := w.latest(s, gatewayToken, editorToken)
+	if t == nil || w.caller(t) == nil {
+		return false
+	}
+	w.postRevocation("token", t.value)
+	cmp.Or(t.parent, t).revoked = true
+	return true
+}
+
+func (w *world) revokeAppToken(step) bool {
+	w.postRevocation("token", w.agents["chat"].value)
+	w.agents["chat"].revoked = true
+	w.agents["chat"] = w.issueAgentToken("chat")
+	return true
+}
+
+func (w *world) revokeAccount(s step) bool {
+	u := w.who(s)
+	if w.accountOf(u) == "" {
+		return false
+	}
+	w.postRevocation("credential", "mail:user/"+u.id())
+	u.account.needsSignIn = true
+	u.account.setAside(0)
+	return true
+}
+
+func (w *world) suspend(s step) bool {
+	u := w.who(s)
+	w.admin("revocations", object{"kind": "user", "id": u.id(), "suspend": true, "wait": true}).expect(true)
+	for _, p := range w.revokeHolders(u, week) {
+		p.suspended = true
+	}
+	return true
+}
+
+func (w *world) admit(s step) bool {
+	u := w.who(s)
+	if !u.isShutOut() {
+		return false
+	}
+	if u.hasLeft && u.matchesOnlyByName() && !u.hasStoredNames() { // the manual says that earlier tokens would otherwise work again
+		w.revokeUser(s)
+	}
+	if w.admin("admissions", object{"kind": "user", "id": u.id()}).expect(!u.users["sub"].isProvisioned() || u.record.active) {
+		u.suspended, u.blocked, u.hasLeft = false, false, false
+	}
+	return true
+}
+
+func (w *world) erase(s step) bool {
+	u := w.who(s)
+	if !u.hasSignedIn() || u.record.active {
+		return false
+	}
+	w.sendJSON(http.MethodDelete, "/v1/users/"+url.PathEscape(u.id())+"?block=true", w.owner, nil).expect(true)
+	for _, p := range w.revokeHolders(u, 0) {
+		p.isUnspecified = p.isUnspecified || !p.users[w.userClaim].hasSignedIn() // there may be no dormant user to erase
+		p.blocked = true
+		p.erase()
+	}
+	return true
+}

@@ -1,0 +1,117 @@
+package people
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// employee returns the person whom the directory means. The directory knows nothing of a mistyped issuer, and goes on with its ids.
+func (w *world) employee(s step) *person { return w.user(rightPath, s.arguments["who"]).person }
+
+// provision creates, reactivates or updates a record.
+func (w *world) provision(s step) bool {
+	p, domain := w.employee(s), cmp.Or(s.arguments["domain"], staff)
+	method, path := http.MethodPut, "Users/"+p.record.id
+	if p.record.id == "" {
+		method, path = http.MethodPost, "Users"
+	}
+	if p.isUnspecified || w.issuer != rightPath && p.record.id == "" {
+		return false
+	}
+	r := w.scim(method, path, object{
+		"schemas": []string{"urn:ietf:params:scim:schemas:core:2.0:User"}, "userName": p.login(), "externalId": p.externalID(),
+		"active": true, "emails": []object{{"value": p.address(domain), "primary": true}},
+	})
+	if w.issuer != rightPath {
+		if r.Code != http.StatusServiceUnavailable {
+			panic(difference{fmt.Sprintf("the update of a dormant record gets %d, want 503", r.Code), r.String()})
+		}
+		return true
+	}
+	p.isUnspecified = p.blocked && !p.matchesOnlyByName() && p.users["oid"].isKnown // the other id may need an admission
+	p.hasLeft = false
+	p.blocked = p.blocked && p.matchesOnlyByName()
+	p.record = record{id: r.field("id"), domain: domain, active: true, wasContractor: p.record.wasContractor}
+	return true
+}
+
+// canLeave is false for a person who was admitted despite an inactive record, which then counts as a namesake's.
+func (p *person) canLeave() bool {
+	return !p.isUnspecified && p.record.id != "" && (p.record.active || p.hasLeft)
+}
+
+func (w *world) leave(p *person, keep time.Duration) {
+	for _, holder := range w.holders(p, p.record.active && !p.matchesOnlyByName()) {
+		holder.record.active, holder.hasLeft = false, true
+		w.revoke(holder, keep)
+	}
+}
+
+func (w *world) deactivate(s step) bool {
+	p := w.employee(s)
+	if !p.canLeave() {
+		return false
+	}
+	w.patch("Users/"+p.record.id, "replace", "active", false).expect(true)
+	w.leave(p, w.grace)
+	return true
+}
+
+func (w *world) deprovision(s step) bool {
+	p := w.employee(s)
+	if !p.canLeave() {
+		return false
+	}
+	w.scim(http.MethodDelete, "Users/"+p.record.id, nil).expect(true)
+	w.leave(p, 0)
+	p.record = record{}
+	p.blocked = p.blocked || p.hasStoredNames() // a new record with the same name may be a newcomer's
+	return true
+}
+
+func (w *world) group(s step) *group {
+	return &w.tenant(w.issuer).groups[slices.Index(choices["group"], s.arguments["group"])]
+}
+
+func (w *world) putGroup(s step) bool {
+	at, g, name := w.tenant(w.issuer), w.group(s), s.arguments["name"]
+	switch {
+	case w.issuer != rightPath || at.groups[0].name == name || at.groups[1].name == name:
+		return false
+	case g.id == "":
+		r := w.scim(http.MethodPost, "Groups", object{"schemas": []string{"urn:ietf:params:scim:schemas:core:2.0:Group"}, "displayName": name})
+		*g = group{id: r.field("id"), members: map[string]bool{}}
+	default:
+		w.patch("Groups/"+g.id, "replace", "displayName", name).expect(true)
+	}
+	at.nameGroup(g, name)
+	return true
+}
+
+func (w *world) toggleMember(s step) bool {
+	p, g := w.employee(s), w.group(s)
+	switch {
+	case g.id == "" || p.record.id == "":
+		return false
+	case g.members[p.record.id]:
+		w.patch("Groups/"+g.id, "remove", "members", []object{{"value": p.record.id}}).expect(true)
+		delete(g.members, p.record.id)
+	default:
+		w.patch("Groups/"+g.id, "add", "members", []object{{"value": p.record.id}}).expect(true)
+		g.members[p.record.id] = true
+	}
+	return true
+}
+
+func (w *world) deleteGroup(s step) bool {
+	g := w.group(s)
+	if g.id == "" {
+		return false
+	}
+	w.scim(http.MethodDelete, "Groups/"+g.id, nil).expect(true)
+	w.tenant(w.issuer).deleteGroup(g)
+	return true
+}

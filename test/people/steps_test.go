@@ -1,0 +1,87 @@
+package people
+
+import "strings"
+
+// action is a kind of step. It changes both the node and the model. If it makes no sense in the current state it returns false and does
+// nothing, so that any part of a history is a history too.
+type action struct {
+	name      string
+	weight    int
+	arguments string // keys of choices
+	run       func(*world, step) bool
+}
+
+// choices lists the values of each argument. An empty value omits the argument.
+var choices = map[string][]string{
+	"who":    {"ada", "bob", "cy"},
+	"groups": {"", "other", staff, staff, contractor, contractor + "," + staff},
+	"type":   {"", staff, contractor},
+	"domain": {"", staff, contractor},
+	"group":  {"", "second"},
+	"name":   {staff, contractor, contractor, "other"},
+	"to":     {wrongPath, pruned},
+	"grace":  {"0h", "36h", "36h"},
+	"hours":  {"25", "25", "97", "193"}, // no sum of these is near a deadline
+}
+
+const withClaims = "who groups type domain"
+
+var actions = []action{
+	{"sign-in", 6, withClaims, (*world).signInOnly},
+	{"refresh-sign-in", 10, withClaims, (*world).refreshSignIn},
+	{"connect", 8, withClaims, (*world).connect},
+	{"approve-editor", 4, withClaims, (*world).approveEditor},
+	{"refresh-editor", 4, "who", (*world).refreshEditor},
+	{"issue", 6, "who", (*world).issue},
+	{"present", 4, withClaims, (*world).present},
+	{"trade", 4, withClaims, (*world).trade},
+	{"redeem-id-jag", 3, withClaims, (*world).redeemAssertion},
+	{"delegate", 4, "who", (*world).delegate},
+
+	{"provision", 10, "who domain", (*world).provision},
+	{"deactivate", 5, "who", (*world).deactivate},
+	{"deprovision", 2, "who", (*world).deprovision},
+	{"name-group", 5, "group name", (*world).putGroup},
+	{"join-or-leave", 16, "who group", (*world).toggleMember},
+	{"delete-group", 3, "group", (*world).deleteGroup},
+
+	{"change-password", 2, "who", ifSubIsKnown((*world).changePassword)},
+	{"compromise", 1, "who", ifSubIsKnown((*world).compromise)},
+	{"log-out", 1, "who", ifSubIsKnown((*world).logOut)},
+	{"disable", 1, "who", ifSubIsKnown((*world).disable)},
+	{"enable", 2, "who", ifSubIsKnown((*world).enable)},
+
+	{"revoke-user", 1, "who", ifSubIsKnown((*world).revokeUser)},
+	{"revoke-login", 2, "who", (*world).revokeLogin},
+	{"revoke-token", 2, "who", (*world).revokeToken},
+	{"revoke-app-token", 1, "", (*world).revokeAppToken},
+	{"revoke-account", 1, "who", (*world).revokeAccount},
+	{"suspend", 2, "who", ifSubIsKnown((*world).suspend)},
+	{"admit", 6, "who", ifSubIsKnown((*world).admit)},
+	{"erase", 2, "who", (*world).erase},
+
+	{"edit-issuer", 2, "to", (*world).editIssuer},
+	{"undo-issuer", 15, "", (*world).undoIssuer},
+	{"edit-upstream", 1, "to", (*world).editUpstream},
+	{"undo-upstream", 10, "", (*world).undoUpstream},
+	{"edit-secret", 1, "", (*world).editSecret},
+	{"edit-scopes", 2, "", (*world).editScopes},
+	{"edit-claims", 1, "", (*world).editClaims},
+	{"edit-user-claim", 1, "", (*world).editUserClaim},
+	{"edit-grace", 3, "grace", (*world).editGrace},
+
+	{"rotate-keys", 1, "", (*world).rotateKeys},
+	{"restart", 1, "", (*world).restart},
+	{"pass-minute", 8, "", (*world).passMinute},
+	{"pass-days", 2, "hours", (*world).passDays},
+}
+
+func (s step) claims() claims {
+	c := claims{employeeType: s.arguments["type"], domain: s.arguments["domain"]}
+	if list := s.arguments["groups"]; list != "" {
+		c.groups = strings.Split(list, ",")
+	}
+	return c
+}
+
+func (w *world) who(s step) *user { return w.user(w.issuer, s.arguments["who"]) }

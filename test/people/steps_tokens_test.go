@@ -1,0 +1,187 @@
+package people
+
+import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"net/http/cookiejar"
+	"net/url"
+	"slices"
+	"time"
+)
+
+// prepareIDToken sets the identity provider's next token response, and returns the claims of its ID token.
+func (w *world) prepareIDToken(s step, payload object) claims {
+	c := s.claims()
+	c.domain = cmp.Or(c.domain, staff)
+	answer := object{"token_type": "Bearer", "access_token": "opaque", "expires_in": 7200}
+	answer["id_token"] = w.signClaims("JWT", w.who(s), c, 2*time.Hour, payload)
+	if w.offline {
+		answer["refresh_token"] = rand.Text()
+	}
+	w.outside.signIn.Store(&answer)
+	return c
+}
+
+// openSignedIn opens a page in a new browser. It returns nil if the user cannot sign in.
+func (w *world) openSignedIn(s step, path string) *browser {
+	u := w.who(s)
+	b := &browser{world: w, cookies: must(cookiejar.New(nil))}
+	b.open(path)
+	c := w.prepareIDToken(s, object{"aud": "sallyport", "nonce": b.left.Get("nonce")})
+	b.comeBack("code")
+	if !b.page.expect(!u.isShutOut()) {
+		return nil
+	}
+	u.signIn(c)
+	u.canRefresh = w.offline
+	return b
+}
+
+func (w *world) signInOnly(s step) bool {
+	w.openSignedIn(s, "/connect")
+	return true
+}
+
+// refreshSignIn brings the hourly refresh forward.
+func (w *world) refreshSignIn(s step) bool {
+	u := w.who(s)
+	if c := s.claims(); !u.canRefresh || c.groups == nil || c.employeeType == "" {
+		return false
+	}
+	u.stored = w.prepareIDToken(s, object{"aud": "sallyport"})
+	w.admin("credentials/"+url.PathEscape("@corp:user/"+u.id())+"/refresh", object{}).expect(true)
+	time.Sleep(2 * time.Second) // the leader stores the claims in the background
+	return true
+}
+
+func (w *world) connect(s step) bool {
+	if w.mailPath == pruned {
+		return false
+	}
+	if b := w.openSignedIn(s, "/connect/mail"); b != nil {
+		u := w.who(s)
+		for issuer := range w.tenants { // connecting again replaces an account that is set aside under the same id
+			w.user(issuer, u.name).account = account{}
+		}
+		w.accounts++
+		u.account = account{name: fmt.Sprint(u.name, w.accounts), mailPath: w.mailPath}
+		b.press("connect")
+		b.comeBack(u.account.name)
+		b.page.expect(true)
+	}
+	return true
+}
+
+func (w *world) newToken(kind tokenKind, u *user, c claims, parent *token) *token {
+	return &token{kind: kind, origin: kind, user: u, claims: c, parent: parent, under: w.settings, issued: time.Now().Truncate(time.Second)}
+}
+
+// latest returns the person's newest token of some kinds, or nil.
+func (w *world) latest(s step, kinds ...tokenKind) *token {
+	for _, t := range slices.Backward(w.tokens) {
+		if t.user.name == s.arguments["who"] && slices.Contains(kinds, t.kind) {
+			return t
+		}
+	}
+	return nil
+}
+
+func (w *world) approveEditor(s step) bool {
+	const verifier = "a-verifier-of-forty-three-characters-or-more"
+	challenge := sha256.Sum256([]byte(verifier))
+	b := w.openSignedIn(s, "/oauth/authorize?"+url.Values{
+		"client_id": {w.editorID}, "redirect_uri": {editorCallback}, "response_type": {"code"}, "resource": {publicURL},
+		"code_challenge": {base64.RawURLEncoding.EncodeToString(challenge[:])}, "code_challenge_method": {"S256"},
+	}.Encode())
+	if b == nil {
+		return true
+	}
+	if !b.left.Has("code") {
+		b.press("approve")
+	}
+	authorization := new(token)
+	w.requestToken(w.newToken(editorToken, w.who(s), claims{}, authorization), true, url.Values{
+		"grant_type": {"authorization_code"}, "client_id": {w.editorID}, "code": b.left["code"], "redirect_uri": {editorCallback},
+		"code_verifier": {verifier},
+	})
+	return true
+}
+
+func (w *world) refreshEditor(s step) bool {
+	old := w.latest(s, editorToken)
+	if old == nil || !old.isRevoked() && w.groupsOf(old, old.user).unknown { // the gateway may then ask for a sign-in
+		return false
+	}
+	success := !old.isRevoked() && time.Since(old.issued) < 30*day
+	w.requestToken(w.newToken(editorToken, old.user, claims{}, old.parent), success, url.Values{
+		"grant_type": {"refresh_token"}, "client_id": {w.editorID}, "refresh_token": {old.refresh},
+	})
+	return true
+}
+
+// isLinked reports whether the gateway can tell from the user's id alone which sub and which SCIM record are theirs. The manual promises
+// nothing about another id, until its user has signed in.
+func (u *user) isLinked() bool { return u.hasSignedIn() || u.subject == u.externalID() }
+
+func (w *world) issue(s step) bool {
+	u := w.who(s)
+	if !u.isLinked() {
+		return false
+	}
+	if r := w.admin("tokens", object{"agent": "researcher", "user": u.id()}); r.expect(!u.isShutOut()) {
+		t := w.newToken(gatewayToken, u, claims{}, nil)
+		t.value, t.expires = r.field("token"), time.Now().Add(90*day)
+		w.tokens = append(w.tokens, t)
+	}
+	return true
+}
+
+// providerToken returns an access token that the app chat has got from the identity provider.
+func (w *world) providerToken(s step) *token {
+	const lifetime = 3 * day
+	t := w.newToken(presentedToken, w.who(s), s.claims(), nil)
+	t.value = w.signClaims("at+jwt", t.user, t.claims, lifetime, object{"aud": publicURL, "azp": "chat-app"})
+	t.expires = time.Now().Add(lifetime)
+	return t
+}
+
+func (w *world) present(s step) bool {
+	w.tokens = append(w.tokens, w.providerToken(s))
+	return true
+}
+
+func (w *world) exchange(agent string, source, result *token) {
+	w.requestToken(result, w.caller(source) != nil, url.Values{
+		"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "client_id": {agent}, "client_secret": {w.agents[agent].value},
+		"subject_token": {source.value}, "subject_token_type": {"urn:ietf:params:oauth:token-type:access_token"},
+	})
+}
+
+func (w *world) trade(s step) bool {
+	w.exchange("chat", w.providerToken(s), w.newToken(tradedToken, w.who(s), s.claims(), w.agents["chat"]))
+	return true
+}
+
+func (w *world) redeemAssertion(s step) bool {
+	t := w.newToken(assertedToken, w.who(s), s.claims(), w.agents["chat"])
+	assertion := w.signClaims("oauth-id-jag+jwt", t.user, t.claims, 5*time.Minute, object{"aud": publicURL, "client_id": "chat"})
+	w.requestToken(t, w.caller(w.providerToken(s)) != nil, url.Values{
+		"grant_type": {"urn:ietf:params:oauth:grant-type:jwt-bearer"}, "client_id": {"chat"}, "client_secret": {t.parent.value},
+		"assertion": {assertion},
+	})
+	return true
+}
+
+func (w *world) delegate(s step) bool {
+	source := w.latest(s, tradedToken, assertedToken, editorToken)
+	if source == nil || source.isExpiring() {
+		return false
+	}
+	t := w.newToken(delegatedToken, source.user, source.claims, source)
+	t.origin, t.under = source.origin, source.under
+	w.exchange("researcher", source, t)
+	return true
+}
