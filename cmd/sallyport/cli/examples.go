@@ -263,6 +263,9 @@ sallyport policy test -f resources/ --tools tools.json -o json`,
 		"schema": `
 sallyport schema > sallyport.schema.json`,
 
+		"suspend": `
+sallyport suspend user ada@corp.example --wait`,
+
 		"validate": `
 sallyport validate -f resources/
 # in a pull request: also verify the names of tools, and fail on warnings
