@@ -163,7 +163,8 @@ func TestSnapshotsAndLogFollowTheModel(t *testing.T) {
 
 // The worst moment: the voters take their next snapshot right after the transfer has begun.
 func TestNodeCatchesUpFromTheLogAfterASlowInstall(t *testing.T) {
-	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // more than Raft's cache holds
+	// Neither Raft's cache nor a batch that waits for the stopped node may hold the trimmed entries.
+	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = maxBatchEntries + 100 }
 	forEachKind(t, tamper, func(t *testing.T, s *sim, n *simNode) {
 		snapshots := s.leader().runner.snapshots
 		writeInterval := func() {
