@@ -82,7 +82,8 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if c.User.IsBlocked() || tx.view().UsesLevel(RecoveryLevel) && tx.view().StandingOf(&c.User).IsBlocked {
 		return nil, ErrRevoked
 	}
-	if _, barred := tx.view().BlockingAccount(&c.User); c.MatchByName && barred {
+	// The previous release judges only this id. StandingOf also counts the admissions of its aliases.
+	if _, barred := tx.view().BlockingAccount(&c.User); c.MatchByName && barred && !tx.view().UsesLevel(RecoveryLevel) {
 		return nil, ErrRevoked
 	}
 	signedIn := c.User

@@ -67,6 +67,10 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 	_, hasAccount := v.AccountOf(u.ID)
 	for _, alias := range v.AliasesOf(&u) {
 		inherit(alias, !hasAccount, true) // moving an account to the person's new id disables the old id
+		if v.UsesLevel(RecoveryLevel) {
+			u.AdmitIndex = max(u.AdmitIndex, alias.AdmitIndex) // the person may have been admitted before they had this id
+			u.LiftIndex = max(u.LiftIndex, alias.LiftIndex)
+		}
 	}
 	if !hasAccount && store.Len(v.db, tableAccounts)+store.Len(v.db, tableDeletedNames) > 0 {
 		active, byName := v.matchByName(&u)
