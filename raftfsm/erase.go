@@ -42,7 +42,11 @@ func (u *User) erase(tx *txn, now int64) error {
 	}
 	removeInactiveAccounts(tx, now, u)
 	eraseFromCredentials(tx, u.ID)
-	u.withoutPersonalData().save(tx, now)
+	next := u.withoutPersonalData()
+	if tx.view().UsesLevel(RecoveryLevel) {
+		next.RevokedTime = max(next.RevokedTime, now) // the identity provider may have issued tokens since the block
+	}
+	next.save(tx, now)
 	return nil
 }
 

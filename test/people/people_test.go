@@ -53,6 +53,7 @@ func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
 		"provision who=ada; name-group name=staff; sign-in who=ada groups=contractor; revoke-user who=ada; issue who=ada",
 		"provision who=ada; connect who=ada; present who=ada; edit-issuer to=/wrong; deactivate who=ada; undo-issuer; sign-in who=ada",
 		"provision who=cy; deactivate who=cy; admit who=cy; edit-user-claim; pass-minute; present who=cy; sign-in who=cy",
+		"sign-in who=ada; disable who=ada; pass-minute; present who=ada; erase who=ada; enable who=ada",
 		"edit-claims; present who=ada; compromise who=ada",
 	} {
 		r.replay(text)
