@@ -163,8 +163,7 @@ func TestSnapshotsAndLogFollowTheModel(t *testing.T) {
 
 // The worst moment: the voters take their next snapshot right after the transfer has begun.
 func TestNodeCatchesUpFromTheLogAfterASlowInstall(t *testing.T) {
-	// Neither Raft's cache nor a batch that waits for the stopped node may hold the trimmed entries.
-	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = maxBatchEntries + 100 }
+	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // more than Raft's cache holds
 	forEachKind(t, tamper, func(t *testing.T, s *sim, n *simNode) {
 		snapshots := s.leader().runner.snapshots
 		writeInterval := func() {
@@ -177,6 +176,7 @@ func TestNodeCatchesUpFromTheLogAfterASlowInstall(t *testing.T) {
 		n.stop()
 		writeInterval()
 		writeInterval()
+		time.Sleep(3 * time.Second) // a batch that the leader read before it trimmed the log times out
 		var isInstalling atomic.Bool
 		proceed, release := context.WithCancel(t.Context())
 		defer release()
