@@ -33,6 +33,9 @@ func (c *DeactivateDormantAccount) apply(tx *txn) (any, error) {
 	if err := d.applyToLive(tx); err != nil {
 		return nil, err
 	}
+	for _, name := range a.deletedNames(tx, c.Time) { // the leaver may use an app at the new issuer without having signed in
+		putDeletedName(tx, *name)
+	}
 	return nil, d.applyToDormant(tx)
 }
 

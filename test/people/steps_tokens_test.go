@@ -132,6 +132,9 @@ func (w *world) issue(s step) bool {
 		return false
 	}
 	if r := w.admin("tokens", object{"agent": "researcher", "user": u.id()}); r.expect(!u.isShutOut()) {
+		if other := u.users["oid"]; r.field("user") == other.id() { // an id that is not stored also names the user who has it as their sub
+			u = other
+		}
 		t := w.newToken(gatewayToken, u, claims{}, nil)
 		t.value, t.expires = r.field("token"), time.Now().Add(90*day)
 		w.tokens = append(w.tokens, t)
