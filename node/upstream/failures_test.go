@@ -39,6 +39,20 @@ func (f *fixture) shows(upstream string, reason raftfsm.FailureReason) *raftfsm.
 	}
 }
 
+// awaitReports waits until no report is in flight. The state shows a report before its sender is done, and a failure in between is only
+// counted.
+func (f *fixture) awaitReports() {
+	for {
+		f.failures.mu.Lock()
+		inFlight := len(f.failures.inFlight)
+		f.failures.mu.Unlock()
+		if inFlight == 0 {
+			return
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
 func TestFailuresAreRecordedInTheState(t *testing.T) {
 	const nowhere = "http://127.0.0.1:1" // a port that a server has given up may be another test's by now
 	for name, c := range map[string]struct {
@@ -79,6 +93,7 @@ func TestFailuresAreRecordedInTheState(t *testing.T) {
 			}
 			fails()
 			first := f.shows("crm", c.want)
+			f.awaitReports()
 			if c.status != 0 && c.status != 200 && !strings.Contains(first.Problem, fmt.Sprint(c.status)) {
 				t.Errorf("problem = %q, want it to name status %d", first.Problem, c.status)
 			}
@@ -89,8 +104,9 @@ func TestFailuresAreRecordedInTheState(t *testing.T) {
 			}
 			f.clock.Add(int64(reportInterval))
 			fails()
-			for f.shows("crm", c.want).Failures != 3 { // until it is told
-				time.Sleep(time.Millisecond)
+			f.awaitReports()
+			if got := f.shows("crm", c.want).Failures; got != 3 {
+				t.Errorf("the state counts %d failures, want 3", got)
 			}
 			if c.status == 0 {
 				return
