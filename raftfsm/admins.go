@@ -64,7 +64,7 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 		return ErrRevoked // the check was of a namesake
 	}
 	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
-	if !ok || u.IsBlocked() || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
+	if !ok || tx.view().refusesGrantTo(u) || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
 		c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex) {
 		return ErrRevoked
 	}

@@ -84,7 +84,7 @@ func (c *PutCode) apply(tx *txn) (any, error) {
 	switch {
 	case !ok:
 		return nil, ErrNotFound
-	case u.IsBlocked():
+	case tx.view().refusesGrantTo(u):
 		return nil, ErrRevoked
 	}
 	if _, ok := store.First(tx.db, sessionsBySignIn, a.Session); !ok && a.Session != "" {

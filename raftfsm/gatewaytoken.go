@@ -50,7 +50,7 @@ func (c *PutGatewayToken) apply(tx *txn) (any, error) {
 	}
 	if u, ok := store.Get(tx.db, tableUsers, t.User); t.User != "" && !ok {
 		return nil, ErrNotFound
-	} else if ok && u.IsBlocked() {
+	} else if ok && tx.view().refusesGrantTo(u) {
 		return nil, ErrRevoked
 	}
 	t.RevokedIndex = 0

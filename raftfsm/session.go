@@ -79,7 +79,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if err := putUser(tx, c.Time, &c.User); err != nil {
 		return nil, err
 	}
-	if c.User.IsBlocked() || tx.view().UsesLevel(RecoveryLevel) && tx.view().StandingOf(&c.User).IsBlocked {
+	if tx.view().refusesGrantTo(&c.User) {
 		return nil, ErrRevoked
 	}
 	// The previous release judges only this id. StandingOf also counts the admissions of its aliases.

@@ -40,6 +40,11 @@ func (v View) StandingOf(u *User) Standing {
 	return standing
 }
 
+// refusesGrantTo reports whether commands give a user no new token or session. The previous release heeds only the user's own record.
+func (v View) refusesGrantTo(u *User) bool {
+	return u.IsBlocked() || v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked
+}
+
 // BlockOf explains StandingOf. It returns the zero value unless the user has a committed block.
 func (v View) BlockOf(u *User) Block {
 	_, block := v.judgeUser(u)

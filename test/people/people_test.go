@@ -55,6 +55,7 @@ func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
 		"provision who=cy; deactivate who=cy; admit who=cy; edit-user-claim; pass-minute; present who=cy; sign-in who=cy",
 		"sign-in who=ada; disable who=ada; pass-minute; present who=ada; erase who=ada; enable who=ada",
 		"edit-claims; present who=ada; compromise who=ada",
+		"sign-in who=bob; edit-user-claim; sign-in who=bob; erase who=bob; edit-user-claim; issue who=bob",
 		"provision who=cy; edit-issuer to=/wrong; trade who=cy; deactivate who=cy",
 		"provision who=cy; edit-issuer to=/wrong; redeem-id-jag who=cy; deprovision who=cy",
 		"edit-user-claim; sign-in who=ada type=staff domain=staff; edit-user-claim; issue who=ada",
