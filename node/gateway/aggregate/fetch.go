@@ -151,6 +151,12 @@ func (l loader) start(ctx context.Context, u *raftfsm.Upstream, listedAfter time
 	if l.suspectedAt.After(req.ChangedAt) {
 		req.ChangedAt = l.suspectedAt
 	}
+	if l.client != (catalog.ClientKey{}) {
+		req.SessionAfter = time.Now().Add(-5 * time.Minute)
+		if !l.lastListed.IsZero() {
+			req.SessionAfter = time.Now().Add(-30 * time.Second)
+		}
+	}
 	method := l.method
 	return l.listings.Fetch(ctx, l.key(u), catalog.Fetcher{
 		Get: func(ctx context.Context) (*catalog.Listing, time.Duration, catalog.Digest, error) {

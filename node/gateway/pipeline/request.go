@@ -49,14 +49,17 @@ const (
 	HeaderWatcher = "Sallyport-Watcher"
 	// HeaderMaxListAge and HeaderChangeAge carry Request.ListedAfter and Request.ChangedAt, in milliseconds before now.
 	HeaderMaxListAge, HeaderChangeAge = "Sallyport-Max-List-Age", "Sallyport-Change-Age"
+	// HeaderMaxSessionAge carries Request.SessionAfter in the same way.
+	HeaderMaxSessionAge = "Sallyport-Max-Session-Age"
 	// HeaderAcceptEncoding replaces Accept-Encoding, which a node of 0.2.0 passes on from its client although it cannot decompress.
 	HeaderAcceptEncoding = "Sallyport-Accept-Encoding"
 )
 
 // NodeHeaders returns the names of all those headers.
-func NodeHeaders() [8]string {
+func NodeHeaders() [9]string {
 	return [...]string{
-		HeaderSession, HeaderLogLevel, HeaderToolset, HeaderEra, HeaderWatcher, HeaderMaxListAge, HeaderChangeAge, HeaderAcceptEncoding,
+		HeaderSession, HeaderLogLevel, HeaderToolset, HeaderEra, HeaderWatcher, HeaderMaxListAge, HeaderChangeAge, HeaderMaxSessionAge,
+		HeaderAcceptEncoding,
 	}
 }
 
@@ -172,6 +175,8 @@ type Request struct {
 	ListedAfter time.Time
 	// ChangedAt ends the ttlMs of the lists that arrived before it. The node that has cached one may not be the one that heard of a change.
 	ChangedAt time.Time
+	// SessionAfter, unless it is zero, replaces a list session that was opened before it, since some servers choose tools for each session.
+	SessionAfter time.Time
 	// IsShared is set in a watcher's subrequest, and in a subrequest for a list if the client has no session of its own at the upstream. Such
 	// a request runs in a session that callers share, in which no call ever runs.
 	IsShared bool
@@ -367,7 +372,7 @@ func (r *Request) NewSubrequest(u *raftfsm.Upstream, id jsontext.Value, method s
 		Node: r.Node, Caller: r.Caller, Client: r.Client, Began: time.Now(), Upstream: u, Scope: r.Scope,
 		HTTPMethod: http.MethodPost, Header: header, Modern: true, Message: message, Body: body,
 		Subrequest: true, CallerCharged: r.CallerCharged, UpstreamCharged: r.UpstreamCharged, Admin: r.Admin,
-		ListedAfter: r.ListedAfter, ChangedAt: r.ChangedAt,
+		ListedAfter: r.ListedAfter, ChangedAt: r.ChangedAt, SessionAfter: r.SessionAfter,
 	}
 	sub.Client.Capabilities = message.Meta.ClientCapabilities
 	return sub, nil

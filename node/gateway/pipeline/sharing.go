@@ -34,25 +34,27 @@ func (r *Request) AcceptsListFrom(requested time.Time) bool {
 	return !r.ListedAfter.IsZero() && requested.After(r.ListedAfter)
 }
 
-// setSharingHeaders describes Watch, ListedAfter and ChangedAt to another node. It sends ages, because the nodes' clocks may differ.
+// setSharingHeaders describes Watch and the times of a list to another node. It sends ages, because the nodes' clocks may differ.
 func (r *Request) setSharingHeaders(h http.Header) {
 	if r.Watch != nil {
 		h.Set(HeaderWatcher, "1")
 	}
-	for name, t := range map[string]time.Time{HeaderMaxListAge: r.ListedAfter, HeaderChangeAge: r.ChangedAt} {
+	times := map[string]time.Time{HeaderMaxListAge: r.ListedAfter, HeaderChangeAge: r.ChangedAt, HeaderMaxSessionAge: r.SessionAfter}
+	for name, t := range times {
 		if !t.IsZero() {
 			h.Set(name, strconv.FormatInt(time.Since(t).Milliseconds(), 10))
 		}
 	}
 }
 
-// ReadSharingHeaders sets Watch, ListedAfter and ChangedAt in a request that another node has forwarded.
+// ReadSharingHeaders sets Watch and the times of a list in a request that another node has forwarded.
 func (r *Request) ReadSharingHeaders() {
 	if r.Header.Get(HeaderWatcher) != "" {
 		r.Watch = new(Watch)
 	}
 	r.ListedAfter = r.timeIn(HeaderMaxListAge)
 	r.ChangedAt = r.timeIn(HeaderChangeAge)
+	r.SessionAfter = r.timeIn(HeaderMaxSessionAge)
 }
 
 // timeIn returns the time whose age a header gives, or the zero time.
