@@ -22,7 +22,8 @@ type Peers struct {
 	log     *slog.Logger
 	avoided *lru.Cache[string, struct{}] // see Avoid
 
-	askToCancel func(ctx context.Context, node string, key callKey) ([]string, error) // set by ReceiveCancellations
+	askToCancel     func(ctx context.Context, node string, key callKey) ([]string, error)   // set by ReceiveCancellations
+	reportDeparture func(ctx context.Context, node, clientSession string) (struct{}, error) // set by ReceiveDepartures
 }
 
 // NewPeers returns the Peers of the node with the given id.

@@ -43,6 +43,8 @@ type Peers interface {
 	RoundTrip(node string, r *http.Request) (*http.Response, error)
 	// Cancel has every other live node call Gateway.Cancel, and yields the ids as they arrive.
 	Cancel(ctx context.Context, key [sha256.Size]byte) iter.Seq[string]
+	// ReportDeparture has a node call Gateway.StopListening. It does not wait for that node.
+	ReportDeparture(node, clientSession string)
 }
 
 // maxSearchesPerMinute limits the cancellations of one caller for which all nodes are asked.
@@ -71,6 +73,20 @@ func (g *Gateway) cancelElsewhere(ctx context.Context, req *pipeline.Request, ke
 	}
 }
 
+// StopListening closes the upstream streams that this node has open for a client that has left another node.
+func (g *Gateway) StopListening(clientSession string) { g.backend.StopListening(clientSession) }
+
+// reportDepartureLater remembers the nodes at which a request may open a session of the client's own. They never see the client's stream.
+func (g *Gateway) reportDepartureLater(req *pipeline.Request, nodes []string) {
+	mayOpenSession := req.Prefixed && req.IsAboutItem() || req.Subrequest && req.IsStream()
+	if !mayOpenSession || req.Client.SessionName == "" {
+		return
+	}
+	for _, node := range nodes {
+		g.sessions.OnDeparture(req, node, func(clientSession string) { g.cfg.Peers.ReportDeparture(node, clientSession) })
+	}
+}
+
 // servingNodes returns the ids of the nodes of which one must serve a request, or nil for this node. If the request carries input for which
 // an earlier call is waiting, it goes to the node that runs that call. Otherwise it must be served in one of the upstream's regions.
 func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
@@ -86,6 +102,7 @@ func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
 	nodes, err := g.cfg.Peers.NodesFor(req.Upstream)
 	switch {
 	case err == nil:
+		g.reportDepartureLater(req, nodes)
 		return nodes, nil
 	case !req.WantsResponse():
 		return nil, pipeline.Problem(http.StatusServiceUnavailable, "unavailable", err.Error())
@@ -99,7 +116,8 @@ func (g *Gateway) isOtherLiveNode(node string) bool {
 
 // tellOtherRegions repeats a message that concerns all of a client's upstream sessions at the nodes that hold those sessions.
 func (g *Gateway) tellOtherRegions(ctx context.Context, req *pipeline.Request) {
-	if req.Client.IsForwarded || req.HTTPMethod != http.MethodDelete && !req.Is("notifications/roots/list_changed") {
+	concernsAll := req.HTTPMethod == http.MethodDelete || req.Is("notifications/roots/list_changed") || req.Is("logging/setLevel")
+	if req.Client.IsForwarded || !concernsAll {
 		return
 	}
 	told := map[string]bool{}

@@ -371,12 +371,8 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 		hold(t, "1 stream for the upstream session", streams.Load() == 1, streams.Load())
 		_ = second.resp.Body.Close()
 		_ = third.resp.Body.Close()
-		until(t, func() bool { return len(u.got("resources/unsubscribe")) == 3*(round+1) })
-		hold(
-			t, "3 subscribe and 3 unsubscribe requests per round",
-			len(u.got("resources/subscribe")) == 3*(round+1) && len(u.got("resources/unsubscribe")) == 3*(round+1),
-			len(u.got("resources/subscribe")), len(u.got("resources/unsubscribe")),
-		)
+		added, removed := len(u.got("resources/subscribe")), len(u.got("resources/unsubscribe"))
+		hold(t, "3 subscriptions at the upstream, which outlast each round", added-removed == 3, round, added, removed)
 	}
 }
 

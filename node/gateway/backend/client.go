@@ -58,6 +58,8 @@ type Client struct {
 	suspended *session.Waiting[*Exchange]
 	shared    sharedStreams
 	cleanup   *cleanup
+	habits    *habitMemory
+	pages     awaitedPages
 	// usesEventStreams records whether a session-based upstream has ever answered a call with an event stream.
 	usesEventStreams *lru.Cache[pipeline.UpstreamVersion, bool]
 }
@@ -68,7 +70,8 @@ func New(t Transport, observer Observer, retries *pacing.Retries, version string
 		transport: t, observer: observer, userAgent: []string{"sallyport/" + version}, retries: retries,
 		breaker: newBreaker(), eras: lru.New[erasKey, Eras](lru.Limits{Entries: maxCachedEras}),
 		sessions: session.NewPool[*Session](), suspended: session.NewWaiting[*Exchange](),
-		shared: sharedStreams{streams: map[sharedKey]*sharedStream{}}, cleanup: newCleanup(),
+		shared: sharedStreams{streams: map[sharedKey]variants{}}, cleanup: newCleanup(),
+		habits: newHabitMemory(), pages: awaitedPages{byKey: map[pageKey][]*awaitedPage{}},
 		usesEventStreams: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams}),
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,16 +41,17 @@ type Exchange struct {
 	// Pending is the upstream's request for input, while the exchange is suspended until the client answers.
 	Pending *mcp.Message
 
-	began    time.Time
-	permit   *permit.Owned
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	unbind   func() bool // detaches the exchange from the client's request, so that it can outlive it
-	results  chan result
-	requests chan []byte // requests that the upstream sent to the client on the session's GET stream
-	peeked   *result
-	upload   *budget.Hold // the charge for the request's body, once the exchange has outlived that request
-	finished atomic.Bool  // the upstream has stopped working on the request
+	began     time.Time
+	permit    *permit.Owned
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	unbind    func() bool // detaches the exchange from the client's request, so that it can outlive it
+	results   chan result
+	outlet    outlet   // receives messages from the session's GET stream
+	backlog   []result // Next returns these first
+	questions Questions
+	upload    *budget.Hold // the charge for the request's body, once the exchange has outlived that request
+	finished  atomic.Bool  // the upstream has stopped working on the request
 }
 
 type result struct {
@@ -59,21 +61,25 @@ type result struct {
 	isBarrier bool
 }
 
+// Params returns a request's params, given the JSON-RPC id that its session has chosen.
+type Params func(id jsontext.Value) (jsontext.Value, error)
+
 // Call sends the permit's request in a pooled session. If the upstream has lost the session, Call opens a new one and tries once more. The
-// function params returns the request's params, given the JSON-RPC id that Call has chosen. The exchange is cancelled when ctx ends. The
-// caller must call its End method or pass it to Suspend.
-func (c *Client) Call(
-	ctx context.Context, p *permit.Permit, logLevel string, params func(id jsontext.Value) (jsontext.Value, error),
-) (*Exchange, error) {
+// exchange is cancelled when ctx ends. The caller must call its End method or pass it to Suspend. cursor is the upstream's cursor if the
+// request asks a list session for a later page.
+func (c *Client) Call(ctx context.Context, p *permit.Permit, logLevel, cursor string, params Params) (_ *Exchange, err error) {
 	for isRetry := false; ; isRetry = true {
-		s, err := c.Session(ctx, p)
+		s := c.pages.take(p, cursor)
+		if s == nil {
+			s, err = c.Session(ctx, p)
+		}
 		if err != nil {
 			return nil, err
 		}
 		id := s.newID()
 		text, err := params(id)
 		if err == nil {
-			err = s.lowerLogLevel(ctx, p, logLevel)
+			err = s.SetLogLevel(ctx, p, logLevel)
 		}
 		if err != nil {
 			s.Release()
@@ -84,7 +90,7 @@ func (c *Client) Call(
 		x := s.start(ctx, p, id, out)
 		event, err := x.Next()
 		if isRetry || !errors.Is(err, errSessionGone) {
-			x.peeked = &result{event: event, err: err}
+			x.backlog = slices.Insert(x.backlog, 0, result{event: event, err: err})
 			return x, nil
 		}
 		x.End()
@@ -92,12 +98,10 @@ func (c *Client) Call(
 }
 
 func (s *Session) start(ctx context.Context, p *permit.Permit, id jsontext.Value, out Request) *Exchange {
-	x := &Exchange{
-		ID: id, Session: s, began: time.Now(), permit: p.Detach(), results: make(chan result), requests: make(chan []byte, MaxInputRequests),
-	}
+	x := &Exchange{ID: id, Session: s, began: time.Now(), permit: p.Detach(), results: make(chan result)}
 	x.ctx, x.cancel = context.WithCancelCause(x.permit.Context())
 	x.bind(ctx)
-	s.requests.addExchange(x)
+	s.router.addExchange(x)
 	// Send in a goroutine, because the upstream may ask for input on the session's GET stream, and wait for the answer, before it sends the
 	// response headers.
 	go x.run(out)
@@ -106,6 +110,12 @@ func (s *Session) start(ctx context.Context, p *permit.Permit, id jsontext.Value
 
 func (x *Exchange) bind(ctx context.Context) {
 	x.unbind = context.AfterFunc(ctx, func() { x.cancel(context.Cause(ctx)) })
+}
+
+// canAsk reports whether the exchange's response can carry a request to the client.
+func (x *Exchange) canAsk() bool {
+	req := x.permit.Request()
+	return req.SessionState != nil || mcp.MayAskForInput(req.Method())
 }
 
 func (x *Exchange) mayRunTool() bool {
@@ -117,26 +127,37 @@ func (x *Exchange) Context() context.Context { return x.ctx }
 
 // Next implements Stream.
 func (x *Exchange) Next() (Event, error) {
-	if r := x.peeked; r != nil {
-		x.peeked = nil
-		return r.event, r.err
-	}
-	select {
-	case r := <-x.results:
-		if r.isBarrier {
-			return x.Next()
+	for len(x.backlog) == 0 {
+		select {
+		case r := <-x.results:
+			if r.isBarrier {
+				continue
+			}
+			if r.err == nil { // the event may be the reply, which must not overtake the progress that has already arrived
+				x.backlog = x.Session.router.takeNotices(&x.outlet)
+			}
+			if len(x.backlog) == 0 {
+				return r.event, r.err
+			}
+			x.backlog = append(x.backlog, r)
+		case <-x.outlet.ready:
+			if e, ok := x.Session.router.take(&x.outlet); ok {
+				return e, nil
+			}
+		case <-x.ctx.Done():
+			return Event{}, context.Cause(x.ctx)
 		}
-		return r.event, r.err
-	case body := <-x.requests:
-		e := messageEvent(body)
-		e.OutOfBand = true
-		return e, nil
-	case <-x.ctx.Done():
-		return Event{}, context.Cause(x.ctx)
 	}
+	r := x.backlog[0]
+	x.backlog = slices.Delete(x.backlog, 0, 1)
+	return r.event, r.err
 }
 
 func (x *Exchange) run(out Request) {
+	x.Session.settling.wait(x)
+	if x.ctx.Err() != nil {
+		return
+	}
 	err := x.receive(out)
 	if x.ctx.Err() != nil {
 		return
@@ -244,7 +265,7 @@ func (x *Exchange) Caller() string { return x.permit.Request().Caller.Principal(
 // End closes the exchange. If the upstream is still working, End sends it notifications/cancelled, because in session-based MCP a closed
 // connection does not cancel a request.
 func (x *Exchange) End() {
-	x.Session.requests.removeExchange(x)
+	x.Session.router.removeExchange(x)
 	x.Session.Release()
 	x.unbind()
 	x.cancel(nil)
@@ -252,33 +273,41 @@ func (x *Exchange) End() {
 	x.upload.Release()
 	if !x.finished.Load() && x.permit.Delivery().MayBeRunning() {
 		params := mcp.Object{{Name: "requestId", Value: x.ID}, {Name: "reason", Value: mcp.Quote("the caller went away")}}
-		go x.Session.cleanUp(&x.permit.Permit, x.Session.request(nil, "notifications/cancelled", params.JSON()))
+		go x.Session.cleanUp(&x.permit.Permit, x.Session.request(nil, methodCancelled, params.JSON()))
 	}
 }
 
-// cleanUp sends requests, such as a cancellation, after the call that p authorized has ended. They are authorized and audited separately,
+// cleanUp sends a message, such as a cancellation, after the call that p authorized has ended. It is authorized and audited separately,
 // so nothing is sent if the caller has been revoked.
-func (s *Session) cleanUp(p *permit.Permit, requests ...Request) {
-	if len(requests) == 0 {
-		return
-	}
-	own, err := p.Background(requests[0].Method, p.Request().ToolCall(p.Delivery()))
+func (s *Session) cleanUp(p *permit.Permit, out Request) {
+	own, err := p.Background(out.Method, p.Request().ToolCall(p.Delivery()))
 	if err != nil {
 		return
 	}
 	defer own.Close()
 	ctx, cancel := context.WithTimeout(own.Context(), cleanupTimeout)
 	defer cancel()
-	for _, out := range requests {
-		if s.post(ctx, &own.Permit, out) != nil {
-			return
-		}
+	_ = s.post(ctx, &own.Permit, out) // no client is left to be told of a failure
+}
+
+// commit makes a request count as sent, although it may still be waiting for its session to settle. The end of the client's request would
+// otherwise give back its approval and its place under the daily caps, and the client's answer continues a call that is taken to run.
+func (x *Exchange) commit() error {
+	if x.permit.Delivery().MayBeRunning() {
+		return nil
 	}
+	if err := x.permit.SpendApproval(x.ctx); err != nil {
+		return err
+	}
+	return x.permit.BeginSending()
 }
 
 // Suspend stores an exchange under key while the upstream waits for input. A stateless (modern) client supplies the input by repeating its
 // request, which then calls Resume. If Suspend succeeds, the caller must no longer use the exchange.
 func (c *Client) Suspend(key string, x *Exchange, pending *mcp.Message) error {
+	if err := x.commit(); err != nil {
+		return err
+	}
 	if !x.unbind() {
 		return pipeline.ErrClientGone
 	}

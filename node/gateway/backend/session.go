@@ -2,24 +2,20 @@ package backend
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
-
-// maxInitializeMember limits the bytes in each field of the initialize result that a session stores.
-const maxInitializeMember = 64 << 10
 
 // Session is a session that the gateway has opened at a session-based (legacy) upstream and keeps in a pool. It serves clients that have no
 // session of their own there, such as stateless clients and clients of /mcp.
@@ -33,142 +29,39 @@ type Session struct {
 	lastID  atomic.Int64
 	// generation is the version (raftfsm.Credential.Generation) of the credential with which the session was last used.
 	generation atomic.Uint64
-	stream     sessionStream
 	lease      atomic.Pointer[permit.Lease] // nil if the upstream is stateless
-	requests   requestRouter
 	isPinging  atomic.Bool
+	openedAt   time.Time
+	ctx        context.Context // ends with the session
+	cancel     context.CancelFunc
 
-	mu       sync.Mutex // protects logLevel
-	logLevel string
+	stream    sessionStream // reads the GET stream
+	router    router        // takes that stream's messages to the client
+	questions Questions     // the upstream's requests that the client has been sent
+	resources resourceSubscriptions
+	settling  settling
+	logLevel  logLevel
 }
 
-// opener opens a pooled session with the credential and authorization of the request that first needs it.
-type opener struct {
-	ctx    context.Context
-	client *Client
-	permit *permit.Permit
-}
-
-// Fits implements session.Opener.
-func (o opener) Fits(s *Session) bool { return o.permit.HasSameAccount(s.generation.Load()) }
-
-// Failed implements session.Opener. If opening failed only because this request was cancelled, revoked or timed out, other requests that
-// wait for the same session may try themselves.
-func (o opener) Failed(error) (othersMayTry bool) {
-	if o.ctx.Err() != nil {
-		return true
-	}
-	o.client.ForgetEras(o.permit.Request())
-	return false
-}
-
-// IsPassive implements session.Opener. A client of /mcp opens its streams again with each access token, whether or not it is in use.
-func (o opener) IsPassive() bool {
-	req := o.permit.Request()
-	return req.IsForAggregate() && req.IsStream()
-}
-
-// Open implements session.Opener.
-func (o opener) Open(key pipeline.Identity) (*Session, error) {
-	s := &Session{client: o.client, key: key}
+func (c *Client) newSession(key pipeline.Identity) *Session {
+	s := &Session{client: c, key: key}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.stream.init(s)
-	s.requests.init(s)
-	s.requests.owesRoots.Store(true) // a request that the upstream sends before the GET stream is open is lost
-	s.generation.Store(o.permit.Source().Generation)
-	version := mcp.LatestLegacy
-	if own := o.permit.Request().Session; own != nil && mcp.IsLegacy(own.Version) {
-		version = own.Version
-	}
-	refusal, err := o.initialize(s, version)
-	if refusal != nil {
-		if other, named := mcp.FallbackVersion(refusal); named {
-			refusal, err = o.initialize(s, other)
-		}
-	}
-	if refusal != nil {
-		return nil, initializeError(pipeline.ParseReplyError(refusal))
-	}
-	if err != nil {
-		return nil, o.client.ExplainRefusal(o.ctx, o.permit, err)
-	}
-	if !s.IsStateless() {
-		s.renewLease(o.permit)
-	}
-	resp, err := o.client.Do(o.ctx, o.permit, s.request(nil, "notifications/initialized", nil))
-	if err != nil {
-		s.Close(true)
-		return nil, err
-	}
-	Discard(resp) // ignore the status: if the upstream rejected the session, the next request will fail
-	return s, nil
+	s.router.session = s
+	s.router.owesRoots.Store(true) // a request that the upstream sends before the GET stream is open is lost
+	s.resources.session = s
+	s.logLevel.turn = make(chan struct{}, 1)
+	return s
 }
 
-// initializeError explains a refused initialize. With these two codes, `sallyport host` says why a stdio server cannot be used.
-func initializeError(refusal *pipeline.ReplyError) error {
-	if refusal.Code == mcp.CodeUpstream || refusal.Code == mcp.CodeLimited {
-		message := fmt.Sprintf("the upstream refuses to initialize a session: %.300s", refusal.Message)
-		return pipeline.Failure(pipeline.UpstreamError, refusal.Code, message, pipeline.AdviceAskOperator)
-	}
-	return fmt.Errorf("the upstream refuses to initialize a session (code %d)", refusal.Code)
-}
+// isShared reports whether several callers may use the session, so that a message on its stream could concern any of them.
+func (s *Session) isShared() bool { return s.IsStateless() || s.key.Caller == "" }
 
-// initialize sends initialize with the given protocol version. If the upstream responds with a JSON-RPC error, that error is returned as
-// refusal.
-func (o opener) initialize(s *Session, version string) (refusal jsontext.Value, err error) {
-	id := s.newID()
-	m, header, err := o.client.Ask(o.ctx, o.permit, id, s.initializeRequest(id, o.permit, version))
-	if err != nil {
-		return nil, err
-	}
-	if m.Error != nil {
-		return m.Error, nil
-	}
-	s.init, err = copyInitializeResult(m.Result)
-	if err != nil {
-		return nil, err
-	}
-	s.version, _ = s.init.Text("protocolVersion")
-	if s.version == "" || mcp.LooksModern(s.version) {
-		return nil, errors.New("the upstream speaks no protocol version that this gateway knows")
-	}
-	s.id = header.Get(mcp.HeaderSession)
-	if len(s.id) > pipeline.MaxUpstreamSessionID {
-		return nil, pipeline.ErrLongSessionID
-	}
-	return nil, nil
-}
+// hasOneClient reports whether the session belongs to one client's session. The clients without a session of one caller share theirs.
+func (s *Session) hasOneClient() bool { return !s.isShared() && s.key.ClientSession != "" }
 
-func (s *Session) initializeRequest(id jsontext.Value, p *permit.Permit, version string) Request {
-	capabilities := mcp.ObjectOrEmpty(jsontext.Value(s.key.Capabilities))
-	if capabilities.Get("roots") != nil { // the gateway also uses the notification to make the upstream repeat a request that found no client
-		capabilities = capabilities.Set("roots", jsontext.Value(`{"listChanged":true}`))
-	}
-	params := mcp.Object{
-		{Name: "protocolVersion", Value: mcp.Quote(version)},
-		{Name: "capabilities", Value: capabilities.JSON()},
-		{Name: "clientInfo", Value: p.Request().Node.Info()},
-	}
-	body := mcp.RequestBody(id, "initialize", params.JSON())
-	return Request{HTTPMethod: http.MethodPost, Method: "initialize", Header: jsonHeader(), Body: body, Cookies: &s.cookies}
-}
-
-// copyInitializeResult copies the members that a session needs. It drops instructions that are longer than any model would read.
-func copyInitializeResult(result jsontext.Value) (mcp.Object, error) {
-	all, err := mcp.ParseObject(result)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", mcp.ErrReply, err)
-	}
-	var copied mcp.Object
-	for _, name := range []string{"protocolVersion", "capabilities", "serverInfo", "instructions"} {
-		switch value := all.Get(name); {
-		case len(value) <= maxInitializeMember:
-			copied = copied.Set(name, value.Clone())
-		case name != "instructions":
-			return nil, fmt.Errorf("the %s in the upstream's initialize result has more than %d bytes", name, maxInitializeMember)
-		}
-	}
-	return copied, nil
-}
+// isForLists reports whether s is a list session at an upstream that keeps state.
+func (s *Session) isForLists() bool { return !s.IsStateless() && s.key == session.ListKey(s.key) }
 
 // InitializeResult returns the stored fields of the upstream's initialize result. The caller must not modify them.
 func (s *Session) InitializeResult() mcp.Object { return s.init }
@@ -182,7 +75,7 @@ func (s *Session) IsStateless() bool { return s.id == "" }
 // Close implements session.Held.
 func (s *Session) Close(isAlive bool) {
 	s.stream.close()
-	s.requests.close()
+	s.cancel()
 	if isAlive {
 		s.client.cleanup.end(s)
 	}
@@ -229,6 +122,22 @@ func (s *Session) post(ctx context.Context, p *permit.Permit, out Request) error
 	return CheckResponse(resp)
 }
 
+// sendAlone sends a message between the caller's requests, under a permit of its own.
+func (s *Session) sendAlone(method string, send func(context.Context, *permit.Permit) error) error {
+	lease := s.lease.Load()
+	if lease == nil {
+		return errSessionGone
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, cleanupTimeout)
+	defer cancel()
+	own, err := lease.Permit(ctx, method, &s.router)
+	if err != nil {
+		return err
+	}
+	defer own.Close()
+	return send(own.Context(), &own.Permit)
+}
+
 // Respond sends the response to one of the upstream's requests.
 func (s *Session) Respond(ctx context.Context, p *permit.Permit, body []byte) error {
 	resp, err := s.client.Do(ctx, p, s.Bind(Request{HTTPMethod: http.MethodPost, Method: "response", Header: jsonHeader(), Body: body}))
@@ -236,13 +145,14 @@ func (s *Session) Respond(ctx context.Context, p *permit.Permit, body []byte) er
 		return err
 	}
 	defer Discard(resp)
+	s.settling.noteResponse(body)
 	return CheckResponse(resp)
 }
 
 // Decline responds to an upstream's request that no client can answer.
 func (s *Session) Decline(ctx context.Context, p *permit.Permit, m *mcp.Message) {
-	if m.Method == "roots/list" {
-		s.requests.owesRoots.Store(true)
+	if m.Method == methodListRoots {
+		s.router.owesRoots.Store(true)
 	}
 	_ = s.Respond(ctx, p, Refusal(m)) // if sending fails, the upstream's request simply times out
 }
@@ -267,30 +177,4 @@ func (s *Session) announces(method string) bool {
 	}
 	_, ok := s.capability(name)
 	return ok
-}
-
-// lowerLogLevel asks the upstream to send log messages of the given level and above, unless it already does. Calls share the session, so
-// the level is never raised again. The gateway filters the messages for each client.
-func (s *Session) lowerLogLevel(ctx context.Context, p *permit.Permit, level string) error {
-	if level == "" || !s.announces("logging/setLevel") {
-		return nil
-	}
-	s.mu.Lock()
-	isLowEnough := s.logLevel != "" && mcp.AtLeast(level, s.logLevel)
-	s.mu.Unlock()
-	if isLowEnough {
-		return nil
-	}
-	id := s.newID()
-	resp, err := s.client.Do(ctx, p, s.request(id, "logging/setLevel", mcp.Object{{Name: "level", Value: mcp.Quote(level)}}.JSON()))
-	if err != nil {
-		return err
-	}
-	defer Discard(resp)
-	if m, err := readReply(resp, id); err == nil && m.Error == nil {
-		s.mu.Lock()
-		s.logLevel = level
-		s.mu.Unlock()
-	}
-	return nil
 }

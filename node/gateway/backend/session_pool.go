@@ -16,16 +16,23 @@ import (
 // the session is opened with only the normalized capabilities.
 const poolOmits = pipeline.PartToken | pipeline.PartBearer | pipeline.PartUpstreamIndex | pipeline.PartGeneration | pipeline.PartDeclared
 
-// Session returns the pooled session for the permit's request, and opens it if necessary. That is the client's own session, or the list
-// session if the request IsShared. The caller must release it.
-func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error) {
-	id, req := p.Identity(), p.Request()
+func poolKey(req *pipeline.Request, id pipeline.Identity) pipeline.Identity {
 	key := id.Without(poolOmits)
 	if req.IsShared {
 		key = session.ListKey(key)
 		key.Bearer = id.Bearer // it holds no state that must survive a new token, and may list what its first token was allowed
 	}
-	s, err := c.sessions.Get(ctx, key, opener{ctx, c, p})
+	return key
+}
+
+// Session returns the pooled session for the permit's request, and opens it if necessary. That is the client's own session, or the list
+// session if the request IsShared. The caller must release it.
+func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error) {
+	id, req := p.Identity(), p.Request()
+	s, err := c.sessions.Get(ctx, poolKey(req, id), opener{ctx, c, p})
+	if err == nil && s.isTooOldFor(req) {
+		s, err = c.replaceListSession(s, opener{ctx, c, p})
+	}
 	if errors.Is(err, session.ErrPoolFull) { // the upstream is not at fault
 		return nil, pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "try again later, or call another node")
 	}
@@ -37,10 +44,8 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 		return s, nil
 	}
 	s.renewLease(p)
-	// Read the session's GET stream if the client can answer requests, or once a call may have created state, which some upstreams discard
-	// unless their pings are answered. A client that has its own session at the upstream opens that stream itself.
-	if (req.Modern || req.UsesGatewaySession()) && (req.Is("tools/call") || mcp.AcceptsAnyRequest(req.Capabilities())) {
-		s.stream.watchForRequests(ctx, p)
+	if s.needsKeeper(req) {
+		s.stream.keepOpen(ctx, p)
 	}
 	return s, nil
 }

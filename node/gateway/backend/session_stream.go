@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// streamOpenTimeout is how long a call waits for the session's GET stream to open. The call waits because a request that the upstream
-	// sends before then would be lost.
+	// streamOpenTimeout is how long a call or a subscription waits for the session's GET stream to open. A message that the upstream sends
+	// before then would be lost.
 	streamOpenTimeout = time.Second
 	// A stream that breaks is reopened after a delay in this range. It is the shortest again after a stream that has lasted the longest.
 	minReopenDelay, maxReopenDelay = time.Second, 10 * time.Second
@@ -26,9 +26,8 @@ var (
 	errSessionEnded       = errors.New("the upstream has ended the session of this stream: listen again")
 )
 
-// sessionStream reads the GET stream of a pooled session for as long as anything listens to it. There are two kinds of listener. A client's
-// subscription wants notifications. The watcher wants the upstream's requests to the client, such as elicitations: many servers send those
-// on the GET stream instead of in the response to the call that needs the answer.
+// sessionStream reads the GET stream of a pooled session for as long as anything listens to it. There are two kinds of listener: the
+// subscriptions of clients (subscription.go), and the session's own keeper (session_keeper.go).
 type sessionStream struct {
 	session *Session
 	needed  chan struct{} // signals a call, which must not wait for the stream's turn among the retries of other sessions
@@ -36,11 +35,11 @@ type sessionStream struct {
 	mu      sync.Mutex // protects the following
 	reading bool
 	// opening ends when the upstream has opened or refused the stream, or after streamOpenTimeout. It is nil before the first listener.
-	opening   context.Context
-	listeners map[*listener]struct{}
-	watcher   *listener
-	isClosed  bool
-	uris      map[string]int // subscribed resources, with the number of their subscribers
+	opening    context.Context
+	endOpening context.CancelFunc
+	listeners  map[*listener]struct{}
+	keeper     *listener
+	ended      error // why the stream takes no more listeners
 	// missed holds the list_changed notifications that found no subscriber. The call that opens a session may cause one before the client's
 	// stream has followed it there.
 	missed []string
@@ -52,132 +51,113 @@ type listener struct {
 	permit       *permit.Permit
 	ctx          context.Context
 	cancel       context.CancelCauseFunc
-	subscription *subscription // nil for the listener that only waits for the upstream's requests
+	subscription *subscription // nil for the keeper
 }
 
 func (s *sessionStream) init(session *Session) {
 	s.session = session
 	s.listeners = map[*listener]struct{}{}
-	s.uris = map[string]int{}
 	s.needed = make(chan struct{}, 1)
-}
-
-// watchForRequests makes sure that the session's GET stream is being read, so that the upstream's requests are answered. The stream
-// lasts as long as the session, so it gets its own permit, derived from p.
-func (s *sessionStream) watchForRequests(ctx context.Context, p *permit.Permit) {
-	select {
-	case s.needed <- struct{}{}:
-	default:
-	}
-	s.mu.Lock()
-	isWatched := s.isWatchedFor(p)
-	s.mu.Unlock()
-	if !isWatched {
-		s.addWatcher(p)
-	}
-	s.mu.Lock()
-	opening := s.opening
-	s.mu.Unlock()
-	if opening != nil && opening.Err() == nil { // another request, such as a list, may have begun to open the stream
-		select {
-		case <-opening.Done():
-		case <-ctx.Done():
-		}
-	}
-}
-
-func (s *sessionStream) addWatcher(p *permit.Permit) {
-	own, err := p.Background(http.MethodGet, &s.session.requests)
-	if err != nil {
-		return // the caller's access has ended or auditing failed, which the call itself will report
-	}
-	l := &listener{permit: &own.Permit}
-	l.ctx, l.cancel = context.WithCancelCause(own.Context())
-	s.mu.Lock()
-	isFirst := !s.isWatchedFor(p)
-	if isFirst {
-		if s.watcher != nil {
-			s.watcher.cancel(nil)
-		}
-		s.watcher = l
-		s.joinLocked(l)
-	}
-	s.mu.Unlock()
-	context.AfterFunc(l.ctx, func() {
-		s.leave(l)
-		own.Close()
-	})
-	if !isFirst {
-		l.cancel(nil)
-	}
-}
-
-// isWatchedFor reports whether there is a watcher whose access lasts as long as that of p's caller. Otherwise the session would be lost
-// when the client's previous token expires.
-func (s *sessionStream) isWatchedFor(p *permit.Permit) bool {
-	if s.watcher == nil || s.watcher.ctx.Err() != nil {
-		return s.isClosed
-	}
-	watched, caller := s.watcher.permit.Request().Caller.Expires, p.Request().Caller.Expires
-	return watched.IsZero() || !caller.IsZero() && !caller.After(watched)
 }
 
 func (s *sessionStream) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.isClosed = true
+	s.ended = errSessionEnded
 	for l := range s.listeners {
-		l.cancel(errSessionEnded)
+		l.cancel(s.ended)
 	}
 }
 
-// joinLocked adds a listener, and returns the resources that had no subscriber before.
-func (s *sessionStream) joinLocked(l *listener) (added []string) {
+// endSubscriptions ends all listeners but the keeper, which running requests may still need.
+func (s *sessionStream) endSubscriptions(cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended = cause
+	for sub := range s.subscriptionsLocked {
+		sub.listener.cancel(cause)
+	}
+}
+
+// subscriptionsLocked yields the subscriptions that have not ended.
+func (s *sessionStream) subscriptionsLocked(yield func(*subscription) bool) {
+	for l := range s.listeners {
+		if l.subscription != nil && l.ctx.Err() == nil && !yield(l.subscription) {
+			return
+		}
+	}
+}
+
+// takeMissed returns the changes of lists that have found no subscriber.
+func (s *sessionStream) takeMissed() (missed []*mcp.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, method := range s.missed {
+		missed = append(missed, &mcp.Message{Kind: mcp.Notification, Method: method})
+	}
+	s.missed = nil
+	return missed
+}
+
+func (s *sessionStream) join(l *listener) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.joinLocked(l)
+}
+
+func (s *sessionStream) joinLocked(l *listener) {
+	if s.ended != nil {
+		l.cancel(s.ended)
+		return
+	}
+	if s.readerLocked() == nil && (s.opening == nil || s.opening.Err() != nil) {
+		s.opening, s.endOpening = context.WithTimeout(s.session.ctx, streamOpenTimeout)
+	}
 	s.listeners[l] = struct{}{}
-	if l.subscription != nil {
-		for _, method := range s.missed {
-			l.subscription.offer(&mcp.Message{Kind: mcp.Notification, Method: method})
-		}
-		s.missed = nil
-	}
-	for uri := range l.subscription.resources() {
-		s.uris[uri]++
-		if s.uris[uri] == 1 {
-			added = append(added, uri)
-		}
-	}
 	if !s.reading {
 		s.reading = true
-		var opened context.CancelFunc
-		s.opening, opened = context.WithTimeout(context.Background(), streamOpenTimeout)
-		go s.read(opened)
+		go s.read()
 	}
-	return added
 }
 
-// leave removes a listener, and returns the resources that have no subscriber left.
-func (s *sessionStream) leave(l *listener) (removed []string) {
+func (s *sessionStream) leave(l *listener) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.listeners, l)
-	for uri := range l.subscription.resources() {
-		s.uris[uri]--
-		if s.uris[uri] == 0 {
-			delete(s.uris, uri)
-			removed = append(removed, uri)
+	if s.keeper == l {
+		s.keeper = nil
+	}
+}
+
+// awaitOpening waits if the stream is being opened.
+func (s *sessionStream) awaitOpening(ctx context.Context) {
+	s.mu.Lock()
+	opening := s.opening
+	s.mu.Unlock()
+	if opening != nil && opening.Err() == nil {
+		awaitEither(ctx, opening)
+	}
+}
+
+// noteAttempt ends the wait for the stream. If the stream is open, a gap has ended for the subscriptions that are no longer waiting.
+func (s *sessionStream) noteAttempt(isOpen bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if isOpen {
+		for sub := range s.subscriptionsLocked {
+			sub.reportGap()
 		}
 	}
-	return removed
+	s.endOpening()
 }
 
 // read keeps the GET stream open while there are listeners. It uses one listener's permit, and reopens the stream with another's when that
 // listener ends.
-func (s *sessionStream) read(opened func()) {
-	defer opened()
+func (s *sessionStream) read() {
 	backoff := retry.Backoff{Min: minReopenDelay, Max: maxReopenDelay}
 	for l := s.nextReader(); l != nil; l = s.nextReader() {
 		began := time.Now()
-		hasStream, err := s.readOnce(l, opened)
+		hasStream, err := s.readOnce(l)
 		if !hasStream {
 			<-l.ctx.Done()
 		}
@@ -194,23 +174,29 @@ func (s *sessionStream) read(opened func()) {
 func (s *sessionStream) nextReader() *listener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.watcher != nil && s.watcher.ctx.Err() == nil {
-		return s.watcher
+	l := s.readerLocked()
+	s.reading = l != nil
+	return l
+}
+
+// readerLocked returns a listener with whose permit the stream can be opened, or nil.
+func (s *sessionStream) readerLocked() *listener {
+	if s.keeper != nil && s.keeper.ctx.Err() == nil {
+		return s.keeper
 	}
 	for l := range s.listeners {
 		if l.ctx.Err() == nil {
 			return l
 		}
 	}
-	s.reading = false
 	return nil
 }
 
 // readOnce reads the stream until it breaks. It returns false if the upstream has no such stream, and an error if it is failing.
-func (s *sessionStream) readOnce(l *listener, opened func()) (hasStream bool, _ error) {
+func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 	out := s.session.Bind(Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}})
 	resp, err := s.session.client.send(l.ctx, l.permit, new(l.permit.Attempt()), out)
-	if opened(); err == nil {
+	if err == nil {
 		defer resp.Body.Close()
 		if status := resp.StatusCode; status >= http.StatusInternalServerError || status == http.StatusTooManyRequests {
 			err = StatusError(status)
@@ -218,6 +204,7 @@ func (s *sessionStream) readOnce(l *listener, opened func()) (hasStream bool, _ 
 	}
 	if req := l.permit.Request(); l.ctx.Err() == nil {
 		s.session.client.retries.Record(req, req.Upstream, http.MethodGet, err)
+		s.noteAttempt(err == nil && IsEventStream(resp))
 	}
 	if err != nil {
 		return true, err
@@ -228,11 +215,12 @@ func (s *sessionStream) readOnce(l *listener, opened func()) (hasStream bool, _ 
 	case http.StatusNotFound, http.StatusBadRequest:
 		return s.endIfGone(l), nil
 	case http.StatusUnauthorized:
-		// A client subscribes again, with the new credential. The watcher has no client, so it fetches a credential that was refreshed.
+		// A client subscribes again, with the new credential. The keeper has no client, so it fetches a credential that was refreshed.
 		if l.subscription != nil || !l.permit.TakeRefreshed(l.ctx) {
 			l.cancel(errCredentialReplaced)
 		}
 	case http.StatusOK:
+		s.session.settling.probe(l)
 		for in := newEventReader(resp, resp.Body); ; {
 			e, err := in.Next()
 			if err != nil {
@@ -267,22 +255,38 @@ func (s *sessionStream) endIfGone(l *listener) (hasStream bool) {
 }
 
 func (s *sessionStream) dispatch(reader *listener, m *mcp.Message, body []byte) {
-	switch m.Kind {
-	case mcp.Request:
-		s.session.requests.route(reader, m, body)
-	case mcp.Notification:
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		hasSubscriber := false
-		for l := range s.listeners {
-			if l.subscription != nil {
-				hasSubscriber = true
-				l.subscription.offer(m)
-			}
+	s.session.settling.observe(m)
+	switch {
+	case m.Kind == mcp.Request:
+		s.session.router.routeRequest(reader, m, body)
+	case m.Kind != mcp.Notification:
+	case isListChange(m), m.Method == methodResourceUpdated:
+		s.publish(m)
+	default:
+		s.session.router.routeNotice(m, body)
+	}
+}
+
+func isListChange(m *mcp.Message) bool {
+	return slices.ContainsFunc(mcp.ChangingLists(), func(list string) bool { return m.Method == mcp.ListChangedMethod(list) })
+}
+
+// publish gives the change of a list or a resource to its subscribers, or keeps it for the next one.
+func (s *sessionStream) publish(m *mcp.Message) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	hasSubscriber := false
+	for sub := range s.subscriptionsLocked {
+		if sub.wants(m) {
+			hasSubscriber = true
+			sub.enqueue(sub.translate(m))
 		}
-		isChange := slices.ContainsFunc(mcp.ChangingLists(), func(list string) bool { return m.Method == mcp.ListChangedMethod(list) })
-		if isChange && !hasSubscriber && !slices.Contains(s.missed, m.Method) {
-			s.missed = append(s.missed, m.Method)
-		}
+	}
+	switch {
+	case hasSubscriber:
+	case m.Method == methodResourceUpdated:
+		s.session.resources.noteMissed(m.URI)
+	case !slices.Contains(s.missed, m.Method):
+		s.missed = append(s.missed, m.Method)
 	}
 }

@@ -13,24 +13,44 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-// sharedOmits lists the parts of a request's identity that the key of a shared stream ignores. All callers that present the same credential
-// and headers to the upstream share one stream. That is safe because a list_changed notification reveals nothing about the list's content.
-const sharedOmits = pipeline.PartCaller | pipeline.PartToken | pipeline.PartClientSession |
-	pipeline.PartCapabilities | pipeline.PartDeclared
+const (
+	// sharedOmits lists the parts of a request's identity that the key of a shared stream ignores. All callers that present the same
+	// credential, headers and capabilities share one stream. That is safe because list_changed reveals nothing about the list's content.
+	sharedOmits = pipeline.PartCaller | pipeline.PartToken | pipeline.PartClientSession | pipeline.PartDeclared
+	// maxVariants limits the streams that differ only in their capabilities, which callers choose. Further clients share the plain stream.
+	maxVariants    = 8
+	noCapabilities = "{}"
+)
 
 // sharedStreams lets all clients that subscribe only to list_changed notifications share one subscriptions/listen stream per upstream and
 // credential. Otherwise a few hundred clients at /mcp would keep thousands of streams open.
 type sharedStreams struct {
 	mu      sync.Mutex // protects streams and their fields
-	streams map[sharedKey]*sharedStream
+	streams map[sharedKey]variants
+}
+
+// variants holds streams by the capabilities that they declare.
+type variants map[string]*sharedStream
+
+// choose returns the capabilities of the stream that serves a client with the given ones.
+func (v variants) choose(capabilities string) string {
+	count := len(v)
+	if v[noCapabilities] != nil {
+		count--
+	}
+	if v[capabilities] == nil && count >= maxVariants {
+		return noCapabilities
+	}
+	return capabilities
 }
 
 type sharedKey struct {
-	identity pipeline.Identity
+	identity pipeline.Identity // without the capabilities
 	lists    string
 }
 
 type sharedStream struct {
+	capabilities    string
 	ctx             context.Context // its cause says why the stream ended
 	cancel          context.CancelCauseFunc
 	acknowledgement *Event // the upstream's acknowledgement of the subscription, replayed to clients that join later
@@ -67,7 +87,7 @@ func CanShare(m *mcp.Message) bool {
 // ListenShared subscribes a client to the shared stream, for a request for which CanShare is true. The caller must call leave when done.
 func (c *Client) ListenShared(ctx context.Context, p *permit.Permit, request *mcp.Message) (_ Stream, leave func()) {
 	m := &member{client: c, permit: p, id: request.ID, lists: mcp.ListenedLists(request.Filter), queue: make(chan Event, subscriberQueue)}
-	m.key = sharedKey{p.Identity().Without(sharedOmits), strings.Join(m.lists, " ")}
+	m.key = sharedKey{p.Identity().Without(sharedOmits | pipeline.PartCapabilities), strings.Join(m.lists, " ")}
 	m.ctx, m.cancel = context.WithCancelCause(ctx)
 	m.join()
 	return m, func() {
@@ -80,11 +100,15 @@ func (m *member) join() {
 	all := &m.client.shared
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	s, ok := all.streams[m.key]
+	if all.streams[m.key] == nil {
+		all.streams[m.key] = variants{}
+	}
+	capabilities := all.streams[m.key].choose(string(m.permit.Request().Capabilities()))
+	s, ok := all.streams[m.key][capabilities]
 	if !ok || s.ctx.Err() != nil {
-		s = &sharedStream{members: map[*member]struct{}{}}
+		s = &sharedStream{capabilities: capabilities, members: map[*member]struct{}{}}
 		s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(m.ctx))
-		all.streams[m.key] = s
+		all.streams[m.key][capabilities] = s
 		go func() { s.cancel(m.run(s)) }()
 	}
 	if s.acknowledgement != nil {
@@ -99,7 +123,10 @@ func (m *member) leave() {
 	defer all.mu.Unlock()
 	if delete(s.members, m); len(s.members) == 0 {
 		s.cancel(nil)
-		if all.streams[m.key] == s {
+		if all.streams[m.key][s.capabilities] == s {
+			delete(all.streams[m.key], s.capabilities)
+		}
+		if len(all.streams[m.key]) == 0 {
 			delete(all.streams, m.key)
 		}
 	}
@@ -123,7 +150,9 @@ func (m *member) run(s *sharedStream) error {
 	defer context.AfterFunc(s.ctx, cancel)()
 	detach := context.AfterFunc(own.Context(), cancel)
 	params := mcp.Object{{Name: "notifications", Value: mcp.ListenFilter(m.lists, nil, nil).JSON()}}
-	resp, err := m.client.Do(ctx, &own.Permit, ModernRequest(own.Request().Envelope(), jsontext.Value("1"), "subscriptions/listen", params))
+	envelope := own.Request().Envelope()
+	envelope.Capabilities = jsontext.Value(s.capabilities)
+	resp, err := m.client.Do(ctx, &own.Permit, ModernRequest(envelope, jsontext.Value("1"), "subscriptions/listen", params))
 	if !detach() {
 		if err == nil {
 			_ = resp.Body.Close()

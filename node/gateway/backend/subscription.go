@@ -3,8 +3,9 @@ package backend
 import (
 	"context"
 	"errors"
-	"iter"
 	"maps"
+	"slices"
+	"sync/atomic"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -21,53 +22,61 @@ var errTooSlow = errors.New("the notifications arrive faster than the client rea
 // subscription serves a stateless client's subscriptions/listen request from the GET stream of a session at a session-based (legacy)
 // upstream.
 type subscription struct {
-	id       jsontext.Value
-	listener *listener
-	lists    []string // the kinds of list whose changes the client wants
-	uris     map[string]bool
-	queue    chan []byte
-	last     [][]byte // messages to deliver before the error that ended the subscription
-	ended    error
+	id              jsontext.Value
+	listener        *listener
+	lists           []string // the kinds of list whose changes the client wants
+	uris            map[string]bool
+	router          *router
+	outlet          outlet
+	acknowledgement []byte
+	// wantsGaps is set once a subrequest has been acknowledged. MCP allows one acknowledgement, so other clients get no second.
+	wantsGaps atomic.Bool
+
+	backlog [][]byte // messages to deliver before the queue, or before the error that ended the subscription
+	queue   chan []byte
+	ended   error
 }
 
 // Subscribe serves a subscriptions/listen request from this session. The returned stream yields an acknowledgement and then notifications,
-// translated to stateless (modern) MCP. If takesRequests is true, it also yields the upstream's requests outside calls. The caller must
-// call unsubscribe.
-func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Message, takesRequests bool) (
+// translated to stateless (modern) MCP. If isClientStream is true, it also yields the upstream's requests and notices outside calls. The
+// caller must call unsubscribe.
+//
+// The acknowledgement means that nothing is missed from now on. A subrequest gets it again whenever the GET stream opens after a gap.
+func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Message, isClientStream bool) (
 	_ Stream, unsubscribe func(), err error,
 ) {
-	sub := &subscription{id: m.ID, uris: map[string]bool{}, queue: make(chan []byte, subscriberQueue)}
+	sub := &subscription{id: m.ID, uris: map[string]bool{}, router: &s.router, queue: make(chan []byte, subscriberQueue)}
 	l := &listener{permit: p, subscription: sub}
 	l.ctx, l.cancel = context.WithCancelCause(ctx)
 	sub.listener = l
-	sub.queue <- mcp.Acknowledgement(m.ID, sub.accept(s, m))
-
-	s.stream.mu.Lock()
-	added := s.stream.joinLocked(l)
-	s.stream.mu.Unlock()
+	sub.acknowledgement = mcp.Acknowledgement(m.ID, sub.accept(s, m))
+	uris := slices.Sorted(maps.Keys(sub.uris))
 	unsubscribe = func() {
 		l.cancel(nil)
-		s.requests.removeSubscription(sub)
-		var requests []Request
-		for _, uri := range s.stream.leave(l) {
-			requests = append(requests, s.resourceRequest("resources/unsubscribe", uri))
-		}
-		s.cleanUp(p, requests...)
-	}
-	for _, uri := range added {
-		if err := s.post(l.ctx, p, s.resourceRequest("resources/subscribe", uri)); err != nil {
-			unsubscribe()
-			return nil, nil, err
+		s.router.removeStream(&sub.outlet)
+		s.stream.leave(l)
+		s.resources.release(l, uris)
+		if s.hasOneClient() {
+			sub.handBack(&s.stream)
 		}
 	}
-	if takesRequests {
-		s.requests.addSubscription(sub)
+	s.stream.join(l)
+	s.stream.awaitOpening(l.ctx)
+	if err := s.resources.want(l, uris); err != nil {
+		unsubscribe()
+		return nil, nil, err
+	}
+	sub.wantsGaps.Store(p.Request().IsForAggregate())
+	sub.backlog = [][]byte{sub.acknowledgement}
+	for _, missed := range append(s.stream.takeMissed(), s.resources.takeMissed(uris)...) {
+		if sub.wants(missed) {
+			sub.backlog = append(sub.backlog, sub.translate(missed))
+		}
+	}
+	if isClientStream && !s.isShared() {
+		s.router.addStream(&sub.outlet)
 	}
 	return sub, unsubscribe, nil
-}
-
-func (s *Session) resourceRequest(method, uri string) Request {
-	return s.request(s.newID(), method, mcp.Object{{Name: "uri", Value: mcp.Quote(uri)}}.JSON())
 }
 
 // accept subscribes to those of the requested notifications that the upstream says it supports, and returns that subset for the
@@ -87,49 +96,67 @@ func (sub *subscription) accept(s *Session, m *mcp.Message) mcp.Object {
 	return mcp.ListenFilter(sub.lists, m.Subscriptions, nil)
 }
 
-// resources yields the subscribed URIs. sub may be nil.
-func (sub *subscription) resources() iter.Seq[string] {
-	if sub == nil {
-		return func(func(string) bool) {}
+func (sub *subscription) wants(m *mcp.Message) bool {
+	if m.Method == methodResourceUpdated {
+		return sub.uris[m.URI]
 	}
-	return maps.Keys(sub.uris)
+	return slices.ContainsFunc(sub.lists, func(list string) bool { return m.Method == mcp.ListChangedMethod(list) })
 }
 
-// offer queues a notification if the client wants it.
-func (sub *subscription) offer(m *mcp.Message) {
-	isWanted := m.Method == "notifications/resources/updated" && sub.uris[m.URI]
-	for _, list := range sub.lists {
-		isWanted = isWanted || m.Method == mcp.ListChangedMethod(list)
-	}
-	if !isWanted {
-		return
-	}
-	params := mcp.ObjectOrEmpty(m.Params)
+func (sub *subscription) translate(m *mcp.Message) []byte {
+	return mcp.SubscribedNotification(sub.id, m.Method, mcp.ObjectOrEmpty(m.Params))
+}
+
+func (sub *subscription) enqueue(body []byte) {
 	select {
-	case sub.queue <- mcp.SubscribedNotification(sub.id, m.Method, params):
+	case sub.queue <- body:
 	default:
 		sub.listener.cancel(errTooSlow)
 	}
 }
 
+func (sub *subscription) reportGap() {
+	if sub.wantsGaps.Load() {
+		sub.enqueue(sub.acknowledgement)
+	}
+}
+
+// handBack leaves the changes that an ended subscription has not delivered to the client's next one.
+func (sub *subscription) handBack(to *sessionStream) {
+	for len(sub.queue) > 0 {
+		sub.backlog = append(sub.backlog, <-sub.queue)
+	}
+	for _, body := range sub.backlog {
+		if m, err := mcp.ParseLenient(body); err == nil && sub.wants(m) {
+			to.publish(m)
+		}
+	}
+}
+
 // Next implements Stream.
 func (sub *subscription) Next() (Event, error) {
-	if sub.ended == nil {
+	for ctx := sub.listener.ctx; len(sub.backlog) == 0; {
+		switch {
+		case sub.ended != nil:
+			return Event{}, sub.ended
+		case ctx.Err() != nil:
+			sub.ended = context.Cause(ctx)
+			if errors.Is(sub.ended, errSessionEnded) { // the upstream may have restarted with other tools
+				sub.backlog = mcp.ListsChanged(sub.id, sub.lists)
+			}
+			continue
+		}
 		select {
 		case body := <-sub.queue:
 			return messageEvent(body), nil
-		case <-sub.listener.ctx.Done():
-		}
-		// The upstream may have restarted with other tools, so tell the client that its lists changed.
-		sub.ended = context.Cause(sub.listener.ctx)
-		if errors.Is(sub.ended, errSessionEnded) {
-			sub.last = mcp.ListsChanged(sub.id, sub.lists)
+		case <-sub.outlet.ready:
+			if e, ok := sub.router.take(&sub.outlet); ok {
+				return e, nil
+			}
+		case <-ctx.Done():
 		}
 	}
-	if len(sub.last) == 0 {
-		return Event{}, sub.ended
-	}
-	body := sub.last[0]
-	sub.last = sub.last[1:]
+	body := sub.backlog[0]
+	sub.backlog = sub.backlog[1:]
 	return messageEvent(body), nil
 }

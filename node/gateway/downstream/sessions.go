@@ -42,6 +42,8 @@ type Sessions struct {
 type Pooled interface {
 	EndSessions(clientSession string)
 	NotifyRootsChanged(clientSession string)
+	SetLogLevel(ctx context.Context, clientSession, level string)
+	StopListening(clientSession string)
 }
 
 // Server is the stateless handler behind a session that the gateway keeps itself. It receives the client's calls unchanged, except that
@@ -109,6 +111,14 @@ func (s *Sessions) State(req *pipeline.Request) (_ pipeline.SessionState, ok boo
 	return s.clients.Get(req.Caller.Principal(), req.Client.SessionName)
 }
 
+// OnDeparture has release called when the request's client has left, so that a node closes its upstream streams. release must not block.
+func (s *Sessions) OnDeparture(req *pipeline.Request, node string, release func(clientSession string)) {
+	name := req.Client.SessionName
+	if client, isOpen := s.clients.Get(req.Caller.Principal(), name); isOpen {
+		client.OnDeparture(node, func() { release(name) })
+	}
+}
+
 // DeliverResponse passes a client's answer to an upstream's request, such as an elicitation, to the call that waits for it under key.
 func (s *Sessions) DeliverResponse(req *pipeline.Request, key string, w *Writer) {
 	w.AcceptNow()
@@ -150,6 +160,7 @@ func (s *Sessions) Serve(ctx context.Context, req *pipeline.Request, out *pipeli
 		s.End(req)
 		return out.Reply(http.StatusNoContent, nil)
 	case req.HTTPMethod == http.MethodGet:
+		s.OnDeparture(req, req.Node.ID, s.pooled.StopListening)
 		defer s.clients.Listen(client)()
 		return listen(ctx, req, out, client, server)
 	case m.Kind != mcp.Request:
@@ -166,9 +177,10 @@ func (s *Sessions) Serve(ctx context.Context, req *pipeline.Request, out *pipeli
 			return pipeline.Invalid(mcp.CodeInvalidParams, "the level has to be one of: "+strings.Join(mcp.LogLevels(), " "))
 		}
 		client.SetLevel(m.Level)
+		s.pooled.SetLogLevel(ctx, req.Client.SessionName, m.Level)
 	case m.Method == "resources/subscribe", m.Method == "resources/unsubscribe":
-		if err := s.clients.Watch(client, m.URI, m.Method == "resources/subscribe"); err != nil {
-			return pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
+		if err := s.changeSubscription(ctx, client, m); err != nil {
+			return err
 		}
 	case m.Method != "ping":
 		return s.Call(ctx, req, out, server)
@@ -182,6 +194,8 @@ func (s *Sessions) Call(ctx context.Context, req *pipeline.Request, out *pipelin
 	if !isOpen {
 		return errEnded()
 	}
+	client.BeginCall()
+	defer client.EndCall()
 	inSession := *req
 	inSession.SessionState = client
 	return next.Handle(ctx, &inSession, out)
@@ -215,53 +229,4 @@ func (s *Sessions) initialize(ctx context.Context, req *pipeline.Request, out *p
 		result = result.SetObject("capabilities", capabilities.Set("tasks", jsontext.Value(`{"cancel":{},"requests":{"tools":{"call":{}}}}`)))
 	}
 	return out.Reply(http.StatusOK, mcp.ResultBody(req.Message.ID, result.JSON()))
-}
-
-// listen serves the GET stream. It subscribes again whenever the client's subscriptions change.
-func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, client *session.Client, server Server) error {
-	for {
-		changed := client.Changes()
-		uris := slices.DeleteFunc(client.URIs(), func(uri string) bool { return !server.MayRead(req, uri) })
-		one, cancel := context.WithCancel(ctx)
-		go func() {
-			select {
-			case <-changed:
-				cancel()
-			case <-one.Done():
-			}
-		}()
-		err := listenOnce(one, req, out, uris, server)
-		cancel()
-		select {
-		case <-changed:
-		default:
-			return err
-		}
-	}
-}
-
-func listenOnce(ctx context.Context, req *pipeline.Request, out *pipeline.Response, uris []string, server Server) error {
-	params := mcp.Object{{Name: "notifications", Value: mcp.ListenFilter(mcp.ChangingLists(), uris, nil).JSON()}}
-	sub, err := req.NewSubrequest(req.Upstream, mcp.Quote(rand.Text()), "subscriptions/listen", params)
-	if err != nil {
-		return err
-	}
-	receiver := pipeline.Receiver{OnOpen: out.Open, OnMessage: func(body []byte) error {
-		switch m, err := mcp.ParseLenient(body); {
-		case err != nil:
-		case m.Kind == mcp.Request:
-			return out.SendMessage(body)
-		case m.Kind == mcp.Notification && m.Method != mcp.MethodAcknowledged:
-			return out.SendMessage(mcp.LegacyNotification(m))
-		}
-		return nil
-	}}
-	nested := out.Nested(&receiver)
-	err = server.Handle(ctx, sub, nested)
-	out.Outcome.AddRedactions(nested.Outcome.Redactions)
-	out.Outcome.AddChecks(nested.Outcome.Checks)
-	if err != nil || receiver.IsOpen() {
-		return err
-	}
-	return MethodNotAllowed("POST, DELETE", "the upstream sends no notifications")
 }

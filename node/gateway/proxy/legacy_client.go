@@ -117,20 +117,6 @@ func replyToLegacy(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 	return out.Reply(http.StatusOK, mcp.ResultBody(req.Message.ID, result.JSON()))
 }
 
-// ask sends the client a request, such as an elicitation, on the event stream of its call. The client responds in a new HTTP request,
-// possibly to another node. ask returns a channel for that response, and a function to stop waiting.
-func ask(req *pipeline.Request, state pipeline.SessionState, method string, params jsontext.Value, out *pipeline.Response) (
-	<-chan *mcp.Message, func(), error,
-) {
-	at := pipeline.Location{Node: req.Node.ID, Key: rand.Text()}
-	response, forget := state.Ask(at.Key)
-	if err := out.SendMessage(mcp.RequestBody(at.RequestID(), method, params)); err != nil {
-		forget()
-		return nil, nil, err
-	}
-	return response, forget, nil
-}
-
 // collectInput asks the client for all of inputRequests, and returns the inputResponses.
 func collectInput(ctx context.Context, req *pipeline.Request, inputRequests jsontext.Value, out *pipeline.Response) (mcp.Object, error) {
 	requests, err := mcp.ParseObject(inputRequests)
@@ -144,12 +130,12 @@ func collectInput(ctx context.Context, req *pipeline.Request, inputRequests json
 		if !mcp.AcceptsRequest(req.Capabilities(), methods[i], request.Get("params")) {
 			return nil, errCannotAsk
 		}
-		response, forget, err := ask(req, req.SessionState, methods[i], request.Get("params"), out)
+		asked, err := ask(req, req.SessionState, methods[i], request.Get("params"), out)
 		if err != nil {
 			return nil, err
 		}
-		defer forget()
-		pending[i] = response
+		defer asked.forget()
+		pending[i] = asked.response
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, session.InputTimeout, errInputTimeout)
 	defer cancel()
@@ -172,7 +158,7 @@ func collectInput(ctx context.Context, req *pipeline.Request, inputRequests json
 func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
 	clientToken := req.Message.Meta.ProgressToken
-	x, err := p.backend.Call(ctx, p.permit, req.SessionState.Level(), func(id jsontext.Value) (jsontext.Value, error) {
+	x, err := p.backend.Call(ctx, p.permit, req.SessionState.Level(), "", func(id jsontext.Value) (jsontext.Value, error) {
 		params, err := sessionParams(req, &f)
 		if err != nil || req.Message.Params == nil {
 			return nil, err
@@ -203,44 +189,11 @@ func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, ou
 			if body := mcp.WithProgressToken(m, clientToken); clientToken != nil && body != nil {
 				err = out.SendMessage(body)
 			}
+		case m.Method == "notifications/cancelled":
+			err = relayCancellation(x.Questions(), m, out)
 		case m.Kind == mcp.Notification:
 			err = out.SendMessage(mcp.RequestBody(nil, m.Method, m.Params))
 		}
 		return false, err
 	})
-}
-
-// relayRequest passes a session-based upstream's request, such as an elicitation, to the client. It sends the client's response back in the
-// background.
-func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
-	if !mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params) {
-		x.Session.Decline(x.Context(), p.permit, m)
-		return nil
-	}
-	response, forget, err := ask(req, req.SessionState, m.Method, m.Params, out)
-	if err != nil {
-		return err
-	}
-	go func() {
-		defer forget()
-		ctx, cancel := context.WithTimeout(x.Context(), session.InputTimeout)
-		defer cancel()
-		body := mcp.ErrorBody(m.ID, mcp.CodeInternal, "the client did not respond in time", nil)
-		select {
-		case r := <-response:
-			body = p.permit.CheckedResponse(ctx, m.ID, r)
-		case <-ctx.Done():
-		}
-		_ = x.Respond(body) // ignore the error: if the upstream is unreachable, the call's own stream fails too
-	}()
-	return nil
-}
-
-// askOutsideCall passes a request that the upstream sent on its session's GET stream to the client.
-func askOutsideCall(s *backend.Session, state pipeline.SessionState, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
-	response, forget, err := ask(req, state, m.Method, m.Params, out)
-	if err == nil {
-		s.AwaitResponse(m.ID, response, forget)
-	}
-	return err
 }

@@ -33,10 +33,18 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 	if m.HasState {
 		return p.resume(ctx, req, &f, out)
 	}
-	if m.Method == "server/discover" || m.Method == "subscriptions/listen" {
-		return p.serveFromSession(ctx, req, &f, out)
+	switch m.Method {
+	case "server/discover":
+		return p.discoverFromSession(ctx, req, &f, out)
+	case "subscriptions/listen":
+		return p.listenInSession(ctx, req, &f, out)
 	}
-	x, err := p.backend.Call(ctx, p.permit, m.Meta.LogLevel, func(id jsontext.Value) (jsontext.Value, error) {
+	unsealed, err := f.WithUpstreamCursor(nil)
+	if err != nil {
+		return err
+	}
+	cursor, _ := unsealed.Text("cursor")
+	x, err := p.backend.Call(ctx, p.permit, m.Meta.LogLevel, cursor, func(id jsontext.Value) (jsontext.Value, error) {
 		text, err := mcp.LegacyParams(m, id)
 		if err != nil {
 			return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
@@ -44,9 +52,7 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 		if m.Cursor == "" {
 			return text, nil
 		}
-		params := mcp.ObjectOrEmpty(text)
-		params, err = f.WithUpstreamCursor(params)
-		return params.JSON(), err
+		return mcp.ObjectOrEmpty(text).Set("cursor", mcp.Quote(cursor)).JSON(), nil
 	})
 	if err != nil {
 		return err
@@ -54,25 +60,44 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 	return p.deliverToModern(x, req, &f, out)
 }
 
-// serveFromSession serves server/discover and subscriptions/listen, which a session-based upstream does not have, from a pooled session.
-func (p permitted) serveFromSession(ctx context.Context, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
+// discoverFromSession serves server/discover, which a session-based upstream does not have, from a pooled session.
+func (p permitted) discoverFromSession(ctx context.Context, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
 	s, err := p.backend.Session(ctx, p.permit)
 	if err != nil {
 		return err
 	}
 	defer s.Release()
-	if req.Is("server/discover") {
-		if _, err := out.Guard.Check(); err != nil { // check revocation and freshness here, because no request is sent that would check them
-			return err
-		}
-		result, err := f.FreshDiscovery(mcp.DiscoverResult(slices.Clone(s.InitializeResult())))
-		if err != nil {
-			return err
-		}
-		return out.Result(req, result)
+	if _, err := out.Guard.Check(); err != nil { // check revocation and freshness here, because no request is sent that would check them
+		return err
 	}
-	// A subscription on behalf of a client with a session feeds that client's GET stream, which can also carry requests.
+	result, err := f.FreshDiscovery(mcp.DiscoverResult(slices.Clone(s.InitializeResult())))
+	if err != nil {
+		return err
+	}
+	return out.Result(req, result)
+}
+
+// listenInSession serves subscriptions/listen from a pooled session, and then from each session that replaces it.
+func (p permitted) listenInSession(ctx context.Context, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
+	s, err := p.backend.Session(ctx, p.permit)
+	for ; s != nil; s = p.backend.Successor(err) {
+		err = p.relaySubscription(ctx, s, req, f, out)
+	}
+	return err
+}
+
+// relaySubscription passes a session's notifications on until the subscription ends, and releases the session.
+func (p permitted) relaySubscription(
+	ctx context.Context, s *backend.Session, req *pipeline.Request, f *filter.Filter, out *pipeline.Response,
+) error {
+	defer s.Release()
+	// A subscription on behalf of a client with a session feeds that client's GET stream, which can also carry requests and log messages.
 	state, hasSession := p.sessions.State(req)
+	if hasSession && !req.IsShared {
+		if err := s.SetLogLevel(ctx, p.permit, state.Level()); err != nil {
+			return err
+		}
+	}
 	in, unsubscribe, err := s.Subscribe(ctx, p.permit, req.Message, hasSession)
 	if err != nil {
 		return err
@@ -85,6 +110,8 @@ func (p permitted) serveFromSession(ctx context.Context, req *pipeline.Request, 
 		case m == nil:
 		case m.Kind == mcp.Request:
 			err = askOutsideCall(s, state, m, req, out)
+		case m.Method == "notifications/cancelled":
+			err = relayCancellation(s.Questions(), m, out)
 		default:
 			err = out.Send(e.Event)
 		}
@@ -101,6 +128,7 @@ func (p permitted) deliverToModern(x *backend.Exchange, req *pipeline.Request, f
 		case m == nil:
 		case m.Kind == mcp.Response:
 			x.Finish()
+			x.AwaitNextPage(m.Result)
 			return true, replyToModern(m, req, f, out)
 		case m.Kind == mcp.Request:
 			if mcp.MayAskForInput(req.Message.Method) && mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params) {

@@ -4,6 +4,7 @@ package session
 
 import (
 	"container/list"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -93,7 +94,7 @@ func (k *Clients) add(s *Client) {
 
 // evictForRoom reports the limit only if the session loses something. Most have ended, or have no settings.
 func (k *Clients) evictForRoom(s *Client) {
-	if !s.ended && (s.streams > 0 || s.Level() != "" || len(s.URIs()) > 0) {
+	if !s.ended && (s.hasStream() || s.Level() != "" || len(s.URIs()) > 0) {
 		k.limit.noteEviction()
 	}
 	k.evict(s)
@@ -101,13 +102,11 @@ func (k *Clients) evictForRoom(s *Client) {
 
 // Listen keeps a session from being swept until stop is called, because a client with an open stream may send no request for days.
 func (k *Clients) Listen(s *Client) (stop func()) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	s.streams++
+	s.beginStream()
 	return func() {
 		k.mu.Lock()
 		defer k.mu.Unlock()
-		s.streams--
+		s.endStream()
 		if k.m[s.id] == s {
 			k.touch(s)
 		}
@@ -162,7 +161,7 @@ func (k *Clients) Sweep(now time.Time) {
 		switch oldest := k.recent.Back().Value.(*Client); {
 		case now.Sub(oldest.used) <= pipeline.SessionMemory:
 			return
-		case oldest.streams > 0:
+		case oldest.hasStream():
 			k.touch(oldest)
 		default:
 			k.evict(oldest)
@@ -172,12 +171,12 @@ func (k *Clients) Sweep(now time.Time) {
 
 // Client holds the settings of one session.
 type Client struct {
+	Presence
 	id, caller string
 
 	// Guarded by Clients.mu.
 	used         time.Time
 	ended        bool
-	streams      int
 	inAll, inOwn *list.Element // the session's elements in Clients.recent and callerSessions.recent
 
 	mu      sync.Mutex // protects the following
@@ -185,6 +184,7 @@ type Client struct {
 	uris    []string
 	asked   map[string]chan<- *mcp.Message // requests to the client that await a response, by request id
 	changed chan struct{}                  // closed and replaced when uris change
+	applied chan struct{}                  // closed when a stream listens to the present uris, and nil from then on
 }
 
 // SetLevel sets the minimum level of the log messages that the client receives.
@@ -220,6 +220,9 @@ func (s *Client) watch(uri string, on bool) (more int, err error) {
 	}
 	close(s.changed)
 	s.changed = make(chan struct{})
+	if s.applied == nil {
+		s.applied = make(chan struct{})
+	}
 	return more, nil
 }
 
@@ -235,6 +238,29 @@ func (s *Client) Changes() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changed
+}
+
+// NoteApplied records that a stream listens to the subscriptions that the client had when Changes returned version.
+func (s *Client) NoteApplied(version <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if version == s.changed && s.applied != nil {
+		close(s.applied)
+		s.applied = nil
+	}
+}
+
+// AwaitApplied waits until the client's stream, if it has one, listens to the present subscriptions.
+func (s *Client) AwaitApplied(ctx context.Context) {
+	s.mu.Lock()
+	applied := s.applied
+	s.mu.Unlock()
+	if applied != nil && s.hasStream() {
+		select {
+		case <-applied:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // Ask registers a request to the client. The channel receives at most one response. The caller must call unregister when it stops waiting.

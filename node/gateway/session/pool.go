@@ -61,6 +61,7 @@ type Pool[S Held] struct {
 
 	mu       sync.Mutex // protects the following, and the entries
 	entries  map[pipeline.Identity]*entry[S]
+	retired  map[S]*entry[S]           // sessions that have given up their key, and end with their last use
 	byClient map[clientKey][]*entry[S] // only the sessions that belong to one caller
 	callers  map[string]*share
 	idle     list.List // the open sessions that are not in use, the most recently used first
@@ -118,6 +119,7 @@ type entry[S Held] struct {
 	othersMayTry bool
 
 	users         int
+	isRetired     bool
 	lastUsed      time.Time
 	inIdle, inOwn *list.Element // its elements in Pool.idle and share.idle, or nil while it is in use
 }
@@ -145,6 +147,7 @@ func (e *entry[S]) idleTimeout() time.Duration {
 func NewPool[S Held]() *Pool[S] {
 	return &Pool[S]{
 		entries: map[pipeline.Identity]*entry[S]{}, byClient: map[clientKey][]*entry[S]{}, callers: map[string]*share{},
+		retired:   map[S]*entry[S]{},
 		stateless: lru.New[pipeline.UpstreamID, struct{}](lru.Limits{Entries: maxSessions}),
 		replaced:  lru.New[string, struct{}](lru.Limits{Entries: maxSessions}),
 	}
@@ -233,7 +236,34 @@ func (p *Pool[S]) open(e *entry[S], opener Opener[S], isShared bool) (S, error) 
 	return s, nil
 }
 
-// Release ends one use of a session that Get has returned.
+// Retain begins another use of a session. It returns false if the session has ended.
+func (p *Pool[S]) Retain(s S) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e := p.entryOf(s)
+	if e != nil {
+		e.users++
+		p.leaveIdle(e)
+	}
+	return e != nil
+}
+
+// Retire makes Get open a new session in place of one that the caller is using. The old one ends at its upstream when its last user has
+// released it. Retire returns false if the session has already been retired or has ended.
+func (p *Pool[S]) Retire(s S) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e := p.entryOf(s)
+	if e == nil || e.isRetired {
+		return false
+	}
+	p.unlink(e)
+	e.isRetired = true
+	p.retired[s] = e
+	return true
+}
+
+// Release ends one use that began with Get or Retain.
 func (p *Pool[S]) Release(s S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -245,14 +275,18 @@ func (p *Pool[S]) Release(s S) {
 func (p *Pool[S]) release(e *entry[S]) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.entries[e.key] == e {
+	if p.entries[e.key] == e || e.isRetired && p.retired[e.session] == e {
 		p.releaseLocked(e)
 	}
 }
 
 func (p *Pool[S]) releaseLocked(e *entry[S]) {
 	e.users--
-	if e.users == 0 {
+	switch {
+	case e.users > 0:
+	case e.isRetired:
+		p.remove(e, true)
+	default:
 		e.inIdle = p.idle.PushFront(e)
 		e.inOwn = p.callers[e.key.Caller].idle.PushFront(e)
 	}
@@ -271,7 +305,7 @@ func (p *Pool[S]) entryOf(s S) *entry[S] {
 	if e, ok := p.entries[s.Key()]; ok && e.isOpen() && e.session == s {
 		return e
 	}
-	return nil
+	return p.retired[s]
 }
 
 func (p *Pool[S]) countOf(caller string) int {
@@ -311,7 +345,11 @@ func (p *Pool[S]) unlink(e *entry[S]) {
 }
 
 func (p *Pool[S]) remove(e *entry[S], isAlive bool) {
-	p.unlink(e)
+	if e.isRetired {
+		delete(p.retired, e.session)
+	} else {
+		p.unlink(e)
+	}
 	p.bytes -= e.session.Size()
 	e.session.Close(isAlive)
 }
@@ -414,6 +452,9 @@ func (p *Pool[S]) Close() {
 		if e.isOpen() {
 			p.remove(e, true)
 		}
+	}
+	for _, e := range p.retired {
+		p.remove(e, true)
 	}
 }
 

@@ -1,0 +1,133 @@
+package backend
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+)
+
+// Some servers choose their tools when a session begins, so a list may demand a recent session (pipeline.Request.SessionAfter). The old
+// list session is then retired: it finishes its running lists, and its subscriptions move to its successor.
+
+// pageTimeout is how long a list session is kept for the request for a list's next page.
+const pageTimeout = 15 * time.Second
+
+// retiredError ends the subscriptions of a retired session.
+type retiredError struct {
+	successor *Session // nil if none could be opened
+}
+
+func (*retiredError) Error() string { return "the session of this stream was replaced: listen again" }
+
+func (s *Session) isTooOldFor(req *pipeline.Request) bool {
+	_, isList := mcp.IsList(req.Method())
+	return isList && req.Message.Cursor == "" && s.openedAt.Before(req.SessionAfter) && s.isForLists()
+}
+
+// replaceListSession releases a session that is too old, and returns its successor, which concurrent lists share.
+func (c *Client) replaceListSession(old *Session, o opener) (*Session, error) {
+	isFirst := c.sessions.Retire(old)
+	defer old.Release()
+	successor, err := c.sessions.Get(o.ctx, old.key, o)
+	if isFirst {
+		old.stream.endSubscriptions(&retiredError{successor})
+	}
+	return successor, err
+}
+
+// Successor returns the session in which to continue a subscription that has ended with err, or nil. The caller must release it. It opens
+// no session, because a watcher may have outlived the access of the caller whose permit it has.
+func (c *Client) Successor(err error) *Session {
+	if retired, ok := errors.AsType[*retiredError](err); ok && retired.successor != nil && c.sessions.Retain(retired.successor) {
+		return retired.successor
+	}
+	return nil
+}
+
+// awaitedPages keeps list sessions in use between the pages of a list, because a cursor may be valid only in the session that issued it.
+type awaitedPages struct {
+	mu    sync.Mutex // protects byKey
+	byKey map[pageKey][]*awaitedPage
+}
+
+type pageKey struct {
+	session pipeline.Identity
+	method  string
+	cursor  [sha256.Size]byte
+}
+
+type awaitedPage struct {
+	session *Session
+	client  string
+}
+
+func clientOf(req *pipeline.Request) string {
+	return req.Caller.Principal() + " " + req.Client.SessionName
+}
+
+// AwaitNextPage reserves a list session for the next page, if the exchange's result has one.
+func (x *Exchange) AwaitNextPage(result jsontext.Value) {
+	s, req := x.Session, x.permit.Request()
+	if !req.IsShared || !s.isForLists() || !bytes.Contains(result, []byte(`"nextCursor"`)) {
+		return
+	}
+	cursor, _ := mcp.ObjectOrEmpty(result).Text("nextCursor")
+	if cursor != "" && s.client.sessions.Retain(s) {
+		s.client.pages.add(pageKey{s.key, req.Method(), sha256.Sum256([]byte(cursor))}, &awaitedPage{s, clientOf(req)})
+	}
+}
+
+func (a *awaitedPages) add(key pageKey, page *awaitedPage) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.byKey[key] = append(a.byKey[key], page)
+	time.AfterFunc(pageTimeout, func() {
+		if s := a.remove(key, func(other *awaitedPage) bool { return other == page }); s != nil {
+			s.Release()
+		}
+	})
+}
+
+// take returns the session that has issued a cursor, or nil. The caller must release it. Two sessions may issue the same cursor, so the
+// client's own list comes first. Any other fits too, since clients share the pages that they fetch.
+func (a *awaitedPages) take(p *permit.Permit, cursor string) *Session {
+	req := p.Request()
+	if cursor == "" || !req.IsShared {
+		return nil
+	}
+	key, client := pageKey{poolKey(req, p.Identity()), req.Method(), sha256.Sum256([]byte(cursor))}, clientOf(req)
+	s := a.remove(key, func(page *awaitedPage) bool { return page.client == client })
+	if s == nil {
+		s = a.remove(key, func(*awaitedPage) bool { return true })
+	}
+	if s != nil && !p.HasSameAccount(s.generation.Load()) {
+		s.Release()
+		return nil
+	}
+	return s
+}
+
+// remove removes the newest page that fits, and returns its session or nil.
+func (a *awaitedPages) remove(key pageKey, fits func(*awaitedPage) bool) *Session {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i, page := range slices.Backward(a.byKey[key]) {
+		if fits(page) {
+			a.byKey[key] = slices.Delete(a.byKey[key], i, i+1)
+			if len(a.byKey[key]) == 0 {
+				delete(a.byKey, key)
+			}
+			return page.session
+		}
+	}
+	return nil
+}

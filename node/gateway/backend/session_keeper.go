@@ -1,0 +1,95 @@
+package backend
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+)
+
+// The keeper is the listener that keeps a session's GET stream open between the client's requests. Many servers send elicitations, progress
+// and pings there, instead of in the response to a call.
+
+// needsKeeper reports whether the session's GET stream must be read from this request on.
+func (s *Session) needsKeeper(req *pipeline.Request) bool {
+	switch {
+	case !req.Modern && !req.UsesGatewaySession(): // a client that has its own session at the upstream opens that stream itself
+		return false
+	case req.Is("tools/call"): // some upstreams discard the state that a call creates unless their pings are answered
+		return true
+	case req.IsStream() && s.isShared(): // the subscription reads the stream
+		return false
+	case req.IsStream() && s.hasOneClient(): // the client's subscription restarts whenever its resources change
+		return true
+	}
+	return mcp.AcceptsAnyRequest(req.Capabilities()) || s.settling.awaitsChange() || req.IsAboutItem() && req.Message.Meta.ProgressToken != nil
+}
+
+// keepOpen makes sure that the stream is being read. The keeper outlasts the request, so it gets its own permit, derived from p.
+func (s *sessionStream) keepOpen(ctx context.Context, p *permit.Permit) {
+	signal(s.needed)
+	s.mu.Lock()
+	isKept := s.isKeptLocked(p)
+	s.mu.Unlock()
+	if !isKept {
+		s.addKeeper(p)
+	}
+	s.awaitOpening(ctx) // another request, such as a list, may have begun to open the stream
+}
+
+func (s *sessionStream) addKeeper(p *permit.Permit) {
+	own, err := p.Background(http.MethodGet, &s.session.router)
+	if err != nil {
+		return // the caller's access has ended or auditing failed, which the call itself will report
+	}
+	l := &listener{permit: &own.Permit}
+	l.ctx, l.cancel = context.WithCancelCause(own.Context())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	context.AfterFunc(l.ctx, func() {
+		s.leave(l)
+		own.Close()
+	})
+	if s.isKeptLocked(p) {
+		l.cancel(nil)
+		return
+	}
+	s.dismissKeeperLocked()
+	s.joinLocked(l)
+	s.keeper = l
+}
+
+// isKeptLocked reports whether p's caller needs no new keeper. A keeper's access must last as long as the caller's, or the session would
+// be lost when the client's previous token expires.
+func (s *sessionStream) isKeptLocked(p *permit.Permit) bool {
+	switch {
+	case s.ended != nil:
+		return true
+	case s.session.isShared(): // there is no state to lose, and each change of the reader is a gap for all subscribers
+		return s.readerLocked() != nil
+	case s.keeper == nil || s.keeper.ctx.Err() != nil:
+		return false
+	}
+	kept, caller := s.keeper.permit.Request().Caller.Expires, p.Request().Caller.Expires
+	return kept.IsZero() || !caller.IsZero() && !caller.After(kept)
+}
+
+func (s *sessionStream) dismissKeeperLocked() {
+	if s.keeper != nil {
+		s.keeper.cancel(nil)
+	}
+}
+
+// StopListening closes the GET streams of a client that has left, so that its upstreams notice. The sessions remain, and a call or a
+// subscription opens the stream again.
+func (c *Client) StopListening(clientSession string) {
+	for _, s := range c.sessions.OfClient(clientSession) {
+		if !s.router.isInUse() { // the client may have returned through another node
+			s.stream.mu.Lock()
+			s.stream.dismissKeeperLocked()
+			s.stream.mu.Unlock()
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+)
+
+// maxInitializeMember limits the bytes in each field of the initialize result that a session stores.
+const maxInitializeMember = 64 << 10
+
+// opener opens a pooled session with the credential and authorization of the request that first needs it.
+type opener struct {
+	ctx    context.Context
+	client *Client
+	permit *permit.Permit
+}
+
+// Fits implements session.Opener.
+func (o opener) Fits(s *Session) bool { return o.permit.HasSameAccount(s.generation.Load()) }
+
+// Failed implements session.Opener. If opening failed only because this request was cancelled, revoked or timed out, other requests that
+// wait for the same session may try themselves.
+func (o opener) Failed(error) (othersMayTry bool) {
+	if o.ctx.Err() != nil {
+		return true
+	}
+	o.client.ForgetEras(o.permit.Request())
+	return false
+}
+
+// IsPassive implements session.Opener. A client of /mcp opens its streams again with each access token, whether or not it is in use.
+func (o opener) IsPassive() bool {
+	req := o.permit.Request()
+	return req.IsForAggregate() && req.IsStream()
+}
+
+// Open implements session.Opener.
+func (o opener) Open(key pipeline.Identity) (*Session, error) {
+	s := o.client.newSession(key)
+	s.generation.Store(o.permit.Source().Generation)
+	version := mcp.LatestLegacy
+	if own := o.permit.Request().Session; own != nil && mcp.IsLegacy(own.Version) {
+		version = own.Version
+	}
+	refusal, err := o.initialize(s, version)
+	if refusal != nil {
+		if other, named := mcp.FallbackVersion(refusal); named {
+			refusal, err = o.initialize(s, other)
+		}
+	}
+	if refusal != nil {
+		return nil, initializeError(pipeline.ParseReplyError(refusal))
+	}
+	if err != nil {
+		return nil, o.client.ExplainRefusal(o.ctx, o.permit, err)
+	}
+	if !s.IsStateless() {
+		s.renewLease(o.permit)
+	}
+	resp, err := o.client.Do(o.ctx, o.permit, s.request(nil, "notifications/initialized", nil))
+	if err != nil {
+		s.Close(true)
+		return nil, err
+	}
+	Discard(resp) // ignore the status: if the upstream rejected the session, the next request will fail
+	s.openedAt = time.Now()
+	s.settling.begin(s)
+	return s, nil
+}
+
+// initializeError explains a refused initialize. With these two codes, `sallyport host` says why a stdio server cannot be used.
+func initializeError(refusal *pipeline.ReplyError) error {
+	if refusal.Code == mcp.CodeUpstream || refusal.Code == mcp.CodeLimited {
+		message := fmt.Sprintf("the upstream refuses to initialize a session: %.300s", refusal.Message)
+		return pipeline.Failure(pipeline.UpstreamError, refusal.Code, message, pipeline.AdviceAskOperator)
+	}
+	return fmt.Errorf("the upstream refuses to initialize a session (code %d)", refusal.Code)
+}
+
+// initialize sends initialize with the given protocol version. If the upstream responds with a JSON-RPC error, that error is returned as
+// refusal.
+func (o opener) initialize(s *Session, version string) (refusal jsontext.Value, err error) {
+	id := s.newID()
+	m, header, err := o.client.Ask(o.ctx, o.permit, id, s.initializeRequest(id, o.permit, version))
+	if err != nil {
+		return nil, err
+	}
+	if m.Error != nil {
+		return m.Error, nil
+	}
+	s.init, err = copyInitializeResult(m.Result)
+	if err != nil {
+		return nil, err
+	}
+	s.version, _ = s.init.Text("protocolVersion")
+	if s.version == "" || mcp.LooksModern(s.version) {
+		return nil, errors.New("the upstream speaks no protocol version that this gateway knows")
+	}
+	s.id = header.Get(mcp.HeaderSession)
+	if len(s.id) > pipeline.MaxUpstreamSessionID {
+		return nil, pipeline.ErrLongSessionID
+	}
+	return nil, nil
+}
+
+func (s *Session) initializeRequest(id jsontext.Value, p *permit.Permit, version string) Request {
+	capabilities := mcp.ObjectOrEmpty(jsontext.Value(s.key.Capabilities))
+	if capabilities.Get("roots") != nil { // the gateway also uses the notification to make the upstream repeat a request that found no client
+		capabilities = capabilities.Set("roots", jsontext.Value(`{"listChanged":true}`))
+	}
+	params := mcp.Object{
+		{Name: "protocolVersion", Value: mcp.Quote(version)},
+		{Name: "capabilities", Value: capabilities.JSON()},
+		{Name: "clientInfo", Value: p.Request().Node.Info()},
+	}
+	body := mcp.RequestBody(id, "initialize", params.JSON())
+	return Request{HTTPMethod: http.MethodPost, Method: "initialize", Header: jsonHeader(), Body: body, Cookies: &s.cookies}
+}
+
+// copyInitializeResult copies the members that a session needs. It drops instructions that are longer than any model would read.
+func copyInitializeResult(result jsontext.Value) (mcp.Object, error) {
+	all, err := mcp.ParseObject(result)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", mcp.ErrReply, err)
+	}
+	var copied mcp.Object
+	for _, name := range []string{"protocolVersion", "capabilities", "serverInfo", "instructions"} {
+		switch value := all.Get(name); {
+		case len(value) <= maxInitializeMember:
+			copied = copied.Set(name, value.Clone())
+		case name != "instructions":
+			return nil, fmt.Errorf("the %s in the upstream's initialize result has more than %d bytes", name, maxInitializeMember)
+		}
+	}
+	return copied, nil
+}

@@ -1,0 +1,155 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+)
+
+const (
+	// settleTime is how long a new session is observed, and the longest that a request waits for it.
+	settleTime = 2 * time.Second
+	// rootsHeadStart lets an upstream apply the roots, which servers do only after they have accepted the response.
+	rootsHeadStart = 50 * time.Millisecond
+)
+
+// settling delays the first requests in a session until the upstream has set the session up. A client that connects directly does so long
+// before its first call, but the gateway opens the session only for that call. It waits only for an upstream's known habits.
+type settling struct {
+	session *Session
+	// change ends when the upstream has announced a changed list, and roots when it has the client's roots. Both also end when the wait is
+	// given up. Each is nil if the upstream lacks the habit.
+	change, roots       context.Context
+	endChange, endRoots context.CancelFunc
+
+	mu            sync.Mutex       // protects the following
+	rootsRequests []jsontext.Value // the ids of the upstream's requests for roots
+	rootsTimeout  *time.Timer      // nil until a call waits
+}
+
+func (t *settling) begin(s *Session) {
+	t.session = s
+	if s.IsStateless() {
+		return
+	}
+	known := s.client.habits.get(s.key)
+	if known.announcesChange {
+		t.change, t.endChange = context.WithTimeout(s.ctx, settleTime)
+	}
+	if known.asksForRoots && !s.isShared() {
+		t.roots, t.endRoots = context.WithCancel(s.ctx)
+	}
+}
+
+func (t *settling) awaitsChange() bool { return t.change != nil && t.change.Err() == nil }
+
+func (t *settling) awaitsRoots() bool { return t.roots != nil && t.roots.Err() == nil }
+
+// revealsHabits reports whether the upstream's messages are unprompted. In a client's own session, a call may have caused them.
+func (t *settling) revealsHabits() bool {
+	return time.Since(t.session.openedAt) < settleTime && t.session.isForLists()
+}
+
+func (t *settling) updateHabits(change func(*habits)) {
+	t.session.client.habits.update(t.session.key, change)
+}
+
+// probe makes the upstream of the first list session repeat a request for roots, which is lost if it was sent before the stream opened.
+func (t *settling) probe(reader *listener) {
+	if !t.revealsHabits() || !t.session.declaresRoots() {
+		return
+	}
+	t.updateHabits(func(h *habits) {
+		if !h.asksForRoots && time.Since(h.probedAt) >= probeInterval {
+			h.probedAt = time.Now()
+			go t.sendProbe(reader)
+		}
+	})
+}
+
+func (t *settling) sendProbe(reader *listener) {
+	if t.session.sendRootsChanged(reader.ctx, reader.permit) != nil {
+		t.updateHabits(func(h *habits) { h.probedAt = time.Time{} })
+	}
+}
+
+// observe is called for each message on the GET stream.
+func (t *settling) observe(m *mcp.Message) {
+	switch {
+	case m.Kind == mcp.Request && m.Method == methodListRoots:
+		if t.revealsHabits() && t.session.declaresRoots() {
+			t.updateHabits(func(h *habits) { h.asksForRoots = true })
+		}
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.awaitsRoots() && len(t.rootsRequests) < MaxInputRequests && len(m.ID) <= maxQuestionID {
+			t.rootsRequests = append(t.rootsRequests, m.ID.Clone())
+		}
+	case isListChange(m):
+		if t.revealsHabits() {
+			t.updateHabits(func(h *habits) { h.announcesChange = true })
+		}
+		if t.awaitsChange() {
+			t.endChange()
+		}
+	}
+}
+
+// noteResponse is called when the upstream has received the response to one of its requests.
+func (t *settling) noteResponse(body []byte) {
+	if !t.awaitsRoots() {
+		return
+	}
+	m, err := mcp.ParseLenient(body)
+	if err != nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	isFinal := m.Error == nil || t.rootsTimeout != nil // after an earlier refusal, the first call makes the upstream ask again
+	if isFinal && slices.ContainsFunc(t.rootsRequests, func(id jsontext.Value) bool { return mcp.SameID(id, m.ID) }) {
+		time.AfterFunc(rootsHeadStart, t.endRoots)
+	}
+}
+
+// wait returns when the exchange's request may be sent. The router must know the exchange, which may be the only way to the client.
+func (t *settling) wait(x *Exchange) {
+	awaitsChange := t.awaitsChange()
+	if t.awaitsRoots() && x.canAsk() && x.permit.Request().IsAboutItem() {
+		t.mu.Lock()
+		if t.rootsTimeout == nil {
+			t.rootsTimeout = time.AfterFunc(settleTime, t.giveUpRoots)
+		}
+		t.mu.Unlock()
+		awaitEither(x.ctx, t.roots)
+	}
+	if awaitsChange {
+		awaitEither(x.ctx, t.change)
+		if errors.Is(t.change.Err(), context.DeadlineExceeded) {
+			t.updateHabits(func(h *habits) { h.announcesChange = false })
+		}
+	}
+}
+
+// giveUpRoots forgets the habit only if the upstream has not asked. One client that does not answer must not spoil others' first calls.
+func (t *settling) giveUpRoots() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.awaitsRoots() && len(t.rootsRequests) == 0 {
+		t.updateHabits(func(h *habits) { h.asksForRoots, h.probedAt = false, time.Time{} })
+	}
+	t.endRoots()
+}
+
+func awaitEither(a, b context.Context) {
+	select {
+	case <-a.Done():
+	case <-b.Done():
+	}
+}

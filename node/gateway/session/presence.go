@@ -1,0 +1,91 @@
+package session
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+// departureDelay is how long a client may have neither a stream nor a call before it counts as gone. Clients reconnect within seconds.
+const departureDelay = 20 * time.Second
+
+type presenceState int
+
+const (
+	neverListened presenceState = iota // the client has had no stream at this node, so its silence means nothing
+	present                            // a stream is open or a call is running
+	leaving                            // neither has been the case for less than departureDelay
+	departed
+)
+
+// Presence notices that a client has left without ending its session, as most clients do.
+type Presence struct {
+	mu             sync.Mutex // protects the following
+	state          presenceState
+	streams, calls int
+	leavingSince   time.Time
+	timer          *time.Timer
+	holders        []holder
+}
+
+// holder is a node that may have upstream streams open for the client.
+type holder struct {
+	node    string
+	release func()
+}
+
+// OnDeparture has release called each time that the client departs. It keeps one function for each node. release must not block.
+func (p *Presence) OnDeparture(node string, release func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !slices.ContainsFunc(p.holders, func(h holder) bool { return h.node == node }) {
+		p.holders = append(p.holders, holder{node, release})
+	}
+}
+
+// BeginCall keeps the client present until EndCall.
+func (p *Presence) BeginCall() { p.add(&p.calls, 1) }
+
+// EndCall undoes BeginCall.
+func (p *Presence) EndCall() { p.add(&p.calls, -1) }
+
+func (p *Presence) beginStream() { p.add(&p.streams, 1) }
+
+func (p *Presence) endStream() { p.add(&p.streams, -1) }
+
+func (p *Presence) hasStream() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.streams > 0
+}
+
+func (p *Presence) add(counter *int, delta int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	*counter += delta
+	switch {
+	case p.state == neverListened && p.streams == 0:
+	case p.streams+p.calls > 0:
+		p.state = present
+	default:
+		p.state, p.leavingSince = leaving, time.Now()
+		if p.timer == nil {
+			p.timer = time.AfterFunc(departureDelay, p.departIfDue)
+		} else {
+			p.timer.Reset(departureDelay)
+		}
+	}
+}
+
+// departIfDue holds the lock throughout, so that it cannot close the stream of a call that is just beginning.
+func (p *Presence) departIfDue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state != leaving || time.Since(p.leavingSince) < departureDelay {
+		return
+	}
+	p.state = departed
+	for _, h := range p.holders {
+		h.release()
+	}
+}

@@ -1,0 +1,79 @@
+package gateway
+
+import (
+	"bytes"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+)
+
+func (r *rig) listInRecentSession(method, params string) *received {
+	return r.subrequest(method, params, http.Header{pipeline.HeaderMaxSessionAge: {"30000"}})
+}
+
+func TestOldListSessionIsReplacedAndItsWatcherMoves(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s := r.upstream("u", listing(false, func(r *http.Request, _ int32) string { return tool("of" + r.Header.Get(mcp.HeaderSession)) }))
+		r.agent("A", "")
+		watcher := r.forwardedWatcher()
+		r.listInRecentSession("tools/list", "").wants("of1")
+		time.Sleep(time.Minute)
+		r.subrequest("tools/list", "", nil).wants("of1")
+		watcher.read()
+
+		r.connectionGate.lock()
+		r.listInRecentSession("prompts/list", "")
+		list := r.listInRecentSession("tools/list", "")
+		r.connectionGate.unlock()
+		list.wants("of2")
+		watcher.wants("acknowledged", "!list_changed", "!error")
+		if s.knows("1") || s.count("initialize") != 2 || s.openStreams() != 1 {
+			t.Errorf("the upstream has the sessions %v and %d streams, want only session 2, with its stream", s.sessions, s.openStreams())
+		}
+		s.send("2", toolsChanged)
+		watcher.wants("list_changed")
+	})
+}
+
+func TestRunningListFinishesInItsRetiredSession(t *testing.T) {
+	for _, isAbandoned := range []bool{false, true} {
+		withRig(t, func(t *testing.T, r *rig) {
+			s := r.upstream("u", &server{pages: map[string]string{"": `"tools":[],"nextCursor":"second"`}})
+			s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+				isSecond := bytes.Contains(m.Params, []byte("second"))
+				if isSecond {
+					s.reply(w, m, `"tools":[`+tool("of"+r.Header.Get(mcp.HeaderSession))+`]`)
+				}
+				return isSecond
+			}
+			r.agent("A", "").initialize()
+			time.Sleep(time.Minute)
+			cursor := r.subrequest("tools/list", "", nil).member("nextCursor")
+			if r.listInRecentSession("prompts/list", "").read(); s.openSessions() != 2 {
+				t.Errorf("the upstream has the sessions %v between the pages, want the old and the new", s.sessions)
+			}
+			if isAbandoned {
+				time.Sleep(time.Minute)
+			} else {
+				r.listInRecentSession("tools/list", `"cursor":"`+cursor+`"`).wants("of1")
+			}
+			if s.knows("1") {
+				t.Errorf("abandoned %t: the upstream has the sessions %v, want the old one ended", isAbandoned, s.sessions)
+			}
+		})
+	}
+}
+
+func TestOwnSessionIsNeverReplacedForItsAge(t *testing.T) {
+	eachClient(t, func() *server { return &server{} }, func(_ *testing.T, _ *server, c caller) {
+		own := c.ownSession()
+		for range 2 {
+			c.ask("tools/list", "").wants("u__t")
+			time.Sleep(time.Minute)
+		}
+		c.call("t").wants("session " + own)
+	})
+}

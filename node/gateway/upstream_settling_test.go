@@ -1,0 +1,124 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// askingForRoots returns a server that asks for roots like the official SDKs, whose first request is lost without a stream. Its tools say
+// whether their session has the roots.
+func askingForRoots(hasStopped *atomic.Bool) *server {
+	s := &server{}
+	var rooted sync.Map
+	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+		id := r.Header.Get(mcp.HeaderSession)
+		switch {
+		case m.Method == "notifications/roots/list_changed" && !hasStopped.Load():
+			time.AfterFunc(100*time.Millisecond, func() { s.send(id, `"id":"roots","method":"roots/list"`) })
+		case string(m.ID) == `"roots"`:
+			rooted.Store(id, true)
+		case m.Method == "tools/call":
+			_, hasRoots := rooted.Load(id)
+			s.reply(w, m, fmt.Sprintf(`"content":[{"type":"text","text":"has roots: %t"}]`, hasRoots))
+		}
+		return m.Method == "tools/call"
+	}
+	return s
+}
+
+// callWithRoots makes a call, and answers the request for roots that must come first.
+func (c caller) callWithRoots(params string) *received {
+	c.t.Helper()
+	call := c.call("t", params)
+	if c.session == "" {
+		return c.call("t", params, `"requestState":"`+call.member("requestState")+`","inputResponses":{"upstream":{"roots":[]}}`)
+	}
+	c.send(http.MethodPost, fmt.Sprintf(`{"jsonrpc":"2.0","id":%q,"result":{"roots":[]}}`, call.member("id")), http.Header{})
+	return call
+}
+
+func wantDelay(t *testing.T, response *received, want time.Duration) {
+	t.Helper()
+	began := time.Now()
+	for !response.ended.Load() && time.Since(began) < time.Minute {
+		time.Sleep(50 * time.Millisecond)
+		synctest.Wait()
+	}
+	if got := time.Since(began); got != want {
+		t.Errorf("the response took %v, want %v", got, want)
+	}
+}
+
+func TestFirstCallWaitsForTheRoots(t *testing.T) {
+	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
+		c.capAgent(100) // the call's charge must outlast the request that made it
+		c.ask("tools/list", "").read()
+		call := c.callWithRoots(`"arguments":{}`)
+		time.Sleep(100 * time.Millisecond)
+		wantCalls(t, s, 1)
+		call.wants("has roots: true")
+		wantDelay(t, c.call("t"), 0)
+	})
+}
+
+func TestApprovedFirstCallWaitsForTheRootsAndRunsOnce(t *testing.T) {
+	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
+		c.ask("tools/list", "").read()
+		withApprovals(c.rig).approveAfterWait(c, "t")
+		c.callWithRoots(largeRefund).wants("has roots: true")
+		c.call("t", largeRefund).wants("!has roots")
+		wantCalls(t, s, 1)
+	})
+}
+
+func TestCallThatIsRevokedWhileItsSessionSettlesIsNotSent(t *testing.T) {
+	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
+		c.ask("tools/list", "").read()
+		c.call("t").wants("roots/list")
+		c.revoke(raftfsm.RevokeAgent, "A")
+		time.Sleep(time.Minute)
+		wantCalls(t, s, 0)
+	})
+}
+
+func TestWaitForRootsIsGivenUpOnlyIfTheUpstreamStopsAsking(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var hasStopped atomic.Bool
+		r.upstream("u", askingForRoots(&hasStopped))
+		c := r.agent("A", "")
+		c.ask("tools/list", "").read()
+		wantDelay(t, c.initialize().call("t"), 2*time.Second) // this client does not answer
+		hasStopped.Store(true)
+		wantDelay(t, c.initialize().call("t"), 2*time.Second)
+		wantDelay(t, c.initialize().call("t"), 0)
+	})
+}
+
+func TestFirstRequestWaitsForTheChangeThatNewSessionsAnnounce(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		const delay = 300 * time.Millisecond
+		var hasStopped atomic.Bool
+		s, c := r.upstream("u", &server{}), r.agent("A", "")
+		s.intercept = func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			if m.Method == "notifications/initialized" && !hasStopped.Load() {
+				time.AfterFunc(delay, func() { s.send(r.Header.Get(mcp.HeaderSession), toolsChanged) })
+			}
+			return false
+		}
+		wantDelay(t, c.ask("tools/list", ""), 0)
+		time.Sleep(time.Minute)
+		wantDelay(t, r.listInRecentSession("tools/list", ""), delay)
+		wantDelay(t, c.initialize().call("t"), delay)
+		hasStopped.Store(true)
+		wantDelay(t, c.initialize().call("t"), 2*time.Second)
+		wantDelay(t, c.initialize().call("t"), 0)
+	})
+}
