@@ -67,7 +67,9 @@ func slowToOpen(delay time.Duration) *server {
 func TestAcknowledgementWaitsForTheUpstreamsStream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", slowToOpen(500*time.Millisecond))
-		stream := r.agent("A", "u").listen()
+		c := r.agent("A", "u")
+		c.capabilities = "{}" // only the subscription needs the stream
+		stream := c.listen()
 		if got := stream.status.Load(); got != 0 {
 			t.Errorf("got status %d before the upstream's stream was open, want no response", got)
 		}
