@@ -24,7 +24,7 @@ const (
 var errNoCPUTime = errors.New("the nodes' CPU time cannot be read: run the comparison on Linux")
 
 func (s *suite) againstFlag(f *flag.FlagSet) {
-	f.StringVar(&s.earlier, "against", "", "path of another sallyport binary, such as the last release, to compare CPU per call with")
+	f.StringVar(&s.earlier, "against", "", "path of another sallyport binary, such as the last release, to compare with")
 }
 
 // startEarlier starts a node of the program that -against names. Without that flag, it returns no node.

@@ -25,6 +25,7 @@ type populationOptions struct {
 	idle, length                           time.Duration
 	kill                                   string
 	sizes                                  staff.Sizes
+	isCapable                              bool
 }
 
 func (o populationOptions) office() peer.OfficeConfig {
@@ -54,6 +55,8 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	f.DurationVar(&o.length, "length", 10*time.Second, "how long the latency of calls is measured, before and after the editors start")
 	f.StringVar(&o.kill, "kill", "leader", "the node to kill at the end: leader, follower or none")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for each node's CPU, heap and goroutine profiles")
+	f.BoolVar(&o.isCapable, "capable", false, "editors declare roots and elicitation, and upstreams with sessions ask for the roots")
+	s.againstFlag(f)
 	o.sizes.AddFlag(f)
 	if err := s.parse(f, args); err != nil {
 		return err
@@ -63,6 +66,9 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	}
 	p := &population{suite: s, options: o}
 	err := p.run(ctx, p.measurePhases)
+	if err == nil && s.earlier != "" {
+		err = p.compareEditorCost(ctx)
+	}
 	// What was measured before a failure is still worth reading.
 	return errors.Join(err, s.finish(s.callOptions.report), p.crowd.verdict())
 }
@@ -94,6 +100,7 @@ type population struct {
 	killed     *peer.Gateway
 	last       populationSample // at the end of the previous phase
 	peakMemory int64            // the most resident memory that any node has had
+	cost       editorCost       // set after the idle phase
 }
 
 // run starts the cluster and its upstreams, and stops them and all editors when use has returned.
@@ -126,6 +133,7 @@ func (p *population) measurePhases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	callersSettled := time.Now().Add(listSessionTime)
 	var alone, inCrowd time.Duration
 	var signIns []*editor.SignIn
 	var editors []*editor.Editor
@@ -144,6 +152,10 @@ func (p *population) measurePhases(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
+	// In a short run, the end of the callers' list sessions would otherwise count as part of the editors' start.
+	if _, err := p.phase(ctx, "pause", func() error { return retry.Sleep(ctx, time.Until(callersSettled)) }); err != nil {
+		return err
+	}
 	start, err := p.phase(ctx, "start", func() error {
 		editors = p.crowd.startEditors(ctx, signIns)
 		return awaitReady(ctx, editors, nil)
@@ -155,12 +167,11 @@ func (p *population) measurePhases(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	start.after = settle.after
 	idle, err := p.phase(ctx, "idle", func() error { return retry.Sleep(ctx, p.options.idle) })
 	if err != nil {
 		return err
 	}
-	p.reportEditorCost(start, idle)
+	p.reportEditorCost(start, settle, idle)
 	runtime.GC() // of this process, so that collecting the garbage of its editors does not count as latency
 	if _, err := p.phase(ctx, "calls", func() (err error) {
 		inCrowd, err = p.crowd.medianLatency(ctx, working)

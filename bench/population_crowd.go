@@ -118,7 +118,7 @@ func (c *crowd) startEditors(ctx context.Context, signIns []*editor.SignIn) (edi
 	for _, signIn := range signIns {
 		e := editor.New(editor.Config{
 			Balancer: c.balancer, SignIn: signIn, IsModern: c.editors%2 == 0, Tools: c.options.office().Tools(),
-			OnList: c.noteList, OnError: c.noteRetry,
+			IsCapable: c.options.isCapable, OnList: c.noteList, OnError: c.noteRetry,
 		})
 		c.editors++
 		editors = append(editors, e)

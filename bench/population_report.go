@@ -17,6 +17,8 @@ import (
 // nodeSample is the state of one node after a garbage collection. It is zero for a killed node.
 type nodeSample struct {
 	use peer.Usage
+	// cpuAfterSampling includes the collections that the sample has caused, which use.CPU does not.
+	cpuAfterSampling time.Duration
 	// memory is the live heap and the stacks, in bytes.
 	memory, goroutines int64
 	audit              peer.AuditSize
@@ -24,13 +26,13 @@ type nodeSample struct {
 
 // populationSample is the state of the cluster and the upstreams at one moment.
 type populationSample struct {
-	at        time.Time
-	nodes     []nodeSample
-	upstreams peer.UpstreamCounts
+	began, ended time.Time
+	nodes        []nodeSample
+	upstreams    peer.UpstreamCounts
 }
 
 func (p *population) sample(ctx context.Context) (s populationSample, err error) {
-	s.at = time.Now()
+	s.began = time.Now()
 	s.nodes = make([]nodeSample, len(p.cluster.nodes))
 	for i, n := range p.cluster.nodes {
 		if n == p.killed {
@@ -43,6 +45,7 @@ func (p *population) sample(ctx context.Context) (s populationSample, err error)
 		p.peakMemory = max(p.peakMemory, n.PeakMemory())
 	}
 	s.upstreams, err = p.office.Counts(ctx)
+	s.ended = time.Now()
 	return s, err
 }
 
@@ -62,6 +65,11 @@ func sampleNode(ctx context.Context, n *peer.Gateway) (s nodeSample, err error) 
 	}
 	s.memory = int64(metrics["go_memstats_heap_alloc_bytes"] + metrics["go_memstats_stack_inuse_bytes"])
 	s.goroutines = int64(metrics["go_goroutines"])
+	after, err := n.Usage()
+	if err != nil {
+		return s, err
+	}
+	s.cpuAfterSampling = after.CPU
 	s.audit, err = n.AuditSize()
 	return s, err
 }
@@ -81,6 +89,17 @@ func (r phaseResult) growth(figure func(nodeSample) int64) (sum float64) {
 	}
 	return sum
 }
+
+// cpu returns the CPU time that the nodes used between the two samples. All nodes must be alive.
+func (r phaseResult) cpu() (sum time.Duration) {
+	for i, after := range r.after.nodes {
+		sum += after.use.CPU - r.before.nodes[i].cpuAfterSampling
+	}
+	return sum
+}
+
+// elapsed returns the time between the two samples. Unlike took, it includes the wait for profiles.
+func (r phaseResult) elapsed() time.Duration { return r.after.began.Sub(r.before.ended) }
 
 func (r phaseResult) auditRecords() float64 {
 	return r.growth(func(n nodeSample) int64 { return n.audit.Records })
@@ -155,25 +174,6 @@ func (p *population) ceiling(name string, figure, limit float64, decimals int, u
 	p.Goals = append(p.Goals, report.Goal{
 		Name: name, Want: fmt.Sprintf("at most %g%s", limit, unit), Figure: fmt.Sprintf("%.*f%s", decimals, figure, unit), Met: figure <= limit,
 	})
-}
-
-// reportEditorCost reports what one more editor costs. What it holds is measured after the idle phase, when its start has settled.
-func (p *population) reportEditorCost(start, idle phaseResult) {
-	editors := float64(p.options.editors)
-	held := phaseResult{before: start.before, after: idle.after}
-	memory := held.growth(func(n nodeSample) int64 { return n.memory })
-	goroutines := held.growth(func(n nodeSample) int64 { return n.goroutines })
-	streams := float64(held.after.upstreams.Streams - held.before.upstreams.Streams)
-	p.ceiling("heap and stacks of an idle editor", memory/1000/editors, 150, 0, " kB")
-	p.ceiling("goroutines of an idle editor", goroutines/editors, 6, 1, "")
-	p.ceiling("upstream streams of an idle editor", streams/editors, 0, 1, "")
-	p.ceiling("upstream requests for an editor's start", start.upstreamRequests()/editors, 20, 1, "")
-	p.ceiling("audit records for an editor's start", start.auditRecords()/editors, 20, 1, "")
-	idleFor := idle.after.at.Sub(idle.before.at)
-	name := fmt.Sprintf("audit records of an editor in an idle hour, extrapolated from %s", idleFor.Round(time.Second))
-	p.ceiling(name, idle.auditRecords()/editors/idleFor.Hours(), 15, 1, "")
-	auditBytes := start.growth(func(n nodeSample) int64 { return n.audit.Bytes })
-	p.note("An editor's start wrote %.0f bytes of audit log, before compression.", auditBytes/editors)
 }
 
 func (p *population) reportLatency(alone, inCrowd time.Duration) {

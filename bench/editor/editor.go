@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	pathMCP = "/mcp"
+	pathMCP   = "/mcp"
+	dataField = "data:"
 	// requestTimeout is the default of the official SDKs.
 	requestTimeout = time.Minute
 	// reconnectDelay is the least time before an editor tries again. It waits up to twice as long.
@@ -34,6 +35,8 @@ type Config struct {
 	SignIn   *SignIn
 	// IsModern selects the stateless era of MCP instead of the one with sessions.
 	IsModern bool
+	// IsCapable makes the editor declare roots and elicitation. It answers only requests for roots.
+	IsCapable bool
 	// Tools is the number of tools in a complete list.
 	Tools int
 	// OnList is told about every list that has arrived. shortfall describes an incomplete one, and is otherwise nil.
@@ -121,6 +124,9 @@ func (e *Editor) listen(ctx context.Context, started func()) error {
 	events := bufio.NewScanner(stream)
 	events.Buffer(make([]byte, 256), bufio.MaxScanTokenSize)
 	for events.Scan() {
+		if err := e.answerRoots(ctx, events.Bytes()); err != nil {
+			return err
+		}
 		if bytes.Contains(events.Bytes(), []byte("notifications/tools/list_changed")) {
 			if err := e.list(ctx); err != nil {
 				return err
@@ -150,7 +156,8 @@ func (e *Editor) initialize(ctx context.Context) error {
 	if e.session.Load() != nil {
 		return nil
 	}
-	const params = `"protocolVersion":"` + mcp.LatestLegacy + `","capabilities":{},"clientInfo":{"name":"editor","version":"1"}`
+	params := `"protocolVersion":"` + mcp.LatestLegacy + `","capabilities":` + e.capabilities() +
+		`,"clientInfo":{"name":"editor","version":"1"}`
 	_, header, err := e.exchange(ctx, message{method: "initialize", params: params})
 	if err != nil {
 		return err
@@ -194,26 +201,41 @@ func (e *Editor) list(ctx context.Context) error {
 
 // Call calls a tool without arguments, and fails unless the tool has succeeded.
 func (e *Editor) Call(ctx context.Context, tool string) error {
-	body, _, err := e.exchange(ctx, message{method: "tools/call", name: tool, params: fmt.Sprintf(`"name":%q,"arguments":{}`, tool)})
-	if err != nil {
-		return err
+	const maxRounds = 3
+	params := fmt.Sprintf(`"name":%q,"arguments":{}`, tool)
+	m := message{method: "tools/call", name: tool, params: params}
+	for range maxRounds {
+		body, _, err := e.exchange(ctx, m)
+		if err != nil {
+			return err
+		}
+		if i := bytes.LastIndex(body, []byte(dataField)); i >= 0 { // the response is the last event of a stream
+			body = body[i+len(dataField):]
+		}
+		var response struct {
+			Result *struct {
+				inputRequired
+				ResultType string
+				IsError    bool
+			}
+		}
+		if json.Unmarshal(body, &response) != nil || response.Result == nil || response.Result.IsError {
+			return fmt.Errorf("tools/call: %.200s", body)
+		}
+		if response.Result.ResultType != "input_required" {
+			return nil
+		}
+		m.params = params + response.Result.retryParams()
 	}
-	const dataField = "data:" // the response is the last event of a stream
-	if i := bytes.LastIndex(body, []byte(dataField)); i >= 0 {
-		body = body[i+len(dataField):]
-	}
-	var response struct{ Result *struct{ IsError bool } }
-	if json.Unmarshal(body, &response) != nil || response.Result == nil || response.Result.IsError {
-		return fmt.Errorf("tools/call: %.200s", body)
-	}
-	return nil
+	return fmt.Errorf("tools/call: %s still asks for input after %d rounds", tool, maxRounds)
 }
 
-// message is a JSON-RPC request or notification. The zero value stands for the GET request that opens a legacy stream.
+// message is a JSON-RPC message. The zero value stands for the GET request that opens a legacy stream.
 type message struct {
-	method string
-	name   string // of the tool
-	params string // members of the object
+	method   string
+	name     string // of the tool
+	params   string // members of the object
+	response string // the whole message, if it responds to the gateway's request with this method
 }
 
 // exchange sends a message and reads the whole response.
@@ -225,7 +247,12 @@ func (e *Editor) exchange(ctx context.Context, m message) ([]byte, http.Header, 
 		return nil, nil, fmt.Errorf("%s: %w", m.method, err)
 	}
 	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
+	var body []byte
+	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
+		body, err = e.readEvents(ctx, resp.Body)
+	} else {
+		body, err = io.ReadAll(resp.Body)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", m.method, err)
 	}
@@ -290,9 +317,12 @@ func (e *Editor) newRequest(ctx context.Context, m message) (*http.Request, erro
 }
 
 func (e *Editor) encode(m message) string {
-	const meta = `"_meta":{"` + mcp.MetaProtocolVersion + `":"` + mcp.LatestModern + `","` + mcp.MetaClientCaps + `":{}}`
+	if m.response != "" {
+		return m.response
+	}
 	params := m.params
 	if e.conf.IsModern {
+		meta := `"_meta":{"` + mcp.MetaProtocolVersion + `":"` + mcp.LatestModern + `","` + mcp.MetaClientCaps + `":` + e.capabilities() + "}"
 		params = strings.TrimSuffix(meta+","+params, ",")
 	}
 	id := ""

@@ -37,15 +37,30 @@ type UpstreamCounts struct {
 	// Streams and Sessions count those that are open now.
 	Streams  int `json:"streams"`
 	Sessions int `json:"sessions"`
+	// Roots counts the successful responses to requests for roots.
+	Roots int `json:"roots"`
 }
 
 // officeUpstreams serves all upstreams of an Office.
 type officeUpstreams struct {
 	tools map[string]string // the member "tools" of a list, by the name of the upstream
 
-	mu                sync.Mutex // protects the following
-	requests, streams int
-	sessions          map[string]bool
+	mu                       sync.Mutex // protects the following
+	requests, streams, roots int
+	sessions                 map[string]officeClient
+}
+
+// officeClient holds the capabilities that a session's client has declared.
+type officeClient struct {
+	Roots *struct{} `json:"roots"`
+}
+
+// firstEvent asks for roots if the client has any, as servers for files and browsers do.
+func (c officeClient) firstEvent() string {
+	if c.Roots == nil {
+		return ": open"
+	}
+	return fmt.Sprintf(`data: {"jsonrpc":"2.0","id":%q,"method":"roots/list"}`, rand.Text())
 }
 
 // serveOffice uses HTTP/2, so that the streams of a large run do not exhaust the limit on open files.
@@ -66,7 +81,7 @@ func serveOffice(_ context.Context, args []string) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	u := &officeUpstreams{tools: map[string]string{}, sessions: map[string]bool{}}
+	u := &officeUpstreams{tools: map[string]string{}, sessions: map[string]officeClient{}}
 	for i := range upstreams {
 		u.tools[OfficeUpstream(i)] = `"tools":[` + strings.Join(toolsOf(sizes, i), ",") + `]`
 	}
@@ -107,7 +122,9 @@ func (u *officeUpstreams) locked(change func()) {
 
 func (u *officeUpstreams) serveCounts(w http.ResponseWriter, _ *http.Request) {
 	var counts UpstreamCounts
-	u.locked(func() { counts = UpstreamCounts{Requests: u.requests, Streams: u.streams, Sessions: len(u.sessions)} })
+	u.locked(func() {
+		counts = UpstreamCounts{Requests: u.requests, Streams: u.streams, Sessions: len(u.sessions), Roots: u.roots}
+	})
 	_ = json.NewEncoder(w).Encode(counts) // fails only if the benchmark has ended
 }
 
@@ -115,14 +132,19 @@ func (u *officeUpstreams) serveCounts(w http.ResponseWriter, _ *http.Request) {
 type officeMessage struct {
 	ID     json.RawMessage `json:"id"`
 	Method string          `json:"method"`
+	Params struct {
+		Capabilities officeClient `json:"capabilities"`
+	} `json:"params"`
+	Result *struct{} `json:"result"`
 }
 
 func (u *officeUpstreams) serveMCP(w http.ResponseWriter, r *http.Request) {
 	kind, session := upstreamKind(r.PathValue("kind")), r.Header.Get(mcp.HeaderSession)
+	var client officeClient
 	hasSession := false
 	u.locked(func() {
 		u.requests++
-		hasSession = u.sessions[session]
+		client, hasSession = u.sessions[session]
 	})
 	var m officeMessage
 	if r.Method == http.MethodPost && json.NewDecoder(r.Body).Decode(&m) != nil {
@@ -137,12 +159,15 @@ func (u *officeUpstreams) serveMCP(w http.ResponseWriter, r *http.Request) {
 	case needsSession && !hasSession:
 		m.fail(w, http.StatusNotFound, codeServerError, "unknown session")
 	case needsSession && r.Method == http.MethodGet:
-		u.holdStream(w, r, ": open")
+		u.holdStream(w, r, client.firstEvent())
 	case needsSession && r.Method == http.MethodDelete:
 		u.locked(func() { delete(u.sessions, session) })
 	case r.Method != http.MethodPost:
 		w.WriteHeader(http.StatusMethodNotAllowed)
-	case m.ID == nil:
+	case m.Result != nil:
+		u.locked(func() { u.roots++ })
+		w.WriteHeader(http.StatusAccepted)
+	case m.ID == nil, m.Method == "":
 		w.WriteHeader(http.StatusAccepted)
 	case kind == modern:
 		u.answerModern(w, r, m)
@@ -163,7 +188,7 @@ func (u *officeUpstreams) answerLegacy(w http.ResponseWriter, r *http.Request, k
 	case "initialize":
 		if kind == withSessions {
 			session := rand.Text()
-			u.locked(func() { u.sessions[session] = true })
+			u.locked(func() { u.sessions[session] = m.Params.Capabilities })
 			w.Header().Set(mcp.HeaderSession, session)
 		}
 		m.succeed(w, `"protocolVersion":"`+mcp.LatestLegacy+`","serverInfo":{"name":"office","version":"1"},`+officeCapabilities)

@@ -1,0 +1,80 @@
+package editor
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+)
+
+const (
+	methodRoots = "roots/list"
+	rootsResult = `{"roots":[{"uri":"file:///project"}]}`
+)
+
+func (e *Editor) capabilities() string {
+	if e.conf.IsCapable {
+		return `{"roots":{"listChanged":true},"elicitation":{}}`
+	}
+	return "{}"
+}
+
+// answerRoots responds if a line of an event stream is a request for roots.
+func (e *Editor) answerRoots(ctx context.Context, line []byte) error {
+	data, isData := bytes.CutPrefix(line, []byte(dataField))
+	if !isData || !bytes.Contains(data, []byte(methodRoots)) {
+		return nil
+	}
+	var request struct {
+		ID     json.RawMessage
+		Method string
+	}
+	if err := json.Unmarshal(data, &request); err != nil || request.Method != methodRoots {
+		return err
+	}
+	response := fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"result":%s}`, request.ID, rootsResult)
+	_, _, err := e.exchange(ctx, message{method: methodRoots, response: response})
+	return err
+}
+
+// readEvents reads a response's event stream. It answers requests for roots as they arrive, because the result may wait for them.
+func (e *Editor) readEvents(ctx context.Context, stream io.Reader) (body []byte, err error) {
+	for lines := bufio.NewReader(stream); ; {
+		line, err := lines.ReadBytes('\n')
+		body = append(body, line...)
+		if errors.Is(err, io.EOF) {
+			return body, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		if err := e.answerRoots(ctx, line); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// inputRequired is the part of a result in which a modern editor is asked for input.
+type inputRequired struct {
+	InputRequests map[string]struct{ Method string }
+	RequestState  json.RawMessage
+}
+
+// retryParams returns the members to append to the parameters of the repeated call.
+func (in inputRequired) retryParams() string {
+	var responses []string
+	for key, request := range in.InputRequests {
+		if request.Method == methodRoots {
+			responses = append(responses, fmt.Sprintf("%q:%s", key, rootsResult))
+		}
+	}
+	params := `,"inputResponses":{` + strings.Join(responses, ",") + "}"
+	if in.RequestState != nil {
+		params += `,"requestState":` + string(in.RequestState)
+	}
+	return params
+}
