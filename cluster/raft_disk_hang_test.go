@@ -93,6 +93,28 @@ func TestOnlyVoterKeepsLeadingWithAStuckDisk(t *testing.T) {
 	})
 }
 
+func TestCatchUpOutlastsASlowWriteOfAFollower(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		var isSlow atomic.Bool
+		s.change = func(c *Config) {
+			id := c.DataDir.Node
+			c.beforeLogWrite = func([]*raft.Log) {
+				if id == "v3" && isSlow.CompareAndSwap(true, false) {
+					time.Sleep(2 * time.Second)
+				}
+			}
+		}
+		voters, _ := s.form(3, 0)
+		isSlow.Store(true)
+		if err := s.leader().put("new"); err != nil {
+			t.Fatal(err)
+		}
+		if err := voters[2].CatchUpBriefly(t.Context()); err != nil || !voters[2].has("new") {
+			t.Errorf("CatchUpBriefly returned %v, want the follower to have the write", err)
+		}
+	})
+}
+
 func TestLeaderWithASlowDiskHandsOverToAFasterVoter(t *testing.T) {
 	for name, allSlow := range map[string]bool{"only the leader is slow": false, "all voters are slow": true} {
 		t.Run(name, func(t *testing.T) {

@@ -250,14 +250,20 @@ func (ri *readIndexer) CatchUp(ctx context.Context) error {
 // CatchUpBriefly is CatchUp for requests that anyone can cause, such as those with an unknown token. It gives up soon, and all concurrent
 // callers share one request to the leader.
 func (ri *readIndexer) CatchUpBriefly(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, ri.catchUpTimeout())
-	defer cancel()
-	index, err := ri.catchUps.confirm(ctx, ri.ctx)
+	asking, stopAsking := context.WithTimeout(ctx, ri.catchUpTimeout())
+	defer stopAsking()
+	index, err := ri.catchUps.confirm(asking, ri.ctx)
 	if err != nil {
 		return err
 	}
-	return ri.state.WaitApplied(ctx, index)
+	applying, stopApplying := context.WithTimeout(ctx, maxApplyWait)
+	defer stopApplying()
+	return ri.state.WaitApplied(applying, index)
 }
+
+// maxApplyWait is how long CatchUpBriefly waits for the log once the leader has answered. The node is then only late, as after a slow
+// write to its disk, and would otherwise refuse a token that has just been issued.
+const maxApplyWait = 5 * time.Second
 
 // readIndexBriefly is one round of CatchUpBriefly.
 func (ri *readIndexer) readIndexBriefly(ctx context.Context) (uint64, error) {
@@ -266,7 +272,7 @@ func (ri *readIndexer) readIndexBriefly(ctx context.Context) (uint64, error) {
 	return ri.ReadIndex(ctx)
 }
 
-// catchUpTimeout allows for the distance to the leader: a caller waits for the running round, for its own round, and for the log.
+// catchUpTimeout allows for the distance to the leader: a caller waits for the running round, and for its own.
 func (ri *readIndexer) catchUpTimeout() time.Duration {
 	roundTrip, _ := ri.forwarder.peerNet.sock.RTT(ri.leadership.Leader())
 	return time.Second + 4*roundTrip
