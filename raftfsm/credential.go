@@ -85,6 +85,20 @@ type Credential struct {
 	RejectTime int64 `cbor:"37,keyasint,omitempty"`
 	// Aside is set exactly in the state CredentialAside.
 	Aside *Aside `cbor:"91,keyasint,omitempty" since:"11"`
+	// FirstGeneration is the generation from which only refreshes have led to this one, or 0 if that was not recorded.
+	FirstGeneration uint64 `cbor:"125,keyasint,omitempty" since:"12"`
+}
+
+// SameAccountSince returns the earliest generation that belongs to the same account as the present one. A refresh keeps the account, but a
+// user who connects again may choose another. Records from before RecoveryLevel do not tell the two apart, and count as refreshed once.
+func (r *Credential) SameAccountSince() uint64 {
+	switch {
+	case r.FirstGeneration > 0:
+		return r.FirstGeneration
+	case r.LastAttempt != "":
+		return max(r.Generation, 1) - 1
+	}
+	return r.Generation
 }
 
 // The subjects of the credentials that all callers of an upstream share.

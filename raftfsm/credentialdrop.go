@@ -24,6 +24,7 @@ func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
 	r.Attempt = nil
 	r.Aside = nil
 	r.Generation++
+	r.FirstGeneration = 0
 	return nil
 }
 

@@ -98,6 +98,7 @@ func (m *merge) empty(c *Credential) {
 		c.Generation = max(c.Generation, now.Generation)
 	}
 	c.Generation++
+	c.FirstGeneration = 0
 	c.Sealed = nil
 	c.ExpireTime = 0
 	c.RefreshTime = 0

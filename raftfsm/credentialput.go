@@ -134,6 +134,9 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	n.UpstreamIndex, n.ObtainTime = u.BindingIndex, c.Time
 	n.Attempt = nil
 	n.LastAttempt = c.Attempt
+	if tx.view().UsesLevel(RecoveryLevel) {
+		n.FirstGeneration = n.Generation
+	}
 	n.Failures = 0
 	n.Problem = ""
 	if err := stamp(tx, c.Time, &n.Meta, before, nil); err != nil {

@@ -222,6 +222,9 @@ func (c *CompleteRefresh) renew(tx *txn, next *Credential) error {
 	}
 	deleteTokens(tx, next)
 	next.State = CredentialActive
+	if next.FirstGeneration == 0 && tx.view().UsesLevel(RecoveryLevel) {
+		next.FirstGeneration = next.Generation
+	}
 	next.Generation = n.Generation
 	next.Sealed = n.Sealed
 	next.Scope = n.Scope

@@ -346,6 +346,25 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 	}
 }
 
+func TestRefreshesKeepTheAccountAndAConnectionDoesNot(t *testing.T) {
+	r := connected(t)
+	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	secondBegin, second := begin("a2"), complete("a2", RefreshRenewed)
+	secondBegin.Generation, second.Renewed.Generation = 2, 3
+	for _, step := range []struct {
+		commands []Command
+		want     uint64
+	}{
+		{[]Command{begin("a1"), complete("a1", RefreshRenewed), secondBegin, second}, 1},
+		{anew("other", ann, 4, "other"), 4},
+	} {
+		r.must(step.commands...)
+		if c, _ := r.Read().Credential(annLedger); c.SameAccountSince() != step.want {
+			t.Errorf("generation %d has had its account since %d, want %d", c.Generation, c.SameAccountSince(), step.want)
+		}
+	}
+}
+
 func TestRequestRefresh(t *testing.T) {
 	request := func(generation uint64) *RequestRefresh {
 		return &RequestRefresh{Time: 100, Credential: annLedger, Generation: generation}

@@ -157,7 +157,7 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 	// UpstreamIndex records the sign-in. Credentials that were revoked before it may be obtained again: see signedInAfter.
 	n.UpstreamIndex, n.ObtainTime = tx.index, c.Time
 	n.Attempt = nil
-	n.LastAttempt = ""
+	n.LastAttempt, n.FirstGeneration = "", 0
 	n.Failures = 0
 	n.Problem = ""
 	if err := stamp(tx, c.Time, &n.Meta, before, nil); err != nil {

@@ -194,5 +194,5 @@ func (r *Request) HasSameAccount(view raftfsm.View, generation uint64) bool {
 		return true
 	}
 	c, ok := view.Credential(raftfsm.CredentialID(r.Upstream.Name, raftfsm.UserSubject(r.Caller.UserID())))
-	return ok && (c.Generation <= generation || c.Generation == generation+1 && c.LastAttempt != "")
+	return ok && generation >= c.SameAccountSince()
 }
