@@ -2,6 +2,7 @@ package policy
 
 import (
 	"encoding/binary"
+	"fmt"
 	"slices"
 
 	"github.com/cedar-policy/cedar-go/types"
@@ -137,3 +138,28 @@ func isCaller(n ast.IsNode) bool {
 }
 
 func isCallerType(t types.EntityType) bool { return t == typeAgent || t == typeUser }
+
+// ListClass names the requests to which MayList gives the same answers at r.Upstream. ok is false if those may depend on the caller's own
+// attributes, on headers or on the time.
+func (e *Engine) ListClass(r Request) (class string, ok bool) {
+	c := e.load(&r)
+	name := fmt.Appendf(nil, "%d %s", c.index, r.Era)
+	ok = c.passesEachReading(r, func(r Request) bool {
+		key := c.audienceKey(&r)
+		name = fmt.Appendf(name, " %t %x", key.isInteractive, key.audience)
+		key.action = "class" // no MCP method has this name
+		return key.audience != "" && c.listed.getOrDecide(c, key, &r, func(q *query) (result, isStable bool) {
+			return !q.holdsVolatileStatement(), true
+		})
+	})
+	return string(name), ok
+}
+
+func (q *query) holdsVolatileStatement() bool {
+	return slices.ContainsFunc(principals(q.Request), func(who principal) bool {
+		return slices.ContainsFunc(q.heldBy(who.uid), func(s *source) bool { return s.reads.volatile() })
+	})
+}
+
+// ReadsTime reports whether a decision under this version can change with the time alone.
+func (v Version) ReadsTime() bool { return v.compiled.reads[attrTime] }

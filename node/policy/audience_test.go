@@ -60,13 +60,20 @@ func TestSharedResultsEqualUncachedOnes(t *testing.T) {
 		texts = append(texts, rapid.SliceOfN(rapid.Custom(drawPolicy), 0, 2).Draw(t, "other policies")...)
 		texts = append(texts, pick("", "permit (principal, action, resource);", "permit (principal is Agent, action, resource);"))
 		s.put("p", strings.Join(texts, "\n"))
-		e := New(s)
+		e, listed := New(s), map[[3]string]bool{}
 		for range 40 {
 			r := drawCaller(t)
 			r.Action, r.Upstream, r.Item, r.Era = "tools/call", pick("crm", "eng-a"), pick("get", "get", "put"), pick("modern", "modern", "legacy")
 			r.Time = time.Date(2030, 1, 1, 0, rapid.SampledFrom([]int{10, 40, 70}).Draw(t, "minute"), 0, 0, time.UTC)
 			uncached := r
 			uncached.AgentIndex = 0
+			if class, ok := e.ListClass(r); ok {
+				key := [3]string{class, r.Upstream, r.Item}
+				if earlier, isKnown := listed[key]; isKnown && earlier != e.MayList(uncached) {
+					t.Fatalf("MayList(%+v) = %v, unlike for another request of its class", r, !earlier)
+				}
+				listed[key] = e.MayList(uncached)
+			}
 			questions := map[string]func(Request) bool{"MayList": e.MayList, "MayUse": e.MayUse, "MayUseSoon": e.MayUseSoon}
 			if r.User != "" {
 				questions["UserMayUseSoon"] = e.UserMayUseSoon
