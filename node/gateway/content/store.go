@@ -1,0 +1,92 @@
+// Package content holds upstreams' lists in parsed form. All its values are immutable, and are stored once under their hash. Callers can
+// share them safely, because only a caller who has been sent those bytes has that hash.
+package content
+
+import (
+	"crypto/sha256"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/lru"
+)
+
+const (
+	// Listings have a limit of their own, so that they never evict the lists from which they can be made again.
+	maxPagesBytes, maxListsBytes, maxListingsBytes = 64 << 20, 160 << 20, 96 << 20
+	maxToolsBytes                                  = 8 << 20
+	maxListingKeys                                 = 100_000
+
+	// overhead estimates the bytes that a cache entry needs apart from its content.
+	overhead = 256
+	// unusedLifetime is how long a value is kept that can be made again without the upstream.
+	unusedLifetime = 10 * time.Minute
+)
+
+// Digest is the hash of a value.
+type Digest [sha256.Size]byte
+
+// ListingKey names a list, and the hash of everything else on which a listing of it depends.
+type ListingKey struct{ List, Class Digest }
+
+// Store holds pages, lists and listings. It may evict any of them.
+type Store struct {
+	pages    *lru.Cache[Digest, *Page]
+	tools    *lru.Cache[Digest, *Tool]
+	lists    *lru.Cache[Digest, *List]
+	listings *lru.Cache[Digest, *Listing]
+	byKey    *lru.Cache[ListingKey, Digest]
+}
+
+// NewStore returns an empty Store.
+func NewStore() *Store {
+	return &Store{
+		pages:    lru.New[Digest, *Page](lru.Limits{Bytes: maxPagesBytes}),
+		tools:    lru.New[Digest, *Tool](lru.Limits{Bytes: maxToolsBytes}),
+		lists:    lru.New[Digest, *List](lru.Limits{Bytes: maxListsBytes}),
+		listings: lru.New[Digest, *Listing](lru.Limits{Bytes: maxListingsBytes}),
+		byKey:    lru.New[ListingKey, Digest](lru.Limits{Entries: maxListingKeys, TTL: unusedLifetime}),
+	}
+}
+
+// Page returns the page with a digest.
+func (s *Store) Page(digest Digest) (*Page, bool) { return s.pages.Get(digest) }
+
+// List returns the list with a digest.
+func (s *Store) List(digest Digest) (*List, bool) { return s.lists.Get(digest) }
+
+// Listing returns the listing with a key, and calls build if there is none. Classes that see the same items get the same Listing.
+func (s *Store) Listing(key ListingKey, build func() *Listing) *Listing {
+	digest, isKnown := s.byKey.Get(key)
+	listing, isStored := s.listings.Get(digest)
+	if !isKnown || !isStored {
+		listing = s.intern(build())
+		s.byKey.Put(key, listing.Digest)
+	}
+	return listing
+}
+
+func (s *Store) intern(listing *Listing) *Listing {
+	if known, ok := s.listings.Get(listing.Digest); ok {
+		return known // its search index may have been built already
+	}
+	if size := listing.size(); size <= maxListingsBytes/3 { // a larger one would evict the listings of all other upstreams
+		s.listings.PutSized(listing.Digest, listing, size, 0)
+	}
+	return listing
+}
+
+// Sweep frees the lists and pages that isUsed does not name, and the listings whose keys have expired. It adds to isUsed.
+func (s *Store) Sweep(isUsed map[Digest]bool) {
+	s.lists.DeleteFunc(func(digest Digest, list *List) bool {
+		for _, page := range list.Pages {
+			isUsed[page.Digest] = isUsed[page.Digest] || isUsed[digest]
+		}
+		return !isUsed[digest]
+	})
+	s.byKey.DeleteFunc(func(key ListingKey, listing Digest) bool {
+		isUsed[listing] = isUsed[listing] || isUsed[key.List]
+		return !isUsed[key.List]
+	})
+	s.pages.DeleteFunc(func(digest Digest, _ *Page) bool { return !isUsed[digest] })
+	s.listings.DeleteFunc(func(digest Digest, _ *Listing) bool { return !isUsed[digest] })
+	s.tools.DeleteFunc(func(Digest, *Tool) bool { return false })
+}
