@@ -8,6 +8,16 @@ func ChangingLists() []string { return []string{"tools", "prompts", "resources"}
 // ListChangedMethod returns the method of the notification that announces a change to the list of tools, prompts or resources.
 func ListChangedMethod(list string) string { return "notifications/" + list + "/list_changed" }
 
+// ChangedList returns the list whose change a notification announces.
+func ChangedList(method string) (list string, ok bool) {
+	for _, list := range ChangingLists() {
+		if method == ListChangedMethod(list) {
+			return list, true
+		}
+	}
+	return "", false
+}
+
 // ListenedLists returns the lists (tools, prompts, resources) whose changes the filter of a subscriptions/listen request asks for.
 func ListenedLists(filter jsontext.Value) (lists []string) {
 	members := ObjectOrEmpty(filter)

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -117,7 +118,18 @@ func (c caller) listen() *received {
 
 // send returns when everything that can happen without time passing has happened.
 func (c caller) send(method, body string, header http.Header) *received {
-	request := httptest.NewRequestWithContext(c.t.Context(), method, "/mcp/"+c.upstream, strings.NewReader(body))
+	request := c.httpRequest(c.t.Context(), method, body, header)
+	a := &received{t: c.t, header: http.Header{}}
+	go func() {
+		defer a.ended.Store(true)
+		c.gateway.ServeHTTP(a, request)
+	}()
+	synctest.Wait()
+	return a
+}
+
+func (c caller) httpRequest(ctx context.Context, method, body string, header http.Header) *http.Request {
+	request := httptest.NewRequestWithContext(ctx, method, "/mcp/"+c.upstream, strings.NewReader(body))
 	request.SetPathValue("upstream", c.upstream)
 	request.Header = header
 	header.Set("Authorization", "Bearer "+c.token)
@@ -133,13 +145,7 @@ func (c caller) send(method, body string, header http.Header) *received {
 	if c.prepare != nil {
 		c.prepare(request)
 	}
-	a := &received{t: c.t, header: http.Header{}}
-	go func() {
-		defer a.ended.Store(true)
-		c.gateway.ServeHTTP(a, request)
-	}()
-	synctest.Wait()
-	return a
+	return request
 }
 
 // received is a response, as far as it has arrived.

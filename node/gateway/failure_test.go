@@ -111,6 +111,7 @@ func (r *rig) inAnotherRegion() {
 	cfg.Peers = inRegion{r}
 	cfg.Hosts = inRegion{r}
 	far, mux := New(cfg), http.NewServeMux()
+	go far.Run(r.t.Context())
 	r.t.Cleanup(far.Close)
 	for _, pattern := range []string{"/mcp/", "/mcp/{upstream}", "/mcp/sets/{set}"} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, request *http.Request) {

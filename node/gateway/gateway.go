@@ -6,6 +6,7 @@
 //	permit      applies limits and policies, writes the audit record, and yields the credential
 //	backend     sends the request
 //	filter      decides what the client sees of the response
+//	catalog     records who has been sent which list, and content holds those lists
 //	check       asks external services about arguments and results, for permit and filter
 //
 // Package pipeline defines the values that these exchange. Package access stops a request when its access ends.
@@ -119,8 +120,7 @@ type Gateway struct {
 	policies  *permit.Policies
 	authority *permit.Authority
 	limiter   *limit.Limiter
-	tools     *catalog.Tools
-	lists     *catalog.Lists
+	catalog   *catalog.Catalog
 	backend   *backend.Client
 	proxy     *proxy.Proxy
 	aggregate *aggregate.Aggregate
@@ -130,29 +130,27 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	retries := pacing.New()
 	g := &Gateway{
-		cfg: cfg, node: pipeline.Node{ID: cfg.Node, Version: cfg.Version, Memory: budget.New(cfg.MemoryBudget)},
+		cfg: cfg, node: pipeline.Node{ID: cfg.Node, Version: cfg.Version, Memory: budget.New(cfg.MemoryBudget), Logger: cfg.Logger},
 		sealer:   pipeline.Sealer{Keyring: cfg.Keyring},
 		metadata: &downstream.Metadata{State: cfg.State},
 		auditor:  &permit.Auditor{Log: cfg.Audit, Denials: cfg.Denials, RecordArguments: cfg.RecordArguments, Logger: cfg.Logger},
 		limiter:  limit.New(cfg.Budget),
-		tools:    catalog.NewTools(),
+		catalog:  catalog.New(),
 		backend:  backend.New(cfg.Transport, cfg.Observer, retries, cfg.Version),
 	}
-	listings := catalog.NewListings()
-	g.lists = catalog.NewLists(listings)
 	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, g.cancelElsewhere)
-	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.tools}
+	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.catalog.Tools}
 	g.authority = permit.New(permit.Config{
 		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions, Checks: cfg.Checks,
-		Tools: g.tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals, Sealer: g.sealer, CatchUp: cfg.CatchUp,
+		Tools: g.catalog.Tools, IsToolPending: cfg.Tools.IsPending, Approvals: cfg.Approvals, Sealer: g.sealer, CatchUp: cfg.CatchUp,
 		Credentials: cfg.Credentials, Presented: cfg.Presented,
 		Assertions: cfg.Assertions, Auditor: g.auditor, ConnectURL: cfg.ConnectURL, Logger: cfg.Logger,
 		DailyCaps: cfg.DailyCaps,
 	})
 	filters := &filter.Config{
-		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Tools: g.tools, Lists: g.lists, Reporter: cfg.Tools,
+		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Catalog: g.catalog, Reporter: cfg.Tools,
 	}
-	g.aggregate = aggregate.New(g.authority, filters, g.sessions, listings, retries, subrequests{g}, cfg.IsBusy)
+	g.aggregate = aggregate.New(g.authority, filters, g.sessions, retries, subrequests{g}, cfg.IsBusy)
 	g.proxy = proxy.New(g.authority, g.backend, filters, g.sessions, g.aggregate)
 	return g
 }
@@ -166,7 +164,7 @@ func (g *Gateway) Memory() *budget.Budget { return g.node.Memory }
 // Conditions is a source for health.Registry.Watch.
 func (g *Gateway) Conditions() []health.Condition {
 	return slices.Concat(
-		g.tools.Conditions(g.cfg.State.Read()), g.backend.Conditions(), g.sessions.Conditions(), g.node.Memory.Conditions(),
+		g.catalog.Tools.Conditions(g.cfg.State.Read()), g.backend.Conditions(), g.sessions.Conditions(), g.node.Memory.Conditions(),
 		g.aggregate.Conditions(),
 	)
 }
@@ -188,22 +186,12 @@ func (g *Gateway) Run(ctx context.Context) {
 			g.limiter.Sweep(now)
 			g.cfg.DailyCaps.Sweep(now)
 			g.authority.Sweep()
-			g.sweepCatalog(now)
+			g.aggregate.Sweep()
+			g.catalog.Sweep(g.cfg.State.Read())
 		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-func (g *Gateway) sweepCatalog(now time.Time) {
-	view, names := g.cfg.State.Read(), map[string]bool{}
-	for u := range view.Upstreams() {
-		names[u.Name] = true
-	}
-	exists := func(upstream string) bool { return names[upstream] }
-	g.aggregate.Sweep(now, exists)
-	g.lists.Sweep(exists)
-	g.tools.Sweep(view)
 }
 
 // endSessions ends the idle upstream sessions, and those of callers who have lost access: about a second after a revocation, and within

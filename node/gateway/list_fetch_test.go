@@ -322,7 +322,7 @@ func TestMissingUpstreamMayHaveEveryKindOfList(t *testing.T) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "")
 		c.ask("server/discover", "").wants(`!"prompts"`)
 		s.down.Store(true)
-		c.ask("server/discover", "").wants(`"prompts":{"listChanged":true}`, `"resources":{"listChanged":true}`)
+		c.ask("server/discover", "").wants(`"prompts":{"listChanged":true}`, `"resources":{"listChanged":true,"subscribe":true}`)
 	})
 }
 

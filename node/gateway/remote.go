@@ -107,7 +107,9 @@ func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
 	case !req.WantsResponse():
 		return nil, pipeline.Problem(http.StatusServiceUnavailable, "unavailable", err.Error())
 	}
-	return nil, pipeline.Failure(pipeline.UpstreamError, mcp.CodeUpstream, err.Error(), pipeline.AdviceAskOperator)
+	failure := pipeline.Failure(pipeline.UpstreamError, mcp.CodeUpstream, err.Error(), pipeline.AdviceAskOperator)
+	failure.Err = pipeline.Outage{Err: err}
+	return nil, failure
 }
 
 func (g *Gateway) isOtherLiveNode(node string) bool {
@@ -250,7 +252,7 @@ func (relayedBody) Weigh() (int64, error) { return 2, nil }
 func nodeFailure(node, what string, cause error) error {
 	e := pipeline.Failure(pipeline.UpstreamError, mcp.CodeUpstream, "node "+node+", which serves this request, "+what,
 		pipeline.AdviceAskOperator)
-	e.Err = cause
+	e.Err = pipeline.Outage{Err: cause}
 	return e
 }
 

@@ -239,7 +239,8 @@ func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call)
 	if s.down.Load() {
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 	}
-	if _, err := call.Authorizer.Authorize(); err != nil {
+	authorization, err := call.Authorizer.Authorize()
+	if err != nil {
 		return nil, err
 	}
 	if err := s.transportError.Load(); err != nil && bytes.Contains(call.Body, []byte("tools/call")) {
@@ -253,6 +254,9 @@ func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call)
 	}
 	request := httptest.NewRequestWithContext(ctx, call.Method, call.URL, bytes.NewReader(call.Body))
 	request.Header = call.Header.Clone()
+	for _, field := range authorization.Header {
+		request.Header.Set(field.Name, field.Value)
+	}
 	if call.MayCompress { // as if every upstream were distant
 		request.Header.Set("Accept-Encoding", "gzip")
 	}

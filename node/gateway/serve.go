@@ -305,6 +305,9 @@ func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) 
 
 // dispatch passes the request to its handler: another node, the merged endpoint /mcp, or the proxy for a single upstream.
 func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipeline.Response) (err error) {
+	if req.Subrequest { // no HTTP server recovers for its goroutine
+		defer g.node.Recover(req.Upstream.Name, &err)
+	}
 	for name, value := range req.ForwardedHeaders(req.Upstream) {
 		if len(value) > maxForwardedHeader {
 			return pipeline.Invalid(mcp.CodeInvalidRequest, "header "+name+" has more than 1024 bytes")
@@ -358,6 +361,22 @@ func (s subrequests) Subrequest(ctx context.Context, req *pipeline.Request, to p
 	return nil
 }
 
+// IsLocal implements aggregate.Upstreams.
+func (s subrequests) IsLocal(u *raftfsm.Upstream) bool {
+	if len(u.Regions) == 0 {
+		return true
+	}
+	nodes, err := s.cfg.Peers.NodesFor(u)
+	return nodes == nil && err == nil
+}
+
+// HasOwnSession implements aggregate.Upstreams.
+func (s subrequests) HasOwnSession(req *pipeline.Request, u *raftfsm.Upstream) bool {
+	routed := *req
+	routed.Upstream = u
+	return s.backend.HasOwnSession(&routed)
+}
+
 // operation describes a request for telemetry. Callers choose what they send, so only names that the gateway knows become labels.
 func (g *Gateway) operation(req *pipeline.Request) telemetry.Operation {
 	op := telemetry.Operation{Method: "other", HTTP: strconv.Itoa(req.Client.ProtoMajor), Began: req.Began, Subrequest: req.Subrequest}
@@ -384,7 +403,7 @@ func (g *Gateway) operation(req *pipeline.Request) telemetry.Operation {
 		op.Version = req.Session.Version
 	}
 	if req.Is("tools/call") {
-		if _, known := g.tools.Latest(req.Upstream, m.Name); known {
+		if _, known := g.catalog.Tools.Latest(req.Upstream, m.Name); known {
 			op.Tool = m.Name
 		}
 	}

@@ -216,7 +216,7 @@ func (s *server) send(about, members string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, open := range s.streams {
-		if strings.Contains(open.about, about) {
+		if open.ctx.Err() == nil && strings.Contains(open.about, about) {
 			open.said <- members
 		}
 	}
@@ -225,11 +225,18 @@ func (s *server) send(about, members string) {
 // restart breaks the streams off and forgets the sessions.
 func (s *server) restart() {
 	s.mu.Lock()
+	s.sessions = nil
+	s.mu.Unlock()
+	s.breakStreams()
+}
+
+func (s *server) breakStreams() {
+	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, open := range s.streams {
 		close(open.said)
 	}
-	s.streams, s.sessions = nil, nil
+	s.streams = nil
 }
 
 func (s *server) responses() string {

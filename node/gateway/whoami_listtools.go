@@ -81,9 +81,9 @@ func (g *Gateway) ListTools(ctx context.Context, upstream, adminTokenID string) 
 		Node: &g.node, Admin: true, Caller: identity.Caller{Agent: &raftfsm.Agent{}, Token: adminTokenID},
 		Client: pipeline.Client{Era: "modern", URL: &url.URL{}, ProtoMajor: 1},
 	}
-	list, err := g.aggregate.Fetch(ctx, req, u, "tools/list")
+	tools, err := g.aggregate.FetchTools(ctx, req, u)
 	if err != nil && ctx.Err() != nil {
 		err = pipeline.UpstreamFailure(&pipeline.Request{Upstream: u}, pipeline.ErrTimeout, "")
 	}
-	return list.Items, err
+	return tools, err
 }

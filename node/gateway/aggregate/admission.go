@@ -12,20 +12,20 @@ import (
 )
 
 const (
-	// maxParts is how many upstreams' listings a node works on at once, for all requests.
+	// maxParts is how many upstreams' fetches a node works on at once, for all requests.
 	maxParts = 512
-	// maxPartTime is how long a listing counts towards maxParts. After that it is waiting for its upstream, and not for a processor.
+	// maxPartTime is how long a fetch counts towards maxParts. After that it is waiting for its upstream, and not for a processor.
 	maxPartTime = 2 * time.Second
-	// busyParts replaces maxParts while the processors are busy. More listings would finish no sooner, and each would take longer.
+	// busyParts replaces maxParts while the processors are busy. More fetches would finish no sooner, and each would take longer.
 	busyParts = 64
 	// busyPoll is how often the next list checks whether it may begin.
 	busyPoll = 2 * time.Millisecond
-	// maxBusyTimeout replaces fanOutTimeout while lists wait for the processors. Clients give up after a minute, which includes their turn.
+	// maxBusyTimeout replaces listTimeout while lists wait for the processors. Clients give up after a minute, which includes their turn.
 	maxBusyTimeout = 20 * time.Second
 )
 
 // admission makes lists wait their turn when thousands of clients arrive together, as after the loss of another node. If all began at once,
-// each would take memory, and then reach fanOutTimeout without any upstream being slow. All callers share it, but each has only one request
+// each would take memory, and then reach listTimeout without any upstream being slow. All callers share it, but each has only one request
 // in the queue, so that one caller's flood delays the others by one list.
 type admission struct {
 	isBusy func() bool // may be nil
@@ -51,7 +51,7 @@ func newAdmission(isBusy func() bool) *admission {
 	}
 }
 
-// admit waits until a caller may begin count listings, which must not exceed maxParts. The caller must then call begin for each.
+// admit waits until a caller may begin count fetches, which must not exceed maxParts. The caller must then call begin for each.
 func (a *admission) admit(ctx context.Context, caller string, count int) error {
 	a.mu.Lock()
 	q := a.queues[caller]
@@ -98,23 +98,23 @@ func (a *admission) acquire(ctx context.Context, count int64) error {
 	return nil
 }
 
-// withFanOutTimeout returns a context that ends with errSlow after fanOutTimeout. If lists have waited for the processors meanwhile, the
-// delay may be this node's and not the upstream's, so the time begins again, up to maxBusyTimeout.
-func (a *admission) withFanOutTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
+// afterTimeout calls f after a timeout, unless stop is called first. If lists have waited for the processors meanwhile, the delay may be
+// this node's and not the upstream's, so the time begins again, up to maxBusyTimeout.
+func (a *admission) afterTimeout(timeout time.Duration, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
 	began, polls := time.Now(), a.busyPolls.Load()
-	timer := time.AfterFunc(fanOutTimeout, func() {
-		defer cancel(errSlow)
+	timer := time.AfterFunc(timeout, func() {
 		for polls != a.busyPolls.Load() && time.Since(began) < maxBusyTimeout {
 			polls = a.busyPolls.Load()
-			if retry.Sleep(ctx, fanOutTimeout) != nil {
+			if retry.Sleep(ctx, timeout) != nil {
 				return
 			}
 		}
+		f()
 	})
-	return ctx, func() {
+	return func() {
 		timer.Stop()
-		cancel(nil)
+		cancel()
 	}
 }
 
@@ -125,7 +125,7 @@ func (a *admission) isWaiting(caller string) bool {
 	return a.queues[caller] != nil
 }
 
-// admitIfIdle admits one listing for which no client is waiting, unless that would delay a request.
+// admitIfIdle admits one fetch for which no client is waiting, unless that would delay a request.
 func (a *admission) admitIfIdle() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -136,7 +136,7 @@ func (a *admission) admitIfIdle() bool {
 	return true
 }
 
-// begin counts an admitted listing until end is called, or for maxPartTime.
+// begin counts an admitted fetch until end is called, or for maxPartTime.
 func (a *admission) begin() (end func()) {
 	timer := time.AfterFunc(maxPartTime, a.release)
 	return func() {

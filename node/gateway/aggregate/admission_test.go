@@ -46,15 +46,15 @@ func TestBusyNodeWorksOnFewerListsAtOnce(t *testing.T) {
 }
 
 func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
-	for busyFor, want := range map[time.Duration]time.Duration{0: fanOutTimeout, time.Second: 2 * fanOutTimeout, time.Hour: maxBusyTimeout} {
+	for busyFor, want := range map[time.Duration]time.Duration{0: listTimeout, time.Second: 2 * listTimeout, time.Hour: maxBusyTimeout} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			a := newAdmission(func() bool { return time.Since(began) < busyFor })
 			if err := a.admit(t.Context(), "first", 2*busyParts); err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := a.withFanOutTimeout(t.Context())
-			defer cancel()
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer a.afterTimeout(listTimeout, func() { cancel(errSlow) })()
 			_ = a.admit(ctx, "second", 1) // fails if the node stays busy
 			<-ctx.Done()
 			if got := time.Since(began); got != want || !errors.Is(context.Cause(ctx), errSlow) {

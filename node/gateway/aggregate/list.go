@@ -2,135 +2,183 @@ package aggregate
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// pageSize is the number of items at which a page of a merged list is full. An upstream's items are never split between pages, so a page
-// can be longer.
-const pageSize = 1000
+const (
+	// pageSize is the number of items at which a page of a merged list is full. An upstream's items are never split between pages, so a page
+	// can be longer.
+	pageSize = 1000
 
-// shownItems is one upstream's part of a merged list.
-type shownItems struct {
-	items   []catalog.Item
-	leftOut mcp.Object
-	ttl     time.Duration
+	// These members of a merged result's _meta name upstreams, each with its failure: those that are missing from the result, and those
+	// whose last good list stands in.
+	metaUnavailable, metaOutdated = "sallyport/unavailable", "sallyport/outdated"
+	maxReasonBytes                = 512
+)
+
+func unavailable(upstream string, reason error) mcp.Member {
+	return mcp.Member{Name: upstream, Value: mcp.Quote(pipeline.Truncate(reason.Error(), maxReasonBytes))}
 }
 
-// show returns an upstream's items for a client's list, and records what the client gets.
-func (l loader) show(ctx context.Context, u *raftfsm.Upstream) (shownItems, error) {
-	isLaterPage := l.req.Message.Cursor != ""
-	got, err := l.load(ctx, u, func(s catalog.State) bool {
-		return isUnexpired(u, s) || s.Err == nil && (isLaterPage || s.IsLate) && time.Since(s.Finished) < recentAge
+func clientKeyOf(req *pipeline.Request) catalog.ClientKey {
+	host, _, _ := net.SplitHostPort(req.Client.RemoteAddr) // policies may read it
+	variant := fmt.Appendf(nil, "%q %t %q %q %q %q",
+		req.Client.Era, mayBeginTasks(req), req.Capabilities(), host, req.Scope, req.Caller.Upstreams)
+	return catalog.ClientKey{
+		Caller: req.Caller.Principal(), CallerIndex: req.Identity(req.Upstream).CallerIndex, Session: req.Client.SessionName,
+		Variant: sha256.Sum256(variant),
+	}
+}
+
+// loadForClient loads the lists that a client has asked for. A client that asks again wants to know of changes, so it gets no list from
+// before its last one, unless the upstream's ttlMs covers that.
+func (a *Aggregate) loadForClient(ctx context.Context, req *pipeline.Request, guard *access.Guard, upstreams []*raftfsm.Upstream) (
+	[]loaded, error,
+) {
+	r, client, method := a.newReader(req, guard), clientKeyOf(req), req.Message.Method
+	lists, err := r.fanOut(ctx, upstreams, func(u *raftfsm.Upstream) *demand {
+		d := r.demand(u, method)
+		q := &d.query
+		d.served, q.After = a.catalog.Clients.Served(client, d.slot(method))
+		d.isRepeat = q.After > 0 && req.Message.Cursor == ""
+		switch {
+		case req.Message.Cursor != "": // the first page has asked every upstream
+			q.After, q.MaxAge = 0, catalog.ShareTime
+			d.acceptsFailure = true
+		case d.served.IsOutdated: // the list that the client has missed may have arrived since
+			q.After, q.MaxAge = d.served.AsOf, catalog.ShareTime
+		case d.isLocal && d.sharing == bySession: // a running call may have changed it
+		case isPersonal(u), a.watchers.find(r.watcherKey(d.target)) != nil:
+			q.MaxAge = catalog.ShareTime
+			if !d.isRepeat && d.sharing == byAll {
+				q.RenewedAfter = a.catalog.Changes.Now().Add(-maxSessionAge)
+			}
+		}
+		q.After = max(q.After, a.lastUse(req, u).ended)
+		return d
 	})
-	if err != nil && !got.isStandIn {
-		got = loaded{}
+	if err == nil && req.Message.Cursor == "" {
+		a.catalog.Clients.NoteListed(client, method, a.catalog.Changes.Now())
 	}
-	l.noteServed(u, got, err != nil)
-	shown := shownItems{got.Items(), got.LeftOut(), got.ttl}
-	if got.isStored {
-		shown.items = slices.DeleteFunc(slices.Clone(shown.items), func(item catalog.Item) bool { return !l.mayList(u, item) })
-	}
-	return shown, err
+	return lists, err
 }
 
 // list responds with one page of the merged lists of all usable upstreams, ordered by upstream name. A cursor is the encrypted name of the
-// upstream with which the next page begins.
+// upstream with which the next page begins. The first page asks all upstreams, so that the client waits for slow ones only once.
 func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	upstreams := a.Usable(req)
-	l, done := a.listLoader(req, out.Guard, req.Message.Method)
-	defer done()
-	// For the first page, ask all upstreams at once, so that the client waits for slow ones only once. Later pages find their lists in the
-	// catalog.
-	batchSize := len(upstreams)
+	offered := a.hashOffered(req, upstreams)
 	if req.Message.Cursor != "" {
 		next, err := a.filters.Sealer.OpenState(req, pipeline.Cursor)
 		if err != nil {
 			return err
 		}
-		upstreams, batchSize = slices.DeleteFunc(upstreams, func(u *raftfsm.Upstream) bool { return u.Name < next }), maxParallel
+		upstreams = slices.DeleteFunc(upstreams, func(u *raftfsm.Upstream) bool { return u.Name < next })
 	}
-	var parts []part[shownItems]
-	for count := 0; len(upstreams) > 0 && count < pageSize; {
-		batch := upstreams[:min(batchSize, len(upstreams))]
-		upstreams = upstreams[len(batch):]
-		for _, p := range fanOut(ctx, l, batch, l.show) {
-			parts, count = append(parts, p), count+len(p.value.items)
+	lists, err := a.loadForClient(ctx, req, out.Guard, upstreams)
+	if err != nil {
+		return err
+	}
+	page, count := a.newMergedPage(req, out.Guard, offered), 0
+	for _, got := range lists {
+		if count >= pageSize {
+			page.next = got.Name
+			break
 		}
+		listing := page.serve(got)
+		page.addItems(listing.Joined)
+		for _, tool := range listing.LeftOut {
+			page.leftOut = append(page.leftOut, mcp.Member{Name: prefix.Name(got.Name, tool.Name), Value: tool.Value})
+		}
+		count += len(listing.Items)
 	}
-	if len(upstreams) > 0 {
-		parts = append(parts, part[shownItems]{upstream: upstreams[0].Name}) // an empty part, only to give page the name for the next cursor
+	return page.send(ctx, out)
+}
+
+// mergedPage collects the response to a client's list.
+type mergedPage struct {
+	reader reader
+	req    *pipeline.Request
+	client catalog.ClientKey
+
+	runs                       [][]byte
+	size                       int64
+	ttl                        time.Duration
+	next                       string // the upstream with which the next page begins
+	missing, outdated, leftOut mcp.Object
+}
+
+// newMergedPage returns an empty page, which follows the configuration from after the wait for the upstreams.
+func (a *Aggregate) newMergedPage(req *pipeline.Request, guard *access.Guard, offered content.Digest) *mergedPage {
+	p := &mergedPage{
+		reader: a.newReader(req, guard), req: req, client: clientKeyOf(req), ttl: catalog.MaxListTTL, missing: a.unknownUpstreams(req),
 	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx) // a cancellation would otherwise look as if every upstream were unavailable
+	if req.Message.Cursor == "" {
+		a.catalog.Clients.NoteServed(p.client, offeredCell(req.Message.Method, offered))
 	}
-	memory, err := req.Account().Await(ctx, pageBytes(parts), pipeline.AssembledWeight)
+	return p
+}
+
+// serve returns the listing of one upstream, and records in the client's row that it gets it.
+func (p *mergedPage) serve(got loaded) *content.Listing {
+	r, method := p.reader, p.req.Message.Method
+	listing, err := r.listingOf(got, method)
+	switch {
+	case err != nil:
+		got.list = nil
+		p.missing = append(p.missing, unavailable(got.Name, err))
+	case got.err != nil:
+		p.outdated = append(p.outdated, unavailable(got.Name, got.err))
+	}
+	p.ttl = min(p.ttl, got.ttl)
+	cell := catalog.Cell{
+		Items: itemsOf(got.target, method, got.list, listing),
+		Basis: catalog.Basis{AsOf: got.asOf, Source: got.source.Present, Stamp: r.stamp(got.Upstream)},
+	}
+	cell.IsOutdated = got.err != nil || got.list != nil && !r.isWhole(got.Upstream, method, got.list)
+	r.catalog.Clients.NoteServed(p.client, cell)
+	return listing
+}
+
+func (p *mergedPage) addItems(joined []byte) {
+	if len(joined) > 0 {
+		p.runs = append(p.runs, joined)
+		p.size += int64(len(joined))
+	}
+}
+
+func (p *mergedPage) send(ctx context.Context, out *pipeline.Response) error {
+	memory, err := p.req.Account().Await(ctx, p.size, 1) // the items are not copied, but a slow client keeps them from being freed
 	if err != nil {
 		return err
 	}
 	defer memory.Release()
-	result, err := a.page(req, parts)
-	if err != nil {
-		return err
+	result := mcp.Object{
+		{Name: "ttlMs", Value: strconv.AppendInt(nil, p.ttl.Milliseconds(), 10)},
+		{Name: "cacheScope", Value: mcp.Quote("private")},
 	}
-	return out.Result(req, result)
-}
-
-// pageBytes returns the size of the items that page takes from parts.
-func pageBytes(parts []part[shownItems]) (size int64) {
-	count := 0
-	for _, p := range parts {
-		if count >= pageSize {
-			break
+	if p.next != "" {
+		cursor, err := p.reader.filters.Sealer.SealState(p.req, pipeline.Cursor, p.next)
+		if err != nil {
+			return err
 		}
-		count += len(p.value.items)
-		for _, item := range p.value.items {
-			size += int64(len(item.Definition))
-		}
+		result = result.Set("nextCursor", mcp.Quote(cursor))
 	}
-	return size
-}
-
-// page builds the result for one page of a merged list from the upstreams' parts.
-func (a *Aggregate) page(req *pipeline.Request, parts []part[shownItems]) (result mcp.Object, err error) {
-	var items []jsontext.Value
-	var leftOut mcp.Object
-	ttl, missing := catalog.MaxListTTL, a.unknownUpstreams(req)
-	for _, p := range parts {
-		if len(items) >= pageSize {
-			cursor, err := a.filters.Sealer.SealState(req, pipeline.Cursor, p.upstream)
-			if err != nil {
-				return nil, err
-			}
-			result = result.Set("nextCursor", mcp.Quote(cursor))
-			break
-		}
-		if ttl = min(ttl, p.value.ttl); p.err != nil && len(p.value.items) == 0 {
-			missing = append(missing, unavailable(p.upstream, p.err))
-		}
-		for _, item := range p.value.items {
-			items = append(items, item.Definition)
-		}
-		for _, tool := range p.value.leftOut {
-			leftOut = append(leftOut, mcp.Member{Name: prefix.Name(p.upstream, tool.Name), Value: tool.Value})
-		}
-	}
-	member, _ := mcp.IsList(req.Message.Method)
-	result = append(
-		result,
-		mcp.Member{Name: member, Value: mcp.Array(items)},
-		mcp.Member{Name: "ttlMs", Value: strconv.AppendInt(nil, ttl.Milliseconds(), 10)},
-		mcp.Member{Name: "cacheScope", Value: mcp.Quote("private")},
-	)
-	return result.SetObject("_meta", mcp.Object{}.SetObject(metaUnavailable, missing).SetObject(filter.MetaLeftOut, leftOut)), nil
+	meta := mcp.Object{}.SetObject(metaUnavailable, p.missing).SetObject(metaOutdated, p.outdated).SetObject(filter.MetaLeftOut, p.leftOut)
+	member, _ := mcp.IsList(p.req.Message.Method)
+	return out.ListResult(p.req, result.SetObject("_meta", meta), member, p.runs)
 }

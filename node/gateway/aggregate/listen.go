@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
@@ -17,7 +18,7 @@ import (
 const changeDelay = 250 * time.Millisecond
 
 // subscription serves one client's subscriptions/listen stream. While the client is idle it runs in the request's goroutine alone, and
-// holds nothing at any upstream: shared watchers signal that a list may have changed, and its follower finds out whether it has. It has a
+// holds nothing at any upstream: shared watchers signal that a list may have changed, and its detector finds out whether it has. It has a
 // stream of its own only to the upstreams at which the client subscribes, has a session, or uses its own credential.
 type subscription struct {
 	*Aggregate
@@ -26,11 +27,10 @@ type subscription struct {
 	// uris and tasks hold the resources and tasks to which the client subscribes, by upstream and as that upstream names them.
 	uris, tasks map[string][]string
 
-	own     map[string]context.CancelFunc // ends each stream of its own, by upstream
-	updates chan update                   // from those streams; only the request's goroutine writes to the client
+	own     map[string]*ownStream // by upstream
+	updates chan update           // from those streams; only the request's goroutine writes to the client
 
-	suspicions suspicions
-	wake       chan struct{}
+	wake chan struct{}
 }
 
 // update is a notification from an upstream or, if isFirst is set, the sign that the upstream has acknowledged the subscription or failed
@@ -45,7 +45,7 @@ type update struct {
 func (a *Aggregate) newSubscription(req *pipeline.Request) *subscription {
 	s := &subscription{
 		Aggregate: a, req: req, lists: mcp.ListenedLists(req.Message.Filter), uris: map[string][]string{}, tasks: map[string][]string{},
-		own: map[string]context.CancelFunc{}, updates: make(chan update), wake: make(chan struct{}, 1),
+		own: map[string]*ownStream{}, updates: make(chan update), wake: make(chan struct{}, 1),
 	}
 	for _, prefixed := range req.Message.Subscriptions {
 		if upstream, uri, ok := prefix.SplitURI(prefixed); ok {
@@ -69,8 +69,8 @@ func (a *Aggregate) listen(ctx context.Context, req *pipeline.Request, out *pipe
 	a.watchers.add(s)
 	defer a.watchers.remove(s)
 	usable := a.Usable(req)
-	changes := s.newFollower(out.Guard, usable)
-	defer changes.client.Close()
+	changes := s.newDetector(out.Guard, usable)
+	defer changes.row.Close()
 	watchers := s.adjust(ctx, req, usable)
 
 	f := a.filters.For(req, &out.Outcome, nil)
@@ -118,13 +118,13 @@ func sendAll(notifications [][]byte, f *filter.Filter, out *pipeline.Response) e
 	return nil
 }
 
-// acknowledge waits up to fanOutTimeout for the upstreams to accept or refuse the client's own streams and the watchers. It returns the
+// acknowledge waits a few seconds for the upstreams to accept or refuse the client's own streams and the watchers. It returns the
 // merged acknowledgement, followed by the notifications that arrived meanwhile. Subscriptions to list changes are always accepted, because
 // the gateway itself sends those when upstreams are added or removed.
 func (s *subscription) acknowledge(ctx context.Context, watchers []*watcher) [][]byte {
 	var uris, tasks []string
 	var early [][]byte
-	ctx, cancel := context.WithTimeout(ctx, fanOutTimeout)
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	for count := len(s.own); count > 0 && ctx.Err() == nil && len(early) < pageSize; {
 		select {
@@ -155,7 +155,7 @@ func (s *subscription) send(ctx context.Context, u update) {
 	}
 }
 
-func (s *subscription) wakeFollower() {
+func (s *subscription) wakeDetector() {
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -165,27 +165,30 @@ func (s *subscription) wakeFollower() {
 // adjust joins the watchers and starts the streams that the client needs now, and ends the others. It returns the watchers. current is the
 // request with the caller's present groups.
 func (s *subscription) adjust(ctx context.Context, current *pipeline.Request, usable []*raftfsm.Upstream) []*watcher {
-	audiences := make([]audience, 0, len(usable))
+	keys, capabilities := make([]watcherKey, 0, len(usable)), string(current.Capabilities())
 	isWanted := map[string]bool{}
 	for _, u := range usable {
 		isSubscribed := len(s.uris[u.Name])+len(s.tasks[u.Name]) > 0 && len(s.filterFor(u, nil)) > 0
+		if isSubscribed && !s.isInUse(current, u) && !s.upstreams.IsLocal(u) { // the other region may open a session for it
+			s.noteUse(current, u, true)
+		}
 		isUsed := len(s.lists) > 0 && s.isInUse(current, u)
 		if isSubscribed || isUsed {
 			isWanted[u.Name] = true
 			s.startOwn(ctx, u)
 		}
-		// A user who must sign in again cannot open a watcher, and has no list that could change.
+		// A personal upstream would need a watcher for each idle user. A user who must sign in again has no list that could change.
 		if len(s.lists) > 0 && !isPersonal(u) && !current.Caller.Paused {
-			audiences = append(audiences, audienceOf(current, u))
+			keys = append(keys, watcherKey{u.Name, current.VisibleCaller(u), capabilities})
 		}
 	}
-	for name, cancel := range s.own {
+	for name, own := range s.own {
 		if !isWanted[name] {
-			cancel()
+			own.cancel()
 			delete(s.own, name)
 		}
 	}
-	return s.watchers.join(s, audiences)
+	return s.watchers.join(s, keys)
 }
 
 // filterFor returns the subscription to request from one upstream. It omits resources that the caller may not read, because any of them
@@ -204,60 +207,8 @@ func (s *subscription) startOwn(ctx context.Context, u *raftfsm.Upstream) {
 	if s.own[u.Name] != nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	s.own[u.Name] = cancel
-	own := &ownStream{subscription: s, ctx: ctx, upstream: u.Name, wasUnwatched: isPersonal(u)}
-	go s.keepListening(ctx, u, own)
-}
-
-// ownStream is the listener for one client at one upstream.
-type ownStream struct {
-	*subscription
-	ctx            context.Context
-	upstream       string
-	isAcknowledged bool
-	wasUnwatched   bool
-}
-
-func (o *ownStream) request(u *raftfsm.Upstream) (*pipeline.Request, error) {
-	current, err := o.filters.Policies.Refresh(o.req)
-	if err != nil {
-		return nil, err
-	}
-	params := mcp.Object{{Name: "notifications", Value: o.filterFor(u, o.lists).JSON()}}
-	return current.NewSubrequest(u, o.req.Message.ID, "subscriptions/listen", params)
-}
-
-func (o *ownStream) opened(wasDown bool) {
-	if wasDown || o.wasUnwatched {
-		o.suspect(o.upstream, suspicion{at: time.Now(), isAnnounced: wasDown}, o.lists...)
-	}
-	o.wasUnwatched = false
-}
-
-func (o *ownStream) changed(list string) {
-	o.suspect(o.upstream, suspicion{at: time.Now(), isAnnounced: true}, list)
-}
-
-func (o *ownStream) received(m *mcp.Message, body []byte) {
-	switch {
-	case m.Kind == mcp.Request: // only a client with a session is sent requests outside a call
-		o.send(o.ctx, update{notification: body})
-	case m.Method != mcp.MethodAcknowledged:
-		o.send(o.ctx, update{notification: prefix.Message(body, o.upstream)})
-	case !o.isAcknowledged:
-		accepted := update{isFirst: true, tasks: m.TaskIDs}
-		for _, uri := range m.Subscriptions {
-			accepted.uris = append(accepted.uris, prefix.URI(o.upstream, uri))
-		}
-		o.isAcknowledged = true
-		o.send(o.ctx, accepted)
-	}
-}
-
-func (o *ownStream) ended() {
-	if !o.isAcknowledged {
-		o.isAcknowledged = true
-		o.send(o.ctx, update{isFirst: true})
-	}
+	own := &ownStream{subscription: s, upstream: u.Name, gapPauses: retry.Backoff{Min: time.Second, Max: maxGapPause}}
+	own.ctx, own.cancel = context.WithCancel(ctx)
+	s.own[u.Name] = own
+	go s.keepListening(own.ctx, u, own)
 }

@@ -19,10 +19,10 @@ const minRelisten = 5 * time.Second
 type listener interface {
 	// request returns the subrequest for the next attempt.
 	request(*raftfsm.Upstream) (*pipeline.Request, error)
-	// opened is called when the stream has begun. wasDown is true after an outage, from which an upstream may return with other tools.
-	opened(wasDown bool)
+	// opened is called when the stream has begun, or has resumed after a gap.
+	opened()
 	// changed is called for a list_changed notification, and received for other notifications and for requests.
-	changed(list string)
+	changed(list string, at catalog.Moment)
 	received(m *mcp.Message, body []byte)
 	// ended is called after each attempt.
 	ended()
@@ -42,18 +42,17 @@ func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l li
 			_ = retry.Sleep(ctx, delay)
 			continue
 		}
-		receiver := pipeline.Receiver{
-			OnOpen: func() error {
-				a.retries.Record(sub, u, method, nil)
-				sub.Watch.NoteOpen()
-				l.opened(wasDown)
-				return nil
-			},
-			OnMessage: func(body []byte) error {
-				a.dispatch(u, body, l)
-				return nil
-			},
-		}
+		receiver := pipeline.Receiver{OnMessage: a.dispatcher(u, l), OnOpen: func() error {
+			a.retries.Record(sub, u, method, nil)
+			sub.Watch.NoteOpen()
+			if wasDown { // an upstream may return from an outage with other tools
+				for _, list := range mcp.ChangingLists() {
+					a.announce(u, list, l)
+				}
+			}
+			l.opened()
+			return nil
+		}}
 		err = a.upstreams.Subrequest(ctx, sub, &receiver)
 		if err == nil {
 			_, err = receiver.Result()
@@ -76,18 +75,29 @@ func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l li
 	}
 }
 
-func (a *Aggregate) dispatch(u *raftfsm.Upstream, body []byte, l listener) {
-	m, err := mcp.ParseLenient(body)
-	if err != nil || m.Kind == mcp.Response {
-		return
-	}
-	for _, list := range mcp.ChangingLists() {
-		if m.Kind == mcp.Notification && m.Method == mcp.ListChangedMethod(list) {
-			// Invalidate this node's cache too, since another node may be the one that talks to the upstream.
-			a.listings.Changed(u.Name, list)
-			l.changed(list)
-			return
+// dispatcher returns the function that passes the messages of one stream to its listener.
+func (a *Aggregate) dispatcher(u *raftfsm.Upstream, l listener) func(body []byte) error {
+	isAcknowledged := false
+	return func(body []byte) error {
+		m, err := mcp.ParseLenient(body)
+		if err != nil || m.Kind == mcp.Response {
+			return nil
 		}
+		switch list, isChange := mcp.ChangedList(m.Method); {
+		case isChange && m.Kind == mcp.Notification:
+			a.announce(u, list, l)
+		case m.Method == mcp.MethodAcknowledged && isAcknowledged: // a session's stream has been opened again
+			l.opened()
+		default:
+			isAcknowledged = isAcknowledged || m.Method == mcp.MethodAcknowledged
+			l.received(m, body)
+		}
+		return nil
 	}
-	l.received(m, body)
+}
+
+// announce expires all of an upstream's entries, but outdates only the cells of the listener's clients. Otherwise one person's stream would
+// cause everybody's fetches.
+func (a *Aggregate) announce(u *raftfsm.Upstream, list string, l listener) {
+	l.changed(list, a.catalog.Changes.Announce(u.Name, list))
 }

@@ -1,106 +1,99 @@
 package aggregate
 
 import (
+	"cmp"
 	"context"
-	"slices"
-	"strconv"
 	"time"
+
+	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
 	// maxPages limits how many pages of one upstream's list are read.
 	maxPages = 100
-	// pagesWeight is how many times their size the pages of a list take in memory, with the listing that is built from them.
+	// pagesWeight is how many times their size the pages of a list take in memory.
 	pagesWeight = 2
 )
 
-// List is everything that one upstream lists for a caller, under the upstream's own names.
-type List struct {
-	Items   []mcp.Object
-	leftOut mcp.Object
-	ttl     time.Duration
-	// verdicts covers the items that the policies hide too, unless lacksVerdicts is set.
-	verdicts      []filter.Verdict
-	lacksVerdicts bool
-	// hash identifies the upstream's own tools, whoever has asked. It is empty for other lists.
-	hash string
+// pagesRead is a list while it is being read.
+type pagesRead struct {
+	pages    []*content.Page
+	filtered *content.Filtered
+	ttl      time.Duration
+	size     int64
 }
 
-// Fetch reads all pages of an upstream's list. An upstream that does not know the method has an empty list.
-func (a *Aggregate) Fetch(ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream, method string) (List, error) {
-	list, err := a.readPages(ctx, req, u, method)
-	a.noteSize(req, u, method, err)
-	return list, err
-}
-
-func (a *Aggregate) readPages(ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream, method string) (List, error) {
-	member, _ := mcp.IsList(method)
-	list, seen := List{ttl: catalog.MaxListTTL}, map[string]bool{}
+// readPages reads all pages of an upstream's list. An upstream that does not know the method has an empty list.
+func (a *Aggregate) readPages(ctx context.Context, req *pipeline.Request, t target, method string) (*pagesRead, error) {
+	_, isList := mcp.IsList(method)
+	read := &pagesRead{ttl: catalog.MaxListTTL}
 	var params mcp.Object
-	var size int64
 	memory := req.Account().NewHold()
 	defer memory.Release()
 	for range maxPages {
-		result, err := a.ask(ctx, req, u, method, params)
-		if pipeline.IsMethodNotFound(err) {
-			break
-		}
-		if err != nil {
-			return List{}, err
-		}
-		size += pipeline.SizeOf(result)
-		if size > pipeline.MaxList {
-			return List{}, pipeline.ErrListTooLarge
-		}
-		items, err := mcp.ParseArray(result.Get(member))
-		if err != nil {
-			return List{}, err
-		}
-		list.Items = slices.Grow(list.Items, len(items))
-		for _, text := range items {
-			item, err := mcp.ParseObject(text)
-			if err != nil {
-				return List{}, err
-			}
-			if name, _ := item.Text(prefix.KeyOf(member)); !seen[name] { // skip duplicates, which appear if the upstream's pages overlap
-				seen[name], list.Items = true, append(list.Items, item)
-			}
-		}
-		list.ttl = min(list.ttl, ttlOf(result))
-		meta := mcp.ObjectOrEmpty(result.Get("_meta"))
-		hash, _ := meta.Text(filter.MetaPageHash)
-		list.hash += hash
-		verdicts, hasVerdicts := filter.ParseVerdicts(meta)
-		list.verdicts, list.lacksVerdicts = append(list.verdicts, verdicts...), list.lacksVerdicts || !hasVerdicts
-		leftOut := mcp.ObjectOrEmpty(meta.Get(filter.MetaLeftOut))
-		for _, tool := range leftOut {
-			if !seen[tool.Name] {
-				seen[tool.Name], list.leftOut = true, append(list.leftOut, mcp.Member{Name: tool.Name, Value: tool.Value.Clone()})
-			}
-		}
-		cursor, _ := result.Text("nextCursor")
-		if cursor == "" {
-			break
-		}
-		if size >= budget.Small { // the pages so far stay in memory while the next is read
-			if err := memory.Reserve(ctx, pagesWeight*size, size); err != nil {
-				return List{}, err
+		cursor, err := a.readPage(ctx, req, t, method, params, read)
+		switch {
+		case isList && pipeline.IsMethodNotFound(err):
+			read.ttl = 0
+			return read, nil
+		case err != nil:
+			return nil, err
+		case read.size > pipeline.MaxList:
+			return nil, pipeline.ErrListTooLarge
+		case cursor == "" || !isList:
+			return read, nil
+		case read.size >= budget.Small: // the pages so far stay in memory while the next is read
+			if err := memory.Reserve(ctx, pagesWeight*read.size, read.size); err != nil {
+				return nil, pipeline.Overloaded(err)
 			}
 		}
 		params = mcp.Object{{Name: "cursor", Value: mcp.Quote(cursor)}}
 	}
-	return list, nil
+	return read, nil
 }
 
-func ttlOf(result mcp.Object) time.Duration {
-	millis, _ := strconv.ParseInt(string(result.Get("ttlMs")), 10, 64) // zero if absent
-	return time.Duration(min(max(millis, 0), catalog.MaxListTTL.Milliseconds())) * time.Millisecond
+// readPage adds one page to a list, and returns the cursor of the next.
+func (a *Aggregate) readPage(ctx context.Context, req *pipeline.Request, t target, method string, params mcp.Object, read *pagesRead) (
+	cursor string, _ error,
+) {
+	sub, err := req.NewSubrequest(t.Upstream, jsontext.Value("1"), method, params)
+	if err != nil {
+		return "", err
+	}
+	var page *content.Page
+	sub.TakePage = func(taken *content.Page) { page = taken }
+	sub.IsShared = t.sharing != bySession // even if a call opens the client's own session meanwhile
+	if t.sharing == byAll && !t.isLocal {
+		sub.Watch = new(pipeline.Watch) // tells the other node the same
+	}
+	var receiver pipeline.Receiver
+	if err := a.upstreams.Subrequest(ctx, sub, &receiver); err != nil {
+		return "", err
+	}
+	result, err := receiver.Result()
+	if err != nil {
+		return "", err
+	}
+	read.size += pipeline.SizeOf(result)
+	if page != nil {
+		read.size += page.Bytes
+	} else {
+		page, err = a.filters.ParsePage(method, result)
+		if err != nil {
+			return "", err
+		}
+		read.filtered = cmp.Or(read.filtered, new(content.Filtered))
+		filter.ReadFiltered(result, read.filtered)
+	}
+	read.pages = append(read.pages, page)
+	read.ttl = min(read.ttl, catalog.TTLOf(result))
+	cursor, _ = result.Text("nextCursor")
+	return cursor, nil
 }

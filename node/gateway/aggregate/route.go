@@ -2,7 +2,6 @@ package aggregate
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 
@@ -22,7 +21,7 @@ func (a *Aggregate) Route(guard *access.Guard, req *pipeline.Request) (*pipeline
 		return req, nil
 	}
 	if !isSearchTool(req, callToolName) {
-		return a.route(guard.Context(), req)
+		return a.route(guard, req)
 	}
 	params := mcp.ObjectOrEmpty(req.Message.Params)
 	name, _, err := unwrapCall(params)
@@ -30,7 +29,7 @@ func (a *Aggregate) Route(guard *access.Guard, req *pipeline.Request) (*pipeline
 		err = a.explainUnknownName(guard.Context(), req, guard, name)
 	}
 	if err == nil {
-		req, err = a.route(guard.Context(), req)
+		req, err = a.route(guard, req)
 	}
 	return req, pipeline.ForModel(err)
 }
@@ -52,8 +51,8 @@ func (a *Aggregate) namesUsableUpstream(req *pipeline.Request, shown string) boo
 	return a.filters.Policies.MayUse(req, u) || a.filters.Policies.UnknownFacts(req, u) != ""
 }
 
-func (a *Aggregate) route(ctx context.Context, req *pipeline.Request) (*pipeline.Request, error) {
-	name, params, err := a.resolve(ctx, req)
+func (a *Aggregate) route(guard *access.Guard, req *pipeline.Request) (*pipeline.Request, error) {
+	name, params, err := a.resolve(guard, req)
 	if name == "" || err != nil {
 		return req, err
 	}
@@ -86,7 +85,7 @@ func invalidParams(message string) error { return pipeline.Invalid(mcp.CodeInval
 
 // resolve returns the upstream whose tool, prompt, resource or task a message names, or "" if it names none. In the returned params, the
 // item has the name that the upstream uses.
-func (a *Aggregate) resolve(ctx context.Context, req *pipeline.Request) (upstream string, params mcp.Object, err error) {
+func (a *Aggregate) resolve(guard *access.Guard, req *pipeline.Request) (upstream string, params mcp.Object, err error) {
 	m := req.Message
 	params = mcp.ObjectOrEmpty(m.Params)
 	var name string
@@ -97,7 +96,7 @@ func (a *Aggregate) resolve(ctx context.Context, req *pipeline.Request) (upstrea
 				return "", nil, err
 			}
 		}
-		upstream, name, err = a.resolveName(ctx, req, kindOf(m.Method), name)
+		upstream, name, err = a.resolveName(guard, req, kindOf(m.Method), name)
 		params = params.Set("name", mcp.Quote(name))
 	case "resources/read", "skills/get":
 		upstream, name, err = resolveURI(m.URI)
@@ -108,7 +107,7 @@ func (a *Aggregate) resolve(ctx context.Context, req *pipeline.Request) (upstrea
 			upstream, name, err = resolveURI(m.Ref.URI)
 		} else {
 			member = "name"
-			upstream, name, err = a.resolveName(ctx, req, toolset.Prompt, m.Ref.Name)
+			upstream, name, err = a.resolveName(guard, req, toolset.Prompt, m.Ref.Name)
 		}
 		ref := mcp.ObjectOrEmpty(params.Get("ref"))
 		params = params.SetObject("ref", ref.Set(member, mcp.Quote(name)))
@@ -133,7 +132,7 @@ func resolveURI(prefixed string) (upstream, uri string, err error) {
 }
 
 // resolveName finds the upstream of a tool or prompt, and the name that it has there.
-func (a *Aggregate) resolveName(ctx context.Context, req *pipeline.Request, kind toolset.Kind, shown string) (upstream, name string,
+func (a *Aggregate) resolveName(guard *access.Guard, req *pipeline.Request, kind toolset.Kind, shown string) (upstream, name string,
 	err error,
 ) {
 	view := a.state.Read()
@@ -155,7 +154,7 @@ func (a *Aggregate) resolveName(ctx context.Context, req *pipeline.Request, kind
 		))
 	}
 	if exists && toolname.MayBeShortened(shown) && a.filters.Policies.MayUse(req, u) {
-		full, err := a.fullName(ctx, req, kind, u, shown)
+		full, err := a.fullName(guard, req, kind, u, shown)
 		return upstream, cmp.Or(full, name), err // if no full name was found, the name was not shortened and merely ends like a hash
 	}
 	return upstream, name, nil
@@ -163,13 +162,13 @@ func (a *Aggregate) resolveName(ctx context.Context, req *pipeline.Request, kind
 
 // fullName returns the upstream's own name for a tool or prompt whose name /mcp has shortened with a hash (see prefix.Name). It returns ""
 // if no item matches.
-func (a *Aggregate) fullName(ctx context.Context, req *pipeline.Request, kind toolset.Kind, u *raftfsm.Upstream, shown string) (string,
+func (a *Aggregate) fullName(guard *access.Guard, req *pipeline.Request, kind toolset.Kind, u *raftfsm.Upstream, shown string) (string,
 	error,
 ) {
 	matches := func(name string) bool { return slices.Contains(toolname.Spellings(u.Name, name), shown) }
 	method := "prompts/list"
 	if kind == toolset.Tool {
-		if name, ok := a.filters.Tools.FullName(req, u, shown); ok {
+		if name, ok := a.catalog.Tools.FullName(req, u, shown); ok {
 			return name, nil
 		}
 		if u.PerUser() { // check the known tools first, because this upstream cannot be listed until the user connects an account
@@ -184,13 +183,14 @@ func (a *Aggregate) fullName(ctx context.Context, req *pipeline.Request, kind to
 		}
 		method = "tools/list"
 	}
-	list, err := a.Fetch(ctx, req, u, method)
-	if err != nil {
-		return "", invalidParams(err.Error())
+	r := a.newReader(req, guard)
+	got := r.load(guard.Context(), r.demand(u, method))
+	if got.list == nil {
+		return "", invalidParams(got.err.Error())
 	}
-	for _, item := range list.Items {
-		if name, _ := item.Text("name"); matches(name) {
-			return name, nil
+	for item := range got.list.Items() {
+		if matches(item.Name) && r.mayList(u, method, item) {
+			return item.Name, nil
 		}
 	}
 	return "", nil
@@ -200,7 +200,7 @@ func (a *Aggregate) fullName(ctx context.Context, req *pipeline.Request, kind to
 // MCP Apps, which know only their own server's tool names. It returns nil unless exactly one upstream fits.
 func (a *Aggregate) upstreamOfView(req *pipeline.Request, tool string) (found *raftfsm.Upstream) {
 	for _, u := range a.Usable(req) {
-		if a.filters.Tools.IsCallableByView(req, u, tool) {
+		if a.catalog.Tools.IsCallableByView(req, u, tool) {
 			if found != nil {
 				return nil
 			}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/node/gateway/search"
@@ -85,18 +85,24 @@ func isForModel(tool mcp.Object) bool {
 // CheckModelMayCall lets call_tool run only the tools that find_tools could return. The host cannot keep the model from a tool that is
 // reserved for a view, because it never sees the tool's definition. req has been routed and authorized.
 func (a *Aggregate) CheckModelMayCall(ctx context.Context, req *pipeline.Request, guard *access.Guard) error {
-	charged := *req
-	charged.CallerCharged, charged.UpstreamCharged = true, true
-	u := req.Upstream
-	tool := req.Message.Name
-	l := a.loader(&charged, guard, "tools/list")
-	// A call outdates the listing for find_tools, but a tool that the listing has needs no new one.
-	state := l.stored(u)
-	exists, hidden := state.Listing.Index().Lookup(tool)
-	if !exists || state.IsChanged || state.Err == nil && !isRecent(state) {
-		got, err := l.load(ctx, u, func(catalog.State) bool { return false })
-		if exists, hidden = got.Index().Lookup(tool); err != nil && !exists {
-			return err
+	r, u, tool := a.newReader(req, guard), req.Upstream, req.Message.Name
+	r.req.CallerCharged, r.req.UpstreamCharged = true, true
+	lookUp := func(got loaded) (exists, hidden bool) {
+		listing, _ := r.listingOf(got, "tools/list")
+		return listing.Index().Lookup(tool)
+	}
+	// Unlike find_tools, this accepts a list from before the client's last call, if that has the tool.
+	var exists, hidden bool
+	if got, ok := r.stored(r.toolsForCall(u, catalog.ShareTime)); ok {
+		exists, hidden = lookUp(got)
+	}
+	if !exists {
+		d := r.demand(u, "tools/list")
+		d.query.After = a.lastUse(req, u).ended
+		got := r.load(ctx, d)
+		exists, hidden = lookUp(got)
+		if got.err != nil && !exists {
+			return got.err
 		}
 	}
 	switch name := prefix.Name(u.Name, tool); {
@@ -108,17 +114,6 @@ func (a *Aggregate) CheckModelMayCall(ctx context.Context, req *pipeline.Request
 	return nil
 }
 
-// outdateSearch is called when a request has ended. A tool call may have added tools, and an upstream announces that only to a client
-// that listens, so the next search lists that upstream again. A listing from another region remains valid for its ttlMs.
-func (a *Aggregate) outdateSearch(req *pipeline.Request) {
-	if !req.Is("tools/call") || !usesSearch(req) {
-		return
-	}
-	if key := a.loader(req, nil, "tools/list").key(req.Upstream); !isUnexpired(req.Upstream, a.listings.State(key)) {
-		a.listings.Outdate(key)
-	}
-}
-
 // explainUnknownName returns the failure of a call_tool whose name does not begin with an upstream that the caller may use. The upstream
 // is never guessed, since another one may have a tool of that name too. The model gets the candidates instead.
 func (a *Aggregate) explainUnknownName(ctx context.Context, req *pipeline.Request, guard *access.Guard, shown string) error {
@@ -127,7 +122,10 @@ func (a *Aggregate) explainUnknownName(ctx context.Context, req *pipeline.Reques
 	if _, name, isPrefixed := prefix.SplitName(shown); isPrefixed {
 		query = name
 	}
-	hits, _ := a.loader(&charged, guard, "tools/list").search(ctx, query, maxCandidates)
+	hits, _, err := a.search(ctx, &charged, guard, query, maxCandidates)
+	if err != nil {
+		return err
+	}
 	message := fmt.Sprintf("there is no tool %q: use a name that find_tools has returned", pipeline.Truncate(shown, maxReasonBytes))
 	var candidates []string
 	for _, hit := range hits {
@@ -143,27 +141,30 @@ func (a *Aggregate) explainUnknownName(ctx context.Context, req *pipeline.Reques
 
 // listSearchTools answers tools/list in search mode: find_tools, call_tool, and the tools that an operator has pinned to be always listed.
 // It asks only the upstreams that have such tools.
-func (a *Aggregate) listSearchTools(ctx context.Context, req *pipeline.Request, out *pipeline.Response) (mcp.Object, error) {
+func (a *Aggregate) listSearchTools(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	usable, pinned := a.Usable(req), a.pinnedTools(req)
+	offered := a.hashOffered(req, usable)
 	var names []string
 	for _, u := range usable {
 		names = append(names, u.Name)
 	}
 	withPinned := slices.DeleteFunc(usable, func(u *raftfsm.Upstream) bool { return !pinned.covers(u) })
-	l, done := a.listLoader(req, out.Guard, "tools/list")
-	defer done()
-	parts := fanOut(ctx, l, withPinned, l.show)
-	// Collect all tools in one part, because page never splits a part. The other parts stay only to report their errors.
-	all := shownItems{items: searchTools(names)}
-	for i, p := range parts {
-		for _, item := range p.value.items {
-			if slices.ContainsFunc(pinned, func(id string) bool { return toolname.Selects(id, p.upstream, item.Name) }) {
-				all.items, parts[i].err = append(all.items, item), nil
+	lists, err := a.loadForClient(ctx, req, out.Guard, withPinned)
+	if err != nil {
+		return err
+	}
+	page := a.newMergedPage(req, out.Guard, offered)
+	page.ttl = 0
+	page.addItems(findDefinition(names))
+	page.addItems([]byte(callDefinition))
+	for _, got := range lists {
+		for _, item := range page.serve(got).Items {
+			if slices.ContainsFunc(pinned, func(id string) bool { return toolname.Selects(id, got.Name, item.Name) }) {
+				page.addItems(item.Definition)
 			}
 		}
-		parts[i].value = shownItems{}
 	}
-	return a.page(req, append(parts, part[shownItems]{value: all}))
+	return page.send(ctx, out)
 }
 
 // toolIDs holds names of tools, and patterns for them.
@@ -185,7 +186,7 @@ func (a *Aggregate) pinnedTools(req *pipeline.Request) toolIDs {
 	return pinned
 }
 
-func searchTools(upstreams []string) []catalog.Item {
+func findDefinition(upstreams []string) []byte {
 	if len(upstreams) > maxNamedUpstreams {
 		upstreams = append(upstreams[:maxNamedUpstreams], "and more")
 	}
@@ -195,62 +196,61 @@ func searchTools(upstreams []string) []catalog.Item {
 		{Name: "inputSchema", Value: jsontext.Value(findSchema)},
 		{Name: "annotations", Value: jsontext.Value(`{"readOnlyHint":true,"openWorldHint":false}`)},
 	}
-	return []catalog.Item{{Definition: find.JSON()}, {Definition: []byte(callDefinition)}}
+	return find.JSON()
 }
 
 // findTools answers find_tools.
-func (a *Aggregate) findTools(ctx context.Context, req *pipeline.Request, out *pipeline.Response) (mcp.Object, error) {
+func (a *Aggregate) findTools(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	in := struct {
 		Query string
 		Limit float64
 	}{Limit: defaultResults}
 	if json.Unmarshal(req.Message.Arguments, &in) != nil || strings.TrimSpace(in.Query) == "" || in.Limit < 1 {
-		return pipeline.FailedTool(`find_tools takes {"query": "what you want to do", "limit": 10}`), nil
+		return out.Result(req, pipeline.FailedTool(`find_tools takes {"query": "what you want to do", "limit": 10}`))
 	}
-	hits, missing := a.loader(req, out.Guard, "tools/list").search(ctx, in.Query, int(min(in.Limit, maxResults)))
-	if _, err := out.Guard.Check(); err != nil {
-		return nil, err
+	hits, missing, err := a.search(ctx, req, out.Guard, in.Query, int(min(in.Limit, maxResults)))
+	if err == nil {
+		_, err = out.Guard.Check()
+	}
+	if err != nil {
+		return err
 	}
 	var tools []jsontext.Value
 	for _, hit := range hits {
 		tools = append(tools, hit.Definition)
 	}
 	found := mcp.Object{{Name: "tools", Value: mcp.Array(tools)}}.SetObject("unavailable", missing).JSON()
-	return mcp.Object{{Name: "content", Value: pipeline.TextContent(string(found))}, {Name: "structuredContent", Value: found}}, nil
+	result := mcp.Object{{Name: "content", Value: pipeline.TextContent(string(found))}, {Name: "structuredContent", Value: found}}
+	return out.Result(req, result)
 }
 
 // search returns the caller's tools that match a query best, and the upstreams that could not be searched, with the reasons.
-func (l loader) search(ctx context.Context, query string, limit int) (hits []catalog.Item, missing mcp.Object) {
-	l = l.sharing(time.Time{})
+func (a *Aggregate) search(ctx context.Context, req *pipeline.Request, guard *access.Guard, query string, limit int) (
+	hits []content.ShownItem, missing mcp.Object, _ error,
+) {
+	r := a.newReader(req, guard)
+	lists, err := r.fanOut(ctx, a.Usable(req), func(u *raftfsm.Upstream) *demand {
+		d := r.recentTools(r.target(u), catalog.ShareTime)
+		d.query.After = a.lastUse(req, u).ended
+		return d
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	r = a.newReader(req, guard) // the policies may have changed during the wait
+	missing = a.unknownUpstreams(req)
 	var indexes []*search.Index
-	var due []*raftfsm.Upstream
-	usable, parts := l.Usable(l.req), map[string]part[loaded]{}
-	for _, u := range usable { // most listings are recent, and need no goroutine
-		if state := l.stored(u); state.IsCurrent && isRecent(state) && l.mayUseStored(u) {
-			parts[u.Name] = part[loaded]{value: loaded{Listing: state.Listing}, err: state.Err}
+	for _, got := range lists {
+		listing, err := r.listingOf(got, "tools/list")
+		if err == nil && asksToConnect(got.Upstream, got.list) { // no query would find that tool
+			connect := prefix.Name(got.Name, pipeline.ConnectTool(got.Upstream))
+			err = fmt.Errorf("the user has no account there yet: the tool %s says how to connect one", connect)
+		}
+		if err != nil {
+			missing = append(missing, unavailable(got.Name, err))
 		} else {
-			due = append(due, u)
+			indexes = append(indexes, listing.Index())
 		}
 	}
-	load := func(ctx context.Context, u *raftfsm.Upstream) (loaded, error) { return l.load(ctx, u, isRecent) }
-	for _, p := range fanOut(ctx, l, due, load) {
-		parts[p.upstream] = p
-	}
-	missing = l.unknownUpstreams(l.req)
-	for _, u := range usable {
-		p, connect := parts[u.Name], pipeline.ConnectTool(u)
-		if asksToConnect(u, p.value.Listing) { // no query would find that tool
-			p.err = fmt.Errorf("the user has no account there yet: the tool %s says how to connect one", prefix.Name(u.Name, connect))
-		} else if p.value.Listing != nil {
-			indexes = append(indexes, p.value.Index())
-		}
-		if p.err != nil && !p.value.isStandIn {
-			missing = append(missing, unavailable(u.Name, p.err))
-		}
-	}
-	view := l.state.Read()
-	return slices.DeleteFunc(search.Rank(indexes, query, limit), func(hit catalog.Item) bool {
-		u, ok := view.Upstream(hit.Upstream)
-		return !ok || !l.mayList(u, hit)
-	}), missing
+	return search.Rank(indexes, query, limit), missing, nil
 }

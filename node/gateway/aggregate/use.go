@@ -1,12 +1,19 @@
 package aggregate
 
 import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-const maxUses = 100_000
+const (
+	maxUses = 100_000
+	// sessionEndDelay is how long after the end of a use its session is gone: the client's stream must let go of it, and a sweep must find it.
+	sessionEndDelay = maxCheckInterval + 20*time.Second
+)
 
 // clientName names a client by its session. All clients without a session of one caller have the same name, as they share their sessions
 // at upstreams.
@@ -16,31 +23,65 @@ func clientNameOf(req *pipeline.Request) clientName {
 	return clientName{req.Caller.Agent.Name, req.Caller.UserID(), req.Client.SessionName}
 }
 
-// use says that a client has recently used an upstream whose notifications for it no watcher hears.
-type use struct {
+type useKey struct {
 	client   clientName
 	upstream string
 }
 
+// use describes a client's last call to an upstream, which may have changed the upstream's lists.
+type use struct {
+	ended catalog.Moment
+	// needsOwnStream is set if no watcher hears the upstream's notifications for this client.
+	needsOwnStream bool
+	// until is when an upstream session would become idle.
+	until catalog.Moment
+}
+
 // NoteCall is called when a request has ended. mayHaveSession is true if the client has, or may have, a session of its own at the upstream.
 func (a *Aggregate) NoteCall(req *pipeline.Request, mayHaveSession bool) {
-	if !req.Prefixed || !req.IsAboutItem() {
-		return
+	needsOwnStream := mayHaveSession || isPersonal(req.Upstream)
+	// A client that searches must find a tool that its call has added, although it does not listen.
+	if req.Prefixed && req.IsAboutItem() && (needsOwnStream || usesSearch(req)) {
+		a.noteUse(req, req.Upstream, needsOwnStream)
 	}
-	a.outdateSearch(req)
-	if !mayHaveSession && !isPersonal(req.Upstream) {
-		return
+}
+
+func (a *Aggregate) noteUse(req *pipeline.Request, u *raftfsm.Upstream, needsOwnStream bool) {
+	a.storeUse(req, u, use{ended: a.catalog.Changes.Now(), needsOwnStream: needsOwnStream})
+}
+
+// prolongUse is called for a client's list in its own session, which restarts the session's idle timeout.
+func (a *Aggregate) prolongUse(req *pipeline.Request, u *raftfsm.Upstream) {
+	if last := a.lastUse(req, u); last.needsOwnStream && a.sessionEnd(req, u) == 0 {
+		a.storeUse(req, u, last)
 	}
-	key := use{clientNameOf(req), req.Upstream.Name}
-	_, wasInUse := a.uses.Get(key)
-	a.uses.PutSized(key, struct{}{}, 0, session.IdleTimeout(req.Client.SessionName))
-	if !wasInUse {
-		a.watchers.wakeClient(key.client)
+}
+
+func (a *Aggregate) storeUse(req *pipeline.Request, u *raftfsm.Upstream, last use) {
+	wasInUse, idleTimeout := a.isInUse(req, u), session.IdleTimeout(req.Client.SessionName)
+	last.until = a.catalog.Changes.Now().Add(idleTimeout)
+	a.uses.PutSized(useKey{clientNameOf(req), u.Name}, last, 0, idleTimeout+time.Hour) // a later stream must still learn of its end
+	if last.needsOwnStream && !wasInUse {
+		a.watchers.wakeClient(clientNameOf(req))
 	}
+}
+
+func (a *Aggregate) lastUse(req *pipeline.Request, u *raftfsm.Upstream) use {
+	last, _ := a.uses.Get(useKey{clientNameOf(req), u.Name})
+	return last
 }
 
 // isInUse reports whether the client's stream needs a stream of its own to an upstream. That lasts as long as an idle session would.
 func (a *Aggregate) isInUse(req *pipeline.Request, u *raftfsm.Upstream) bool {
-	_, ok := a.uses.Get(use{clientNameOf(req), u.Name})
-	return ok
+	last := a.lastUse(req, u)
+	return last.needsOwnStream && a.catalog.Changes.Now() < last.until
+}
+
+// sessionEnd returns the moment by which the client's idle session in another region was gone, or zero if that is still to come.
+func (a *Aggregate) sessionEnd(req *pipeline.Request, u *raftfsm.Upstream) catalog.Moment {
+	last := a.lastUse(req, u)
+	if end := last.until.Add(sessionEndDelay); last.needsOwnStream && end < a.catalog.Changes.Now() {
+		return end
+	}
+	return 0
 }

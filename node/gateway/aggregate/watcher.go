@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -22,26 +21,13 @@ const minGapInterval = 30 * time.Second
 
 var errNoMember = errors.New("no client of this watcher has access any more")
 
-// isPersonal reports whether an upstream gets a credential or an assertion of the caller's own. Such an upstream has no watcher, which
-// would be a stream for each idle user.
-func isPersonal(u *raftfsm.Upstream) bool { return u.PerUser() || u.Assertion.Enabled }
-
-// audience names the callers that an upstream cannot tell apart. They share its lists and one watcher.
-type audience struct {
-	upstream string
-	visible  pipeline.VisibleCaller
-}
-
-func audienceOf(req *pipeline.Request, u *raftfsm.Upstream) audience {
-	return audience{u.Name, req.VisibleCaller(u)}
-}
-
-// watcher is the listener for one audience. It only signals that a list may have changed, and passes on no content. It is opened, and
+// watcher is the listener for one watcherKey. It only signals that a list may have changed, and passes on no content. It is opened, and
 // audited, as a request of one member, but lasts until the last member has left.
 type watcher struct {
-	all      *watchers
-	audience audience
-	cancel   context.CancelFunc
+	all    *watchers
+	key    watcherKey
+	heard  heard
+	cancel context.CancelFunc
 	// ready ends when the upstream has accepted or refused the first stream, or has taken too long.
 	ready    context.Context
 	setReady context.CancelFunc
@@ -51,105 +37,17 @@ type watcher struct {
 	reopened  chan struct{} // signals that changes may have been missed between two streams
 }
 
-// watchers holds the node's watchers, and the subscriptions that they serve.
-type watchers struct {
-	aggregate *Aggregate
-
-	mu         sync.Mutex // protects the following
-	byAudience map[audience]*watcher
-	// joined has the watchers of each subscription, ordered by upstream. A watcher has no list of its members: signals are rare, and this way
-	// a pair of client and upstream costs one pointer.
-	joined   map[*subscription][]*watcher
-	byClient map[clientName][]*subscription
-}
-
-func newWatchers(a *Aggregate) *watchers {
-	return &watchers{
-		aggregate: a, byAudience: map[audience]*watcher{}, joined: map[*subscription][]*watcher{}, byClient: map[clientName][]*subscription{},
-	}
-}
-
-func (all *watchers) add(s *subscription) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	name := clientNameOf(s.req)
-	all.joined[s] = nil
-	all.byClient[name] = append(all.byClient[name], s)
-}
-
-func (all *watchers) remove(s *subscription) {
-	all.join(s, nil)
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	name := clientNameOf(s.req)
-	delete(all.joined, s)
-	all.byClient[name] = slices.DeleteFunc(all.byClient[name], func(other *subscription) bool { return other == s })
-	if len(all.byClient[name]) == 0 {
-		delete(all.byClient, name)
-	}
-}
-
-// join makes a subscription a member of the watchers of the audiences, which are ordered by upstream, and of no others. It returns them.
-func (all *watchers) join(s *subscription, audiences []audience) []*watcher {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	earlier := all.joined[s]
-	if slices.EqualFunc(earlier, audiences, func(w *watcher, a audience) bool { return w.audience == a }) {
-		return earlier
-	}
-	joined := make([]*watcher, len(audiences))
-	for i, a := range audiences {
-		if all.byAudience[a] == nil {
-			all.byAudience[a] = all.start(a)
-		}
-		joined[i] = all.byAudience[a]
-		joined[i].members++
-	}
-	for _, w := range earlier {
-		w.members--
-		if w.members == 0 {
-			w.cancel()
-			delete(all.byAudience, w.audience)
-		}
-	}
-	all.joined[s] = joined
-	return joined
-}
-
-func (all *watchers) start(a audience) *watcher {
+func startWatcher(all *watchers, key watcherKey) *watcher {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watcher{all: all, audience: a, cancel: cancel, reopened: make(chan struct{}, 1)}
-	w.ready, w.setReady = context.WithTimeout(ctx, fanOutTimeout)
-	go w.checkGaps(ctx)
+	w := &watcher{all: all, key: key, cancel: cancel, reopened: make(chan struct{}, 1)}
+	w.ready, w.setReady = context.WithTimeout(ctx, handshakeTimeout)
+	go w.closeGaps(ctx)
 	go func() {
-		if u, ok := all.aggregate.state.Read().Upstream(a.upstream); ok { // otherwise its members are about to leave
+		if u, ok := all.aggregate.state.Read().Upstream(key.upstream); ok { // otherwise its members are about to leave
 			all.aggregate.keepListening(ctx, u, w)
 		}
 	}()
 	return w
-}
-
-func (all *watchers) has(a audience) bool {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	return all.byAudience[a] != nil
-}
-
-// wakeClient wakes the subscriptions of one client.
-func (all *watchers) wakeClient(name clientName) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for _, s := range all.byClient[name] {
-		s.wakeFollower()
-	}
-}
-
-func (all *watchers) wakeAll() {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for s := range all.joined {
-		s.wakeFollower()
-	}
 }
 
 // subscriptions returns the members, in no particular order.
@@ -157,8 +55,8 @@ func (w *watcher) subscriptions() (members []*subscription) {
 	w.all.mu.Lock()
 	defer w.all.mu.Unlock()
 	for s, joined := range w.all.joined {
-		i, ok := slices.BinarySearchFunc(joined, w.audience.upstream, func(other *watcher, name string) int {
-			return strings.Compare(other.audience.upstream, name)
+		i, ok := slices.BinarySearchFunc(joined, w.key.upstream, func(other *watcher, name string) int {
+			return strings.Compare(other.key.upstream, name)
 		})
 		if ok && joined[i] == w {
 			members = append(members, s)
@@ -167,13 +65,13 @@ func (w *watcher) subscriptions() (members []*subscription) {
 	return members
 }
 
-// anyMember returns the request of a member that may use the upstream, without that member's session and capabilities.
+// anyMember returns the request of a member that may use the upstream, with the watcher's capabilities and without a session.
 func (w *watcher) anyMember(u *raftfsm.Upstream) (*pipeline.Request, error) {
 	policies := w.all.aggregate.filters.Policies
 	for _, s := range w.subscriptions() {
 		req, err := policies.Refresh(s.req.WithoutMessage())
-		if err == nil && !req.Caller.Paused && !isPersonal(u) && audienceOf(req, u) == w.audience && policies.MayUse(req, u) {
-			req.Client.SessionName, req.Client.Capabilities = "", nil
+		if err == nil && !req.Caller.Paused && !isPersonal(u) && req.VisibleCaller(u) == w.key.visible && policies.MayUse(req, u) {
+			req.Client.SessionName, req.Client.Capabilities = "", jsontext.Value(w.key.capabilities)
 			return req, nil
 		}
 	}
@@ -193,77 +91,84 @@ func (w *watcher) request(u *raftfsm.Upstream) (*pipeline.Request, error) {
 	return sub, err
 }
 
-func (w *watcher) opened(wasDown bool) {
-	switch {
-	case wasDown:
-		w.signalAll(true)
-	case w.hasOpened:
+func (w *watcher) opened() {
+	if w.hasOpened {
 		select {
 		case w.reopened <- struct{}{}:
 		default:
 		}
+		return
 	}
 	w.hasOpened = true
+	w.heard.noteGap(w.all.aggregate.catalog.Changes.Now())
+	w.wakeMembers()
 }
 
-// checkGaps looks for changes that fell between two streams: the upstream may have restarted, and in another region a stream ends with its
-// opener's access. Many proxies cut every quiet stream after a minute, so it lists the tools itself before it makes all members compare.
-func (w *watcher) checkGaps(ctx context.Context) {
-	listings := w.all.aggregate.listings
+// closeGaps reports the gaps between two streams. Many proxies cut every quiet stream after a minute, so it fetches the tools first. If
+// they are unchanged, the members need not be woken. For another region they are not told at all, because each would make a trip.
+func (w *watcher) closeGaps(ctx context.Context) {
 	var lastHash string
-	var lastChange catalog.Tick
+	var lastGap catalog.Moment
 	for {
 		select {
 		case <-w.reopened:
 		case <-ctx.Done():
 			return
 		}
-		hash := w.hashTools(ctx)
-		change, _ := listings.LastChange(w.audience.upstream, "tools/list")
-		if hash == "" || hash != lastHash || change > lastChange { // after an announced change, the members no longer have lastHash
-			w.signalAll(false)
+		gap := w.all.aggregate.catalog.Changes.Now()
+		hash, isLocal := w.hashTools(ctx, gap)
+		mayDiffer := hash == "" || hash != lastHash || w.heard.last("tools").announced > lastGap
+		if mayDiffer || isLocal {
+			w.heard.noteGap(gap)
 		}
-		lastHash = hash
-		lastChange, _ = listings.LastChange(w.audience.upstream, "tools/list")
+		if mayDiffer {
+			for _, list := range mcp.ChangingLists() { // no stream follows the lists of clients that do not listen
+				w.all.aggregate.catalog.Changes.Announce(w.key.upstream, list)
+			}
+			w.wakeMembers()
+		}
+		lastHash, lastGap = hash, gap
 		if retry.Sleep(ctx, minGapInterval) != nil {
 			return
 		}
 	}
 }
 
-// hashTools returns the hash of the upstream's present tools, or "" if that is not known.
-func (w *watcher) hashTools(ctx context.Context) string {
+// hashTools returns the hash of the upstream's tools after a gap, or "" if that is not known.
+func (w *watcher) hashTools(ctx context.Context, gap catalog.Moment) (hash string, isLocal bool) {
 	a := w.all.aggregate
-	u, ok := a.state.Read().Upstream(w.audience.upstream)
+	u, ok := a.state.Read().Upstream(w.key.upstream)
 	if !ok {
-		return ""
+		return "", false
 	}
 	req, err := w.anyMember(u)
 	if err != nil {
-		return ""
+		return "", false
 	}
-	req.ChangedAt = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, defaultFetchTimeout)
-	defer cancel()
-	list, _ := a.Fetch(ctx, req, u, "tools/list")
-	return list.hash
+	r := a.newReader(req, nil)
+	t := r.targetWith(u, a.upstreams.IsLocal(u), byAll)
+	q := r.query(t, "tools/list")
+	q.Changed, q.Cause = gap, catalog.AfterGap
+	fetch, _ := a.catalog.Entries.Fetch(ctx, q, r.fetcher(t, q, 0))
+	switch <-fetch.Done; {
+	case fetch.Err != nil, fetch.AsOf < gap:
+		return "", t.isLocal
+	case fetch.List.Filtered != nil:
+		return fetch.List.Filtered.Original, t.isLocal
+	}
+	return string(fetch.List.Digest[:]), t.isLocal
 }
 
-func (w *watcher) signalAll(isAnnounced bool) {
-	for _, list := range mcp.ChangingLists() {
-		w.all.aggregate.listings.Changed(w.audience.upstream, list)
-	}
-	w.signal(isAnnounced, mcp.ChangingLists()...)
-}
-
-func (w *watcher) signal(isAnnounced bool, lists ...string) {
-	reason := suspicion{at: time.Now(), isAnnounced: isAnnounced}
+func (w *watcher) wakeMembers() {
 	for _, s := range w.subscriptions() {
-		s.suspect(w.audience.upstream, reason, lists...)
+		s.wakeDetector()
 	}
 }
 
-func (w *watcher) changed(list string) { w.signal(true, list) }
+func (w *watcher) changed(list string, at catalog.Moment) {
+	w.heard.noteAnnouncement(list, at)
+	w.wakeMembers()
+}
 
 func (w *watcher) received(m *mcp.Message, _ []byte) {
 	if m.Method == mcp.MethodAcknowledged {

@@ -164,7 +164,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	req := p.Request()
 	version := pipeline.VersionOf(req.Upstream)
 	if err := c.breaker.allow(version, time.Now()); err != nil {
-		return nil, err
+		return nil, pipeline.Outage{Err: err}
 	}
 	if err := attempt.AddAssertion(ctx); err != nil {
 		return nil, err
@@ -197,12 +197,13 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 		case t.refusal != nil:
 			return nil, t.refusal
 		case !connected:
-			return nil, err
+			return nil, pipeline.Outage{Err: err}
 		case ok && timeout.Timeout():
 			err = fmt.Errorf("%w (%w)", pipeline.ErrTimeout, err)
 		}
-		return nil, &noResponseError{err}
+		return nil, &noResponseError{pipeline.Outage{Err: err}}
 	}
+	p.NoteStatus(resp.StatusCode)
 	c.noteFraming(version, &out, resp)
 	out.Cookies.update(resp.Header)
 	concealHeader(resp.Header, secrets)

@@ -40,7 +40,7 @@ func (o opener) Failed(error) (othersMayTry bool) {
 // IsPassive implements session.Opener. A client of /mcp opens its streams again with each access token, whether or not it is in use.
 func (o opener) IsPassive() bool {
 	req := o.permit.Request()
-	return req.IsForAggregate() && req.IsStream()
+	return req.IsForAggregate() && req.IsStream() || req.IsBackgroundList() && !req.IsShared
 }
 
 // Open implements session.Opener.

@@ -2,16 +2,17 @@ package catalog
 
 import (
 	"crypto/sha256"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
-// maxQuietClients limits how many clients are remembered although they do not listen. A client that is forgotten loses nothing, but its
-// next stream has to fetch its lists again.
-const maxQuietClients = 20_000
+// These limit the clients that are remembered although they do not listen. A forgotten client's next stream fetches its lists again.
+const maxQuietClients, quietLifetime = 20_000, time.Hour
 
 // ClientKey names a client of /mcp. The clients without a session of one caller share a key if they ask in the same way.
 type ClientKey struct {
@@ -21,166 +22,155 @@ type ClientKey struct {
 	Variant [sha256.Size]byte
 }
 
-// Clients remembers what each client of /mcp has got in its lists, so that its stream can tell it of changes. The memory outlasts a stream,
-// because a client opens a new one with each access token.
+// Clients has a row for each client of /mcp, with what that has got in its lists. The row outlasts a stream, because a client opens a new
+// one with each access token.
 type Clients struct {
-	mu        sync.Mutex // protects the following, and the fields of all clients and followers
+	mu        sync.Mutex // protects the following, and the fields of all clients and copies
 	listening map[ClientKey]*client
 	quiet     *lru.Cache[ClientKey, *client]
 }
 
 type client struct {
-	served    Row
-	selection [sha256.Size]byte
-	listed    map[string]time.Time // when the last response ended, by method
-	followers map[*Follower]struct{}
+	served row
+	listed map[string]Moment // when the last response was made, by method
+	copies []*RowCopy
 }
 
-// NewClients returns Clients that know of none.
-func NewClients() *Clients {
+func newClients() *Clients {
 	return &Clients{
-		listening: map[ClientKey]*client{}, quiet: lru.New[ClientKey, *client](lru.Limits{Entries: maxQuietClients, TTL: entryLifetime}),
+		listening: map[ClientKey]*client{}, quiet: lru.New[ClientKey, *client](lru.Limits{Entries: maxQuietClients, TTL: quietLifetime}),
 	}
 }
 
-func (k *Clients) find(key ClientKey) *client {
+func (k *Clients) findLocked(key ClientKey) *client {
 	if c := k.listening[key]; c != nil {
 		return c
 	}
-	return k.quiet.GetOrPut(key, func() *client { return &client{listed: map[string]time.Time{}} })
+	return k.quiet.GetOrPut(key, func() *client { return &client{listed: map[string]Moment{}} })
 }
 
-// LastListed returns when the client last got a response to a method, or the zero time.
-func (k *Clients) LastListed(key ClientKey, method string) time.Time {
+// Served returns what the client last got in a slot, and when it last got the first page of that list.
+func (k *Clients) Served(key ClientKey, slot Slot) (_ Cell, listed Moment) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.find(key).listed[method]
+	c := k.findLocked(key)
+	cell, _ := c.served.get(slot)
+	return cell, c.listed[slot.Method]
 }
 
-// NoteListed records that the client gets a response to a method now.
-func (k *Clients) NoteListed(key ClientKey, method string) {
+// NoteListed records that the client gets the first page of a list.
+func (k *Clients) NoteListed(key ClientKey, method string, now Moment) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	c := k.find(key)
-	c.listed[method] = time.Now()
-	if len(c.followers) == 0 {
+	c := k.findLocked(key)
+	c.listed[method] = now
+	if len(c.copies) == 0 {
 		k.quiet.Put(key, c) // restarts its lifetime
 	}
 }
 
-// Served returns what the client last got in a slot.
-func (k *Clients) Served(key ClientKey, slot Slot) (Served, bool) {
+// NoteServed records a part of a client's list, and wakes the client's streams, since that part may be outdated already.
+func (k *Clients) NoteServed(key ClientKey, served Cell) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.find(key).served.Get(slot)
-}
-
-// NoteServed records what a client's list has contained, and tells its followers if that is news. selection is as for NewKey.
-func (k *Clients) NoteServed(key ClientKey, selection [sha256.Size]byte, s Served) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	c := k.find(key)
-	c.selection = selection
-	if isNews := c.served.Put(s); !isNews && !s.IsMissed {
-		return
-	}
-	for f := range c.followers {
-		f.addNews(s)
-		f.wake()
-	}
-}
-
-// Follower receives what one client is served while it has a stream open.
-type Follower struct {
-	// Selection is that of the client's last list before the stream.
-	Selection [sha256.Size]byte
-
-	clients *Clients
-	key     ClientKey
-	wake    func()
-	news    Row
-}
-
-// Follow returns a follower whose first news are all that the client has been served so far. wake is called when there are more, and must
-// not block. The caller must close the follower.
-func (k *Clients) Follow(key ClientKey, wake func()) *Follower {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	c := k.find(key)
-	if len(c.followers) == 0 {
-		c.followers = map[*Follower]struct{}{}
-		k.quiet.Delete(key)
-		k.listening[key] = c
-	}
-	f := &Follower{Selection: c.selection, clients: k, key: key, wake: wake, news: slices.Clone(c.served)}
-	c.followers[f] = struct{}{}
-	return f
-}
-
-// addNews replaces the news in a slot. Without a session, the later list may be another client's, so the earlier one still counts.
-func (f *Follower) addNews(s Served) {
-	if earlier, ok := f.news.Get(s.Slot); ok && f.key.Session == "" && !s.IsMissed {
-		if earlier.IsMissed {
-			return
+	c := k.findLocked(key)
+	for _, r := range c.copies {
+		// Without a session, the list may go to another client than the stream does.
+		if either := r.getLocked(served.Slot).orElse(served); key.Session == "" && either != served {
+			r.differences.put(either)
+		} else {
+			r.differences.remove(served.Slot)
 		}
-		s.IsGuess = earlier.IsGuess
-		if earlier.Digest != s.Digest { // only the earlier basis shows that the configuration or the account has changed
-			s = earlier
-			s.IsGuess = true
-		}
+		signal(r.wake)
 	}
-	f.news.Put(s)
+	c.served.put(served)
 }
 
-// HasNews reports whether TakeNews would return anything.
-func (f *Follower) HasNews() bool {
-	f.clients.mu.Lock()
-	defer f.clients.mu.Unlock()
-	return len(f.news) > 0
+// RowCopy is one stream's copy of its client's row. A notification advances only the copy, because it may be lost with the stream.
+type RowCopy struct {
+	clients     *Clients
+	key         ClientKey
+	client      *client
+	differences row
+	wake        chan<- struct{}
 }
 
-// TakeNews returns what the client has been served since the last call.
-func (f *Follower) TakeNews() Row {
-	f.clients.mu.Lock()
-	defer f.clients.mu.Unlock()
-	news := f.news
-	f.news = nil
-	return news
-}
-
-// Close ends the follower.
-func (f *Follower) Close() {
-	k := f.clients
+// Copy returns a copy of a client's row, which the caller must close. The client's lists update the copy, and send to wake.
+func (k *Clients) Copy(key ClientKey, wake chan<- struct{}) *RowCopy {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	c := k.listening[f.key]
-	delete(c.followers, f)
-	if len(c.followers) == 0 {
-		delete(k.listening, f.key)
-		k.quiet.Put(f.key, c)
+	c := k.findLocked(key)
+	k.quiet.Delete(key)
+	k.listening[key] = c
+	r := &RowCopy{clients: k, key: key, client: c, wake: wake}
+	c.copies = append(c.copies, r)
+	return r
+}
+
+func (r *RowCopy) getLocked(slot Slot) Cell {
+	cell, ok := r.differences.get(slot)
+	if !ok {
+		cell, _ = r.client.served.get(slot)
+	}
+	return cell
+}
+
+// Get returns the cell in a slot.
+func (r *RowCopy) Get(slot Slot) Cell {
+	r.clients.mu.Lock()
+	defer r.clients.mu.Unlock()
+	return r.getLocked(slot)
+}
+
+// Replace replaces a cell that Get has returned. It returns false if the client has listed meanwhile.
+func (r *RowCopy) Replace(earlier, cell Cell) bool {
+	r.clients.mu.Lock()
+	defer r.clients.mu.Unlock()
+	if r.getLocked(cell.Slot) != earlier {
+		return false
+	}
+	if served, ok := r.client.served.get(cell.Slot); ok && cell.Certainty == Certain && cell.Listing == served.Listing {
+		r.client.served.put(cell) // the next stream need not compare again
+		r.differences.remove(cell.Slot)
+	} else {
+		r.differences.put(cell)
+	}
+	return true
+}
+
+// IsEmpty reports whether the row has no cell.
+func (r *RowCopy) IsEmpty() bool {
+	r.clients.mu.Lock()
+	defer r.clients.mu.Unlock()
+	return len(r.differences)+len(r.client.served) == 0
+}
+
+// Close discards the copy.
+func (r *RowCopy) Close() {
+	k, c := r.clients, r.client
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	c.copies = slices.DeleteFunc(c.copies, func(other *RowCopy) bool { return other == r })
+	if len(c.copies) == 0 {
+		delete(k.listening, r.key)
+		k.quiet.Put(r.key, c)
 	}
 }
 
-// Sweep forgets old clients and deleted upstreams. It returns the digests of the listings that clients have.
-func (k *Clients) Sweep(exists func(upstream string) bool) map[Digest]bool {
-	var all []*client
+func (k *Clients) sweep(exists func(upstream string) bool, isUsed map[content.Digest]bool) {
 	k.mu.Lock()
-	for _, c := range k.listening {
-		all = append(all, c)
-	}
+	all := slices.Collect(maps.Values(k.listening))
 	k.quiet.DeleteFunc(func(_ ClientKey, c *client) bool {
 		all = append(all, c)
 		return false
 	})
 	k.mu.Unlock()
-	isServed := map[Digest]bool{}
 	for _, c := range all {
 		k.mu.Lock() // for each client, so that no list waits for the whole sweep
-		c.served.Keep(exists)
-		for _, s := range c.served {
-			isServed[s.Value().Digest] = true
+		c.served.sweep(exists, isUsed)
+		for _, r := range c.copies {
+			r.differences.sweep(exists, isUsed)
 		}
 		k.mu.Unlock()
 	}
-	return isServed
 }

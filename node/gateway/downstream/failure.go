@@ -150,6 +150,9 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 		return failedTool(req, e.Code, e.WithWarning(e.Message+". "+e.Advice))
 	}
 	data := mcp.Object{{Name: "advice", Value: mcp.Quote(e.Advice)}}
+	if req.IsForAggregate() && pipeline.IsOutage(e) {
+		data = data.Set(pipeline.MemberOutage, jsontext.Value("true"))
+	}
 	if requestID != "" {
 		data = data.Set("requestId", mcp.Quote(requestID))
 	}

@@ -22,8 +22,7 @@ type Config struct {
 	Policies   *permit.Policies
 	Redactions permit.Redactor
 	Sealer     pipeline.Sealer
-	Tools      *catalog.Tools
-	Lists      *catalog.Lists
+	Catalog    *catalog.Catalog
 	Reporter   ToolReporter
 }
 

@@ -1,22 +1,12 @@
 package filter
 
 import (
-	"bytes"
-	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
-	"fmt"
-	"net/http"
-	"strings"
-	"sync"
 
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
-	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
-	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -26,32 +16,18 @@ const MetaLeftOut = "sallyport/leftOut"
 // ErrTaskOnly is the reason for which a tool that the client could not call is left out.
 var ErrTaskOnly = errors.New("the tool runs only as a task, which this client cannot begin here")
 
-// Limits, in bytes, on the input schema and the name of a tool that is stored in the replicated state.
-const (
-	maxStoredSchema = 32 << 10
-	maxStoredName   = 1 << 10
-)
-
-// ToolReporter receives the tool definitions that differ from the replicated state.
-type ToolReporter interface {
-	// Seen reports changed tool definitions. It also gets the client's request: voters do not trust an edge's report, so an edge has a voter
-	// repeat the request and see the definitions itself.
-	Seen(*raftfsm.Upstream, []raftfsm.Tool, *http.Request)
-	// IsPending reports whether a definition of the tool has yet to reach the replicated state.
-	IsPending(upstream, tool string) bool
-}
-
 // CachedList returns the result of a list or of server/discover from the cache, as the caller may see it.
 func (f *Filter) CachedList() (mcp.Object, bool) {
 	cursor, err := f.upstreamCursor()
 	if err != nil {
 		return nil, false
 	}
-	result, ok := f.Lists.Get(f.State.Read(), f.req, cursor)
+	rest, page, ok := f.Catalog.Replies.Get(f.State.Read(), f.req, cursor)
 	if !ok {
 		return nil, false
 	}
-	result, err = f.list(result, cursor)
+	f.Catalog.Tools.Learn(f.req, page, 0)
+	result, err := f.list(rest, page, cursor)
 	return result, err == nil
 }
 
@@ -60,8 +36,26 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.Lists.Put(f.req, cursor, result, f.permit.Source())
-	return f.list(result, cursor)
+	page, err := f.ParsePage(f.req.Message.Method, result)
+	if err != nil {
+		return nil, err
+	}
+	if member, isList := mcp.IsList(f.req.Message.Method); isList {
+		result = result.Set(member, mcp.Array(nil))
+	}
+	view := f.State.Read()
+	f.Catalog.Replies.Put(f.req, cursor, result, page, f.permit.Source())
+	f.Catalog.Tools.Learn(f.req, page, view.Index())
+	f.reportTools(view, page)
+	return f.list(result, page, cursor)
+}
+
+// ParsePage returns the items of a list's result. The page for server/discover has one item, the result.
+func (c *Config) ParsePage(method string, result mcp.Object) (*content.Page, error) {
+	if member, isList := mcp.IsList(method); isList {
+		return c.Catalog.Content.Parse(member, result.Get(member), result.Get("resultType") != nil)
+	}
+	return c.Catalog.Content.Parse(method, mcp.Array([]jsontext.Value{result.Set("ttlMs", nil).JSON()}), true)
 }
 
 // Discovery adjusts an upstream's server/discover result for clients. It lists every MCP version, because the gateway translates, and only
@@ -70,52 +64,24 @@ func (f *Filter) Discovery(result mcp.Object) mcp.Object {
 	return f.ServedCapabilities(result).Set("supportedVersions", mcp.Texts(mcp.Versions()))
 }
 
-// list filters a list result down to the items that the caller may use, and encrypts its nextCursor. cursor is the request's cursor as the
-// upstream issued it.
-func (f *Filter) list(result mcp.Object, cursor string) (mcp.Object, error) {
-	member, isList := mcp.IsList(f.req.Message.Method)
-	if !isList {
+// list completes a result with the items of its page that the caller may use, and encrypts its nextCursor. cursor is the request's cursor
+// as the upstream issued it.
+func (f *Filter) list(result mcp.Object, page *content.Page, cursor string) (mcp.Object, error) {
+	next, hasNext, isRepeated := f.nextCursor(result, page, cursor)
+	if isRepeated {
+		page = &content.Page{ShortHash: page.ShortHash}
+	}
+	switch member, isList := mcp.IsList(f.req.Message.Method); {
+	case f.req.TakePage != nil:
+		f.req.TakePage(page)
+	case isList:
+		result = f.withItems(result, member, page)
+	default:
 		return f.Discovery(result), nil
-	}
-	items, err := mcp.ParseArray(result.Get(member))
-	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", mcp.ErrReply, member, err)
-	}
-	next, hasNext := result.Text("nextCursor")
-	isFirstPage := f.req.Message.Cursor == ""
-	if hasNext && !isFirstPage && next == cursor { // the upstream returned the cursor that it was given, so end the list here
-		if hasNext = false; next == "" { // the upstream took the empty cursor for none and repeated the first page, so drop the duplicates
-			items = nil
-		}
-	}
-	// An empty nextCursor is a real cursor only in MCP 2026-07-28, whose results have a resultType. Even there, follow it only from the first
-	// page: some servers send it to mean "no more pages", which would loop forever.
-	if next == "" && (result.Get("resultType") == nil || !isFirstPage) {
-		hasNext = false
-	}
-	sum := sha256.Sum256(result.Get(member))
-	page := hex.EncodeToString(sum[:8])
-	if len(items) > 0 && !isFirstPage && f.Sealer.PreviousPage(f.req) == page { // the upstream ignores cursors and has repeated the page
-		items, hasNext = nil, false
-	}
-	shown, leftOut, verdicts, err := f.items(member, items, result.Get("resultType") != nil)
-	if err != nil {
-		return nil, err
-	}
-	result = result.Set(member, mcp.Array(shown))
-	if f.wantsVerdicts() {
-		result = f.withVerdicts(withPageHash(result, member, page), member, verdicts)
-	}
-	if !f.req.Subrequest { // for a subrequest, the merged list at /mcp adds this note once for all upstreams
-		leftOut = f.Policies.WithUnknownFacts(f.req, leftOut)
-	}
-	if len(leftOut) > 0 {
-		meta := mcp.ObjectOrEmpty(result.Get("_meta"))
-		result = result.SetObject("_meta", meta.SetObject(MetaLeftOut, leftOut))
 	}
 	var sealed jsontext.Value
 	if hasNext {
-		text, err := f.Sealer.SealCursor(f.req, next, page)
+		text, err := f.Sealer.SealCursor(f.req, next, page.ShortHash)
 		if err != nil {
 			return nil, err
 		}
@@ -127,47 +93,76 @@ func (f *Filter) list(result mcp.Object, cursor string) (mcp.Object, error) {
 	return result, nil
 }
 
-func (f *Filter) items(member string, items []jsontext.Value, isModern bool) (
-	shown []jsontext.Value, leftOut mcp.Object, verdicts []Verdict, err error,
-) {
-	pins := newPinCheck(f.State.Read(), f.req.Upstream)
-	var listedAt uint64
-	if f.permit != nil {
-		listedAt = pins.view.Index()
+// nextCursor returns the upstream's cursor for the next page, if there is one. isRepeated means that the client has this page already.
+func (f *Filter) nextCursor(result mcp.Object, page *content.Page, cursor string) (next string, hasNext, isRepeated bool) {
+	next, hasNext = result.Text("nextCursor")
+	switch {
+	case f.req.Message.Cursor == "":
+		// An empty cursor is a real one only in MCP 2026-07-28. Even there, it is followed only from the first page: some servers send it to
+		// mean "no more pages", which would loop forever.
+		return next, hasNext && (next != "" || page.IsModern), false
+	case len(page.Items) > 0 && f.Sealer.PreviousPage(f.req) == page.ShortHash: // the upstream ignores cursors
+		return "", false, true
+	case hasNext && next == cursor: // the list does not advance, and an empty cursor was taken for none
+		return "", false, next == ""
 	}
-	shown = make([]jsontext.Value, 0, len(items))
-	for _, text := range items {
-		item, err := mcp.ParseObject(text)
-		if err != nil {
-			return nil, nil, nil, fmt.Errorf("%w: %s: %w", mcp.ErrReply, member, err)
-		}
-		if member == "tools" && !pins.allows(item, f.Tools.Learn(f.req, text, item, listedAt)) {
+	return next, next != "", false
+}
+
+func (f *Filter) withItems(result mcp.Object, member string, page *content.Page) mcp.Object {
+	sorted := f.SortItems(f.State.Read(), page)
+	texts := make([]jsontext.Value, len(sorted.Shown))
+	for i, item := range sorted.Shown {
+		texts[i] = item.Text
+	}
+	result = result.Set(member, mcp.Array(texts))
+	if f.req.IsForAggregate() {
+		result = withVerdicts(result, member, page, sorted)
+	}
+	leftOut := sorted.LeftOut
+	if !f.req.Subrequest { // for a subrequest, the merged list at /mcp adds this note once for all upstreams
+		leftOut = f.Policies.WithUnknownFacts(f.req, leftOut)
+	}
+	if len(leftOut) > 0 {
+		meta := mcp.ObjectOrEmpty(result.Get("_meta"))
+		result = result.SetObject("_meta", meta.SetObject(MetaLeftOut, leftOut))
+	}
+	return result
+}
+
+// SortedItems holds the items of a page that no pin withholds.
+type SortedItems struct {
+	// Shown has the items in the form in which the client gets them, and Hidden those that the policies hide.
+	Shown, Hidden []content.Item
+	// LeftOut maps the names of unusable tools to the reasons.
+	LeftOut mcp.Object
+}
+
+// SortItems applies pins, policies and redactions to a page of the request's list.
+func (f *Filter) SortItems(view raftfsm.View, page *content.Page) (sorted SortedItems) {
+	member, _ := mcp.IsList(f.req.Message.Method)
+	for _, item := range approvedItems(view, f.req.Upstream, page) {
+		if !f.Policies.MayListItem(f.req, f.req.Upstream, member, item) {
+			sorted.Hidden = append(sorted.Hidden, item)
 			continue
 		}
-		name, isNamed := item.Text(prefix.KeyOf(member))
-		isShown := isNamed && f.Policies.MayListItem(f.req, f.req.Upstream, member, name, item)
-		if isNamed && f.wantsVerdicts() {
-			verdicts = append(verdicts, newVerdict(name, item, isShown))
-		}
-		if !isShown {
-			continue
-		}
-		if member == "tools" {
-			if text, err = f.tool(name, text, item, isModern); err != nil { // clients refuse a whole list for one malformed tool
-				leftOut = append(leftOut, mcp.Member{Name: name, Value: mcp.Quote(err.Error())})
+		if item.Tool != nil {
+			var err error
+			item.Text, err = f.tool(item.Name, item.Text, page.IsModern)
+			if err != nil { // clients refuse a whole list for one malformed tool
+				sorted.LeftOut = append(sorted.LeftOut, mcp.Member{Name: item.Name, Value: mcp.Quote(err.Error())})
 				continue
 			}
 		}
-		shown = append(shown, f.withViewDomain(text))
+		item.Text = f.withViewDomain(item.Text)
+		sorted.Shown = append(sorted.Shown, item)
 	}
-	if f.permit != nil && len(pins.changed) > 0 {
-		f.Reporter.Seen(f.req.Upstream, pins.changed, f.req.HTTPRequest(context.Background()))
-	}
-	return shown, leftOut, verdicts, nil
+	return sorted
 }
 
 // tool returns a tool's definition in a form that the client can read. isModern is the era in which the upstream listed it.
-func (f *Filter) tool(name string, text jsontext.Value, tool mcp.Object, isModern bool) (jsontext.Value, error) {
+func (f *Filter) tool(name string, text jsontext.Value, isModern bool) (jsontext.Value, error) {
+	tool := mcp.ObjectOrEmpty(text)
 	members := len(tool)
 	tool = tool.WithoutNulls()
 	if err := mcp.CheckTool(tool); err != nil {
@@ -197,46 +192,4 @@ func (f *Filter) tool(name string, text jsontext.Value, tool mcp.Object, isModer
 		return tool.JSON(), nil
 	}
 	return text, nil
-}
-
-// pinCheck compares the tools of one list with the definitions in the replicated state. An upstream could change a tool's description after
-// an operator has reviewed it, and so manipulate agents. If the upstream has spec.pin set, only approved definitions are shown.
-type pinCheck struct {
-	view     raftfsm.View
-	upstream *raftfsm.Upstream
-	isFull   func() bool
-	changed  []raftfsm.Tool // definitions that the cluster does not have yet
-}
-
-func newPinCheck(view raftfsm.View, u *raftfsm.Upstream) *pinCheck {
-	return &pinCheck{view: view, upstream: u, isFull: sync.OnceValue(func() bool { return permit.HasTooManyTools(view, u) })}
-}
-
-// allows reports whether a tool may be shown.
-func (p *pinCheck) allows(definition mcp.Object, tool catalog.Tool) bool {
-	isPinned := p.upstream.Pin
-	name, _ := definition.Text("name")
-	// The name cannot be stored in the replicated state, so the tool can never be approved.
-	if name == "" || len(name) > maxStoredName || strings.Contains(name, "\x00") {
-		return !isPinned
-	}
-	stored, known := p.view.Tool(p.upstream.Name, name)
-	differs := !known || !bytes.Equal(stored.Digest, tool.Digest[:]) || stored.ReadOnly != tool.ReadOnly ||
-		stored.Destructive != tool.Destructive
-	var description string
-	if differs || stored.Description == "" {
-		description, _ = definition.Text("description")
-	}
-	// Also report an unchanged tool whose description is missing from the state, because an older version stored it.
-	if differs || description != "" {
-		changed := raftfsm.Tool{
-			Name: name, Digest: bytes.Clone(tool.Digest[:]), ReadOnly: tool.ReadOnly, Destructive: tool.Destructive,
-			Description: raftfsm.TruncateDescription(description),
-		}
-		if schema := definition.Get("inputSchema"); len(schema) <= maxStoredSchema {
-			changed.InputSchema = bytes.Clone(schema)
-		}
-		p.changed = append(p.changed, changed)
-	}
-	return !isPinned || known && bytes.Equal(stored.Approved, tool.Digest[:]) || !known && !p.isFull()
 }

@@ -45,7 +45,9 @@ func (f *Filter) Parse(body []byte) (m Message, err error) {
 // call in the same session, so that the redactions of all tools apply.
 func (f *Filter) Message(m Message, aboutAnyTool bool) (_ Message, err error) {
 	if m.Parsed.Kind == mcp.Notification {
-		f.Lists.Invalidate(f.req.Upstream.Name, m.Parsed.Method)
+		if list, ok := mcp.ChangedList(m.Parsed.Method); ok {
+			f.Catalog.Changes.Announce(f.req.Upstream.Name, list)
+		}
 		if m.Parsed.Method == "notifications/resources/updated" && !f.Policies.MayRead(f.req, f.req.Upstream, m.Parsed.URI) {
 			return Message{}, nil
 		}

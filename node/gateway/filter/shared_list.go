@@ -3,18 +3,16 @@ package filter
 import (
 	"context"
 
-	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// JoinList is catalog.Lists.Join for the filter's request.
+// JoinList is catalog.Replies.Join for the filter's request.
 func (f *Filter) JoinList(ctx context.Context) (finish func()) {
 	cursor, err := f.upstreamCursor()
 	if err != nil {
 		return func() {} // the request is about to be refused
 	}
-	return f.Lists.Join(ctx, f.req, cursor)
+	return f.Catalog.Replies.Join(ctx, f.req, cursor)
 }
 
 // FreshDiscovery caches a server/discover result that was made from a session's initialize result, and adjusts it for clients.
@@ -24,6 +22,6 @@ func (f *Filter) FreshDiscovery(result mcp.Object) (mcp.Object, error) { return 
 // every start, and most upstreams have neither.
 func (f *Filter) NoteUnknownList() {
 	if member, isList := mcp.IsList(f.req.Message.Method); isList && f.req.Message.Cursor == "" {
-		f.Lists.Put(f.req, "", mcp.Object{{Name: member, Value: jsontext.Value("[]")}}, f.permit.Source())
+		_, _ = f.freshList(mcp.Object{{Name: member, Value: mcp.Array(nil)}}) // the request has had its reply
 	}
 }

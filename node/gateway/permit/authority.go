@@ -133,8 +133,10 @@ func (d *Authorized) applyRules() error {
 	if err := d.checkDailyCaps(); err != nil {
 		return err
 	}
-	if err := d.limitUpstream(); err != nil {
-		return err
+	if !catalog.IsCacheable(d.req) { // a list from the cache costs the upstream nothing
+		if err := d.limitUpstream(); err != nil {
+			return err
+		}
 	}
 	if err := d.prepareInspection(); err != nil {
 		return err
@@ -155,15 +157,30 @@ func (d *Authorized) Close() {
 	d.out.Outcome.Stale = d.out.Outcome.IsUse && d.out.Guard.HasUsedAllowance()
 }
 
-// CheckStored returns an error unless the caller may get what an upstream has listed for it earlier. As for a request to the upstream, the
-// state must be fresh enough, and neither the caller nor the credential may be revoked.
-func (a *Authority) CheckStored(guard *access.Guard, req *pipeline.Request, u *raftfsm.Upstream) error {
-	use := access.CredentialUse{Grant: req.AccountCredentialID(u), Since: raftfsm.Now}
-	use.Headers, use.TLS = upstream.OriginCredentialIDs(u)
-	own := guard.Fork(&Holder{a.cfg.Policies, req}, access.Terms{Upstream: u, Credentials: use})
+// CheckStored returns an error unless the caller may get a list that was fetched for another request. As for a request to the upstream, the
+// token must have the method's scope, the state must be fresh enough, and neither the caller nor the credential may be revoked. The caller
+// must have passed Policies.MayUse.
+func (a *Authority) CheckStored(guard *access.Guard, req *pipeline.Request, u *raftfsm.Upstream, method string) error {
+	if missingScope(&req.Caller, &mcp.Message{Method: method}) != "" {
+		return access.ErrNotPermitted
+	}
+	own := guard.Fork(&Holder{a.cfg.Policies, req}, access.Terms{Upstream: u, Credentials: CredentialsFor(req, u)})
 	defer own.Close()
 	_, err := own.Check()
 	return err
+}
+
+// CredentialsFor names the secrets that an upstream would get for a request now.
+func CredentialsFor(req *pipeline.Request, u *raftfsm.Upstream) access.CredentialUse {
+	use := access.CredentialUse{Grant: raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway), Since: raftfsm.Now}
+	if u.PerUser() {
+		use.Grant = raftfsm.CredentialID(u.Name, raftfsm.UserSubject(req.Caller.UserID()))
+	}
+	if u.Query != "" {
+		use.URL = raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
+	}
+	use.Headers, use.TLS = upstream.OriginCredentialIDs(u)
+	return use
 }
 
 // terms returns the conditions under which the request's guard ends an authorized request. Authorized.Permit adds the credential later.

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -147,9 +148,21 @@ func tokenRestriction(req *pipeline.Request, u *raftfsm.Upstream) string {
 // checkScope asks the client for a new OAuth token if its token lacks the scope for this method. The challenge also lists the token's
 // present scopes, so that the new token keeps them (MCP, basic/authorization, Scope Challenge Handling).
 func (d *Authorized) checkScope() error {
-	caller, m := &d.req.Caller, d.req.Message
-	if !caller.Scoped || m == nil {
+	caller := &d.req.Caller
+	needed := missingScope(caller, d.req.Message)
+	if needed == "" {
 		return nil
+	}
+	d.recordDenial("the token lacks the scope " + needed)
+	e := pipeline.Problem(http.StatusForbidden, "insufficient_scope", "the token lacks the scope "+needed+": sign in again and agree to it")
+	e.Challenge = &pipeline.Challenge{Error: "insufficient_scope", Scopes: append(slices.Clone(caller.Scopes), needed)}
+	return e
+}
+
+// missingScope returns the scope that a message needs and the caller's token lacks, or "".
+func missingScope(caller *identity.Caller, m *mcp.Message) string {
+	if !caller.Scoped || m == nil {
+		return ""
 	}
 	kind, _, _ := strings.Cut(m.Method, "/")
 	switch {
@@ -160,12 +173,9 @@ func (d *Authorized) checkScope() error {
 	}
 	needed := "mcp:" + kind
 	if !slices.Contains(authserver.Scopes(), needed) || slices.Contains(caller.Scopes, needed) {
-		return nil
+		return ""
 	}
-	d.recordDenial("the token lacks the scope " + needed)
-	e := pipeline.Problem(http.StatusForbidden, "insufficient_scope", "the token lacks the scope "+needed+": sign in again and agree to it")
-	e.Challenge = &pipeline.Challenge{Error: "insufficient_scope", Scopes: append(slices.Clone(caller.Scopes), needed)}
-	return e
+	return needed
 }
 
 // IsKnownMethod reports whether the message's method exists in the client's MCP version and the gateway knows how to authorize it. Other

@@ -47,6 +47,7 @@ type Permit struct {
 type progress struct {
 	delivery        *pipeline.Delivery
 	stalenessMillis atomic.Int64
+	lastStatus      atomic.Int32
 	approval        *heldApproval    // nil if the call needs none
 	charge          *dailycap.Charge // nil if no daily cap applies
 }
@@ -60,6 +61,11 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	a := d.authority
 	req := d.req
 	p := &d.permit
+	if catalog.IsCacheable(req) { // it has turned out to need the upstream
+		if err := d.limitUpstream(); err != nil {
+			return nil, err
+		}
+	}
 	use := access.CredentialUse{Since: a.cfg.State.Read().Index() + 1}
 	credential, err := d.findCredential(ctx)
 	if err != nil {
@@ -121,8 +127,8 @@ func (p *Permit) Request() *pipeline.Request { return p.req }
 func (p *Permit) Context() context.Context { return p.guard.Context() }
 
 // Source identifies the credential for the list cache.
-func (p *Permit) Source() catalog.Source {
-	return catalog.Source{Credentials: p.use, Generation: p.Attempt().credential.Generation}
+func (p *Permit) Source() catalog.Credential {
+	return catalog.Credential{Use: p.use, Generation: p.Attempt().credential.Generation}
 }
 
 // Identity returns the request's identity, including the parts that describe the credential.
@@ -154,6 +160,12 @@ func (p *Permit) HasSameAccount(generation uint64) bool {
 
 // Delivery returns the record of whether the client's own request has been sent. It is nil in a permit for background work.
 func (p *Permit) Delivery() *pipeline.Delivery { return p.progress.delivery }
+
+// NoteStatus records the HTTP status of an upstream's response.
+func (p *Permit) NoteStatus(status int) { p.progress.lastStatus.Store(int32(status)) }
+
+// LastStatus returns the status that was last recorded, or 0.
+func (p *Permit) LastStatus() int { return int(p.progress.lastStatus.Load()) }
 
 // RecordRepeat audits one more request under the same permit, such as a retry with a renewed credential.
 func (p *Permit) RecordRepeat(ctx context.Context) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -22,6 +23,7 @@ type Decider interface {
 	Check(policy.Request) policy.Decision
 	MayList(policy.Request) bool
 	MayUse(policy.Request) bool
+	ListClass(policy.Request) (class string, ok bool)
 	UnknownFacts(policy.Request) string
 	ReadsHints(policy.Request) bool
 }
@@ -52,26 +54,35 @@ func (p *Policies) permitsAnything(req *pipeline.Request, u *raftfsm.Upstream) b
 
 // MayListItem reports whether an item is shown to the caller. That is the case if the policies could allow it with some arguments. list is
 // the member of the result that holds the item, such as "tools".
-func (p *Policies) MayListItem(req *pipeline.Request, u *raftfsm.Upstream, list, item string, definition mcp.Object) bool {
-	query := queryFor(req, u, "resources/read", item)
+func (p *Policies) MayListItem(req *pipeline.Request, u *raftfsm.Upstream, list string, item content.Item) bool {
+	query := queryFor(req, u, "resources/read", item.Name)
 	switch {
+	case !item.IsNamed:
+		return false
 	case req.Admin:
 		return true
 	case list == "tools":
 		query.Action, query.Hints.IsSet = "tools/call", true
-		query.Hints.ReadOnly, query.Hints.Destructive = mcp.Hints(definition)
+		query.Hints.ReadOnly, query.Hints.Destructive = item.Tool.ReadOnly, item.Tool.Destructive
 		return p.Decider.MayList(query)
 	case list == "prompts":
 		query.Action = "prompts/get"
 		return p.Decider.MayList(query)
 	}
-	return resourceuri.Parse(item).IsAllowed(func(form string) resourceuri.Verdict {
+	return resourceuri.Parse(item.Name).IsAllowed(func(form string) resourceuri.Verdict {
 		query.Item = form
 		if p.Decider.MayList(query) {
 			return resourceuri.Allowed
 		}
 		return p.Decider.Check(query).Verdict()
 	})
+}
+
+// ListClass names the callers for whom MayListItem gives the same answers at an upstream. ok is false if they may hold for this request
+// alone.
+func (p *Policies) ListClass(req *pipeline.Request, u *raftfsm.Upstream) (class string, ok bool) {
+	class, ok = p.Decider.ListClass(queryFor(req, u, "", ""))
+	return class, ok && !req.Admin
 }
 
 // MayRead reports whether the caller may read a resource according to the current policies and groups, which may have changed since a

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -67,6 +69,7 @@ func NodeHeaders() [9]string {
 type Node struct {
 	ID, Version string
 	Memory      *budget.Budget
+	Logger      *slog.Logger
 }
 
 // Info returns the gateway's name and version as an MCP Implementation object.
@@ -170,10 +173,12 @@ type Request struct {
 
 	// Watch is set in the subrequest of a watcher.
 	Watch *Watch
+	// TakePage, if set, receives the unfiltered page of a list that this node fetches, and the reply then has no items.
+	TakePage func(*content.Page)
 	// ListedAfter, unless it is zero, lets a subrequest be answered with a list that was requested after that time for any caller with the
 	// same credential, headers and capabilities, even if its ttlMs has ended.
 	ListedAfter time.Time
-	// ChangedAt ends the ttlMs of the lists that arrived before it. The node that has cached one may not be the one that heard of a change.
+	// ChangedAt ends the ttlMs of the lists that were requested before it. The node that has cached one may not have heard of a change.
 	ChangedAt time.Time
 	// SessionAfter, unless it is zero, replaces a list session that was opened before it, since some servers choose tools for each session.
 	SessionAfter time.Time
@@ -315,6 +320,7 @@ func (r *Request) WithoutMessage() *Request {
 	light.Client.Upload = nil
 	light.Client.Slots = nil
 	light.Tasks = nil
+	light.TakePage = nil
 	light.ForgetVersions()
 	light.Watch = nil               // only the watcher's own stream outlasts its caller
 	light.Client.SetRequestID = nil // it refers to the response writer, which is allocated together with the original request

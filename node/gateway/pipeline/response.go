@@ -156,6 +156,11 @@ func (r *Response) ReplyEvent(httpStatus int, e mcp.Event) error {
 	if r.Outline != nil {
 		parts = r.Outline.Fill(e.Data)
 	}
+	return r.replyWith(httpStatus, e, parts)
+}
+
+// replyWith writes a reply that consists of parts, in place of the event's data.
+func (r *Response) replyWith(httpStatus int, e mcp.Event, parts [][]byte) error {
 	if r.RewriteReply != nil {
 		rewritten, err := r.RewriteReply(slices.Concat(parts...))
 		if err != nil {
@@ -206,13 +211,38 @@ func (r *Response) Reply(httpStatus int, body []byte) error {
 func (r *Response) Accept() error { return r.Reply(http.StatusAccepted, nil) }
 
 // Result replies with a result in the form of stateless (modern) MCP. For a client of an earlier revision, it translates the result first.
-func (r *Response) Result(req *Request, result mcp.Object) (err error) {
-	if result = result.Set("resultType", mcp.Quote("complete")); !req.Modern {
-		if result, err = mcp.LegacyResult(result); err != nil {
-			return err
-		}
+func (r *Response) Result(req *Request, result mcp.Object) error {
+	result, err := completeResult(req, result)
+	if err != nil {
+		return err
 	}
 	return r.Reply(http.StatusOK, mcp.ResultBody(req.Message.ID, result.JSON()))
+}
+
+// ListResult is Result with a further member, an array. Each of runs holds some of its items with commas between them, and is not copied.
+func (r *Response) ListResult(req *Request, result mcp.Object, member string, runs [][]byte) error {
+	result, err := completeResult(req, result)
+	if err != nil {
+		return err
+	}
+	body := mcp.ResultBody(req.Message.ID, result.Set(member, mcp.Array(nil)).JSON())
+	end := len(body) - len("]}}")
+	parts := [][]byte{body[:end]}
+	for i, run := range runs {
+		if i > 0 {
+			parts = append(parts, []byte(","))
+		}
+		parts = append(parts, run)
+	}
+	return r.replyWith(http.StatusOK, mcp.Event{Type: "message"}, append(parts, body[end:]))
+}
+
+func completeResult(req *Request, result mcp.Object) (mcp.Object, error) {
+	result = result.Set("resultType", mcp.Quote("complete"))
+	if req.Modern {
+		return result, nil
+	}
+	return mcp.LegacyResult(result)
 }
 
 // Fail writes err to the client and records it for the audit log. All failures go through it. Calls after the first do nothing and return

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 // This file describes the subrequests of /mcp whose streams and lists serve more than one client.
@@ -27,6 +29,12 @@ func (w *Watch) IsOpen() bool { return w != nil && w.isOpen.Load() }
 // IsForAggregate reports whether the request is a subrequest, from this node or from another.
 func (r *Request) IsForAggregate() bool {
 	return r.Subrequest || r.Client.IsForwarded && r.Header.Get(HeaderEra) != ""
+}
+
+// IsBackgroundList reports whether /mcp makes the request only to compare a list, without a client that waits for it.
+func (r *Request) IsBackgroundList() bool {
+	_, isList := mcp.IsList(r.Method())
+	return isList && r.IsForAggregate() && r.SessionAfter.IsZero()
 }
 
 // AcceptsListFrom reports whether a list that was requested at the given time may answer the request, whatever its ttlMs.

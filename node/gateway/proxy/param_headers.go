@@ -34,9 +34,9 @@ func (p *Proxy) checkParamHeaders(req *pipeline.Request) error {
 	if !req.Modern || !req.Is("tools/call") || req.ArgumentsChanged {
 		return nil
 	}
-	tool, known := p.filters.Tools.Get(req, req.Upstream, req.Message.Name)
+	tool, known := p.filters.Catalog.Tools.Get(req, req.Upstream, req.Message.Name)
 	if !known && hasParamHeaders(req.Header) {
-		tool, _ = p.filters.Tools.Recall(p.filters.State.Read(), req)
+		tool, _ = p.filters.Catalog.Tools.Recall(p.filters.State.Read(), req)
 	}
 	if err := mcp.CheckParams(req.Header, tool.Params, req.Message.Arguments); err != nil {
 		return pipeline.BadRequest(mcp.CodeHeaderMismatch, err.Error())
@@ -55,7 +55,7 @@ func (p permitted) learnParamHeaders(ctx context.Context, req *pipeline.Request)
 }
 
 func (p *Proxy) setParamHeaders(h http.Header, req *pipeline.Request) {
-	if tool, known := p.filters.Tools.Get(req, req.Upstream, req.Message.Name); known && req.Is("tools/call") {
+	if tool, known := p.filters.Catalog.Tools.Get(req, req.Upstream, req.Message.Name); known && req.Is("tools/call") {
 		mcp.SetParams(h, tool.Params, req.Message.Arguments)
 	}
 }
@@ -63,7 +63,7 @@ func (p *Proxy) setParamHeaders(h http.Header, req *pipeline.Request) {
 // learnTool caches the definition of the called tool, by listing a stateless upstream's tools if the tool is not known yet. It ignores
 // failures, because the call that follows will report them.
 func (p permitted) learnTool(ctx context.Context, req *pipeline.Request) {
-	if _, known := p.filters.Tools.Recall(p.filters.State.Read(), req); known {
+	if _, known := p.filters.Catalog.Tools.Recall(p.filters.State.Read(), req); known {
 		return
 	}
 	id, cursor, size := jsontext.Value(`"tools"`), "", 0
@@ -81,11 +81,8 @@ func (p permitted) learnTool(ctx context.Context, req *pipeline.Request) {
 			return
 		}
 		result := mcp.ObjectOrEmpty(m.Result)
-		tools := mcp.ArrayOrEmpty(result.Get("tools"))
-		for _, text := range tools {
-			if tool, err := mcp.ParseObject(text); err == nil {
-				p.filters.Tools.Learn(req, text, tool, p.filters.State.Read().Index())
-			}
+		if page, err := p.filters.ParsePage("tools/list", result); err == nil {
+			p.filters.Catalog.Tools.Learn(req, page, p.filters.State.Read().Index())
 		}
 		previous := cursor
 		if cursor, _ = result.Text("nextCursor"); cursor == "" || cursor == previous {

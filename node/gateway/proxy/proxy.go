@@ -73,7 +73,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	if result, ok := p.cachedList(req, out); ok {
 		return sendCachedList(ctx, req, out, result)
 	}
-	if req.IsShared && catalog.IsCacheable(req) {
+	if req.IsShared && catalog.UsesReplies(req) {
 		f := p.filters.For(req, nil, nil)
 		if finish := f.JoinList(ctx); finish != nil {
 			defer finish()
@@ -99,7 +99,11 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 		p.replaceWithheldResponse(ctx, req, out, err)
 		return err
 	}
-	err = permitted{p, granted}.Handle(ctx, req, out)
+	if req.IsForAggregate() && catalog.IsCacheable(req) {
+		err = permitted{p, granted}.listForAggregate(ctx, req, out)
+	} else {
+		err = permitted{p, granted}.Handle(ctx, req, out)
+	}
 	p.noteServed(req, out, granted)
 	granted.ReportOutcome(out, err)
 	return err
@@ -108,7 +112,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 // markShared decides whether a request runs in a list session. A client's own session begins with its first call or subscription, and
 // answers its lists from then on.
 func (p *Proxy) markShared(req *pipeline.Request) *pipeline.Request {
-	isWatcher := req.Watch != nil && req.Is("subscriptions/listen") && backend.CanShare(req.Message)
+	isWatcher := req.Watch != nil && (catalog.IsCacheable(req) || req.Is("subscriptions/listen") && backend.CanShare(req.Message))
 	if !isWatcher && (!req.IsForAggregate() || !catalog.IsCacheable(req) || p.backend.HasOwnSession(req)) {
 		return req
 	}
@@ -122,7 +126,7 @@ func (p *Proxy) noteServed(req *pipeline.Request, out *pipeline.Response, grante
 	if req.Prefixed {
 		p.catalog.NoteCall(req, p.backend.HasOwnSession(req))
 	}
-	if req.IsShared && out.Outcome.Code == strconv.Itoa(mcp.CodeMethodNotFound) {
+	if req.IsShared && catalog.UsesReplies(req) && out.Outcome.Code == strconv.Itoa(mcp.CodeMethodNotFound) {
 		f := p.filters.For(req, nil, granted)
 		f.NoteUnknownList()
 	}
@@ -172,7 +176,7 @@ func (p *Proxy) learnHints(ctx context.Context, req *pipeline.Request, out *pipe
 // cachedList returns the result of a list request from the cache, if it is there. No credential is used, so no permit is needed. The caller
 // must still have access, and the node's state must be fresh.
 func (p *Proxy) cachedList(req *pipeline.Request, out *pipeline.Response) (mcp.Object, bool) {
-	if !catalog.IsCacheable(req) || req.Caller.Paused || req.Admin {
+	if !catalog.UsesReplies(req) || req.Caller.Paused || req.Admin {
 		return nil, false
 	}
 	if _, err := out.Guard.Check(); err != nil {
@@ -217,6 +221,25 @@ func (p permitted) Handle(ctx context.Context, req *pipeline.Request, out *pipel
 		return p.legacyToModern(ctx, req, out)
 	}
 	return p.legacyToLegacy(ctx, req, out)
+}
+
+// listForAggregate is Handle for a list that /mcp fetches. It reports a JSON-RPC error with status 429 or 5xx as an outage, because the
+// reply alone would look like a refusal, after which no earlier list may stand in.
+func (p permitted) listForAggregate(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
+	out.RewriteReply = func(reply []byte) ([]byte, error) {
+		if out.Outcome.Status != pipeline.RPCError || !pipeline.IsOutageStatus(p.permit.LastStatus()) {
+			return reply, nil
+		}
+		if failure := pipeline.ParseReplyError(mcp.ObjectOrEmpty(reply).Get("error")); failure.Code != mcp.CodeMethodNotFound {
+			return nil, failure
+		}
+		return reply, nil
+	}
+	err := p.Handle(ctx, req, out)
+	if err != nil && pipeline.IsOutageStatus(p.permit.LastStatus()) {
+		return pipeline.Outage{Err: err}
+	}
+	return err
 }
 
 // MayRead implements downstream.Server.

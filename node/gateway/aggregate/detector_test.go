@@ -11,16 +11,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestFollowerWaitsOnlyForItsOwnCallersListAndNotForever(t *testing.T) {
+func TestDetectorWaitsOnlyForItsOwnCallersListAndNotForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &Aggregate{admission: newAdmission(nil)}
-		clients := catalog.NewClients()
-		followerOf := func(agent string) *follower {
+		clients := catalog.New().Clients
+		detectorOf := func(agent string) *detector {
 			req := &pipeline.Request{Began: time.Now(), Caller: identity.Caller{Agent: &raftfsm.Agent{Name: agent}}}
-			client := clients.Follow(catalog.ClientKey{Caller: agent}, func() {})
-			return &follower{subscription: &subscription{Aggregate: a, req: req}, client: client}
+			row := clients.Copy(catalog.ClientKey{Caller: agent}, nil)
+			return &detector{subscription: &subscription{Aggregate: a, req: req}, row: row}
 		}
-		queued, other := followerOf("Queued"), followerOf("Other")
+		queued, other := detectorOf("Queued"), detectorOf("Other")
 		if err := a.admission.admit(t.Context(), "earlier", maxParts); err != nil {
 			t.Fatal(err)
 		}
@@ -29,14 +29,14 @@ func TestFollowerWaitsOnlyForItsOwnCallersListAndNotForever(t *testing.T) {
 		if !queued.awaitsFirstList() || other.awaitsFirstList() {
 			t.Errorf("waiting: %t with a queued list and %t without, want only the first", queued.awaitsFirstList(), other.awaitsFirstList())
 		}
-		clients.NoteServed(catalog.ClientKey{Caller: "Queued"}, queued.selection, catalog.Served{IsKnown: true})
+		clients.NoteServed(catalog.ClientKey{Caller: "Queued"}, catalog.Cell{})
 		if queued.awaitsFirstList() {
-			t.Error("the follower waits although its client has a list")
+			t.Error("the detector waits although its client has a list")
 		}
-		queued.client.TakeNews()
+		queued.row = other.row
 		time.Sleep(maxCheckInterval)
 		if queued.awaitsFirstList() {
-			t.Errorf("the follower still waits after %s", maxCheckInterval)
+			t.Errorf("the detector still waits after %s", maxCheckInterval)
 		}
 	})
 }

@@ -1,0 +1,108 @@
+package aggregate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const (
+	// A merged response waits this long for an upstream. Agent frameworks give a handshake three seconds, and a list five.
+	handshakeTimeout, listTimeout = 2 * time.Second, 4 * time.Second
+	// After a fetch has exceeded listTimeout, its upstream gets only slowTimeout for slowTTL, so that it does not delay every response.
+	slowTTL, slowTimeout = time.Minute, 500 * time.Millisecond
+	maxSlowUpstreams     = 100_000
+
+	// maxParallel is how many upstreams one request asks at the same time. An upstream that has not responded after slotTimeout no longer
+	// counts towards that limit.
+	maxParallel = 64
+	slotTimeout = 250 * time.Millisecond
+)
+
+var errSlow = errors.New("the upstream did not respond in time")
+
+// slowKey names who shares the memory that an upstream was slow: the callers that it cannot tell apart.
+type slowKey struct {
+	upstream pipeline.UpstreamVersion
+	visible  pipeline.VisibleCaller
+}
+
+func (t target) slowKey() slowKey { return slowKey{pipeline.VersionOf(t.Upstream), t.visible} }
+
+// markIfSlow marks an upstream as slow unless done is called in time.
+func (a *Aggregate) markIfSlow(t target) (done func()) {
+	return a.admission.afterTimeout(listTimeout, func() { a.slow.Put(t.slowKey(), struct{}{}) })
+}
+
+func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	giveUp := func() { cancel(errSlow) }
+	switch _, isSlow := r.slow.Get(d.slowKey()); {
+	case isSlow:
+		defer time.AfterFunc(slowTimeout, giveUp).Stop()
+	case d.query.Key.Method == "server/discover":
+		defer r.admission.afterTimeout(handshakeTimeout, giveUp)()
+	default:
+		defer r.admission.afterTimeout(listTimeout, giveUp)()
+	}
+	return r.load(ctx, d)
+}
+
+// fanOut loads the lists of the upstreams concurrently, and returns them in the same order. An upstream that fails or is late gets an error
+// in its own result, and does not affect the others.
+func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, demandOf func(*raftfsm.Upstream) *demand) ([]loaded, error) {
+	results, due := make([]loaded, len(upstreams)), map[int]*demand{}
+	for i, u := range upstreams { // most lists are stored, and need no goroutine
+		d := demandOf(u)
+		if got, ok := r.stored(d); ok {
+			results[i] = got
+		} else {
+			due[i] = d
+		}
+	}
+	if len(due) == 0 {
+		return results, nil
+	}
+	admitted := min(len(due), maxParts/2)
+	if r.admission.admit(ctx, r.req.Caller.Principal(), admitted) != nil {
+		return nil, context.Cause(ctx)
+	}
+	slots := make(chan struct{}, maxParallel)
+	var loading sync.WaitGroup
+	for i, d := range due {
+		isAdmitted := admitted > 0
+		admitted--
+		loading.Go(func() {
+			if isAdmitted {
+				defer r.admission.begin()()
+			}
+			slots <- struct{}{}
+			release := sync.OnceFunc(func() { <-slots })
+			defer release()
+			defer time.AfterFunc(slotTimeout, release).Stop()
+			results[i] = r.loadInTime(ctx, d)
+		})
+	}
+	loading.Wait()
+	r.recheck(results)
+	return results, context.Cause(ctx) // a cancellation would otherwise look as if every upstream were unavailable
+}
+
+// recheck drops the lists to which the caller has lost access during a wait, and gives the others their upstream's present settings.
+func (r reader) recheck(results []loaded) {
+	now := r.newReader(r.req, r.guard)
+	for i, got := range results {
+		u, exists := now.view.Upstream(got.Name)
+		if exists && r.filters.Policies.MayUse(now.req, u) && now.lastRevocation(u) == r.lastRevocation(u) {
+			results[i].Upstream = u
+		} else {
+			results[i] = loaded{target: got.target, err: cmp.Or(got.err, errReconfigured)}
+		}
+	}
+}

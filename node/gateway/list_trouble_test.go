@@ -1,0 +1,178 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// refusing returns a server that answers lists with a status, unless that is zero. isJSON gives the refusal a JSON-RPC error.
+func refusing(modern, isJSON bool, status *atomic.Int32) *server {
+	s := &server{modern: modern, pages: map[string]string{"": `"tools":[` + tool("kept") + "," + tool("secret") + `]`}}
+	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+		if m.Method != "tools/list" || status.Load() == 0 {
+			return false
+		}
+		if isJSON {
+			w.Header().Set("Content-Type", "application/json")
+		}
+		w.WriteHeader(int(status.Load()))
+		fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"error":{"code":-32000,"message":"no"}}`, m.ID)
+		return true
+	}
+	return s
+}
+
+func TestLastGoodListStandsInOnlyDuringAnOutage(t *testing.T) {
+	for _, way := range []struct{ isJSON, isRemote bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
+		t.Run(fmt.Sprintf("%+v", way), func(t *testing.T) {
+			eachEra(t, func(_ *testing.T, r *rig, modern bool) {
+				var status atomic.Int32
+				s, c := r.upstream("u", refusing(modern, way.isJSON, &status)), r.lastingAgent("A")
+				if way.isRemote {
+					r.inAnotherRegion()
+				}
+				list := func(with int32) *received {
+					status.Store(with)
+					return c.ask("tools/list", "")
+				}
+				list(0).wants("u__secret", "!outdated")
+				r.policy("secret", `forbid (principal, action, resource == Tool::"u/secret");`)
+				list(429).wants("u__kept", "!secret", "sallyport/outdated", "!unavailable", `"ttlMs":0`)
+				time.Sleep(9 * time.Minute)
+				list(502).wants("u__kept")
+				time.Sleep(time.Minute)
+				list(502).wants("!u__kept", "unavailable")
+				for _, refusal := range []int32{401, 403} {
+					list(0).wants("u__kept", "!outdated")
+					list(refusal).wants("!u__kept")
+					list(503).wants("!u__kept")
+				}
+				list(0).wants("u__kept")
+				s.down.Store(true)
+				for range 8 { // opens the circuit breaker
+					list(0).wants("u__kept", "outdated")
+				}
+			})
+		})
+	}
+}
+
+func TestNoListStandsInForAnotherSource(t *testing.T) {
+	for name, change := range map[string]func(*rig){
+		"another URL": func(r *rig) { r.upstream("u", &server{}).down.Store(true) },
+		"a revoked credential": func(r *rig) {
+			r.revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway))
+		},
+		"a stale node": func(r *rig) { r.stale.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				s, c := r.upstream("u", &server{modern: true}), r.agent("A", "")
+				r.edit(func(u *raftfsm.Upstream) { u.URL += "/first" })
+				r.storeCredential()
+				c.ask("tools/list", "").wants("u__t")
+				s.down.Store(true)
+				c.ask("tools/list", "").wants("u__t")
+				if tools, err := r.gateway.ListTools(t.Context(), "u", ""); err == nil {
+					t.Errorf("an administrator got %d tools, want the failure", len(tools))
+				}
+				change(r)
+				c.ask("tools/list", "").wants("!u__t")
+			})
+		})
+	}
+}
+
+// within returns the response as it is after a time.
+func (a *received) within(limit time.Duration) *received {
+	a.t.Helper()
+	time.Sleep(limit)
+	if !a.ended.Load() {
+		a.t.Errorf("there is no response after %s", limit)
+	}
+	return a
+}
+
+func TestHangingUpstreamDelaysNoClientPastItsPatience(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("well", &server{modern: true})
+		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, r *http.Request, _ serverMessage) bool {
+			<-r.Context().Done()
+			return true
+		}})
+		c := r.lastingAgent("A")
+		c.ask("server/discover", "").within(2100*time.Millisecond).wants("unavailable", `"subscribe":true`, `"logging"`, `"completions"`)
+		time.Sleep(time.Second) // the fetch finds the upstream slow, although its client has had an answer
+		c.ask("tools/list", "").within(600 * time.Millisecond).wants("well__t")
+		time.Sleep(5 * time.Minute)
+		c.ask("tools/list", "").within(4100 * time.Millisecond).wants("well__t")
+	})
+}
+
+func TestLateHandshakeDoesNotShortenTheWaitForTheList(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true, intercept: func(http.ResponseWriter, *http.Request, serverMessage) bool {
+			time.Sleep(1500 * time.Millisecond)
+			return false
+		}})
+		c := r.agent("A", "")
+		c.ask("server/discover", "").within(2100 * time.Millisecond).wants("unavailable")
+		c.ask("tools/list", "").within(2 * time.Second).wants("u__t")
+	})
+}
+
+func TestCachedListsSpendNoLimitOfTheUpstream(t *testing.T) {
+	for _, endpoint := range []string{"", "u"} {
+		withRig(t, func(_ *testing.T, r *rig) {
+			r.upstream("u", cacheable(new(atomic.Int32)))
+			r.edit(func(u *raftfsm.Upstream) { u.Limits.PerMinute = 2 })
+			c := r.agent("A", endpoint)
+			for range 5 {
+				c.ask("tools/list", "").wants("t0", "!outdated")
+			}
+			c.call("t0").wants("session ")
+			c.call("t0").wants(`"code":1005`) // the first list has counted
+		})
+	}
+}
+
+func TestRevokedCallersFetchDoesNotFailThoseWhoWaitForIt(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", listing(true, func(r *http.Request, _ int32) string {
+			_ = retry.Sleep(r.Context(), time.Second)
+			return tool("t")
+		}))
+		r.agent("A", "").ask("tools/list", "")
+		waiting := r.agent("B", "").ask("tools/list", "")
+		r.revoke(raftfsm.RevokeAgent, "A")
+		waiting.within(3*time.Second).wants("u__t", "!revoked")
+	})
+}
+
+// panickingReporter stands for any fault in the code that reads the list of the upstream u.
+type panickingReporter struct{ *rig }
+
+func (panickingReporter) Seen(u *raftfsm.Upstream, _ []raftfsm.Tool, _ *http.Request) {
+	if u.Name == "u" {
+		panic("injected")
+	}
+}
+
+func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
+	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
+		r.config.Tools = panickingReporter{r}
+		r.gateway.Close()
+		r.gateway = New(r.config)
+		r.upstream("u", &server{modern: modern})
+		r.upstream("well", &server{modern: modern})
+		c := r.agent("A", "")
+		c.ask("tools/list", "").wants("well__t", "!u__t", "node's log", "!injected")
+		c.call("t").wants("session ")
+	})
+}
