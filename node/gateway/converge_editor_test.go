@@ -1,0 +1,215 @@
+package gateway
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
+)
+
+// modelEditor is a client at /mcp in a world. It lists when it is notified, one list at a time, and never retries a list by itself.
+type modelEditor struct {
+	caller
+	editorProfile
+	world *world
+	name  string
+	user  *modelUser
+
+	ctx         context.Context // ends when the editor leaves
+	stop        context.CancelFunc
+	stopStream  context.CancelFunc // nil unless the editor listens
+	initialized chan struct{}
+	listIsDue   chan struct{}
+
+	tools           []string
+	notifications   int
+	lastList        time.Time // when the last successful list began
+	lastCall        time.Time // when the last successful call began
+	upstreamSession string    // in which that call ran
+}
+
+func (w *world) startEditor(index int, listens bool) *modelEditor {
+	e := &modelEditor{
+		editorProfile: w.profiles[index], world: w, name: fmt.Sprint("editor ", index),
+		initialized: make(chan struct{}), listIsDue: make(chan struct{}, 1),
+	}
+	e.user = w.users[e.userName]
+	e.caller = caller{rig: w.rig, token: e.user.token, capabilities: e.declared}
+	e.ctx, e.stop = context.WithCancel(w.t.Context())
+	if listens {
+		e.openStream()
+	}
+	e.requestList()
+	go e.run()
+	return e
+}
+
+func (e *modelEditor) run() {
+	e.world.mu.Lock()
+	defer e.world.mu.Unlock()
+	if !e.isModern {
+		params := `{"protocolVersion":"2025-11-25","capabilities":` + e.declared + `,"clientInfo":{"name":"t","version":"1"}}`
+		body := `{"jsonrpc":"2.0","id":0,"method":"initialize","params":` + params + `}`
+		e.session = e.exchange(e.httpRequest(e.ctx, http.MethodPost, body, http.Header{})).Header().Get(mcp.HeaderSession)
+		if e.session == "" && e.ctx.Err() == nil {
+			e.t.Errorf("%s got no session after:\n%s", e.name, strings.Join(e.world.trace, "\n"))
+		}
+	}
+	close(e.initialized)
+	for e.await(e.listIsDue) {
+		e.listTools()
+	}
+}
+
+// await returns false if the editor has left.
+func (e *modelEditor) await(event <-chan struct{}) bool {
+	e.world.unlocked(func() {
+		select {
+		case <-event:
+		case <-e.ctx.Done():
+		}
+	})
+	return e.ctx.Err() == nil
+}
+
+// enqueue runs work beside the editor's other work, once the handshake is complete.
+func (e *modelEditor) enqueue(work func()) {
+	go func() {
+		e.world.mu.Lock()
+		defer e.world.mu.Unlock()
+		if e.await(e.initialized) {
+			work()
+		}
+	}()
+}
+
+func (e *modelEditor) note(event string) { e.world.note("  " + e.name + " " + event) }
+
+func (e *modelEditor) post(ctx context.Context, method, params string) *http.Request {
+	body, header := e.request(strconv.Quote(rand.Text()), method, params)
+	return e.httpRequest(ctx, http.MethodPost, body, header)
+}
+
+func (e *modelEditor) exchange(request *http.Request) *httptest.ResponseRecorder {
+	response := httptest.NewRecorder()
+	e.world.unlocked(func() { e.gateway.ServeHTTP(response, request) })
+	return response
+}
+
+func (e *modelEditor) requestList() {
+	select {
+	case e.listIsDue <- struct{}{}:
+	default:
+	}
+}
+
+func (e *modelEditor) listTools() {
+	e.note("lists")
+	began := time.Now()
+	reply := e.exchange(e.post(e.ctx, "tools/list", "")).Body.String()
+	tools, ok := listedToolNames(reply)
+	if e.isModern {
+		e.user.lastModernTools = tools
+	}
+	if !ok {
+		e.note("gets no list: " + reply)
+		return
+	}
+	e.tools, e.lastList = tools, began
+	e.note(fmt.Sprint("has ", e.tools))
+}
+
+func listedToolNames(reply string) (names []string, isList bool) {
+	_, tools, isList := strings.Cut(reply, `"tools":[`)
+	for _, rest := range strings.Split(tools, `"name":"`)[1:] {
+		if name, _, _ := strings.Cut(rest, `"`); strings.Contains(name, "__") { // other names belong to _meta
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names, isList
+}
+
+func (e *modelEditor) callTool(name string) {
+	began := time.Now()
+	if e.isModern {
+		e.world.modernUses = append(e.world.modernUses, began)
+	}
+	reply := e.exchange(e.post(e.ctx, "tools/call", `"name":"u__`+name+`"`)).Body.String()
+	e.receive(reply)
+	_, rest, ok := strings.Cut(reply, `"text":"session `)
+	if !ok {
+		e.note("fails to call: " + strings.TrimSpace(reply))
+		return
+	}
+	e.lastCall = began
+	e.upstreamSession, _, _ = strings.Cut(rest, ":")
+}
+
+func (e *modelEditor) receive(message string) {
+	if strings.Contains(message, toolsChanged) {
+		e.note("is notified")
+		e.notifications++
+		e.requestList()
+	}
+}
+
+// openStream keeps a stream open until closeStream.
+func (e *modelEditor) openStream() {
+	if e.stopStream != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(e.ctx)
+	e.stopStream = cancel
+	e.enqueue(func() {
+		for ctx.Err() == nil {
+			e.readStream(ctx)
+			e.world.unlocked(func() { _ = retry.Sleep(ctx, time.Second) })
+		}
+	})
+}
+
+func (e *modelEditor) readStream(ctx context.Context) {
+	e.note("listens")
+	request := e.httpRequest(ctx, http.MethodGet, "", http.Header{})
+	if e.isModern {
+		request = e.post(ctx, "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)
+		// No server can tell one caller's modern clients apart, so it must take a new stream for that of the client which listed last.
+		if !e.lastList.IsZero() && !slices.Equal(e.user.lastModernTools, e.tools) {
+			e.requestList()
+		}
+	}
+	e.world.unlocked(func() {
+		response := roundTrip(e.gateway, request)
+		defer response.Body.Close()
+		for lines := bufio.NewScanner(response.Body); lines.Scan(); {
+			e.world.mu.Lock()
+			e.receive(lines.Text())
+			e.world.mu.Unlock()
+		}
+	})
+	e.note("has no stream")
+}
+
+func (e *modelEditor) closeStream() {
+	if e.stopStream != nil {
+		e.stopStream()
+		e.stopStream = nil
+	}
+}
+
+func (e *modelEditor) leave(endsSession bool) {
+	e.stop()
+	if endsSession && e.session != "" {
+		e.exchange(e.httpRequest(e.t.Context(), http.MethodDelete, "", http.Header{}))
+	}
+}

@@ -1,0 +1,197 @@
+package gateway
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+)
+
+// sequence is one case of TestListeningClientsConverge. A step that does not apply does nothing, so any step can be left out.
+type sequence struct {
+	scene
+	steps []sequenceStep
+}
+
+// scene holds the facts that no step changes.
+type scene struct {
+	era               serverEra
+	credential        credentialKind
+	ttl               time.Duration // only a modern server states it
+	latency           time.Duration // of each page
+	releasePage       int           // which of three pages changes with a release, or 0 for a list of one page
+	isRemote          bool
+	hasSecondUpstream bool
+	profiles          [4]editorProfile
+}
+
+type serverEra string
+
+const (
+	modernServer    serverEra = "modern"
+	sessionServer   serverEra = "legacy"
+	statelessServer serverEra = "stateless legacy"
+)
+
+type credentialKind string
+
+const (
+	sharedKey     credentialKind = "a shared key"
+	userAssertion credentialKind = "identity assertions"
+	userAccounts  credentialKind = "users' accounts" // ann begins with an account, and bob without
+)
+
+type editorProfile struct {
+	userName, declared string
+	isModern           bool
+}
+
+type sequenceStep struct {
+	action stepAction
+	editor int           // chooses the editor or its user, if the action has one
+	pause  time.Duration // follows the action
+}
+
+type stepAction string
+
+const (
+	editorStarts         stepAction = "EDITOR starts, listens and lists"
+	editorStartsWithList stepAction = "EDITOR starts and lists, but does not listen yet"
+	editorLists          stepAction = "EDITOR lists"
+	editorCalls          stepAction = "EDITOR calls a tool"
+	editorAddsTool       stepAction = "EDITOR calls a tool that adds another to its session"
+	editorClosesStream   stepAction = "EDITOR closes its stream"
+	editorOpensStream    stepAction = "EDITOR opens a new stream without listing"
+	editorQuits          stepAction = "EDITOR ends its session and leaves"
+	editorVanishes       stepAction = "EDITOR leaves without ending its session"
+
+	userConnects      stepAction = "USER connects a new account"
+	userRefreshes     stepAction = "USER's token is refreshed"
+	userDisconnects   stepAction = "USER disconnects the account"
+	userChangesGroup  stepAction = "USER joins or leaves the guests"
+	policyTogglesUser stepAction = "a policy bars USER from the upstream, or ceases to"
+	policyTogglesTool stepAction = "a policy hides a tool, or ceases to"
+	upstreamIsEdited  stepAction = "the upstream gets another timeout"
+	upstreamMoves     stepAction = "the upstream gets another URL"
+
+	serverChanges           stepAction = "the server announces new tools"
+	serverChangesForCapable stepAction = "the server announces new tools to clients with elicitation"
+	serverChangesDuringList stepAction = "the server will announce new tools during its next list"
+	serverAnnouncesNothing  stepAction = "the server announces a change that is none"
+	serverIsRedeployed      stepAction = "the server restarts at once with new tools"
+	serverIsReloaded        stepAction = "the server has new tools and breaks its streams, but keeps its sessions"
+	serverStops             stepAction = "the server stops"
+	serverReturns           stepAction = "the server returns"
+	serverAnswers429        stepAction = "the server answers lists with 429 for 5s"
+	serverAnswers502        stepAction = "the server answers lists with 502 for 5s"
+)
+
+func oneOf[T comparable](random *rand.Rand, choices ...T) T {
+	return choices[random.IntN(len(choices))]
+}
+
+func randomScene(random *rand.Rand) scene {
+	s := scene{
+		era:         oneOf(random, modernServer, modernServer, sessionServer, sessionServer, statelessServer),
+		credential:  oneOf(random, sharedKey, sharedKey, sharedKey, userAssertion, userAccounts, userAccounts),
+		latency:     oneOf(random, 0, 200*time.Millisecond, 200*time.Millisecond, 7*time.Second),
+		releasePage: oneOf(random, 0, 0, 0, 1, 2, 3),
+		isRemote:    random.IntN(4) == 0, hasSecondUpstream: random.IntN(4) == 0,
+	}
+	if s.era == modernServer {
+		s.ttl = oneOf(random, 0, time.Minute, time.Hour)
+	}
+	for i := range s.profiles {
+		s.profiles[i] = editorProfile{
+			userName: oneOf(random, "ann", "ann", "bob"), isModern: random.IntN(2) == 0,
+			declared: oneOf(random, `{}`, `{}`, `{"elicitation":{}}`, `{"elicitation":{},"roots":{}}`),
+		}
+	}
+	return s
+}
+
+// randomSequence varies the length, because a later step often repairs what an earlier one broke.
+func randomSequence(seed uint64) sequence {
+	random := rand.New(rand.NewPCG(seed, 0))
+	s := sequence{scene: randomScene(random)}
+	actions := []stepAction{
+		editorLists, editorLists, editorCalls, editorCalls, editorClosesStream, editorOpensStream, editorOpensStream, editorQuits, editorVanishes,
+		userChangesGroup, policyTogglesUser, policyTogglesTool, upstreamIsEdited, upstreamMoves,
+		serverChanges, serverChanges, serverChangesForCapable, serverChangesDuringList, serverAnnouncesNothing,
+		serverIsRedeployed, serverIsReloaded, serverStops, serverAnswers429, serverAnswers502,
+	}
+	if s.era == sessionServer {
+		actions = append(actions, editorAddsTool, editorAddsTool, editorAddsTool)
+	}
+	if s.credential == userAccounts {
+		actions = append(actions, userConnects, userConnects, userConnects, userRefreshes, userRefreshes, userDisconnects, editorCalls)
+	}
+	editors, isRunning, isDown := 1+random.IntN(len(s.profiles)), map[int]bool{}, false
+	for range 4 + random.IntN(16) {
+		step := sequenceStep{action: oneOf(random, actions...), editor: random.IntN(editors)}
+		step.pause = oneOf(random, 0, 10*time.Millisecond, 400*time.Millisecond, time.Second, 3*time.Second, 25*time.Second, 90*time.Second)
+		if random.IntN(100) == 0 {
+			step.pause = modernUseTime + time.Minute
+		}
+		switch {
+		case !isRunning[step.editor] && random.IntN(4) > 0:
+			step.action = oneOf(random, editorStarts, editorStarts, editorStarts, editorStartsWithList)
+			isRunning[step.editor] = true
+		case isDown && random.IntN(2) == 0:
+			step.action = oneOf(random, serverReturns, serverIsRedeployed)
+			isDown = false
+		case step.action == serverStops:
+			isDown = true
+		case step.action == editorQuits, step.action == editorVanishes:
+			isRunning[step.editor] = false
+		}
+		s.steps = append(s.steps, step)
+	}
+	return s
+}
+
+// simplifications returns the sequences that are simpler than s in one respect.
+func (s sequence) simplifications() (simpler []sequence) {
+	add := func(simplify func(*sequence)) {
+		c := sequence{s.scene, slices.Clone(s.steps)}
+		simplify(&c)
+		if c.scene != s.scene || !slices.Equal(c.steps, s.steps) {
+			simpler = append(simpler, c)
+		}
+	}
+	for i := range slices.Backward(s.steps) {
+		add(func(c *sequence) { c.steps = slices.Delete(c.steps, i, i+1) })
+	}
+	add(func(c *sequence) { c.isRemote = false })
+	add(func(c *sequence) { c.hasSecondUpstream = false })
+	add(func(c *sequence) { c.credential = sharedKey })
+	add(func(c *sequence) { c.releasePage = 0 })
+	add(func(c *sequence) { c.latency = 0 })
+	add(func(c *sequence) { c.ttl = 0 })
+	for i, step := range s.steps {
+		add(func(c *sequence) { c.steps[i].pause = time.Second })
+		if step.action == editorStarts || step.action == editorStartsWithList {
+			add(func(c *sequence) { c.steps[i].action = editorStarts })
+			add(func(c *sequence) { c.profiles[step.editor].declared = `{}` })
+		}
+	}
+	return simpler
+}
+
+func (s sequence) String() string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "  %s server with %s, ttl=%v latency=%v releasePage=%d isRemote=%t hasSecondUpstream=%t\n",
+		s.era, s.credential, s.ttl, s.latency, s.releasePage, s.isRemote, s.hasSecondUpstream)
+	for _, step := range s.steps {
+		fmt.Fprintf(&text, "  %s; wait %v\n", s.describe(step), step.pause)
+	}
+	return text.String()
+}
+
+func (s scene) describe(step sequenceStep) string {
+	p := s.profiles[step.editor]
+	era := map[bool]string{true: "modern", false: "legacy"}[p.isModern]
+	editor := fmt.Sprintf("editor %d (%s, %s, %s)", step.editor, p.userName, era, p.declared)
+	return strings.NewReplacer("EDITOR", editor, "USER", p.userName).Replace(string(step.action))
+}
