@@ -260,7 +260,7 @@ func (r *refund) loseSession() {
 
 func (r *refund) exhaustMemory() {
 	var err error
-	r.memory, err = r.gateway.Memory().Account("another agent", "").Await(r.t.Context(), budget.Small, 2)
+	r.memory, err = r.gateway.Memory().Payer("another agent", "").Await(r.t.Context(), budget.Small, 2)
 	if err != nil {
 		r.t.Fatal(err)
 	}

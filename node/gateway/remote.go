@@ -214,7 +214,7 @@ func relayResponse(ctx context.Context, node string, resp *http.Response, req *p
 		out.SetSession(id)
 	}
 	var charged budget.Reader
-	charged.ReadResult(ctx, req.Account(), relayedBody{resp.Body}, resp.ContentLength)
+	charged.ReadResult(ctx, req.Payer(), relayedBody{resp.Body}, resp.ContentLength)
 	defer charged.Release()
 	switch mcp.MediaType(resp.Header) {
 	case "application/problem+json":

@@ -71,8 +71,8 @@ type inbound struct {
 	holder   permit.Holder
 	writer   downstream.Writer
 	response pipeline.Response
-	// call is the account in which the request counts as a call in flight. It is zero for other requests.
-	call budget.Account
+	// call is the payer for whom the request counts as a call in flight. It is zero for other requests.
+	call budget.Payer
 }
 
 func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr string) *inbound {
@@ -94,7 +94,7 @@ func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr stri
 func (in *inbound) close() {
 	in.writer.Close()
 	in.upload.Charge.Release()
-	if in.call != (budget.Account{}) {
+	if in.call != (budget.Payer{}) {
 		in.call.EndCall()
 	}
 	in.gateway.limiter.Release(in.request.Client.Slots)
@@ -112,7 +112,7 @@ func (in *inbound) AdmitLargeBody() (err error) {
 // readMessage reads the body of a POST, unless the caller's limits or the node's memory budget refuse the request.
 func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err error) {
 	req := &in.request
-	req.Body, err = in.upload.ReadMessage(w, r, req.Account(), in, &in.message)
+	req.Body, err = in.upload.ReadMessage(w, r, req.Payer(), in, &in.message)
 	if err == nil {
 		req.Message, req.Client.Body, req.Client.Upload = &in.message, req.Body, &in.upload.Charge
 		if req.IsAboutItem() {
@@ -127,7 +127,7 @@ func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err erro
 
 // admitCall waits for the call's turn in a burst, and refuses it if too many of the caller's results are waiting or unread.
 func (in *inbound) admitCall() error {
-	in.call = in.request.Account()
+	in.call = in.request.Payer()
 	if err := in.call.BeginCall(in.response.Guard.Context()); err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func (g *Gateway) authenticate(in *inbound, r *http.Request, audience string) er
 	in.request.Caller, in.request.Client.Audience = caller, audience
 	in.holder = permit.Holder{Policies: g.policies, Request: &in.request}
 	in.response.Guard = g.cfg.Monitor.Guard(r.Context(), &in.holder, access.Terms{})
-	in.writer.SetCaller(in.response.Guard.Context(), in.request.Account())
+	in.writer.SetCaller(in.response.Guard.Context(), in.request.Payer())
 	return nil
 }
 

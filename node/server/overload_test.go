@@ -31,7 +31,7 @@ func launchWithSmallBudget(t *testing.T) *fixture {
 func (f *fixture) fillBudget(agent string) (release func()) {
 	f.t.Helper()
 	memory := f.gateway.Memory()
-	hold := memory.Account(agent, "").NewHold()
+	hold := memory.Payer(agent, "").NewHold()
 	if err := hold.Reserve(f.t.Context(), memory.Stats().Size/2, 0); err != nil {
 		f.t.Fatal(err)
 	}
@@ -215,7 +215,7 @@ func TestResultsWaitForTheBudgetOnEveryPath(t *testing.T) {
 func (f *fixture) wantWaiting(rt http.RoundTripper, requests ...*http.Request) {
 	f.t.Helper()
 	release := f.fillBudget("A")
-	overdrawn, err := f.gateway.Memory().Account("A", "").Await(f.t.Context(), 1e6, 1)
+	overdrawn, err := f.gateway.Memory().Payer("A", "").Await(f.t.Context(), 1e6, 1)
 	if err != nil {
 		f.t.Fatal(err)
 	}

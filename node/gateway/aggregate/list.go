@@ -162,7 +162,7 @@ func (p *mergedPage) addItems(joined []byte) {
 }
 
 func (p *mergedPage) send(ctx context.Context, out *pipeline.Response) error {
-	memory, err := p.req.Account().Await(ctx, p.size, 1) // the items are not copied, but a slow client keeps them from being freed
+	memory, err := p.req.Payer().Await(ctx, p.size, 1) // the items are not copied, but a slow client keeps them from being freed
 	if err != nil {
 		return err
 	}

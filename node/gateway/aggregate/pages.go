@@ -35,7 +35,7 @@ func (a *Aggregate) readPages(ctx context.Context, req *pipeline.Request, t targ
 	_, isList := mcp.IsList(method)
 	read := &pagesRead{ttl: catalog.MaxListTTL}
 	var params mcp.Object
-	memory := req.Account().NewHold()
+	memory := req.Payer().NewHold()
 	defer memory.Release()
 	for range maxPages {
 		cursor, err := a.readPage(ctx, req, t, method, params, read)

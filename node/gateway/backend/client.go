@@ -208,7 +208,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	out.Cookies.update(resp.Header)
 	concealHeader(resp.Header, secrets)
 	t.body, t.status = responseBody{Reader: secrets.Reader(resp.Body), permit: p}, resp.StatusCode
-	t.charged.ReadResult(ctx, req.Account(), &t.body, resp.ContentLength)
+	t.charged.ReadResult(ctx, req.Payer(), &t.body, resp.ContentLength)
 	resp.Body = t
 	return resp, nil
 }

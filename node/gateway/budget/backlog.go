@@ -28,14 +28,14 @@ func (b *Budget) isBackloggedLocked(u *usage) bool {
 }
 
 // Admit returns ErrFull if so many of the caller's results are waiting or unread that it must not begin another call.
-func (a Account) Admit() error {
-	b := a.budget
+func (p Payer) Admit() error {
+	b := p.budget
 	if b.backlog.Load() == 0 {
 		return nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if u := b.callers[a.caller]; u != nil && b.isBackloggedLocked(u) {
+	if u := b.callers[p.caller]; u != nil && b.isBackloggedLocked(u) {
 		b.shedLocked(Refused)
 		return ErrFull
 	}

@@ -76,14 +76,14 @@ func (b *Budget) size() int64 {
 	return max(limit/4, minSize)
 }
 
-// Account is a caller's access to a budget. It holds nothing itself, and may be copied.
-type Account struct {
+// Payer is a caller's access to a budget. It holds nothing itself, and may be copied.
+type Payer struct {
 	budget *Budget
 	caller Caller
 }
 
-// Account returns the account of an agent, which acts for user unless that is empty.
-func (b *Budget) Account(agent, user string) Account { return Account{b, Caller{agent, user}} }
+// Payer returns the payer for an agent, which acts for user unless that is empty.
+func (b *Budget) Payer(agent, user string) Payer { return Payer{b, Caller{agent, user}} }
 
 // fitsLocked reports whether h may grow to the size that it wants. A caller may hold half of what the others leave, so one caller gets at
 // most half of the budget, two get a third each, and there is room for the next to arrive. A caller's only message may use all that room.

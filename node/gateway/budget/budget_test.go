@@ -32,7 +32,7 @@ type source struct {
 func (s *source) Interrupt()            { s.interrupt() }
 func (s *source) Weigh() (int64, error) { return 2, nil }
 
-func reserve(t *testing.T, a Account, size int64) *Hold {
+func reserve(t *testing.T, a Payer, size int64) *Hold {
 	t.Helper()
 	h := a.NewHold()
 	if err := h.Reserve(t.Context(), size, 0); err != nil {
@@ -42,7 +42,7 @@ func reserve(t *testing.T, a Account, size int64) *Hold {
 }
 
 // startResult begins a result that needs size bytes, and returns once it has them or waits.
-func startResult(ctx context.Context, a Account, size int64) (*Hold, chan error) {
+func startResult(ctx context.Context, a Payer, size int64) (*Hold, chan error) {
 	h, done := a.NewHold(), make(chan error, 1)
 	go func() { done <- h.await(ctx, size, resultBuffers) }()
 	synctest.Wait()
@@ -71,7 +71,7 @@ func TestCallersLeaveRoomForTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		for i, want := range []int{32, 16, 8} {
-			a, got := b.Account("agent", strconv.Itoa(i)), 0
+			a, got := b.Payer("agent", strconv.Itoa(i)), 0
 			began := time.Now()
 			for a.NewHold().Reserve(t.Context(), mebibyte, mebibyte) == nil {
 				got++
@@ -86,7 +86,7 @@ func TestCallersLeaveRoomForTheNext(t *testing.T) {
 func TestAnUploadProceedsIfMemoryIsFreedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
-		a := b.Account("agent", "")
+		a := b.Payer("agent", "")
 		time.AfterFunc(briefWait/2, reserve(t, a, testSize/2).Release)
 		reserve(t, a, mebibyte).Release()
 		wantEmpty(t, b)
@@ -96,7 +96,7 @@ func TestAnUploadProceedsIfMemoryIsFreedInTime(t *testing.T) {
 func TestTheOldestResultAlwaysProceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
-		a := b.Account("agent", "")
+		a := b.Payer("agent", "")
 		uploads := reserve(t, a, testSize/2)
 		var holds []*Hold
 		var results []chan error
@@ -104,7 +104,7 @@ func TestTheOldestResultAlwaysProceeds(t *testing.T) {
 			h, done := startResult(t.Context(), a, testSize)
 			holds, results = append(holds, h), append(results, done)
 		}
-		reserve(t, b.Account("other", ""), testSize/2).Release()
+		reserve(t, b.Payer("other", ""), testSize/2).Release()
 		for i, h := range holds {
 			if err := <-results[i]; err != nil {
 				t.Fatal(err)
@@ -122,7 +122,7 @@ func TestTheOldestResultAlwaysProceeds(t *testing.T) {
 func TestAFullBacklogRefusesCallsBeforeItDropsResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
-		a, other := b.Account("agent", ""), b.Account("other", "")
+		a, other := b.Payer("agent", ""), b.Payer("other", "")
 		var holds []*Hold
 		admitted := 0
 		for isDropped := false; !isDropped; {
@@ -156,7 +156,7 @@ func TestRandomCallsFinishWithinTheBudget(t *testing.T) {
 			b, random := New(testSize), rand.New(rand.NewPCG(seed, 0))
 			var calls sync.WaitGroup
 			for range 100 {
-				a := b.Account(strconv.Itoa(random.IntN(int(seed)+1)), "")
+				a := b.Payer(strconv.Itoa(random.IntN(int(seed)+1)), "")
 				uploaded, size := random.Int64N(3*largest), random.IntN(largest)
 				length := []int64{-1, int64(size)}[random.IntN(2)]
 				start, patience := time.Duration(random.IntN(1000))*time.Millisecond, time.Duration(1+random.IntN(100))*time.Second
@@ -195,7 +195,7 @@ func TestSmallMessagesDoNotTouchTheBudget(t *testing.T) {
 		allocations := testing.AllocsPerRun(10, func() {
 			text.Reset(into[:size])
 			*r = Reader{}
-			r.ReadResult(t.Context(), Account{}, from, length) // using this account would panic
+			r.ReadResult(t.Context(), Payer{}, from, length) // using this payer would panic
 			if n, _ := io.ReadFull(r, into); n != size {
 				t.Errorf("read %d bytes, want %d", n, size)
 			}
@@ -210,7 +210,7 @@ func TestSmallMessagesDoNotTouchTheBudget(t *testing.T) {
 func TestAKnownLengthIsChargedAtOnce(t *testing.T) {
 	b := New(testSize)
 	var r Reader
-	r.ReadUpload(t.Context(), b.Account("agent", ""), &source{}, mebibyte)
+	r.ReadUpload(t.Context(), b.Payer("agent", ""), &source{}, mebibyte)
 	if _, err := r.Reserve(); err != nil || b.Stats().Used != 2*mebibyte {
 		t.Errorf("%d bytes are used before the first read (error %v), want twice the length", b.Stats().Used, err)
 	}
@@ -229,7 +229,7 @@ func TestAStreamIsChargedForThePresentEventOnly(t *testing.T) {
 	manyLines := strings.Repeat("data: "+strings.Repeat("x", 1023)+"\n", 1024) + "\n"
 	small := strings.Repeat(": keep-alive\n\n", Small) + "data: x\n\n"
 	var r Reader
-	r.ReadResult(t.Context(), b.Account("agent", ""), &source{Reader: strings.NewReader(small + large + small + manyLines + small)}, -1)
+	r.ReadResult(t.Context(), b.Payer("agent", ""), &source{Reader: strings.NewReader(small + large + small + manyLines + small)}, -1)
 	events := mcp.NewEventReader(&r, maxBuffer)
 	r.SetEventConsumer(events)
 	for i := range 5 {
@@ -261,15 +261,15 @@ func TestSlowTransfersGiveWayOnlyIfTheirMemoryIsWanted(t *testing.T) {
 				b := New(testSize)
 				from, to := io.Pipe()
 				var r Reader
-				r.ReadResult(t.Context(), b.Account("slow", ""), &source{from, func() { _ = from.Close() }}, 2*mebibyte)
+				r.ReadResult(t.Context(), b.Payer("slow", ""), &source{from, func() { _ = from.Close() }}, 2*mebibyte)
 				defer r.Release()
 				if _, err := r.Reserve(); err != nil {
 					t.Fatal(err)
 				}
-				reserve(t, b.Account("heavy", ""), testSize/4)
-				startResult(t.Context(), b.Account("overdrawn", ""), testSize)
+				reserve(t, b.Payer("heavy", ""), testSize/4)
+				startResult(t.Context(), b.Payer("overdrawn", ""), testSize)
 				if test.waiter != "" {
-					startResult(t.Context(), b.Account(test.waiter, ""), testSize)
+					startResult(t.Context(), b.Payer(test.waiter, ""), testSize)
 				}
 				var sending sync.WaitGroup
 				defer sending.Wait()
@@ -291,9 +291,9 @@ func TestSlowTransfersGiveWayOnlyIfTheirMemoryIsWanted(t *testing.T) {
 func TestTheConditionNamesAgentsButNoUser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
-		ada := b.Account("editor", "ada")
+		ada := b.Payer("editor", "ada")
 		holds := []*Hold{
-			reserve(t, ada, testSize/2), reserve(t, b.Account("editor", "bob"), mebibyte), reserve(t, b.Account("cron", ""), mebibyte),
+			reserve(t, ada, testSize/2), reserve(t, b.Payer("editor", "bob"), mebibyte), reserve(t, b.Payer("cron", ""), mebibyte),
 		}
 		if c := b.Conditions(); c != nil {
 			t.Errorf("before any shortage the condition is %+v", c)
@@ -336,7 +336,7 @@ func TestABurstOfResultsOfUnknownLengthIsReadInParallel(t *testing.T) {
 	const results = 200
 	for size, wantParallel := range map[int]float64{200e3: 50, 1e6: 20, 2e6: 10, 5e6: 2} {
 		synctest.Test(t, func(t *testing.T) {
-			a, began := New(defaultSize).Account("agent", ""), time.Now()
+			a, began := New(defaultSize).Payer("agent", ""), time.Now()
 			var calls sync.WaitGroup
 			for range results {
 				calls.Go(func() {

@@ -31,13 +31,13 @@ type burstQueue struct {
 
 // BeginCall counts a call as in flight until EndCall, which must follow even after an error. On a node with many calls in flight, it first
 // lets the goroutines run that are already waiting for a processor. That takes no time while a processor is idle.
-func (a Account) BeginCall(ctx context.Context) error {
-	b := &a.budget.bursts
+func (p Payer) BeginCall(ctx context.Context) error {
+	b := &p.budget.bursts
 	if b.inFlight.Add(1) <= unpacedCalls {
 		return nil
 	}
-	q := b.join(a.caller)
-	defer b.leave(a.caller, q)
+	q := b.join(p.caller)
+	defer b.leave(p.caller, q)
 	select {
 	case q.turns <- struct{}{}:
 		runtime.Gosched()
@@ -49,7 +49,7 @@ func (a Account) BeginCall(ctx context.Context) error {
 }
 
 // EndCall follows BeginCall.
-func (a Account) EndCall() { a.budget.bursts.inFlight.Add(-1) }
+func (p Payer) EndCall() { p.budget.bursts.inFlight.Add(-1) }
 
 func (b *bursts) join(caller Caller) *burstQueue {
 	b.mu.Lock()

@@ -10,7 +10,7 @@ import (
 func TestBurstDelaysOnlyItsOwnCallerAndOnlyOnABusyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(minSize)
-		heavy, bystander := b.Account("heavy", ""), b.Account("bystander", "")
+		heavy, bystander := b.Payer("heavy", ""), b.Payer("bystander", "")
 		// All turns are taken, as if by calls that are waiting for a processor.
 		q := b.bursts.join(heavy.caller)
 		for range callsPerTurn {

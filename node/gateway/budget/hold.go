@@ -22,7 +22,7 @@ var (
 
 // Hold is the memory of one message. One goroutine at a time may grow it, and any may release it.
 type Hold struct {
-	Account
+	Payer
 	owner    *usage // nil before the first use
 	serial   uint64 // orders holds by age
 	isResult bool
@@ -38,7 +38,7 @@ type Hold struct {
 }
 
 // NewHold returns an empty hold. The caller must release it.
-func (a Account) NewHold() *Hold { return &Hold{Account: a} }
+func (p Payer) NewHold() *Hold { return &Hold{Payer: p} }
 
 // Reserve grows the hold to size, for work that can be repeated. It waits briefly, and then returns ErrFull. buffered is how many bytes
 // the work occupies while it waits.
@@ -72,11 +72,11 @@ func (h *Hold) await(ctx context.Context, size, buffered int64) error {
 
 // Await returns a hold for a response that the gateway is about to assemble from its own data. It waits like a result, but has no buffers
 // to fill meanwhile. The hold is nil if the response is small. The caller must release it.
-func (a Account) Await(ctx context.Context, length, weight int64) (*Hold, error) {
+func (p Payer) Await(ctx context.Context, length, weight int64) (*Hold, error) {
 	if length < Small {
 		return nil, nil
 	}
-	h := a.NewHold()
+	h := p.NewHold()
 	if err := h.await(ctx, weight*length, 0); err != nil {
 		h.Release()
 		return nil, err

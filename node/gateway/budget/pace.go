@@ -20,7 +20,7 @@ var ErrTooSlow = errors.New("a large message was transferred at less than 32 KiB
 // Pace watches the reads or writes of one transfer, and interrupts it if it is too slow while its memory is needed. Only the time between
 // Begin and End counts, so waiting for the budget, a tool or a check does not.
 type Pace struct {
-	account   Account
+	payer     Payer
 	interrupt func()
 
 	mu        sync.Mutex // protects the following, and is held during interrupt
@@ -34,7 +34,7 @@ type Pace struct {
 }
 
 // NewPace returns a Pace. interrupt must make the present operation fail. It is called only between Begin and the return of End.
-func (a Account) NewPace(interrupt func()) *Pace { return &Pace{account: a, interrupt: interrupt} }
+func (p Payer) NewPace(interrupt func()) *Pace { return &Pace{payer: p, interrupt: interrupt} }
 
 // Begin precedes a read or a write. isCharged says whether a Reader has accounted for the message. If none has, as with the small events
 // of a stream, the operation joins the backlog when it blocks, because the following events then pile up.
@@ -84,10 +84,10 @@ func (p *Pace) check() {
 	}
 	elapsed := time.Since(p.began)
 	switch {
-	case p.lag+elapsed >= maxLag && p.account.yield():
+	case p.lag+elapsed >= maxLag && p.payer.yield():
 		p.err = ErrTooSlow
 	case !p.isCharged && p.blocked == nil && elapsed >= paceInterval:
-		p.blocked = p.account.NewHold()
+		p.blocked = p.payer.NewHold()
 		p.err = p.blocked.joinBacklog()
 	}
 	if p.err != nil {
@@ -99,11 +99,11 @@ func (p *Pace) check() {
 }
 
 // yield reports whether one of the caller's slow transfers must end, and counts it if so.
-func (a Account) yield() bool {
-	b := a.budget
+func (p Payer) yield() bool {
+	b := p.budget
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	u := b.callers[a.caller]
+	u := b.callers[p.caller]
 	if u == nil || !b.isWantedLocked(u) {
 		return false
 	}

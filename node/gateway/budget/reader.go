@@ -32,7 +32,7 @@ type Consumer interface {
 // Reader reads a body, and charges for it. Unless told otherwise, it assumes that all bytes stay in memory until Release. It must not be
 // copied after the first Read.
 type Reader struct {
-	account  Account
+	payer    Payer
 	ctx      context.Context
 	source   Source
 	length   int64 // -1 if unknown
@@ -52,13 +52,13 @@ type Reader struct {
 }
 
 // ReadResult prepares r for a response of the given length, which is -1 if unknown. The caller must release r.
-func (r *Reader) ReadResult(ctx context.Context, account Account, source Source, length int64) {
-	r.ctx, r.account, r.source, r.length = ctx, account, source, length
+func (r *Reader) ReadResult(ctx context.Context, payer Payer, source Source, length int64) {
+	r.ctx, r.payer, r.source, r.length = ctx, payer, source, length
 }
 
 // ReadUpload is like ReadResult, for a request.
-func (r *Reader) ReadUpload(ctx context.Context, account Account, source Source, length int64) {
-	r.ReadResult(ctx, account, source, length)
+func (r *Reader) ReadUpload(ctx context.Context, payer Payer, source Source, length int64) {
+	r.ReadResult(ctx, payer, source, length)
 	r.isUpload = true
 }
 
@@ -82,7 +82,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	}
 	pace := r.pace.Load()
 	if pace == nil {
-		pace = r.account.NewPace(r.source.Interrupt)
+		pace = r.payer.NewPace(r.source.Interrupt)
 		r.pace.Store(pace)
 	}
 	pace.Begin(true)
@@ -165,7 +165,7 @@ func (r *Reader) estimate(buffered int64) (size, allowed int64) {
 func (r *Reader) openHold() *Hold {
 	h := r.hold.Load()
 	if h == nil {
-		h = r.account.NewHold()
+		h = r.payer.NewHold()
 		r.hold.Store(h)
 	}
 	if r.isReleased.Load() { // Release may have missed the new hold

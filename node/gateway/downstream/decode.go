@@ -123,8 +123,8 @@ func accepts(h http.Header, mediaType string) bool {
 
 // ReadMessage reads and parses the body of a POST into m. Call it only after authentication, so that anonymous clients cannot use up
 // memory. The whole body is read before anything is forwarded, because a proxy that streams it loses responses (golang/go#40747).
-func (u *Upload) ReadMessage(w http.ResponseWriter, r *http.Request, account budget.Account, gate Gate, m *mcp.Message) ([]byte, error) {
-	body, err := u.read(w, r, account, gate)
+func (u *Upload) ReadMessage(w http.ResponseWriter, r *http.Request, payer budget.Payer, gate Gate, m *mcp.Message) ([]byte, error) {
+	body, err := u.read(w, r, payer, gate)
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +202,7 @@ func RequireCapabilities(req *pipeline.Request) error {
 	return nil
 }
 
-// TakeOwnInput handles a request that a client repeats after the gateway asked its user to connect an account or to confirm the call. It
+// TakeOwnInput handles a request that a client repeats after the gateway asked its user to connect an payer or to confirm the call. It
 // removes the user's answers from inputResponses, because the upstream never asked for them, and records them in the request.
 func TakeOwnInput(req *pipeline.Request) (*pipeline.Request, error) {
 	if req.Message == nil || !req.Message.HasInput {

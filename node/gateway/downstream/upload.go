@@ -71,9 +71,9 @@ func (s *uploadSource) drain() {
 	}
 }
 
-func (u *Upload) read(w http.ResponseWriter, r *http.Request, account budget.Account, gate Gate) ([]byte, error) {
+func (u *Upload) read(w http.ResponseWriter, r *http.Request, payer budget.Payer, gate Gate) ([]byte, error) {
 	u.source = uploadSource{request: r, writer: w, gate: gate}
-	u.Charge.ReadUpload(r.Context(), account, &u.source, r.ContentLength)
+	u.Charge.ReadUpload(r.Context(), payer, &u.source, r.ContentLength)
 	body, err := u.readWithTimeout(r)
 	if err == nil {
 		return body, nil

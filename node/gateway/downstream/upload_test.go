@@ -30,7 +30,7 @@ func TestUploadThatStallsIsBrokenOff(t *testing.T) {
 			var u Upload
 			r.Body = here
 			began := time.Now()
-			_, err := u.read(wire{here}, r, budget.New(0).Account("agent", ""), openGate{})
+			_, err := u.read(wire{here}, r, budget.New(0).Payer("agent", ""), openGate{})
 			if took := time.Since(began); err == nil || took != bodyReadTimeout {
 				t.Errorf("%s: got error %v after %s, want an error after %s", name, err, took, bodyReadTimeout)
 			}
@@ -46,7 +46,7 @@ func TestCompleteUploadLeavesNoDeadline(t *testing.T) {
 			go func() { _, _ = io.WriteString(there, "{}next") }()
 			var u Upload
 			r := &http.Request{ProtoMajor: version, ContentLength: 2, Body: io.NopCloser(io.LimitReader(here, 2))}
-			if _, err := u.read(wire{here}, r, budget.New(0).Account("agent", ""), openGate{}); err != nil {
+			if _, err := u.read(wire{here}, r, budget.New(0).Payer("agent", ""), openGate{}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(2 * bodyReadTimeout)

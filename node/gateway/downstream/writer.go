@@ -55,7 +55,7 @@ type Writer struct {
 	http     http.ResponseWriter
 	metadata *Metadata
 	guarded  context.Context // nil before the caller is known
-	account  budget.Account  // set together with guarded
+	payer    budget.Payer    // set together with guarded
 	// IsGET makes an event stream begin with a comment. Such a stream may be silent for long, and some proxies and clients pass on no headers
 	// before the first byte of the body.
 	IsGET bool
@@ -84,9 +84,9 @@ func (w *Writer) Init(out http.ResponseWriter, metadata *Metadata) {
 }
 
 // SetCaller makes the writer break off a large event when ctx ends, so that a slow reader does not get the rest after a revocation. It also
-// breaks off a response that is read too slowly while other calls need the account's memory.
-func (w *Writer) SetCaller(ctx context.Context, account budget.Account) {
-	w.guarded, w.account = ctx, account
+// breaks off a response that is read too slowly while other calls need the payer's memory.
+func (w *Writer) SetCaller(ctx context.Context, payer budget.Payer) {
+	w.guarded, w.payer = ctx, payer
 }
 
 // KeepAlive makes the writer open an event stream if the response takes long.
@@ -307,7 +307,7 @@ func (w *Writer) writeLocked(p []byte, flush bool) error {
 		defer w.watchdog.stop()
 	}
 	if w.pace == nil && w.guarded != nil && w.written+int64(len(p)) >= pipeline.BodyChunk {
-		w.pace = w.account.NewPace(w.Interrupt)
+		w.pace = w.payer.NewPace(w.Interrupt)
 	}
 	if w.pace != nil {
 		w.pace.Begin(w.isLarge || w.state != streaming)

@@ -56,7 +56,7 @@ func TestLargeReplyIsAbortedIfTheClientStallsOrAccessEnds(t *testing.T) {
 				var w Writer
 				w.Init(wire{here}, nil)
 				out, began := pipeline.NewResponse(monitor.Guard(t.Context(), valid{}, access.Terms{}), &w), time.Now()
-				if w.SetCaller(out.Guard.Context(), budget.New(0).Account("agent", "")); isStream {
+				if w.SetCaller(out.Guard.Context(), budget.New(0).Payer("agent", "")); isStream {
 					_ = out.Open()
 				}
 				err = out.Reply(http.StatusOK, make([]byte, 12<<20))

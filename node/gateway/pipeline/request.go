@@ -107,9 +107,9 @@ type Client struct {
 	Slots  *limit.Slots
 }
 
-// Account returns the caller's account in the node's memory budget.
-func (r *Request) Account() budget.Account {
-	return r.Node.Memory.Account(r.Caller.Agent.Name, r.Caller.UserID())
+// Payer returns the caller as a payer in the node's memory budget.
+func (r *Request) Payer() budget.Payer {
+	return r.Node.Memory.Payer(r.Caller.Agent.Name, r.Caller.UserID())
 }
 
 // AnnounceRecord sends the id of a tool call's audit record to the client, if the client has asked for it.

@@ -189,7 +189,7 @@ func (p *Proxy) cachedList(req *pipeline.Request, out *pipeline.Response) (mcp.O
 // sendCachedList charges the budget for a large list while a client reads it. A subrequest takes the list at once.
 func sendCachedList(ctx context.Context, req *pipeline.Request, out *pipeline.Response, result mcp.Object) error {
 	if size := pipeline.SizeOf(result); size >= budget.Small && !req.Subrequest {
-		memory := req.Account().NewHold()
+		memory := req.Payer().NewHold()
 		defer memory.Release()
 		if err := memory.Reserve(ctx, pipeline.AssembledWeight*size, size); err != nil {
 			return err
