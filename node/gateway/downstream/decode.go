@@ -202,7 +202,7 @@ func RequireCapabilities(req *pipeline.Request) error {
 	return nil
 }
 
-// TakeOwnInput handles a request that a client repeats after the gateway asked its user to connect an payer or to confirm the call. It
+// TakeOwnInput handles a request that a client repeats after the gateway asked its user to connect an account or to confirm the call. It
 // removes the user's answers from inputResponses, because the upstream never asked for them, and records them in the request.
 func TakeOwnInput(req *pipeline.Request) (*pipeline.Request, error) {
 	if req.Message == nil || !req.Message.HasInput {
