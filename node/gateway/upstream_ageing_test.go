@@ -3,6 +3,7 @@ package gateway
 import (
 	"bytes"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,5 +76,22 @@ func TestOwnSessionIsNeverReplacedForItsAge(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		c.call("t").wants("session " + own)
+	})
+}
+
+func TestOldListSessionServesWhileNoNewOneOpens(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var isRefusing atomic.Bool
+		s := r.upstream("u", refusingMethod("initialize", &isRefusing))
+		r.agent("A", "")
+		watcher := r.forwardedWatcher()
+		for _, refuses := range []bool{true, false} {
+			isRefusing.Store(refuses)
+			time.Sleep(time.Minute)
+			if r.listInRecentSession("tools/list", "").wants("inputSchema"); s.knows("1") != refuses {
+				t.Errorf("the upstream has the sessions %v, want the old one among them: %t", s.sessions, refuses)
+			}
+			watcher.wants("!error")
+		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -132,4 +133,17 @@ func TestLogLevelReachesOwnSessionsWithoutACall(t *testing.T) {
 			levels.wants("!level")
 		})
 	}
+}
+
+func TestRefusedLogLevelIsNotRepeatedWithEachCall(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var isRefusing atomic.Bool
+		isRefusing.Store(true)
+		s, c := r.upstream("u", refusingMethod("logging/setLevel", &isRefusing)), r.agent("A", "").initialize()
+		c.ask("logging/setLevel", `"level":"debug"`)
+		c.call("t").wants("session ")
+		if c.call("t").wants("session "); s.count("logging/setLevel") != 1 {
+			t.Errorf("the upstream was sent the level %d times, want once", s.count("logging/setLevel"))
+		}
+	})
 }

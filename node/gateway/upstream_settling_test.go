@@ -122,3 +122,15 @@ func TestFirstRequestWaitsForTheChangeThatNewSessionsAnnounce(t *testing.T) {
 		wantDelay(t, c.initialize().call("t"), 0)
 	})
 }
+
+func TestCallThatEndsWhileItsSessionSettlesIsNotCancelledAtTheUpstream(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", askingForRoots(new(atomic.Bool))), r.agent("A", "")
+		c.ask("tools/list", "").read()
+		c.call("t").wants("roots/list")
+		r.gateway.Close()
+		if time.Sleep(time.Minute); s.count("tools/call")+s.count("notifications/cancelled") != 0 {
+			t.Errorf("the upstream received %v, want neither the call nor a cancellation", s.requests)
+		}
+	})
+}

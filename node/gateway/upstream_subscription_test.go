@@ -1,13 +1,16 @@
 package gateway
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -73,5 +76,53 @@ func TestUpdateBetweenTwoStreamsArrives(t *testing.T) {
 		s.send("", updated("x://a"))
 		time.Sleep(5 * time.Second)
 		c.listen().wants("u+x://a")
+	})
+}
+
+func TestHangingSubscribeDelaysNoOtherCaller(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", &server{stateless: true, intercept: func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			if bytes.Contains(m.Params, []byte("x://hangs")) {
+				<-r.Context().Done()
+			}
+			return false
+		}})
+		c := r.agent("A", "u")
+		c.call("t").read() // from now on, the gateway knows that callers can share a session
+		c.ask("subscriptions/listen", `"notifications":{"resourceSubscriptions":["x://hangs"]}`)
+		r.agent("B", "u").ask("subscriptions/listen", `"notifications":{"resourceSubscriptions":["x://b"]}`).wants("acknowledged")
+	})
+}
+
+// refusingMethod returns a server with logging that answers a method with an error while isRefusing is set.
+func refusingMethod(method string, isRefusing *atomic.Bool) *server {
+	s := &server{}
+	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+		switch {
+		case m.Method == method && isRefusing.Load():
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"error":{"code":-32603,"message":"no"}}`, m.ID)
+		case m.Method == "initialize":
+			w.Header().Set(mcp.HeaderSession, s.begin())
+			s.reply(w, m, `"protocolVersion":"2025-11-25","capabilities":{"tools":{},"logging":{},"resources":{"subscribe":true}}`)
+		default:
+			return false
+		}
+		return true
+	}
+	return s
+}
+
+func TestRefusedSubscribeIsSentAgain(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var isRefusing atomic.Bool
+		s, c := r.upstream("u", refusingMethod("resources/subscribe", &isRefusing)), r.agent("A", "u")
+		for _, refuses := range []bool{true, false, false} {
+			isRefusing.Store(refuses)
+			c.ask("subscriptions/listen", `"notifications":{"resourceSubscriptions":["x://a"]}`).wants("acknowledged")
+		}
+		if got := s.count("resources/subscribe"); got != 2 {
+			t.Errorf("the upstream was asked %d times, want 2", got)
+		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -60,6 +61,8 @@ type Client struct {
 	cleanup   *cleanup
 	habits    *habitMemory
 	pages     awaitedPages
+	// noticeBytes is the size of the notices that wait in all sessions.
+	noticeBytes atomic.Int64
 	// usesEventStreams records whether a session-based upstream has ever answered a call with an event stream.
 	usesEventStreams *lru.Cache[pipeline.UpstreamVersion, bool]
 }

@@ -52,6 +52,8 @@ type Exchange struct {
 	questions Questions
 	upload    *budget.Hold // the charge for the request's body, once the exchange has outlived that request
 	finished  atomic.Bool  // the upstream has stopped working on the request
+	// isClaimed is set by run before it sends the request, or by End if that comes first.
+	isClaimed atomic.Bool
 }
 
 type result struct {
@@ -67,7 +69,7 @@ type Params func(id jsontext.Value) (jsontext.Value, error)
 // Call sends the permit's request in a pooled session. If the upstream has lost the session, Call opens a new one and tries once more. The
 // exchange is cancelled when ctx ends. The caller must call its End method or pass it to Suspend. cursor is the upstream's cursor if the
 // request asks a list session for a later page.
-func (c *Client) Call(ctx context.Context, p *permit.Permit, logLevel, cursor string, params Params) (_ *Exchange, err error) {
+func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string, cursor string, params Params) (_ *Exchange, err error) {
 	for isRetry := false; ; isRetry = true {
 		s := c.pages.take(p, cursor)
 		if s == nil {
@@ -79,7 +81,7 @@ func (c *Client) Call(ctx context.Context, p *permit.Permit, logLevel, cursor st
 		id := s.newID()
 		text, err := params(id)
 		if err == nil {
-			err = s.SetLogLevel(ctx, p, logLevel)
+			err = s.SetLogLevel(ctx, p, level)
 		}
 		if err != nil {
 			s.Release()
@@ -155,7 +157,7 @@ func (x *Exchange) Next() (Event, error) {
 
 func (x *Exchange) run(out Request) {
 	x.Session.settling.wait(x)
-	if x.ctx.Err() != nil {
+	if x.ctx.Err() != nil || x.isClaimed.Swap(true) {
 		return
 	}
 	err := x.receive(out)
@@ -271,6 +273,9 @@ func (x *Exchange) End() {
 	x.cancel(nil)
 	x.permit.Close()
 	x.upload.Release()
+	if !x.isClaimed.Swap(true) {
+		x.permit.Delivery().Retract() // undoes markSent
+	}
 	if !x.finished.Load() && x.permit.Delivery().MayBeRunning() {
 		params := mcp.Object{{Name: "requestId", Value: x.ID}, {Name: "reason", Value: mcp.Quote("the caller went away")}}
 		go x.Session.cleanUp(&x.permit.Permit, x.Session.request(nil, methodCancelled, params.JSON()))
@@ -290,9 +295,9 @@ func (s *Session) cleanUp(p *permit.Permit, out Request) {
 	_ = s.post(ctx, &own.Permit, out) // no client is left to be told of a failure
 }
 
-// commit makes a request count as sent, although it may still be waiting for its session to settle. The end of the client's request would
-// otherwise give back its approval and its place under the daily caps, and the client's answer continues a call that is taken to run.
-func (x *Exchange) commit() error {
+// markSent makes a suspended call count as sent, although it may still be waiting for its session to settle. The end of the client's HTTP
+// request would otherwise give back the call's approval and its place under the daily caps, and forbid sending it.
+func (x *Exchange) markSent() error {
 	if x.permit.Delivery().MayBeRunning() {
 		return nil
 	}
@@ -305,7 +310,7 @@ func (x *Exchange) commit() error {
 // Suspend stores an exchange under key while the upstream waits for input. A stateless (modern) client supplies the input by repeating its
 // request, which then calls Resume. If Suspend succeeds, the caller must no longer use the exchange.
 func (c *Client) Suspend(key string, x *Exchange, pending *mcp.Message) error {
-	if err := x.commit(); err != nil {
+	if err := x.markSent(); err != nil {
 		return err
 	}
 	if !x.unbind() {

@@ -86,7 +86,7 @@ func (s *Session) AwaitResponse(ids mcp.RequestIDs, response <-chan *mcp.Message
 		defer cancel()
 		select {
 		case m := <-response:
-			_ = s.sendAlone("response", func(ctx context.Context, p *permit.Permit) error {
+			_ = s.sendUnderLease("response", func(ctx context.Context, p *permit.Permit) error {
 				return s.Respond(ctx, p, p.CheckedResponse(ctx, ids.Upstream, m))
 			})
 		case <-cancelled:

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // router finds a way to the client for the messages that an upstream sends on a session's GET stream: a call in flight, or the client's
@@ -14,11 +15,12 @@ type router struct {
 	// owesRoots is set if the upstream may not have the client's present roots.
 	owesRoots atomic.Bool
 
-	mu        sync.Mutex  // protects the following
-	exchanges []*Exchange // the session's requests in flight, oldest first
-	streams   []*outlet   // of the client's own GET streams, oldest first
-	held      []*upstreamRequest
-	notices   noticeQueue
+	mu           sync.Mutex  // protects the following
+	exchanges    []*Exchange // the session's requests in flight, oldest first
+	streams      []*outlet   // of the client's own GET streams, oldest first
+	held         []*upstreamRequest
+	notices      noticeQueue
+	noticeExpiry *time.Timer // set while notices may be waiting
 }
 
 // outlet is one way to the client. The zero outlet receives nothing.

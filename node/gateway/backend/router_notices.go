@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
@@ -12,6 +13,8 @@ const (
 	// These limit the notices that wait in one session, for a slow client or for a stream that has yet to attach.
 	maxNotices, maxNoticeBytes = 1024, 256 << 10
 	maxNoticeAge               = 20 * time.Second
+	// While all sessions together hold more than maxTotalNoticeBytes, each may hold only minNoticeBytes.
+	maxTotalNoticeBytes, minNoticeBytes = 32 << 20, 2 << 10
 
 	methodLog, methodProgress                  = "notifications/message", "notifications/progress"
 	methodCancelled, methodElicitationComplete = "notifications/cancelled", "notifications/elicitation/complete"
@@ -33,7 +36,7 @@ func (r *router) routeNotice(m *mcp.Message, body []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// A notice does not outlast its outlet if it is large, or if a later call could be another client's.
-	to, mayReroute := r.noticeOutletLocked(), r.session.hasOneClient() && len(body) <= maxNoticeBytes
+	to, mayReroute := r.noticeOutletLocked(), r.session.hasOneClient() && len(body) <= r.notices.maxBytes()
 	switch m.Method {
 	case methodProgress: // the token is the id of an exchange, and only that call can restore the client's token
 		token := mcp.ObjectOrEmpty(m.Params).Get("progressToken")
@@ -53,12 +56,28 @@ func (r *router) routeNotice(m *mcp.Message, body []byte) {
 		n.only = to
 	}
 	r.notices.add(n)
+	if r.noticeExpiry == nil {
+		r.noticeExpiry = time.AfterFunc(maxNoticeAge, r.expireNotices)
+	}
 	if to != nil {
 		signal(to.ready)
 	}
 }
 
-// noticeOutletLocked returns the outlet of the newest call, or else that of the client's stream, or nil.
+func (r *router) expireNotices() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for q := &r.notices; len(q.waiting) > 0; q.remove(0) {
+		if left := maxNoticeAge - time.Since(q.waiting[0].arrived); left > 0 {
+			r.noticeExpiry.Reset(left)
+			return
+		}
+	}
+	r.noticeExpiry = nil
+}
+
+// noticeOutletLocked returns the outlet to wake for a notice: the newest call's, or else the stream's, or nil. Another outlet that is
+// already awake may take the notice first.
 func (r *router) noticeOutletLocked() *outlet {
 	return cmp.Or(r.newestCallLocked(func(x *Exchange) bool { return x.outlet.takesNotices }), r.newestStreamLocked())
 }
@@ -77,14 +96,22 @@ func (r *router) takeNotices(o *outlet) (taken []result) {
 type noticeQueue struct {
 	waiting []notice
 	bytes   int
+	total   *atomic.Int64 // the bytes in all of the node's queues
+}
+
+func (q *noticeQueue) maxBytes() int {
+	if q.total.Load() > maxTotalNoticeBytes {
+		return minNoticeBytes
+	}
+	return maxNoticeBytes
 }
 
 // add queues a notice. At a limit it drops the oldest log messages, then progress, and only then other notices.
 func (q *noticeQueue) add(n notice) {
-	q.dropExpired()
 	q.waiting = append(q.waiting, n)
 	q.bytes += len(n.body)
-	for len(q.waiting) > maxNotices || len(q.waiting) > 1 && q.bytes > maxNoticeBytes {
+	q.total.Add(int64(len(n.body)))
+	for len(q.waiting) > maxNotices || len(q.waiting) > 1 && q.bytes > q.maxBytes() {
 		i := q.oldest(methodLog)
 		if i < 0 {
 			i = max(q.oldest(methodProgress), 0)
@@ -99,8 +126,10 @@ func (q *noticeQueue) oldest(method string) int {
 
 // take returns the oldest notice that an outlet may deliver, or nil.
 func (q *noticeQueue) take(o *outlet) []byte {
-	q.dropExpired()
-	i := slices.IndexFunc(q.waiting, func(n notice) bool { return n.only == o || n.only == nil && o.takesNotices })
+	i := slices.IndexFunc(q.waiting, func(n notice) bool {
+		mayOvertakeRequest := n.method == methodCancelled && len(o.requests) > 0
+		return !mayOvertakeRequest && (n.only == o || n.only == nil && o.takesNotices)
+	})
 	if i < 0 {
 		return nil
 	}
@@ -110,17 +139,12 @@ func (q *noticeQueue) take(o *outlet) []byte {
 func (q *noticeQueue) remove(i int) (body []byte) {
 	body = q.waiting[i].body
 	q.bytes -= len(body)
+	q.total.Add(-int64(len(body)))
 	q.waiting = slices.Delete(q.waiting, i, i+1)
 	if len(q.waiting) == 0 {
 		q.waiting = nil // an idle session must not keep the array of a burst
 	}
 	return body
-}
-
-func (q *noticeQueue) dropExpired() {
-	for len(q.waiting) > 0 && time.Since(q.waiting[0].arrived) > maxNoticeAge {
-		q.remove(0)
-	}
 }
 
 // dropFor drops the notices that only the given outlet could have delivered.

@@ -41,6 +41,7 @@ type Session struct {
 	resources resourceSubscriptions
 	settling  settling
 	logLevel  logLevel
+	replacing replacing
 }
 
 func (c *Client) newSession(key pipeline.Identity) *Session {
@@ -48,9 +49,12 @@ func (c *Client) newSession(key pipeline.Identity) *Session {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.stream.init(s)
 	s.router.session = s
+	s.router.notices.total = &c.noticeBytes
 	s.router.owesRoots.Store(true) // a request that the upstream sends before the GET stream is open is lost
 	s.resources.session = s
-	s.logLevel.turn = make(chan struct{}, 1)
+	s.resources.byURI = map[string]*resource{}
+	s.logLevel.turn = newTurn()
+	s.replacing.turn = newTurn()
 	return s
 }
 
@@ -122,8 +126,8 @@ func (s *Session) post(ctx context.Context, p *permit.Permit, out Request) error
 	return CheckResponse(resp)
 }
 
-// sendAlone sends a message between the caller's requests, under a permit of its own.
-func (s *Session) sendAlone(method string, send func(context.Context, *permit.Permit) error) error {
+// sendUnderLease sends a message between the caller's requests, under a permit of its own.
+func (s *Session) sendUnderLease(method string, send func(context.Context, *permit.Permit) error) error {
 	lease := s.lease.Load()
 	if lease == nil {
 		return errSessionGone

@@ -18,13 +18,22 @@ import (
 // Some servers choose their tools when a session begins, so a list may demand a recent session (pipeline.Request.SessionAfter). The old
 // list session is then retired: it finishes its running lists, and its subscriptions move to its successor.
 
-// pageTimeout is how long a list session is kept for the request for a list's next page.
-const pageTimeout = 15 * time.Second
+const (
+	// pageTimeout is how long a list session is kept for the request for a list's next page.
+	pageTimeout = 15 * time.Second
+	// replaceRetryDelay is how long an old list session goes on serving after its upstream has refused a new one.
+	replaceRetryDelay = 30 * time.Second
+)
+
+// replacing lets concurrent lists share one attempt to replace a session.
+type replacing struct {
+	turn     turn // protects the following
+	isDone   bool
+	failedAt time.Time
+}
 
 // retiredError ends the subscriptions of a retired session.
-type retiredError struct {
-	successor *Session // nil if none could be opened
-}
+type retiredError struct{ successor *Session }
 
 func (*retiredError) Error() string { return "the session of this stream was replaced: listen again" }
 
@@ -33,21 +42,33 @@ func (s *Session) isTooOldFor(req *pipeline.Request) bool {
 	return isList && req.Message.Cursor == "" && s.openedAt.Before(req.SessionAfter) && s.isForLists()
 }
 
-// replaceListSession releases a session that is too old, and returns its successor, which concurrent lists share.
-func (c *Client) replaceListSession(old *Session, o opener) (*Session, error) {
-	isFirst := c.sessions.Retire(old)
-	defer old.Release()
-	successor, err := c.sessions.Get(o.ctx, old.key, o)
-	if isFirst {
-		old.stream.endSubscriptions(&retiredError{successor})
+// replace retires a list session once its successor is open. If none can be opened, old tools are better than none.
+func (s *Session) replace(o opener) {
+	r := &s.replacing
+	if r.turn.take(o.ctx) != nil {
+		return
 	}
-	return successor, err
+	defer r.turn.release()
+	if r.isDone || time.Since(r.failedAt) < replaceRetryDelay {
+		return
+	}
+	successor, err := o.Open(s.key)
+	if err != nil {
+		r.failedAt = time.Now()
+		return
+	}
+	r.isDone = true
+	if s.client.sessions.Retire(s, successor) {
+		s.stream.endSubscriptions(&retiredError{successor})
+	} else {
+		successor.Close(true)
+	}
 }
 
 // Successor returns the session in which to continue a subscription that has ended with err, or nil. The caller must release it. It opens
 // no session, because a watcher may have outlived the access of the caller whose permit it has.
 func (c *Client) Successor(err error) *Session {
-	if retired, ok := errors.AsType[*retiredError](err); ok && retired.successor != nil && c.sessions.Retain(retired.successor) {
+	if retired, ok := errors.AsType[*retiredError](err); ok && c.sessions.Retain(retired.successor) {
 		return retired.successor
 	}
 	return nil

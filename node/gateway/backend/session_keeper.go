@@ -65,7 +65,7 @@ func (s *sessionStream) addKeeper(p *permit.Permit) {
 // be lost when the client's previous token expires.
 func (s *sessionStream) isKeptLocked(p *permit.Permit) bool {
 	switch {
-	case s.ended != nil:
+	case s.endCause != nil:
 		return true
 	case s.session.isShared(): // there is no state to lose, and each change of the reader is a gap for all subscribers
 		return s.readerLocked() != nil

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -17,35 +18,36 @@ const (
 
 // logLevel is the level from which an upstream sends a session's log messages.
 type logLevel struct {
-	turn chan struct{} // keeps the requests of a session with one client in order
+	turn turn // keeps the requests of a session with one client in order
 
 	mu               sync.Mutex // protects the following
-	wanted, accepted string
+	wanted, answered string
 }
 
 // want records a client's level. If clients share the session, the level is never raised, and the gateway filters for each of them.
-func (l *logLevel) want(level string, mayRaise bool) {
+func (l *logLevel) want(current func() string, mayRaise bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if mayRaise || !mcp.AtLeast(level, l.wanted) {
+	// Read the level under the lock, so that a call cannot undo a logging/setLevel that has overtaken it.
+	if level := current(); mayRaise || !mcp.AtLeast(level, l.wanted) {
 		l.wanted = level
 	}
 }
 
-// due returns the level that the upstream has yet to accept, or "".
+// due returns the level that the upstream has yet to be asked for, or "".
 func (l *logLevel) due() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.wanted == l.accepted {
+	if l.wanted == l.answered {
 		return ""
 	}
 	return l.wanted
 }
 
-func (l *logLevel) noteAccepted(level string) {
+func (l *logLevel) noteAnswered(level string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.accepted = level
+	l.answered = level
 }
 
 // SetLogLevel passes a client's new level on to the sessions that were opened for the client's session.
@@ -53,8 +55,8 @@ func (c *Client) SetLogLevel(ctx context.Context, clientSession, level string) {
 	var sending sync.WaitGroup
 	for _, s := range c.sessions.OfClient(clientSession) {
 		if s.hasOneClient() && s.announces(methodSetLevel) {
-			s.logLevel.want(level, true)
-			sending.Go(func() { _ = s.sendAlone(methodSetLevel, s.sendLogLevel) }) // after a failure, the next call sends the level
+			s.logLevel.want(func() string { return level }, true)
+			sending.Go(func() { _ = s.sendUnderLease(methodSetLevel, s.sendLogLevel) }) // after a failure, the next call sends the level
 		}
 	}
 	ctx, done := context.WithTimeout(ctx, setLevelWait)
@@ -66,8 +68,8 @@ func (c *Client) SetLogLevel(ctx context.Context, clientSession, level string) {
 }
 
 // SetLogLevel asks the upstream to send log messages of the given level and above, unless it already does. level may be empty.
-func (s *Session) SetLogLevel(ctx context.Context, p *permit.Permit, level string) error {
-	if level == "" || !s.announces(methodSetLevel) {
+func (s *Session) SetLogLevel(ctx context.Context, p *permit.Permit, level func() string) error {
+	if level() == "" || !s.announces(methodSetLevel) {
 		return nil
 	}
 	s.logLevel.want(level, s.hasOneClient())
@@ -76,25 +78,25 @@ func (s *Session) SetLogLevel(ctx context.Context, p *permit.Permit, level strin
 
 func (s *Session) sendLogLevel(ctx context.Context, p *permit.Permit) error {
 	if s.hasOneClient() {
-		select {
-		case s.logLevel.turn <- struct{}{}:
-			defer func() { <-s.logLevel.turn }()
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := s.logLevel.turn.take(ctx); err != nil {
+			return err
 		}
+		defer s.logLevel.turn.release()
 	}
 	level := s.logLevel.due()
 	if level == "" {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
 	id := s.newID()
-	resp, err := s.client.Do(ctx, p, s.request(id, methodSetLevel, mcp.Object{{Name: "level", Value: mcp.Quote(level)}}.JSON()))
-	if err != nil {
-		return err
+	_, _, err := s.client.Ask(ctx, p, id, s.request(id, methodSetLevel, mcp.Object{{Name: "level", Value: mcp.Quote(level)}}.JSON()))
+	if err == nil || errors.Is(ctx.Err(), context.DeadlineExceeded) { // to repeat a refused or ignored request would delay every call
+		s.logLevel.noteAnswered(level)
+		return nil
 	}
-	defer Discard(resp)
-	if m, err := readReply(resp, id); err == nil && m.Error == nil {
-		s.logLevel.noteAccepted(level)
+	if _, wasSent := errors.AsType[*noResponseError](err); wasSent { // the call finds out whether the session is lost
+		return nil
 	}
-	return nil
+	return err
 }

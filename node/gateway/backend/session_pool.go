@@ -31,7 +31,9 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 	id, req := p.Identity(), p.Request()
 	s, err := c.sessions.Get(ctx, poolKey(req, id), opener{ctx, c, p})
 	if err == nil && s.isTooOldFor(req) {
-		s, err = c.replaceListSession(s, opener{ctx, c, p})
+		s.replace(opener{ctx, c, p})
+		s.Release()
+		s, err = c.sessions.Get(ctx, s.key, opener{ctx, c, p})
 	}
 	if errors.Is(err, session.ErrPoolFull) { // the upstream is not at fault
 		return nil, pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "try again later, or call another node")

@@ -2,7 +2,6 @@ package backend
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -20,16 +19,14 @@ const (
 	methodResourceUpdated = "notifications/resources/updated"
 )
 
-// resourceSubscriptions holds the resources that a session's listeners want. Listeners only change that set. One worker sends the
-// differences to the upstream, so that an old listener's unsubscribe cannot overtake a new listener's subscribe.
+// resourceSubscriptions holds the resources that a session's listeners want, and brings the upstream in line with that set. The requests
+// about one resource take turns, so that an old listener's unsubscribe cannot overtake a new listener's subscribe. Those about different
+// resources do not wait for each other, because callers may share the session.
 type resourceSubscriptions struct {
 	session *Session
 
-	mu    sync.Mutex // protects the following, and the resources
+	mu    sync.Mutex // protects byURI and the resources
 	byURI map[string]*resource
-	// waiting holds the listeners whose resources are not all subscribed yet. They take turns, since callers may share the session.
-	waiting   []*waitingListener
-	isWorking bool
 }
 
 // resourceState says what the upstream knows of a subscription.
@@ -42,125 +39,120 @@ const (
 )
 
 type resource struct {
-	state       resourceState
-	subscribers int
-	// releasedAt and releasedBy describe the last subscriber, if there is none left.
-	releasedAt      time.Time
-	releasedBy      *permit.Permit
+	uri             string
+	turn            turn
+	state           resourceState
+	subscribers     int
+	releasedAt      time.Time // when a subscriber last left
 	hasMissedUpdate bool
 }
 
-type waitingListener struct {
-	*listener
-	uris []string
-	done chan error
-}
-
-// want adds a subscriber to the resources, and waits until the upstream has them. The caller must call release, even after an error.
-func (r *resourceSubscriptions) want(l *listener, uris []string) error {
-	if len(uris) == 0 {
-		return nil
-	}
-	w := &waitingListener{l, uris, make(chan error, 1)}
+// want adds a subscriber to the resources. The caller must pass the result to release.
+func (r *resourceSubscriptions) want(uris []string) (wanted []*resource) {
 	r.mu.Lock()
-	if r.byURI == nil {
-		r.byURI = map[string]*resource{}
-	}
+	defer r.mu.Unlock()
 	for _, uri := range uris {
 		if r.byURI[uri] == nil {
-			r.byURI[uri] = new(resource)
+			r.byURI[uri] = &resource{uri: uri, turn: newTurn()}
 		}
 		r.byURI[uri].subscribers++
-		r.byURI[uri].releasedBy = nil
+		wanted = append(wanted, r.byURI[uri])
 	}
-	r.waiting = append(r.waiting, w)
-	r.mu.Unlock()
-	go r.work()
-	select {
-	case err := <-w.done:
-		return err
-	case <-l.ctx.Done():
-		return context.Cause(l.ctx)
+	return wanted
+}
+
+// subscribe waits until the upstream has been asked for the resources, under the permit of the listener, which was authorized for them. A
+// request that has been sent outlasts the listener, so that its result is known.
+func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) error {
+	for _, one := range wanted {
+		if err := one.turn.take(l.ctx); err != nil {
+			return err
+		}
+		if !r.beginSubscribing(one) {
+			one.turn.release()
+			continue
+		}
+		done := make(chan error, 1)
+		go func() {
+			defer one.turn.release()
+			done <- r.sendSubscribe(l.permit, one)
+		}()
+		select {
+		case err := <-done:
+			if err != nil {
+				return err
+			}
+		case <-l.ctx.Done():
+			return context.Cause(l.ctx)
+		}
 	}
+	return nil
+}
+
+func (r *resourceSubscriptions) beginSubscribing(one *resource) (isNeeded bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if one.state == subscribed {
+		return false
+	}
+	one.state = requested
+	return true
+}
+
+// sendSubscribe does not fail if the upstream refuses, which would cost the listener its other resources. The next listener asks again.
+func (r *resourceSubscriptions) sendSubscribe(p *permit.Permit, one *resource) error {
+	isAccepted, err := r.session.askAboutResource(r.session.ctx, p, "resources/subscribe", one.uri)
+	if isAccepted {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		one.state = subscribed
+	}
+	return err
 }
 
 // release undoes want.
-func (r *resourceSubscriptions) release(l *listener, uris []string) {
-	if len(uris) == 0 {
-		return
-	}
+func (r *resourceSubscriptions) release(p *permit.Permit, wanted []*resource) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.removeWaitingLocked(l)
-	for _, uri := range uris {
-		released := r.byURI[uri]
-		released.subscribers--
+	var unwanted []*resource
+	for _, one := range wanted {
+		one.subscribers--
+		one.releasedAt = time.Now()
 		switch {
-		case released.subscribers > 0:
-		case released.state == notRequested:
-			delete(r.byURI, uri)
+		case one.subscribers > 0:
+		case one.state == notRequested:
+			delete(r.byURI, one.uri)
 		default:
-			released.releasedAt, released.releasedBy = time.Now(), l.permit
+			unwanted = append(unwanted, one)
 		}
 	}
-	time.AfterFunc(unsubscribeDelay, r.work)
+	if len(unwanted) > 0 {
+		time.AfterFunc(unsubscribeDelay, func() {
+			for _, one := range unwanted {
+				r.unsubscribeIfDue(p, one)
+			}
+		})
+	}
 }
 
-func (r *resourceSubscriptions) removeWaitingLocked(l *listener) {
-	r.waiting = slices.DeleteFunc(r.waiting, func(w *waitingListener) bool { return w.listener == l })
-}
-
-// work sends requests until none is due, unless another goroutine is doing so.
-func (r *resourceSubscriptions) work() {
+func (r *resourceSubscriptions) unsubscribeIfDue(lastSubscriber *permit.Permit, one *resource) {
+	if ctx := r.session.ctx; ctx.Err() != nil || one.turn.take(ctx) != nil {
+		return
+	}
+	defer one.turn.release()
+	r.mu.Lock()
+	isDue := one.subscribers == 0 && one.state != notRequested && time.Since(one.releasedAt) >= unsubscribeDelay
+	r.mu.Unlock()
+	if !isDue {
+		return
+	}
+	r.session.unsubscribeResource(lastSubscriber, one.uri)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.isWorking {
-		return
+	one.state = notRequested
+	if one.subscribers == 0 {
+		delete(r.byURI, one.uri)
 	}
-	r.isWorking = true
-	for r.session.ctx.Err() == nil && (r.unsubscribeOneLocked() || len(r.waiting) > 0) {
-		if len(r.waiting) > 0 {
-			r.subscribeOneLocked(r.waiting[0])
-		}
-	}
-	r.isWorking = false
-}
-
-// subscribeOneLocked gives the first waiting listener its turn. It releases the lock during the request.
-func (r *resourceSubscriptions) subscribeOneLocked(w *waitingListener) {
-	i := slices.IndexFunc(w.uris, func(uri string) bool { return r.byURI[uri].state != subscribed })
-	if i < 0 {
-		r.removeWaitingLocked(w.listener)
-		w.done <- nil
-		return
-	}
-	uri, wanted := w.uris[i], r.byURI[w.uris[i]]
-	w.uris = w.uris[i+1:]
-	r.waiting = append(slices.Delete(r.waiting, 0, 1), w)
-	wanted.state = requested
-	r.mu.Unlock()
-	err := r.session.subscribeResource(w.permit, uri)
-	r.mu.Lock()
-	if err != nil {
-		r.removeWaitingLocked(w.listener)
-		w.done <- err
-		return
-	}
-	wanted.state = subscribed
-}
-
-// unsubscribeOneLocked ends a subscription that has had no subscriber for unsubscribeDelay. It releases the lock during the request.
-func (r *resourceSubscriptions) unsubscribeOneLocked() (wasDue bool) {
-	for uri, unwanted := range r.byURI {
-		if unwanted.subscribers == 0 && time.Since(unwanted.releasedAt) >= unsubscribeDelay {
-			delete(r.byURI, uri)
-			r.mu.Unlock()
-			r.session.unsubscribeResource(unwanted.releasedBy, uri)
-			r.mu.Lock()
-			return true
-		}
-	}
-	return false
 }
 
 // noteMissed remembers an update that has found no subscriber. In a shared session, the next subscriber could be another caller.
@@ -173,13 +165,13 @@ func (r *resourceSubscriptions) noteMissed(uri string) {
 }
 
 // takeMissed returns one update for each of the wanted resources that has changed while it had no subscriber.
-func (r *resourceSubscriptions) takeMissed(uris []string) (updates []*mcp.Message) {
+func (r *resourceSubscriptions) takeMissed(wanted []*resource) (updates []*mcp.Message) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, uri := range uris {
-		if wanted := r.byURI[uri]; wanted.hasMissedUpdate {
-			wanted.hasMissedUpdate = false
-			updates = append(updates, &mcp.Message{Kind: mcp.Notification, Method: methodResourceUpdated, URI: uri, Params: uriParams(uri)})
+	for _, one := range wanted {
+		if one.hasMissedUpdate {
+			one.hasMissedUpdate = false
+			updates = append(updates, &mcp.Message{Kind: mcp.Notification, Method: methodResourceUpdated, URI: one.uri, Params: uriParams(one.uri)})
 		}
 	}
 	return updates
@@ -189,20 +181,34 @@ func uriParams(uri string) jsontext.Value {
 	return mcp.Object{{Name: "uri", Value: mcp.Quote(uri)}}.JSON()
 }
 
-// subscribeResource uses the permit of a listener, which was authorized for the resource. A request that has been sent outlasts the
-// listener, so that its result is known.
-func (s *Session) subscribeResource(p *permit.Permit, uri string) error {
-	ctx, cancel := context.WithTimeout(s.ctx, subscribeTimeout)
+// askAboutResource sends a subscribe or an unsubscribe, and waits until the upstream has processed it.
+func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method, uri string) (isAccepted bool, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
-	return s.post(ctx, p, s.request(s.newID(), "resources/subscribe", uriParams(uri)))
+	id := s.newID()
+	resp, err := s.client.send(ctx, p, new(p.Attempt()), s.request(id, method, uriParams(uri)))
+	if err != nil {
+		return false, err
+	}
+	defer Discard(resp)
+	if err := CheckResponse(resp); err != nil {
+		return false, err
+	}
+	reply, err := readReply(resp, id)
+	return err == nil && reply.Error == nil, nil
 }
 
 // unsubscribeResource ignores failures, because updates without a subscriber are dropped anyway.
 func (s *Session) unsubscribeResource(lastSubscriber *permit.Permit, uri string) {
-	out := s.request(s.newID(), "resources/unsubscribe", uriParams(uri))
-	if s.IsStateless() { // such a session has no lease
-		s.cleanUp(lastSubscriber, out)
-		return
+	const method = "resources/unsubscribe"
+	send := func(ctx context.Context, p *permit.Permit) error {
+		_, err := s.askAboutResource(ctx, p, method, uri)
+		return err
 	}
-	_ = s.sendAlone(out.Method, func(ctx context.Context, p *permit.Permit) error { return s.post(ctx, p, out) })
+	if !s.IsStateless() {
+		_ = s.sendUnderLease(method, send)
+	} else if own, err := lastSubscriber.Background(method, nil); err == nil { // a stateless session has no lease
+		defer own.Close()
+		_ = send(own.Context(), &own.Permit)
+	}
 }

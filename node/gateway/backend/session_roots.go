@@ -23,7 +23,7 @@ func (s *Session) declaresRoots() bool {
 }
 
 func (s *Session) notifyRootsChanged() {
-	if s.declaresRoots() && s.sendAlone(methodRootsChanged, s.sendRootsChanged) != nil {
+	if s.declaresRoots() && s.sendUnderLease(methodRootsChanged, s.sendRootsChanged) != nil {
 		s.router.owesRoots.Store(true)
 	}
 }

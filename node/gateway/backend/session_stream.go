@@ -39,7 +39,7 @@ type sessionStream struct {
 	endOpening context.CancelFunc
 	listeners  map[*listener]struct{}
 	keeper     *listener
-	ended      error // why the stream takes no more listeners
+	endCause   error // why the stream takes no more listeners
 	// missed holds the list_changed notifications that found no subscriber. The call that opens a session may cause one before the client's
 	// stream has followed it there.
 	missed []string
@@ -63,9 +63,9 @@ func (s *sessionStream) init(session *Session) {
 func (s *sessionStream) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = errSessionEnded
+	s.endCause = errSessionEnded
 	for l := range s.listeners {
-		l.cancel(s.ended)
+		l.cancel(s.endCause)
 	}
 }
 
@@ -73,7 +73,7 @@ func (s *sessionStream) close() {
 func (s *sessionStream) endSubscriptions(cause error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ended = cause
+	s.endCause = cause
 	for sub := range s.subscriptionsLocked {
 		sub.listener.cancel(cause)
 	}
@@ -106,8 +106,8 @@ func (s *sessionStream) join(l *listener) {
 }
 
 func (s *sessionStream) joinLocked(l *listener) {
-	if s.ended != nil {
-		l.cancel(s.ended)
+	if s.endCause != nil {
+		l.cancel(s.endCause)
 		return
 	}
 	if s.readerLocked() == nil && (s.opening == nil || s.opening.Err() != nil) {
@@ -139,8 +139,8 @@ func (s *sessionStream) awaitOpening(ctx context.Context) {
 	}
 }
 
-// noteAttempt ends the wait for the stream. If the stream is open, a gap has ended for the subscriptions that are no longer waiting.
-func (s *sessionStream) noteAttempt(isOpen bool) {
+// finishOpening ends the wait for the stream. If the stream is open, a gap has ended for the subscriptions that are no longer waiting.
+func (s *sessionStream) finishOpening(isOpen bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isOpen {
@@ -204,7 +204,7 @@ func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 	}
 	if req := l.permit.Request(); l.ctx.Err() == nil {
 		s.session.client.retries.Record(req, req.Upstream, http.MethodGet, err)
-		s.noteAttempt(err == nil && IsEventStream(resp))
+		s.finishOpening(err == nil && IsEventStream(resp))
 	}
 	if err != nil {
 		return true, err

@@ -50,25 +50,25 @@ func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Messag
 	l.ctx, l.cancel = context.WithCancelCause(ctx)
 	sub.listener = l
 	sub.acknowledgement = mcp.Acknowledgement(m.ID, sub.accept(s, m))
-	uris := slices.Sorted(maps.Keys(sub.uris))
+	wanted := s.resources.want(slices.Sorted(maps.Keys(sub.uris)))
 	unsubscribe = func() {
 		l.cancel(nil)
 		s.router.removeStream(&sub.outlet)
 		s.stream.leave(l)
-		s.resources.release(l, uris)
+		s.resources.release(p, wanted)
 		if s.hasOneClient() {
 			sub.handBack(&s.stream)
 		}
 	}
 	s.stream.join(l)
 	s.stream.awaitOpening(l.ctx)
-	if err := s.resources.want(l, uris); err != nil {
+	if err := s.resources.subscribe(l, wanted); err != nil {
 		unsubscribe()
 		return nil, nil, err
 	}
 	sub.wantsGaps.Store(p.Request().IsForAggregate())
 	sub.backlog = [][]byte{sub.acknowledgement}
-	for _, missed := range append(s.stream.takeMissed(), s.resources.takeMissed(uris)...) {
+	for _, missed := range append(s.stream.takeMissed(), s.resources.takeMissed(wanted)...) {
 		if sub.wants(missed) {
 			sub.backlog = append(sub.backlog, sub.translate(missed))
 		}

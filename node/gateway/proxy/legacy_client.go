@@ -158,7 +158,7 @@ func collectInput(ctx context.Context, req *pipeline.Request, inputRequests json
 func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
 	clientToken := req.Message.Meta.ProgressToken
-	x, err := p.backend.Call(ctx, p.permit, req.SessionState.Level(), "", func(id jsontext.Value) (jsontext.Value, error) {
+	x, err := p.backend.Call(ctx, p.permit, req.SessionState.Level, "", func(id jsontext.Value) (jsontext.Value, error) {
 		params, err := sessionParams(req, &f)
 		if err != nil || req.Message.Params == nil {
 			return nil, err

@@ -44,7 +44,8 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 		return err
 	}
 	cursor, _ := unsealed.Text("cursor")
-	x, err := p.backend.Call(ctx, p.permit, m.Meta.LogLevel, cursor, func(id jsontext.Value) (jsontext.Value, error) {
+	logLevel := func() string { return m.Meta.LogLevel }
+	x, err := p.backend.Call(ctx, p.permit, logLevel, cursor, func(id jsontext.Value) (jsontext.Value, error) {
 		text, err := mcp.LegacyParams(m, id)
 		if err != nil {
 			return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
@@ -94,7 +95,7 @@ func (p permitted) relaySubscription(
 	// A subscription on behalf of a client with a session feeds that client's GET stream, which can also carry requests and log messages.
 	state, hasSession := p.sessions.State(req)
 	if hasSession && !req.IsShared {
-		if err := s.SetLogLevel(ctx, p.permit, state.Level()); err != nil {
+		if err := s.SetLogLevel(ctx, p.permit, state.Level); err != nil {
 			return err
 		}
 	}

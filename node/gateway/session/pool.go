@@ -227,13 +227,19 @@ func (p *Pool[S]) open(e *entry[S], opener Opener[S], isShared bool) (S, error) 
 			return s, nil
 		}
 	}
+	p.charge(e)
+	return s, nil
+}
+
+// charge counts the memory of a new session, and makes room for it.
+func (p *Pool[S]) charge(e *entry[S]) {
+	s := e.session
 	if p.bytes+s.Size() > maxPoolBytes/2 {
 		s.Shrink()
 	}
 	p.bytes += s.Size()
 	for p.bytes > maxPoolBytes && p.evictOne(e.key.Caller) {
 	}
-	return s, nil
 }
 
 // Retain begins another use of a session. It returns false if the session has ended.
@@ -248,9 +254,9 @@ func (p *Pool[S]) Retain(s S) bool {
 	return e != nil
 }
 
-// Retire makes Get open a new session in place of one that the caller is using. The old one ends at its upstream when its last user has
+// Retire puts a successor in the place of a session that the caller is using. The old one ends at its upstream when its last user has
 // released it. Retire returns false if the session has already been retired or has ended.
-func (p *Pool[S]) Retire(s S) bool {
+func (p *Pool[S]) Retire(s, successor S) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.entryOf(s)
@@ -260,6 +266,10 @@ func (p *Pool[S]) Retire(s S) bool {
 	p.unlink(e)
 	e.isRetired = true
 	p.retired[s] = e
+	next := &entry[S]{key: e.key, ready: e.ready, session: successor, users: 1, lastUsed: time.Now()}
+	p.add(next)
+	p.charge(next)
+	p.releaseLocked(next)
 	return true
 }
 
