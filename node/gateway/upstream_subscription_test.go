@@ -126,3 +126,15 @@ func TestRefusedSubscribeIsSentAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestResourcesCountAsUpdatedAfterAGap(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
+		stream := c.listen()
+		c.ask("resources/subscribe", `"uri":"u+x://a"`)
+		stream.wants("!updated")
+		s.endStreams()
+		time.Sleep(5 * time.Second)
+		stream.wants("resources/updated", "u+x://a")
+	})
+}

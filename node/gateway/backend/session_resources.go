@@ -171,10 +171,14 @@ func (r *resourceSubscriptions) takeMissed(wanted []*resource) (updates []*mcp.M
 	for _, one := range wanted {
 		if one.hasMissedUpdate {
 			one.hasMissedUpdate = false
-			updates = append(updates, &mcp.Message{Kind: mcp.Notification, Method: methodResourceUpdated, URI: one.uri, Params: uriParams(one.uri)})
+			updates = append(updates, resourceUpdate(one.uri))
 		}
 	}
 	return updates
+}
+
+func resourceUpdate(uri string) *mcp.Message {
+	return &mcp.Message{Kind: mcp.Notification, Method: methodResourceUpdated, URI: uri, Params: uriParams(uri)}
 }
 
 func uriParams(uri string) jsontext.Value {

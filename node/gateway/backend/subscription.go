@@ -29,8 +29,8 @@ type subscription struct {
 	router          *router
 	outlet          outlet
 	acknowledgement []byte
-	// wantsGaps is set once a subrequest has been acknowledged. MCP allows one acknowledgement, so other clients get no second.
-	wantsGaps atomic.Bool
+	isAcknowledged  atomic.Bool
+	gapEnded        chan struct{}
 
 	backlog [][]byte // messages to deliver before the queue, or before the error that ended the subscription
 	queue   chan []byte
@@ -49,6 +49,7 @@ func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Messag
 	l := &listener{permit: p, subscription: sub}
 	l.ctx, l.cancel = context.WithCancelCause(ctx)
 	sub.listener = l
+	sub.gapEnded = make(chan struct{}, 1)
 	sub.acknowledgement = mcp.Acknowledgement(m.ID, sub.accept(s, m))
 	wanted := s.resources.want(slices.Sorted(maps.Keys(sub.uris)))
 	unsubscribe = func() {
@@ -66,7 +67,7 @@ func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Messag
 		unsubscribe()
 		return nil, nil, err
 	}
-	sub.wantsGaps.Store(p.Request().IsForAggregate())
+	sub.isAcknowledged.Store(true)
 	sub.backlog = [][]byte{sub.acknowledgement}
 	for _, missed := range append(s.stream.takeMissed(), s.resources.takeMissed(wanted)...) {
 		if sub.wants(missed) {
@@ -116,9 +117,21 @@ func (sub *subscription) enqueue(body []byte) {
 }
 
 func (sub *subscription) reportGap() {
-	if sub.wantsGaps.Load() {
-		sub.enqueue(sub.acknowledgement)
+	if sub.isAcknowledged.Load() {
+		signal(sub.gapEnded)
 	}
+}
+
+// messagesAfterGap returns an update for each resource, since any may have changed. MCP allows one acknowledgement, so only a subrequest
+// gets another.
+func (sub *subscription) messagesAfterGap() (messages [][]byte) {
+	if sub.listener.permit.Request().IsForAggregate() {
+		messages = append(messages, sub.acknowledgement)
+	}
+	for _, uri := range slices.Sorted(maps.Keys(sub.uris)) {
+		messages = append(messages, sub.translate(resourceUpdate(uri)))
+	}
+	return messages
 }
 
 // handBack leaves the changes that an ended subscription has not delivered to the client's next one.
@@ -149,6 +162,8 @@ func (sub *subscription) Next() (Event, error) {
 		select {
 		case body := <-sub.queue:
 			return messageEvent(body), nil
+		case <-sub.gapEnded:
+			sub.backlog = sub.messagesAfterGap()
 		case <-sub.outlet.ready:
 			if e, ok := sub.router.take(&sub.outlet); ok {
 				return e, nil
