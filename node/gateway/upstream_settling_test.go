@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -133,4 +134,23 @@ func TestCallThatEndsWhileItsSessionSettlesIsNotCancelledAtTheUpstream(t *testin
 			t.Errorf("the upstream received %v, want neither the call nor a cancellation", s.requests)
 		}
 	})
+}
+
+func TestPersonalListSessionOpensNoStreamAtAQuietUpstream(t *testing.T) {
+	for isQuiet, want := range map[bool]int{true: 1, false: 3} {
+		withRig(t, func(t *testing.T, r *rig) {
+			var hasStopped atomic.Bool
+			hasStopped.Store(isQuiet)
+			r.upstream("u", askingForRoots(&hasStopped))
+			r.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gateway.example"}})
+			r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
+			for _, name := range []string{"A", "B", "C"} {
+				r.agent(name, "").ask("tools/list", "").wants("u__t")
+				time.Sleep(5 * time.Second)
+			}
+			if got := len(r.recorded(audit.KindUse, http.MethodGet)); got != want {
+				t.Errorf("quiet %t: three callers' lists opened %d streams, want %d", isQuiet, got, want)
+			}
+		})
+	}
 }

@@ -17,7 +17,14 @@ const (
 // habits is what an upstream does unprompted within settleTime after a session has begun.
 type habits struct {
 	asksForRoots, announcesChange bool
+	sendsRequests                 bool // of any kind, on the GET stream
 	probedAt                      time.Time
+}
+
+// isQuiet reports whether a recent probe has ended without a request or an announcement.
+func (h habits) isQuiet() bool {
+	age := time.Since(h.probedAt)
+	return age >= settleTime && age < probeInterval && !h.sendsRequests && !h.announcesChange
 }
 
 // habitsKey names who shares habits: all callers with the same capabilities. Only the upstream's behaviour changes them.

@@ -23,6 +23,8 @@ func (s *Session) needsKeeper(req *pipeline.Request) bool {
 		return false
 	case req.IsStream() && s.hasOneClient(): // the client's subscription restarts whenever its resources change
 		return true
+	case req.IsShared && s.key.Account != "" && s.client.habits.get(s.key).isQuiet(): // each editor's start would open such a stream
+		return false
 	}
 	return mcp.AcceptsAnyRequest(req.Capabilities()) || s.settling.awaitsChange() || req.IsAboutItem() && req.Message.Meta.ProgressToken != nil
 }

@@ -60,15 +60,18 @@ func (t *settling) updateHabits(change func(*habits)) {
 	t.session.client.habits.update(t.session.key, change)
 }
 
-// probe makes the upstream of the first list session repeat a request for roots, which is lost if it was sent before the stream opened.
-func (t *settling) probe(reader *listener) {
-	if !t.revealsHabits() || !t.session.declaresRoots() {
+// probe begins the observation of an upstream's first list session. It makes the upstream repeat a request for roots, which is lost if it
+// was sent before the stream opened.
+func (t *settling) probe(reader *listener, hasStream bool) {
+	if !t.revealsHabits() {
 		return
 	}
 	t.updateHabits(func(h *habits) {
 		if !h.asksForRoots && time.Since(h.probedAt) >= probeInterval {
 			h.probedAt = time.Now()
-			go t.sendProbe(reader)
+			if hasStream && t.session.declaresRoots() {
+				go t.sendProbe(reader)
+			}
 		}
 	})
 }
@@ -81,6 +84,9 @@ func (t *settling) sendProbe(reader *listener) {
 
 // observe is called for each message on the GET stream.
 func (t *settling) observe(m *mcp.Message) {
+	if m.Kind == mcp.Request && t.session.isForLists() {
+		t.updateHabits(func(h *habits) { h.sendsRequests = true })
+	}
 	switch {
 	case m.Kind == mcp.Request && m.Method == methodListRoots:
 		if t.revealsHabits() && t.session.declaresRoots() {

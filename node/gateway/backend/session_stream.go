@@ -211,6 +211,7 @@ func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 	}
 	switch resp.StatusCode {
 	case http.StatusMethodNotAllowed:
+		s.session.settling.probe(l, false)
 		return false, nil
 	case http.StatusNotFound, http.StatusBadRequest:
 		return s.endIfGone(l), nil
@@ -220,7 +221,7 @@ func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 			l.cancel(errCredentialReplaced)
 		}
 	case http.StatusOK:
-		s.session.settling.probe(l)
+		s.session.settling.probe(l, true)
 		for in := newEventReader(resp, resp.Body); ; {
 			e, err := in.Next()
 			if err != nil {
