@@ -37,6 +37,8 @@ const (
 // ErrPoolFull means that a session cannot be opened, because every session that could make room for it is in use.
 var ErrPoolFull = errors.New("this node has too many sessions in use at upstreams")
 
+var errPoolClosed = errors.New("this node is stopping")
+
 // ListKey returns the key of the session that answers lists and reports their changes for clients that have no session of their own yet.
 func ListKey(key pipeline.Identity) pipeline.Identity {
 	key = key.Without(sharedOmits)
@@ -67,6 +69,7 @@ type Pool[S Held] struct {
 	idle     list.List // the open sessions that are not in use, the most recently used first
 	bytes    int
 	limit    limit
+	isClosed bool
 }
 
 // clientKey names a client: its session, or else its caller.
@@ -212,6 +215,10 @@ func (p *Pool[S]) open(e *entry[S], opener Opener[S], isShared bool) (S, error) 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer close(e.ready)
+	if err == nil && p.isClosed {
+		s.Close(true)
+		err = errPoolClosed
+	}
 	e.session, e.err = s, err
 	if err != nil {
 		p.unlink(e)
@@ -454,10 +461,11 @@ func (p *Pool[S]) Sweep(now time.Time) {
 	}
 }
 
-// Close ends all sessions.
+// Close ends all sessions, including those that are still being opened.
 func (p *Pool[S]) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.isClosed = true
 	for _, e := range p.entries {
 		if e.isOpen() {
 			p.remove(e, true)

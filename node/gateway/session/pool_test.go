@@ -284,3 +284,11 @@ func TestCallersShareNoSessionOnceTheUpstreamKeepsState(t *testing.T) {
 		}
 	})
 }
+
+func TestClosedPoolKeepsNoNewSession(t *testing.T) {
+	p := NewPool[*held]()
+	p.Close()
+	if _, err := p.Get(t.Context(), keyOf("A", 0), &opener{}); !errors.Is(err, errPoolClosed) || len(p.All()) != 0 {
+		t.Errorf("got %d sessions and the error %v, want none and %v", len(p.All()), err, errPoolClosed)
+	}
+}
