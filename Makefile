@@ -98,7 +98,7 @@ test-race: ## Run the tests of PACKAGES (all) under the race detector
 test-interop: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 test-interop: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
 test-interop: nodejs build test/interop/node_modules/.package-lock.json ## Test third-party clients, servers and services with a node
-	$(GO_TEST) -tags interop -count 1 -timeout 40m ./test/interop
+	$(GO_TEST) -tags interop -count 1 -timeout 40m $(ARGS) ./test/interop
 
 test-faults: build ## Run clusters of processes under faults for DURATION (5m) and check their responses
 	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
