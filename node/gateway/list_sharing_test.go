@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -112,5 +113,65 @@ func TestStoredListIsDroppedIfItsCredentialIsRevokedDuringTheWait(t *testing.T) 
 		list := c.ask("tools/list", "")
 		r.revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway))
 		list.within(5 * time.Second).wants(`"tools":[]`)
+	})
+}
+
+// eachRegion runs a test in which arrange leaves the upstream u in this region, and one in which it moves u to another.
+func eachRegion(t *testing.T, test func(t *testing.T, r *rig, arrange func())) {
+	t.Run("this region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, func() {}) }) })
+	t.Run("another region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, r.inAnotherRegion) }) })
+}
+
+func TestBackgroundFetchDoesNotAnswerAClientThatListsAgain(t *testing.T) {
+	eachRegion(t, func(_ *testing.T, r *rig, arrange func()) {
+		var version atomic.Int32
+		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
+		arrange()
+		c := r.agent("A", "").initialize()
+		c.ask("tools/list", "").wants("u__t0")
+		c.listen().wants("!list_changed") // the start of its watcher ends a gap
+		version.Add(1)
+		c.ask("tools/list", "").wants("u__t1")
+	})
+}
+
+func TestRefusedListServesNoNewClient(t *testing.T) {
+	eachRegion(t, func(_ *testing.T, r *rig, arrange func()) {
+		var status atomic.Int32
+		r.upstream("u", refusing(true, false, &status))
+		arrange()
+		c := r.agent("A", "").initialize()
+		c.listen().read()
+		c.ask("tools/list", "").wants("u__kept")
+		status.Store(http.StatusForbidden)
+		c.ask("tools/list", "").wants("!u__kept")
+		r.agent("B", "").ask("tools/list", "").wants("!u__kept")
+	})
+}
+
+func TestHandshakesOfOneAgentShareTheirAnswer(t *testing.T) {
+	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
+		r.upstream("u", &server{modern: modern})
+		r.edit(func(u *raftfsm.Upstream) { u.Limits.PerMinute = 6 })
+		c := r.agent("A", "")
+		for range 10 {
+			c.initialize().listen()
+		}
+		c.call("t").wants("session ")
+	})
+}
+
+func TestFirstPageNamesAnOutdatedUpstreamOfALaterOne(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		var tools []string
+		for i := range 1000 {
+			tools = append(tools, tool(fmt.Sprint("t", i)))
+		}
+		r.upstream("large", listing(true, func(*http.Request, int32) string { return strings.Join(tools, ",") }))
+		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "")
+		cursor := c.ask("tools/list", "").member("nextCursor")
+		s.down.Store(true)
+		c.ask("tools/list", "").wants(`"sallyport/outdated":{"u":`)
+		c.ask("tools/list", `"cursor":"`+cursor+`"`).wants("u__t", "!large")
 	})
 }

@@ -27,7 +27,7 @@ func (c comparison) differs(ctx context.Context, list string) (differs bool) {
 		switch {
 		case cell.Certainty != catalog.Unknown && cell.Certainty != catalog.Guessed:
 			hasListedHere = true
-		case method != "tools/list": // only tools are worth a guess at what the client has listed at another node
+		case method != "tools/list": // the client may have listed at another node, but only its tools are fetched on that assumption
 			continue
 		case isAnnounced:
 			cell.Certainty = catalog.Unknown // one notification is enough
@@ -60,7 +60,7 @@ func (c comparison) renew(ctx context.Context, cell *catalog.Cell) (differs bool
 		cell.Source = c.target.source.Present
 	}
 	switch {
-	case cell.IsOutdated: // later news wait their turn, or an upstream that keeps announcing changes would never be compared
+	case cell.IsOutdated: // AsOf stays, or no list would ever be new enough at an upstream that keeps announcing changes
 	case cell.AsOf < c.news.latest(), cell.Source != c.target.source.Present:
 		cell.IsOutdated, cell.AsOf = true, c.news.latest()
 	default:
@@ -68,7 +68,7 @@ func (c comparison) renew(ctx context.Context, cell *catalog.Cell) (differs bool
 	}
 	status := c.follow(ctx, cell)
 	if cell.Certainty == catalog.Unknown && (status.IsRetry || status.Arrived.Sub(status.AsOf) > listTimeout) {
-		cell.Certainty = catalog.Guessed // a list at another node would have lacked this upstream
+		cell.Certainty = catalog.Guessed // the upstream is failing or slow, so assume that the client has none of its items
 		cell.List, cell.Listing = content.Digest{}, content.Digest{}
 	}
 	if status.State != catalog.Current {

@@ -5,7 +5,7 @@
 // /mcp/UPSTREAM, and kept in these stores:
 //
 //	Store            Shared by                               Holds
-//	content.Store    Whoever was sent equal bytes            Immutable lists, and their listings: a list filtered for a class of callers
+//	content.Store    Callers who have got equal lists        Immutable lists, and their listings: a list filtered for a class of callers
 //	catalog.Entries  Callers with the same credential,       The hash of the last good list, the fetch and its backoff
 //	                 headers and capabilities (target.go)
 //	catalog.Clients  One client; each stream has a copy      A row of cells: the hashes of the list and listing that it has of each upstream
@@ -18,9 +18,14 @@
 // Once changes stop, a listening client has the tools that it may use. Its stream compares each cell by two rules (comparison.go):
 //
 //  1. If the configuration or the caller has changed, the cell's list is filtered again.
-//  2. If the list is older than a change or a gap that the stream has heard of, or comes from another source, the cell is outdated. It
-//     takes a newer list from the entry, which is fetched once for all listeners.
+//  2. If the list is older than an announced change or a gap, or comes from another source, the cell is outdated. It takes a newer list
+//     from the entry, which is fetched once for all listeners.
 //
-// The client is notified if its listing then differs. Other clients' lists outdate no cell, or lists that always differ would cause a loop.
-// An idle client holds nothing at any upstream, because it hears of changes through watchers that it shares with others (watcher.go).
+// A gap is a time in which no stream to the upstream was open. A source is the upstream's version, the account and the kind of session.
+// The client is notified if its listing then differs, or may differ (catalog.Certainty). A newer list that another client has merely asked
+// for causes no comparison: at an upstream whose list differs each time, two clients would keep notifying each other.
+//
+// Each stream has a detector, which schedules the comparisons. An idle client holds nothing at any upstream, because it hears of changes
+// through shared watchers (watcher.go). A client gets a stream of its own only to the upstreams that it uses (use.go). Lists from another
+// region arrive filtered, so their entries are private (filtered.go).
 package aggregate

@@ -1,6 +1,7 @@
 package aggregate
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -44,33 +45,12 @@ func clientKeyOf(req *pipeline.Request) catalog.ClientKey {
 	}
 }
 
-// loadForClient loads the lists that a client has asked for. A client that asks again wants to know of changes, so it gets no list from
-// before its last one, unless the upstream's ttlMs covers that.
+// loadForClient loads the lists that a client has asked for.
 func (a *Aggregate) loadForClient(ctx context.Context, req *pipeline.Request, guard *access.Guard, upstreams []*raftfsm.Upstream) (
 	[]loaded, error,
 ) {
 	r, client, method := a.newReader(req, guard), clientKeyOf(req), req.Message.Method
-	lists, err := r.fanOut(ctx, upstreams, func(u *raftfsm.Upstream) *demand {
-		d := r.demand(u, method)
-		q := &d.query
-		d.served, q.After = a.catalog.Clients.Served(client, d.slot(method))
-		d.isRepeat = q.After > 0 && req.Message.Cursor == ""
-		switch {
-		case req.Message.Cursor != "": // the first page has asked every upstream
-			q.After, q.MaxAge = 0, catalog.ShareTime
-			d.acceptsFailure = true
-		case d.served.IsOutdated: // the list that the client has missed may have arrived since
-			q.After, q.MaxAge = d.served.AsOf, catalog.ShareTime
-		case d.isLocal && d.sharing == bySession: // a running call may have changed it
-		case isPersonal(u), a.watchers.find(r.watcherKey(d.target)) != nil:
-			q.MaxAge = catalog.ShareTime
-			if !d.isRepeat && d.sharing == byAll {
-				q.RenewedAfter = a.catalog.Changes.Now().Add(-maxSessionAge)
-			}
-		}
-		q.After = max(q.After, a.lastUse(req, u).ended)
-		return d
-	})
+	lists, err := r.fanOut(ctx, upstreams, func(u *raftfsm.Upstream) *demand { return r.clientDemand(client, req.Message, u) })
 	if err == nil && req.Message.Cursor == "" {
 		a.catalog.Clients.NoteListed(client, method, a.catalog.Changes.Now())
 	}
@@ -96,8 +76,8 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 	page, count := a.newMergedPage(req, out.Guard, offered), 0
 	for _, got := range lists {
 		if count >= pageSize {
-			page.next = got.Name
-			break
+			page.leaveForLater(got)
+			continue
 		}
 		listing := page.serve(got)
 		page.addItems(listing.Joined)
@@ -152,6 +132,14 @@ func (p *mergedPage) serve(got loaded) *content.Listing {
 	cell.IsOutdated = got.err != nil || got.list != nil && !r.isWhole(got.Upstream, method, got.list)
 	r.catalog.Clients.NoteServed(p.client, cell)
 	return listing
+}
+
+// leaveForLater notes an upstream of a later page. That page may take the last good list without asking, so this one reports the failure.
+func (p *mergedPage) leaveForLater(got loaded) {
+	p.next = cmp.Or(p.next, got.Name)
+	if got.err != nil && got.list != nil {
+		p.outdated = append(p.outdated, unavailable(got.Name, got.err))
+	}
 }
 
 func (p *mergedPage) addItems(joined []byte) {

@@ -17,29 +17,9 @@ import (
 const (
 	// minRefetch is how long search and policies wait before asking again after a failure, or for a tool that was not listed.
 	minRefetch = 10 * time.Second
-	// maxSessionAge is the age at which a client's fetch replaces a list session. A client that lists again suspects a change.
-	maxSessionAge, maxSessionAgeForRepeat = 5 * time.Minute, 30 * time.Second
 	// maxAttempts limits the shared fetches for one list. One may fail for another caller's reasons, or because the upstream is edited.
 	maxAttempts = 2
 )
-
-// demand describes the list that a client's request needs of one upstream.
-type demand struct {
-	target
-	query catalog.Query
-	// served is what the client got last time, and isRepeat says whether it has asked for this list before.
-	served   catalog.Cell
-	isRepeat bool
-	// acceptsFailure lets a recent failure answer the demand.
-	acceptsFailure bool
-}
-
-func (d *demand) maxSessionAge() time.Duration {
-	if d.isRepeat {
-		return maxSessionAgeForRepeat
-	}
-	return maxSessionAge
-}
 
 // loaded is an upstream's list as one request gets it. If err is set, list is nil or stands in.
 type loaded struct {
@@ -48,29 +28,6 @@ type loaded struct {
 	asOf catalog.Moment
 	ttl  time.Duration
 	err  error
-}
-
-func (r reader) demand(u *raftfsm.Upstream, method string) *demand {
-	t := r.target(u)
-	return &demand{target: t, query: r.query(t, method)}
-}
-
-// recentTools returns the demand of search and policies, which read the same list again and again.
-func (r reader) recentTools(t target, maxAge time.Duration) *demand {
-	d := &demand{target: t, query: r.query(t, "tools/list"), acceptsFailure: true}
-	d.query.MaxAge = maxAge
-	return d
-}
-
-// toolsForCall is recentTools for the check of a call, which must not wait for a fetch only because its client's own session has begun.
-func (r reader) toolsForCall(u *raftfsm.Upstream, maxAge time.Duration) *demand {
-	d := r.recentTools(r.target(u), maxAge)
-	if d.sharing == bySession && r.catalog.Entries.Status(d.query).List == nil {
-		if earlier := r.recentTools(r.sharedTarget(u, d.isLocal), maxAge); r.catalog.Entries.Status(earlier.query).State == catalog.Current {
-			return earlier
-		}
-	}
-	return d
 }
 
 // load returns a stored list that meets a demand. Otherwise it waits for a fetch until ctx ends.

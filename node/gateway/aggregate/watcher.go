@@ -105,7 +105,8 @@ func (w *watcher) opened() {
 }
 
 // closeGaps reports the gaps between two streams. Many proxies cut every quiet stream after a minute, so it fetches the tools first. If
-// they are unchanged, the members need not be woken. For another region they are not told at all, because each would make a trip.
+// they are unchanged, the members need not be woken. For an upstream in another region the gap is then ignored, because each member
+// would have to fetch its own lists from there.
 func (w *watcher) closeGaps(ctx context.Context) {
 	var lastHash string
 	var lastGap catalog.Moment
@@ -122,7 +123,7 @@ func (w *watcher) closeGaps(ctx context.Context) {
 			w.heard.noteGap(gap)
 		}
 		if mayDiffer {
-			for _, list := range mcp.ChangingLists() { // no stream follows the lists of clients that do not listen
+			for _, list := range mcp.ChangingLists() { // ends the ttlMs of the cached lists, for the clients that do not listen
 				w.all.aggregate.catalog.Changes.Announce(w.key.upstream, list)
 			}
 			w.wakeMembers()

@@ -57,8 +57,10 @@ type Query struct {
 	// Once its ttlMs has ended, a client's list must also have been requested after After, and have arrived within MaxAge.
 	After  Moment
 	MaxAge time.Duration
-	// RenewedAfter demands that a client has caused a fetch since then, because background fetches keep an old list session.
+	// RenewedAfter demands that a client's request has caused a fetch since then, because background fetches keep an old list session. That
+	// is waived if the client has the list Known, and the entry has another.
 	RenewedAfter Moment
+	Known        content.Digest
 	// Wake, if set, gets a signal when the fetch ends for which the reader has to wait.
 	Wake chan<- struct{}
 }
@@ -139,7 +141,8 @@ func (e *entry) isNewEnough(q Query, now Moment) bool {
 	case q.Cause != ForClient, now < e.times.Expires:
 		return true
 	}
-	return e.times.AsOf > q.After && now.Sub(e.times.Arrived) < q.MaxAge && e.renewed >= q.RenewedAfter
+	isRenewed := e.renewed >= q.RenewedAfter || q.Known != content.Digest{} && q.Known != e.list
+	return isRenewed && e.times.AsOf > q.After && now.Sub(e.times.Arrived) < q.MaxAge
 }
 
 // isFetching reports whether the reader should wait for the running fetch. A stream also lets a recent one end that began too early.

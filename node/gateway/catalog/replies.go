@@ -58,6 +58,7 @@ type cachedList struct {
 	rest           []byte // the result without its items
 	page           content.Digest
 	began, expires time.Time
+	isBackground   bool // see Query.RenewedAfter
 	credential     Credential
 }
 
@@ -103,6 +104,7 @@ func (r *Replies) Put(req *pipeline.Request, cursor string, rest mcp.Object, pag
 	}
 	key := keyOf(req, cursor)
 	list := cachedList{rest: rest.JSON(), page: page.Digest, began: req.Began, expires: time.Now().Add(ttl), credential: credential}
+	list.isBackground = req.IsBackgroundList()
 	r.cache.PutSized(key, list, cap(list.rest)+key.identity.Size()+entryOverhead, keepFor)
 }
 
@@ -124,11 +126,15 @@ func (r *Replies) Get(view raftfsm.View, req *pipeline.Request, cursor string) (
 		ttl = 0
 	}
 	page, ok := r.store.Page(list.page)
-	if !ok || ttl <= 0 && !req.AcceptsListFrom(list.began) {
+	isShared := req.AcceptsListFrom(list.began) && (!list.isBackground || req.IsBackgroundList())
+	if !ok || ttl <= 0 && !isShared {
 		return nil, nil, false
 	}
 	return mcp.ObjectOrEmpty(list.rest).Set("ttlMs", strconv.AppendInt(nil, max(ttl.Milliseconds(), 0), 10)), page, true
 }
+
+// Forget removes the cached result of a request that the upstream has refused.
+func (r *Replies) Forget(req *pipeline.Request, cursor string) { r.cache.Delete(keyOf(req, cursor)) }
 
 // Join waits for a running request whose list the given one would accept, and then returns nil, so that a thousand clients that start
 // together cause one request. If there is none, others may wait for the given request until the caller calls finish.

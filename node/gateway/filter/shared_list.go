@@ -15,6 +15,13 @@ func (f *Filter) JoinList(ctx context.Context) (finish func()) {
 	return f.Catalog.Replies.Join(ctx, f.req, cursor)
 }
 
+// ForgetList is catalog.Replies.Forget for the filter's request.
+func (f *Filter) ForgetList() {
+	if cursor, err := f.upstreamCursor(); err == nil {
+		f.Catalog.Replies.Forget(f.req, cursor)
+	}
+}
+
 // FreshDiscovery caches a server/discover result that was made from a session's initialize result, and adjusts it for clients.
 func (f *Filter) FreshDiscovery(result mcp.Object) (mcp.Object, error) { return f.freshList(result) }
 

@@ -239,6 +239,10 @@ func (p permitted) listForAggregate(ctx context.Context, req *pipeline.Request, 
 	if err != nil && pipeline.IsOutageStatus(p.permit.LastStatus()) {
 		return pipeline.Outage{Err: err}
 	}
+	if out.Outcome.Status == pipeline.RPCError || err != nil && ctx.Err() == nil && !pipeline.IsOutage(err) {
+		f := p.filters.For(req, nil, nil)
+		f.ForgetList()
+	}
 	return err
 }
 
