@@ -51,7 +51,9 @@ export const permitted = [
     at: [merged],
     hide: all(
       edit('server initialize', ({ clientInfo, ...rest }) => rest),
-      edit('client reply to initialize', ({ serverInfo, capabilities: { tasks, ...capabilities }, ...rest }) => ({ ...rest, capabilities })),
+      edit('client reply to initialize', ({ serverInfo, capabilities: { tasks, ...capabilities }, ...rest }) => (
+        { ...rest, capabilities }
+      )),
     ),
   },
   {
