@@ -124,3 +124,14 @@ func TestSharedStreamOutlivesTheCallerThatOpenedIt(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionIsHeardAfterItsLastSubscription(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
+		stream := c.listen()
+		c.ask("resources/subscribe", `"uri":"u+x://a"`).wants(`"result"`)
+		c.ask("resources/unsubscribe", `"uri":"u+x://a"`).wants(`"result"`)
+		s.send("", logged("afterwards"))
+		stream.wants("afterwards")
+	})
+}

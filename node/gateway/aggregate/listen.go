@@ -169,7 +169,7 @@ func (s *subscription) adjust(ctx context.Context, current *pipeline.Request, us
 	isWanted := map[string]bool{}
 	for _, u := range usable {
 		isSubscribed := len(s.uris[u.Name])+len(s.tasks[u.Name]) > 0 && len(s.filterFor(u, nil)) > 0
-		if isSubscribed && !s.isInUse(current, u) && !s.upstreams.IsLocal(u) { // the other region may open a session for it
+		if isSubscribed && !s.isInUse(current, u) { // the session that it may open outlasts the subscription
 			s.noteUse(current, u, true)
 		}
 		isUsed := len(s.lists) > 0 && s.isInUse(current, u)
