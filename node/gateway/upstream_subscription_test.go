@@ -138,3 +138,25 @@ func TestResourcesCountAsUpdatedAfterAGap(t *testing.T) {
 		stream.wants("resources/updated", "u+x://a")
 	})
 }
+
+func TestConcurrentSubscribesAreAnsweredOnceASlowUpstreamHasAll(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		const delay = 400 * time.Millisecond
+		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
+		c.listen().read()
+		s.intercept = func(http.ResponseWriter, *http.Request, serverMessage) bool {
+			time.Sleep(delay)
+			return false
+		}
+		var last *received
+		for i := range 8 {
+			last = c.ask("resources/subscribe", fmt.Sprintf(`"uri":"u+x://%d"`, i))
+		}
+		for !last.ended.Load() {
+			time.Sleep(delay / 10)
+		}
+		if got := s.count("resources/subscribe"); got != 8 {
+			t.Errorf("the upstream had %d subscriptions when the client was answered, want 8", got)
+		}
+	})
+}

@@ -15,6 +15,8 @@ const (
 	// unsubscribeDelay is how long a resource stays subscribed without a subscriber, because a client's stream often restarts.
 	unsubscribeDelay = 20 * time.Second
 	subscribeTimeout = 30 * time.Second
+	// maxParallelSubscribes limits the requests in flight for one listener.
+	maxParallelSubscribes = 8
 
 	methodResourceUpdated = "notifications/resources/updated"
 )
@@ -64,21 +66,14 @@ func (r *resourceSubscriptions) want(uris []string) (wanted []*resource) {
 // subscribe waits until the upstream has been asked for the resources, under the permit of the listener, which was authorized for them. A
 // request that has been sent outlasts the listener, so that its result is known.
 func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) error {
-	for _, one := range wanted {
-		if err := one.turn.take(l.ctx); err != nil {
-			return err
+	results := make(chan error, min(len(wanted), maxParallelSubscribes))
+	for started, finished := 0, 0; finished < len(wanted); finished++ {
+		for ; started < len(wanted) && started-finished < maxParallelSubscribes; started++ {
+			one := wanted[started]
+			go func() { results <- r.subscribeOne(l, one) }()
 		}
-		if !r.beginSubscribing(one) {
-			one.turn.release()
-			continue
-		}
-		done := make(chan error, 1)
-		go func() {
-			defer one.turn.release()
-			done <- r.sendSubscribe(l.permit, one)
-		}()
 		select {
-		case err := <-done:
+		case err := <-results:
 			if err != nil {
 				return err
 			}
@@ -92,16 +87,23 @@ func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) error
 func (r *resourceSubscriptions) beginSubscribing(one *resource) (isNeeded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if one.state == subscribed {
+	if one.state == subscribed || one.subscribers == 0 {
 		return false
 	}
 	one.state = requested
 	return true
 }
 
-// sendSubscribe does not fail if the upstream refuses, which would cost the listener its other resources. The next listener asks again.
-func (r *resourceSubscriptions) sendSubscribe(p *permit.Permit, one *resource) error {
-	isAccepted, err := r.session.askAboutResource(r.session.ctx, p, "resources/subscribe", one.uri)
+// subscribeOne does not fail if the upstream refuses, which would cost the listener its other resources. The next listener asks again.
+func (r *resourceSubscriptions) subscribeOne(l *listener, one *resource) error {
+	if err := one.turn.take(l.ctx); err != nil {
+		return err
+	}
+	defer one.turn.release()
+	if !r.beginSubscribing(one) {
+		return nil
+	}
+	isAccepted, err := r.session.askAboutResource(r.session.ctx, l.permit, "resources/subscribe", one.uri)
 	if isAccepted {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 )
 
 // subscribeWait is how long the response to a change of subscriptions waits for the upstreams.
-const subscribeWait = time.Second
+const subscribeWait = 3 * time.Second
 
 // changeSubscription serves resources/subscribe and resources/unsubscribe. It waits for the client's stream to follow, because the client's
 // next call may update the resource.
