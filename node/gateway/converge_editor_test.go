@@ -119,6 +119,9 @@ func (e *modelEditor) listTools() {
 	tools, ok := listedToolNames(reply)
 	if e.isModern {
 		e.user.lastModernTools = tools
+		if len(e.world.modernUses) > 0 { // a list prolongs the use that a call has begun
+			e.world.modernUses = append(e.world.modernUses, began)
+		}
 	}
 	if !ok {
 		e.note("gets no list: " + reply)

@@ -49,10 +49,11 @@ type Aggregate struct {
 	seed    maphash.Seed
 	noItems *content.Listing
 
-	recent    raftfsm.LookupCache[raftfsm.Upstream]
-	slow      *lru.Cache[slowKey, struct{}]
-	uses      *lru.Cache[useKey, use]
-	oversized *lru.Cache[pipeline.UpstreamVersion, oversizedList]
+	recent     raftfsm.LookupCache[raftfsm.Upstream]
+	slow       *lru.Cache[callersKey, struct{}]
+	remoteGaps *lru.Cache[callersKey, catalog.Moment] // when a stream to another region last opened
+	uses       *lru.Cache[useKey, use]
+	oversized  *lru.Cache[pipeline.UpstreamVersion, oversizedList]
 }
 
 // New returns an Aggregate. isBusy reports whether work is waiting for a processor, and may be nil.
@@ -63,9 +64,10 @@ func New(authority *permit.Authority, filters *filter.Config, sessions *downstre
 		state: filters.State, authority: authority, filters: filters, sessions: sessions, upstreams: upstreams, catalog: filters.Catalog,
 		retries: retries, admission: newAdmission(isBusy), checking: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
 		seed: maphash.MakeSeed(), noItems: content.NewListing(nil, nil),
-		uses:      lru.New[useKey, use](lru.Limits{Entries: maxUses}),
-		slow:      lru.New[slowKey, struct{}](lru.Limits{Entries: maxSlowUpstreams, TTL: slowTTL}),
-		oversized: lru.New[pipeline.UpstreamVersion, oversizedList](lru.Limits{Entries: maxOversized, TTL: oversizedLifetime}),
+		remoteGaps: lru.New[callersKey, catalog.Moment](lru.Limits{Entries: maxUses, TTL: catalog.MaxListTTL}),
+		uses:       lru.New[useKey, use](lru.Limits{Entries: maxUses}),
+		slow:       lru.New[callersKey, struct{}](lru.Limits{Entries: maxSlowUpstreams, TTL: slowTTL}),
+		oversized:  lru.New[pipeline.UpstreamVersion, oversizedList](lru.Limits{Entries: maxOversized, TTL: oversizedLifetime}),
 	}
 	a.watchers = newWatchers(a)
 	return a
@@ -80,7 +82,8 @@ func (a *Aggregate) Sweep() {
 	}
 	a.uses.DeleteFunc(func(key useKey, _ use) bool { return isDeleted(key.upstream) })
 	a.oversized.DeleteFunc(func(key pipeline.UpstreamVersion, _ oversizedList) bool { return isDeleted(key.Name) })
-	a.slow.DeleteFunc(func(key slowKey, _ struct{}) bool { return isDeleted(key.upstream.Name) })
+	a.remoteGaps.DeleteFunc(func(key callersKey, _ catalog.Moment) bool { return isDeleted(key.upstream.Name) })
+	a.slow.DeleteFunc(func(key callersKey, _ struct{}) bool { return isDeleted(key.upstream.Name) })
 }
 
 // Handle implements pipeline.Handler for a request that names no upstream.

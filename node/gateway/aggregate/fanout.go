@@ -26,24 +26,24 @@ const (
 
 var errSlow = errors.New("the upstream did not respond in time")
 
-// slowKey names who shares the memory that an upstream was slow: the callers that it cannot tell apart.
-type slowKey struct {
+// callersKey names the callers that an upstream cannot tell apart. They share the memory of its slowness and of its gaps.
+type callersKey struct {
 	upstream pipeline.UpstreamVersion
 	visible  pipeline.VisibleCaller
 }
 
-func (t target) slowKey() slowKey { return slowKey{pipeline.VersionOf(t.Upstream), t.visible} }
+func (t target) callersKey() callersKey { return callersKey{pipeline.VersionOf(t.Upstream), t.visible} }
 
 // markIfSlow marks an upstream as slow unless done is called in time.
 func (a *Aggregate) markIfSlow(t target) (done func()) {
-	return a.admission.afterTimeout(listTimeout, func() { a.slow.Put(t.slowKey(), struct{}{}) })
+	return a.admission.afterTimeout(listTimeout, func() { a.slow.Put(t.callersKey(), struct{}{}) })
 }
 
 func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	giveUp := func() { cancel(errSlow) }
-	switch _, isSlow := r.slow.Get(d.slowKey()); {
+	switch _, isSlow := r.slow.Get(d.callersKey()); {
 	case isSlow:
 		defer time.AfterFunc(slowTimeout, giveUp).Stop()
 	case d.query.Key.Method == "server/discover":

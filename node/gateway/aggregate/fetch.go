@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
@@ -31,24 +30,31 @@ func (r reader) fetcher(t target, q catalog.Query, maxSessionAge time.Duration) 
 			r.prolongUse(req, t.Upstream)
 		}
 	}
-	switch changes := r.catalog.Changes; {
-	case !t.isLocal: // the other node has a cache, and may have heard of nothing
-		list, _, _ := strings.Cut(q.Key.Method, "/")
-		changed := max(q.Changed, r.watchers.find(r.watcherKey(t)).last(list).latest())
-		req.ChangedAt = changes.Time(changed)
-		if q.MaxAge > 0 {
-			req.ListedAfter = changes.Time(max(changed, q.After, changes.Now().Add(-q.MaxAge)))
-		}
-	case t.sharing != bySession:
+	if t.isLocal && t.sharing != bySession {
 		req.Client.SessionName = "" // the fetch must outlast the client's session
 	}
 	a := r.Aggregate // the fetch must not keep the reader's view in memory
 	return catalog.Fetcher{
 		Caller: req.Caller.Principal(),
 		Get: func(ctx context.Context) (*content.List, time.Duration, error) {
+			if !t.isLocal {
+				a.limitRemoteCache(req, t, q)
+			}
 			return a.fetch(ctx, req, t, q.Key.Method)
 		},
 		KeepFor: func(f *catalog.Fetch) time.Duration { return entryLifetime(t, q.Key.Method, f) },
+	}
+}
+
+// limitRemoteCache tells another region how new a cached list must be. The list will count as requested now, so it must be from after every
+// change and gap that this node has heard of, through whichever stream.
+func (a *Aggregate) limitRemoteCache(req *pipeline.Request, t target, q catalog.Query) {
+	changes := a.catalog.Changes
+	gap, _ := a.remoteGaps.Get(t.callersKey())
+	changed := max(q.Changed, gap, changes.Announced(t.Name, q.Key.Method))
+	req.ChangedAt = changes.Time(changed)
+	if q.MaxAge > 0 {
+		req.ListedAfter = changes.Time(max(changed, q.After, changes.Now().Add(-q.MaxAge)))
 	}
 }
 

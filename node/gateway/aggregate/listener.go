@@ -42,7 +42,7 @@ func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l li
 			_ = retry.Sleep(ctx, delay)
 			continue
 		}
-		receiver := pipeline.Receiver{OnMessage: a.dispatcher(u, l), OnOpen: func() error {
+		receiver := pipeline.Receiver{OnMessage: a.dispatcher(sub, l), OnOpen: func() error {
 			a.retries.Record(sub, u, method, nil)
 			sub.Watch.NoteOpen()
 			if wasDown { // an upstream may return from an outage with other tools
@@ -50,7 +50,7 @@ func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l li
 					a.announce(u, list, l)
 				}
 			}
-			l.opened()
+			a.endGap(sub, l)
 			return nil
 		}}
 		err = a.upstreams.Subrequest(ctx, sub, &receiver)
@@ -76,7 +76,7 @@ func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l li
 }
 
 // dispatcher returns the function that passes the messages of one stream to its listener.
-func (a *Aggregate) dispatcher(u *raftfsm.Upstream, l listener) func(body []byte) error {
+func (a *Aggregate) dispatcher(sub *pipeline.Request, l listener) func(body []byte) error {
 	isAcknowledged := false
 	return func(body []byte) error {
 		m, err := mcp.ParseLenient(body)
@@ -85,15 +85,23 @@ func (a *Aggregate) dispatcher(u *raftfsm.Upstream, l listener) func(body []byte
 		}
 		switch list, isChange := mcp.ChangedList(m.Method); {
 		case isChange && m.Kind == mcp.Notification:
-			a.announce(u, list, l)
+			a.announce(sub.Upstream, list, l)
 		case m.Method == mcp.MethodAcknowledged && isAcknowledged: // a session's stream has been opened again
-			l.opened()
+			a.endGap(sub, l)
 		default:
 			isAcknowledged = isAcknowledged || m.Method == mcp.MethodAcknowledged
 			l.received(m, body)
 		}
 		return nil
 	}
+}
+
+func (a *Aggregate) endGap(sub *pipeline.Request, l listener) {
+	// A stream may outlast an edit of its upstream.
+	if u, exists := a.state.Read().Upstream(sub.Upstream.Name); exists && !a.upstreams.IsLocal(u) {
+		a.remoteGaps.Put(callersKey{pipeline.VersionOf(u), sub.VisibleCaller(u)}, a.catalog.Changes.Now())
+	}
+	l.opened()
 }
 
 // announce expires all of an upstream's entries, but outdates only the cells of the listener's clients. Otherwise one person's stream would

@@ -39,6 +39,10 @@ func NewChanges() *Changes {
 func (c *Changes) Now() Moment {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.nowLocked()
+}
+
+func (c *Changes) nowLocked() Moment {
 	c.last = max(c.last+1, Moment(time.Since(c.start)))
 	return c.last
 }
@@ -48,10 +52,10 @@ func (c *Changes) Time(m Moment) time.Time { return c.start.Add(time.Duration(m)
 
 // Announce records that an upstream's tools, prompts or resources have changed, and returns the moment.
 func (c *Changes) Announce(upstream, list string) Moment {
-	now, key := c.Now(), upstreamList{upstream, list}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.announced[key] = max(c.announced[key], now)
+	now := c.nowLocked()
+	c.announced[upstreamList{upstream, list}] = now
 	return now
 }
 
