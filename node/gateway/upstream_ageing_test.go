@@ -95,3 +95,21 @@ func TestOldListSessionServesWhileNoNewOneOpens(t *testing.T) {
 		}
 	})
 }
+
+func TestOldListSessionServesWhileInitializeHangs(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		var hangs atomic.Bool
+		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			if m.Method == "initialize" && hangs.Load() {
+				<-r.Context().Done()
+			}
+			return r.Context().Err() != nil
+		}})
+		c := r.lastingAgent("A")
+		c.listen()
+		c.ask("tools/list", "").within(time.Minute)
+		hangs.Store(true)
+		c.ask("tools/list", "").within(15*time.Second).wants("u__t", "outdated")
+		c.ask("tools/list", "").wants("u__t", "!outdated")
+	})
+}

@@ -160,3 +160,24 @@ func TestConcurrentSubscribesAreAnsweredOnceASlowUpstreamHasAll(t *testing.T) {
 		}
 	})
 }
+
+func TestSubscribeIsRepeatedOnlyAfterAnOutage(t *testing.T) {
+	for status, want := range map[int]int{http.StatusTooManyRequests: 2, http.StatusForbidden: 1} {
+		withRig(t, func(t *testing.T, r *rig) {
+			var hasRefused atomic.Bool
+			s := r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+				refuses := m.Method == "resources/subscribe" && !hasRefused.Swap(true)
+				if refuses {
+					w.Header().Set("Content-Type", "application/json")
+					w.WriteHeader(status)
+				}
+				return refuses
+			}})
+			r.agent("A", "").ask("subscriptions/listen", `"notifications":{"resourceSubscriptions":["u+x://a"]}`)
+			time.Sleep(time.Minute)
+			if got := s.count("resources/subscribe"); got != want {
+				t.Errorf("after status %d, the upstream was asked %d times, want %d", status, got, want)
+			}
+		})
+	}
+}

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"slices"
@@ -21,6 +22,8 @@ import (
 const (
 	// pageTimeout is how long a list session is kept for the request for a list's next page.
 	pageTimeout = 15 * time.Second
+	// replaceTimeout is how long lists wait for a new session, although the old one would answer them.
+	replaceTimeout = 10 * time.Second
 	// replaceRetryDelay is how long an old list session goes on serving after its upstream has refused a new one.
 	replaceRetryDelay = 30 * time.Second
 )
@@ -52,6 +55,9 @@ func (s *Session) replace(o opener) {
 	if r.isDone || time.Since(r.failedAt) < replaceRetryDelay {
 		return
 	}
+	ctx, cancel := context.WithTimeout(o.ctx, replaceTimeout)
+	defer cancel()
+	o.ctx = ctx
 	successor, err := o.Open(s.key)
 	if err != nil {
 		r.failedAt = time.Now()

@@ -67,7 +67,7 @@ func (c *Client) SetLogLevel(ctx context.Context, clientSession, level string) {
 	<-ctx.Done()
 }
 
-// SetLogLevel asks the upstream to send log messages of the given level and above, unless it already does. level may be empty.
+// SetLogLevel asks the upstream to send log messages of the given level and above, unless it already does. "" means no change.
 func (s *Session) SetLogLevel(ctx context.Context, p *permit.Permit, level func() string) error {
 	if level() == "" || !s.announces(methodSetLevel) {
 		return nil

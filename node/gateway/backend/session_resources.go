@@ -1,7 +1,9 @@
 package backend
 
 import (
+	"cmp"
 	"context"
+	"net/http"
 	"sync"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
 const (
@@ -197,8 +200,8 @@ func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method
 		return false, err
 	}
 	defer Discard(resp)
-	if err := CheckResponse(resp); err != nil {
-		return false, err
+	if pipeline.IsOutageStatus(resp.StatusCode) || resp.StatusCode == http.StatusUnauthorized { // the listener must try again
+		return false, cmp.Or[error](CheckResponse(resp), StatusError(resp.StatusCode))
 	}
 	reply, err := readReply(resp, id)
 	return err == nil && reply.Error == nil, nil
