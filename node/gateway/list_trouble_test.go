@@ -176,3 +176,22 @@ func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
 		c.call("t").wants("session ")
 	})
 }
+
+func TestLateListDoesNotUndoANewerRefusal(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		var status atomic.Int32
+		s, c := r.upstream("u", refusing(true, false, &status)), r.agent("A", "")
+		refuse := s.intercept
+		s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			isRefused := refuse(w, r, m)
+			if !isRefused && m.Method == "tools/list" {
+				time.Sleep(20 * time.Second)
+			}
+			return isRefused
+		}
+		c.ask("tools/list", "").within(15 * time.Second)
+		status.Store(http.StatusForbidden)
+		c.ask("tools/list", "").within(10 * time.Second).wants("403")
+		c.ask("tools/list", "").wants("!u__kept")
+	})
+}

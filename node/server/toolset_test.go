@@ -182,7 +182,7 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 			call.Header.Get("Mcp-Name") == "sell" && call.Header.Get("Mcp-Param-To") == "Ada", call.Header)
 	}
 	f.wants(f.admin(http.MethodGet, api.PathAudit+"?upstream=shop", ""), http.StatusOK, `"item":"sell"`)
-	hold(t, "one tools/list per era for all searches", len(many.got("tools/list")) == len(clients))
+	hold(t, "one tools/list for all searches", len(many.got("tools/list")) == 1)
 
 	ask := clients[0]
 	f.hearsChange("?tools=list&upstreams=many", func() { close(grow) })

@@ -16,6 +16,8 @@ type comparison struct {
 	detector *detector
 	target   target
 	news     news
+	// isOpening is the result of ownStream.isOpening from before news was read.
+	isOpening bool
 }
 
 // differs advances the cells of the tools, prompts or resources, and reports whether the client must list them again.
@@ -60,6 +62,9 @@ func (c comparison) renew(ctx context.Context, cell *catalog.Cell) (differs bool
 		cell.Source = c.target.source.Present
 	}
 	switch {
+	case c.isOpening:
+		c.detector.checkAgainAt(time.Now().Add(handshakeTimeout))
+		return false
 	case cell.IsOutdated: // AsOf stays, or no list would ever be new enough at an upstream that keeps announcing changes
 	case cell.AsOf < c.news.latest(), cell.Source != c.target.source.Present:
 		cell.IsOutdated, cell.AsOf = true, c.news.latest()

@@ -100,10 +100,10 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 	d.adjust(ctx, r.req, usable)
 	differs, pinned := d.compareOffered(d.hashOffered(r.req, usable)), d.pinnedTools(r.req)
 	for _, u := range usable {
-		t := r.target(u)
+		t, isOpening := r.target(u), d.own[u.Name].isOpening()
 		watched := d.watchers.find(r.watcherKey(t))
 		for _, list := range d.lists {
-			c := comparison{reader: r, detector: d, target: t, news: d.newsOf(t, watched, list)}
+			c := comparison{reader: r, detector: d, target: t, news: d.newsOf(t, watched, list), isOpening: isOpening}
 			if isShown := list != "tools" || !usesSearch(r.req) || pinned.covers(u); isShown && c.differs(ctx, list) {
 				differs[list] = true
 			}

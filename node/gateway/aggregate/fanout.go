@@ -49,7 +49,10 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 	case d.query.Key.Method == "server/discover":
 		defer r.admission.afterTimeout(handshakeTimeout, giveUp)()
 	default:
-		defer r.admission.afterTimeout(listTimeout, giveUp)()
+		defer r.admission.afterTimeout(listTimeout, func() {
+			r.slow.Put(d.callersKey(), struct{}{}) // the fetch began a little later, and may do so only after the client's next list
+			giveUp()
+		})()
 	}
 	return r.load(ctx, d)
 }

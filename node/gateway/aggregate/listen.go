@@ -207,7 +207,7 @@ func (s *subscription) startOwn(ctx context.Context, u *raftfsm.Upstream) {
 	if s.own[u.Name] != nil {
 		return
 	}
-	own := &ownStream{subscription: s, upstream: u.Name, gapPauses: retry.Backoff{Min: time.Second, Max: maxGapPause}}
+	own := &ownStream{subscription: s, upstream: u.Name, began: time.Now(), gapPauses: retry.Backoff{Min: time.Second, Max: maxGapPause}}
 	own.ctx, own.cancel = context.WithCancel(ctx)
 	s.own[u.Name] = own
 	go s.keepListening(own.ctx, u, own)

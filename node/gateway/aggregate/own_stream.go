@@ -21,6 +21,7 @@ type ownStream struct {
 	ctx            context.Context
 	cancel         context.CancelFunc
 	upstream       string
+	began          time.Time
 	isAcknowledged bool
 	heard          heard
 
@@ -36,6 +37,11 @@ func (o *ownStream) request(u *raftfsm.Upstream) (*pipeline.Request, error) {
 	}
 	params := mcp.Object{{Name: "notifications", Value: o.filterFor(u, o.lists).JSON()}}
 	return current.NewSubrequest(u, o.req.Message.ID, "subscriptions/listen", params)
+}
+
+// isOpening reports whether the stream is about to end its first gap, after which a list would have to be fetched again. o may be nil.
+func (o *ownStream) isOpening() bool {
+	return o != nil && o.heard.last("").gap == 0 && time.Since(o.began) < handshakeTimeout
 }
 
 func (o *ownStream) opened() {

@@ -115,7 +115,9 @@ func (r reader) query(t target, method string) catalog.Query {
 	if !t.isLocal {
 		era = r.req.Client.Era
 	}
-	sharers := sha256.Sum256(fmt.Appendf(nil, "%d %q %x", t.sharing, era, r.req.Identity(t.Upstream).Without(omitted)))
+	// Two tokens of one caller can have different sources, which must not displace each other in one entry.
+	sharers := sha256.Sum256(fmt.Appendf(nil, "%d %q %t %q %x",
+		t.sharing, era, r.req.Caller.Paused, r.assertedGroups(t.Upstream), r.req.Identity(t.Upstream).Without(omitted)))
 	return catalog.Query{
 		Key: catalog.Key{Upstream: t.Name, Method: method, Sharers: sharers}, Source: t.source,
 		Changed: r.catalog.Changes.Announced(t.Name, method),
@@ -137,9 +139,7 @@ type sourceFacts struct {
 
 func (r reader) source(u *raftfsm.Upstream, s sharing) catalog.Source {
 	facts := sourceFacts{upstream: u.ModifyIndex, revoked: r.lastRevocation(u), sharing: s, isPaused: r.req.Caller.Paused}
-	if u.Assertion.Enabled {
-		facts.assertedGroups = strings.Join(r.req.Caller.Groups, "\n")
-	}
+	facts.assertedGroups = r.assertedGroups(u)
 	before := facts
 	if c, ok := r.view.Credential(r.req.AccountCredentialID(u)); ok && (u.PerUser() || u.Grant == raftfsm.GrantStatic) {
 		facts.state, facts.account, facts.created = c.State, c.Account, c.CreateIndex
@@ -148,6 +148,13 @@ func (r reader) source(u *raftfsm.Upstream, s sharing) catalog.Source {
 		before.generation = c.SameAccountSince()
 	}
 	return catalog.Source{Present: maphash.Comparable(r.seed, facts), BeforeRefresh: maphash.Comparable(r.seed, before)}
+}
+
+func (r reader) assertedGroups(u *raftfsm.Upstream) string {
+	if !u.Assertion.Enabled {
+		return ""
+	}
+	return strings.Join(r.req.Caller.Groups, "\n")
 }
 
 // lastRevocation returns the log index at which one of the secrets that an upstream gets for the caller was last revoked.

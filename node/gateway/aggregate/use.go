@@ -28,7 +28,7 @@ type useKey struct {
 	upstream string
 }
 
-// use describes a client's last call to an upstream, which may have changed the upstream's lists.
+// use describes a client's last call or subscription at an upstream, which may have changed the upstream's lists.
 type use struct {
 	ended catalog.Moment
 	// needsOwnStream is set if no watcher hears the upstream's notifications for this client.

@@ -103,6 +103,7 @@ type entry struct {
 type failure struct {
 	err              error
 	at, standInUntil Moment
+	refusedAsOf      Moment // when the last fetch began that was refused, and not just met by an outage
 	pause            pause
 }
 
@@ -173,7 +174,7 @@ func (e *entry) finish(f *Fetch, cause Cause) {
 		e.running = nil
 	}
 	switch {
-	case f.AsOf < e.times.AsOf: // a later fetch has finished first
+	case f.AsOf < e.times.AsOf, e.failure != nil && f.AsOf < e.failure.refusedAsOf: // a later fetch has finished first
 	case f.Err == nil:
 		e.succeed(f, cause)
 	case pipeline.IsCallersFailure(f.Err):
@@ -205,7 +206,7 @@ func (e *entry) fail(f *Fetch) {
 		e.failure = &failure{standInUntil: f.Arrived.Add(standInTime)}
 	}
 	if !pipeline.IsOutage(f.Err) {
-		e.failure.standInUntil = 0
+		e.failure.standInUntil, e.failure.refusedAsOf = 0, f.AsOf
 	}
 	if f.Arrived >= e.failure.pause.until { // many clients may meet the same failure
 		e.failure.pause.lengthen(f.Arrived, minRetry)

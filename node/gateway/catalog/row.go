@@ -66,7 +66,7 @@ func (c Cell) orElse(later Cell) Cell {
 		return later
 	}
 	c.Certainty = Ambiguous
-	c.IsOutdated = c.IsOutdated || later.IsOutdated || c.Source != later.Source
+	c.IsOutdated = c.IsOutdated || later.IsOutdated
 	c.AsOf = min(c.AsOf, later.AsOf)
 	return c
 }
