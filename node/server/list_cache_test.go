@@ -81,14 +81,14 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 		hold(t, "the cached list with a TTL at the aggregate endpoint",
 			strings.Contains(body, `u__open`) && !strings.Contains(body, `"ttlMs":0`), body)
 	}
-	hold(t, "2 tools/list requests after asking for a second page", listed("tools/list") == 2, listed("tools/list"))
+	hold(t, "3 tools/list requests after /mcp has fetched both pages once", listed("tools/list") == 3, listed("tools/list"))
 
 	s := f.stream(rt, f.message("u", `"l"`, "subscriptions/listen", `"notifications":{"toolsListChanged":true}`))
 	s.next()
 	close(changed)
 	hold(t, "a list_changed notification", strings.Contains(s.next(), "list_changed"))
 	list("tools/list")
-	hold(t, "3 tools/list requests after the list changed", listed("tools/list") == 3, listed("tools/list"))
+	hold(t, "4 tools/list requests after the list changed", listed("tools/list") == 4, listed("tools/list"))
 	_ = s.resp.Body.Close()
 }
 
