@@ -12,7 +12,7 @@ import (
 )
 
 // These limit the clients that are remembered although they do not listen. A forgotten client's next stream fetches its lists again.
-const maxQuietClients, quietLifetime = 20_000, time.Hour
+const maxQuietClients, maxQuietBytes, quietLifetime = 20_000, 64 << 20, time.Hour
 
 // ClientKey names a client of /mcp. The clients without a session of one caller share a key if they ask in the same way.
 type ClientKey struct {
@@ -38,7 +38,8 @@ type client struct {
 
 func newClients() *Clients {
 	return &Clients{
-		listening: map[ClientKey]*client{}, quiet: lru.New[ClientKey, *client](lru.Limits{Entries: maxQuietClients, TTL: quietLifetime}),
+		listening: map[ClientKey]*client{},
+		quiet:     lru.New[ClientKey, *client](lru.Limits{Entries: maxQuietClients, Bytes: maxQuietBytes, TTL: quietLifetime}),
 	}
 }
 
@@ -47,6 +48,14 @@ func (k *Clients) findLocked(key ClientKey) *client {
 		return c
 	}
 	return k.quiet.GetOrPut(key, func() *client { return &client{listed: map[string]Moment{}} })
+}
+
+// keepIfQuietLocked restarts the lifetime of a client without a stream, and records its present size.
+func (k *Clients) keepIfQuietLocked(key ClientKey, c *client) {
+	if len(c.copies) == 0 {
+		delete(k.listening, key)
+		k.quiet.PutSized(key, c, len(c.served)*cellBytes, quietLifetime)
+	}
 }
 
 // Served returns what the client last got in a slot, and when it last got the first page of that list.
@@ -64,9 +73,7 @@ func (k *Clients) NoteListed(key ClientKey, method string, now Moment) {
 	defer k.mu.Unlock()
 	c := k.findLocked(key)
 	c.listed[method] = now
-	if len(c.copies) == 0 {
-		k.quiet.Put(key, c) // restarts its lifetime
-	}
+	k.keepIfQuietLocked(key, c)
 }
 
 // NoteServed records a part of a client's list, and wakes the client's streams, since that part may be outdated already.
@@ -84,6 +91,7 @@ func (k *Clients) NoteServed(key ClientKey, served Cell) {
 		signal(r.wake)
 	}
 	c.served.put(served)
+	k.keepIfQuietLocked(key, c)
 }
 
 // RowCopy is one stream's copy of its client's row. A notification advances only the copy, because it may be lost with the stream.
@@ -151,10 +159,7 @@ func (r *RowCopy) Close() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	c.copies = slices.DeleteFunc(c.copies, func(other *RowCopy) bool { return other == r })
-	if len(c.copies) == 0 {
-		delete(k.listening, r.key)
-		k.quiet.Put(r.key, c)
-	}
+	k.keepIfQuietLocked(r.key, c)
 }
 
 func (k *Clients) sweep(exists func(upstream string) bool, isUsed map[content.Digest]bool) {

@@ -77,6 +77,9 @@ const maxRow = 16 << 10
 // row holds one client's cells, ordered by slot.
 type row []packedCell
 
+// cellBytes is the size of a packedCell, without the Items, which most clients share.
+const cellBytes = 32
+
 type packedCell struct {
 	items unique.Handle[Items]
 	basis Basis
