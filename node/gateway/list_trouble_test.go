@@ -63,6 +63,18 @@ func TestLastGoodListStandsInOnlyDuringAnOutage(t *testing.T) {
 	}
 }
 
+func TestSearchSaysWhenAListStandsIn(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		var status atomic.Int32
+		r.upstream("u", refusing(true, false, &status))
+		c := r.lastingAgent("A").searching()
+		c.find("kept").wants("u__kept", "!outdated")
+		status.Store(http.StatusBadGateway)
+		time.Sleep(2 * time.Minute)
+		c.find("kept").wants("u__kept", "sallyport/outdated", "!unavailable")
+	})
+}
+
 func TestNoListStandsInForAnotherSource(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"another URL": func(r *rig) { r.upstream("u", &server{}).down.Store(true) },

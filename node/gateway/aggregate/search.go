@@ -122,13 +122,13 @@ func (a *Aggregate) explainUnknownName(ctx context.Context, req *pipeline.Reques
 	if _, name, isPrefixed := prefix.SplitName(shown); isPrefixed {
 		query = name
 	}
-	hits, _, err := a.search(ctx, &charged, guard, query, maxCandidates)
+	found, err := a.search(ctx, &charged, guard, query, maxCandidates)
 	if err != nil {
 		return err
 	}
 	message := fmt.Sprintf("there is no tool %q: use a name that find_tools has returned", pipeline.Truncate(shown, maxReasonBytes))
 	var candidates []string
-	for _, hit := range hits {
+	for _, hit := range found.hits {
 		definition := mcp.ObjectOrEmpty(hit.Definition)
 		name, _ := definition.Text("name")
 		candidates = append(candidates, name)
@@ -208,7 +208,7 @@ func (a *Aggregate) findTools(ctx context.Context, req *pipeline.Request, out *p
 	if json.Unmarshal(req.Message.Arguments, &in) != nil || strings.TrimSpace(in.Query) == "" || in.Limit < 1 {
 		return out.Result(req, pipeline.FailedTool(`find_tools takes {"query": "what you want to do", "limit": 10}`))
 	}
-	hits, missing, err := a.search(ctx, req, out.Guard, in.Query, int(min(in.Limit, maxResults)))
+	found, err := a.search(ctx, req, out.Guard, in.Query, int(min(in.Limit, maxResults)))
 	if err == nil {
 		_, err = out.Guard.Check()
 	}
@@ -216,18 +216,23 @@ func (a *Aggregate) findTools(ctx context.Context, req *pipeline.Request, out *p
 		return err
 	}
 	var tools []jsontext.Value
-	for _, hit := range hits {
+	for _, hit := range found.hits {
 		tools = append(tools, hit.Definition)
 	}
-	found := mcp.Object{{Name: "tools", Value: mcp.Array(tools)}}.SetObject("unavailable", missing).JSON()
-	result := mcp.Object{{Name: "content", Value: pipeline.TextContent(string(found))}, {Name: "structuredContent", Value: found}}
-	return out.Result(req, result)
+	answer := mcp.Object{{Name: "tools", Value: mcp.Array(tools)}}.SetObject("unavailable", found.missing).JSON()
+	result := mcp.Object{{Name: "content", Value: pipeline.TextContent(string(answer))}, {Name: "structuredContent", Value: answer}}
+	return out.Result(req, result.SetObject("_meta", mcp.Object{}.SetObject(metaOutdated, found.outdated)))
 }
 
-// search returns the caller's tools that match a query best, and the upstreams that could not be searched, with the reasons.
-func (a *Aggregate) search(ctx context.Context, req *pipeline.Request, guard *access.Guard, query string, limit int) (
-	hits []content.ShownItem, missing mcp.Object, _ error,
-) {
+// searchResult holds the tools that match a query best.
+type searchResult struct {
+	hits []content.ShownItem
+	// missing names the upstreams that could not be searched, and outdated those whose last good list stood in, each with the reason.
+	missing, outdated mcp.Object
+}
+
+// search searches the caller's tools.
+func (a *Aggregate) search(ctx context.Context, req *pipeline.Request, guard *access.Guard, query string, limit int) (searchResult, error) {
 	r := a.newReader(req, guard)
 	lists, err := r.fanOut(ctx, a.Usable(req), func(u *raftfsm.Upstream) *demand {
 		d := r.recentTools(r.target(u), catalog.ShareTime)
@@ -235,10 +240,10 @@ func (a *Aggregate) search(ctx context.Context, req *pipeline.Request, guard *ac
 		return d
 	})
 	if err != nil {
-		return nil, nil, err
+		return searchResult{}, err
 	}
 	r = a.newReader(req, guard) // the policies may have changed during the wait
-	missing = a.unknownUpstreams(req)
+	found := searchResult{missing: a.unknownUpstreams(req)}
 	var indexes []*search.Index
 	for _, got := range lists {
 		listing, err := r.listingOf(got, "tools/list")
@@ -247,10 +252,14 @@ func (a *Aggregate) search(ctx context.Context, req *pipeline.Request, guard *ac
 			err = fmt.Errorf("the user has no account there yet: the tool %s says how to connect one", connect)
 		}
 		if err != nil {
-			missing = append(missing, unavailable(got.Name, err))
-		} else {
-			indexes = append(indexes, listing.Index())
+			found.missing = append(found.missing, unavailable(got.Name, err))
+			continue
 		}
+		if got.err != nil {
+			found.outdated = append(found.outdated, unavailable(got.Name, got.err))
+		}
+		indexes = append(indexes, listing.Index())
 	}
-	return search.Rank(indexes, query, limit), missing, nil
+	found.hits = search.Rank(indexes, query, limit)
+	return found, nil
 }
