@@ -39,7 +39,7 @@ type Config struct {
 	IsCapable bool
 	// Tools is the number of tools in a complete list.
 	Tools int
-	// OnList is told about every list that has arrived. shortfall describes an incomplete one, and is otherwise nil.
+	// OnList is told about every list that has arrived. shortfall describes an incomplete or outdated one, and is otherwise nil.
 	OnList func(shortfall error)
 	// OnError is told about every failure after which the editor tries again.
 	OnError func(error)
@@ -80,7 +80,7 @@ func (e *Editor) Renew(ctx context.Context) error {
 	return s.renew(ctx, e.network)
 }
 
-// IsReady reports whether the editor's stream is open and its last list was complete.
+// IsReady reports whether the editor's stream is open and its last list had every tool.
 func (e *Editor) IsReady() bool { return e.isReady.Load() }
 
 // Node returns the index of the node to which the editor last connected.
@@ -170,11 +170,13 @@ func (e *Editor) initialize(ctx context.Context) error {
 var (
 	nextCursor  = regexp.MustCompile(`"nextCursor":("[^"]+")`)
 	unavailable = regexp.MustCompile(`"sallyport/unavailable":(.{0,200})`)
+	outdated    = regexp.MustCompile(`"sallyport/outdated":(.{0,200})`)
 )
 
 // list reads all pages of the list. It counts the tools without parsing them, to leave the CPU to the nodes.
 func (e *Editor) list(ctx context.Context) error {
 	tools, reason := 0, "the gateway gives no reason"
+	var shortfall error
 	for m := (message{method: "tools/list"}); ; {
 		page, _, err := e.exchange(ctx, m)
 		if err != nil {
@@ -184,18 +186,21 @@ func (e *Editor) list(ctx context.Context) error {
 		if found := unavailable.FindSubmatch(page); found != nil {
 			reason = string(found[1])
 		}
+		if found := outdated.FindSubmatch(page); found != nil {
+			shortfall = fmt.Errorf("an upstream's last good list stood in: %s", found[1])
+		}
 		cursor := nextCursor.FindSubmatch(page)
 		if cursor == nil {
 			break
 		}
 		m.params = `"cursor":` + string(cursor[1])
 	}
-	var shortfall error
 	if tools != e.conf.Tools {
 		shortfall = fmt.Errorf("a list has %d of %d tools: %s", tools, e.conf.Tools, reason)
 	}
 	e.conf.OnList(shortfall)
-	e.isReady.Store(shortfall == nil)
+	// No notification follows an outdated list unless the tools have changed, so the editor has nothing to wait for.
+	e.isReady.Store(tools == e.conf.Tools)
 	return nil
 }
 

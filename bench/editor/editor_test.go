@@ -15,8 +15,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// startNode starts a server that lists two tools on two pages. Its tool "broken" fails.
-func startNode(t *testing.T) *httptest.Server {
+// startNode starts a server that lists two tools on two pages. Its tool "broken" fails. firstMeta has the members of the first
+// page's _meta.
+func startNode(t *testing.T, firstMeta ...string) *httptest.Server {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		has := func(text string) bool { return strings.Contains(string(body), text) }
@@ -31,7 +32,7 @@ func startNode(t *testing.T) *httptest.Server {
 		case has(`"cursor":"2"`):
 			fmt.Fprint(w, `{"result":{"tools":[{"inputSchema":{}}],"_meta":{"sallyport/unavailable":["crm"]}}}`)
 		case has("tools/list"):
-			fmt.Fprint(w, `{"result":{"tools":[{"inputSchema":{}}],"nextCursor":"2"}}`)
+			fmt.Fprintf(w, `{"result":{"tools":[{"inputSchema":{}}],"nextCursor":"2","_meta":{%s}}}`, strings.Join(firstMeta, ","))
 		case has("tools/call"):
 			fmt.Fprintf(w, "data: {\"method\":\"notifications/progress\"}\n\ndata: {\"result\":{\"isError\":%t}}\n\n", has("broken"))
 		}
@@ -91,5 +92,12 @@ func TestIncompleteListIsReportedWithItsReason(t *testing.T) {
 	e, lists := runEditor(t, true, 3, startNode(t))
 	if err := <-lists; err == nil || !strings.Contains(err.Error(), `2 of 3 tools: ["crm"]`) || e.IsReady() {
 		t.Errorf("shortfall = %v and ready = %t, want the counts and the gateway's reason, and not ready", err, e.IsReady())
+	}
+}
+
+func TestOutdatedListIsAShortfallButLeavesTheEditorReady(t *testing.T) {
+	e, lists := runEditor(t, true, 2, startNode(t, `"sallyport/outdated":{"wiki":"late"}`))
+	if err := <-lists; err == nil || !strings.Contains(err.Error(), `{"wiki":"late"}`) || !e.IsReady() {
+		t.Errorf("shortfall = %v and ready = %t, want the gateway's reason, and ready", err, e.IsReady())
 	}
 }
