@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"os/exec"
 	"runtime"
 	"slices"
 	"time"
@@ -63,6 +64,11 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if err := o.check(); err != nil {
 		return err
+	}
+	if s.earlier != "" { // its run begins only minutes from now
+		if _, err := exec.LookPath(s.earlier); err != nil {
+			return fmt.Errorf("-against: %w", err)
+		}
 	}
 	p := &population{suite: s, options: o}
 	err := p.run(ctx, p.measurePhases)

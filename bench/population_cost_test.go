@@ -1,6 +1,9 @@
 package main
 
 import (
+	"io"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,5 +27,12 @@ func TestStartCostExcludesIdleWorkAndSampling(t *testing.T) {
 	got := costOf(10, phase(8*time.Second, 4*time.Second, 100), phase(32*time.Second, time.Second, 20), phase(4*time.Second, 0, 7))
 	if want := (editorCost{startMilliseconds: 500, startRequests: 12, idleCores: 0.25}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestMissingProgramToCompareWithIsReportedBeforeTheRun(t *testing.T) {
+	args := []string{"-editors", "1", "-against", filepath.Join(t.TempDir(), "missing")}
+	if err := benchPopulation(t.Context(), args, io.Discard); err == nil || !strings.HasPrefix(err.Error(), "-against") {
+		t.Errorf("got %v, want an error about -against", err)
 	}
 }
