@@ -32,12 +32,15 @@ calls one. -o json includes their schemas.`,
 			defer done()
 			endpoint := listEndpoint(access)
 			gateway := mcpclient.Client{Transport: network, Endpoint: endpoint, Token: access.Token, Version: a.version}
-			list, unavailable, err := gateway.ListTools(ctx)
+			list, failures, err := gateway.ListTools(ctx)
 			if err != nil {
 				return fmt.Errorf("list the tools of %s: %w", endpoint, err)
 			}
-			for _, upstream := range slices.Sorted(maps.Keys(unavailable)) {
-				note(c, "warning: tools of %s are missing: %s", upstream, unavailable[upstream])
+			for _, upstream := range slices.Sorted(maps.Keys(failures.Unavailable)) {
+				note(c, "warning: tools of %s are missing: %s", upstream, failures.Unavailable[upstream])
+			}
+			for _, upstream := range slices.Sorted(maps.Keys(failures.Outdated)) {
+				note(c, "warning: tools of %s may be outdated: %s", upstream, failures.Outdated[upstream])
 			}
 			if len(list) > api.ManyTools {
 				note(c, "%d tools may be too many for a model: /mcp?tools=search offers just two, which find and call the others", len(list))

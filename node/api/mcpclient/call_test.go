@@ -179,7 +179,7 @@ func TestCallToolExplainsAnInvalidToolDefinition(t *testing.T) {
 func TestListToolsFollowsPages(t *testing.T) {
 	pages := map[string]string{
 		"":    `{"tools":[{"name":"a","x":1}],"nextCursor":"two","_meta":{"sallyport/unavailable":{"crm":"no answer"}}}`,
-		"two": `{"tools":[{"name":"b"}]}`,
+		"two": `{"tools":[{"name":"b"}],"_meta":{"sallyport/outdated":{"wiki":"status 502"}}}`,
 	}
 	m := endpointOf(t, func(w http.ResponseWriter, _ *http.Request, m *mcp.Message) {
 		page := ""
@@ -189,8 +189,11 @@ func TestListToolsFollowsPages(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":`+pages[page]+`}`)
 	})
-	tools, unavailable, err := m.ListTools(t.Context())
-	if err != nil || len(tools) != 2 || string(tools[0]) != `{"name":"a","x":1}` || unavailable["crm"] != "no answer" {
-		t.Errorf("ListTools = %s, %v, %v, want both tools and crm unavailable", tools, unavailable, err)
+	tools, failures, err := m.ListTools(t.Context())
+	if err != nil || len(tools) != 2 || string(tools[0]) != `{"name":"a","x":1}` {
+		t.Errorf("ListTools = %s, %v, want both tools", tools, err)
+	}
+	if failures.Unavailable["crm"] != "no answer" || failures.Outdated["wiki"] != "status 502" {
+		t.Errorf("the failures are %+v, want crm unavailable and wiki outdated", failures)
 	}
 }

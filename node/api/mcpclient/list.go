@@ -17,10 +17,15 @@ const maxPages = 100
 type toolPage struct {
 	Tools      []json.RawMessage `json:"tools"`
 	NextCursor string            `json:"nextCursor"`
-	Meta       struct {
-		// Unavailable maps each upstream whose tools are missing from the list to the reason.
-		Unavailable map[string]string `json:"sallyport/unavailable"`
-	} `json:"_meta"`
+	Meta       Failures          `json:"_meta"`
+}
+
+// Failures maps the upstreams that have failed to list their tools to the reasons.
+type Failures struct {
+	// Unavailable holds those whose tools are missing.
+	Unavailable map[string]string `json:"sallyport/unavailable"`
+	// Outdated holds those whose last good list stands in.
+	Outdated map[string]string `json:"sallyport/outdated"`
 }
 
 // Tool holds the fields of a tool definition that this client reads.
@@ -54,13 +59,14 @@ func (m Client) eachPage(ctx context.Context, take func(toolPage) (more bool, er
 	return nil
 }
 
-// ListTools fetches all tools. unavailable maps each upstream whose tools are missing to the reason.
-func (m Client) ListTools(ctx context.Context) (tools []json.RawMessage, unavailable map[string]string, err error) {
-	tools, unavailable = []json.RawMessage{}, map[string]string{}
+// ListTools fetches all tools.
+func (m Client) ListTools(ctx context.Context) (tools []json.RawMessage, failures Failures, err error) {
+	tools, failures = []json.RawMessage{}, Failures{Unavailable: map[string]string{}, Outdated: map[string]string{}}
 	err = m.eachPage(ctx, func(page toolPage) (more bool, err error) {
 		tools = append(tools, page.Tools...)
-		maps.Copy(unavailable, page.Meta.Unavailable)
+		maps.Copy(failures.Unavailable, page.Meta.Unavailable)
+		maps.Copy(failures.Outdated, page.Meta.Outdated)
 		return true, nil
 	})
-	return tools, unavailable, err
+	return tools, failures, err
 }
