@@ -95,6 +95,9 @@ func (v *violation) shrink(t *testing.T) *violation {
 
 // settle ends all trouble, has every editor listen, and gives the gateway time.
 func (w *world) settle() {
+	if len(w.runningEditors()) == 0 { // there would be no tools to check
+		w.perform(sequenceStep{action: editorStarts, pause: time.Second})
+	}
 	w.note("changes stop")
 	w.server.down.Store(false)
 	w.server.changesDuringList = false

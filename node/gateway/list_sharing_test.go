@@ -28,8 +28,7 @@ func TestListIsFilteredOnceForEachClassOfCallers(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		decider := &countingDecider{Decider: r.config.Policies}
 		r.config.Policies = decider
-		r.gateway.Close()
-		r.gateway = New(r.config)
+		r.reconfigure()
 		const schema = `"outputSchema":{"type":"object","properties":{"n":{"type":"integer"}}}`
 		r.upstream("u", &server{modern: true, pages: map[string]string{
 			"": `"nextCursor":"2","tools":[` + tool("open", schema) + `]`, "2": `"tools":[` + tool("secret") + `]`,
@@ -173,5 +172,51 @@ func TestFirstPageNamesAnOutdatedUpstreamOfALaterOne(t *testing.T) {
 		s.down.Store(true)
 		c.ask("tools/list", "").wants(`"sallyport/outdated":{"u":`)
 		c.ask("tools/list", `"cursor":"`+cursor+`"`).wants("u__t", "!large")
+	})
+}
+
+// Two tokens of one user can carry different groups, and be used in turns.
+func TestListsForDifferentAssertedGroupsAreKeptApart(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		w := newWorld(r, scene{credential: userAssertion})
+		var version atomic.Int32
+		r.upstream("u", cacheable(&version))
+		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
+		ann := w.users["ann"]
+		listAs := func(isGuest bool) *received {
+			version.Add(1)
+			ann.isGuest = isGuest
+			w.storeUser(ann)
+			return caller{rig: r, token: ann.token, capabilities: "{}"}.ask("tools/list", "")
+		}
+		listAs(false).wants("u__t1")
+		listAs(true).wants("u__t2")
+		listAs(false).wants("u__t1")
+	})
+}
+
+func TestFirstCallCostsOneFetchAlthoughItsStreamOpensLate(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var lists atomic.Int32
+		r.upstream("u", &server{modern: true, intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if m.Method == "tools/list" {
+				lists.Add(1)
+			}
+			if m.Method == "subscriptions/listen" {
+				time.Sleep(time.Second)
+			}
+			return false
+		}})
+		r.allowAssertions()
+		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
+		r.inAnotherRegion()
+		c := r.lastingAgent("A").initialize()
+		c.listen()
+		c.ask("tools/list", "").within(2 * time.Minute).wants("u__t") // outlasts the other region's cache
+		before := lists.Load()
+		c.call("t").within(time.Minute).wants("session ")
+		if got := lists.Load() - before; got != 1 {
+			t.Errorf("the first call caused %d lists, want 1", got)
+		}
 	})
 }

@@ -124,6 +124,7 @@ func TestHangingUpstreamDelaysNoClientPastItsPatience(t *testing.T) {
 		c.ask("tools/list", "").within(600 * time.Millisecond).wants("well__t")
 		time.Sleep(5 * time.Minute)
 		c.ask("tools/list", "").within(4100 * time.Millisecond).wants("well__t")
+		c.ask("prompts/list", "").within(600 * time.Millisecond).wants("unavailable")
 	})
 }
 
@@ -179,8 +180,7 @@ func (panickingReporter) Seen(u *raftfsm.Upstream, _ []raftfsm.Tool, _ *http.Req
 func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
 	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
 		r.config.Tools = panickingReporter{r}
-		r.gateway.Close()
-		r.gateway = New(r.config)
+		r.reconfigure()
 		r.upstream("u", &server{modern: modern})
 		r.upstream("well", &server{modern: modern})
 		c := r.agent("A", "")

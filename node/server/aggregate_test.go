@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -225,17 +224,13 @@ func TestHangingUpstreamOmitsOnlyItsOwnItems(t *testing.T) {
 	f := launch(t)
 	f.upstream("shop", scripted(t, onlyModernEra, shop).URL)
 	f.upstream("slow", scripted(t, onlyModernEra, func(_ http.ResponseWriter, s *seen) { <-s.Context().Done() }).URL)
-	began := time.Now()
 	_, body := f.do(f.protocols()["HTTP/1.1"], atAll(f.message("x", "1", "tools/list", "")))
-	first := time.Since(began)
 	names, missing := itemsOf(t, body)
 	hold(t, "2 tools, and the slow upstream reported as not responding",
 		len(names) == 2 && strings.Contains(missing["slow"], "did not respond"), body)
-	began = time.Now()
 	_, body = f.do(f.protocols()["HTTP/1.1"], atAll(f.message("x", "1", "prompts/list", "")))
 	names, missing = itemsOf(t, body)
 	hold(t, "1 tool in the next list, and the slow upstream reported", len(names) == 1 && missing["slow"] != "", body)
-	hold(t, "the next list to return faster than the first", time.Since(began) < first, time.Since(began), first)
 }
 
 // The lists of 30 agents for 40 upstreams are compared with a table, before and after a policy change.

@@ -50,7 +50,7 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 		defer r.admission.afterTimeout(handshakeTimeout, giveUp)()
 	default:
 		defer r.admission.afterTimeout(listTimeout, func() {
-			r.slow.Put(d.callersKey(), struct{}{}) // the fetch began a little later, and may do so only after the client's next list
+			r.slow.Put(d.callersKey(), struct{}{}) // the fetch's own timer may fire after the client's next list
 			giveUp()
 		})()
 	}

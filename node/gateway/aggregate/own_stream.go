@@ -39,7 +39,7 @@ func (o *ownStream) request(u *raftfsm.Upstream) (*pipeline.Request, error) {
 	return current.NewSubrequest(u, o.req.Message.ID, "subscriptions/listen", params)
 }
 
-// isOpening reports whether the stream is about to end its first gap, after which a list would have to be fetched again. o may be nil.
+// isOpening reports whether the stream is about to open. A list that is fetched now would then be fetched again. o may be nil.
 func (o *ownStream) isOpening() bool {
 	return o != nil && o.heard.last("").gap == 0 && time.Since(o.began) < handshakeTimeout
 }

@@ -103,7 +103,7 @@ type entry struct {
 type failure struct {
 	err              error
 	at, standInUntil Moment
-	refusedAsOf      Moment // when the last fetch began that was refused, and not just met by an outage
+	refusedAsOf      Moment // the start of the last fetch that failed for another reason than an outage
 	pause            pause
 }
 
