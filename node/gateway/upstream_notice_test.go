@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -146,4 +147,26 @@ func TestRefusedLogLevelIsNotRepeatedWithEachCall(t *testing.T) {
 			t.Errorf("the upstream was sent the level %d times, want once", s.count("logging/setLevel"))
 		}
 	})
+}
+
+func TestCallIsRepeatedInANewSessionAfterALogButNotAfterProgress(t *testing.T) {
+	for notice, want := range map[string]int{
+		logged("closing before ID"): 2, `"method":"notifications/progress","params":{"progress":1,"progressToken":ID}`: 1,
+	} {
+		eachClient(t, func() *server { return &server{} }, func(t *testing.T, s *server, c caller) {
+			own := c.ownSession()
+			s.intercept = func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
+				if m.Method == "tools/call" && r.Header.Get(mcp.HeaderSession) == own {
+					s.send(own, strings.Replace(notice, "ID", string(m.ID), 1))
+					time.Sleep(time.Millisecond)
+					s.restart()
+				}
+				return false
+			}
+			reply := c.call("t").read()
+			if got := s.count("tools/call") - 1; got != want {
+				t.Errorf("after %s, the call was sent %d times, want %d; the client received %q", notice, got, want, reply)
+			}
+		})
+	}
 }

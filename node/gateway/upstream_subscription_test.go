@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -180,4 +182,87 @@ func TestSubscribeIsRepeatedOnlyAfterAnOutage(t *testing.T) {
 			}
 		})
 	}
+}
+
+// gatedWriter is the connection of a client that reads nothing while its gate is locked.
+type gatedWriter struct {
+	*received
+	gate
+}
+
+func (w *gatedWriter) Write(p []byte) (int, error) {
+	w.pass()
+	return w.received.Write(p)
+}
+
+func TestChangeOfSubscriptionsLosesNoMessageOnItsWay(t *testing.T) {
+	for _, message := range []string{
+		updated("x://second"), logged("second"), `"id":1,"method":"elicitation/create","params":{"message":"second"}`,
+	} {
+		withRig(t, func(t *testing.T, r *rig) {
+			s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
+			own, stream := c.ownSession(), &gatedWriter{received: &received{t: t, header: http.Header{}}}
+			go r.gateway.ServeHTTP(stream, c.httpRequest(t.Context(), http.MethodGet, "", http.Header{}))
+			c.ask("resources/subscribe", `"uri":"u+x://second"`).read()
+			stream.lock()
+			for _, members := range []string{logged("first"), message, logged("third")} {
+				s.send(own, members)
+				synctest.Wait()
+			}
+			c.ask("resources/subscribe", `"uri":"u+x://other"`)
+			stream.unlock()
+			got := regexp.MustCompile("first|second|third").FindAllString(stream.read(), -1)
+			if want := []string{"first", "second", "third"}; !slices.Equal(got, want) {
+				t.Errorf("with %s, the client received %v, want %v", message, got, want)
+			}
+		})
+	}
+}
+
+func TestUpdatesAfterGapsBackOffAndFollowTheLastGap(t *testing.T) {
+	for _, stateless := range []bool{false, true} {
+		withRig(t, func(t *testing.T, r *rig) {
+			s, c := r.upstream("u", &server{stateless: stateless}), r.lastingAgent("A").initialize()
+			stream := c.listen()
+			c.ask("resources/subscribe", `"uri":"u+x://a"`)
+			for range 600 {
+				time.Sleep(time.Second)
+				s.endStreams()
+			}
+			if got := strings.Count(stream.read(), "u+x://a"); got > 12 {
+				t.Errorf("stateless %t: ten minutes of gaps caused %d updates, want at most 12", stateless, got)
+			}
+			time.Sleep(15 * time.Second)
+			stream.read()
+			s.endStreams()
+			time.Sleep(15 * time.Second)
+			c.ask("resources/subscribe", `"uri":"u+x://b"`) // the update that is owed must outlast the stream's restart
+			time.Sleep(5 * time.Minute)
+			stream.wants("u+x://a")
+			time.Sleep(6 * time.Minute)
+			stream.wants("!updated")
+			s.endStreams()
+			time.Sleep(time.Second)
+			stream.wants("u+x://a")
+		})
+	}
+}
+
+func TestRefusalOfASubscriptionReachesTheClient(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var isRefusing atomic.Bool
+		s, c := r.upstream("u", refusingMethod("resources/subscribe", &isRefusing)), r.agent("A", "").initialize()
+		stream := c.listen()
+		c.ask("resources/subscribe", `"uri":"u+x://a"`).wants(`"result"`)
+		isRefusing.Store(true)
+		c.ask("resources/subscribe", `"uri":"u+x://b"`).wants(`"code":-32603`, "refuses")
+		s.send("", updated("x://a"))
+		s.send("", updated("x://b"))
+		stream.wants("x://a", "!x://b")
+		isRefusing.Store(false)
+		c.ask("resources/subscribe", `"uri":"u+x://b"`).wants(`"result"`)
+		if got := s.count("resources/subscribe"); got != 3 {
+			t.Errorf("the upstream was asked %d times, want 3", got)
+		}
+	})
 }

@@ -54,6 +54,8 @@ type Exchange struct {
 	finished  atomic.Bool  // the upstream has stopped working on the request
 	// isClaimed is set by run before it sends the request, or by End if that comes first.
 	isClaimed atomic.Bool
+	// hasSignOfRunning is set once the session's GET stream has brought more than log messages, such as progress or a request for input.
+	hasSignOfRunning bool
 }
 
 type result struct {
@@ -66,17 +68,20 @@ type result struct {
 // Params returns a request's params, given the JSON-RPC id that its session has chosen.
 type Params func(id jsontext.Value) (jsontext.Value, error)
 
-// Call sends the permit's request in a pooled session. If the upstream has lost the session, Call opens a new one and tries once more. The
-// exchange is cancelled when ctx ends. The caller must call its End method or pass it to Suspend. cursor is the upstream's cursor if the
-// request asks a list session for a later page.
-func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string, cursor string, params Params) (_ *Exchange, err error) {
+// Relay reads an exchange, and must call its End method or pass it to Suspend. If Next fails, Relay returns that error.
+type Relay func(*Exchange) error
+
+// Call sends the permit's request in a pooled session, and has relay read the response. If the upstream has lost the session, Call opens a
+// new one and tries once more. The exchange is cancelled when ctx ends. cursor is the upstream's cursor if the request asks a list session
+// for a later page.
+func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string, cursor string, params Params, relay Relay) (err error) {
 	for isRetry := false; ; isRetry = true {
 		s := c.pages.take(p, cursor)
 		if s == nil {
 			s, err = c.Session(ctx, p)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		id := s.newID()
 		text, err := params(id)
@@ -85,17 +90,14 @@ func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string
 		}
 		if err != nil {
 			s.Release()
-			return nil, err
+			return err
 		}
 		out := s.request(id, p.Request().Message.Method, text)
 		out.IsCall = true
 		x := s.start(ctx, p, id, out)
-		event, err := x.Next()
-		if isRetry || !errors.Is(err, errSessionGone) {
-			x.backlog = slices.Insert(x.backlog, 0, result{event: event, err: err})
-			return x, nil
+		if err := relay(x); isRetry || !errors.Is(err, errSessionGone) || x.hasSignOfRunning {
+			return err
 		}
-		x.End()
 	}
 }
 
@@ -144,6 +146,7 @@ func (x *Exchange) Next() (Event, error) {
 			x.backlog = append(x.backlog, r)
 		case <-x.outlet.ready:
 			if e, ok := x.Session.router.take(&x.outlet); ok {
+				x.hasSignOfRunning = x.hasSignOfRunning || !isLog(e.Data)
 				return e, nil
 			}
 		case <-x.ctx.Done():
@@ -153,6 +156,11 @@ func (x *Exchange) Next() (Event, error) {
 	r := x.backlog[0]
 	x.backlog = slices.Delete(x.backlog, 0, 1)
 	return r.event, r.err
+}
+
+func isLog(body []byte) bool {
+	method, _ := mcp.ObjectOrEmpty(body).Text("method")
+	return method == methodLog
 }
 
 func (x *Exchange) run(out Request) {

@@ -106,13 +106,29 @@ func (r *resourceSubscriptions) subscribeOne(l *listener, one *resource) error {
 	if !r.beginSubscribing(one) {
 		return nil
 	}
-	isAccepted, err := r.session.askAboutResource(r.session.ctx, l.permit, "resources/subscribe", one.uri)
-	if isAccepted {
+	reply, err := r.session.askAboutResource(r.session.ctx, l.permit, "resources/subscribe", one.uri)
+	switch {
+	case reply == nil:
+	case reply.Error != nil:
+		l.subscription.onRefusal(one.uri, cmp.Or(pipeline.ParseReplyError(reply.Error).Code, mcp.CodeInternal))
+	default:
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		one.state = subscribed
 	}
 	return err
+}
+
+// requestedURIs returns the resources for which the upstream may send updates.
+func (r *resourceSubscriptions) requestedURIs() (uris []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for uri, one := range r.byURI {
+		if one.state != notRequested {
+			uris = append(uris, uri)
+		}
+	}
+	return uris
 }
 
 // release undoes want.
@@ -190,21 +206,24 @@ func uriParams(uri string) jsontext.Value {
 	return mcp.Object{{Name: "uri", Value: mcp.Quote(uri)}}.JSON()
 }
 
-// askAboutResource sends a subscribe or an unsubscribe, and waits until the upstream has processed it.
-func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method, uri string) (isAccepted bool, _ error) {
+// askAboutResource sends a subscribe or an unsubscribe, and returns the upstream's reply, or nil if the response has none.
+func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method, uri string) (*mcp.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
 	id := s.newID()
 	resp, err := s.client.send(ctx, p, new(p.Attempt()), s.request(id, method, uriParams(uri)))
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer Discard(resp)
 	if pipeline.IsOutageStatus(resp.StatusCode) || resp.StatusCode == http.StatusUnauthorized { // the listener must try again
-		return false, cmp.Or[error](CheckResponse(resp), StatusError(resp.StatusCode))
+		return nil, cmp.Or[error](CheckResponse(resp), StatusError(resp.StatusCode))
 	}
-	reply, err := readReply(resp, id)
-	return err == nil && reply.Error == nil, nil
+	if resp.StatusCode >= http.StatusBadRequest { // such an error may concern the session instead of the resource
+		return nil, nil
+	}
+	reply, _ := readReply(resp, id)
+	return reply, nil
 }
 
 // unsubscribeResource ignores failures, because updates without a subscriber are dropped anyway.

@@ -43,6 +43,7 @@ type sessionStream struct {
 	// missed holds the list_changed notifications that found no subscriber. The call that opens a session may cause one before the client's
 	// stream has followed it there.
 	missed []string
+	gaps   gapUpdates
 }
 
 // listener is one user of a session's GET stream. The stream is opened with the permit, and so the credential, of one of its listeners. A
@@ -64,6 +65,9 @@ func (s *sessionStream) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endCause = errSessionEnded
+	if s.gaps.timer != nil {
+		s.gaps.timer.Stop()
+	}
 	for l := range s.listeners {
 		l.cancel(s.endCause)
 	}
@@ -139,14 +143,12 @@ func (s *sessionStream) awaitOpening(ctx context.Context) {
 	}
 }
 
-// finishOpening ends the wait for the stream. If the stream is open, a gap has ended for the subscriptions that are no longer waiting.
+// finishOpening ends the wait for the stream.
 func (s *sessionStream) finishOpening(isOpen bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isOpen {
-		for sub := range s.subscriptionsLocked {
-			sub.reportGap()
-		}
+		s.endGapLocked()
 	}
 	s.endOpening()
 }

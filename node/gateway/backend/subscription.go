@@ -30,19 +30,24 @@ type subscription struct {
 	outlet          outlet
 	acknowledgement []byte
 	isAcknowledged  atomic.Bool
-	gapEnded        chan struct{}
+	gapEnded        chan struct{} // signals that the acknowledgement must be repeated
+	updatesDue      chan struct{} // signals that each resource counts as updated
+	onRefusal       RefusalFunc
 
 	backlog [][]byte // messages to deliver before the queue, or before the error that ended the subscription
 	queue   chan []byte
 	ended   error
 }
 
+// RefusalFunc is told the JSON-RPC error code with which the upstream has refused to subscribe to a resource.
+type RefusalFunc func(uri string, code int)
+
 // Subscribe serves a subscriptions/listen request from this session. The returned stream yields an acknowledgement and then notifications,
 // translated to stateless (modern) MCP. If isClientStream is true, it also yields the upstream's requests and notices outside calls. The
 // caller must call unsubscribe.
 //
 // The acknowledgement means that nothing is missed from now on. A subrequest gets it again whenever the GET stream opens after a gap.
-func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Message, isClientStream bool) (
+func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Message, isClientStream bool, onRefusal RefusalFunc) (
 	_ Stream, unsubscribe func(), err error,
 ) {
 	sub := &subscription{id: m.ID, uris: map[string]bool{}, router: &s.router, queue: make(chan []byte, subscriberQueue)}
@@ -50,6 +55,8 @@ func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Messag
 	l.ctx, l.cancel = context.WithCancelCause(ctx)
 	sub.listener = l
 	sub.gapEnded = make(chan struct{}, 1)
+	sub.updatesDue = make(chan struct{}, 1)
+	sub.onRefusal = onRefusal
 	sub.acknowledgement = mcp.Acknowledgement(m.ID, sub.accept(s, m))
 	wanted := s.resources.want(slices.Sorted(maps.Keys(sub.uris)))
 	unsubscribe = func() {
@@ -116,18 +123,7 @@ func (sub *subscription) enqueue(body []byte) {
 	}
 }
 
-func (sub *subscription) reportGap() {
-	if sub.isAcknowledged.Load() {
-		signal(sub.gapEnded)
-	}
-}
-
-// messagesAfterGap returns an update for each resource, since any may have changed. MCP allows one acknowledgement, so only a subrequest
-// gets another.
-func (sub *subscription) messagesAfterGap() (messages [][]byte) {
-	if sub.listener.permit.Request().IsForAggregate() {
-		messages = append(messages, sub.acknowledgement)
-	}
+func (sub *subscription) updatesOfAllResources() (messages [][]byte) {
 	for _, uri := range slices.Sorted(maps.Keys(sub.uris)) {
 		messages = append(messages, sub.translate(resourceUpdate(uri)))
 	}
@@ -138,6 +134,9 @@ func (sub *subscription) messagesAfterGap() (messages [][]byte) {
 func (sub *subscription) handBack(to *sessionStream) {
 	for len(sub.queue) > 0 {
 		sub.backlog = append(sub.backlog, <-sub.queue)
+	}
+	if len(sub.updatesDue) > 0 {
+		sub.backlog = append(sub.backlog, sub.updatesOfAllResources()...)
 	}
 	for _, body := range sub.backlog {
 		if m, err := mcp.ParseLenient(body); err == nil && sub.wants(m) {
@@ -154,8 +153,8 @@ func (sub *subscription) Next() (Event, error) {
 			return Event{}, sub.ended
 		case ctx.Err() != nil:
 			sub.ended = context.Cause(ctx)
-			if errors.Is(sub.ended, errSessionEnded) { // the upstream may have restarted with other tools
-				sub.backlog = mcp.ListsChanged(sub.id, sub.lists)
+			if errors.Is(sub.ended, errSessionEnded) { // the upstream may have restarted with other tools and resources
+				sub.backlog = append(mcp.ListsChanged(sub.id, sub.lists), sub.updatesOfAllResources()...)
 			}
 			continue
 		}
@@ -163,7 +162,9 @@ func (sub *subscription) Next() (Event, error) {
 		case body := <-sub.queue:
 			return messageEvent(body), nil
 		case <-sub.gapEnded:
-			sub.backlog = sub.messagesAfterGap()
+			return messageEvent(sub.acknowledgement), nil
+		case <-sub.updatesDue:
+			sub.backlog = sub.updatesOfAllResources()
 		case <-sub.outlet.ready:
 			if e, ok := sub.router.take(&sub.outlet); ok {
 				return e, nil

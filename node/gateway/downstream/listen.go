@@ -23,7 +23,20 @@ func (s *Sessions) changeSubscription(ctx context.Context, client *session.Clien
 	ctx, cancel := context.WithTimeout(ctx, subscribeWait)
 	defer cancel()
 	client.AwaitApplied(ctx)
-	return nil
+	code, isRefused := client.Refusal(m.URI)
+	if !isRefused {
+		return nil
+	}
+	_ = s.clients.Watch(client, m.URI, false) // unsubscribing cannot fail
+	// The upstream's own message is left out, because no redaction or check has seen it.
+	return pipeline.Invalid(code, "the upstream refuses the subscription to this resource")
+}
+
+// NoteRefusal records that an upstream has refused a subscription of the client on whose behalf a subrequest is made.
+func (s *Sessions) NoteRefusal(req *pipeline.Request, uri string, code int) {
+	if client, isOpen := s.clients.Get(req.Caller.Principal(), req.Client.SessionName); isOpen {
+		client.NoteRefusal(uri, code)
+	}
 }
 
 // listen serves the GET stream. It subscribes again whenever the client's subscriptions change.
@@ -31,10 +44,12 @@ func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, 
 	for {
 		changed := client.Changes()
 		uris := slices.DeleteFunc(client.URIs(), func(uri string) bool { return !server.MayRead(req, uri) })
-		one, cancel := context.WithCancel(ctx)
+		sources := &feeds{running: map[*feed]struct{}{}}
+		one, cancel := context.WithCancel(context.WithValue(ctx, feedsKey{}, sources))
 		go func() {
 			select {
 			case <-changed:
+				sources.drain()
 				cancel()
 			case <-one.Done():
 			}

@@ -158,7 +158,7 @@ func collectInput(ctx context.Context, req *pipeline.Request, inputRequests json
 func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
 	clientToken := req.Message.Meta.ProgressToken
-	x, err := p.backend.Call(ctx, p.permit, req.SessionState.Level, "", func(id jsontext.Value) (jsontext.Value, error) {
+	buildParams := func(id jsontext.Value) (jsontext.Value, error) {
 		params, err := sessionParams(req, &f)
 		if err != nil || req.Message.Params == nil {
 			return nil, err
@@ -168,17 +168,22 @@ func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, ou
 			params = params.SetObject("_meta", meta.Set("progressToken", id))
 		}
 		return params.JSON(), nil
-	})
-	if err != nil {
-		return err
 	}
+	return p.backend.Call(ctx, p.permit, req.SessionState.Level, "", buildParams, func(x *backend.Exchange) error {
+		return p.deliverToLegacy(x, req, &f, out)
+	})
+}
+
+// deliverToLegacy passes the upstream's messages for a call to a session-based client, and ends x.
+func (p permitted) deliverToLegacy(x *backend.Exchange, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
 	defer x.End()
-	return deliver(sourceOf(x), &f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
+	clientToken := req.Message.Meta.ProgressToken
+	return deliver(sourceOf(x), f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
 		switch {
 		case m == nil, m.Method == "notifications/tasks/status": // it has the upstream's task id, and clients poll for the status
 		case m.Kind == mcp.Response:
 			x.Finish()
-			return true, replyToLegacy(m, req, &f, out)
+			return true, replyToLegacy(m, req, f, out)
 		case m.Kind == mcp.Request && req.Client.AcceptsOnlyJSON:
 			x.Session.Decline(x.Context(), p.permit, m)
 		case m.Kind == mcp.Request && e.OutOfBand:

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 )
 
 // upstreamInput is the key in inputRequests and inputResponses under which a session-based upstream's request is passed to a stateless
@@ -45,7 +46,7 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 	}
 	cursor, _ := unsealed.Text("cursor")
 	logLevel := func() string { return m.Meta.LogLevel }
-	x, err := p.backend.Call(ctx, p.permit, logLevel, cursor, func(id jsontext.Value) (jsontext.Value, error) {
+	buildParams := func(id jsontext.Value) (jsontext.Value, error) {
 		text, err := mcp.LegacyParams(m, id)
 		if err != nil {
 			return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
@@ -54,11 +55,10 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 			return text, nil
 		}
 		return mcp.ObjectOrEmpty(text).Set("cursor", mcp.Quote(cursor)).JSON(), nil
-	})
-	if err != nil {
-		return err
 	}
-	return p.deliverToModern(x, req, &f, out)
+	return p.backend.Call(ctx, p.permit, logLevel, cursor, buildParams, func(x *backend.Exchange) error {
+		return p.deliverToModern(x, req, &f, out)
+	})
 }
 
 // discoverFromSession serves server/discover, which a session-based upstream does not have, from a pooled session.
@@ -99,14 +99,26 @@ func (p permitted) relaySubscription(
 			return err
 		}
 	}
-	in, unsubscribe, err := s.Subscribe(ctx, p.permit, req.Message, hasSession)
-	if err != nil {
-		return err
+	onRefusal := func(uri string, code int) {
+		if hasSession {
+			p.sessions.NoteRefusal(req, prefix.URI(req.Upstream.Name, uri), code)
+		}
 	}
-	defer unsubscribe()
-	from := source{Stream: in, awaited: req.Message.ID, isLongLived: true}
-	from.respond = func(body []byte) error { return s.Respond(ctx, p.permit, body) }
-	return deliver(from, f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
+	return downstream.Feed(ctx, func(taking context.Context) error {
+		in, unsubscribe, err := s.Subscribe(taking, p.permit, req.Message, hasSession, onRefusal)
+		if err != nil {
+			return err
+		}
+		defer unsubscribe()
+		from := source{Stream: in, awaited: req.Message.ID, isLongLived: true}
+		from.respond = func(body []byte) error { return s.Respond(ctx, p.permit, body) }
+		return deliver(from, f, out, relayOutsideCall(s, state, req, out))
+	})
+}
+
+// relayOutsideCall returns the relay for the messages of a subscription.
+func relayOutsideCall(s *backend.Session, state pipeline.SessionState, req *pipeline.Request, out *pipeline.Response) relay {
+	return func(e backend.Event, m *mcp.Message) (done bool, err error) {
 		switch {
 		case m == nil:
 		case m.Kind == mcp.Request:
@@ -117,7 +129,7 @@ func (p permitted) relaySubscription(
 			err = out.Send(e.Event)
 		}
 		return false, err
-	})
+	}
 }
 
 // deliverToModern translates the upstream's messages for a call and passes them to a stateless client. It ends x, or suspends x if the

@@ -182,6 +182,7 @@ type Client struct {
 	mu      sync.Mutex // protects the following
 	level   string
 	uris    []string
+	refused map[string]int                 // the error codes with which upstreams have refused some of uris
 	asked   map[string]chan<- *mcp.Message // requests to the client that await a response, by request id
 	changed chan struct{}                  // closed and replaced when uris change
 	applied chan struct{}                  // closed when a stream listens to the present uris, and nil from then on
@@ -205,6 +206,7 @@ func (s *Client) Level() string {
 func (s *Client) watch(uri string, on bool) (more int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	delete(s.refused, uri)
 	i := slices.Index(s.uris, uri)
 	switch {
 	case on == (i >= 0):
@@ -261,6 +263,26 @@ func (s *Client) AwaitApplied(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// NoteRefusal records the error code with which an upstream has refused one of the subscriptions.
+func (s *Client) NoteRefusal(uri string, code int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.Index(s.uris, uri); i >= 0 {
+		if s.refused == nil {
+			s.refused = map[string]int{}
+		}
+		s.refused[s.uris[i]] = code
+	}
+}
+
+// Refusal returns the code that NoteRefusal has recorded since the client last subscribed to a resource.
+func (s *Client) Refusal(uri string) (code int, isRefused bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	code, isRefused = s.refused[uri]
+	return code, isRefused
 }
 
 // Ask registers a request to the client. The channel receives at most one response. The caller must call unregister when it stops waiting.
