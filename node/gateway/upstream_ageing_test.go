@@ -53,7 +53,8 @@ func TestRunningListFinishesInItsRetiredSession(t *testing.T) {
 			r.agent("A", "").initialize()
 			time.Sleep(time.Minute)
 			cursor := r.subrequest("tools/list", "", nil).member("nextCursor")
-			if r.listInRecentSession("prompts/list", "").read(); s.openSessions() != 2 {
+			r.listInRecentSession("prompts/list", "").read()
+			if s.openSessions() != 2 {
 				t.Errorf("the upstream has the sessions %v between the pages, want the old and the new", s.sessions)
 			}
 			if isAbandoned {
@@ -88,7 +89,8 @@ func TestOldListSessionServesWhileNoNewOneOpens(t *testing.T) {
 		for _, refuses := range []bool{true, false} {
 			isRefusing.Store(refuses)
 			time.Sleep(time.Minute)
-			if r.listInRecentSession("tools/list", "").wants("inputSchema"); s.knows("1") != refuses {
+			r.listInRecentSession("tools/list", "").wants("inputSchema")
+			if s.knows("1") != refuses {
 				t.Errorf("the upstream has the sessions %v, want the old one among them: %t", s.sessions, refuses)
 			}
 			watcher.wants("!error")
@@ -111,5 +113,25 @@ func TestOldListSessionServesWhileInitializeHangs(t *testing.T) {
 		hangs.Store(true)
 		c.ask("tools/list", "").within(15*time.Second).wants("u__t", "outdated")
 		c.ask("tools/list", "").wants("u__t", "!outdated")
+	})
+}
+
+func TestOldListSessionIsReplacedAlthoughInitializeOutlastsTheList(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s := r.upstream("u", &server{intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if m.Method == "initialize" {
+				time.Sleep(12 * time.Second)
+			}
+			return false
+		}})
+		r.agent("A", "")
+		for range 2 {
+			list := r.listInRecentSession("tools/list", "")
+			time.Sleep(time.Minute)
+			list.wants("inputSchema")
+		}
+		if s.openSessions() != 1 || !s.knows("2") {
+			t.Errorf("the upstream has the sessions %v, want only session 2", s.sessions)
+		}
 	})
 }

@@ -37,12 +37,15 @@ func TestLogsGoToTheNewestCallOrElseToTheStream(t *testing.T) {
 
 func TestSharedSessionsRelayNoLogs(t *testing.T) {
 	for _, stateless := range []bool{false, true} {
-		withRig(t, func(_ *testing.T, r *rig) {
+		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{stateless: stateless}), r.agent("A", "").initialize()
 			responses := []*received{c.listen()}
 			if stateless {
 				c.ask("resources/subscribe", `"uri":"u+x://a"`).read()
 				responses = append(responses, c.call("waiting"))
+			}
+			if s.openStreams() == 0 {
+				t.Fatal("the upstream has no stream, want one for the log")
 			}
 			s.send("", logged("private"))
 			for _, response := range responses {
@@ -143,7 +146,8 @@ func TestRefusedLogLevelIsNotRepeatedWithEachCall(t *testing.T) {
 		s, c := r.upstream("u", refusingMethod("logging/setLevel", &isRefusing)), r.agent("A", "").initialize()
 		c.ask("logging/setLevel", `"level":"debug"`)
 		c.call("t").wants("session ")
-		if c.call("t").wants("session "); s.count("logging/setLevel") != 1 {
+		c.call("t").wants("session ")
+		if s.count("logging/setLevel") != 1 {
 			t.Errorf("the upstream was sent the level %d times, want once", s.count("logging/setLevel"))
 		}
 	})

@@ -130,7 +130,8 @@ func TestCallThatEndsWhileItsSessionSettlesIsNotCancelledAtTheUpstream(t *testin
 		c.ask("tools/list", "").read()
 		c.call("t").wants("roots/list")
 		r.gateway.Close()
-		if time.Sleep(time.Minute); s.count("tools/call")+s.count("notifications/cancelled") != 0 {
+		time.Sleep(time.Minute)
+		if s.count("tools/call")+s.count("notifications/cancelled") != 0 {
 			t.Errorf("the upstream received %v, want neither the call nor a cancellation", s.requests)
 		}
 	})

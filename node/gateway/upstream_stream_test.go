@@ -38,16 +38,6 @@ func (r *rig) forwardedWatcher() *received {
 	return r.subrequest("subscriptions/listen", `"notifications":{"toolsListChanged":true}`, http.Header{pipeline.HeaderWatcher: {"1"}})
 }
 
-// endStreams closes the server's streams, and keeps its sessions.
-func (s *server) endStreams() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, open := range s.streams {
-		close(open.said)
-	}
-	s.streams = nil
-}
-
 // ownSession makes a call, and returns the upstream session in which it ran.
 func (c caller) ownSession() string {
 	_, rest, _ := strings.Cut(c.call("t").read(), "session ")
@@ -87,7 +77,7 @@ func TestOnlySubrequestsAreAcknowledgedAgainAfterAGap(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			watcher.wants("acknowledged", "!list_changed")
 			client.wants("!acknowledged")
-			s.endStreams()
+			s.breakStreams()
 		}
 	})
 }

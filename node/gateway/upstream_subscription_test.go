@@ -61,7 +61,8 @@ func TestSubscribeIsAnsweredOnceTheUpstreamHasIt(t *testing.T) {
 		response := c.ask("resources/subscribe", `"uri":"u+x://a"`)
 		wasEarly := response.ended.Load()
 		r.connectionGate.unlock()
-		if synctest.Wait(); wasEarly || !response.ended.Load() || s.count("resources/subscribe") != 1 {
+		synctest.Wait()
+		if wasEarly || !response.ended.Load() || s.count("resources/subscribe") != 1 {
 			t.Errorf("answered before the upstream was asked: %t, and after it: %t; want only the latter", wasEarly, response.ended.Load())
 		}
 	})
@@ -135,7 +136,7 @@ func TestResourcesCountAsUpdatedAfterAGap(t *testing.T) {
 		stream := c.listen()
 		c.ask("resources/subscribe", `"uri":"u+x://a"`)
 		stream.wants("!updated")
-		s.endStreams()
+		s.breakStreams()
 		time.Sleep(5 * time.Second)
 		stream.wants("resources/updated", "u+x://a")
 	})
@@ -154,7 +155,7 @@ func TestConcurrentSubscribesAreAnsweredOnceASlowUpstreamHasAll(t *testing.T) {
 		for i := range 8 {
 			last = c.ask("resources/subscribe", fmt.Sprintf(`"uri":"u+x://%d"`, i))
 		}
-		for !last.ended.Load() {
+		for began := time.Now(); !last.ended.Load() && time.Since(began) < time.Minute; {
 			time.Sleep(delay / 10)
 		}
 		if got := s.count("resources/subscribe"); got != 8 {
@@ -227,21 +228,21 @@ func TestUpdatesAfterGapsBackOffAndFollowTheLastGap(t *testing.T) {
 			c.ask("resources/subscribe", `"uri":"u+x://a"`)
 			for range 600 {
 				time.Sleep(time.Second)
-				s.endStreams()
+				s.breakStreams()
 			}
 			if got := strings.Count(stream.read(), "u+x://a"); got > 12 {
 				t.Errorf("stateless %t: ten minutes of gaps caused %d updates, want at most 12", stateless, got)
 			}
 			time.Sleep(15 * time.Second)
 			stream.read()
-			s.endStreams()
+			s.breakStreams()
 			time.Sleep(15 * time.Second)
 			c.ask("resources/subscribe", `"uri":"u+x://b"`) // the update that is owed must outlast the stream's restart
 			time.Sleep(5 * time.Minute)
 			stream.wants("u+x://a")
 			time.Sleep(6 * time.Minute)
 			stream.wants("!updated")
-			s.endStreams()
+			s.breakStreams()
 			time.Sleep(time.Second)
 			stream.wants("u+x://a")
 		})
@@ -265,4 +266,37 @@ func TestRefusalOfASubscriptionReachesTheClient(t *testing.T) {
 			t.Errorf("the upstream was asked %d times, want 3", got)
 		}
 	})
+}
+
+func TestFailingSubscribeIsRepeatedAndCostsNoOtherMessage(t *testing.T) {
+	for _, status := range []int{http.StatusInternalServerError, http.StatusOK} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				var hasRecovered atomic.Bool
+				s := r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+					fails := bytes.Contains(m.Params, []byte("x://bad")) && !hasRecovered.Load()
+					if fails {
+						w.Header().Set("Content-Type", "text/event-stream")
+						w.WriteHeader(status)
+					}
+					return fails
+				}})
+				c := r.lastingAgent("A").initialize()
+				stream := c.listen()
+				c.ask("resources/subscribe", `"uri":"u+x://good"`).read()
+				c.ask("resources/subscribe", `"uri":"u+x://bad"`).read()
+				time.Sleep(5 * time.Minute)
+				s.send("", updated("x://good"))
+				s.send("", logged("hello"))
+				stream.wants("x://good", "hello", "!x://bad")
+				before := s.count("resources/subscribe")
+				hasRecovered.Store(true)
+				time.Sleep(15 * time.Minute)
+				stream.wants("x://bad")
+				if after := s.count("resources/subscribe") - before; before > 10 || after != 1 {
+					t.Errorf("the upstream was asked %d times before it recovered and %d after, want at most 10 and 1", before, after)
+				}
+			})
+		})
+	}
 }

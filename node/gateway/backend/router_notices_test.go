@@ -38,4 +38,8 @@ func TestCancellationDoesNotOvertakeItsRequest(t *testing.T) {
 	if got := r.takeNotices(&call); len(got) != 0 {
 		t.Errorf("the call took %d notices before the request, want none", len(got))
 	}
+	r.take(&call)
+	if got := r.takeNotices(&call); len(got) != 1 {
+		t.Errorf("the call took %d notices after the request, want the cancellation", len(got))
+	}
 }

@@ -54,7 +54,6 @@ func (c *Client) newSession(key pipeline.Identity) *Session {
 	s.resources.session = s
 	s.resources.byURI = map[string]*resource{}
 	s.logLevel.turn = newTurn()
-	s.replacing.turn = newTurn()
 	return s
 }
 

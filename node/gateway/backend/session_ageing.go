@@ -24,14 +24,17 @@ const (
 	pageTimeout = 15 * time.Second
 	// replaceTimeout is how long lists wait for a new session, although the old one would answer them.
 	replaceTimeout = 10 * time.Second
+	// successorTimeout limits the opening of that session, which goes on without the lists.
+	successorTimeout = 2 * time.Minute
 	// replaceRetryDelay is how long an old list session goes on serving after its upstream has refused a new one.
 	replaceRetryDelay = 30 * time.Second
 )
 
 // replacing lets concurrent lists share one attempt to replace a session.
 type replacing struct {
-	turn     turn // protects the following
-	isDone   bool
+	mu sync.Mutex // protects the following
+	// wait ends with the attempt, or after replaceTimeout. It is nil unless an attempt is running or has succeeded.
+	wait     context.Context
 	failedAt time.Time
 }
 
@@ -46,24 +49,38 @@ func (s *Session) isTooOldFor(req *pipeline.Request) bool {
 }
 
 // replace retires a list session once its successor is open. If none can be opened, old tools are better than none.
-func (s *Session) replace(o opener) {
+func (s *Session) replace(ctx context.Context, p *permit.Permit) {
 	r := &s.replacing
-	if r.turn.take(o.ctx) != nil {
-		return
+	r.mu.Lock()
+	if r.wait == nil && time.Since(r.failedAt) >= replaceRetryDelay && s.client.sessions.Retain(s) {
+		wait, endWait := context.WithTimeout(s.ctx, replaceTimeout)
+		r.wait = wait
+		own := p.Detach()
+		go func() {
+			defer endWait()
+			defer s.Release()
+			defer own.Close()
+			s.openSuccessor(&own.Permit)
+		}()
 	}
-	defer r.turn.release()
-	if r.isDone || time.Since(r.failedAt) < replaceRetryDelay {
-		return
+	wait := r.wait
+	r.mu.Unlock()
+	if wait != nil {
+		awaitEither(ctx, wait)
 	}
-	ctx, cancel := context.WithTimeout(o.ctx, replaceTimeout)
+}
+
+func (s *Session) openSuccessor(p *permit.Permit) {
+	ctx, cancel := context.WithTimeout(p.Context(), successorTimeout)
 	defer cancel()
-	o.ctx = ctx
-	successor, err := o.Open(s.key)
+	defer context.AfterFunc(s.ctx, cancel)()
+	successor, err := opener{ctx, s.client, p}.Open(s.key)
 	if err != nil {
-		r.failedAt = time.Now()
+		s.replacing.mu.Lock()
+		defer s.replacing.mu.Unlock()
+		s.replacing.wait, s.replacing.failedAt = nil, time.Now()
 		return
 	}
-	r.isDone = true
 	if s.client.sessions.Retire(s, successor) {
 		s.stream.endSubscriptions(&retiredError{successor})
 	} else {

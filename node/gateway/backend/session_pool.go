@@ -31,7 +31,7 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 	id, req := p.Identity(), p.Request()
 	s, err := c.sessions.Get(ctx, poolKey(req, id), opener{ctx, c, p})
 	if err == nil && s.isTooOldFor(req) {
-		s.replace(opener{ctx, c, p})
+		s.replace(ctx, p)
 		s.Release()
 		s, err = c.sessions.Get(ctx, s.key, opener{ctx, c, p})
 	}

@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"sync"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -18,6 +20,8 @@ const (
 	// unsubscribeDelay is how long a resource stays subscribed without a subscriber, because a client's stream often restarts.
 	unsubscribeDelay = 20 * time.Second
 	subscribeTimeout = 30 * time.Second
+	// A subscribe that has failed is repeated after a delay in this range.
+	minResubscribeDelay, maxResubscribeDelay = 5 * time.Second, 5 * time.Minute
 	// maxParallelSubscribes limits the requests in flight for one listener.
 	maxParallelSubscribes = 8
 
@@ -69,22 +73,57 @@ func (r *resourceSubscriptions) want(uris []string) (wanted []*resource) {
 // subscribe waits until the upstream has been asked for the resources, under the permit of the listener, which was authorized for them. A
 // request that has been sent outlasts the listener, so that its result is known.
 func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) error {
-	results := make(chan error, min(len(wanted), maxParallelSubscribes))
+	type outcome struct {
+		resource *resource
+		err      error
+	}
+	var failed []*resource
+	results := make(chan outcome, min(len(wanted), maxParallelSubscribes))
 	for started, finished := 0, 0; finished < len(wanted); finished++ {
 		for ; started < len(wanted) && started-finished < maxParallelSubscribes; started++ {
 			one := wanted[started]
-			go func() { results <- r.subscribeOne(l, one) }()
+			go func() { results <- outcome{one, r.subscribeOne(l, one)} }()
 		}
 		select {
-		case err := <-results:
-			if err != nil {
-				return err
+		case result := <-results:
+			if errors.Is(result.err, pipeline.ErrCredentialRefused) { // only a new listener has a new credential
+				return result.err
+			}
+			if result.err != nil {
+				failed = append(failed, result.resource)
 			}
 		case <-l.ctx.Done():
 			return context.Cause(l.ctx)
 		}
 	}
+	if len(failed) > 0 {
+		go r.keepSubscribing(l, failed)
+	}
 	return nil
+}
+
+// keepSubscribing repeats failed requests while the listener lasts, so that one resource's trouble costs it no other messages.
+func (r *resourceSubscriptions) keepSubscribing(l *listener, failed []*resource) {
+	backoff := retry.Backoff{Min: minResubscribeDelay, Max: maxResubscribeDelay}
+	for len(failed) > 0 && backoff.Wait(l.ctx) == nil {
+		var remaining []*resource
+		for _, one := range failed {
+			if l.ctx.Err() != nil {
+				return
+			}
+			switch err := r.subscribeOne(l, one); {
+			case errors.Is(err, pipeline.ErrCredentialRefused):
+				l.cancel(errCredentialReplaced)
+				return
+			case err != nil:
+				remaining = append(remaining, one)
+			}
+		}
+		if len(remaining) < len(failed) { // those resources may have changed meanwhile
+			signal(l.subscription.updatesDue)
+		}
+		failed = remaining
+	}
 }
 
 func (r *resourceSubscriptions) beginSubscribing(one *resource) (isNeeded bool) {
@@ -206,7 +245,7 @@ func uriParams(uri string) jsontext.Value {
 	return mcp.Object{{Name: "uri", Value: mcp.Quote(uri)}}.JSON()
 }
 
-// askAboutResource sends a subscribe or an unsubscribe, and returns the upstream's reply, or nil if the response has none.
+// askAboutResource sends a subscribe or an unsubscribe, and returns the upstream's reply, or nil if the HTTP status is the answer.
 func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method, uri string) (*mcp.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, subscribeTimeout)
 	defer cancel()
@@ -216,14 +255,13 @@ func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method
 		return nil, err
 	}
 	defer Discard(resp)
-	if pipeline.IsOutageStatus(resp.StatusCode) || resp.StatusCode == http.StatusUnauthorized { // the listener must try again
+	if pipeline.IsOutageStatus(resp.StatusCode) || resp.StatusCode == http.StatusUnauthorized {
 		return nil, cmp.Or[error](CheckResponse(resp), StatusError(resp.StatusCode))
 	}
-	if resp.StatusCode >= http.StatusBadRequest { // such an error may concern the session instead of the resource
+	if resp.StatusCode != http.StatusOK { // an error with another status may concern the session instead of the resource
 		return nil, nil
 	}
-	reply, _ := readReply(resp, id)
-	return reply, nil
+	return readReply(resp, id)
 }
 
 // unsubscribeResource ignores failures, because updates without a subscriber are dropped anyway.
