@@ -43,7 +43,7 @@ export class Editor {
   uri(uri) { return this.route.at === merged ? `${this.route.upstream}+${uri}` : uri; }
 
   list() {
-    this.listing = this.listing.then(async () => { this.tools = (await this.client.listTools()).tools; });
+    this.listing = this.listing.catch(() => {}).then(async () => { this.tools = (await this.client.listTools()).tools; });
     return this.listing;
   }
 

@@ -125,12 +125,17 @@ export const everything = {
   ),
 
   sample: ({ editor }) => editor.call('trigger-sampling-request', { prompt: 'hello' }),
-  getPrompt: ({ editor }) => editor.client.getPrompt({ name: editor.name('args-prompt'), arguments: { city: 'Oslo' } }),
-  read: ({ editor }) => editor.client.readResource({ uri: editor.uri('demo://resource/static/document/startup.md') }),
+
+  async getPrompt({ editor }) {
+    editor.seen.add('prompts', (await editor.client.listPrompts()).prompts);
+    await editor.client.getPrompt({ name: editor.name('args-prompt'), arguments: { city: 'Oslo' } });
+  },
+
+  read: ({ editor }) => listAndRead(editor, 'demo://resource/static/document/startup.md'),
 };
 
 export const workspace = {
-  read: ({ editor }) => editor.client.readResource({ uri: editor.uri('demo://notes') }),
+  read: ({ editor }) => listAndRead(editor, 'demo://notes'),
 
   // Progress belongs to the older of two calls. It takes the call's stream, and then the session's.
   progress: (scene) => duringCall(scene, (older) => duringCall(scene, async () => {
@@ -182,6 +187,11 @@ export const workspace = {
     await scene.expect(1, message.method, () => sendNotification(message));
   }),
 };
+
+async function listAndRead(editor, uri) {
+  editor.seen.add('resources', (await editor.client.listResources()).resources);
+  await editor.client.readResource({ uri: editor.uri(uri) });
+}
 
 // bothStreams returns the SDK's options for sending on the stream of a call, and on that of the session.
 const bothStreams = (call) => [{ relatedRequestId: call.requestId }, {}];
