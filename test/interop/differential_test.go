@@ -4,7 +4,6 @@ package interop
 
 import (
 	"cmp"
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -12,9 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
 )
 
@@ -45,7 +42,7 @@ type seededScript struct {
 func TestServerBehavesAsItDoesDirectly(t *testing.T) {
 	for seeds := range slices.Chunk(differentialSeeds(t), scriptsAtOnce) {
 		t.Run(fmt.Sprintf("seeds %d-%d", seeds[0], seeds[len(seeds)-1]), func(t *testing.T) {
-			faults := runDespiteStall(t, seeds)
+			faults := runSeededScripts(t, seeds)
 			for _, seed := range seeds {
 				switch fault, hasRun := faults[seed]; {
 				case !hasRun:
@@ -94,35 +91,6 @@ func differentialSeeds(t *testing.T) (seeds []int) {
 		seeds = append(seeds, seed)
 	}
 	return seeds
-}
-
-// runDespiteStall repeats failed scripts once, at a new node, if the machine has stalled. The scripts wait for states, but the gateway
-// gives a handshake or a client's roots only two seconds, and remembers what it has seen in that time.
-func runDespiteStall(t *testing.T, seeds []int) (faults map[int]string) {
-	t.Helper()
-	stall := measureLongestStall(t.Context(), func() { faults = runSeededScripts(t, seeds) })
-	hasFault := slices.ContainsFunc(seeds, func(seed int) bool { return faults[seed] != "" })
-	if !hasFault || stall < time.Second {
-		return faults
-	}
-	t.Logf("the machine stalled for %v, so the scripts run again; their faults were: %v", stall, faults)
-	return runSeededScripts(t, seeds)
-}
-
-// measureLongestStall returns the longest time for which this process did not run during work.
-func measureLongestStall(ctx context.Context, work func()) time.Duration {
-	ctx, cancel := context.WithCancel(ctx)
-	result := make(chan time.Duration, 1)
-	go func() {
-		var longest time.Duration
-		for began := time.Now(); retry.Sleep(ctx, 50*time.Millisecond) == nil; began = time.Now() {
-			longest = max(longest, time.Since(began))
-		}
-		result <- longest
-	}()
-	work()
-	cancel()
-	return <-result
 }
 
 // runSeededScripts returns a description of each seed's faults, which is empty if the seed has none.
