@@ -186,9 +186,10 @@ func (e *modelEditor) readStream(ctx context.Context) {
 	request := e.httpRequest(ctx, http.MethodGet, "", http.Header{})
 	if e.isModern {
 		request = e.post(ctx, "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)
-		// No server can tell one caller's modern clients apart, so it must take a new stream for that of the client which listed last.
-		if !e.lastList.IsZero() && !slices.Equal(e.user.lastModernTools, e.tools) {
-			e.requestList()
+		if !e.lastList.IsZero() {
+			e.listIfOvertaken()
+			// Another editor's list in this very instant may still reach the gateway before the stream does.
+			time.AfterFunc(time.Nanosecond, func() { e.enqueue(e.listIfOvertaken) })
 		}
 	}
 	e.world.unlocked(func() {
@@ -201,6 +202,14 @@ func (e *modelEditor) readStream(ctx context.Context) {
 		}
 	})
 	e.note("has no stream")
+}
+
+// listIfOvertaken follows the manual's advice only where it is needed. No server can tell one caller's modern clients apart, so it must
+// take a new stream for that of the client which listed last.
+func (e *modelEditor) listIfOvertaken() {
+	if !slices.Equal(e.user.lastModernTools, e.tools) {
+		e.requestList()
+	}
 }
 
 func (e *modelEditor) closeStream() {
