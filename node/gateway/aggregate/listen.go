@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
@@ -207,7 +206,7 @@ func (s *subscription) startOwn(ctx context.Context, u *raftfsm.Upstream) {
 	if s.own[u.Name] != nil {
 		return
 	}
-	own := &ownStream{subscription: s, upstream: u.Name, began: time.Now(), gapPauses: retry.Backoff{Min: time.Second, Max: maxGapPause}}
+	own := &ownStream{subscription: s, upstream: u.Name, began: time.Now()}
 	own.ctx, own.cancel = context.WithCancel(ctx)
 	s.own[u.Name] = own
 	go s.keepListening(own.ctx, u, own)

@@ -2,18 +2,15 @@ package aggregate
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// maxGapPause limits the fetches that a proxy causes by cutting every client's quiet stream each minute.
-const maxGapPause = 5 * time.Minute
 
 // ownStream is the listener for one client at one upstream.
 type ownStream struct {
@@ -25,9 +22,10 @@ type ownStream struct {
 	isAcknowledged bool
 	heard          heard
 
-	// The last gap is reported at gapReported, and the next no earlier than pauseUntil.
-	gapReported, pauseUntil time.Time
-	gapPauses               retry.Backoff
+	// accepted holds the resources that the upstream has last acknowledged, as the client names them.
+	accepted atomic.Pointer[[]string]
+	// A session reports the gaps in its stream for resources itself, so resourceGaps are only those between two attempts to listen.
+	listGaps, resourceGaps gapReports
 }
 
 func (o *ownStream) request(u *raftfsm.Upstream) (*pipeline.Request, error) {
@@ -45,22 +43,10 @@ func (o *ownStream) isOpening() bool {
 }
 
 func (o *ownStream) opened() {
-	now := time.Now()
-	if now.Before(o.gapReported) { // that report will cover this gap too
-		return
-	}
-	if now.Sub(o.pauseUntil) > maxGapPause {
-		o.gapPauses.Reset()
-	}
-	delay := max(o.pauseUntil.Sub(now), 0)
-	o.gapReported = now.Add(delay)
-	o.pauseUntil = o.gapReported.Add(o.gapPauses.Next())
-	go func() {
-		if retry.Sleep(o.ctx, delay) == nil {
-			o.heard.noteGap(o.catalog.Changes.Now())
-			o.wakeDetector()
-		}
-	}()
+	o.listGaps.schedule(o.ctx, func() {
+		o.heard.noteGap(o.catalog.Changes.Now())
+		o.wakeDetector()
+	})
 }
 
 func (o *ownStream) changed(list string, at catalog.Moment) {
@@ -74,13 +60,30 @@ func (o *ownStream) received(m *mcp.Message, body []byte) {
 		o.send(o.ctx, update{notification: body})
 	case m.Method != mcp.MethodAcknowledged:
 		o.send(o.ctx, update{notification: prefix.Message(body, o.upstream)})
-	case !o.isAcknowledged:
-		accepted := update{isFirst: true, tasks: m.TaskIDs}
-		for _, uri := range m.Subscriptions {
-			accepted.uris = append(accepted.uris, prefix.URI(o.upstream, uri))
-		}
-		o.isAcknowledged = true
-		o.send(o.ctx, accepted)
+	default:
+		o.acknowledged(m)
+	}
+}
+
+// acknowledged is called once for each attempt that the upstream accepts.
+func (o *ownStream) acknowledged(m *mcp.Message) {
+	var uris []string
+	for _, uri := range m.Subscriptions {
+		uris = append(uris, prefix.URI(o.upstream, uri))
+	}
+	o.accepted.Store(&uris)
+	if o.isAcknowledged {
+		o.resourceGaps.schedule(o.ctx, o.updateAllResources)
+		return
+	}
+	o.isAcknowledged = true
+	o.send(o.ctx, update{isFirst: true, uris: uris, tasks: m.TaskIDs})
+}
+
+func (o *ownStream) updateAllResources() {
+	for _, uri := range *o.accepted.Load() {
+		params := mcp.Object{{Name: "uri", Value: mcp.Quote(uri)}}
+		o.send(o.ctx, update{notification: mcp.SubscribedNotification(o.req.Message.ID, "notifications/resources/updated", params)})
 	}
 }
 

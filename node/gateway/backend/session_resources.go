@@ -20,6 +20,8 @@ const (
 	// unsubscribeDelay is how long a resource stays subscribed without a subscriber, because a client's stream often restarts.
 	unsubscribeDelay = 20 * time.Second
 	subscribeTimeout = 30 * time.Second
+	// subscribeWait is how long a slow subscribe may hold up a listener's other messages.
+	subscribeWait = 3 * time.Second
 	// A subscribe that has failed is repeated after a delay in this range.
 	minResubscribeDelay, maxResubscribeDelay = 5 * time.Second, 5 * time.Minute
 	// maxParallelSubscribes limits the requests in flight for one listener.
@@ -54,6 +56,8 @@ type resource struct {
 	subscribers     int
 	releasedAt      time.Time // when a subscriber last left
 	hasMissedUpdate bool
+	// isLate is set while a listener relies on a subscription that the upstream has not accepted, so that it may miss a change.
+	isLate bool
 }
 
 // want adds a subscriber to the resources. The caller must pass the result to release.
@@ -70,14 +74,55 @@ func (r *resourceSubscriptions) want(uris []string) (wanted []*resource) {
 	return wanted
 }
 
-// subscribe waits until the upstream has been asked for the resources, under the permit of the listener, which was authorized for them. A
-// request that has been sent outlasts the listener, so that its result is known.
-func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) error {
+// subscribe asks the upstream for the resources, under the permit of the listener, which was authorized for them. It waits a while for the
+// answers. Slow and failed requests go on in the background, so that one resource's trouble costs the listener no other messages.
+func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) (err error) {
+	if len(wanted) == 0 {
+		return nil
+	}
+	waiting, cancel := context.WithTimeout(l.ctx, subscribeWait)
+	defer cancel()
+	answered := make(chan error)
+	go func() {
+		failed, err := r.subscribeAll(l, wanted)
+		select {
+		case answered <- err:
+		case <-waiting.Done():
+		}
+		backoff := retry.Backoff{Min: minResubscribeDelay, Max: maxResubscribeDelay}
+		for len(failed) > 0 && backoff.Wait(l.ctx) == nil {
+			failed, err = r.subscribeAll(l, failed)
+		}
+		if errors.Is(err, pipeline.ErrCredentialRefused) {
+			l.cancel(errCredentialReplaced)
+		}
+	}()
+	select {
+	case err = <-answered:
+	case <-waiting.Done():
+		err = context.Cause(l.ctx)
+	}
+	if err == nil {
+		r.markLate(wanted)
+	}
+	return err
+}
+
+func (r *resourceSubscriptions) markLate(wanted []*resource) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, one := range wanted {
+		one.isLate = one.state != subscribed
+	}
+}
+
+// subscribeAll returns the resources whose requests must be repeated. A request that has been sent outlasts the listener, so that its
+// result is known.
+func (r *resourceSubscriptions) subscribeAll(l *listener, wanted []*resource) (failed []*resource, _ error) {
 	type outcome struct {
 		resource *resource
 		err      error
 	}
-	var failed []*resource
 	results := make(chan outcome, min(len(wanted), maxParallelSubscribes))
 	for started, finished := 0, 0; finished < len(wanted); finished++ {
 		for ; started < len(wanted) && started-finished < maxParallelSubscribes; started++ {
@@ -87,43 +132,16 @@ func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) error
 		select {
 		case result := <-results:
 			if errors.Is(result.err, pipeline.ErrCredentialRefused) { // only a new listener has a new credential
-				return result.err
+				return nil, result.err
 			}
 			if result.err != nil {
 				failed = append(failed, result.resource)
 			}
 		case <-l.ctx.Done():
-			return context.Cause(l.ctx)
+			return nil, context.Cause(l.ctx)
 		}
 	}
-	if len(failed) > 0 {
-		go r.keepSubscribing(l, failed)
-	}
-	return nil
-}
-
-// keepSubscribing repeats failed requests while the listener lasts, so that one resource's trouble costs it no other messages.
-func (r *resourceSubscriptions) keepSubscribing(l *listener, failed []*resource) {
-	backoff := retry.Backoff{Min: minResubscribeDelay, Max: maxResubscribeDelay}
-	for len(failed) > 0 && backoff.Wait(l.ctx) == nil {
-		var remaining []*resource
-		for _, one := range failed {
-			if l.ctx.Err() != nil {
-				return
-			}
-			switch err := r.subscribeOne(l, one); {
-			case errors.Is(err, pipeline.ErrCredentialRefused):
-				l.cancel(errCredentialReplaced)
-				return
-			case err != nil:
-				remaining = append(remaining, one)
-			}
-		}
-		if len(remaining) < len(failed) { // those resources may have changed meanwhile
-			signal(l.subscription.updatesDue)
-		}
-		failed = remaining
-	}
+	return failed, nil
 }
 
 func (r *resourceSubscriptions) beginSubscribing(one *resource) (isNeeded bool) {
@@ -151,11 +169,19 @@ func (r *resourceSubscriptions) subscribeOne(l *listener, one *resource) error {
 	case reply.Error != nil:
 		l.subscription.onRefusal(one.uri, cmp.Or(pipeline.ParseReplyError(reply.Error).Code, mcp.CodeInternal))
 	default:
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		one.state = subscribed
+		r.finishSubscribing(one)
 	}
 	return err
+}
+
+func (r *resourceSubscriptions) finishSubscribing(one *resource) {
+	r.mu.Lock()
+	wasLate := one.isLate
+	one.state, one.isLate = subscribed, false
+	r.mu.Unlock()
+	if wasLate {
+		r.session.stream.publish(resourceUpdate(one.uri))
+	}
 }
 
 // requestedURIs returns the resources for which the upstream may send updates.
@@ -258,10 +284,15 @@ func (s *Session) askAboutResource(ctx context.Context, p *permit.Permit, method
 	if pipeline.IsOutageStatus(resp.StatusCode) || resp.StatusCode == http.StatusUnauthorized {
 		return nil, cmp.Or[error](CheckResponse(resp), StatusError(resp.StatusCode))
 	}
-	if resp.StatusCode != http.StatusOK { // an error with another status may concern the session instead of the resource
-		return nil, nil
+	if resp.StatusCode == http.StatusOK {
+		return readReply(resp, id)
 	}
-	return readReply(resp, id)
+	start, _ := Peek(resp, maxSessionError) // a truncated body is no reply
+	isGone, _ := mcp.SessionLost(resp.StatusCode, start, id)
+	if reply, err := mcp.ParseLenient(start); err == nil && !isGone && IsReply(reply, id) {
+		return reply, nil
+	}
+	return nil, nil
 }
 
 // unsubscribeResource ignores failures, because updates without a subscriber are dropped anyway.

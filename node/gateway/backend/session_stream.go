@@ -280,9 +280,8 @@ func (s *sessionStream) publish(m *mcp.Message) {
 	defer s.mu.Unlock()
 	hasSubscriber := false
 	for sub := range s.subscriptionsLocked {
-		if sub.wants(m) {
+		if sub.wants(m) && sub.enqueue(sub.translate(m)) {
 			hasSubscriber = true
-			sub.enqueue(sub.translate(m))
 		}
 	}
 	switch {

@@ -115,11 +115,13 @@ func (sub *subscription) translate(m *mcp.Message) []byte {
 	return mcp.SubscribedNotification(sub.id, m.Method, mcp.ObjectOrEmpty(m.Params))
 }
 
-func (sub *subscription) enqueue(body []byte) {
+func (sub *subscription) enqueue(body []byte) (isQueued bool) {
 	select {
 	case sub.queue <- body:
+		return true
 	default:
 		sub.listener.cancel(errTooSlow)
+		return false
 	}
 }
 
