@@ -260,6 +260,8 @@ func TestRestoreRefusesInvalidArchives(t *testing.T) {
 	n := found(ctx, t, "n1", "eu")
 	n.furnish(ctx)
 	archive := n.save(ctx)
+	n.apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "late"}})
+	n.issue(ctx, "t1", "late")
 	other := found(ctx, t, "o1", "eu")
 	flipped := bytes.Clone(archive)
 	flipped[len(flipped)/2] ^= 1
@@ -277,15 +279,14 @@ func TestRestoreRefusesInvalidArchives(t *testing.T) {
 		"no keyring":  {archive, map[string][]byte{"control": []byte("x")}, crypto.ErrDamagedKeyring},
 		"another KEK": {other.save(ctx), nil, crypto.ErrWrongKEK},
 	} {
-		index := n.State().Applied()
 		if _, err := n.Restore(ctx, bytes.NewReader(test.archive), cluster.RestoreOptions{Keyrings: test.sent}); !errors.Is(err, test.want) {
 			t.Errorf("%s: %v, want %v", name, err, test.want)
 		}
 		if c, _ := n.Read().Cluster(); c.Incarnation != 0 {
 			t.Errorf("%s: the invalid archive was restored", name)
 		}
-		if now := n.State().Applied(); now != index {
-			t.Errorf("%s: the applied index moved from %d to %d, want no change", name, index, now)
+		if _, exists := n.Read().Agent("late"); !exists || !n.good("t1") {
+			t.Errorf("%s: an agent or its token from after the backup is gone", name)
 		}
 	}
 	broken := errors.New("the connection broke")
