@@ -66,6 +66,24 @@ func TestUpdateAfterAFailedSubscribeOutlastsAChangeOfSubscriptions(t *testing.T)
 	})
 }
 
+func TestUpdateAfterASlowSubscribeOutlastsAChangeOfSubscriptions(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if bytes.Contains(m.Params, []byte("x://slow")) {
+				time.Sleep(4 * time.Second)
+			}
+			return false
+		}})
+		c := r.agent("A", "").initialize()
+		stream := c.listen()
+		c.ask("resources/subscribe", `"uri":"u+x://slow"`)
+		time.Sleep(2 * time.Second)
+		c.ask("resources/subscribe", `"uri":"u+x://b"`)
+		time.Sleep(10 * time.Second)
+		stream.wants("x://slow", "!x://b")
+	})
+}
+
 func TestBurstOfUpdatesReachesASlowClientWhole(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.lastingAgent("A").initialize()

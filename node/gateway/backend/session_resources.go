@@ -54,6 +54,7 @@ type resource struct {
 	turn            turn
 	state           resourceState
 	subscribers     int
+	wantedAt        time.Time // when the first subscriber came
 	releasedAt      time.Time // when a subscriber last left
 	hasMissedUpdate bool
 	// isLate is set while a listener relies on a subscription that the upstream has not accepted, so that it may miss a change.
@@ -66,7 +67,7 @@ func (r *resourceSubscriptions) want(uris []string) (wanted []*resource) {
 	defer r.mu.Unlock()
 	for _, uri := range uris {
 		if r.byURI[uri] == nil {
-			r.byURI[uri] = &resource{uri: uri, turn: newTurn()}
+			r.byURI[uri] = &resource{uri: uri, turn: newTurn(), wantedAt: time.Now()}
 		}
 		r.byURI[uri].subscribers++
 		wanted = append(wanted, r.byURI[uri])
@@ -76,11 +77,11 @@ func (r *resourceSubscriptions) want(uris []string) (wanted []*resource) {
 
 // subscribe asks the upstream for the resources, under the permit of the listener, which was authorized for them. It waits a while for the
 // answers. Slow and failed requests go on in the background, so that one resource's trouble costs the listener no other messages.
-func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource) (err error) {
+func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource, deadline time.Time) (err error) {
 	if len(wanted) == 0 {
 		return nil
 	}
-	waiting, cancel := context.WithTimeout(l.ctx, subscribeWait)
+	waiting, cancel := context.WithDeadline(l.ctx, deadline)
 	defer cancel()
 	answered := make(chan error)
 	go func() {
@@ -176,7 +177,7 @@ func (r *resourceSubscriptions) subscribeOne(l *listener, one *resource) error {
 
 func (r *resourceSubscriptions) finishSubscribing(one *resource) {
 	r.mu.Lock()
-	wasLate := one.isLate
+	wasLate := one.isLate || time.Since(one.wantedAt) >= subscribeWait // the listener that waited may have been replaced
 	one.state, one.isLate = subscribed, false
 	r.mu.Unlock()
 	if wasLate {

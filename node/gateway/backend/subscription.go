@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -68,9 +69,10 @@ func (s *Session) Subscribe(ctx context.Context, p *permit.Permit, m *mcp.Messag
 			sub.handBack(&s.stream)
 		}
 	}
+	deadline := time.Now().Add(subscribeWait)
 	s.stream.join(l)
 	s.stream.awaitOpening(l.ctx)
-	if err := s.resources.subscribe(l, wanted); err != nil {
+	if err := s.resources.subscribe(l, wanted, deadline); err != nil {
 		unsubscribe()
 		return nil, nil, err
 	}

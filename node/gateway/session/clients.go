@@ -206,6 +206,7 @@ func (s *Client) Level() string {
 func (s *Client) watch(uri string, on bool) (more int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	delete(s.refused, uri) // the upstream may have accepted a later attempt
 	i := slices.Index(s.uris, uri)
 	switch {
 	case on == (i >= 0):
@@ -218,7 +219,6 @@ func (s *Client) watch(uri string, on bool) (more int, err error) {
 		s.uris, more = append(s.uris, uri), len(uri)
 	default:
 		s.uris, more = slices.Delete(s.uris, i, i+1), -len(uri)
-		delete(s.refused, uri)
 	}
 	close(s.changed)
 	s.changed = make(chan struct{})
