@@ -162,11 +162,17 @@ func (lg *logGuard) replaces(l *raft.Log, applied appliedEntry) bool {
 // checkSnapshot asks the leader before its snapshot replaces the whole log. The snapshot alone does not tell: a correct leader's may be
 // older than this node's state, and that of another history may be newer.
 func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnapshotRequest, applied appliedEntry) error {
-	leader := string(request.ID)
-	if lg.givesWay(applied, leader) {
-		return nil
+	leader, own := string(request.ID), lg.runner.snapshots.Newest()
+	isOlder := request.LastLogTerm < own.Term || request.LastLogTerm == own.Term && request.LastLogIndex < own.Index
+	var lacks bool
+	var err error
+	switch {
+	case isOlder && !lg.isVoter(lg.id):
+		// An edge defends no entries. But its snapshot, such as an interrupted restore's, would remain the newest and return at each start.
+		lacks, err = lg.leaderLacks(ctx, leader, appliedEntry{Index: own.Index, Term: own.Term})
+	case !lg.givesWay(applied, leader):
+		lacks, err = lg.askLeader(ctx, leader, applied)
 	}
-	lacks, err := lg.askLeader(ctx, leader, applied)
 	if err != nil {
 		return fmt.Errorf("ask the leader whether its snapshot may replace this node's log: %w", err)
 	}
@@ -176,12 +182,17 @@ func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnap
 	return nil
 }
 
-// askLeader reports whether the leader lacks an entry that this node must keep. A leader of the previous release cannot tell. It is trusted
-// unless this node has seen the upgrade end.
+// askLeader reports whether the leader lacks an entry that this node must keep.
 func (lg *logGuard) askLeader(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
 	if !lg.runner.applied.isDurable() {
 		return false, nil
 	}
+	return lg.leaderLacks(ctx, leader, applied)
+}
+
+// leaderLacks reports whether the leader lacks an entry. A leader of the previous release cannot tell. It is trusted unless this node has
+// seen the upgrade end.
+func (lg *logGuard) leaderLacks(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2) // the leader waits for the response to its own request
 	defer cancel()
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
@@ -214,7 +225,7 @@ func (lg *logGuard) stop() error {
 // lostWritesNotice is how long the leader reports a voter's lost writes after that voter has last asked.
 const lostWritesNotice = time.Hour
 
-// handleLacks answers askLeader. The leader need not be established, because it may need the caller to commit its first entry.
+// handleLacks answers leaderLacks. The leader need not be established, because it may need the caller to commit its first entry.
 func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEntry) (bool, error) {
 	r := rr.currentRaft()
 	if r.State() != raft.Leader {
@@ -223,7 +234,7 @@ func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEn
 	last := max(r.LastIndex(), rr.snapshots.Newest().Index) // Raft may send a restore's snapshot before it has loaded it
 	term, err := rr.termAt(applied.Index)
 	lacks := applied.Index > last || err == nil && term != applied.Term || rr.state.Read().Excludes(applied.Period)
-	if lacks {
+	if lacks && who.IsVoter() {
 		rr.noticeOtherHistory(who.ID)
 	}
 	return lacks, nil

@@ -143,6 +143,48 @@ func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
 	}
 }
 
+func TestEdgeStopsIfNoSnapshotCanReplaceOneOfAnotherHistory(t *testing.T) {
+	for name, c := range map[string]struct {
+		ownIndexAhead, offeredTermAhead uint64
+		stops                           bool
+	}{
+		"an older snapshot of the same history": {0, 0, false},
+		"an older snapshot of another history":  {1000, 0, true},
+		"a newer snapshot of another history":   {1000, 1, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, s *sim) {
+				s.reportConditions()
+				voters, edges := s.form(1, 1)
+				leader, n := voters[0], edges[0]
+				s.converge()
+				n.doomed = c.stops
+				index, term := n.state.Applied(), n.currentRaft().CurrentTerm()
+				sink, err := n.runner.snapshots.Create(1, index+c.ownIndexAhead, term, raft.Configuration{}, 1, nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if err := sink.Close(); err != nil {
+					t.Fatal(err)
+				}
+				guard := &logGuard{replica: n.replica, peerNet: n.peerNet, runner: n.runner}
+				offer := &raft.InstallSnapshotRequest{
+					RPCHeader: raft.RPCHeader{ID: []byte(leader.id)}, Term: term + 1, LastLogIndex: index - 1, LastLogTerm: term + c.offeredTermAhead,
+				}
+				if err := guard.check(testContext(t), raft.RPC{Command: offer}); (err != nil) != c.stops {
+					t.Fatalf("got the error %v, want one: %t", err, c.stops)
+				}
+				if c.stops {
+					n.stopsWith(errDiverged)
+				}
+				if leader.warnsOf(n.id + "/history") {
+					t.Error("the leader reports the edge as a voter with lost writes")
+				}
+			})
+		})
+	}
+}
+
 func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)

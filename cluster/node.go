@@ -301,7 +301,7 @@ func (n *Node) routePeers() {
 	serve(members, rpc.ForVoters(pathBackupDone, small), n.backupSaver.handleDone)
 	serve(members, rpc.ForVoters(pathProbe, small), n.peerNet.handleProbe)
 	serve(members, rpc.ForVoters(pathHeard, small), n.revocationPeers.handleLastHeard)
-	serve(members, rpc.ForVoters(pathLacks, small), n.runner.handleLacks)
+	serve(members, rpc.ForMembers(pathLacks, small, rpc.PerSecond(20, 50)), n.runner.handleLacks)
 	serve(members, rpc.ForMembers(pathPoint, small, rpc.PerSecond(20, 50)), n.history.handlePoint)
 
 	// Freshness checks and revocations are never held back, nor is the ping that precedes a forwarded revocation.

@@ -23,7 +23,6 @@ POST /audit/usage                  voters        64
 POST /backup/done                  voters         1
 POST /backup/key                   voters        64
 POST /callers/latest               voters        64
-POST /history/lacks                voters         1
 POST /join                         voters       128
 POST /probe                        voters         1
 POST /revocations/heard            voters         1
@@ -56,6 +55,7 @@ POST /clients/departed             members        1  unlimited
 POST /credentials/deliver          members     1024  5/s, burst 200
 POST /credentials/exchange         members      512  200/s, burst 2000
 POST /credentials/obtain           members        8  200/s, burst 2000
+POST /history/lacks                members        1  20/s, burst 50
 POST /history/point                members        1  20/s, burst 50
 POST /index                        members       64  unlimited
 POST /leave                        members        1  1/s, burst 20
