@@ -28,7 +28,7 @@ var base = []string{"internal/format", "internal/pemfile", "internal/durable", "
 // mechanisms depend only on each other, and every package may import them.
 var mechanisms = []string{
 	"internal/buffer", "internal/compression", "internal/health", "internal/loopback", "internal/lru", "internal/oauthmeta",
-	"internal/retry",
+	"internal/retry", "internal/task",
 }
 
 // leaves may be imported by every package under node and cmd.
@@ -70,6 +70,7 @@ var allowed = map[string][]string{
 	"internal/oauthmeta":   nil,
 	"internal/pemfile":     nil,
 	"internal/retry":       nil,
+	"internal/task":        nil,
 	"internal/textfile":    nil,
 	"internal/timetext":    nil,
 	"internal/yamltext":    nil,

@@ -63,6 +63,7 @@ const (
 	KMS              Kind = "kms"
 	Network          Kind = "network"
 	Node             Kind = "node"
+	Panic            Kind = "panic"
 	Telemetry        Kind = "telemetry"
 	TokenEndpoint    Kind = "token_endpoint"
 	Upstream         Kind = "upstream"

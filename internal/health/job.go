@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // jobGrace is how long a job may fail before that counts. Most jobs fail for a moment whenever the leader changes.
@@ -24,7 +26,7 @@ type job struct {
 }
 
 // RunJob runs a background job, which has the condition job/NAME until it returns. The condition is Unknown until the job calls ReportJob,
-// so a job that never reports is visible.
+// so a job that never reports is visible. After a panic the job starts again, so it must be able to run more than once.
 func (r *Registry) RunJob(ctx context.Context, name string, run func(context.Context)) {
 	j := &job{check: r.Check(Job, name)}
 	defer func() {
@@ -33,7 +35,16 @@ func (r *Registry) RunJob(ctx context.Context, name string, run func(context.Con
 		j.ended = true
 		j.check.Remove()
 	}()
-	run(context.WithValue(ctx, jobKey{}, j))
+	task.Keep(context.WithValue(ctx, jobKey{}, j), func(ctx context.Context) {
+		hasReturned := false
+		defer func() {
+			if !hasReturned {
+				ReportJob(ctx, task.ErrPanic)
+			}
+		}()
+		run(ctx)
+		hasReturned = true
+	})
 }
 
 // ReportJob reports the outcome of one round of the job to which RunJob passed ctx. A job that waits for work reports nil before it waits.
@@ -42,6 +53,9 @@ func ReportJob(ctx context.Context, err error) {
 	j, ok := ctx.Value(jobKey{}).(*job)
 	if !ok || ctx.Err() != nil {
 		return
+	}
+	if err == nil {
+		task.InjectPanic("job", j.check.subject)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -53,7 +67,7 @@ func ReportJob(ctx context.Context, err error) {
 	default:
 		if j.failure == "" {
 			j.since = time.Now()
-			time.AfterFunc(jobGrace, func() {
+			task.AfterFunc(jobGrace, func() {
 				j.mu.Lock()
 				defer j.mu.Unlock()
 				j.publishFailure()

@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
@@ -169,11 +170,13 @@ func start(ctx context.Context, n *Node) (*Node, error) {
 
 // build runs the steps of a start. If one fails, it closes the parts that are open.
 func (n *Node) build(ctx context.Context, steps ...func(context.Context) error) error {
+	panics := task.RecorderOf(n.log)
 	n.log = n.warnings.tee(n.log)
 	n.started = time.Now()
 	n.done = make(chan struct{})
 	n.events = clusterlog.NewEvents(identity.FactsOf, n.log)
 	n.health = health.New(n.log)
+	n.health.WatchPanics(panics)
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return errors.Join(err, n.abandon())

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/host"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 func hostCommand(version string) *cobra.Command {
@@ -41,7 +42,8 @@ running calls finish, or after 30 seconds. SIGHUP reloads the file's servers.
 			if err != nil {
 				return err
 			}
-			log := newLogger(c.ErrOrStderr(), slog.LevelInfo, isTerminal(c.ErrOrStderr()))
+			log, restoreLog := task.RecordPanics(newLogger(c.ErrOrStderr(), slog.LevelInfo, isTerminal(c.ErrOrStderr())).Handler())
+			defer restoreLog()
 			h, err := host.New(cfg, version, log)
 			if err != nil {
 				return err
