@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -100,7 +101,7 @@ func newMergeReader(ctx context.Context, state *raftfsm.State, r *raftInstance, 
 		if snap.Index() > m.meta.Index {
 			return errors.New("restore a backup: too many writes arrived during the restore: try again")
 		}
-		go func() { in.CloseWithError(snap.Write(in)) }()
+		task.Go(func() { in.CloseWithError(snap.Write(in)) })
 		return nil
 	}
 	return m

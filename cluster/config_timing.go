@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -89,7 +89,7 @@ func signal[T any](c chan<- T) {
 func waitAny(ctx context.Context, watches ...raftfsm.Watch) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var waiting sync.WaitGroup
+	var waiting task.WaitGroup
 	for _, watch := range watches {
 		waiting.Go(func() {
 			_ = watch.Wait(ctx)

@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -71,7 +72,7 @@ func (fl *follower) onLeaderIndex(ctx context.Context, leader string, got indexR
 		}
 		return nil
 	}
-	time.AfterFunc(fl.timing.heartbeat, func() {
+	task.AfterFunc(fl.timing.heartbeat, func() {
 		fl.fetchMu.Lock()
 		defer fl.fetchMu.Unlock()
 		fl.overdue = max(fl.overdue, got.Index)
@@ -244,7 +245,7 @@ func (fl *follower) feedEntries(ctx context.Context, term uint64, entries []*raf
 func (fl *follower) fetchSnapshot(voter string) error {
 	ctx, cancel := context.WithCancel(fl.ctx)
 	defer cancel()
-	stalled := time.AfterFunc(time.Minute, cancel) // the voter may have to create a snapshot first
+	stalled := task.AfterFunc(time.Minute, cancel) // the voter may have to create a snapshot first
 	defer stalled.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+voter+pathSnapshot, nil)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -154,7 +155,7 @@ func (hc *historyCheck) askVoters(ctx context.Context, voters []string, index ui
 	defer cancel()
 	answers := make(chan raftfsm.Point, len(voters))
 	for _, id := range voters {
-		go func() {
+		task.Go(func() {
 			var p raftfsm.Point // stays zero if the voter cannot be asked
 			if id == hc.id {
 				p, _ = hc.state.PointAt(index)
@@ -162,7 +163,7 @@ func (hc *historyCheck) askVoters(ctx context.Context, voters []string, index ui
 				p, _ = ask[raftfsm.Point](ctx, hc.peerNet.peer, id, pathPoint, index)
 			}
 			answers <- p
-		}()
+		})
 	}
 	votes := map[raftfsm.Point]int{}
 	for range voters {

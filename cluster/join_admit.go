@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
@@ -16,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -299,7 +299,7 @@ func (js *joinService) checkReachable(ctx context.Context, addr string, key [32]
 	in := probeRequest{Addr: addr, Key: key}
 	voters := append(js.dir.OtherVoters(), js.id)
 	failures := make([]error, len(voters))
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for i, v := range voters {
 		asking.Go(func() {
 			if v == js.id {

@@ -20,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/cluster/seeds"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -120,7 +121,7 @@ func asJoiner(cfg JoinConfig, f func(*joiner) error) error {
 	// Accept the join protocol, so that other joining nodes see the certificate instead of an ALPN error.
 	j.sock.Handle(protocolJoin, http.NotFoundHandler(), true)
 	served := make(chan error, 1)
-	go func() { served <- j.sock.Serve() }()
+	task.Go(func() { served <- j.sock.Serve() })
 	defer func() {
 		_ = j.sock.Close()
 		<-served

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -116,7 +116,7 @@ type probeResult struct {
 
 func probeAll(ctx context.Context, sock *transport.PeerSocket, addresses []string) []probeResult {
 	seen := make([]probeResult, len(addresses))
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for i, address := range addresses {
 		asking.Go(func() {
 			var shown atomic.Pointer[[]*x509.Certificate] // atomic, because the TLS handshake may call back after Probe has returned

@@ -2,11 +2,12 @@ package cluster
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // absenceWatch detects whether a missing leader is about to be elected, or cannot be. Requests for the leader wait during an election, but
@@ -50,7 +51,7 @@ func (aw *absenceWatch) reachesMajority() bool {
 	defer cancel()
 	var missing atomic.Int64
 	missing.Store(int64(len(voters)/2 + 1))
-	var pings sync.WaitGroup
+	var pings task.WaitGroup
 	for _, id := range voters {
 		pings.Go(func() {
 			if (id == raft.ServerID(aw.id) || aw.peerNet.IsReachable(ctx, string(id))) && missing.Add(-1) == 0 {

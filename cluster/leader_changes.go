@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // A request to a crashed leader would wait for its full timeout, long after a new leader has been elected. The code below cancels such
@@ -64,10 +66,10 @@ func (ld *leadership) whileLeads(ctx context.Context, leader string) (context.Co
 // cancelAfter runs wait in a goroutine, and returns a context that is cancelled with errLeaderChanged when wait returns.
 func cancelAfter(ctx context.Context, wait func(context.Context)) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
-	go func() {
+	task.Go(func() {
 		wait(ctx)
 		end(errLeaderChanged)
-	}()
+	})
 	return ctx, func() { end(nil) }
 }
 

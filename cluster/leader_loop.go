@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"os"
-	"sync"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -24,7 +24,7 @@ type leaderLoop struct {
 
 // watchLeadership starts and stops the leader tasks. The tasks of one term end before those of the next begin.
 func (ll *leaderLoop) watchLeadership() {
-	var term sync.WaitGroup
+	var term task.Background
 	stop := func() {}
 	for {
 		select {
@@ -80,7 +80,7 @@ func (ll *leaderLoop) lead(ctx context.Context) {
 	ll.reports.reset()
 	ll.leadership.beginTerm(term)
 	ll.log.Info("this node leads", "node", ll.id, "term", term)
-	var running sync.WaitGroup
+	var running task.Background
 	for _, d := range ll.duties {
 		running.Go(func() { ll.conditions.RunJob(ctx, d.Name, d.Run) })
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -101,7 +101,7 @@ func (dp *departure) pollVoters(ctx context.Context) (removed bool) {
 	refused := make([]bool, len(voters))
 	var led atomic.Bool
 	var refusal atomic.Pointer[transport.PeerRefusedError]
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for i, v := range voters {
 		asking.Go(func() {
 			got, err := ask[indexResponse](ctx, dp.peerNet.peer, v, pathIndex, dp.reporter.report())

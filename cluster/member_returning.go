@@ -3,11 +3,11 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -28,7 +28,7 @@ func (dp *departure) pingVoters() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(dp.ctx, dp.timing.rpc)
-		var asking sync.WaitGroup
+		var asking task.WaitGroup
 		for _, id := range dp.dir.OtherVoters() {
 			asking.Go(func() {
 				_, err := ask[struct{}](ctx, dp.peerNet.peer, id, pathPresent, struct{}{})

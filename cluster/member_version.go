@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -22,12 +21,13 @@ func checkMemberVersions(pn *peerNet, known uint16) error {
 	}
 	ctx, cancel := context.WithTimeout(pn.ctx, pn.timing.heartbeat)
 	defer cancel()
-	asking, ctx := errgroup.WithContext(ctx)
+	var asking task.ErrGroup
 	for _, id := range pn.dir.OtherVoters() {
 		asking.Go(func() error {
 			if !pn.isBelowReleasedLevel(ctx, id) {
 				return nil
 			}
+			defer cancel() // one such node settles the question
 			return fmt.Errorf("node %s runs a release older than 0.4.0, which cannot share a cluster with this one: "+
 				"upgrade all nodes through each release up to 0.4.0 first, or stop all nodes and then start them with this version", id)
 		})

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,6 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -67,7 +67,7 @@ type Node struct {
 	lastKnown directory.LastKnown // the region and voter addresses that the node saved before it restarted
 
 	cancel  context.CancelFunc // cancels replica.ctx, which stops the background work
-	healing sync.WaitGroup     // waits for healLivelock, the goroutine that may restart Raft
+	healing task.Background    // waits for healLivelock, the goroutine that may restart Raft
 }
 
 // Open opens a node's data directory and starts Raft, so the node takes part in elections immediately. Start must be called next. If Open

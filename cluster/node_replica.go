@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -41,7 +41,7 @@ type replica struct {
 	reports  *reportLog
 
 	ctx    context.Context // ends when the node shuts down
-	work   sync.WaitGroup  // the background goroutines that Shutdown waits for
+	work   task.Background // the background goroutines that Shutdown waits for
 	failed chan error
 }
 

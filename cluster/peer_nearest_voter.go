@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -66,13 +67,13 @@ func askNearestFirst[Out any](ctx context.Context, fw *forwarder, ask func(conte
 	defer cancel()
 	nearest, replied := voters[0], make(chan struct{})
 	var first voterReply[Out]
-	go func() {
+	task.Go(func() {
 		defer close(replied)
 		first = ask(ctx, nearest)
 		if first.isFinal {
 			cancel()
 		}
-	}()
+	})
 	select {
 	case <-replied:
 		if first.isFinal {
@@ -110,7 +111,7 @@ func (fw *forwarder) votersByDistance() []string {
 	fw.measuring.Do(func() {
 		for _, id := range voters {
 			if distances[id] == unmeasuredDistance {
-				go fw.peerNet.IsReachable(fw.ctx, id)
+				task.Go(func() { fw.peerNet.IsReachable(fw.ctx, id) })
 			}
 		}
 	})

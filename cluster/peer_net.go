@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -119,7 +120,7 @@ func (pn *peerNet) pingInTurn(ctx context.Context, nodes []string) iter.Seq2[str
 		}
 		answers := make(chan answer, len(nodes))
 		for i, id := range nodes {
-			time.AfterFunc(time.Duration(i)*pingStagger, func() {
+			task.AfterFunc(time.Duration(i)*pingStagger, func() {
 				_, err := ask[struct{}](ctx, pn.calls, id, pathPresent, struct{}{})
 				answers <- answer{id, err}
 			})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -131,7 +132,7 @@ func (r *confirmRounds) confirm(ctx context.Context, life context.Context) (uint
 // begin starts a round. The caller must hold r.mu.
 func (r *confirmRounds) begin(life context.Context, it *round) {
 	r.current = it
-	go func() {
+	task.Go(func() {
 		it.index, it.err = r.ask(life)
 		close(it.done)
 		r.mu.Lock()
@@ -141,7 +142,7 @@ func (r *confirmRounds) begin(life context.Context, it *round) {
 			r.next = nil
 			r.begin(life, next)
 		}
-	}()
+	})
 }
 
 // confirmIndex runs on the leader. It reads the commit index, then waits until a quorum of voters acknowledges this node's term, which

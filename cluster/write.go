@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -75,14 +76,14 @@ func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.Reque
 	w.awaited.add(data, commit)
 	future := r.Apply(data, applyTimeout)
 	committed := make(chan error, 1)
-	go func() {
+	task.Go(func() {
 		err := r.await(future)
 		w.awaited.remove(data)
 		if res, ok := future.Response().(raftfsm.Result); err == nil && ok && !res.Repeated {
 			w.announce(ctx, *commit, author, res) // run the callbacks even if the caller has stopped waiting
 		}
 		committed <- err
-	}()
+	})
 	select {
 	case err = <-committed:
 	case <-ctx.Done():

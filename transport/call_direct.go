@@ -24,6 +24,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // CallTransport sends calls to upstreams. Small POST requests over HTTP/1.1 take a direct path, on which the calling goroutine writes the
@@ -260,7 +261,7 @@ func (t *CallTransport) putIdle(c *directConn) {
 	to.idle = append(to.idle, c)
 	if !t.sweeping {
 		t.sweeping = true
-		time.AfterFunc(idleConnTimeout, func() { t.sweep(idleConnTimeout) })
+		task.AfterFunc(idleConnTimeout, func() { t.sweep(idleConnTimeout) })
 	}
 }
 
@@ -282,7 +283,7 @@ func (t *CallTransport) sweep(maxIdle time.Duration) {
 	}
 	t.sweeping = len(t.targets) > 0
 	if t.sweeping {
-		time.AfterFunc(idleConnTimeout, func() { t.sweep(idleConnTimeout) })
+		task.AfterFunc(idleConnTimeout, func() { t.sweep(idleConnTimeout) })
 	}
 }
 
@@ -321,7 +322,7 @@ func (c *directConn) exchange(ctx context.Context, call *Call) (*http.Response, 
 		_ = c.Close()
 		return nil, errNotWritten
 	}
-	stop := context.AfterFunc(ctx, c.abort)
+	stop := task.AfterDone(ctx, c.abort)
 	resp, err := c.roundTrip(call, a)
 	if err != nil {
 		stop()

@@ -9,13 +9,13 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -50,7 +50,7 @@ func (c *Client) dialQUIC(ctx context.Context, addr string, tlsConfig *tls.Confi
 	c.mu.Lock()
 	c.conns[addr] = conn
 	c.mu.Unlock()
-	context.AfterFunc(conn.Context(), func() {
+	task.AfterDone(conn.Context(), func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.conns[addr] == conn {
@@ -74,7 +74,7 @@ func (c *Client) handshake(ctx context.Context, addr string, tlsConfig *tls.Conf
 	}
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
-	go raceTCP(ctx, remote, giveUp)
+	task.Go(func() { raceTCP(ctx, remote, giveUp) })
 	conn, err := transport.Dial(ctx, remote, tlsConfig, config)
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
@@ -184,7 +184,7 @@ func (c *Client) Ping(ctx context.Context, host string) error {
 		return ErrNoConnection
 	}
 	asking, stop := context.WithCancel(ctx)
-	var asked sync.WaitGroup
+	var asked task.WaitGroup
 	asked.Go(func() { sendPings(asking, stream) })
 	defer asked.Wait()
 	defer stream.CancelWrite(quic.StreamErrorCode(http3.ErrCodeNoError)) // also unblocks a pending Write

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // ProbeProtocol is an ALPN protocol that every PeerSocket serves. It exchanges no data: a successful handshake proves that the holder of
@@ -100,7 +102,7 @@ type PeerSocket struct {
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelCauseFunc
-	work   sync.WaitGroup // goroutines started by spawn
+	work   task.Background // goroutines started by spawn
 
 	mu        sync.Mutex // protects the following
 	closed    bool
@@ -201,10 +203,10 @@ func (s *PeerSocket) Close() error {
 	err := s.listener.Close()
 	s.closeLive(0, "", func(*livePeer) bool { return true })
 	ended := make(chan struct{})
-	go func() {
+	task.Go(func() {
 		defer close(ended)
 		s.work.Wait()
-	}()
+	})
 	timeout := time.NewTimer(hardCloseWait)
 	defer timeout.Stop()
 	select {

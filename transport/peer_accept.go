@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // probeLinger is how long a connection that only tests reachability (see PeerSocket.Probe) stays open if the peer does not close it.
@@ -45,7 +47,7 @@ func (s *PeerSocket) beginHandshake(ctx context.Context, _ *quic.ClientInfo) (co
 		return nil, errTooManyHandshakes
 	}
 	from := &incomingPeer{handshakeEnded: sync.OnceFunc(func() { s.handshakes.Add(-1) })}
-	context.AfterFunc(ctx, from.handshakeEnded)
+	task.AfterDone(ctx, from.handshakeEnded)
 	return context.WithValue(ctx, incomingPeerKey{}, from), nil
 }
 
@@ -143,7 +145,7 @@ func (s *PeerSocket) serveConn(conn *quic.Conn) {
 		return
 	}
 	if from.service.anonymous {
-		timer := time.AfterFunc(anonymousLifetime, func() { _ = conn.CloseWithError(codeDisconnected, "open for too long") })
+		timer := task.AfterFunc(anonymousLifetime, func() { _ = conn.CloseWithError(codeDisconnected, "open for too long") })
 		defer timer.Stop()
 	}
 	from.service.serve(conn, from)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // peerHeaderBytes limits the header of a request from another node. It is above the limit for clients, because nodes add headers when they
@@ -52,7 +54,7 @@ func serveHTTP3(server *http3.Server, conn *quic.Conn, streams int) {
 	if err != nil {
 		return
 	}
-	var work sync.WaitGroup
+	var work task.Background
 	defer work.Wait()
 	work.Go(func() {
 		for {

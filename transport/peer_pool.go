@@ -11,6 +11,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // peerLink is an outgoing connection to a peer.
@@ -43,7 +45,7 @@ func (l *peerLink) awaitAcceptance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = consent.SetReadDeadline(time.Unix(1, 0)) })
+	stop := task.AfterDone(ctx, func() { _ = consent.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	_, err = io.ReadFull(consent, make([]byte, 1))
 	consent.CancelRead(0)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/net/proxy"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // ProxyOf returns the proxy that HTTPS_PROXY and NO_PROXY select for a request to an operator-configured server, or nil. Requests without
@@ -94,7 +96,7 @@ func dialTunnel(ctx context.Context, via *url.URL, address string) (_ net.Conn, 
 			_ = conn.Close()
 		}
 	}()
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	stop := task.AfterDone(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	if via.Scheme == "https" {
 		conn = tls.Client(conn, &tls.Config{ServerName: via.Hostname(), MinVersion: tls.VersionTLS12})

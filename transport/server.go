@@ -15,6 +15,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -258,11 +260,11 @@ func (s *Server) Serve() error {
 	}
 
 	failed := make(chan error, 2)
-	go func() {
+	task.Go(func() {
 		defer close(s.quicServed)
 		failed <- s.quicServer.ServeListener(s.quicListener)
-	}()
-	go func() { failed <- s.tcpServer.ServeTLS(s.tcp, "", "") }()
+	})
+	task.Go(func() { failed <- s.tcpServer.ServeTLS(s.tcp, "", "") })
 
 	err := <-failed
 	if errors.Is(err, http.ErrServerClosed) {
@@ -285,7 +287,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	// Release the sockets on every return path.
 	defer s.closeHard()
 	drained := make(chan int64, 1)
-	go func() { drained <- s.drain(ctx, serving) }()
+	task.Go(func() { drained <- s.drain(ctx, serving) })
 	var cutOff int64
 	select {
 	case cutOff = <-drained:
@@ -305,7 +307,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 // drain waits until every call has ended, and returns how many were cut off because ctx was done.
 func (s *Server) drain(ctx context.Context, serving bool) (cutOff int64) {
-	var both sync.WaitGroup
+	var both task.Background
 	var tcp, quic int64
 	both.Go(func() {
 		if s.tcpServer.Shutdown(ctx) != nil {
@@ -332,7 +334,7 @@ func (s *Server) drainQUIC(ctx context.Context) (cutOff int64) {
 	closing, closeAll := context.WithCancel(context.WithoutCancel(ctx))
 	waited := make(chan struct{})
 	ctx, stop := context.WithCancel(ctx)
-	go func() {
+	task.Go(func() {
 		defer close(waited)
 		defer closeAll()
 		for again := true; again; again = s.quicCalls.inFlight.Load() > 0 { // wait again if another call arrived during goAwayLinger
@@ -345,7 +347,7 @@ func (s *Server) drainQUIC(ctx context.Context) (cutOff int64) {
 			case <-ctx.Done():
 			}
 		}
-	}()
+	})
 	// Ignore the error. It can only be the context's, and by then Shutdown has closed the connections and waited for the handlers.
 	_ = s.quicServer.Shutdown(closing)
 	stop()

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -80,7 +82,7 @@ func (c *batchingConn) Write(p []byte) (int, error) {
 	}
 	if c.batch == nil {
 		c.batch = c.buffers.Get().(*bytes.Buffer)
-		go c.flush()
+		task.Go(c.flush)
 	}
 	return c.batch.Write(p)
 }
@@ -94,7 +96,7 @@ func (c *batchingConn) flush() {
 func (c *batchingConn) flushOrClose() {
 	ctx, cancel := context.WithTimeout(c.aborted, lastBatchTimeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	stop := task.AfterDone(ctx, func() { _ = c.Close() })
 	defer stop()
 	c.flush()
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // A sender can deliver one flow-control window per round trip, and the receiver must hold a window's bytes until they are read. The
@@ -97,7 +99,8 @@ func watchBodies(next http.Handler) http.Handler {
 		case r.Method == http.MethodGet:
 			// No handler reads such a body, and an event stream would keep its part of the budget for hours. HTTP/3 does not say whether
 			// there is a body, so this usually ends at once.
-			go discard(r.Body)
+			body := r.Body
+			task.Go(func() { discard(body) })
 			r.Body = http.NoBody
 		default:
 			body := watchBody(w, r)
@@ -132,7 +135,7 @@ func watchBody(w http.ResponseWriter, r *http.Request) *watchedBody {
 		b.left = math.MaxInt64
 	}
 	b.account = b.request.Value(unreadAccountKey{}).(*unreadAccount)
-	b.timer = time.AfterFunc(unreadGrace, b.chargeOrDrop)
+	b.timer = task.AfterFunc(unreadGrace, b.chargeOrDrop)
 	return b
 }
 

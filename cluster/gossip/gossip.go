@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -68,7 +70,7 @@ type Gossip struct {
 	ctx     context.Context // ends when Leave or Close is first called
 	cancel  context.CancelFunc
 	stopMu  sync.Mutex
-	work    sync.WaitGroup
+	work    task.Background
 	stopped chan struct{} // closed when Leave or Close has finished
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // Listener holds the sockets for a later Start. A node announces its address before it has the gossip keys, and without the sockets the
@@ -55,7 +57,7 @@ func (l *Listener) Close() error {
 		return nil
 	}
 	closed := make(chan error, 1)
-	go func() { closed <- sockets.Shutdown() }()
+	task.Go(func() { closed <- sockets.Shutdown() })
 	for { // Shutdown blocks until everything that has arrived is read
 		select {
 		case <-sockets.PacketCh():

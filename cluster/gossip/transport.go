@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -39,7 +41,7 @@ type transport struct {
 	slots   chan struct{}
 	closed  chan struct{} // closed once the inner transport has shut down
 	close   func()
-	forward sync.WaitGroup
+	forward task.Background
 }
 
 func newTransport(ctx context.Context, inner *memberlist.NetTransport, label string, l *throttledLog) *transport {
@@ -168,7 +170,7 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 func (t *transport) guard(c net.Conn, header []byte, release func()) *stream {
 	s := &stream{Conn: c, t: t, header: header}
 	s.release = sync.OnceFunc(release)
-	s.stop = context.AfterFunc(t.ctx, func() { _ = c.Close() })
+	s.stop = task.AfterDone(t.ctx, func() { _ = c.Close() })
 	return s
 }
 

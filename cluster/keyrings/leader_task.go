@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -92,7 +93,7 @@ func (k *Keeper) Run(ctx context.Context) {
 func waitForChange(ctx context.Context, watches ...raftfsm.Watch) {
 	ctx, cancel := context.WithTimeout(ctx, interval)
 	defer cancel()
-	var waiting sync.WaitGroup
+	var waiting task.WaitGroup
 	for _, w := range watches {
 		waiting.Go(func() {
 			if w.Wait(ctx) == nil {

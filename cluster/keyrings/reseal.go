@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -338,7 +338,7 @@ func (s *scan) flush(ctx context.Context) error {
 	outcomes := make([]raftfsm.Result, len(s.batch))
 	failures := make([]error, len(s.batch))
 	s.batch, s.bytes = nil, 0
-	var committing sync.WaitGroup
+	var committing task.WaitGroup
 	for i, r := range batch {
 		committing.Go(func() { outcomes[i], failures[i] = s.Store.Apply(ctx, r.command()) })
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -75,11 +76,11 @@ func (l *sendQueue) run(ctx context.Context) {
 		if d != nil {
 			if l.wanted(d) {
 				inFlight++
-				go func() {
+				task.Go(func() {
 					attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 					defer cancel()
 					results <- result{d, l.try(attempt, d)}
-				}()
+				})
 			}
 			continue
 		}

@@ -5,15 +5,15 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Run delivers pending events until ctx ends. Call it once.
 func (s *Sender) Run(ctx context.Context) {
-	var work sync.WaitGroup
+	var work task.Background
 	defer work.Wait()
 	work.Go(func() { s.leader.run(ctx) })
 	work.Go(func() { s.watch(ctx) })
@@ -62,7 +62,7 @@ func (s *Sender) retryWrites(ctx context.Context) {
 
 // round is one iteration of Run. It drops the pending events whose outcome is known, queues the others for sending, and returns the delay
 // until the next round. No other code drops pending events.
-func (s *Sender) round(ctx context.Context, work *sync.WaitGroup) time.Duration {
+func (s *Sender) round(ctx context.Context, work *task.Background) time.Duration {
 	view, now := s.source.Read(), time.Now()
 	nodes := s.targets(view)
 	pending := s.pending.List()
@@ -118,7 +118,7 @@ func (s *Sender) targets(view raftfsm.View) []string {
 
 // syncRoutes starts a send queue for each of the given nodes that has none, and stops the queues of all other nodes. The caller must hold
 // s.mu.
-func (s *Sender) syncRoutes(ctx context.Context, work *sync.WaitGroup, nodes []string) {
+func (s *Sender) syncRoutes(ctx context.Context, work *task.Background, nodes []string) {
 	slices.Sort(nodes)
 	for node, r := range s.routes {
 		if _, member := slices.BinarySearch(nodes, node); !member {

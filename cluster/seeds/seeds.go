@@ -12,8 +12,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -42,7 +43,7 @@ func Resolve(ctx context.Context, r Resolver, seeds []string) (addresses []strin
 // the order of the names, and the first error.
 func resolveAll[Name any](names []Name, resolve func(Name) ([]string, error)) (addresses []string, err error) {
 	found, failures := make([][]string, len(names)), make([]error, len(names))
-	var running sync.WaitGroup
+	var running task.WaitGroup
 	for i, name := range names {
 		running.Go(func() { found[i], failures[i] = resolve(name) })
 	}

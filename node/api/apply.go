@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"sync"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -117,7 +117,7 @@ const applyConcurrency = 16
 func (a *api) applyAll(ctx context.Context, documents []json.RawMessage, dryRun bool, items []AppliedDocument) (planned []raftfsm.Command) {
 	heads := make([]manifest.Envelope, len(documents))
 	commands := make([][]raftfsm.Command, len(documents))
-	var running sync.WaitGroup
+	var running task.WaitGroup
 	free := make(chan struct{}, applyConcurrency)
 	for i, text := range documents {
 		if err := ctx.Err(); err != nil {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -103,7 +103,7 @@ func (a *api) auditKeeping(ctx context.Context, e *edit, r raftfsm.Revision) err
 
 // eachStep calls do for all steps concurrently, and returns the first error.
 func eachStep(steps []*edit, do func(*edit) error) error {
-	var running errgroup.Group
+	var running task.ErrGroup
 	running.SetLimit(auditConcurrency)
 	for _, e := range steps {
 		running.Go(func() error { return do(e) })

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -176,7 +176,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dry
 
 // planTogether plans edits concurrently against the draft, and then applies them to it.
 func (p *changePlan) planTogether(ctx context.Context, edits []*edit) {
-	var running errgroup.Group
+	var running task.ErrGroup
 	running.SetLimit(applyConcurrency)
 	view := p.draft.Read()
 	for _, e := range edits {

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -93,7 +93,7 @@ const msgOnlyAdminTokensIssue = "withIssued (--with-issued) applies only to admi
 // revokeTokens submits r for each token, even if some fail.
 func (a *api) revokeTokens(ctx context.Context, r RevokeRequest, ids []string) ([]Ended, error) {
 	results := make([]Ended, len(ids))
-	var work errgroup.Group
+	var work task.ErrGroup
 	work.SetLimit(maxParallelRevocations)
 	for i, id := range ids {
 		request := r

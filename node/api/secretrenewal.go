@@ -10,11 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -82,7 +81,7 @@ func (a *api) renewSecrets(ctx context.Context) map[string]error {
 	var mu sync.Mutex
 	results := map[string]error{}
 	ctx = context.WithValue(ctx, principalKey{}, principal{local: "renewal of secrets from Vault", role: RoleOperator})
-	var running errgroup.Group
+	var running task.ErrGroup
 	running.SetLimit(renewConcurrency)
 	for u := range a.Store.Read().Upstreams() {
 		if len(u.SecretRefs) == 0 {

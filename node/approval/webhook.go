@@ -12,13 +12,13 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -44,7 +44,7 @@ type announcer struct {
 
 	webhooks map[string]webhook // by role, and the Cluster's under ""
 	results  chan delivery
-	posting  sync.WaitGroup
+	posting  task.Background
 }
 
 // webhook is the setting of a role or of the Cluster. endpoint is nil if the URL is lost.

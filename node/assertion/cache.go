@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
@@ -17,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -188,7 +188,7 @@ func (c *Cache) Run(ctx context.Context) {
 			}
 			return !isActive && !e.token.lasts(0)
 		})
-		var renewals errgroup.Group
+		var renewals task.ErrGroup
 		renewals.SetLimit(maxRenewals)
 		for _, e := range due {
 			renewals.Go(func() error {

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // batch holds records that are written in one system call.
@@ -45,7 +47,7 @@ func (l *Log) appendUnsynced(r Record) error {
 	l.yieldToWriters()
 	err = l.writeNext()
 	if l.next != nil {
-		go l.writeRest() // write later records in the background, so that this caller need not wait for them
+		task.Go(l.writeRest) // write later records in the background, so that this caller need not wait for them
 	} else {
 		l.writing = false
 		l.idle.Broadcast()
@@ -65,7 +67,7 @@ func (l *Log) startAppend(r Record) (wait func() error) {
 	}
 	if !l.writing {
 		l.writing = true
-		go l.writeRest()
+		task.Go(l.writeRest)
 	}
 	return func() error {
 		<-b.done
@@ -84,7 +86,7 @@ func (l *Log) Note(r Record) {
 	b.noted = true
 	if !l.writing && !l.flushScheduled {
 		l.flushScheduled = true
-		time.AfterFunc(noteDelay, l.flush)
+		task.AfterFunc(noteDelay, l.flush)
 	}
 }
 
@@ -108,7 +110,7 @@ func (l *Log) flush() {
 	}
 	if !l.writing {
 		l.writing = true
-		go l.writeRest()
+		task.Go(l.writeRest)
 	}
 	l.wait(last)
 }

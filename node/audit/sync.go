@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -161,7 +162,7 @@ func (l *Log) await(patience time.Duration, work func() error) error {
 	}
 	l.mu.Unlock()
 	result := make(chan error, 1)
-	go func() { result <- work() }()
+	task.Go(func() { result <- work() })
 	select {
 	case err := <-result:
 		return err

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -100,7 +99,7 @@ func (l *Leader) Reserve(ctx context.Context, from cluster.Peer, r Request) (Rep
 		}
 	}
 	day, replies := raftfsm.DayOf(time.Now()), make([]Reply, len(wants))
-	var writes errgroup.Group // concurrent, so that they share one round of replication
+	var writes task.ErrGroup // concurrent, so that they share one round of replication
 	for i, w := range wants {
 		wanted := raftfsm.Reservation{Node: from.ID, ID: w.ID, Cap: PerDay(view, w.key())}
 		if r.Call != nil {

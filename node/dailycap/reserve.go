@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -81,7 +82,7 @@ func (s *Blocks) reserve(view raftfsm.View, blocks []*block, call *Call) *reserv
 		wants[i] = Want{Kind: b.key.Kind, Name: b.key.Name, ID: b.pendingID, Unused: b.unused, UnusedOf: b.grantedID, Waiting: b.demand(view)}
 	}
 	request := Request{Call: call, Want: wants[0], More: wants[1:], Index: view.Index()}
-	go func() {
+	task.Go(func() {
 		defer close(r.done)
 		sent := time.Now()
 		reply, err := s.askUntilAnswered(request)
@@ -98,7 +99,7 @@ func (s *Blocks) reserve(view raftfsm.View, blocks []*block, call *Call) *reserv
 		for i := range min(len(blocks), len(replies)) {
 			blocks[i].refill(replies[i], sent)
 		}
-	}()
+	})
 	return r
 }
 

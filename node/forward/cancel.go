@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // A client may send a cancellation to another node than its call. Only the node that serves the call knows the id that the upstream got.
@@ -40,10 +41,10 @@ func (p *Peers) Cancel(ctx context.Context, key callKey) iter.Seq[string] {
 		for _, m := range members {
 			if m.Record.ID != p.node && isAlive(m) {
 				asked++
-				go func() {
+				task.Go(func() {
 					ids, _ := p.askToCancel(ctx, m.Record.ID, key) // MCP lets a cancellation get lost
 					answers <- ids[:min(len(ids), maxCancelled)]
-				}()
+				})
 			}
 		}
 		for range asked {

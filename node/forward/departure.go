@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // Only the node that has a client's stream notices that the client has left, but nodes of other regions hold upstream streams for it too.
@@ -23,9 +24,9 @@ func (p *Peers) ReceiveDepartures(stopListening func(clientSession string)) {
 
 // ReportDeparture tells a node, in the background, that a client has left.
 func (p *Peers) ReportDeparture(node, clientSession string) {
-	go func() {
+	task.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), departureTimeout)
 		defer cancel()
 		_, _ = p.reportDeparture(ctx, node, clientSession) // a node that misses this, or lacks the route, ends the sessions when they are idle
-	}()
+	})
 }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // EndStreams ends the streams of audit records that this node serves or relays. They never end by themselves, so they would delay its
@@ -23,7 +25,7 @@ func (a *Admin) untilStopping(next http.HandlerFunc) http.HandlerFunc {
 		ctx, cancel := context.WithCancel(context.WithValue(r.Context(), http.ServerContextKey, nil))
 		defer cancel()
 		ended := make(chan struct{})
-		stop := context.AfterFunc(a.stopping, func() {
+		stop := task.AfterDone(a.stopping, func() {
 			defer close(ended)
 			_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(lastWrite)) // the console's writer has no connection
 			cancel()

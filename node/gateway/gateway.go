@@ -30,6 +30,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -175,8 +176,8 @@ func (g *Gateway) Usage(now time.Time) map[uint64]uint32 { return g.limiter.Usag
 // Run frees expired sessions and cache entries until ctx ends.
 func (g *Gateway) Run(ctx context.Context) {
 	health.ReportJob(ctx, nil)
-	go g.endSessions(ctx)
-	go g.aggregate.Run(ctx)
+	task.Go(func() { g.endSessions(ctx) })
+	task.Go(func() { g.aggregate.Run(ctx) })
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	for {

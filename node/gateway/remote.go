@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
@@ -132,12 +133,12 @@ func (g *Gateway) tellOtherRegions(ctx context.Context, req *pipeline.Request) {
 			told[node] = true
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tellTimeout)
 			repeated := req.HTTPRequest(ctx)
-			go func() {
+			task.Go(func() {
 				defer cancel()
 				if resp, err := g.cfg.Peers.RoundTrip(node, repeated); err == nil { // otherwise that node ends the sessions when they are idle
 					_ = resp.Body.Close()
 				}
-			}()
+			})
 		}
 	}
 }

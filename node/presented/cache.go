@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -44,7 +43,7 @@ type Cache struct {
 	ask     func(context.Context, Request) (Response, error)
 	now     func() time.Time
 	entries *lru.Cache[cacheKey, *entry]
-	flights singleflight.Group
+	flights task.Flights[any]
 }
 
 type cacheKey struct {

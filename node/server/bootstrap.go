@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/kubernetes"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/forward"
@@ -131,7 +132,7 @@ func (n *Node) awaitState(ctx context.Context) error {
 // unlessFailed returns the result of f, or the cluster's fatal error if that comes first.
 func unlessFailed(c *cluster.Node, f func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- f() }()
+	task.Go(func() { done <- f() })
 	select {
 	case err := <-c.Failed():
 		return err

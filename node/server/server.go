@@ -116,7 +116,7 @@ type Node struct {
 	plain  []*http.Server // the listeners without TLS
 	opsAt  net.Addr
 	local  *http.Server // nil if LocalSocket could not be created
-	work   sync.WaitGroup
+	work   task.Background
 	cancel context.CancelFunc // stops jobs
 
 	mu       sync.Mutex // protects the following

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -72,7 +73,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	n.adminAPI.EndStreams()
 	var cutOff atomic.Bool
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 2*stopNotice {
-		defer time.AfterFunc(time.Until(deadline)-stopNotice, func() {
+		defer task.AfterFunc(time.Until(deadline)-stopNotice, func() {
 			cutOff.Store(true)
 			n.monitor.Stop()
 		}).Stop()

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
@@ -73,7 +74,7 @@ func (m *Manager) Finish(ctx context.Context, f *raftfsm.Flow, query url.Values)
 	}
 	// The code is spent, so the delivery continues through a disk stall or a loss of quorum, even after the browser has been answered.
 	delivered := make(chan error, 1)
-	go func() { delivered <- m.deliverConnection(m.lifetime, command) }()
+	task.Go(func() { delivered <- m.deliverConnection(m.lifetime, command) })
 	select {
 	case err := <-delivered:
 		return err

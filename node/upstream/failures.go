@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -192,7 +193,7 @@ func (m *Manager) sendReport(c *raftfsm.NoteFailures, failed func()) {
 	t := &failureReport{reason: c.Reason}
 	m.failures.inFlight[c.Upstream] = t
 	m.failures.active.Store(true)
-	go func() {
+	task.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 		defer cancel()
 		err := m.leader.Deliver(ctx, c)
@@ -206,7 +207,7 @@ func (m *Manager) sendReport(c *raftfsm.NoteFailures, failed func()) {
 		case t.resolved:
 			m.sendReport(&raftfsm.NoteFailures{Time: c.Time, Upstream: c.Upstream, UpstreamIndex: c.UpstreamIndex}, func() {})
 		}
-	}()
+	})
 }
 
 // edgeMayReport reports whether the leader accepts a failure report from an edge (a non-voting node). An edge sees only the 401 responses

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -64,11 +65,11 @@ func (l *LastErrors) record(command raftfsm.PutLastError, stored *raftfsm.LastEr
 		return
 	}
 	command.Error = *next
-	go func() {
+	task.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), lastErrorTimeout)
 		defer cancel()
 		if err := l.leader.Deliver(ctx, &command); err != nil {
 			l.log.Debug("cannot record the last OAuth error", "upstream", command.Upstream, "provider", command.Provider, "error", err)
 		}
-	}()
+	})
 }

@@ -13,12 +13,11 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
@@ -99,7 +98,7 @@ type Manager struct {
 	stop       context.CancelFunc
 	commitWait time.Duration
 
-	flights singleflight.Group // by flightKey
+	flights task.Flights[any] // by flightKey
 
 	mu     sync.Mutex // protects the following
 	failed map[string]cachedFailure

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -54,7 +55,7 @@ func (r *onBehalfRenewals) noteUse(c *raftfsm.Credential, user string) {
 	}
 	r.planned.GetOrPut(renewalKeyOf(c), func() *time.Timer {
 		_, due := refresh.Times(time.UnixMilli(cmp.Or(c.ObtainTime, c.ModifyTime)), time.UnixMilli(c.ExpireTime))
-		return time.AfterFunc(time.UnixMilli(due).Sub(r.manager.now()), func() { r.renew(c, user) })
+		return task.AfterFunc(time.UnixMilli(due).Sub(r.manager.now()), func() { r.renew(c, user) })
 	})
 }
 

@@ -5,11 +5,10 @@ import (
 	"errors"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -52,7 +51,7 @@ func (h *Health) RunRechecks(ctx context.Context, list ListTools) {
 // RecheckCredentials repeats the requests whose failure is recorded for an upstream, so that the record is cleared without a call.
 func (h *Health) RecheckCredentials(ctx context.Context, list ListTools) {
 	m, view := h.m, h.m.store.Read()
-	var checks errgroup.Group
+	var checks task.ErrGroup
 	checks.SetLimit(maxRechecks)
 	for u := range view.Upstreams() {
 		c := m.sharedCredential(u)

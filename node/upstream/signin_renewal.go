@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -39,7 +40,7 @@ func (r *signInRenewals) noteCall(user string) {
 		return
 	}
 	r.asked.GetOrPut(renewalKeyOf(c), func() struct{} {
-		go r.renew(c)
+		task.Go(func() { r.renew(c) })
 		return struct{}{}
 	})
 }

@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -28,7 +27,7 @@ var errRevocationPostponed = errors.New("revocation at the authorization server 
 func (m *Manager) RunTokenRevocations(ctx context.Context) {
 	for range retry.Poll(ctx, time.Second) {
 		now := m.now().UnixMilli()
-		var work errgroup.Group
+		var work task.ErrGroup
 		work.SetLimit(maxRevoking)
 		for d := range m.store.Read().PendingTokenRevocations() {
 			if d.DueTime > now || ctx.Err() != nil {

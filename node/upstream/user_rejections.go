@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -41,11 +42,11 @@ func (r userRejections) note(u *raftfsm.Upstream, user string, rejected bool) {
 	if r.sent.GetOrPut(key, func() *raftfsm.NoteFailures { return command }) != command {
 		return
 	}
-	go func() {
+	task.Go(func() {
 		ctx, cancel := context.WithTimeout(r.m.lifetime, reportTimeout)
 		defer cancel()
 		if err := r.m.leader.Deliver(ctx, command); err != nil {
 			r.m.log.Debug("cannot report the status of a user's credential to the leader", "upstream", u.Name, "error", err)
 		}
-	}()
+	})
 }

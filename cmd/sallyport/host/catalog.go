@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -115,14 +116,14 @@ func (cs *catalogs) findOrRead(key catalogKey, cred credential, meta mcp.Object)
 	if cs.reading[key.processKey] == nil {
 		read := &catalogRead{key: key, done: make(chan struct{})}
 		cs.reading[key.processKey] = read
-		go func() {
+		task.Go(func() {
 			defer close(read.done)
 			read.catalog, read.err = cs.read(key.processKey, cred, meta)
 			cs.mu.Lock()
 			defer cs.mu.Unlock()
 			delete(cs.reading, key.processKey)
 			cs.keep(key, read.catalog)
-		}()
+		})
 	}
 	return nil, cs.reading[key.processKey]
 }

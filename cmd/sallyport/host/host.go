@@ -25,6 +25,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -107,7 +108,7 @@ func New(c Config, version string, log *slog.Logger) (*Host, error) {
 // Serve serves requests until ctx ends. It then waits for running calls, and returns once all processes have exited.
 func (h *Host) Serve(ctx context.Context, listener net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
-	var jobs sync.WaitGroup
+	var jobs task.Background
 	defer jobs.Wait()
 	defer cancel()
 	h.prepare()

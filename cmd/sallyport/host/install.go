@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -43,7 +44,7 @@ type installer struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	slots    chan struct{}
-	jobs     sync.WaitGroup
+	jobs     task.Background
 
 	mu     sync.Mutex // protects latest, and keeps start from adding to jobs while close waits
 	latest map[string]*installation
@@ -213,14 +214,14 @@ func (in *installer) runNPM(s *hosted, dir string, log *slog.Logger) error {
 		return err
 	}
 	closeAll(child.stdin)
-	out, readers := newOutput(log, tokensOf(settings).masker(), func(error) { cancel() }), new(sync.WaitGroup)
+	out, readers := newOutput(log, tokensOf(settings).masker(), func(error) { cancel() }), new(task.Background)
 	readers.Go(func() { out.logStream("stdout", child.stdout) })
 	readers.Go(func() { out.logStream("stderr", child.stderr) })
-	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
+	stop := task.AfterDone(ctx, func() { _ = cmd.Process.Kill() })
 	err = cmd.Wait()
 	stop()
 	child.group.kill()
-	defer time.AfterFunc(exitGrace, func() { closeAll(child.stdout, child.stderr) }).Stop() // a descendant may have left the group
+	defer task.AfterFunc(exitGrace, func() { closeAll(child.stdout, child.stderr) }).Stop() // a descendant may have left the group
 	readers.Wait()
 	closeAll(child.stdout, child.stderr)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -80,7 +81,7 @@ type pool struct {
 	launcher               *launcher
 	installer              *installer
 	crashes                *lru.Cache[crashKey, crash]
-	exits                  sync.WaitGroup
+	exits                  task.Background
 
 	mu      sync.Mutex // protects the following
 	current map[processKey]*process
@@ -336,7 +337,7 @@ func (pl *pool) close(timeout time.Duration) {
 	pl.closed = true
 	for p := range pl.all {
 		pl.retireLocked(p, stopHost)
-		context.AfterFunc(ctx, func() { p.cancel(stopHost) })
+		task.AfterDone(ctx, func() { p.cancel(stopHost) })
 	}
 	pl.mu.Unlock()
 	pl.exits.Wait()

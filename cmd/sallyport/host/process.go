@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -130,7 +131,7 @@ func (p *process) supervise(child *child) {
 	log := p.log.With("pid", child.Process.Pid)
 	log.Info("the server has started")
 	exited := make(chan struct{})
-	var readers, others sync.WaitGroup
+	var readers, others task.Background
 	out := newOutput(log, p.credential.masker(), p.fail)
 	readers.Go(func() { out.logStream("stderr", child.stderr) })
 	readers.Go(func() {
@@ -146,7 +147,7 @@ func (p *process) supervise(child *child) {
 		close(exited)
 	})
 	drained := make(chan struct{})
-	go func() { readers.Wait(); close(drained) }()
+	task.Go(func() { readers.Wait(); close(drained) })
 
 	select {
 	case <-exited:

@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -307,7 +308,7 @@ func (h *Host) call(r *request, s *session) error {
 	}
 	p.compared.Do(func() {
 		if c, ok := h.catalogs.known.Get(legacyCatalogKey(r)); ok {
-			go c.announceDifferences(p)
+			task.Go(func() { c.announceDifferences(p) })
 		}
 	})
 	s.use(p)
@@ -359,7 +360,7 @@ func (r *request) relay(p *process, s *session) error {
 	timeout, lastMessage := r.server.Timeout.or(defaultTimeout), time.Now()
 	defer func() {
 		if p.router.end(c); !c.isAnswered {
-			go p.probe(lastMessage)
+			task.Go(func() { p.probe(lastMessage) })
 		}
 	}()
 	for {

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -143,10 +144,10 @@ func restoreBody(source api.BackupSource, keyrings map[string][]byte, boundary s
 	if err != nil {
 		return nil, err
 	}
-	go func() {
+	task.Go(func() {
 		defer archive.Close()
 		in.CloseWithError(writeRestore(form, archive, keyrings))
-	}()
+	})
 	return body, nil
 }
 

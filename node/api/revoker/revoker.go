@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -51,10 +52,10 @@ func (n *Revoker) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, e
 	}
 	var auditErr error
 	audited := make(chan struct{})
-	go func() {
+	task.Go(func() {
 		defer close(audited)
 		auditErr = n.Audit.AppendOrHold(context.WithoutCancel(ctx), e.Record)
-	}()
+	})
 	select {
 	case <-audited:
 	case <-time.After(auditHeadStart):

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -36,7 +37,7 @@ func (l *Log) Latest(ctx context.Context, user string) map[string]audit.Record {
 			}
 		}
 	}
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for _, m := range l.cluster.Members() {
 		asking.Go(func() {
 			found, err := l.latest(ctx, m.Record.ID, user)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -87,7 +88,7 @@ func (l *Log) Search(ctx context.Context, f audit.Filter, yield func(audit.Recor
 		found = append(found, r)
 		return true
 	}
-	var asked sync.WaitGroup
+	var asked task.WaitGroup
 	for _, id := range ids {
 		asked.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, searchTimeout)
@@ -136,7 +137,8 @@ func (l *Log) Follow(ctx context.Context, f audit.Filter, begun func(), yield fu
 			return false
 		}
 	}
-	var following, beginning sync.WaitGroup
+	var following task.WaitGroup
+	var beginning task.Background
 	beginning.Add(1)
 	following.Go(func() { l.followOthers(ctx, f, beginning.Done, take) })
 	var failed error
@@ -168,11 +170,11 @@ func (l *Log) Follow(ctx context.Context, f audit.Filter, begun func(), yield fu
 // every current node has started or failed.
 func (l *Log) followOthers(ctx context.Context, f audit.Filter, begun func(), yield func(audit.Record) bool) {
 	const lookAgain = time.Second
-	var following sync.WaitGroup
+	var following task.WaitGroup
 	defer following.Wait()
 	var followed sync.Map // the nodes whose logs are being followed, keyed by node id
 	for begun = sync.OnceFunc(begun); ctx.Err() == nil; {
-		var beginning sync.WaitGroup
+		var beginning task.Background
 		ids, _ := l.peersFor(f) // nodes that cannot serve the query are skipped silently here, unlike in Search
 		for _, id := range ids {
 			if _, already := followed.LoadOrStore(id, true); already {

@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -58,7 +58,7 @@ type Exports struct {
 	exporters []*exporter
 	stopping  chan struct{}
 	cancel    context.CancelFunc
-	running   sync.WaitGroup
+	running   task.Background
 }
 
 // Start checks the destinations and begins to export. Call it before records are appended to the log, and call Stop afterwards.
@@ -86,7 +86,7 @@ func Start(c Config) (*Exports, error) {
 // Stop ends the exports after they have delivered the rest of the log, or when timeout has passed. The log should be closed.
 func (all *Exports) Stop(timeout time.Duration) {
 	defer all.cancel()
-	defer time.AfterFunc(timeout, all.cancel).Stop()
+	defer task.AfterFunc(timeout, all.cancel).Stop()
 	if timeout > 0 {
 		close(all.stopping)
 	}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -115,7 +116,7 @@ func (s *syslog) writeDatagrams(lines [][]byte) (rejections []rejection, err err
 // interruptWhenDone makes reads and writes on the connection fail when ctx ends, until stop is called.
 func (s *syslog) interruptWhenDone(ctx context.Context) (stop func() bool) {
 	conn := s.conn
-	return context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	return task.AfterDone(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 }
 
 func (s *syslog) connect(ctx context.Context) error {
@@ -145,10 +146,10 @@ func (s *syslog) connect(ctx context.Context) error {
 	s.conn = conn
 	s.ended = ended
 	s.delay = min(2*time.Since(began), 5*time.Second)
-	go func() { // a syslog server sends no data, but a read sees its TLS alerts, its close, and for UDP an ICMP error
+	task.Go(func() { // a syslog server sends no data, but a read sees its TLS alerts, its close, and for UDP an ICMP error
 		_, err := io.Copy(io.Discard, conn)
 		ended <- err
-	}()
+	})
 	return nil
 }
 

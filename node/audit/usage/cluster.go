@@ -3,11 +3,11 @@ package usage
 import (
 	"context"
 	"encoding/json"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -67,7 +67,7 @@ func collect(
 	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
 	defer cancel()
 	reports := make([]Report, len(members))
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for i, m := range members {
 		if m.Health == "dead" || m.Health == "left" {
 			reports[i].Problem = "the node is down"

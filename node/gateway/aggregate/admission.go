@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -103,7 +104,7 @@ func (a *admission) acquire(ctx context.Context, count int64) error {
 func (a *admission) afterTimeout(timeout time.Duration, f func()) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	began, polls := time.Now(), a.busyPolls.Load()
-	timer := time.AfterFunc(timeout, func() {
+	timer := task.AfterFunc(timeout, func() {
 		for polls != a.busyPolls.Load() && time.Since(began) < maxBusyTimeout {
 			polls = a.busyPolls.Load()
 			if retry.Sleep(ctx, timeout) != nil {
@@ -138,7 +139,7 @@ func (a *admission) admitIfIdle() bool {
 
 // begin counts an admitted fetch until end is called, or for maxPartTime.
 func (a *admission) begin() (end func()) {
-	timer := time.AfterFunc(maxPartTime, a.release)
+	timer := task.AfterFunc(maxPartTime, a.release)
 	return func() {
 		if timer.Stop() {
 			a.release()

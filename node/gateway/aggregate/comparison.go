@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
@@ -104,10 +105,10 @@ func (c comparison) follow(ctx context.Context, cell *catalog.Cell) catalog.Stat
 		end := c.admission.begin()
 		q.Changed = max(q.Changed, c.news.latest())
 		fetch, _ := c.catalog.Entries.Fetch(ctx, q, c.fetcher(c.target, q, 0))
-		go func() {
+		task.Go(func() {
 			defer end()
 			<-fetch.Done
-		}()
+		})
 	}
 	return status
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"crypto/sha256"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
@@ -76,7 +76,7 @@ func (d *detector) check(ctx context.Context) (changed []string) {
 		return nil
 	}
 	// The comparison needs a deep stack, which the goroutine of every idle stream would otherwise keep.
-	var comparing sync.WaitGroup
+	var comparing task.WaitGroup
 	comparing.Go(func() { changed = d.compare(ctx) })
 	comparing.Wait()
 	return changed
@@ -153,11 +153,11 @@ func (d *detector) watchAccounts(ctx context.Context) {
 	}
 	watch := d.state.Read().WatchAccounts(user)
 	d.accounts = &watch
-	go func() {
+	task.Go(func() {
 		if watch.Wait(ctx) == nil {
 			d.wakeDetector()
 		}
-	}()
+	})
 }
 
 func (d *detector) checkAgainAt(t time.Time) {
@@ -178,10 +178,10 @@ func (a *Aggregate) Run(ctx context.Context) {
 		a.watchers.wakeAll()
 		changed, cancel := context.WithCancel(ctx)
 		for _, w := range append([]raftfsm.Watch{view.WatchAgents(), view.WatchStops()}, rules...) {
-			go func() {
+			task.Go(func() {
 				_ = w.Wait(changed)
 				cancel()
-			}()
+			})
 		}
 		<-changed.Done()
 		cancel()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -45,7 +46,7 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 	giveUp := func() { cancel(errSlow) }
 	switch _, isSlow := r.slow.Get(d.callersKey()); {
 	case isSlow:
-		defer time.AfterFunc(slowTimeout, giveUp).Stop()
+		defer task.AfterFunc(slowTimeout, giveUp).Stop()
 	case d.query.Key.Method == "server/discover":
 		defer r.admission.afterTimeout(handshakeTimeout, giveUp)()
 	default:
@@ -77,7 +78,7 @@ func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, deman
 		return nil, context.Cause(ctx)
 	}
 	slots := make(chan struct{}, maxParallel)
-	var loading sync.WaitGroup
+	var loading task.WaitGroup
 	for i, d := range due {
 		isAdmitted := admitted > 0
 		admitted--
@@ -88,7 +89,7 @@ func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, deman
 			slots <- struct{}{}
 			release := sync.OnceFunc(func() { <-slots })
 			defer release()
-			defer time.AfterFunc(slotTimeout, release).Stop()
+			defer task.AfterFunc(slotTimeout, release).Stop()
 			results[i] = r.loadInTime(ctx, d)
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // maxGapPause limits the work that a proxy causes by cutting every client's quiet stream each minute.
@@ -29,9 +30,9 @@ func (g *gapReports) schedule(ctx context.Context, report func()) {
 	delay := max(g.pauseUntil.Sub(now), 0)
 	g.reported = now.Add(delay)
 	g.pauseUntil = g.reported.Add(retry.Delay(minGapPause, maxGapPause, g.count))
-	go func() {
+	task.Go(func() {
 		if retry.Sleep(ctx, delay) == nil {
 			report()
 		}
-	}()
+	})
 }

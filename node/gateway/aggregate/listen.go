@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
@@ -209,5 +210,5 @@ func (s *subscription) startOwn(ctx context.Context, u *raftfsm.Upstream) {
 	own := &ownStream{subscription: s, upstream: u.Name, began: time.Now()}
 	own.ctx, own.cancel = context.WithCancel(ctx)
 	s.own[u.Name] = own
-	go s.keepListening(own.ctx, u, own)
+	task.Go(func() { s.keepListening(own.ctx, u, own) })
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -41,12 +42,12 @@ func startWatcher(all *watchers, key watcherKey) *watcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watcher{all: all, key: key, cancel: cancel, reopened: make(chan struct{}, 1)}
 	w.ready, w.setReady = context.WithTimeout(ctx, handshakeTimeout)
-	go w.closeGaps(ctx)
-	go func() {
+	task.Go(func() { w.closeGaps(ctx) })
+	task.Go(func() {
 		if u, ok := all.aggregate.state.Read().Upstream(key.upstream); ok { // otherwise its members are about to leave
 			all.aggregate.keepListening(ctx, u, w)
 		}
-	}()
+	})
 	return w
 }
 

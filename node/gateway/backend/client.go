@@ -22,6 +22,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pacing"
@@ -330,7 +331,7 @@ func Discard(resp *http.Response) {
 	}
 	if !isAtEnd {
 		const maxRest, maxWait = 64 << 10, 200 * time.Millisecond
-		defer time.AfterFunc(maxWait, func() { _ = resp.Body.Close() }).Stop()
+		defer task.AfterFunc(maxWait, func() { _ = resp.Body.Close() }).Stop()
 		_, _ = io.CopyN(io.Discard, rest, maxRest)
 	}
 	_ = resp.Body.Close()

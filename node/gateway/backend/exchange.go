@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -108,12 +109,12 @@ func (s *Session) start(ctx context.Context, p *permit.Permit, id jsontext.Value
 	s.router.addExchange(x)
 	// Send in a goroutine, because the upstream may ask for input on the session's GET stream, and wait for the answer, before it sends the
 	// response headers.
-	go x.run(out)
+	task.Go(func() { x.run(out) })
 	return x
 }
 
 func (x *Exchange) bind(ctx context.Context) {
-	x.unbind = context.AfterFunc(ctx, func() { x.cancel(context.Cause(ctx)) })
+	x.unbind = task.AfterDone(ctx, func() { x.cancel(context.Cause(ctx)) })
 }
 
 // canAsk reports whether the exchange's response can carry a request to the client.
@@ -286,7 +287,8 @@ func (x *Exchange) End() {
 	}
 	if !x.finished.Load() && x.permit.Delivery().MayBeRunning() {
 		params := mcp.Object{{Name: "requestId", Value: x.ID}, {Name: "reason", Value: mcp.Quote("the caller went away")}}
-		go x.Session.cleanUp(&x.permit.Permit, x.Session.request(nil, methodCancelled, params.JSON()))
+		cancellation := x.Session.request(nil, methodCancelled, params.JSON())
+		task.Go(func() { x.Session.cleanUp(&x.permit.Permit, cancellation) })
 	}
 }
 
@@ -330,7 +332,7 @@ func (c *Client) Suspend(key string, x *Exchange, pending *mcp.Message) error {
 	if !c.suspended.Add(key, x) {
 		return errTooManySuspended
 	}
-	context.AfterFunc(ctx, func() { c.suspended.Drop(key) })
+	task.AfterDone(ctx, func() { c.suspended.Drop(key) })
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -27,7 +28,7 @@ func readForbidden(resp *http.Response) error {
 	if hasUnknownEncoding(resp) {
 		return &pipeline.ForbiddenError{}
 	}
-	defer time.AfterFunc(explanationTimeout, func() { _ = resp.Body.Close() }).Stop()
+	defer task.AfterFunc(explanationTimeout, func() { _ = resp.Body.Close() }).Stop()
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxExplanation)) // what has arrived is better than nothing
 	return &pipeline.ForbiddenError{Excerpt: excerpt(mcp.MediaType(resp.Header), body)}
 }

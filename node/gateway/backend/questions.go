@@ -9,6 +9,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
@@ -79,7 +80,7 @@ func (s *Session) AwaitResponse(ids mcp.RequestIDs, response <-chan *mcp.Message
 		forget()
 		return
 	}
-	go func() {
+	task.Go(func() {
 		defer q.awaited.Add(-1)
 		defer forget()
 		ctx, cancel := context.WithTimeout(s.ctx, session.InputTimeout)
@@ -92,5 +93,5 @@ func (s *Session) AwaitResponse(ids mcp.RequestIDs, response <-chan *mcp.Message
 		case <-cancelled:
 		case <-ctx.Done():
 		}
-	}()
+	})
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // router finds a way to the client for the messages that an upstream sends on a session's GET stream: a call in flight, or the client's
@@ -83,7 +85,7 @@ func (r *router) removeStream(o *outlet) {
 func (r *router) rerouteLocked(ended *outlet) {
 	for _, request := range ended.requests {
 		if !r.placeLocked(request) {
-			go request.decline()
+			task.Go(request.decline)
 		}
 	}
 	ended.requests = nil

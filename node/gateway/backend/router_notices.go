@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -57,7 +58,7 @@ func (r *router) routeNotice(m *mcp.Message, body []byte) {
 	}
 	r.notices.add(n)
 	if r.noticeExpiry == nil {
-		r.noticeExpiry = time.AfterFunc(maxNoticeAge, r.expireNotices)
+		r.noticeExpiry = task.AfterFunc(maxNoticeAge, r.expireNotices)
 	}
 	if to != nil {
 		signal(to.ready)

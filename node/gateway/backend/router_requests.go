@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 )
 
@@ -72,7 +73,7 @@ func (r *router) placeLocked(request *upstreamRequest) bool {
 		return false
 	}
 	r.held = append(r.held, request)
-	go r.declineIfUnclaimed(request)
+	task.Go(func() { r.declineIfUnclaimed(request) })
 	return true
 }
 
@@ -97,7 +98,7 @@ func (r *router) offerLocked(request *upstreamRequest) bool {
 func (r *router) releaseHeldLocked() {
 	r.held = slices.DeleteFunc(r.held, r.offerLocked)
 	if r.owesRoots.Swap(false) {
-		go r.session.notifyRootsChanged()
+		task.Go(r.session.notifyRootsChanged)
 	}
 }
 

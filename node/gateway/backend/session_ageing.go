@@ -12,6 +12,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -56,12 +57,12 @@ func (s *Session) replace(ctx context.Context, p *permit.Permit) {
 		wait, endWait := context.WithTimeout(s.ctx, replaceTimeout)
 		r.wait = wait
 		own := p.Detach()
-		go func() {
+		task.Go(func() {
 			defer endWait()
 			defer s.Release()
 			defer own.Close()
 			s.openSuccessor(&own.Permit)
-		}()
+		})
 	}
 	wait := r.wait
 	r.mu.Unlock()
@@ -73,7 +74,7 @@ func (s *Session) replace(ctx context.Context, p *permit.Permit) {
 func (s *Session) openSuccessor(p *permit.Permit) {
 	ctx, cancel := context.WithTimeout(p.Context(), successorTimeout)
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
+	defer task.AfterDone(s.ctx, cancel)()
 	successor, err := opener{ctx, s.client, p}.Open(s.key)
 	if err != nil {
 		s.replacing.mu.Lock()
@@ -134,7 +135,7 @@ func (a *awaitedPages) add(key pageKey, page *awaitedPage) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.byKey[key] = append(a.byKey[key], page)
-	time.AfterFunc(pageTimeout, func() {
+	task.AfterFunc(pageTimeout, func() {
 		if s := a.remove(key, func(other *awaitedPage) bool { return other == page }); s != nil {
 			s.Release()
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -30,7 +31,7 @@ type cleanup struct {
 	cancel context.CancelFunc
 
 	mu       sync.Mutex // keeps end from adding to deleting while finish waits
-	deleting sync.WaitGroup
+	deleting task.Background
 }
 
 type relayedSessionKey struct {
@@ -69,7 +70,7 @@ func (c *cleanup) end(s *Session) {
 }
 
 func (c *cleanup) finish() {
-	defer time.AfterFunc(stopTimeout, c.cancel).Stop()
+	defer task.AfterFunc(stopTimeout, c.cancel).Stop()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.deleting.Wait()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // The pause between two rounds of updates grows in this range, because some servers end each GET stream at once.
@@ -30,7 +31,7 @@ func (s *sessionStream) endGapLocked() {
 		}
 	}
 	if owesUpdates && s.gaps.timer == nil {
-		s.gaps.timer = time.AfterFunc(max(time.Until(s.gaps.pauseUntil), 0), s.sendGapUpdates)
+		s.gaps.timer = task.AfterFunc(max(time.Until(s.gaps.pauseUntil), 0), s.sendGapUpdates)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -50,7 +51,7 @@ func (s *sessionStream) addKeeper(p *permit.Permit) {
 	l.ctx, l.cancel = context.WithCancelCause(own.Context())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	context.AfterFunc(l.ctx, func() {
+	task.AfterDone(l.ctx, func() {
 		s.leave(l)
 		own.Close()
 	})

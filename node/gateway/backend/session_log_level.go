@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 )
 
@@ -52,7 +53,7 @@ func (l *logLevel) noteAnswered(level string) {
 
 // SetLogLevel passes a client's new level on to the sessions that were opened for the client's session.
 func (c *Client) SetLogLevel(ctx context.Context, clientSession, level string) {
-	var sending sync.WaitGroup
+	var sending task.Background
 	for _, s := range c.sessions.OfClient(clientSession) {
 		if s.hasOneClient() && s.announces(methodSetLevel) {
 			s.logLevel.want(func() string { return level }, true)
@@ -60,10 +61,10 @@ func (c *Client) SetLogLevel(ctx context.Context, clientSession, level string) {
 		}
 	}
 	ctx, done := context.WithTimeout(ctx, setLevelWait)
-	go func() {
+	task.Go(func() {
 		defer done()
 		sending.Wait()
-	}()
+	})
 	<-ctx.Done()
 }
 

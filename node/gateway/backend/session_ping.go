@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
@@ -41,7 +42,7 @@ func (c *Client) PingIfAsked(req *pipeline.Request, replacement *Session, respon
 	if delay == 0 || s == nil || s.IsStateless() || s.isPinging.Swap(true) {
 		return
 	}
-	go func() {
+	task.Go(func() {
 		defer s.isPinging.Store(false)
 		for failures := 0; delay > 0 && failures < maxPingFailures && retry.Sleep(c.cleanup.ctx, delay) == nil; {
 			var err error
@@ -51,7 +52,7 @@ func (c *Client) PingIfAsked(req *pipeline.Request, replacement *Session, respon
 				delay = pingRetryDelay
 			}
 		}
-	}()
+	})
 }
 
 // ping returns the delay before the next ping.

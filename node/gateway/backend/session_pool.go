@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
@@ -71,7 +72,7 @@ func (c *Client) Replacement(ctx context.Context, p *permit.Permit) (*Session, e
 	}
 	s, err := c.Session(ctx, p)
 	if err == nil {
-		context.AfterFunc(p.Context(), s.Release)
+		task.AfterDone(p.Context(), s.Release)
 	}
 	return s, err
 }

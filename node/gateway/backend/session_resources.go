@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -84,7 +85,7 @@ func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource, deadl
 	waiting, cancel := context.WithDeadline(l.ctx, deadline)
 	defer cancel()
 	answered := make(chan error)
-	go func() {
+	task.Go(func() {
 		failed, err := r.subscribeAll(l, wanted)
 		select {
 		case answered <- err:
@@ -97,7 +98,7 @@ func (r *resourceSubscriptions) subscribe(l *listener, wanted []*resource, deadl
 		if errors.Is(err, pipeline.ErrCredentialRefused) {
 			l.cancel(errCredentialReplaced)
 		}
-	}()
+	})
 	select {
 	case err = <-answered:
 	case <-waiting.Done():
@@ -128,7 +129,7 @@ func (r *resourceSubscriptions) subscribeAll(l *listener, wanted []*resource) (f
 	for started, finished := 0, 0; finished < len(wanted); finished++ {
 		for ; started < len(wanted) && started-finished < maxParallelSubscribes; started++ {
 			one := wanted[started]
-			go func() { results <- outcome{one, r.subscribeOne(l, one)} }()
+			task.Go(func() { results <- outcome{one, r.subscribeOne(l, one)} })
 		}
 		select {
 		case result := <-results:
@@ -214,7 +215,7 @@ func (r *resourceSubscriptions) release(p *permit.Permit, wanted []*resource) {
 		}
 	}
 	if len(unwanted) > 0 {
-		time.AfterFunc(unsubscribeDelay, func() {
+		task.AfterFunc(unsubscribeDelay, func() {
 			for _, one := range unwanted {
 				r.unsubscribeIfDue(p, one)
 			}

@@ -6,6 +6,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 )
 
@@ -14,7 +15,7 @@ const methodListRoots, methodRootsChanged = "roots/list", "notifications/roots/l
 // NotifyRootsChanged passes a client's notification on to the sessions that were opened for the client's session.
 func (c *Client) NotifyRootsChanged(clientSession string) {
 	for _, s := range c.sessions.OfClient(clientSession) {
-		go s.notifyRootsChanged()
+		task.Go(s.notifyRootsChanged)
 	}
 }
 

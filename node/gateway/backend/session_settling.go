@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -70,7 +71,7 @@ func (t *settling) probe(reader *listener, hasStream bool) {
 		if !h.asksForRoots && time.Since(h.probedAt) >= probeInterval {
 			h.probedAt = time.Now()
 			if hasStream && t.session.declaresRoots() {
-				go t.sendProbe(reader)
+				task.Go(func() { t.sendProbe(reader) })
 			}
 		}
 	})
@@ -120,7 +121,7 @@ func (t *settling) noteResponse(body []byte) {
 	defer t.mu.Unlock()
 	isFinal := m.Error == nil || t.rootsTimeout != nil // after an earlier refusal, the first call makes the upstream ask again
 	if isFinal && slices.ContainsFunc(t.rootsRequests, func(id jsontext.Value) bool { return mcp.SameID(id, m.ID) }) {
-		time.AfterFunc(rootsHeadStart, t.endRoots)
+		task.AfterFunc(rootsHeadStart, t.endRoots)
 	}
 }
 
@@ -130,7 +131,7 @@ func (t *settling) wait(x *Exchange) {
 	if t.awaitsRoots() && x.canAsk() && x.permit.Request().IsAboutItem() {
 		t.mu.Lock()
 		if t.rootsTimeout == nil {
-			t.rootsTimeout = time.AfterFunc(settleTime, t.giveUpRoots)
+			t.rootsTimeout = task.AfterFunc(settleTime, t.giveUpRoots)
 		}
 		t.mu.Unlock()
 		awaitEither(x.ctx, t.roots)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 )
 
@@ -120,7 +121,7 @@ func (s *sessionStream) joinLocked(l *listener) {
 	s.listeners[l] = struct{}{}
 	if !s.reading {
 		s.reading = true
-		go s.read()
+		task.Go(s.read)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -109,7 +110,7 @@ func (m *member) join() {
 		s = &sharedStream{capabilities: capabilities, members: map[*member]struct{}{}}
 		s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(m.ctx))
 		all.streams[m.key][capabilities] = s
-		go func() { s.cancel(m.run(s)) }()
+		task.Go(func() { s.cancel(m.run(s)) })
 	}
 	if s.acknowledgement != nil {
 		m.queue <- *s.acknowledgement
@@ -144,11 +145,11 @@ func (m *member) run(s *sharedStream) error {
 	}
 	closePermit := sync.OnceFunc(own.Close)
 	defer closePermit()
-	defer context.AfterFunc(own.Context(), closePermit)()
+	defer task.AfterDone(own.Context(), closePermit)()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(own.Context()))
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	detach := context.AfterFunc(own.Context(), cancel)
+	defer task.AfterDone(s.ctx, cancel)()
+	detach := task.AfterDone(own.Context(), cancel)
 	params := mcp.Object{{Name: "notifications", Value: mcp.ListenFilter(m.lists, nil, nil).JSON()}}
 	envelope := own.Request().Envelope()
 	envelope.Capabilities = jsontext.Value(s.capabilities)

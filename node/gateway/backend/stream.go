@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -213,7 +214,7 @@ func (r *StallReader) Read(p []byte) (int, error) {
 		return 0, err
 	}
 	if r.timer == nil {
-		r.timer = time.AfterFunc(stallTimeout, func() { _ = r.Body.Close() })
+		r.timer = task.AfterFunc(stallTimeout, func() { _ = r.Body.Close() })
 	} else {
 		r.timer.Reset(stallTimeout)
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -44,7 +46,7 @@ func (p *Pace) Begin(isCharged bool) {
 	p.began, p.isCharged = time.Now(), isCharged
 	switch {
 	case p.timer == nil:
-		p.timer = time.AfterFunc(paceInterval, p.check)
+		p.timer = task.AfterFunc(paceInterval, p.check)
 	case !p.isArmed:
 		p.timer.Reset(paceInterval)
 	}

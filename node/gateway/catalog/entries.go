@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
@@ -104,7 +105,7 @@ func (all *Entries) Fetch(ctx context.Context, q Query, fetcher Fetcher) (_ *Fet
 		ctx = context.WithoutCancel(ctx)
 	}
 	all.running[fetcher.Caller]++
-	go all.run(ctx, e, f, q.Cause, fetcher)
+	task.Go(func() { all.run(ctx, e, f, q.Cause, fetcher) })
 	return f, true
 }
 

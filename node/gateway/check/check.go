@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -187,7 +188,7 @@ func (e *Error) Error() string {
 // Run asks all selected services concurrently, and waits for each decision.
 func (e *Engine) Run(ctx context.Context, selected Selection, call *Call) (outcome Outcome) {
 	verdicts := make([]verdict, len(selected))
-	var running sync.WaitGroup
+	var running task.WaitGroup
 	for i, s := range selected {
 		running.Go(func() { verdicts[i] = s.decide(ctx, call, e.durations) })
 	}

@@ -3,6 +3,8 @@ package downstream
 import (
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // maxAcceptanceWait limits how long a result is held back, since an upstream may send the 202 only after the result has been read.
@@ -31,7 +33,7 @@ func (a *Acceptances) Begin(session string) (end func()) {
 			delete(a.pending, session)
 		}
 	}
-	return func() { time.AfterFunc(responseHeadStart, release) }
+	return func() { task.AfterFunc(responseHeadStart, release) }
 }
 
 // Wait blocks while the client of a session may not have read the status of its latest answer. session is empty if there is none.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
@@ -46,14 +47,14 @@ func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, 
 		uris := slices.DeleteFunc(client.URIs(), func(uri string) bool { return !server.MayRead(req, uri) })
 		sources := &feeds{running: map[*feed]struct{}{}}
 		one, cancel := context.WithCancel(context.WithValue(ctx, feedsKey{}, sources))
-		go func() {
+		task.Go(func() {
 			select {
 			case <-changed:
 				sources.drain()
 				cancel()
 			case <-one.Done():
 			}
-		}()
+		})
 		err := listenOnce(one, req, out, uris, server, func() { client.NoteApplied(changed) })
 		cancel()
 		select {

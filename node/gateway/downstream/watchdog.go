@@ -1,15 +1,16 @@
 package downstream
 
 import (
-	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // watchdog breaks off a read or a write that takes too long. It replaces a deadline, because setting and clearing one on an HTTP/2 stream
 // costs as much as a small read or write. The zero value is ready to use.
 type watchdog struct {
 	timer    *time.Timer
-	expiring sync.WaitGroup
+	expiring task.Background
 }
 
 type interrupter interface{ Interrupt() }
@@ -21,7 +22,7 @@ func (d *watchdog) start(timeout time.Duration, target interrupter) {
 		d.timer.Reset(timeout)
 		return
 	}
-	d.timer = time.AfterFunc(timeout, func() {
+	d.timer = task.AfterFunc(timeout, func() {
 		defer d.expiring.Done()
 		target.Interrupt()
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -98,7 +99,7 @@ func (w *Writer) KeepAlive() {
 
 func (w *Writer) armLocked(after time.Duration) {
 	if w.keepAlive == nil {
-		w.keepAlive = time.AfterFunc(after, w.sendKeepAlive)
+		w.keepAlive = task.AfterFunc(after, w.sendKeepAlive)
 	} else {
 		w.keepAlive.Reset(after)
 	}

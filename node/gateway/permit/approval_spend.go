@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -100,7 +101,7 @@ func (p *Permit) ReportOutcome(out *pipeline.Response, failure error) {
 		report.Outcome = approval.Succeeded
 	}
 	cfg := &p.authority.cfg
-	go func() {
+	task.Go(func() {
 		held.mu.Lock()
 		mayBeSpent := held.mayBeSpent
 		held.mu.Unlock()
@@ -110,5 +111,5 @@ func (p *Permit) ReportOutcome(out *pipeline.Response, failure error) {
 		if err := cfg.Approvals.Report(context.Background(), report); err != nil && !errors.Is(err, approval.ErrNotUsable) {
 			cfg.Logger.Warn("the outcome of an approved call could not be recorded", "approval", report.ID, "error", err)
 		}
-	}()
+	})
 }

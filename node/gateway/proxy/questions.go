@@ -7,6 +7,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
@@ -47,7 +48,7 @@ func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeli
 		return err
 	}
 	cancelled := x.Questions().Add(mcp.RequestIDs{Upstream: m.ID, Client: asked.id})
-	go func() {
+	task.Go(func() {
 		defer asked.forget()
 		ctx, cancel := context.WithTimeout(x.Context(), session.InputTimeout)
 		defer cancel()
@@ -60,7 +61,7 @@ func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeli
 		case <-ctx.Done():
 		}
 		_ = x.Respond(body) // ignore the error: if the upstream is unreachable, the call's own stream fails too
-	}()
+	})
 	return nil
 }
 

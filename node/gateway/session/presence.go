@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // departureDelay is how long a client may have neither a stream nor a call before it counts as gone. Clients reconnect within seconds.
@@ -70,7 +72,7 @@ func (p *Presence) add(counter *int, delta int) {
 	default:
 		p.state, p.leavingSince = leaving, time.Now()
 		if p.timer == nil {
-			p.timer = time.AfterFunc(departureDelay, p.departIfDue)
+			p.timer = task.AfterFunc(departureDelay, p.departIfDue)
 		} else {
 			p.timer.Reset(departureDelay)
 		}

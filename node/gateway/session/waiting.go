@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -52,7 +54,7 @@ func (w *Waiting[C]) Add(key string, call C) bool {
 		w.limit.noteRefusal()
 		return false
 	}
-	w.calls[key] = waiter[C]{call, time.AfterFunc(InputTimeout, func() { w.Drop(key) })}
+	w.calls[key] = waiter[C]{call, task.AfterFunc(InputTimeout, func() { w.Drop(key) })}
 	w.perCaller[caller]++
 	return true
 }
@@ -87,7 +89,7 @@ func (w *Waiting[C]) Close() {
 	w.mu.Lock()
 	keys := slices.Collect(maps.Keys(w.calls))
 	w.mu.Unlock()
-	var dropping sync.WaitGroup
+	var dropping task.Background
 	for _, key := range keys {
 		dropping.Go(func() { w.Drop(key) })
 	}

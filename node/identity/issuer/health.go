@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -138,7 +139,7 @@ func (h *Health) Run(ctx context.Context) {
 // Recheck repeats the requests that have failed, so that their conditions clear without traffic.
 func (h *Health) Recheck(ctx context.Context) {
 	_, results := h.current()
-	var checks sync.WaitGroup
+	var checks task.WaitGroup
 	for key, r := range results {
 		upstream := raftfsm.IdentityUpstream(key.provider)
 		credential := raftfsm.CredentialID(upstream, raftfsm.SubjectGateway)

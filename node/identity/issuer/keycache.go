@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -106,10 +107,11 @@ func (s *source) inherit(old *source) {
 	s.startFetch(context.Background(), s.now(), false)
 	wait, cancel := context.WithTimeout(context.Background(), recheckWait)
 	s.rechecked = wait.Done()
-	go func(fetchDone <-chan struct{}) {
+	fetchDone := s.fetchDone
+	task.Go(func() {
 		<-fetchDone
 		cancel()
-	}(s.fetchDone)
+	})
 }
 
 // verify checks a signature with the issuer's keys, and returns the issuer's metadata. It never uses keys that the token's header contains
@@ -206,7 +208,7 @@ func (s *source) startFetch(ctx context.Context, now time.Time, forToken bool) {
 	fetchDone := make(chan struct{})
 	s.fetchDone, s.attemptTime = fetchDone, now
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
-	go func() {
+	task.Go(func() {
 		defer cancel()
 		metadata, err := s.discover(ctx)
 		if err == nil {
@@ -233,5 +235,5 @@ func (s *source) startFetch(ctx context.Context, now time.Time, forToken bool) {
 		s.failures = 0
 		s.err = nil
 		s.onFetched(nil)
-	}()
+	})
 }

@@ -11,12 +11,12 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-json-experiment/json/jsontext"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -100,7 +100,7 @@ func (f RefreshFollower) Run(ctx context.Context) {
 
 // updateAll updates the sign-ins that are due, and returns those whose claims must be read again. The error is that of a write.
 func (f RefreshFollower) updateAll(ctx context.Context, all []refreshedSignIn) ([]refreshedSignIn, error) {
-	var updates errgroup.Group
+	var updates task.ErrGroup
 	updates.SetLimit(maxConcurrentUpdates)
 	for i := range all {
 		if s := &all[i]; !f.Login.now().Before(s.retryAt) {

@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -68,10 +69,10 @@ func (k *Keys) Run(ctx context.Context) {
 		}
 		health.ReportJob(ctx, err)
 		pause, cancel := context.WithTimeout(ctx, checkInterval)
-		go func() {
+		task.Go(func() {
 			_ = rings.Wait(pause)
 			cancel()
-		}()
+		})
 		_ = upstreams.Wait(pause)
 		cancel()
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // collectTimeout limits how long a console page waits for other nodes' reports, and forecastTimeout how long an examination
@@ -57,7 +58,7 @@ func Share(
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		var mu sync.Mutex
-		var asking sync.WaitGroup
+		var asking task.WaitGroup
 		reports := map[string]*Report{}
 		for _, m := range c.Members() {
 			if m.Health == "dead" || m.Health == "left" {

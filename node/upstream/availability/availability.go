@@ -12,9 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -168,7 +167,7 @@ type Probe func(context.Context, *raftfsm.Upstream) (status int, err error)
 
 // Recheck probes the upstreams that need attention, except those under an emergency stop. It also drops the records of deleted upstreams.
 func (t *Tracker) Recheck(ctx context.Context, view raftfsm.View, probe Probe, now time.Time) {
-	var probes errgroup.Group
+	var probes task.ErrGroup
 	probes.SetLimit(maxProbes)
 	for key := range t.records.Range {
 		name, _ := key.(string)

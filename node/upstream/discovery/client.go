@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"golang.org/x/sync/singleflight"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -62,7 +62,7 @@ type Client struct {
 	reader    oauthmeta.Reader
 
 	servers     *lru.Cache[string, ServerMetadata] // cached authorization server metadata, by issuer
-	lookups     singleflight.Group
+	lookups     task.Flights[ServerMetadata]
 	lookupSlots *semaphore.Weighted // limits the lookups in flight
 }
 

@@ -61,8 +61,9 @@ func (c *Client) Server(ctx context.Context, issuer string) (ServerMetadata, err
 	if m, ok := c.servers.Get(issuer); ok {
 		return m, nil
 	}
+	discover := func() (ServerMetadata, error) { return c.discover(context.WithoutCancel(ctx), issuer) }
 	select {
-	case result := <-c.lookups.DoChan(issuer, func() (any, error) { return c.discover(context.WithoutCancel(ctx), issuer) }):
+	case result := <-c.lookups.DoChan(issuer, discover):
 		return result.Val.(ServerMetadata), result.Err
 	case <-ctx.Done():
 		return ServerMetadata{}, fmt.Errorf("wait for the metadata of issuer %s: %w", quote(issuer), context.Cause(ctx))

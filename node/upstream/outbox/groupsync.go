@@ -1,6 +1,10 @@
 package outbox
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
+)
 
 // syncGroup lets concurrent operations share one fsync of the directory.
 //
@@ -35,7 +39,7 @@ func (g *syncGroup) commit(began uint64) error {
 	r := g.next
 	if !g.running {
 		g.running = true
-		go g.run()
+		task.Go(g.run)
 	}
 	g.mu.Unlock()
 

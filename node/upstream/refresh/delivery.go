@@ -6,9 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -149,7 +148,7 @@ func (r *Refresher) Settle(ctx context.Context) error {
 	if err := r.catchUp(ctx); err != nil {
 		return err
 	}
-	var work errgroup.Group
+	var work task.ErrGroup
 	work.SetLimit(maxConcurrentDeliveries)
 	// Find the refreshes that were never sent first. Delivering an outcome removes its journal entry, possibly before this node's state shows
 	// that the refresh has ended, and it would then look unsent.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -239,7 +240,7 @@ func (r *Refresher) start(ctx context.Context, q *queue, t *ticket, c *raftfsm.C
 		}
 		// Free the concurrency slot after the deadline, so that a refresh whose outcome cannot be committed does not hold up other
 		// credentials.
-		defer time.AfterFunc(deadline, release).Stop()
+		defer task.AfterFunc(deadline, release).Stop()
 		// The credential leaves the queue as soon as its refresh has begun, so that a request for yet another refresh is not dropped as a
 		// duplicate.
 		r.newAttempt(q, t, c).run(ctx, done)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -136,7 +137,7 @@ type Refresher struct {
 	process string          // distinguishes this process from earlier ones of the node
 	ctx     context.Context // the context of refreshes, which continue when the node loses leadership
 	stop    context.CancelFunc
-	work    sync.WaitGroup
+	work    task.Background
 	census  census
 
 	mu       sync.Mutex          // protects the following, and the lists of the queues

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -28,7 +28,7 @@ func pauseAfterScan(due int) time.Duration {
 func (r *Refresher) Run(ctx context.Context) {
 	r.census.expire()
 	defer r.clearQueues()
-	var background sync.WaitGroup
+	var background task.Background
 	defer background.Wait()
 	background.Go(func() { r.watchReuseRules(ctx) })
 	backoff := retry.Backoff{Min: time.Second, Max: maxStoreBackoff}

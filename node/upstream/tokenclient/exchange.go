@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -42,7 +44,7 @@ var (
 // exchange writes the request and reads one response, ignoring anything after it. The reply has the status whenever it is known, even with
 // an error.
 func exchange(ctx context.Context, conn net.Conn, message []byte) (reply, error) {
-	stop := context.AfterFunc(ctx, func() {
+	stop := task.AfterDone(ctx, func() {
 		_ = conn.SetWriteDeadline(time.Unix(1, 0))
 		_ = conn.SetReadDeadline(time.Now().Add(finalReadTimeout))
 	})

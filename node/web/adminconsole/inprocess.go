@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"runtime/debug"
 	"sync"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // inProcessOrigin is never dialled. It is an IP address because the gateway refuses unknown host names.
@@ -36,10 +38,10 @@ func (t *inProcess) RoundTrip(out *http.Request) (*http.Response, error) {
 	body, pipe := io.Pipe()
 	w := &pipedWriter{header: http.Header{}, pipe: pipe, head: make(chan *http.Response, 1)}
 	ended := make(chan struct{})
-	go func() {
+	task.Go(func() {
 		defer close(ended)
 		t.serve(w, r)
-	}()
+	})
 	resp := <-w.head
 	resp.Request, resp.Body = out, pipedBody{body, cancel, ended}
 	if r.Method != http.MethodGet {

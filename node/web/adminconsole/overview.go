@@ -5,10 +5,10 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -19,7 +19,7 @@ import (
 func overviewPage(q *request) error {
 	const few = 8
 	ctx, cancel := context.WithTimeout(q.ctx, 3*time.Second)
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	defer asking.Wait()
 	defer cancel()
 	var examined api.Health

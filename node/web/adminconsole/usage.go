@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 )
@@ -100,7 +100,7 @@ func usagePage(q *request) error {
 	}
 	var views [3]usageView
 	var errs [3]error
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for i, by := range []string{"agent", "upstream", "tool"} {
 		v := &views[i]
 		v.Query, v.Query.By = query, by

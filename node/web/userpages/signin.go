@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 )
 
@@ -69,7 +69,7 @@ func (c *Handler) providers(ctx context.Context, returnTo string, other bool) (l
 	}
 	all := slices.Collect(c.store.Read().IdentityProviders())
 	offered := make([]bool, len(all))
-	var asking sync.WaitGroup
+	var asking task.WaitGroup
 	for i, p := range all {
 		asking.Go(func() { offered[i] = len(all) == 1 || c.signIn.OffersSignIn(ctx, p) })
 	}
