@@ -101,7 +101,7 @@ func newMergeReader(ctx context.Context, state *raftfsm.State, r *raftInstance, 
 		if snap.Index() > m.meta.Index {
 			return errors.New("restore a backup: too many writes arrived during the restore: try again")
 		}
-		task.Go(func() { in.CloseWithError(snap.Write(in)) })
+		task.Go(func() { in.CloseWithError(task.Run(func() error { return snap.Write(in) })) })
 		return nil
 	}
 	return m

@@ -157,12 +157,12 @@ func (hc *historyCheck) askVoters(ctx context.Context, voters []string, index ui
 	for _, id := range voters {
 		task.Go(func() {
 			var p raftfsm.Point // stays zero if the voter cannot be asked
+			defer func() { answers <- p }()
 			if id == hc.id {
 				p, _ = hc.state.PointAt(index)
 			} else {
 				p, _ = ask[raftfsm.Point](ctx, hc.peerNet.peer, id, pathPoint, index)
 			}
-			answers <- p
 		})
 	}
 	votes := map[raftfsm.Point]int{}

@@ -121,7 +121,7 @@ func asJoiner(cfg JoinConfig, f func(*joiner) error) error {
 	// Accept the join protocol, so that other joining nodes see the certificate instead of an ALPN error.
 	j.sock.Handle(protocolJoin, http.NotFoundHandler(), true)
 	served := make(chan error, 1)
-	task.Go(func() { served <- j.sock.Serve() })
+	task.Go(func() { served <- task.Run(j.sock.Serve) })
 	defer func() {
 		_ = j.sock.Close()
 		<-served

@@ -67,8 +67,8 @@ func (ld *leadership) whileLeads(ctx context.Context, leader string) (context.Co
 func cancelAfter(ctx context.Context, wait func(context.Context)) (context.Context, context.CancelFunc) {
 	ctx, end := context.WithCancelCause(ctx)
 	task.Go(func() {
+		defer end(errLeaderChanged)
 		wait(ctx)
-		end(errLeaderChanged)
 	})
 	return ctx, func() { end(nil) }
 }

@@ -35,7 +35,7 @@ func (ll *leaderLoop) watchLeadership() {
 			if leads {
 				ctx, cancel := context.WithCancel(ll.ctx)
 				stop = cancel
-				term.Go(func() { ll.lead(ctx) })
+				term.Keep(ctx, ll.lead)
 			}
 		case <-ll.ctx.Done():
 			stop()

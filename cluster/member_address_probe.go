@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -44,7 +45,7 @@ func (ap *addressProber) confirm(ctx context.Context, m *raftfsm.Node, addr stri
 	}
 	ap.probes[m.ID] = addressProbe{running: true}
 	ap.work.Go(func() {
-		err := ap.probe(ctx, m.ID, probeRequest{Addr: addr, Key: m.KeyHash})
+		err := task.Run(func() error { return ap.probe(ctx, m.ID, probeRequest{Addr: addr, Key: m.KeyHash}) })
 		if err != nil && ctx.Err() == nil && (last.addr != addr || last.err == nil) {
 			ap.log.Warn("a node cannot be reached at its new address: its record keeps the old one", "node", m.ID, "error", err)
 		}
@@ -67,7 +68,7 @@ func (ap *addressProber) probe(ctx context.Context, id string, in probeRequest) 
 	results := make(chan error, len(voters))
 	for _, voter := range voters {
 		ap.work.Go(func() {
-			failure, err := ask[string](ctx, ap.peerNet.peer, voter, pathProbe, in)
+			failure, err := task.Get(func() (string, error) { return ask[string](ctx, ap.peerNet.peer, voter, pathProbe, in) })
 			if failure != "" {
 				err = fmt.Errorf("from node %s: %s", voter, failure)
 			}

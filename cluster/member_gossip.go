@@ -76,7 +76,7 @@ func (gs *gossiper) syncGossipKeys() error {
 	gs.gossip.Store(g)
 	watching, unwatch := context.WithCancel(gs.ctx)
 	gs.advertised, gs.unwatch = addr, unwatch
-	gs.work.Go(func() { gs.notifyReachable(watching, g) })
+	gs.work.Keep(watching, func(ctx context.Context) { gs.notifyReachable(ctx, g) })
 	const enough = 16 // how many members to contact; each of them reports all the others
 	addrs := gs.dir.GossipAddrs()
 	_, err = g.Join(gs.ctx, addrs[:min(enough, len(addrs))])

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // readiness returns the conditions that decide whether this node serves calls. Their messages are public.
@@ -84,4 +85,18 @@ func (rr *raftRunner) diskSpeed() []health.Condition {
 // startJob runs a job until the node shuts down. The job must call health.ReportJob.
 func (rp *replica) startJob(name string, run func(context.Context)) {
 	rp.work.Go(func() { rp.conditions.RunJob(rp.ctx, name, run) })
+}
+
+// startLoop runs a loop that has no condition of its own, and starts it again after a panic.
+func (rp *replica) startLoop(loop func()) {
+	rp.work.Keep(rp.ctx, func(context.Context) { loop() })
+}
+
+// startVital runs a loop that cannot start again, because it holds Raft's state or a socket. The node stops if the loop panics.
+func (rp *replica) startVital(in *task.Background, loop func()) {
+	in.Go(func() {
+		if err := task.Try(loop); err != nil {
+			rp.fail(err)
+		}
+	})
 }

@@ -69,6 +69,7 @@ func askNearestFirst[Out any](ctx context.Context, fw *forwarder, ask func(conte
 	var first voterReply[Out]
 	task.Go(func() {
 		defer close(replied)
+		defer task.Recover(&first.err)
 		first = ask(ctx, nearest)
 		if first.isFinal {
 			cancel()

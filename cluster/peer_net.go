@@ -121,7 +121,7 @@ func (pn *peerNet) pingInTurn(ctx context.Context, nodes []string) iter.Seq2[str
 		answers := make(chan answer, len(nodes))
 		for i, id := range nodes {
 			task.AfterFunc(time.Duration(i)*pingStagger, func() {
-				_, err := ask[struct{}](ctx, pn.calls, id, pathPresent, struct{}{})
+				_, err := task.Get(func() (struct{}, error) { return ask[struct{}](ctx, pn.calls, id, pathPresent, struct{}{}) })
 				answers <- answer{id, err}
 			})
 		}

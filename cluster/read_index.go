@@ -133,7 +133,7 @@ func (r *confirmRounds) confirm(ctx context.Context, life context.Context) (uint
 func (r *confirmRounds) begin(life context.Context, it *round) {
 	r.current = it
 	task.Go(func() {
-		it.index, it.err = r.ask(life)
+		it.index, it.err = task.Get(func() (uint64, error) { return r.ask(life) })
 		close(it.done)
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -77,12 +77,14 @@ func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.Reque
 	future := r.Apply(data, applyTimeout)
 	committed := make(chan error, 1)
 	task.Go(func() {
-		err := r.await(future)
+		var err error
+		defer func() { committed <- err }()
+		defer task.Recover(&err)
+		err = r.await(future)
 		w.awaited.remove(data)
 		if res, ok := future.Response().(raftfsm.Result); err == nil && ok && !res.Repeated {
 			w.announce(ctx, *commit, author, res) // run the callbacks even if the caller has stopped waiting
 		}
-		committed <- err
 	})
 	select {
 	case err = <-committed:

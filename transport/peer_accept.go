@@ -148,8 +148,8 @@ func (s *PeerSocket) serveConn(conn *quic.Conn) {
 		timer := task.AfterFunc(anonymousLifetime, func() { _ = conn.CloseWithError(codeDisconnected, "open for too long") })
 		defer timer.Stop()
 	}
+	defer func() { _ = conn.CloseWithError(0, "") }()
 	from.service.serve(conn, from)
-	_ = conn.CloseWithError(0, "")
 }
 
 // trackIncoming registers a connection, or returns the reason for refusing it.

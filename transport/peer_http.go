@@ -23,6 +23,7 @@ const peerHeaderBytes = 64 << 10
 // Handle serves HTTP/3 under an ALPN protocol name. It must be called before Serve. Clients of an anonymous protocol present no certificate
 // and are not verified. Their connections allow few concurrent calls and last at most a minute. The handler must limit body sizes.
 func (s *PeerSocket) Handle(protocol string, h http.Handler, anonymous bool) {
+	h = task.Handler(h)
 	server := &http3.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			filtered := &quicResponseWriter{ResponseWriter: w}
@@ -74,8 +75,8 @@ func serveHTTP3(server *http3.Server, conn *quic.Conn, streams int) {
 		select {
 		case slots <- struct{}{}:
 			work.Go(func() {
+				defer func() { <-slots }()
 				h3.HandleRequestStream(stream)
-				<-slots
 			})
 		default:
 			stream.CancelRead(quic.StreamErrorCode(http3.ErrCodeRequestRejected))

@@ -171,7 +171,7 @@ func (p *peerLinks) pending(key string) (*pendingLink, error) {
 		defer close(pending.done)
 		ctx, cancel := context.WithTimeout(p.ctx, peerDialTimeout)
 		defer cancel()
-		link, err := p.socket.dial(ctx, target)
+		link, err := task.Get(func() (*peerLink, error) { return p.socket.dial(ctx, target) })
 		pending.link, pending.err = link, err
 		if err != nil {
 			p.drop(key, pending)

@@ -151,7 +151,7 @@ func bind(config ServerConfig) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		handler:    config.Handler,
+		handler:    task.Handler(config.Handler),
 		altSvc:     altSvc(cmp.Or(config.AltPort, tcp.Addr().(*net.TCPAddr).Port)),
 		tcp:        tcp,
 		accepting:  config.Accepting,
@@ -262,9 +262,9 @@ func (s *Server) Serve() error {
 	failed := make(chan error, 2)
 	task.Go(func() {
 		defer close(s.quicServed)
-		failed <- s.quicServer.ServeListener(s.quicListener)
+		failed <- task.Run(func() error { return s.quicServer.ServeListener(s.quicListener) })
 	})
-	task.Go(func() { failed <- s.tcpServer.ServeTLS(s.tcp, "", "") })
+	task.Go(func() { failed <- task.Run(func() error { return s.tcpServer.ServeTLS(s.tcp, "", "") }) })
 
 	err := <-failed
 	if errors.Is(err, http.ErrServerClosed) {

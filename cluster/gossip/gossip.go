@@ -110,8 +110,8 @@ func start(cfg Config, list *memberlist.Config, every time.Duration) (*Gossip, e
 		g.cancel()
 		return nil, err
 	}
-	g.spawn(func() { g.every(every, g.refresh, func() { g.spread(spreadWait, false) }) })
-	g.spawn(func() {
+	g.work.Keep(g.ctx, func(context.Context) { g.every(every, g.refresh, func() { g.spread(spreadWait, false) }) })
+	g.work.Keep(g.ctx, func(context.Context) {
 		g.every(every, nil, func() {
 			g.roster.prune(g.isMember)
 			g.rejoin(every)

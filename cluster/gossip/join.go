@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -35,7 +37,7 @@ func (g *Gossip) Join(ctx context.Context, addrs []string) (reached int, err err
 		ok := g.spawn(func() {
 			select {
 			case slots <- struct{}{}:
-				results <- g.joinHost(ctx, addr)
+				results <- task.Run(func() error { return g.joinHost(ctx, addr) })
 				<-slots
 			case <-ctx.Done():
 			case <-g.ctx.Done():

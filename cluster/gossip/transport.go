@@ -54,8 +54,8 @@ func newTransport(ctx context.Context, inner *memberlist.NetTransport, label str
 	if label != "" {
 		t.header = append([]byte{labelMark, byte(len(label))}, label...)
 	}
-	t.forward.Go(t.forwardPackets)
-	t.forward.Go(t.forwardStreams)
+	t.forward.Keep(context.WithoutCancel(ctx), func(context.Context) { t.forwardPackets() })
+	t.forward.Keep(context.WithoutCancel(ctx), func(context.Context) { t.forwardStreams() })
 	return t
 }
 

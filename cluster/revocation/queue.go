@@ -79,7 +79,7 @@ func (l *sendQueue) run(ctx context.Context) {
 				task.Go(func() {
 					attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 					defer cancel()
-					results <- result{d, l.try(attempt, d)}
+					results <- result{d, task.Run(func() error { return l.try(attempt, d) })}
 				})
 			}
 			continue

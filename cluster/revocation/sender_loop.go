@@ -15,12 +15,16 @@ import (
 func (s *Sender) Run(ctx context.Context) {
 	var work task.Background
 	defer work.Wait()
-	work.Go(func() { s.leader.run(ctx) })
-	work.Go(func() { s.watch(ctx) })
-	work.Go(func() { s.retryWrites(ctx) })
+	work.Keep(ctx, s.leader.run)
+	work.Keep(ctx, s.watch)
+	work.Keep(ctx, s.retryWrites)
+	task.Keep(ctx, func(context.Context) { s.runRounds(ctx, &work) }) // the send queues outlast a round that panics
+}
+
+func (s *Sender) runRounds(ctx context.Context, work *task.Background) {
 	for {
 		changed := s.pending.Changed() // subscribe before reading, so that no change is missed
-		timer := time.After(s.round(ctx, &work))
+		timer := time.After(s.round(ctx, work))
 		select {
 		case <-changed:
 		case <-s.poked:
@@ -134,7 +138,7 @@ func (s *Sender) syncRoutes(ctx context.Context, work *task.Background, nodes []
 			func(d *delivery) bool { return s.needsPushTo(node, d) }, s.log)
 		ctx, stop := context.WithCancel(ctx)
 		s.routes[node] = &route{sendQueue: l, stop: stop}
-		work.Go(func() { l.run(ctx) })
+		work.Keep(ctx, l.run)
 	}
 }
 

@@ -6,13 +6,14 @@
 //   - The goroutine that waits for several parts: [WaitGroup] or [ErrGroup]. Callers that share one fetch: [Flights].
 //   - No goroutine: [Go], [AfterFunc], [AfterDone] or [Background]. A loop that must go on runs under [Keep].
 //
-// The process goes on after a panic, so a task releases its locks, slots and waiters with defer.
+// The process goes on after a panic, so a task releases its locks, slots and waiters with defer, or uses [Locked].
 package task
 
 import (
 	"context"
 	"log/slog"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
@@ -98,12 +99,23 @@ func Keep(ctx context.Context, loop func(context.Context)) {
 
 func runOnce(ctx context.Context, loop func(context.Context)) (hasReturned bool) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	defer func() {
+		if !hasReturned {
+			cancel()
+		}
+	}()
 	runDetached(func() {
 		loop(ctx)
 		hasReturned = true
 	})
 	return hasReturned
+}
+
+// Locked calls f while it holds l, for a part of a function where a deferred Unlock would come too late.
+func Locked(l sync.Locker, f func()) {
+	l.Lock()
+	defer l.Unlock()
+	f()
 }
 
 // Handler reports the panics of next like those of any task. It then aborts the response, as net/http does, because a part of it may have

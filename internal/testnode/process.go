@@ -150,7 +150,7 @@ func (o *Output) String() string {
 
 // Crash returns a Go program's output starting at a panic, fault or data race report, or "" if there is none.
 func Crash(output string) string {
-	for _, sign := range []string{"panic: ", "fatal error: ", "unexpected fault address", "DATA RACE", "goroutine "} {
+	for _, sign := range []string{"panic: ", "a task has panicked", "fatal error: ", "unexpected fault address", "DATA RACE", "goroutine "} {
 		if at := strings.Index(output, sign); at >= 0 {
 			return output[at:]
 		}

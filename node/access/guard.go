@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -245,7 +246,7 @@ func (g *Guard) checkAccess(force bool) error {
 	defer g.mu.Unlock()
 	if g.ctx.Err() == nil && (force || !g.evaluated || g.version != view.Version() || g.isDueLocked()) {
 		g.evaluated, g.version = true, view.Version()
-		if err := g.evaluate(view); err != nil {
+		if err := task.Run(func() error { return g.evaluate(view) }); err != nil { // a panic must not count as a passed check
 			g.endLocked(err)
 		}
 	}

@@ -183,7 +183,7 @@ func (p *changePlan) planTogether(ctx context.Context, edits []*edit) {
 		running.Go(func() error {
 			e.err = ctx.Err()
 			if e.err == nil {
-				e.err = p.plan(ctx, view, e)
+				e.err = task.Run(func() error { return p.plan(ctx, view, e) })
 			}
 			return nil
 		})

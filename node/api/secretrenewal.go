@@ -88,7 +88,7 @@ func (a *api) renewSecrets(ctx context.Context) map[string]error {
 			continue
 		}
 		running.Go(func() error {
-			err := a.renewUpstream(ctx, u)
+			err := task.Run(func() error { return a.renewUpstream(ctx, u) })
 			if errors.Is(err, raftfsm.ErrConflict) { // a concurrent apply of the upstream has read its secrets too
 				err = nil
 			}

@@ -78,6 +78,8 @@ type delivery struct {
 func Announce(ctx context.Context, s *Service, network http.RoundTripper, conditions *health.Registry) {
 	w := &announcer{service: s, network: network, health: conditions, results: make(chan delivery)}
 	defer w.posting.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the posts after a panic too
 	for {
 		health.ReportJob(ctx, w.announceAll(ctx))
 		select {
@@ -185,7 +187,7 @@ func (w *announcer) offer(ctx context.Context, to *endpoint, view raftfsm.View, 
 		message = announcement{Text: message.Text}
 	}
 	w.posting.Go(func() {
-		retryAfter, err := w.post(ctx, to.address, message)
+		retryAfter, err := task.Get(func() (time.Duration, error) { return w.post(ctx, to.address, message) })
 		select {
 		case w.results <- delivery{to, a.ID, time.Now(), retryAfter, err}:
 		case <-ctx.Done():

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // activeSegment is the state of the log file that is open for appending.
@@ -70,7 +71,7 @@ func (l *Log) rotateIfOld() error {
 	}
 	l.writing = true
 	l.mu.Unlock()
-	err := l.startSegment()
+	err := task.Run(l.startSegment)
 	l.mu.Lock()
 	l.file, l.size = l.active.file, l.active.size
 	l.drain()

@@ -191,13 +191,7 @@ func (l *Log) writeNext() error {
 	l.next = nil
 	l.active.chain = l.chain
 	l.mu.Unlock()
-	l.active.chain.link(b.lines, l.active.sum)
-	written, err := l.write(b.lines)
-	if err == nil && l.Sync {
-		if err = l.syncFile(l.active.file); err != nil {
-			err = fmt.Errorf("%w: %w", ErrUnwritable, err)
-		}
-	}
+	written, err := l.store(b.lines)
 	l.active.size += int64(written)
 	l.mu.Lock()
 	l.file, l.size = l.active.file, l.active.size
@@ -232,6 +226,23 @@ func (l *Log) writeNext() error {
 		l.spare = append(l.spare, again)
 	}
 	return err
+}
+
+// store links and writes records. It runs while l.mu is released, so a panic must not reach the caller's deferred Unlock.
+func (l *Log) store(records []byte) (written int, err error) {
+	panicked := task.Try(func() {
+		l.active.chain.link(records, l.active.sum)
+		written, err = l.write(records)
+		if err == nil && l.Sync {
+			if err = l.syncFile(l.active.file); err != nil {
+				err = fmt.Errorf("%w: %w", ErrUnwritable, err)
+			}
+		}
+	})
+	if panicked != nil {
+		return written, fmt.Errorf("%w: %w", ErrUnwritable, panicked)
+	}
+	return written, err
 }
 
 // failNext fails the batch that was queued behind a failed write.

@@ -162,7 +162,7 @@ func (l *Log) await(patience time.Duration, work func() error) error {
 	}
 	l.mu.Unlock()
 	result := make(chan error, 1)
-	task.Go(func() { result <- work() })
+	task.Go(func() { result <- task.Run(work) })
 	select {
 	case err := <-result:
 		return err
@@ -210,11 +210,16 @@ func (l *Log) syncLocked() error {
 	l.syncing = running
 	file, point := l.file, syncPoint{l.endLocked(), l.chain}
 	l.mu.Unlock()
-	// ErrClosed is harmless: the log has concurrently moved on to a new file, and synced this one before closing it.
-	if err := l.syncFile(file); err != nil && !errors.Is(err, os.ErrClosed) {
-		running.err = fmt.Errorf("%w: %w", ErrUnwritable, err)
-	} else {
+	err := task.Run(func() error {
+		// ErrClosed is harmless: the log has concurrently moved on to a new file, and synced this one before closing it.
+		if err := l.syncFile(file); err != nil && !errors.Is(err, os.ErrClosed) {
+			return err
+		}
 		l.noteSynced(point)
+		return nil
+	})
+	if err != nil {
+		running.err = fmt.Errorf("%w: %w", ErrUnwritable, err)
 	}
 	l.mu.Lock()
 	l.syncing = nil

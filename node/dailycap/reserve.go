@@ -85,7 +85,7 @@ func (s *Blocks) reserve(view raftfsm.View, blocks []*block, call *Call) *reserv
 	task.Go(func() {
 		defer close(r.done)
 		sent := time.Now()
-		reply, err := s.askUntilAnswered(request)
+		reply, err := task.Get(func() (Reply, error) { return s.askUntilAnswered(request) })
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, b := range blocks {

@@ -42,7 +42,8 @@ func (p *Peers) Cancel(ctx context.Context, key callKey) iter.Seq[string] {
 			if m.Record.ID != p.node && isAlive(m) {
 				asked++
 				task.Go(func() {
-					ids, _ := p.askToCancel(ctx, m.Record.ID, key) // MCP lets a cancellation get lost
+					// MCP lets a cancellation get lost.
+					ids, _ := task.Get(func() ([]string, error) { return p.askToCancel(ctx, m.Record.ID, key) })
 					answers <- ids[:min(len(ids), maxCancelled)]
 				})
 			}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -40,7 +41,8 @@ func (a *Admin) LocalServer() *http.Server {
 		mux.ServeHTTP(w, r.WithContext(api.WithLocal(r.Context(), caller)))
 	}
 	return &http.Server{
-		Handler: http.HandlerFunc(serve), ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
+		Handler: task.Handler(http.HandlerFunc(serve)), ReadHeaderTimeout: 10 * time.Second,
+		ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelDebug),
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			return context.WithValue(ctx, localUserKey{}, transport.LocalUser(conn))
 		},

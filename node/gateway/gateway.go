@@ -131,7 +131,7 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	retries := pacing.New()
 	g := &Gateway{
-		cfg: cfg, node: pipeline.Node{ID: cfg.Node, Version: cfg.Version, Memory: budget.New(cfg.MemoryBudget), Logger: cfg.Logger},
+		cfg: cfg, node: pipeline.Node{ID: cfg.Node, Version: cfg.Version, Memory: budget.New(cfg.MemoryBudget)},
 		sealer:   pipeline.Sealer{Keyring: cfg.Keyring},
 		metadata: &downstream.Metadata{State: cfg.State},
 		auditor:  &permit.Auditor{Log: cfg.Audit, Denials: cfg.Denials, RecordArguments: cfg.RecordArguments, Logger: cfg.Logger},
@@ -176,8 +176,8 @@ func (g *Gateway) Usage(now time.Time) map[uint64]uint32 { return g.limiter.Usag
 // Run frees expired sessions and cache entries until ctx ends.
 func (g *Gateway) Run(ctx context.Context) {
 	health.ReportJob(ctx, nil)
-	task.Go(func() { g.endSessions(ctx) })
-	task.Go(func() { g.aggregate.Run(ctx) })
+	task.Go(func() { task.Keep(ctx, g.endSessions) })
+	task.Go(func() { task.Keep(ctx, g.aggregate.Run) })
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
 	for {

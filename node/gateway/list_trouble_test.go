@@ -184,7 +184,7 @@ func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
 		r.upstream("u", &server{modern: modern})
 		r.upstream("well", &server{modern: modern})
 		c := r.agent("A", "")
-		c.ask("tools/list", "").wants("well__t", "!u__t", "node's log", "!injected")
+		c.ask("tools/list", "").wants("well__t", "!u__t", "a bug in Sallyport", "!injected")
 		c.call("t").wants("session ")
 	})
 }

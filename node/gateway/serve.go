@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -140,6 +141,7 @@ func (in *inbound) admitCall() error {
 // decode authenticates and parses an HTTP request, and determines its upstream. On failure it returns as much of the request as is known,
 // for the error response.
 func (g *Gateway) decode(in *inbound, w http.ResponseWriter, r *http.Request) (req *pipeline.Request, err error) {
+	defer task.Recover(&err)
 	req = &in.request
 	if wasPreflight, err := downstream.CheckOrigin(g.cfg.Hosts, w, r); err != nil {
 		return req, err
@@ -284,11 +286,12 @@ func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) 
 	req.Operation = g.operation(req)
 	ctx, span := g.cfg.Observer.StartServerSpan(ctx, req.Operation, traceparent, req.Header.Get("Traceparent"))
 	out.Outcome.Trace = span.Trace()
+	defer func() { g.auditor.RecordOutcome(req, &out.Outcome, out.Written()) }() // also if writing the failure panics
 	if err == nil {
 		err = g.dispatch(ctx, req, out)
 	}
 	if err == nil {
-		err = out.Finish(req)
+		err = task.Run(func() error { return out.Finish(req) })
 	}
 	if err != nil {
 		failure = out.Fail(req, err)
@@ -299,15 +302,12 @@ func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) 
 	}
 	span.End(string(status), out.Outcome.Code)
 	g.cfg.Calls.observe(req, &out.Outcome, failure)
-	g.auditor.RecordOutcome(req, &out.Outcome, out.Written())
 	return failure
 }
 
 // dispatch passes the request to its handler: another node, the merged endpoint /mcp, or the proxy for a single upstream.
 func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipeline.Response) (err error) {
-	if req.Subrequest { // no HTTP server recovers for its goroutine
-		defer g.node.Recover(req.Upstream.Name, &err)
-	}
+	defer task.Recover(&err) // the client gets an error that says whether the call may have run, and not a broken connection
 	for name, value := range req.ForwardedHeaders(req.Upstream) {
 		if len(value) > maxForwardedHeader {
 			return pipeline.Invalid(mcp.CodeInvalidRequest, "header "+name+" has more than 1024 bytes")

@@ -132,7 +132,7 @@ func (n *Node) awaitState(ctx context.Context) error {
 // unlessFailed returns the result of f, or the cluster's fatal error if that comes first.
 func unlessFailed(c *cluster.Node, f func() error) error {
 	done := make(chan error, 1)
-	task.Go(func() { done <- f() })
+	task.Go(func() { done <- task.Run(f) })
 	select {
 	case err := <-c.Failed():
 		return err

@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
 	"github.com/sallyport-gateway/sallyport/cluster/gossip"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/acme"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
@@ -194,10 +195,10 @@ func (n *Node) servePlain(address string, via proxies, h http.Handler, announcem
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second}
+	server := &http.Server{Handler: task.Handler(h), ReadHeaderTimeout: 10 * time.Second}
 	n.plain = append(n.plain, server)
 	n.log.Info(announcement, "address", ln.Addr().String())
-	n.work.Go(func() { n.fail(server.Serve(via.listener(ln))) })
+	n.runListener(func() error { return server.Serve(via.listener(ln)) })
 	return ln.Addr(), nil
 }
 
@@ -209,5 +210,5 @@ func (n *Node) listenLocal(ctx context.Context) {
 		return
 	}
 	n.local = n.adminAPI.LocalServer()
-	n.work.Go(func() { n.fail(n.local.Serve(ln)) })
+	n.runListener(func() error { return n.local.Serve(ln) })
 }

@@ -245,10 +245,15 @@ func noNodeError(dataDir string) error {
 
 // serve answers clients until Shutdown.
 func (n *Node) serve() {
-	n.work.Go(func() { n.fail(n.public.Serve()) })
+	n.runListener(n.public.Serve)
 	if n.admin != nil {
-		n.work.Go(func() { n.fail(n.admin.Serve()) })
+		n.runListener(n.admin.Serve)
 	}
+}
+
+// runListener runs an accept loop. The node stops if the loop fails or panics, because it would otherwise look alive and answer no client.
+func (n *Node) runListener(serve func() error) {
+	n.work.Go(func() { n.fail(task.Run(serve)) })
 }
 
 // runJobs starts the background work, which runs until Shutdown.

@@ -74,7 +74,7 @@ func (m *Manager) Finish(ctx context.Context, f *raftfsm.Flow, query url.Values)
 	}
 	// The code is spent, so the delivery continues through a disk stall or a loss of quorum, even after the browser has been answered.
 	delivered := make(chan error, 1)
-	task.Go(func() { delivered <- m.deliverConnection(m.lifetime, command) })
+	task.Go(func() { delivered <- task.Run(func() error { return m.deliverConnection(m.lifetime, command) }) })
 	select {
 	case err := <-delivered:
 		return err

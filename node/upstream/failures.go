@@ -196,7 +196,7 @@ func (m *Manager) sendReport(c *raftfsm.NoteFailures, failed func()) {
 	task.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), reportTimeout)
 		defer cancel()
-		err := m.leader.Deliver(ctx, c)
+		err := task.Run(func() error { return m.leader.Deliver(ctx, c) })
 		m.failures.mu.Lock()
 		defer m.failures.mu.Unlock()
 		delete(m.failures.inFlight, c.Upstream)

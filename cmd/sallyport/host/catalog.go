@@ -118,7 +118,7 @@ func (cs *catalogs) findOrRead(key catalogKey, cred credential, meta mcp.Object)
 		cs.reading[key.processKey] = read
 		task.Go(func() {
 			defer close(read.done)
-			read.catalog, read.err = cs.read(key.processKey, cred, meta)
+			read.catalog, read.err = task.Get(func() (*catalog, error) { return cs.read(key.processKey, cred, meta) })
 			cs.mu.Lock()
 			defer cs.mu.Unlock()
 			delete(cs.reading, key.processKey)

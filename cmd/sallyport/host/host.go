@@ -112,30 +112,31 @@ func (h *Host) Serve(ctx context.Context, listener net.Listener) error {
 	defer jobs.Wait()
 	defer cancel()
 	h.prepare()
-	jobs.Go(func() {
+	jobs.Keep(ctx, func(ctx context.Context) {
 		for range retry.Poll(ctx, keyRefreshInterval) {
 			if err := h.verifier.refresh(ctx); err != nil && ctx.Err() == nil {
 				h.log.Warn("assertions with new keys are refused until the gateway is reachable", "error", err)
 			}
 		}
 	})
-	jobs.Go(func() {
+	jobs.Keep(ctx, func(ctx context.Context) {
 		for now := range retry.Ticks(ctx, sweepInterval) {
 			h.pool.sweep(now)
 		}
 	})
 	server := &http.Server{
-		Handler: h, TLSConfig: h.tls, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 4 * maxAssertion,
-		ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelDebug),
+		Handler: task.Handler(h), TLSConfig: h.tls, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute,
+		MaxHeaderBytes: 4 * maxAssertion, ErrorLog: slog.NewLogLogger(h.log.Handler(), slog.LevelDebug),
 	}
 	transport.TuneUploads(server) // the gateway sends all callers' calls on one connection
 	failed := make(chan error, 1)
 	jobs.Go(func() {
-		if h.tls != nil {
-			failed <- server.ServeTLS(listener, "", "")
-		} else {
-			failed <- server.Serve(listener)
-		}
+		failed <- task.Run(func() error {
+			if h.tls != nil {
+				return server.ServeTLS(listener, "", "")
+			}
+			return server.Serve(listener)
+		})
 	})
 	var err error
 	select {

@@ -91,7 +91,7 @@ func (in *installer) start(s *hosted) *installation {
 	in.jobs.Go(func() {
 		defer close(i.done)
 		log := in.log.With("server", s.name, "packages", strings.Join(s.npx.packages, " "))
-		i.dir, i.err = in.install(s, key, log)
+		i.dir, i.err = task.Get(func() (string, error) { return in.install(s, key, log) })
 		if i.err != nil && in.ctx.Err() == nil {
 			log.Error("the server could not be installed", "error", i.err)
 		}

@@ -159,7 +159,7 @@ func (pl *pool) startLocked(key processKey, c credential) *process {
 		for _, old := range exiting {
 			<-old.exited
 		}
-		p.run()
+		p.failOnPanic(p.run)()
 		pl.mu.Lock()
 		defer pl.mu.Unlock()
 		delete(pl.all, p)

@@ -126,6 +126,15 @@ func (p *process) start(dirs directories, pkg *installed) (*child, error) {
 	return startChild(cmd)
 }
 
+// failOnPanic returns f, changed to end the process if it panics. The waiting calls then fail, and the next call starts another process.
+func (p *process) failOnPanic(f func()) func() {
+	return func() {
+		if err := task.Try(f); err != nil {
+			p.fail(err)
+		}
+	}
+}
+
 // supervise talks to a running program until it exits or is to stop.
 func (p *process) supervise(child *child) {
 	log := p.log.With("pid", child.Process.Pid)
@@ -133,15 +142,15 @@ func (p *process) supervise(child *child) {
 	exited := make(chan struct{})
 	var readers, others task.Background
 	out := newOutput(log, p.credential.masker(), p.fail)
-	readers.Go(func() { out.logStream("stderr", child.stderr) })
+	readers.Go(p.failOnPanic(func() { out.logStream("stderr", child.stderr) }))
 	readers.Go(func() {
-		out.readMessages(child.stdout, p)
+		p.failOnPanic(func() { out.readMessages(child.stdout, p) })()
 		if !waitFor(exited, 5*exitGrace) { // the exit status is the better explanation
 			p.fail(errors.New("closed its standard output"))
 		}
 	})
-	others.Go(func() { p.writeInput(child.stdin) })
-	others.Go(p.initialize)
+	others.Go(p.failOnPanic(func() { p.writeInput(child.stdin) }))
+	others.Go(p.failOnPanic(p.initialize))
 	others.Go(func() {
 		_ = child.Wait() // ProcessState has the outcome
 		close(exited)

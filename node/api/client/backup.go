@@ -146,7 +146,7 @@ func restoreBody(source api.BackupSource, keyrings map[string][]byte, boundary s
 	}
 	task.Go(func() {
 		defer archive.Close()
-		in.CloseWithError(writeRestore(form, archive, keyrings))
+		in.CloseWithError(task.Run(func() error { return writeRestore(form, archive, keyrings) }))
 	})
 	return body, nil
 }

@@ -54,7 +54,7 @@ func (n *Revoker) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, e
 	audited := make(chan struct{})
 	task.Go(func() {
 		defer close(audited)
-		auditErr = n.Audit.AppendOrHold(context.WithoutCancel(ctx), e.Record)
+		auditErr = task.Run(func() error { return n.Audit.AppendOrHold(context.WithoutCancel(ctx), e.Record) })
 	})
 	select {
 	case <-audited:

@@ -140,13 +140,16 @@ func (l *Log) Follow(ctx context.Context, f audit.Filter, begun func(), yield fu
 	var following task.WaitGroup
 	var beginning task.Background
 	beginning.Add(1)
-	following.Go(func() { l.followOthers(ctx, f, beginning.Done, take) })
+	following.Go(func() {
+		defer cancel() // followOthers ends early only by a panic
+		l.followOthers(ctx, f, beginning.Done, take)
+	})
 	var failed error
 	beginning.Add(1)
 	following.Go(func() {
 		begin := sync.OnceFunc(beginning.Done)
 		defer begin()
-		failed = l.own.Follow(ctx, f, begin, take)
+		failed = task.Run(func() error { return l.own.Follow(ctx, f, begin, take) })
 		if failed != nil {
 			cancel()
 		}
@@ -173,7 +176,11 @@ func (l *Log) followOthers(ctx context.Context, f audit.Filter, begun func(), yi
 	var following task.WaitGroup
 	defer following.Wait()
 	var followed sync.Map // the nodes whose logs are being followed, keyed by node id
-	for begun = sync.OnceFunc(begun); ctx.Err() == nil; {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	begun = sync.OnceFunc(begun)
+	defer begun()
+	for ctx.Err() == nil {
 		var beginning task.Background
 		ids, _ := l.peersFor(f) // nodes that cannot serve the query are skipped silently here, unlike in Search
 		for _, id := range ids {
@@ -185,7 +192,8 @@ func (l *Log) followOthers(ctx context.Context, f audit.Filter, begun func(), yi
 				defer followed.Delete(id)
 				begin := sync.OnceFunc(beginning.Done)
 				defer begin()
-				if err := l.read(ctx, id, readRequest{Filter: f, Follow: true}, begin, yield); err != nil && ctx.Err() == nil {
+				err := task.Run(func() error { return l.read(ctx, id, readRequest{Filter: f, Follow: true}, begin, yield) })
+				if err != nil && ctx.Err() == nil {
 					l.log.Debug("cannot follow a node's audit log, will retry", "node", id, "error", err)
 				}
 			})
@@ -194,7 +202,6 @@ func (l *Log) followOthers(ctx context.Context, f audit.Filter, begun func(), yi
 		begun()
 		_ = retry.Sleep(ctx, lookAgain) // the loop checks ctx
 	}
-	begun()
 }
 
 // read queries one node and yields its records.

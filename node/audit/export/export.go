@@ -78,7 +78,7 @@ func Start(c Config) (*Exports, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	all.cancel = cancel
 	for _, e := range all.exporters {
-		all.running.Go(func() { e.run(ctx, all.stopping) })
+		all.running.Keep(ctx, func(ctx context.Context) { e.run(ctx, all.stopping) })
 	}
 	return all, nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -77,10 +78,12 @@ func (e *exporter) run(ctx context.Context, stopping <-chan struct{}) {
 	for {
 		wait := pollInterval
 		before := e.sent
-		err := e.sendNew(ctx)
-		if err == nil && e.sent == before { // the log is quiet
-			err = e.confirm(ctx)
-		}
+		err := task.Run(func() error {
+			if err := e.sendNew(ctx); err != nil || e.sent != before {
+				return err
+			}
+			return e.confirm(ctx) // the log is quiet
+		})
 		if err != nil {
 			wait = e.rewind(ctx, err)
 		}

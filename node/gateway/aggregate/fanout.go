@@ -90,7 +90,9 @@ func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, deman
 			release := sync.OnceFunc(func() { <-slots })
 			defer release()
 			defer task.AfterFunc(slotTimeout, release).Stop()
-			results[i] = r.loadInTime(ctx, d)
+			if err := task.Try(func() { results[i] = r.loadInTime(ctx, d) }); err != nil {
+				results[i] = loaded{target: d.target, err: err}
+			}
 		})
 	}
 	loading.Wait()

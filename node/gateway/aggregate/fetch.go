@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -72,7 +73,7 @@ func entryLifetime(t target, method string, f *catalog.Fetch) time.Duration {
 func (a *Aggregate) fetch(ctx context.Context, req *pipeline.Request, t target, method string) (
 	list *content.List, ttl time.Duration, err error,
 ) {
-	defer req.Node.Recover(t.Name, &err)
+	defer task.Recover(&err)
 	defer a.markIfSlow(t)()
 	timeout := cmp.Or(time.Duration(t.TimeoutMillis)*time.Millisecond, defaultFetchTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, pipeline.ErrTimeout)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -30,6 +31,10 @@ type listener interface {
 
 // keepListening keeps a notification stream open to one upstream until ctx ends.
 func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l listener) {
+	task.Keep(ctx, func(ctx context.Context) { a.listenRepeatedly(ctx, u, l) })
+}
+
+func (a *Aggregate) listenRepeatedly(ctx context.Context, u *raftfsm.Upstream, l listener) {
 	const method = "subscriptions/listen"
 	for wasDown := false; ctx.Err() == nil; {
 		began, delay := time.Now(), minRelisten

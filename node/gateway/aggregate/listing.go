@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
@@ -19,7 +20,7 @@ import (
 
 // listingOf returns the listing of a loaded list, which may stand in. If there is none, it returns an empty listing and the reason.
 func (r reader) listingOf(got loaded, method string) (listing *content.Listing, err error) {
-	defer r.req.Node.Recover(got.Name, &err)
+	defer task.Recover(&err)
 	listing = r.noItems
 	if got.list == nil {
 		return listing, got.err

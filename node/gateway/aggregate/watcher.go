@@ -42,7 +42,7 @@ func startWatcher(all *watchers, key watcherKey) *watcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &watcher{all: all, key: key, cancel: cancel, reopened: make(chan struct{}, 1)}
 	w.ready, w.setReady = context.WithTimeout(ctx, handshakeTimeout)
-	task.Go(func() { w.closeGaps(ctx) })
+	task.Go(func() { task.Keep(ctx, w.closeGaps) })
 	task.Go(func() {
 		if u, ok := all.aggregate.state.Read().Upstream(key.upstream); ok { // otherwise its members are about to leave
 			all.aggregate.keepListening(ctx, u, w)

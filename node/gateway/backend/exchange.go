@@ -165,6 +165,12 @@ func isLog(body []byte) bool {
 }
 
 func (x *Exchange) run(out Request) {
+	if err := task.Try(func() { x.sendAndReceive(out) }); err != nil {
+		x.emit(Event{}, err)
+	}
+}
+
+func (x *Exchange) sendAndReceive(out Request) {
 	x.Session.settling.wait(x)
 	if x.ctx.Err() != nil || x.isClaimed.Swap(true) {
 		return

@@ -75,7 +75,7 @@ func (s *Session) openSuccessor(p *permit.Permit) {
 	ctx, cancel := context.WithTimeout(p.Context(), successorTimeout)
 	defer cancel()
 	defer task.AfterDone(s.ctx, cancel)()
-	successor, err := opener{ctx, s.client, p}.Open(s.key)
+	successor, err := task.Get(func() (*Session, error) { return opener{ctx, s.client, p}.Open(s.key) })
 	if err != nil {
 		s.replacing.mu.Lock()
 		defer s.replacing.mu.Unlock()

@@ -63,8 +63,8 @@ func (c *cleanup) end(s *Session) {
 		ctx, cancel := context.WithTimeout(c.ctx, cleanupTimeout)
 		defer cancel()
 		if own, err := lease.PermitDelete(ctx); err == nil {
+			defer own.Close()
 			s.delete(own.Context(), &own.Permit)
-			own.Close()
 		}
 	})
 }

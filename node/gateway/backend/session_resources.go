@@ -129,7 +129,7 @@ func (r *resourceSubscriptions) subscribeAll(l *listener, wanted []*resource) (f
 	for started, finished := 0, 0; finished < len(wanted); finished++ {
 		for ; started < len(wanted) && started-finished < maxParallelSubscribes; started++ {
 			one := wanted[started]
-			task.Go(func() { results <- outcome{one, r.subscribeOne(l, one)} })
+			task.Go(func() { results <- outcome{one, task.Run(func() error { return r.subscribeOne(l, one) })} })
 		}
 		select {
 		case result := <-results:

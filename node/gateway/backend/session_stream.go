@@ -160,7 +160,11 @@ func (s *sessionStream) read() {
 	backoff := retry.Backoff{Min: minReopenDelay, Max: maxReopenDelay}
 	for l := s.nextReader(); l != nil; l = s.nextReader() {
 		began := time.Now()
-		hasStream, err := s.readOnce(l)
+		var hasStream bool
+		var err error
+		if panicked := task.Try(func() { hasStream, err = s.readOnce(l) }); panicked != nil {
+			hasStream, err = true, panicked
+		}
 		if !hasStream {
 			<-l.ctx.Done()
 		}

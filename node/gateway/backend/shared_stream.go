@@ -110,7 +110,7 @@ func (m *member) join() {
 		s = &sharedStream{capabilities: capabilities, members: map[*member]struct{}{}}
 		s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(m.ctx))
 		all.streams[m.key][capabilities] = s
-		task.Go(func() { s.cancel(m.run(s)) })
+		task.Go(func() { s.cancel(task.Run(func() error { return m.run(s) })) })
 	}
 	if s.acknowledgement != nil {
 		m.queue <- *s.acknowledgement

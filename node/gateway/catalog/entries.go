@@ -112,7 +112,9 @@ func (all *Entries) Fetch(ctx context.Context, q Query, fetcher Fetcher) (_ *Fet
 func (all *Entries) run(ctx context.Context, e *entry, f *Fetch, cause Cause, fetcher Fetcher) {
 	defer close(f.Done)
 	var ttl time.Duration
-	f.List, ttl, f.Err = fetcher.Get(ctx)
+	if err := task.Try(func() { f.List, ttl, f.Err = fetcher.Get(ctx) }); err != nil {
+		f.Err = err
+	}
 	f.Arrived, f.Expires = all.changes.Now(), f.AsOf.Add(ttl)
 	keepUntil := max(f.Expires, f.Arrived.Add(fetcher.KeepFor(f)))
 

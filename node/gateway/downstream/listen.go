@@ -50,8 +50,8 @@ func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, 
 		task.Go(func() {
 			select {
 			case <-changed:
+				defer cancel()
 				sources.drain()
-				cancel()
 			case <-one.Done():
 			}
 		})

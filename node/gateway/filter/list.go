@@ -6,6 +6,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -53,6 +54,7 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 // ParsePage returns the items of a list's result. The page for server/discover has one item, the result.
 func (c *Config) ParsePage(method string, result mcp.Object) (*content.Page, error) {
 	if member, isList := mcp.IsList(method); isList {
+		task.InjectPanic("list", result.Get(member))
 		return c.Catalog.Content.Parse(member, result.Get(member), result.Get("resultType") != nil)
 	}
 	return c.Catalog.Content.Parse(method, mcp.Array([]jsontext.Value{result.Set("ttlMs", nil).JSON()}), true)

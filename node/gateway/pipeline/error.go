@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -262,6 +263,11 @@ func describe(req *Request, err error) (e *Error) {
 		e = Failure(Limited, mcp.CodeUpstream, budget.ErrDropped.Error(), "make fewer calls at once")
 	case errors.Is(err, budget.ErrTooSlow):
 		e = Failure(Limited, mcp.CodeUpstream, subject(req)+": "+budget.ErrTooSlow.Error(), "ask for less data, or try again later")
+	case errors.Is(err, task.ErrPanic):
+		e = Failure(UpstreamError, mcp.CodeInternal, task.ErrPanic.Error(), AdviceAskOperator)
+		if req.Message == nil { // a JSON-RPC error without an id would reach no caller
+			e.HTTPStatus = http.StatusInternalServerError
+		}
 	case isRedirect:
 		e = UpstreamFailure(req, redirect.forCaller(req), adviceReconfigure)
 	case mayExceedHeaderLimit(req, err):

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -69,7 +68,6 @@ func NodeHeaders() [9]string {
 type Node struct {
 	ID, Version string
 	Memory      *budget.Budget
-	Logger      *slog.Logger
 }
 
 // Info returns the gateway's name and version as an MCP Implementation object.

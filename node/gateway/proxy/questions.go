@@ -55,7 +55,9 @@ func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeli
 		body := mcp.ErrorBody(m.ID, mcp.CodeInternal, "the client did not respond in time", nil)
 		select {
 		case r := <-asked.response:
-			body = p.permit.CheckedResponse(ctx, m.ID, r)
+			if err := task.Try(func() { body = p.permit.CheckedResponse(ctx, m.ID, r) }); err != nil {
+				body = mcp.ErrorBody(m.ID, mcp.CodeInternal, err.Error(), nil)
+			}
 		case <-cancelled:
 			return
 		case <-ctx.Done():

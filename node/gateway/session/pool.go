@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
@@ -211,7 +212,7 @@ func (p *Pool[S]) reserve(key pipeline.Identity, isPassive bool) (_ *entry[S], m
 }
 
 func (p *Pool[S]) open(e *entry[S], opener Opener[S], isShared bool) (S, error) {
-	s, err := opener.Open(e.key)
+	s, err := task.Get(func() (S, error) { return opener.Open(e.key) })
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer close(e.ready)

@@ -210,9 +210,9 @@ func (s *source) startFetch(ctx context.Context, now time.Time, forToken bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
 	task.Go(func() {
 		defer cancel()
-		metadata, err := s.discover(ctx)
+		metadata, err := task.Get(func() (*issuerMetadata, error) { return s.discover(ctx) })
 		if err == nil {
-			if err := s.writer.save(s, metadata, now); err != nil {
+			if err := task.Run(func() error { return s.writer.save(s, metadata, now) }); err != nil {
 				s.log.Warn("cannot store the keys of an identity provider for the next start", "provider", s.provider, "error", err)
 			}
 		}

@@ -105,7 +105,7 @@ func (f RefreshFollower) updateAll(ctx context.Context, all []refreshedSignIn) (
 	for i := range all {
 		if s := &all[i]; !f.Login.now().Before(s.retryAt) {
 			updates.Go(func() error {
-				wasRead, err := f.update(ctx, *s)
+				wasRead, err := task.Get(func() (bool, error) { return f.update(ctx, *s) })
 				s.retryAt = time.Time{}
 				if !wasRead {
 					s.failures++

@@ -59,7 +59,7 @@ func (g *syncGroup) run() {
 		if r == nil {
 			return
 		}
-		err := g.sync()
+		err := task.Run(g.sync)
 		g.mu.Lock()
 		if err != nil {
 			g.failures++

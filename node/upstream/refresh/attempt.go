@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -43,6 +44,7 @@ type attempt struct {
 	firstSent  time.Time // set on a second try: when the token was first sent, with an unknown outcome
 	marked     bool      // the request is recorded in the node's on-disk journal (Outbox)
 	sent       time.Time // zero until the token is sent
+	hasOutcome bool      // finish has been called, so no other outcome may follow
 	keyID      uint32    // the key that seals the new tokens
 	claims     string    // the claims challenge from the server's refusal, for the user's next authorization
 	isTrial    bool      // the single-use token may be spent, and an owner has chosen to try it
@@ -100,6 +102,16 @@ func (a *attempt) run(ctx context.Context, begun func()) {
 			"refresh token last: the user must connect again"))
 		return
 	}
+	if err := task.Try(func() { a.exchange(ctx, c, sealed, proposed) }); err != nil && !a.hasOutcome {
+		// Once the request has begun, a panic is like a lost response: the token may be spent, and the next may be lost in the same way.
+		failure := &Failure{NotSent: a.sent.IsZero(), Reason: err.Error()}
+		a.ticket.finish(c, failure)
+		a.fail(ctx, c, failure)
+	}
+}
+
+// exchange sends the refresh token, and commits the outcome.
+func (a *attempt) exchange(ctx context.Context, c *raftfsm.Credential, sealed *raftfsm.Secret, proposed time.Time) {
 	tokens, failure, old := a.send(ctx, c, sealed, proposed)
 	a.ticket.finish(c, failure)
 	a.At(StepAnswered, a.id)

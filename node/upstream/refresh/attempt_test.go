@@ -53,6 +53,10 @@ func TestEachResponseLeavesTheRightState(t *testing.T) {
 		"no answer, strict": {
 			set: func(w *world) { w.server.after = loses }, state: raftfsm.CredentialUncertain, gen: 1, presented: 1,
 		},
+		"a panic after the token was sent": {
+			set:   func(w *world) { w.server.after = func(context.Context, string) *Failure { panic("injected") } },
+			state: raftfsm.CredentialUncertain, gen: 1, presented: 1,
+		},
 		"no answer, within the grace": {
 			reuse: grace, set: losesFirst(0), state: raftfsm.CredentialActive, gen: 2, presented: 2, wait: 40 * time.Minute,
 		},

@@ -15,6 +15,7 @@ import (
 // finish saves the outcome of a refresh in the on-disk journal and sends it to the leader. It returns when the outcome is committed or ctx
 // ends.
 func (a *attempt) finish(ctx context.Context, done *raftfsm.CompleteRefresh) {
+	a.hasOutcome = true
 	if a.marked {
 		if err := a.writeOutcome(done); err != nil {
 			a.Logger.Error("cannot store the result of a token refresh on disk; it will be lost if this process stops before it is committed",

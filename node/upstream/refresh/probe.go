@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -56,7 +57,10 @@ func (b *breaker) startProbe(c *raftfsm.Credential) {
 	r.work.Go(func() {
 		ctx, cancel := context.WithTimeout(r.ctx, probeTimeout)
 		defer cancel()
-		failure := r.Endpoint.Probe(ctx, c)
+		var failure *Failure
+		if err := task.Try(func() { failure = r.Endpoint.Probe(ctx, c) }); err != nil {
+			failure = &Failure{Reason: err.Error()}
+		}
 		b.update(func() { b.recordProbe(started, failure) })
 	})
 }

@@ -193,17 +193,24 @@ func (r *Refresher) drain(ctx context.Context, q *queue) {
 		if !ok {
 			return
 		}
-		isRequeued := false
-		w.isWanted = func() bool {
-			isRequeued = r.requeueIfReordered(q, w)
-			return !isRequeued && r.isStillDue(q, w.credential)
+		if task.Try(func() { r.takeTurn(ctx, q, w) }) != nil {
+			r.unqueue(w.credential) // the next scan finds the credential again
 		}
-		switch t := q.breaker.awaitTurn(ctx, w); {
-		case t != nil:
-			r.start(ctx, q, t, w.credential, sync.OnceFunc(func() { r.unqueue(w.credential) }))
-		case !isRequeued:
-			r.unqueue(w.credential)
-		}
+	}
+}
+
+// takeTurn starts the refresh of a dequeued credential once the circuit breaker allows it, unless it is no longer due or must wait again.
+func (r *Refresher) takeTurn(ctx context.Context, q *queue, w turn) {
+	isRequeued := false
+	w.isWanted = func() bool {
+		isRequeued = r.requeueIfReordered(q, w)
+		return !isRequeued && r.isStillDue(q, w.credential)
+	}
+	switch t := q.breaker.awaitTurn(ctx, w); {
+	case t != nil:
+		r.start(ctx, q, t, w.credential, sync.OnceFunc(func() { r.unqueue(w.credential) }))
+	case !isRequeued:
+		r.unqueue(w.credential)
 	}
 }
 

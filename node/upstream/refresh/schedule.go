@@ -30,7 +30,9 @@ func (r *Refresher) Run(ctx context.Context) {
 	defer r.clearQueues()
 	var background task.Background
 	defer background.Wait()
-	background.Go(func() { r.watchReuseRules(ctx) })
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the background work after a panic too
+	background.Keep(ctx, r.watchReuseRules)
 	backoff := retry.Backoff{Min: time.Second, Max: maxStoreBackoff}
 	var nextGiveUp time.Time
 	health.ReportJob(ctx, nil) // a failed refresh is the condition of its credential or token endpoint

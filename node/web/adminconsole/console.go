@@ -68,7 +68,7 @@ func (c *console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q := &request{console: c, w: w, r: r, ctx: r.Context(), status: http.StatusOK, Here: r.URL.RequestURI()}
-	q.transport = &inProcess{handler: c.API, from: r.RemoteAddr, log: c.Logger}
+	q.transport = &inProcess{handler: c.API, from: r.RemoteAddr}
 	if err := q.serve(r.Method + " " + path); err != nil {
 		q.report(err)
 		if err := q.render("problem", "The request failed", nil); err != nil {

@@ -3,11 +3,8 @@ package adminconsole
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
-	"runtime/debug"
 	"sync"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
@@ -20,7 +17,6 @@ const inProcessOrigin = "https://127.0.0.1"
 type inProcess struct {
 	handler http.Handler
 	from    string // the browser's address, for the audit and for policies
-	log     *slog.Logger
 	// index is the Raft index of the last write. Reads wait for it, because this node may lag behind the leader.
 	index string
 }
@@ -53,15 +49,12 @@ func (t *inProcess) RoundTrip(out *http.Request) (*http.Response, error) {
 // serve calls the handler and recovers from panics, as net/http does. Handlers panic with http.ErrAbortHandler to abort a response.
 func (t *inProcess) serve(w *pipedWriter, r *http.Request) {
 	defer func() {
-		if p := recover(); p != nil {
-			if p != http.ErrAbortHandler {
-				t.log.Error("a handler panicked", "path", r.URL.Path, "type", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
-			}
+		if recover() != nil {
 			w.WriteHeader(http.StatusInternalServerError)
 			w.pipe.CloseWithError(io.ErrUnexpectedEOF)
 		}
 	}()
-	t.handler.ServeHTTP(w, r)
+	task.Handler(t.handler).ServeHTTP(w, r)
 	w.WriteHeader(http.StatusOK)
 	w.pipe.CloseWithError(io.EOF)
 }

@@ -126,7 +126,7 @@ func tryCall(q *request) error {
 		return err
 	}
 	agent := mcpclient.Client{
-		Transport: &inProcess{handler: q.console.Gateway, from: q.r.RemoteAddr, log: q.console.Logger},
+		Transport: &inProcess{handler: q.console.Gateway, from: q.r.RemoteAddr},
 		Endpoint:  inProcessOrigin + "/mcp/" + upstream, Token: crypto.SecretString(issued.Text), Version: q.console.Version,
 	}
 	ctx, cancel := context.WithTimeout(q.ctx, tryTime)
