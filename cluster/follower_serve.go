@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/raftnet"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // logServer sends the log and snapshots to followers, the edges outside the Raft group. A voter signs each batch of entries (a segment)
@@ -133,12 +134,13 @@ func (ls *logServer) serveSnapshot(w http.ResponseWriter, r *http.Request) {
 
 func (ls *logServer) openSnapshot() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	r := ls.currentRaft()
-	ls.snapshotting.Lock()
-	meta := ls.runner.newestSnapshot()
-	if meta == nil && r.await(r.Snapshot()) == nil {
+	var meta *raft.SnapshotMeta
+	task.Locked(&ls.snapshotting, func() {
 		meta = ls.runner.newestSnapshot()
-	}
-	ls.snapshotting.Unlock()
+		if meta == nil && r.await(r.Snapshot()) == nil {
+			meta = ls.runner.newestSnapshot()
+		}
+	})
 	if meta == nil || meta.Index > r.CommitIndex() { // a restore writes its snapshot before the cluster has committed it
 		return nil, nil, errors.New("this node has no committed snapshot")
 	}

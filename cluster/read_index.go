@@ -110,17 +110,18 @@ type round struct {
 // confirm waits for a round that begins after the call, and returns the commit index that the round confirmed. ctx limits only this wait.
 // The round is shared with other callers, so it runs under life, the node's context.
 func (r *confirmRounds) confirm(ctx context.Context, life context.Context) (uint64, error) {
-	r.mu.Lock()
-	mine := r.next
-	if mine == nil {
-		mine = &round{done: make(chan struct{})}
-		if r.current == nil {
-			r.begin(life, mine)
-		} else {
-			r.next = mine
+	var mine *round
+	task.Locked(&r.mu, func() {
+		mine = r.next
+		if mine == nil {
+			mine = &round{done: make(chan struct{})}
+			if r.current == nil {
+				r.begin(life, mine)
+			} else {
+				r.next = mine
+			}
 		}
-	}
-	r.mu.Unlock()
+	})
 	select {
 	case <-mine.done:
 		return mine.index, mine.err

@@ -285,14 +285,14 @@ func (s *PeerSocket) unregister(conn *quic.Conn) {
 }
 
 func (s *PeerSocket) closeLive(code quic.ApplicationErrorCode, text string, which func(*livePeer) bool) {
-	s.mu.Lock()
 	var conns []*quic.Conn
-	for conn, l := range s.live {
-		if which(l) {
-			conns = append(conns, conn)
+	task.Locked(&s.mu, func() {
+		for conn, l := range s.live {
+			if which(l) {
+				conns = append(conns, conn)
+			}
 		}
-	}
-	s.mu.Unlock()
+	})
 	for _, conn := range conns {
 		_ = conn.CloseWithError(code, text)
 	}

@@ -180,13 +180,13 @@ func (s *PeerSocket) trackIncoming(conn *quic.Conn, from *incomingPeer) error {
 func (s *PeerSocket) closeSurplus(added *livePeer) {
 	same := func(l *livePeer) bool { return l.incoming && l.peer == added.peer && l.protocol == added.protocol }
 	var numbers []uint64
-	s.mu.Lock()
-	for _, l := range s.live {
-		if same(l) {
-			numbers = append(numbers, l.number)
+	task.Locked(&s.mu, func() {
+		for _, l := range s.live {
+			if same(l) {
+				numbers = append(numbers, l.number)
+			}
 		}
-	}
-	s.mu.Unlock()
+	})
 	if surplus := len(numbers) - maxConnsPerPeer; surplus > 0 {
 		slices.Sort(numbers)
 		s.closeLive(codeDisconnected, "too many connections", func(l *livePeer) bool { return same(l) && l.number < numbers[surplus] })

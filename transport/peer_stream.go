@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // PeerConn is a stream to a peer. Every net.Conn that PeerStreams returns implements it.
@@ -171,15 +173,17 @@ func (c *peerStream) Write(p []byte) (int, error) {
 
 // Close implements net.Conn. Data that was already written is still sent.
 func (c *peerStream) Close() error {
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
+	var wasClosed bool
+	task.Locked(&c.mu, func() {
+		wasClosed, c.closed = c.closed, true
+		if !wasClosed {
+			c.stream.CancelRead(0)
+			_ = c.stream.SetWriteDeadline(time.Unix(1, 0))
+		}
+	})
+	if wasClosed {
 		return nil
 	}
-	c.closed = true
-	c.stream.CancelRead(0)
-	_ = c.stream.SetWriteDeadline(time.Unix(1, 0))
-	c.mu.Unlock()
 
 	c.writing.Lock()
 	defer c.writing.Unlock()

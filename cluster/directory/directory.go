@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -151,10 +152,12 @@ func (d *Directory) Merge(s Contents) error {
 
 // Save writes the directory to disk for the next run.
 func (d *Directory) Save() error {
-	d.mu.Lock()
-	s := Contents{Cluster: d.cluster, CA: string(d.ca), Nodes: d.nodes}
-	data, err := json.MarshalIndent(s, "", "  ")
-	d.mu.Unlock()
+	var data []byte
+	var err error
+	task.Locked(&d.mu, func() {
+		s := Contents{Cluster: d.cluster, CA: string(d.ca), Nodes: d.nodes}
+		data, err = json.MarshalIndent(s, "", "  ")
+	})
 	if err != nil {
 		return fmt.Errorf("encode the list of peers: %w", err)
 	}
@@ -363,12 +366,13 @@ func (d *Directory) hasRecordedKey(id crypto.Identity, leaf *x509.Certificate) b
 
 func (d *Directory) warnExpired(id crypto.Identity, leaf *x509.Certificate) {
 	const every = time.Minute
-	d.mu.Lock()
-	due := d.now().Sub(d.warned[id.Node]) > every
-	if due {
-		d.warned[id.Node] = d.now()
-	}
-	d.mu.Unlock()
+	var due bool
+	task.Locked(&d.mu, func() {
+		due = d.now().Sub(d.warned[id.Node]) > every
+		if due {
+			d.warned[id.Node] = d.now()
+		}
+	})
 	if due {
 		d.log.Error("THE CERTIFICATE OF A VOTER IS NOT VALID NOW; accepting it because its key is recorded: "+
 			"check the clocks of both nodes, and that the voter renews its certificate",

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // State is a member's liveness as this node sees it.
@@ -145,10 +147,10 @@ func (r *roster) prune(allowed func(id string) bool) {
 		if (m.State != Dead && m.State != Left) || allowed(m.ID) {
 			continue
 		}
-		r.mu.Lock()
-		delete(r.nodes, m.ID)
-		r.announce()
-		r.mu.Unlock()
+		task.Locked(&r.mu, func() {
+			delete(r.nodes, m.ID)
+			r.announce()
+		})
 	}
 }
 

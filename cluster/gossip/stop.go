@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // leaveWait bounds Leave if its context has no earlier deadline.
@@ -70,10 +72,11 @@ func (g *Gossip) Close() error {
 
 // stop ends this package's goroutines. It returns false if they were already stopped.
 func (g *Gossip) stop() bool {
-	g.stopMu.Lock()
-	first := g.ctx.Err() == nil
-	g.cancel()
-	g.stopMu.Unlock()
+	var first bool
+	task.Locked(&g.stopMu, func() {
+		first = g.ctx.Err() == nil
+		g.cancel()
+	})
 	g.work.Wait()
 	return first
 }

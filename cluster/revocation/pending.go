@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -166,21 +167,16 @@ func (p *Pending) unwritten() []*entry {
 // Drop stops enforcing an event whose outcome is in the replicated state, and removes its file. If the file cannot be removed, the node
 // loads the event at its next start and drops it again.
 func (p *Pending) Drop(id string) error {
-	p.mu.Lock()
-	n, ok := p.entries[id]
-	if !ok || n.gone {
-		p.mu.Unlock()
+	n := p.markGone(id)
+	if n == nil {
 		return nil
 	}
-	// Keep the entry until the file is removed. Otherwise the event could be added again meanwhile, and its new file deleted.
-	n.gone = true
-	p.publish()
-	p.mu.Unlock()
 
-	n.file.Lock()
-	n.done = true
-	err := remove(p.dir, id)
-	n.file.Unlock()
+	var err error
+	task.Locked(&n.file, func() {
+		n.done = true
+		err = remove(p.dir, id)
+	})
 
 	p.mu.Lock()
 	delete(p.entries, id)
@@ -189,6 +185,20 @@ func (p *Pending) Drop(id string) error {
 		return fmt.Errorf("drop revocation %s: %w", id, err)
 	}
 	return nil
+}
+
+// markGone stops enforcing an event, and returns nil if that has happened before. The entry stays until the file is removed. Otherwise the
+// event could be added again meanwhile, and its new file deleted.
+func (p *Pending) markGone(id string) *entry {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n, ok := p.entries[id]
+	if !ok || n.gone {
+		return nil
+	}
+	n.gone = true
+	p.publish()
+	return n
 }
 
 // publish updates the lock-free set of revoked subjects and wakes watchers. The caller must hold p.mu, unless p is not shared yet.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -262,17 +263,15 @@ func (s *Sender) reason(d *delivery) error {
 
 // confirmApplied marks the nodes that have received the revocation through Raft as confirmed.
 func (s *Sender) confirmApplied(d *delivery, nodes []string) {
-	s.mu.Lock()
-	index, missing := d.index, d.missing(nodes)
-	s.mu.Unlock()
+	var index uint64
+	var missing []string
+	task.Locked(&s.mu, func() { index, missing = d.index, d.missing(nodes) })
 	if index == 0 {
 		return
 	}
 	for _, n := range missing {
 		if s.applied(n, index) { // applied is a callback, so it runs without the lock
-			s.mu.Lock()
-			d.confirm(n)
-			s.mu.Unlock()
+			task.Locked(&s.mu, func() { d.confirm(n) })
 		}
 	}
 }

@@ -67,20 +67,33 @@ func (s *Sender) retryWrites(ctx context.Context) {
 // round is one iteration of Run. It drops the pending events whose outcome is known, queues the others for sending, and returns the delay
 // until the next round. No other code drops pending events.
 func (s *Sender) round(ctx context.Context, work *task.Background) time.Duration {
-	view, now := s.source.Read(), time.Now()
+	view := s.source.Read()
 	nodes := s.targets(view)
-	pending := s.pending.List()
+	task.Locked(&s.mu, func() { s.syncRoutes(ctx, work, nodes) })
+	settled, committed, pause := s.advance(view, nodes)
+	for _, id := range settled {
+		if err := s.pending.Drop(id); err != nil {
+			s.log.Warn("cannot delete the file of a completed revocation: it stays until the next start", "revocation", id, "error", err)
+		}
+	}
+	for _, d := range committed {
+		s.confirmApplied(d, nodes)
+	}
+	return pause
+}
 
+// advance queues the deliveries that are due. It returns the ids of the pending events whose outcome is known, the queued deliveries that
+// are committed, and the delay until the next one is due.
+func (s *Sender) advance(view raftfsm.View, nodes []string) (settled []string, committed []*delivery, pause time.Duration) {
+	now, pending := time.Now(), s.pending.List()
 	s.mu.Lock()
-	s.syncRoutes(ctx, work, nodes)
-	var settled []string
+	defer s.mu.Unlock()
 	for _, e := range pending {
 		d := s.track(e, now)
 		if d.settle(view, now); !d.settled.IsZero() {
 			settled = append(settled, d.id())
 		}
 	}
-	var committed []*delivery
 	pause, allowance := time.Hour, s.Allowance()
 	for id, d := range s.open {
 		d.settle(view, now) // repeat this for all deliveries, because Revoke may be waiting for an event that is not in the pending list
@@ -98,17 +111,7 @@ func (s *Sender) round(ctx context.Context, work *task.Background) time.Duration
 			committed = append(committed, d)
 		}
 	}
-	s.mu.Unlock()
-
-	for _, id := range settled {
-		if err := s.pending.Drop(id); err != nil {
-			s.log.Warn("cannot delete the file of a completed revocation: it stays until the next start", "revocation", id, "error", err)
-		}
-	}
-	for _, d := range committed {
-		s.confirmApplied(d, nodes)
-	}
-	return pause
+	return settled, committed, pause
 }
 
 // targets returns the nodes to which this node pushes: all others if it is a voter, and none otherwise.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -92,14 +93,13 @@ func (m *Monitor) Run(ctx context.Context, pending Pending) {
 func (m *Monitor) sweep(changes Changes) {
 	_, stale := m.freshness.Within(0)
 	for _, g := range m.open() {
-		g.mu.Lock()
-		isDue, isStream := !g.evaluated || g.isDueLocked(), g.terms.Kind == Stream
-		credentials := g.terms.Credentials
-		g.mu.Unlock()
-		if isDue || changes.MayConcern(g.holder, credentials) {
+		var isDue bool
+		var terms Terms
+		task.Locked(&g.mu, func() { isDue, terms = !g.evaluated || g.isDueLocked(), g.terms })
+		if isDue || changes.MayConcern(g.holder, terms.Credentials) {
 			_ = g.checkAccess(true) // the work learns the reason from its context
 		}
-		if stale != nil && isStream {
+		if stale != nil && terms.Kind == Stream {
 			if _, err := g.checkFreshness(); err != nil {
 				g.end(err)
 			}

@@ -93,16 +93,18 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 	e := c.entries.GetOrPut(key, func() *entry {
 		return &entry{audience: to.Audience, asking: make(chan struct{}, 1), call: call, callExpires: caller.Expires, used: now}
 	})
-	e.mu.Lock()
-	if e.token != nil && signing.Assertions.Find(view, e.token.signingKey) == nil { // the key was withdrawn, or is not replicated yet
-		e.token = &Token{JWT: e.token.JWT} // it counts as expired, but becomes the next token's Previous
-	}
-	token, wasActive := e.token, now.Sub(e.used) < activeFor
-	e.used = now
-	if !hasExpired(caller.Expires, now) || hasExpired(e.callExpires, now) {
-		e.call, e.callExpires = call, caller.Expires
-	}
-	e.mu.Unlock()
+	var token *Token
+	var wasActive bool
+	task.Locked(&e.mu, func() {
+		if e.token != nil && signing.Assertions.Find(view, e.token.signingKey) == nil { // the key was withdrawn, or is not replicated yet
+			e.token = &Token{JWT: e.token.JWT} // it counts as expired, but becomes the next token's Previous
+		}
+		token, wasActive = e.token, now.Sub(e.used) < activeFor
+		e.used = now
+		if !hasExpired(caller.Expires, now) || hasExpired(e.callExpires, now) {
+			e.call, e.callExpires = call, caller.Expires
+		}
+	})
 	if token.lasts(renewBefore) || wasActive && token.lasts(minRemaining) { // Run is trying to renew it
 		return token, nil
 	}

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const (
@@ -123,13 +125,13 @@ func (l *Log) Close() error {
 	if queued := l.lastCommitted.Load(); queued != nil {
 		<-*queued
 	}
-	l.mu.Lock()
-	l.closed = true
-	for l.writing {
-		l.idle.Wait()
-	}
-	l.writing = true
-	l.drain()
-	l.mu.Unlock()
+	task.Locked(&l.mu, func() {
+		l.closed = true
+		for l.writing {
+			l.idle.Wait()
+		}
+		l.writing = true
+		l.drain()
+	})
 	return errors.Join(l.markStopped(), l.active.file.Close())
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // MinRetention is the shortest retention that a node accepts.
@@ -144,9 +145,8 @@ func (l *Log) Compress() error {
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	written := l.file.Name()
-	l.mu.Unlock()
+	var written string
+	task.Locked(&l.mu, func() { written = l.file.Name() })
 	for _, s := range segments[:max(0, len(segments)-1)] {
 		if s.path == written {
 			continue

@@ -12,6 +12,8 @@ import (
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 	"go.opentelemetry.io/otel/semconv/v1.41.0/mcpconv"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 const upstreamKey = "sallyport.upstream"
@@ -75,9 +77,9 @@ func (s *seriesStore) addExport(options ...sdkmetric.ManualReaderOption) sdkmetr
 
 // record adds the duration of an operation to its series.
 func (s *seriesStore) record(ctx context.Context, of side, o Operation, failure string, seconds float64) {
-	s.mu.RLock()
-	found, ok := s.findLocked(of, &o, failure)
-	s.mu.RUnlock()
+	var found series
+	var ok bool
+	task.Locked(s.mu.RLocker(), func() { found, ok = s.findLocked(of, &o, failure) })
 	if !ok {
 		found = s.add(of, o, failure)
 	}

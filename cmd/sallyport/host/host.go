@@ -146,12 +146,12 @@ func (h *Host) Serve(ctx context.Context, listener net.Listener) error {
 	}
 	// The listener stays open meanwhile, because a running call may need the client's response to a request.
 	h.pool.close(drainTimeout)
-	h.mu.Lock()
-	h.isServing = false
-	for _, s := range h.servers {
-		s.cancel(stopHost)
-	}
-	h.mu.Unlock()
+	task.Locked(&h.mu, func() {
+		h.isServing = false
+		for _, s := range h.servers {
+			s.cancel(stopHost)
+		}
+	})
 	flush, stop := context.WithTimeout(context.Background(), time.Second)
 	defer stop()
 	_ = server.Shutdown(flush) // Close ends the connections that remain

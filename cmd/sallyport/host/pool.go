@@ -333,13 +333,13 @@ func (pl *pool) sweep(now time.Time) {
 func (pl *pool) close(timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	pl.mu.Lock()
-	pl.closed = true
-	for p := range pl.all {
-		pl.retireLocked(p, stopHost)
-		task.AfterDone(ctx, func() { p.cancel(stopHost) })
-	}
-	pl.mu.Unlock()
+	task.Locked(&pl.mu, func() {
+		pl.closed = true
+		for p := range pl.all {
+			pl.retireLocked(p, stopHost)
+			task.AfterDone(ctx, func() { p.cancel(stopHost) })
+		}
+	})
 	pl.exits.Wait()
 	pl.installer.close()
 }

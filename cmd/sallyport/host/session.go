@@ -32,10 +32,21 @@ type session struct {
 
 // use records that the session's calls now go to p, and repeats the session's settings to a process that is new to it.
 func (s *session) use(p *process) {
+	level, uris := s.addProcess(p)
+	if level != "" {
+		p.router.tell("logging/setLevel", "level", level)
+	}
+	for _, uri := range uris {
+		p.router.tell("resources/subscribe", "uri", uri)
+	}
+}
+
+// addProcess returns the settings that p has yet to be told.
+func (s *session) addProcess(p *process) (logLevel string, uris []string) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	if slices.Contains(s.processes, p) {
-		s.mu.Unlock()
-		return
+		return "", nil
 	}
 	if n := len(s.processes); n > 0 && !p.key.server.Shared {
 		s.loss = context.Cause(s.processes[n-1].ctx)
@@ -44,14 +55,7 @@ func (s *session) use(p *process) {
 		}
 	}
 	s.processes = append(slices.DeleteFunc(s.processes, func(old *process) bool { return old.ctx.Err() != nil }), p)
-	level, uris := s.logLevel, slices.Collect(maps.Keys(s.subscribed))
-	s.mu.Unlock()
-	if level != "" {
-		p.router.tell("logging/setLevel", "level", level)
-	}
-	for _, uri := range uris {
-		p.router.tell("resources/subscribe", "uri", uri)
-	}
+	return s.logLevel, slices.Collect(maps.Keys(s.subscribed))
 }
 
 // takeLoss returns, once, why the session's earlier process has ended.

@@ -54,14 +54,15 @@ func newAdmission(isBusy func() bool) *admission {
 
 // admit waits until a caller may begin count fetches, which must not exceed maxParts. The caller must then call begin for each.
 func (a *admission) admit(ctx context.Context, caller string, count int) error {
-	a.mu.Lock()
-	q := a.queues[caller]
-	if q == nil {
-		q = &callerQueue{first: semaphore.NewWeighted(1)}
-		a.queues[caller] = q
-	}
-	q.length++
-	a.mu.Unlock()
+	var q *callerQueue
+	task.Locked(&a.mu, func() {
+		q = a.queues[caller]
+		if q == nil {
+			q = &callerQueue{first: semaphore.NewWeighted(1)}
+			a.queues[caller] = q
+		}
+		q.length++
+	})
 	defer func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()

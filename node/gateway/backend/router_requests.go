@@ -43,9 +43,8 @@ func (r *router) routeRequest(reader *listener, m *mcp.Message, body []byte) {
 	if m.Method == methodListRoots {
 		r.owesRoots.Store(false)
 	}
-	r.mu.Lock()
-	isPlaced := r.session.mayPassOn(m) && r.placeLocked(request)
-	r.mu.Unlock()
+	var isPlaced bool
+	task.Locked(&r.mu, func() { isPlaced = r.session.mayPassOn(m) && r.placeLocked(request) })
 	if !isPlaced {
 		request.decline()
 	}
@@ -55,9 +54,8 @@ func (r *router) routeRequest(reader *listener, m *mcp.Message, body []byte) {
 // client's own stream if there is one, and is declined otherwise.
 func (s *Session) PassOn(ctx context.Context, p *permit.Permit, m *mcp.Message) {
 	r, request := &s.router, s.newUpstreamRequest(ctx, p, m, mcp.RequestBody(m.ID, m.Method, m.Params))
-	r.mu.Lock()
-	isTaken := len(r.streams) > 0 && s.mayPassOn(m) && r.offerLocked(request)
-	r.mu.Unlock()
+	var isTaken bool
+	task.Locked(&r.mu, func() { isTaken = len(r.streams) > 0 && s.mayPassOn(m) && r.offerLocked(request) })
 	if !isTaken {
 		request.decline()
 	}
@@ -105,13 +103,15 @@ func (r *router) releaseHeldLocked() {
 func (r *router) declineIfUnclaimed(request *upstreamRequest) {
 	since := time.Now()
 	for now := range retry.Ticks(r.session.ctx, maxBlocked/2) {
-		r.mu.Lock()
-		i := slices.Index(r.held, request)
-		isOverdue := i >= 0 && (now.Sub(since) >= maxHeld || len(r.exchanges) > 0 && now.Sub(r.exchanges[0].began) >= maxBlocked)
-		if isOverdue {
-			r.held = slices.Delete(r.held, i, i+1)
-		}
-		r.mu.Unlock()
+		var i int
+		var isOverdue bool
+		task.Locked(&r.mu, func() {
+			i = slices.Index(r.held, request)
+			isOverdue = i >= 0 && (now.Sub(since) >= maxHeld || len(r.exchanges) > 0 && now.Sub(r.exchanges[0].began) >= maxBlocked)
+			if isOverdue {
+				r.held = slices.Delete(r.held, i, i+1)
+			}
+		})
 		if isOverdue {
 			request.decline()
 		}

@@ -52,20 +52,21 @@ func (s *Session) isTooOldFor(req *pipeline.Request) bool {
 // replace retires a list session once its successor is open. If none can be opened, old tools are better than none.
 func (s *Session) replace(ctx context.Context, p *permit.Permit) {
 	r := &s.replacing
-	r.mu.Lock()
-	if r.wait == nil && time.Since(r.failedAt) >= replaceRetryDelay && s.client.sessions.Retain(s) {
-		wait, endWait := context.WithTimeout(s.ctx, replaceTimeout)
-		r.wait = wait
-		own := p.Detach()
-		task.Go(func() {
-			defer endWait()
-			defer s.Release()
-			defer own.Close()
-			s.openSuccessor(&own.Permit)
-		})
-	}
-	wait := r.wait
-	r.mu.Unlock()
+	var wait context.Context
+	task.Locked(&r.mu, func() {
+		if r.wait == nil && time.Since(r.failedAt) >= replaceRetryDelay && s.client.sessions.Retain(s) {
+			replacing, endWait := context.WithTimeout(s.ctx, replaceTimeout)
+			r.wait = replacing
+			own := p.Detach()
+			task.Go(func() {
+				defer endWait()
+				defer s.Release()
+				defer own.Close()
+				s.openSuccessor(&own.Permit)
+			})
+		}
+		wait = r.wait
+	})
 	if wait != nil {
 		awaitEither(ctx, wait)
 	}

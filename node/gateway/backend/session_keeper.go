@@ -33,9 +33,8 @@ func (s *Session) needsKeeper(req *pipeline.Request) bool {
 // keepOpen makes sure that the stream is being read. The keeper outlasts the request, so it gets its own permit, derived from p.
 func (s *sessionStream) keepOpen(ctx context.Context, p *permit.Permit) {
 	signal(s.needed)
-	s.mu.Lock()
-	isKept := s.isKeptLocked(p)
-	s.mu.Unlock()
+	var isKept bool
+	task.Locked(&s.mu, func() { isKept = s.isKeptLocked(p) })
 	if !isKept {
 		s.addKeeper(p)
 	}
@@ -90,9 +89,7 @@ func (s *sessionStream) dismissKeeperLocked() {
 func (c *Client) StopListening(clientSession string) {
 	for _, s := range c.sessions.OfClient(clientSession) {
 		if !s.router.isInUse() { // the client may have returned through another node
-			s.stream.mu.Lock()
-			s.stream.dismissKeeperLocked()
-			s.stream.mu.Unlock()
+			task.Locked(&s.stream.mu, s.stream.dismissKeeperLocked)
 		}
 	}
 }

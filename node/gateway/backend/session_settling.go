@@ -129,11 +129,11 @@ func (t *settling) noteResponse(body []byte) {
 func (t *settling) wait(x *Exchange) {
 	awaitsChange := t.awaitsChange()
 	if t.awaitsRoots() && x.canAsk() && x.permit.Request().IsAboutItem() {
-		t.mu.Lock()
-		if t.rootsTimeout == nil {
-			t.rootsTimeout = task.AfterFunc(settleTime, t.giveUpRoots)
-		}
-		t.mu.Unlock()
+		task.Locked(&t.mu, func() {
+			if t.rootsTimeout == nil {
+				t.rootsTimeout = task.AfterFunc(settleTime, t.giveUpRoots)
+			}
+		})
 		awaitEither(x.ctx, t.roots)
 	}
 	if awaitsChange {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
@@ -163,19 +164,20 @@ func (r *RowCopy) Close() {
 }
 
 func (k *Clients) sweep(exists func(upstream string) bool, isUsed map[content.Digest]bool) {
-	k.mu.Lock()
-	all := slices.Collect(maps.Values(k.listening))
-	k.quiet.DeleteFunc(func(_ ClientKey, c *client) bool {
-		all = append(all, c)
-		return false
+	var all []*client
+	task.Locked(&k.mu, func() {
+		all = slices.Collect(maps.Values(k.listening))
+		k.quiet.DeleteFunc(func(_ ClientKey, c *client) bool {
+			all = append(all, c)
+			return false
+		})
 	})
-	k.mu.Unlock()
 	for _, c := range all {
-		k.mu.Lock() // for each client, so that no list waits for the whole sweep
-		c.served.sweep(exists, isUsed)
-		for _, r := range c.copies {
-			r.differences.sweep(exists, isUsed)
-		}
-		k.mu.Unlock()
+		task.Locked(&k.mu, func() { // for each client, so that no list waits for the whole sweep
+			c.served.sweep(exists, isUsed)
+			for _, r := range c.copies {
+				r.differences.sweep(exists, isUsed)
+			}
+		})
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -140,18 +141,21 @@ func (r *Replies) Forget(req *pipeline.Request, cursor string) { r.cache.Delete(
 // together cause one request. If there is none, others may wait for the given request until the caller calls finish.
 func (r *Replies) Join(ctx context.Context, req *pipeline.Request, cursor string) (finish func()) {
 	key := keyOf(req, cursor)
-	r.mu.Lock()
-	if running := r.fetching[key]; running != nil && req.AcceptsListFrom(running.began) {
-		r.mu.Unlock()
+	var running, own *flight
+	task.Locked(&r.mu, func() {
+		running = r.fetching[key]
+		if running == nil || !req.AcceptsListFrom(running.began) {
+			own = &flight{req.Began, make(chan struct{})}
+			r.fetching[key] = own
+		}
+	})
+	if own == nil {
 		select {
 		case <-running.done:
 		case <-ctx.Done():
 		}
 		return nil
 	}
-	own := &flight{req.Began, make(chan struct{})}
-	r.fetching[key] = own
-	r.mu.Unlock()
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -3,6 +3,8 @@ package downstream
 import (
 	"context"
 	"sync"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // feeds holds the subscriptions to upstream sessions that supply a client's GET stream. They are stopped before that stream subscribes
@@ -65,14 +67,14 @@ func (all *feeds) remove(f *feed) {
 
 // drain stops the feeds, and waits until they have delivered their messages.
 func (all *feeds) drain() {
-	all.mu.Lock()
-	all.isDraining = true
 	var stopped []*feed
-	for f := range all.running {
-		f.stop()
-		stopped = append(stopped, f)
-	}
-	all.mu.Unlock()
+	task.Locked(&all.mu, func() {
+		all.isDraining = true
+		for f := range all.running {
+			f.stop()
+			stopped = append(stopped, f)
+		}
+	})
 	for _, f := range stopped {
 		<-f.ended
 	}

@@ -190,12 +190,13 @@ func (s *source) getCached(
 
 // refetch fetches the keys regardless of the backoff, and waits for the result.
 func (s *source) refetch(ctx context.Context) {
-	s.mu.Lock()
-	if s.fetchDone == nil {
-		s.startFetch(ctx, s.now(), false)
-	}
-	fetchDone := s.fetchDone
-	s.mu.Unlock()
+	var fetchDone <-chan struct{}
+	task.Locked(&s.mu, func() {
+		if s.fetchDone == nil {
+			s.startFetch(ctx, s.now(), false)
+		}
+		fetchDone = s.fetchDone
+	})
 	select {
 	case <-fetchDone:
 	case <-ctx.Done():

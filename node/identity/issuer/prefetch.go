@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -38,11 +39,11 @@ func (i *Issuers) prefetch(ctx context.Context, p *raftfsm.IdentityProvider) err
 		if err != nil {
 			return err
 		}
-		s.mu.Lock()
-		if now := i.now(); s.fetchDone == nil && now.Sub(s.attemptTime) >= prefetchInterval {
-			s.startFetch(ctx, now, false)
-		}
-		s.mu.Unlock()
+		task.Locked(&s.mu, func() {
+			if now := i.now(); s.fetchDone == nil && now.Sub(s.attemptTime) >= prefetchInterval {
+				s.startFetch(ctx, now, false)
+			}
+		})
 	}
 	return nil
 }

@@ -32,16 +32,17 @@ func (g *syncGroup) begin() (began uint64) {
 
 // commit waits for an fsync that starts after the call. It returns an error if any fsync has failed since begin.
 func (g *syncGroup) commit(began uint64) error {
-	g.mu.Lock()
-	if g.next == nil {
-		g.next = &round{done: make(chan struct{})}
-	}
-	r := g.next
-	if !g.running {
-		g.running = true
-		task.Go(g.run)
-	}
-	g.mu.Unlock()
+	var r *round
+	task.Locked(&g.mu, func() {
+		if g.next == nil {
+			g.next = &round{done: make(chan struct{})}
+		}
+		r = g.next
+		if !g.running {
+			g.running = true
+			task.Go(g.run)
+		}
+	})
 
 	<-r.done
 	g.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -108,10 +109,12 @@ func (b *breaker) awaitTurn(ctx context.Context, w turn) *ticket {
 			return &ticket{kind: w.kind}
 		}
 		history := b.refresher.historyOf(b.url)
-		b.mu.Lock()
-		b.learnFrom(history)
-		t, changed := b.tryAdmit(w, history.accounts), b.changed
-		b.mu.Unlock()
+		var t *ticket
+		var changed <-chan struct{}
+		task.Locked(&b.mu, func() {
+			b.learnFrom(history)
+			t, changed = b.tryAdmit(w, history.accounts), b.changed
+		})
 		if t != nil {
 			return t
 		}
