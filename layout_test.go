@@ -1,5 +1,6 @@
 // Package sallyport_test enforces the layout of the repository: which packages may import which, that every package has a doc comment,
-// that no package has a catch-all name such as util, and that no if or switch hides an assignment to a field.
+// that no package has a catch-all name such as util, that no if or switch hides an assignment to a field, and that a panic in a
+// server costs one task.
 package sallyport_test
 
 import (
@@ -181,6 +182,7 @@ func violations(root fs.FS) ([]string, error) {
 			return err
 		}
 		found = slices.Concat(found, fileViolations(name, file), longLines(name, string(source)), hiddenAssignments(positions, file))
+		found = append(found, uncontainedPanics(positions, name, file)...)
 		if isTest := strings.HasSuffix(name, "_test.go"); !isTest || path.Dir(name) == "." {
 			dir := path.Dir(name)
 			documented[dir] = documented[dir] || strings.TrimSpace(file.Doc.Text()) != ""
