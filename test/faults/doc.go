@@ -32,6 +32,8 @@
 //
 // Another overloads the leader with large results and uploads, and checks its memory, its leadership and a bystander's calls.
 //
+// Another injects panics into the parser of tool lists and into a background job, and checks the conditions and a bystander's calls.
+//
 // With the additional tag upgrade, a cluster of the last release is upgraded node by node while clients work: run make test-upgrade.
 //
 // On Linux, as root or with user namespaces, the tests run in their own namespaces, which disappear however the test ends. Each node has a

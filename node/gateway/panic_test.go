@@ -1,0 +1,44 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/transport"
+)
+
+// panickingTransport stands for any fault in the code that reads the response to a tool call. It panics once.
+type panickingTransport struct {
+	*rig
+	hasPanicked atomic.Bool
+}
+
+func (p *panickingTransport) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
+	resp, err := p.rig.Do(ctx, u, call)
+	if err == nil && bytes.Contains(call.Body, []byte("tools/call")) && !p.hasPanicked.Swap(true) {
+		_ = resp.Body.Close()
+		panic("injected")
+	}
+	return resp, err
+}
+
+func TestCallThatPanicsIsAnsweredAndAudited(t *testing.T) {
+	eachEra(t, func(t *testing.T, r *rig, modern bool) {
+		r.config.Transport = &panickingTransport{rig: r}
+		r.reconfigure()
+		r.upstream("u", &server{modern: modern})
+		c := r.agent("A", "")
+		c.call("t").wants(`"code":-32603`, "a bug in Sallyport", "may have run", "!injected")
+		synctest.Wait()
+		if got := r.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Code != "-32603" {
+			t.Errorf("the outcomes are %+v, want one with the code -32603", got)
+		}
+		c.call("t").wants(`"result"`, "!a bug")
+	})
+}
