@@ -51,8 +51,8 @@ func LoadCertFiles(certPath, keyPath string, logger *slog.Logger) (*CertFiles, e
 func (c *CertFiles) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	// One handshake does the check, and concurrent ones do not wait for it.
 	if c.mu.TryLock() {
+		defer c.mu.Unlock()
 		c.reloadChanged()
-		c.mu.Unlock()
 	}
 	return c.current.Load(), nil
 }

@@ -121,7 +121,7 @@ func (s *PeerSocket) verify(protocol string, chain []*x509.Certificate) (string,
 	if len(chain) == 0 {
 		return "", errors.New("no certificate was presented")
 	}
-	peer, err := s.config.Verify(protocol, chain)
+	peer, err := task.Get(func() (string, error) { return s.config.Verify(protocol, chain) }) // the handshake has quic-go's goroutine
 	if err == nil && peer == "" {
 		err = errors.New("the certificate names no node")
 	}

@@ -12,6 +12,8 @@ import (
 	"unicode"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // PeerDialError means that no connection to a peer was established, so nothing was sent to it.
@@ -95,7 +97,7 @@ func (t peerTarget) verifyChain(chain []*x509.Certificate) error {
 	if len(chain) == 0 {
 		return &certificateError{errors.New("the peer presented no certificate")}
 	}
-	peer, err := t.verify(chain)
+	peer, err := task.Get(func() (string, error) { return t.verify(chain) }) // the handshake has quic-go's goroutine
 	if err != nil {
 		return &certificateError{fmt.Errorf("the peer's certificate was refused: %w", err)}
 	}

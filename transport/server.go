@@ -145,6 +145,12 @@ func bind(config ServerConfig) (*Server, error) {
 		config.Logger = slog.New(slog.DiscardHandler)
 	}
 	limits := config.Limits.withDefaults()
+	if choose := config.GetCertificate; choose != nil { // quic-go calls it in a goroutine of its own
+		config.GetCertificate = func(hello *tls.ClientHelloInfo) (_ *tls.Certificate, err error) {
+			defer task.Recover(&err)
+			return choose(hello)
+		}
+	}
 
 	tcp, udp, err := listenBoth(config.Addr)
 	if err != nil {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // MaxMessage limits the size of a broadcast, which must fit in a packet together with other messages.
@@ -44,7 +46,7 @@ func (broadcast) Finished() {}
 // NotifyMsg implements memberlist.Delegate. It copies the message, because memberlist reuses the buffer.
 func (d delegate) NotifyMsg(message []byte) {
 	if d.g.cfg.OnBroadcast != nil {
-		d.g.cfg.OnBroadcast(append([]byte(nil), message...))
+		_ = task.Try(func() { d.g.cfg.OnBroadcast(append([]byte(nil), message...)) }) // the goroutine is memberlist's
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 var errNotAllowed = errors.New("the node is not a member of this cluster")
@@ -29,7 +31,8 @@ func (d delegate) NodeMeta(int) []byte {
 }
 
 // NotifyAlive vetoes alive messages about non-members and about nodes with an invalid address or metadata.
-func (d delegate) NotifyAlive(peer *memberlist.Node) error {
+func (d delegate) NotifyAlive(peer *memberlist.Node) (err error) {
+	defer task.Recover(&err) // the goroutine is memberlist's
 	if !d.g.isMember(peer.Name) {
 		return errNotAllowed
 	}
@@ -50,7 +53,7 @@ func (d delegate) NotifyUpdate(node *memberlist.Node) { d.alive(node, false) }
 func (d delegate) NotifyLeave(node *memberlist.Node)  { d.g.roster.markGone(node.Name) }
 
 func (d delegate) alive(node *memberlist.Node, joined bool) {
-	if err := d.g.roster.markAlive(node, joined); err != nil {
+	if err := task.Run(func() error { return d.g.roster.markAlive(node, joined) }); err != nil {
 		d.g.log.warn("meta "+node.Name, "ignoring unreadable gossip metadata of a node",
 			"node", node.Name, "error", err)
 	}

@@ -44,3 +44,14 @@ func TestJobThatPanicsStartsAgainAndLeavesAWarningForADay(t *testing.T) {
 		}
 	})
 }
+
+func TestSourceThatPanicsHidesNoOtherCondition(t *testing.T) {
+	log, restore := task.RecordPanics(slog.DiscardHandler)
+	defer restore()
+	r := New(log)
+	r.Watch(func() []Condition { panic("injected") })
+	r.WatchPanics(task.RecorderOf(log))
+	if got := r.Conditions(); len(got) != 1 || got[0].Kind != Panic {
+		t.Errorf("the conditions are %+v, want only that of the panic", got)
+	}
+}

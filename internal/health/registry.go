@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 type key struct {
@@ -53,7 +55,9 @@ func (r *Registry) Conditions() []Condition {
 	defer r.watching.Unlock()
 	watched := map[key]Condition{}
 	for _, source := range r.sources {
-		for _, c := range source() {
+		var current []Condition
+		_ = task.Try(func() { current = source() }) // the panic becomes a condition, and must not hide the others
+		for _, c := range current {
 			if other, ok := watched[key{c.Kind, c.Subject}]; !ok || c.State.Severity() > other.State.Severity() {
 				watched[key{c.Kind, c.Subject}] = c
 			}

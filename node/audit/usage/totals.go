@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -63,7 +64,7 @@ func (t *Totals) Run(ctx context.Context) {
 	var saveErr error
 	var nextSave time.Time
 	for counted := make(chan struct{}); ; {
-		err := t.catchUp(ctx)
+		err := task.Run(func() error { return t.catchUp(ctx) }) // a query may be waiting
 		close(counted)
 		if time.Now().After(nextSave) || ctx.Err() != nil {
 			saveErr, nextSave = t.save(), time.Now().Add(saveInterval)
