@@ -40,8 +40,7 @@ type Message struct {
 	Kind   Kind
 	ID     jsontext.Value // exactly as sent; nil for a notification
 	Method string
-	// Params is the whole params object, nil if absent.
-	Params jsontext.Value
+	params jsontext.Value // nil if absent
 	// Result and Error are set in a response.
 	Result jsontext.Value
 	Error  jsontext.Value
@@ -69,6 +68,12 @@ type Message struct {
 	// TaskIDs are the task ids in Filter.
 	TaskIDs []string
 }
+
+// Params returns the whole params object, or nil if it is absent.
+func (m *Message) Params() jsontext.Value { return m.params }
+
+// SetParams replaces the params object. It leaves the fields that were parsed from the earlier one as they are.
+func (m *Message) SetParams(params jsontext.Value) { m.params = params }
 
 // Meta holds the members of params._meta that the gateway uses.
 type Meta struct {
@@ -263,7 +268,7 @@ func (p *parser) envelope(name string) error {
 		if err := p.object(p.params); err != nil {
 			return err
 		}
-		p.m.Params = jsontext.Value(trimValue(p.body[start:p.dec.InputOffset()]))
+		p.m.params = jsontext.Value(trimValue(p.body[start:p.dec.InputOffset()]))
 		return nil
 	case "result":
 		return p.raw(&p.m.Result)
@@ -454,7 +459,7 @@ func (p *parser) check() error {
 	if (m.Result != nil) == (m.Error != nil) || !p.hasID {
 		return invalid("the message has no method and is not a valid response")
 	}
-	m.Kind, m.IsIrregular = Response, m.IsIrregular || m.Params != nil || p.hasMethod
+	m.Kind, m.IsIrregular = Response, m.IsIrregular || m.params != nil || p.hasMethod
 	return nil
 }
 

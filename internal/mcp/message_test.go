@@ -21,9 +21,9 @@ func TestParse(t *testing.T) {
 		m.Meta.ProtocolVersion != Version20260728 || string(m.Meta.ProgressToken) != `"p"` || m.Item() != "query" {
 		t.Fatalf("Parse = %+v, want the request's id, name, arguments and _meta unchanged", m)
 	}
-	if !strings.HasPrefix(string(m.Meta.Raw), `{"io.model`) || !strings.HasPrefix(string(m.Params), `{"name"`) ||
-		!strings.HasSuffix(string(m.Params), `}}`) {
-		t.Fatalf("raw params = %s, raw _meta = %s; want the original bytes", m.Params, m.Meta.Raw)
+	if !strings.HasPrefix(string(m.Meta.Raw), `{"io.model`) || !strings.HasPrefix(string(m.Params()), `{"name"`) ||
+		!strings.HasSuffix(string(m.Params()), `}}`) {
+		t.Fatalf("raw params = %s, raw _meta = %s; want the original bytes", m.Params(), m.Meta.Raw)
 	}
 	for text, kind := range map[string]Kind{
 		`{"jsonrpc":"2.0","method":"notifications/initialized"}`:                 Notification,
@@ -336,7 +336,7 @@ func FuzzParse(f *testing.F) {
 		if !jsontext.Value(body).IsValid() {
 			t.Fatal("Parse accepted invalid JSON")
 		}
-		for _, v := range []jsontext.Value{m.ID, m.Params, m.Result, m.Error, m.Arguments, m.Meta.Raw} {
+		for _, v := range []jsontext.Value{m.ID, m.Params(), m.Result, m.Error, m.Arguments, m.Meta.Raw} {
 			if v != nil && !v.IsValid() {
 				t.Fatalf("a parsed part is not valid JSON: %q", v)
 			}

@@ -12,7 +12,7 @@ import (
 // LegacyParams translates the params of an MCP 2026-07-28 request for an upstream of an earlier revision. It removes the client's metadata,
 // and replaces the progress token, which must be unique within a session. It returns nil if no member remains.
 func LegacyParams(m *Message, token jsontext.Value) (jsontext.Value, error) {
-	params, err := ParseObject(m.Params)
+	params, err := ParseObject(m.Params())
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func LegacyResult(result Object) (Object, error) {
 
 // LegacyNotification translates a subscription's notification for a client of a revision before MCP 2026-07-28.
 func LegacyNotification(n *Message) []byte {
-	params, err := ParseObject(n.Params)
+	params, err := ParseObject(n.Params())
 	if err != nil {
 		return RequestBody(nil, n.Method, nil)
 	}

@@ -63,14 +63,14 @@ func ModernNotification(n *Message, asked Meta) []byte {
 	case n.Method == "notifications/progress" && asked.ProgressToken != nil:
 		return WithProgressToken(n, asked.ProgressToken)
 	case n.Method == "notifications/message" && AtLeast(n.Level, asked.LogLevel):
-		return RequestBody(nil, n.Method, n.Params)
+		return RequestBody(nil, n.Method, n.Params())
 	}
 	return nil
 }
 
 // WithProgressToken encodes a progress notification with the client's own token.
 func WithProgressToken(n *Message, token jsontext.Value) []byte {
-	params, err := ParseObject(n.Params)
+	params, err := ParseObject(n.Params())
 	if err != nil {
 		return nil
 	}

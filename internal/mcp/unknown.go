@@ -57,7 +57,7 @@ func SplitParams(method string, params Object) (defined, others Object) {
 // OtherParams returns the members of a client's params that SplitParams does not count as defined, as an object. It is nil if there are
 // none.
 func (m *Message) OtherParams() jsontext.Value {
-	params := ObjectOrEmpty(m.Params) // Parse has validated them
+	params := ObjectOrEmpty(m.Params()) // Parse has validated them
 	if _, others := SplitParams(m.Method, params); others != nil {
 		return others.JSON()
 	}
@@ -94,7 +94,7 @@ func (m *Message) Encode() []byte {
 	if m.Kind == Response {
 		return ResponseTo(m.ID, m)
 	}
-	return RequestBody(m.ID, m.Method, m.Params)
+	return RequestBody(m.ID, m.Method, m.Params())
 }
 
 // IsResultMember reports whether MCP defines a member of the result of a tool call, a prompt, a resource, a completion or a task.

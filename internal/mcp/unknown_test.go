@@ -11,7 +11,7 @@ func TestOtherParamsDependOnTheMethod(t *testing.T) {
 	for method, want := range map[string]string{
 		"tools/call": `{"uri":"u","x":1}`, "resources/read": `{"name":"t","x":1}`, "acme/do": `{"name":"t","uri":"u","x":1}`,
 	} {
-		m := Message{Method: method, Params: jsontext.Value(params)}
+		m := Message{Method: method, params: jsontext.Value(params)}
 		if got := string(m.OtherParams()); got != want {
 			t.Errorf("the other params of %s are %s, want %s", method, got, want)
 		}

@@ -267,7 +267,7 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 	case req.Session != nil:
 		req.Client.Capabilities, req.Client.Version = req.Session.Capabilities, req.Session.Version
 	case req.Is("initialize"):
-		params := mcp.ObjectOrEmpty(req.Message.Params)
+		params := mcp.ObjectOrEmpty(req.Message.Params())
 		req.Client.Capabilities = params.Get("capabilities")
 	}
 	return nil

@@ -273,7 +273,9 @@ func (p *process) initialize() {
 
 // ask sends a request of the host's own. It returns nil if no response arrives in time.
 func (p *process) ask(method string, params jsontext.Value, timeout time.Duration) *mcp.Message {
-	c, err := p.router.begin(nil, &mcp.Message{ID: jsontext.Value("0"), Method: method, Params: params})
+	request := &mcp.Message{ID: jsontext.Value("0"), Method: method}
+	request.SetParams(params)
+	c, err := p.router.begin(nil, request)
 	if err != nil {
 		return nil
 	}

@@ -91,7 +91,7 @@ func (r *router) add(c *call, m *mcp.Message) error {
 	c.id = strconv.AppendInt(nil, r.lastID, 10)
 	c.clientID = m.ID
 	c.progressToken = m.Meta.ProgressToken
-	params := m.Params
+	params := m.Params()
 	if c.progressToken != nil {
 		params = withMember(params, "_meta", withMember(m.Meta.Raw, "progressToken", c.id))
 	}
@@ -269,7 +269,7 @@ func (r *router) routeRequestLocked(m *mcp.Message) {
 	}
 	accepts := func(s *session) bool { return (m.Method != "roots/list" || r.allowsRoots) && s.accepts(m) }
 	if c := r.recipientLocked(accepts); c != nil && accepts(c.session) {
-		if r.asked.Put(string(m.ID), c.session); c.events.add(mcp.RequestBody(m.ID, m.Method, m.Params)) {
+		if r.asked.Put(string(m.ID), c.session); c.events.add(mcp.RequestBody(m.ID, m.Method, m.Params())) {
 			return
 		}
 	}
@@ -277,7 +277,7 @@ func (r *router) routeRequestLocked(m *mcp.Message) {
 }
 
 func (r *router) routeNotificationLocked(m *mcp.Message) {
-	body := mcp.RequestBody(nil, m.Method, m.Params)
+	body := mcp.RequestBody(nil, m.Method, m.Params())
 	meta := mcp.ObjectOrEmpty(m.Meta.Raw)
 	switch subscription := meta.Get(mcp.MetaSubscription); {
 	case subscription != nil:
@@ -285,7 +285,7 @@ func (r *router) routeNotificationLocked(m *mcp.Message) {
 			c.events.add(mcp.Resubscribe(body, c.clientID))
 		}
 	case m.Method == "notifications/progress":
-		params := mcp.ObjectOrEmpty(m.Params)
+		params := mcp.ObjectOrEmpty(m.Params())
 		if c := r.findLocked(params.Get("progressToken")); c != nil && c.progressToken != nil {
 			c.events.add(mcp.RequestBody(nil, m.Method, params.Set("progressToken", c.progressToken).JSON()))
 		}

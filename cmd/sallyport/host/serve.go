@@ -162,7 +162,7 @@ func (h *Host) initialize(r *request) error {
 	if mcp.IsLegacy(r.message.Version) { // the legacy revisions only add to each other
 		version = min(version, r.message.Version)
 	}
-	params := mcp.ObjectOrEmpty(r.message.Params)
+	params := mcp.ObjectOrEmpty(r.message.Params())
 	s := &session{
 		id: rand.Text(), server: r.server.name, caller: r.assertion.caller, capabilities: mcp.ClientCapabilities(params.Get("capabilities")),
 		subscribed: map[string]bool{},
@@ -338,7 +338,7 @@ func (r *request) awaitRoots(p *process, s *session) {
 	if m == nil {
 		return
 	}
-	r.stream([][]byte{mcp.RequestBody(m.ID, m.Method, m.Params)})
+	r.stream([][]byte{mcp.RequestBody(m.ID, m.Method, m.Params())})
 	select {
 	case <-p.router.rootsAnswered:
 		time.Sleep(rootsSettleTime)

@@ -68,7 +68,7 @@ func runServer(isModern bool) {
 		case m.Method == "initialize" && os.Getenv("INITIALIZE_RESULT") != "":
 			send(mcp.ResultBody(m.ID, jsontext.Value(os.Getenv("INITIALIZE_RESULT"))))
 		case m.Method == "initialize":
-			declared = string(m.Params)
+			declared = string(m.Params())
 			send(mcp.ResultBody(m.ID, jsontext.Value(`{"protocolVersion":"2025-06-18","capabilities":{"tools":{}}}`)))
 		case m.Method == methodListen:
 			listening = m.ID

@@ -113,5 +113,5 @@ func (s *session) isSubscribed(uri string) bool {
 
 // accepts reports whether the session's client can answer a server's request. s may be nil.
 func (s *session) accepts(m *mcp.Message) bool {
-	return s != nil && mcp.AcceptsRequest(s.capabilities, m.Method, m.Params)
+	return s != nil && mcp.AcceptsRequest(s.capabilities, m.Method, m.Params())
 }

@@ -183,7 +183,7 @@ func TestListToolsFollowsPages(t *testing.T) {
 	}
 	m := endpointOf(t, func(w http.ResponseWriter, _ *http.Request, m *mcp.Message) {
 		page := ""
-		if strings.Contains(string(m.Params), `"cursor":"two"`) {
+		if strings.Contains(string(m.Params()), `"cursor":"two"`) {
 			page = "two"
 		}
 		w.Header().Set("Content-Type", "application/json")

@@ -40,7 +40,7 @@ func (r *router) routeNotice(m *mcp.Message, body []byte) {
 	to, mayReroute := r.noticeOutletLocked(), r.session.hasOneClient() && len(body) <= r.notices.maxBytes()
 	switch m.Method {
 	case methodProgress: // the token is the id of an exchange, and only that call can restore the client's token
-		token := mcp.ObjectOrEmpty(m.Params).Get("progressToken")
+		token := mcp.ObjectOrEmpty(m.Params()).Get("progressToken")
 		to = r.newestCallLocked(func(x *Exchange) bool { return mcp.SameID(x.ID, token) })
 		mayReroute = false
 	case methodCancelled:

@@ -34,7 +34,7 @@ func (s *Session) newUpstreamRequest(ctx context.Context, p *permit.Permit, m *m
 
 // mayPassOn reports whether the router may give a request to the session's client.
 func (s *Session) mayPassOn(m *mcp.Message) bool {
-	return !s.isShared() && mcp.AcceptsRequest(jsontext.Value(s.key.Capabilities), m.Method, m.Params)
+	return !s.isShared() && mcp.AcceptsRequest(jsontext.Value(s.key.Capabilities), m.Method, m.Params())
 }
 
 // routeRequest passes on, holds or declines a request that arrived on the GET stream, which reader has opened.
@@ -53,7 +53,7 @@ func (r *router) routeRequest(reader *listener, m *mcp.Message, body []byte) {
 // PassOn takes a request that arrived in the response to a request that cannot carry it to the client, such as a list. It goes to the
 // client's own stream if there is one, and is declined otherwise.
 func (s *Session) PassOn(ctx context.Context, p *permit.Permit, m *mcp.Message) {
-	r, request := &s.router, s.newUpstreamRequest(ctx, p, m, mcp.RequestBody(m.ID, m.Method, m.Params))
+	r, request := &s.router, s.newUpstreamRequest(ctx, p, m, mcp.RequestBody(m.ID, m.Method, m.Params()))
 	var isTaken bool
 	task.Locked(&r.mu, func() { isTaken = len(r.streams) > 0 && s.mayPassOn(m) && r.offerLocked(request) })
 	if !isTaken {

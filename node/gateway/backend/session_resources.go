@@ -266,7 +266,9 @@ func (r *resourceSubscriptions) takeMissed(wanted []*resource) (updates []*mcp.M
 }
 
 func resourceUpdate(uri string) *mcp.Message {
-	return &mcp.Message{Kind: mcp.Notification, Method: methodResourceUpdated, URI: uri, Params: uriParams(uri)}
+	m := &mcp.Message{Kind: mcp.Notification, Method: methodResourceUpdated, URI: uri}
+	m.SetParams(uriParams(uri))
+	return m
 }
 
 func uriParams(uri string) jsontext.Value {

@@ -114,7 +114,7 @@ func (sub *subscription) wants(m *mcp.Message) bool {
 }
 
 func (sub *subscription) translate(m *mcp.Message) []byte {
-	return mcp.SubscribedNotification(sub.id, m.Method, mcp.ObjectOrEmpty(m.Params))
+	return mcp.SubscribedNotification(sub.id, m.Method, mcp.ObjectOrEmpty(m.Params()))
 }
 
 func (sub *subscription) enqueue(body []byte) (isQueued bool) {

@@ -25,7 +25,7 @@ func (f *Filter) hasChecks(query redaction.Call) bool {
 func (f *Filter) checkedPart(m Message) check.Payload {
 	switch parsed := m.Parsed; {
 	case parsed.Kind == mcp.Request && parsed.Method != "ping": // a stateless upstream would send this request as a result
-		requests := mcp.Object{{Name: "request", Value: mcp.InputRequest(parsed.Method, parsed.Params)}}
+		requests := mcp.Object{{Name: "request", Value: mcp.InputRequest(parsed.Method, parsed.Params())}}
 		return check.Payload{Result: mcp.InputRequired(requests).JSON()}
 	case parsed.Kind != mcp.Response, f.req.WantsResponse() && !f.req.IsAboutItem():
 		return check.Payload{}

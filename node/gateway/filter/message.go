@@ -96,7 +96,7 @@ func (f *Filter) inspect(m Message, query redaction.Call) (_ Message, err error)
 func (f *Filter) redact(rules *redaction.Rules, m Message) (_ Message, err error) {
 	var redacted jsontext.Value
 	var names []string
-	member, original := "params", m.Parsed.Params
+	member, original := "params", m.Parsed.Params()
 	switch {
 	case m.Parsed.Error != nil:
 		member, original = "error", m.Parsed.Error

@@ -199,7 +199,7 @@ func (f *Filter) TaskNotification(m *mcp.Message, body []byte) ([]byte, error) {
 	if m.Method != "notifications/tasks" && len(m.TaskIDs) == 0 {
 		return body, nil
 	}
-	params, err := mcp.ParseObject(m.Params)
+	params, err := mcp.ParseObject(m.Params())
 	if err != nil {
 		return nil, err
 	}

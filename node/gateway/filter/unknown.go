@@ -14,8 +14,9 @@ func (f *Filter) withoutUninspected(m Message) (Message, error) {
 	if result := f.trimResult(parsed.Result); result != nil {
 		parsed.Result, isChanged = result, true
 	}
-	if parsed.Method == "ping" && parsed.Params != nil {
-		parsed.Params, isChanged = nil, true
+	if parsed.Method == "ping" && parsed.Params() != nil {
+		parsed.SetParams(nil)
+		isChanged = true
 	}
 	switch {
 	case !isChanged:

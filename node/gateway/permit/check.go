@@ -73,12 +73,12 @@ func clientPayload(req *pipeline.Request) (payload check.Payload, hasPayload boo
 	}
 	// An extension method has no arguments member either.
 	if m.Item() == "" && !req.IsTaskRequest() && !req.Is("tools/call") || req.Is("completion/complete") {
-		payload.Arguments = m.Params
+		payload.Arguments = m.Params()
 	} else {
 		payload.Arguments, payload.Other = m.Arguments, m.OtherParams()
 	}
 	if m.HasInput {
-		params := mcp.ObjectOrEmpty(m.Params) // mcp.Parse has validated them
+		params := mcp.ObjectOrEmpty(m.Params()) // mcp.Parse has validated them
 		payload.Input = params.Get("inputResponses")
 	}
 	return payload, req.IsAboutItem() && (!req.IsTaskRequest() || !payload.IsEmpty())

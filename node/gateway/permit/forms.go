@@ -77,7 +77,7 @@ func (d *Authorized) redactCentrally() (jsontext.Value, error) {
 	if rules == nil {
 		return req.Message.Arguments, nil
 	}
-	params, _ := withoutUninspected(req, mcp.ObjectOrEmpty(req.Message.Params))
+	params, _ := withoutUninspected(req, mcp.ObjectOrEmpty(req.Message.Params()))
 	params, _, err := redactParams(rules, req, params)
 	return params.Get("arguments"), err
 }

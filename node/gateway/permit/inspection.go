@@ -24,7 +24,7 @@ func (d *Authorized) prepareInspection() error {
 	if rules == nil && len(d.approvers) == 0 && req.Approval.ID == "" && !a.hasChecks(req, query) {
 		return nil
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params) // mcp.Parse has validated them
+	params := mcp.ObjectOrEmpty(req.Message.Params()) // mcp.Parse has validated them
 	params, isChanged := withoutUninspected(req, params)
 	if rules != nil {
 		redacted, names, err := redactParams(rules, req, params)

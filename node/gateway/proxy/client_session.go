@@ -17,7 +17,7 @@ import (
 
 // passCancellation cancels the requests that a client's notification names, and tells the upstream under the ids that it knows.
 func (p permitted) passCancellation(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	params := mcp.ObjectOrEmpty(req.Message.Params)
+	params := mcp.ObjectOrEmpty(req.Message.Params())
 	isFirst := true
 	for id := range p.sessions.Cancel(ctx, req) {
 		if !isFirst {

@@ -27,8 +27,8 @@ var (
 // sessionParams returns the params to send to the upstream. It removes requestState and inputResponses, which only the gateway may send
 // for a client with a session.
 func sessionParams(req *pipeline.Request, f *filter.Filter) (mcp.Object, error) {
-	params, err := mcp.ParseObject(req.Message.Params)
-	if err != nil && req.Message.Params != nil {
+	params, err := mcp.ParseObject(req.Message.Params())
+	if err != nil && req.Message.Params() != nil {
 		return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
 	}
 	return f.WithUpstreamCursor(f.WithUpstreamTaskIDs(params).Set("requestState", nil).Set("inputResponses", nil))
@@ -96,7 +96,7 @@ func (p permitted) callModern(
 			}
 			return true, replyToLegacy(m, req, f, out)
 		case m.Method == "notifications/progress", m.Method == "notifications/message":
-			err = out.SendMessage(mcp.RequestBody(nil, m.Method, m.Params))
+			err = out.SendMessage(mcp.RequestBody(nil, m.Method, m.Params()))
 		}
 		return false, err
 	})
@@ -160,7 +160,7 @@ func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, ou
 	clientToken := req.Message.Meta.ProgressToken
 	buildParams := func(id jsontext.Value) (jsontext.Value, error) {
 		params, err := sessionParams(req, &f)
-		if err != nil || req.Message.Params == nil {
+		if err != nil || req.Message.Params() == nil {
 			return nil, err
 		}
 		if clientToken != nil { // replace the client's progress token, because it must be unique within the upstream's session
@@ -197,7 +197,7 @@ func (p permitted) deliverToLegacy(x *backend.Exchange, req *pipeline.Request, f
 		case m.Method == "notifications/cancelled":
 			err = relayCancellation(x.Questions(), m, out)
 		case m.Kind == mcp.Notification:
-			err = out.SendMessage(mcp.RequestBody(nil, m.Method, m.Params))
+			err = out.SendMessage(mcp.RequestBody(nil, m.Method, m.Params()))
 		}
 		return false, err
 	})

@@ -144,7 +144,7 @@ func (p permitted) deliverToModern(x *backend.Exchange, req *pipeline.Request, f
 			x.AwaitNextPage(m.Result)
 			return true, replyToModern(m, req, f, out)
 		case m.Kind == mcp.Request:
-			if mcp.MayAskForInput(req.Message.Method) && mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params) {
+			if mcp.MayAskForInput(req.Message.Method) && mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params()) {
 				question = m
 				return true, nil
 			}
@@ -200,7 +200,7 @@ func (p permitted) suspend(x *backend.Exchange, question *mcp.Message, req *pipe
 		return err
 	}
 	out.Outcome.Status = pipeline.InputRequired
-	result := mcp.InputRequired(mcp.Object{{Name: upstreamInput, Value: mcp.InputRequest(question.Method, question.Params)}})
+	result := mcp.InputRequired(mcp.Object{{Name: upstreamInput, Value: mcp.InputRequest(question.Method, question.Params())}})
 	return out.Reply(http.StatusOK, mcp.ResultBody(req.Message.ID, result.Set("requestState", mcp.Quote(state)).JSON()))
 }
 
@@ -223,7 +223,7 @@ func (p permitted) resume(ctx context.Context, req *pipeline.Request, f *filter.
 		x.End()
 		return err
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params)
+	params := mcp.ObjectOrEmpty(req.Message.Params())
 	responses := mcp.ObjectOrEmpty(params.Get("inputResponses"))
 	input := responses.Get(upstreamInput)
 	if input == nil {

@@ -93,7 +93,7 @@ func (p permitted) upstreamBody(req *pipeline.Request) ([]byte, error) {
 	case req.UpstreamID == nil:
 		return req.Body, nil
 	case !m.IsIrregular:
-		return mcp.RequestBody(req.UpstreamID, m.Method, m.Params), nil
+		return mcp.RequestBody(req.UpstreamID, m.Method, m.Params()), nil
 	}
 	envelope, err := mcp.ParseObject(req.Body)
 	return envelope.Set("id", req.UpstreamID).JSON(), err

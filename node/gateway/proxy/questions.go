@@ -39,11 +39,11 @@ func ask(req *pipeline.Request, state pipeline.SessionState, method string, para
 // relayRequest passes a session-based upstream's request, such as an elicitation, to the client. It sends the client's response back in the
 // background.
 func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
-	if !mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params) {
+	if !mcp.AcceptsRequest(req.Capabilities(), m.Method, m.Params()) {
 		x.Session.Decline(x.Context(), p.permit, m)
 		return nil
 	}
-	asked, err := ask(req, req.SessionState, m.Method, m.Params, out)
+	asked, err := ask(req, req.SessionState, m.Method, m.Params(), out)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (p permitted) relayRequest(x *backend.Exchange, m *mcp.Message, req *pipeli
 
 // askOutsideCall passes a request that the upstream sent on its session's GET stream to the client.
 func askOutsideCall(s *backend.Session, state pipeline.SessionState, m *mcp.Message, req *pipeline.Request, out *pipeline.Response) error {
-	asked, err := ask(req, state, m.Method, m.Params, out)
+	asked, err := ask(req, state, m.Method, m.Params(), out)
 	if err == nil {
 		s.AwaitResponse(mcp.RequestIDs{Upstream: m.ID, Client: asked.id}, asked.response, asked.forget)
 	}
@@ -82,5 +82,5 @@ func relayCancellation(questions *backend.Questions, m *mcp.Message, out *pipeli
 	if id == nil {
 		return nil
 	}
-	return out.SendMessage(mcp.RequestBody(nil, m.Method, mcp.ObjectOrEmpty(m.Params).Set("requestId", id).JSON()))
+	return out.SendMessage(mcp.RequestBody(nil, m.Method, mcp.ObjectOrEmpty(m.Params()).Set("requestId", id).JSON()))
 }
