@@ -76,7 +76,7 @@ var allowed = map[string][]string{
 	"internal/timetext":    nil,
 	"internal/yamltext":    nil,
 
-	"transport": {"internal/pemfile"},
+	"transport": {"internal/buffer", "internal/pemfile"},
 	"crypto":    {"internal/format", "internal/durable"},
 	"raftfsm":   {"internal/format"},
 	"cluster":   base,

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -143,7 +142,7 @@ func (c *toolClient) find(ctx context.Context, query string) ([]corpus.Tool, err
 func (c *toolClient) ask(ctx context.Context, query, method string, params mcp.Object, result any) error {
 	envelope := mcp.Envelope{Client: []byte(`{"name":"bench","version":"1"}`), Capabilities: []byte("{}")}
 	header, body := envelope.Request([]byte("1"), method, params)
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, c.origin+"/mcp"+query, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, c.origin+"/mcp"+query, body.Reader())
 	if err != nil {
 		return err
 	}

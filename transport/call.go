@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -11,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 )
 
@@ -19,7 +19,7 @@ type Call struct {
 	Method string
 	URL    string
 	Header http.Header // must not change until Do has returned
-	Body   []byte      // nil if there is no body
+	Body   buffer.Spliced
 	// Authorizer supplies the credential just before the request is written. It may be nil.
 	Authorizer Authorizer
 	// MayCompress asks for a compressed response if the upstream is distant.
@@ -78,9 +78,9 @@ func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Resp
 	if err != nil {
 		return nil, err
 	}
-	if call.Body != nil {
-		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(call.Body)), int64(len(call.Body))
-		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(call.Body)), nil }
+	if call.Body.Len() > 0 {
+		r.Body, r.ContentLength = io.NopCloser(call.Body.Reader()), int64(call.Body.Len())
+		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(call.Body.Reader()), nil }
 	}
 	r.Header = call.Header // each attempt has its own copy
 	pool := cmp.Or(t.withoutHTTP2.Load(), t.netHTTP)

@@ -77,7 +77,7 @@ func (t *CallTransport) Do(ctx context.Context, call *Call) (*http.Response, err
 }
 
 func (t *CallTransport) send(ctx context.Context, call *Call) (*http.Response, error) {
-	if call.Method != http.MethodPost || len(call.Body) > maxDirectBody || !t.speaksHTTP1(call.URL) {
+	if call.Method != http.MethodPost || call.Body.Len() > maxDirectBody || !t.speaksHTTP1(call.URL) {
 		return t.doByNetHTTP(ctx, call)
 	}
 	for {
@@ -385,7 +385,7 @@ func writeRequest(out *bytes.Buffer, to *target, call *Call, a Authorization) er
 	for _, part := range [...]string{call.Method, " ", to.path, mark, query, " HTTP/1.1\r\nHost: ", to.host, "\r\nContent-Length: "} {
 		out.WriteString(part)
 	}
-	out.Write(strconv.AppendInt(out.AvailableBuffer(), int64(len(call.Body)), 10))
+	out.Write(strconv.AppendInt(out.AvailableBuffer(), int64(call.Body.Len()), 10))
 	out.WriteString("\r\n")
 	for field, values := range call.Header {
 		switch field {
@@ -406,7 +406,9 @@ func writeRequest(out *bytes.Buffer, to *target, call *Call, a Authorization) er
 		writeField(out, f.Name, f.Value)
 	}
 	out.WriteString("\r\n")
-	out.Write(call.Body)
+	out.Write(call.Body.Head)
+	out.Write(call.Body.Insert)
+	out.Write(call.Body.Tail)
 	return nil
 }
 

@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 // talker answers each request on a connection with the next text, and closes it behind the last.
@@ -63,7 +65,8 @@ func post(ctx context.Context, t *testing.T, rt *CallTransport, url, body string
 	t.Helper()
 	resp, err := rt.Do(ctx, &Call{
 		Method: http.MethodPost, URL: url + "/mcp?a=b",
-		Header: http.Header{"X-Test": {"1"}, "X-Secret": {"the caller's"}, "Content-Length": {"1"}}, Body: []byte(body), Authorizer: a,
+		Header: http.Header{"X-Test": {"1"}, "X-Secret": {"the caller's"}, "Content-Length": {"1"}}, Body: buffer.Whole([]byte(body)),
+		Authorizer: a,
 	})
 	if err != nil {
 		return "", err

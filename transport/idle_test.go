@@ -15,6 +15,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 func TestIdleConnectionsAreAvoidedOnlyNearATimeout(t *testing.T) {
@@ -116,7 +118,7 @@ func newIdleRig(t *testing.T, via route, respond http.HandlerFunc) *idleRig {
 	if via.isProxied {
 		rig.calls.netHTTP.pool.Proxy = http.ProxyURL(startTunnel(t, rig.upstream.Listener.Addr().String()))
 	}
-	rig.call = Call{Method: http.MethodPost, URL: rig.upstream.URL, Header: http.Header{}, Body: make([]byte, via.bodySize)}
+	rig.call = Call{Method: http.MethodPost, URL: rig.upstream.URL, Header: http.Header{}, Body: buffer.Whole(make([]byte, via.bodySize))}
 	rig.send(0) // the first call over TLS never takes the direct path
 	rig.requests.Store(0)
 	return rig
@@ -222,7 +224,7 @@ func TestHTTPClientsAvoidAConnectionThatMayBeClosing(t *testing.T) {
 	rig := newIdleRig(t, route{bodySize: maxDirectBody + 1}, func(http.ResponseWriter, *http.Request) {})
 	first := rig.send(0)
 	rig.pass(commonIdleTimeout)
-	resp, err := (&http.Client{Transport: rig.calls.netHTTP}).Post(rig.call.URL, "text/plain", strings.NewReader(string(rig.call.Body)))
+	resp, err := (&http.Client{Transport: rig.calls.netHTTP}).Post(rig.call.URL, "text/plain", rig.call.Body.Reader())
 	if err != nil {
 		t.Fatal(err)
 	}

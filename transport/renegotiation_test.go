@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 // Go's TLS server cannot renegotiate, so the server is OpenSSL's, whose command R asks for the certificate in a second handshake.
@@ -100,7 +102,7 @@ func TestCallWithACertificateFallsBackToHTTP1OnDemand(t *testing.T) {
 	})
 	defer calls.CloseIdleConnections()
 	for _, method := range []string{http.MethodPost, http.MethodPost, http.MethodDelete} {
-		resp, err := calls.Do(t.Context(), &Call{Method: method, URL: server.URL, Header: http.Header{}, Body: []byte("{body}")})
+		resp, err := calls.Do(t.Context(), &Call{Method: method, URL: server.URL, Header: http.Header{}, Body: buffer.Whole([]byte("{body}"))})
 		if err != nil {
 			t.Fatalf("%s: %v", method, err)
 		}

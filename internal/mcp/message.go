@@ -41,6 +41,8 @@ type Message struct {
 	ID     jsontext.Value // exactly as sent; nil for a notification
 	Method string
 	params jsontext.Value // nil if absent
+	// isSpliced is set if params has an empty object in the place of Arguments.
+	isSpliced bool
 	// Result and Error are set in a response.
 	Result jsontext.Value
 	Error  jsontext.Value
@@ -68,12 +70,6 @@ type Message struct {
 	// TaskIDs are the task ids in Filter.
 	TaskIDs []string
 }
-
-// Params returns the whole params object, or nil if it is absent.
-func (m *Message) Params() jsontext.Value { return m.params }
-
-// SetParams replaces the params object. It leaves the fields that were parsed from the earlier one as they are.
-func (m *Message) SetParams(params jsontext.Value) { m.params = params }
 
 // Meta holds the members of params._meta that the gateway uses.
 type Meta struct {

@@ -11,11 +11,7 @@ import (
 
 // LegacyParams translates the params of an MCP 2026-07-28 request for an upstream of an earlier revision. It removes the client's metadata,
 // and replaces the progress token, which must be unique within a session. It returns nil if no member remains.
-func LegacyParams(m *Message, token jsontext.Value) (jsontext.Value, error) {
-	params, err := ParseObject(m.Params())
-	if err != nil {
-		return nil, err
-	}
+func LegacyParams(m *Message, token jsontext.Value) (Object, error) {
 	meta, err := ParseObject(m.Meta.Raw)
 	if err != nil {
 		return nil, err
@@ -28,11 +24,11 @@ func LegacyParams(m *Message, token jsontext.Value) (jsontext.Value, error) {
 	}
 	// An upstream of an earlier revision knows neither field: inputResponses answer a prompt that it sent as an error, and requestState is the
 	// gateway's own.
-	params = params.SetObject("_meta", meta).Set("inputResponses", nil).Set("requestState", nil).Set("task", nil)
+	params := m.ParamMembers().SetObject("_meta", meta).Set("inputResponses", nil).Set("requestState", nil).Set("task", nil)
 	if len(params) == 0 {
 		return nil, nil
 	}
-	return params.JSON(), nil
+	return params, nil
 }
 
 // LegacyResult translates a result of MCP 2026-07-28 for a client of an earlier revision.

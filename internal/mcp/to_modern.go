@@ -4,6 +4,8 @@ import (
 	"net/http"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
 // Envelope is the client metadata that every request of MCP 2026-07-28 carries in _meta.
@@ -14,7 +16,7 @@ type Envelope struct {
 }
 
 // Request returns the headers and body of a request of MCP 2026-07-28. params may be nil.
-func (e Envelope) Request(id jsontext.Value, method string, params Object) (http.Header, []byte) {
+func (e Envelope) Request(id jsontext.Value, method string, params Object) (http.Header, buffer.Spliced) {
 	meta, err := ParseObject(params.Get("_meta"))
 	if err != nil {
 		meta = Object{}
@@ -29,7 +31,7 @@ func (e Envelope) Request(id jsontext.Value, method string, params Object) (http
 		name, _ := params.Text(member)
 		h.Set(HeaderName, EncodeHeaderValue(name))
 	}
-	return h, RequestBody(id, method, params.JSON())
+	return h, SplicedRequest(id, method, params)
 }
 
 // ModernResult translates a result of an earlier revision for a client of MCP 2026-07-28. It marks lists and resources as uncacheable,

@@ -35,7 +35,12 @@ func TestLegacyParamsDropModernMetadata(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := LegacyParams(m, jsontext.Value("7")); err != nil || string(got) != c.want {
+		var got jsontext.Value
+		params, err := LegacyParams(m, jsontext.Value("7"))
+		if params != nil {
+			got = params.JSON()
+		}
+		if err != nil || string(got) != c.want {
 			t.Errorf("%s %s: %s, %v; want %s", c.method, c.params, got, err, c.want)
 		}
 	}
@@ -49,7 +54,8 @@ func TestEnvelopeBuildsModernRequests(t *testing.T) {
 		{"tasks/get", `{"taskId":"t"}`, "t"},
 		{"tools/list", `{}`, ""},
 	} {
-		h, body := e.Request(jsontext.Value("1"), c.method, object(t, c.params))
+		h, spliced := e.Request(jsontext.Value("1"), c.method, object(t, c.params))
+		body := spliced.Bytes()
 		m, err := Parse(body)
 		if err != nil {
 			t.Fatalf("parse %s: %v", body, err)

@@ -57,8 +57,7 @@ func SplitParams(method string, params Object) (defined, others Object) {
 // OtherParams returns the members of a client's params that SplitParams does not count as defined, as an object. It is nil if there are
 // none.
 func (m *Message) OtherParams() jsontext.Value {
-	params := ObjectOrEmpty(m.Params()) // Parse has validated them
-	if _, others := SplitParams(m.Method, params); others != nil {
+	if _, others := SplitParams(m.Method, m.ParamMembers()); others != nil {
 		return others.JSON()
 	}
 	return nil

@@ -36,7 +36,7 @@ func (r *rig) tapUpstreams() *wiretap {
 
 func (w *wiretap) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
 	w.mu.Lock()
-	fmt.Fprintf(&w.sent, "%v %s\n", call.Header, call.Body)
+	fmt.Fprintf(&w.sent, "%v %s\n", call.Header, call.Body.Bytes())
 	w.mu.Unlock()
 	return w.rig.Do(ctx, u, call)
 }

@@ -21,7 +21,7 @@ type panickingTransport struct {
 
 func (p *panickingTransport) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
 	resp, err := p.rig.Do(ctx, u, call)
-	if err == nil && bytes.Contains(call.Body, []byte("tools/call")) && !p.hasPanicked.Swap(true) {
+	if err == nil && bytes.Contains(call.Body.Bytes(), []byte("tools/call")) && !p.hasPanicked.Swap(true) {
 		_ = resp.Body.Close()
 		panic("injected")
 	}

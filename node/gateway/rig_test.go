@@ -243,16 +243,16 @@ func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.transportError.Load(); err != nil && bytes.Contains(call.Body, []byte("tools/call")) {
+	if err := s.transportError.Load(); err != nil && bytes.Contains(call.Body.Bytes(), []byte("tools/call")) {
 		return nil, *err
 	}
-	if location := s.redirect.Load(); location != nil && bytes.Contains(call.Body, []byte("tools/call")) {
+	if location := s.redirect.Load(); location != nil && bytes.Contains(call.Body.Bytes(), []byte("tools/call")) {
 		return &http.Response{StatusCode: http.StatusFound, Header: http.Header{"Location": {*location}}, Body: http.NoBody}, nil
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	request := httptest.NewRequestWithContext(ctx, call.Method, call.URL, bytes.NewReader(call.Body))
+	request := httptest.NewRequestWithContext(ctx, call.Method, call.URL, call.Body.Reader())
 	request.Header = call.Header.Clone()
 	for _, field := range authorization.Header {
 		request.Header.Set(field.Name, field.Value)

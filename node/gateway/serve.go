@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
@@ -113,9 +114,9 @@ func (in *inbound) AdmitLargeBody() (err error) {
 // readMessage reads the body of a POST, unless the caller's limits or the node's memory budget refuse the request.
 func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err error) {
 	req := &in.request
-	req.Body, err = in.upload.ReadMessage(w, r, req.Payer(), in, &in.message)
+	req.Client.Body, err = in.upload.ReadMessage(w, r, req.Payer(), in, &in.message)
 	if err == nil {
-		req.Message, req.Client.Body, req.Client.Upload = &in.message, req.Body, &in.upload.Charge
+		req.Message, req.Body, req.Client.Upload = &in.message, buffer.Whole(req.Client.Body), &in.upload.Charge
 		if req.IsAboutItem() {
 			err = in.admitCall()
 		}
@@ -267,7 +268,7 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 	case req.Session != nil:
 		req.Client.Capabilities, req.Client.Version = req.Session.Capabilities, req.Session.Version
 	case req.Is("initialize"):
-		params := mcp.ObjectOrEmpty(req.Message.Params())
+		params := req.Message.ParamMembers()
 		req.Client.Capabilities = params.Get("capabilities")
 	}
 	return nil

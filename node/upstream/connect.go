@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
@@ -206,7 +207,7 @@ func (p *Pool) probe(ctx context.Context, u *raftfsm.Upstream, secrets transport
 	if err := p.origin.recordUse(ctx, u, key); err != nil {
 		return 0, nil, err
 	}
-	resp, err := p.Do(ctx, u, &transport.Call{Method: http.MethodPost, URL: u.URL, Body: []byte(probe), Header: http.Header{
+	resp, err := p.Do(ctx, u, &transport.Call{Method: http.MethodPost, URL: u.URL, Body: buffer.Whole([]byte(probe)), Header: http.Header{
 		"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"},
 		mcp.HeaderVersion: {mcp.Version20260728}, mcp.HeaderMethod: {"tools/list"},
 	}, Authorizer: secrets})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -97,7 +98,7 @@ func (l *previewLister) send(ctx context.Context, method string, h http.Header, 
 			h.Set(name, value)
 		}
 	}
-	return l.pool.Do(ctx, l.upstream, &transport.Call{Method: method, URL: l.upstream.URL, Header: h, Body: body, Authorizer: l})
+	return l.pool.Do(ctx, l.upstream, &transport.Call{Method: method, URL: l.upstream.URL, Header: h, Body: buffer.Whole(body), Authorizer: l})
 }
 
 // notify sends a message whose outcome does not matter.

@@ -23,7 +23,7 @@ func (a *Aggregate) Route(guard *access.Guard, req *pipeline.Request) (*pipeline
 	if !isSearchTool(req, callToolName) {
 		return a.route(guard, req)
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params())
+	params := req.Message.ParamMembers()
 	name, _, err := unwrapCall(params)
 	if err == nil && !a.namesUsableUpstream(req, name) {
 		err = a.explainUnknownName(guard.Context(), req, guard, name)
@@ -87,7 +87,7 @@ func invalidParams(message string) error { return pipeline.Invalid(mcp.CodeInval
 // item has the name that the upstream uses.
 func (a *Aggregate) resolve(guard *access.Guard, req *pipeline.Request) (upstream string, params mcp.Object, err error) {
 	m := req.Message
-	params = mcp.ObjectOrEmpty(m.Params())
+	params = m.ParamMembers()
 	var name string
 	switch m.Method {
 	case "tools/call", "prompts/get":

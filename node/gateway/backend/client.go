@@ -20,6 +20,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
@@ -95,7 +96,7 @@ type Request struct {
 	HTTPMethod string
 	Method     string // the MCP method, for telemetry
 	Header     http.Header
-	Body       []byte
+	Body       buffer.Spliced
 	// IsCall is true for the request that the client asked for, and false for the gateway's own, such as initialize. Only the former can run
 	// a tool.
 	IsCall bool
@@ -353,18 +354,14 @@ func (c *Client) startSpan(ctx context.Context, req *pipeline.Request, out *Requ
 	return ctx, span
 }
 
-func withTraceparent(body []byte, parent string) []byte {
-	message, err := mcp.ParseObject(body)
-	if err != nil || message.Get("method") == nil || message.Get("id") == nil {
-		return body
-	}
-	params, err := mcp.ParseObject(message.Get("params"))
-	if err != nil && message.Get("params") != nil {
+func withTraceparent(body buffer.Spliced, parent string) buffer.Spliced {
+	envelope, params, err := mcp.SplitRequest(body)
+	if err != nil || envelope.Get("method") == nil || envelope.Get("id") == nil {
 		return body
 	}
 	meta, err := mcp.ParseObject(params.Get("_meta"))
 	if err != nil && params.Get("_meta") != nil {
 		return body
 	}
-	return message.Set("params", params.SetObject("_meta", meta.Set("traceparent", mcp.Quote(parent))).JSON()).JSON()
+	return mcp.JoinRequest(envelope, params.SetObject("_meta", meta.Set("traceparent", mcp.Quote(parent))))
 }

@@ -66,8 +66,8 @@ type result struct {
 	isBarrier bool
 }
 
-// Params returns a request's params, given the JSON-RPC id that its session has chosen.
-type Params func(id jsontext.Value) (jsontext.Value, error)
+// Params returns a request's params, given the JSON-RPC id that its session has chosen. They are nil if the request has none.
+type Params func(id jsontext.Value) (mcp.Object, error)
 
 // Relay reads an exchange, and must call its End method or pass it to Suspend. If Next fails, Relay returns that error.
 type Relay func(*Exchange) error
@@ -85,7 +85,7 @@ func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string
 			return err
 		}
 		id := s.newID()
-		text, err := params(id)
+		members, err := params(id)
 		if err == nil {
 			err = s.SetLogLevel(ctx, p, level)
 		}
@@ -93,7 +93,8 @@ func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string
 			s.Release()
 			return err
 		}
-		out := s.request(id, p.Request().Message.Method, text)
+		method := p.Request().Message.Method
+		out := s.requestWithBody(method, mcp.SplicedRequest(id, method, members))
 		out.IsCall = true
 		x := s.start(ctx, p, id, out)
 		if err := relay(x); isRetry || !errors.Is(err, errSessionGone) || x.hasSignOfRunning {

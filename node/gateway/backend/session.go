@@ -11,6 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -112,7 +113,11 @@ func (s *Session) newID() jsontext.Value { return strconv.AppendInt(nil, s.lastI
 
 // request builds an HTTP request with a JSON-RPC request in this session, or with a notification if id is nil.
 func (s *Session) request(id jsontext.Value, method string, params jsontext.Value) Request {
-	return s.Bind(Request{HTTPMethod: http.MethodPost, Method: method, Header: jsonHeader(), Body: mcp.RequestBody(id, method, params)})
+	return s.requestWithBody(method, buffer.Whole(mcp.RequestBody(id, method, params)))
+}
+
+func (s *Session) requestWithBody(method string, body buffer.Spliced) Request {
+	return s.Bind(Request{HTTPMethod: http.MethodPost, Method: method, Header: jsonHeader(), Body: body})
 }
 
 // post sends a message whose response does not matter, apart from its HTTP status.
@@ -143,7 +148,7 @@ func (s *Session) sendUnderLease(method string, send func(context.Context, *perm
 
 // Respond sends the response to one of the upstream's requests.
 func (s *Session) Respond(ctx context.Context, p *permit.Permit, body []byte) error {
-	resp, err := s.client.Do(ctx, p, s.Bind(Request{HTTPMethod: http.MethodPost, Method: "response", Header: jsonHeader(), Body: body}))
+	resp, err := s.client.Do(ctx, p, s.requestWithBody("response", buffer.Whole(body)))
 	if err != nil {
 		return err
 	}

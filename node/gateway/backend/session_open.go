@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -122,7 +123,7 @@ func (s *Session) initializeRequest(id jsontext.Value, p *permit.Permit, version
 		{Name: "capabilities", Value: capabilities.JSON()},
 		{Name: "clientInfo", Value: p.Request().Node.Info()},
 	}
-	body := mcp.RequestBody(id, "initialize", params.JSON())
+	body := buffer.Whole(mcp.RequestBody(id, "initialize", params.JSON()))
 	return Request{HTTPMethod: http.MethodPost, Method: "initialize", Header: jsonHeader(), Body: body, Cookies: &s.cookies}
 }
 

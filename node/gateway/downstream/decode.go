@@ -208,7 +208,7 @@ func TakeOwnInput(req *pipeline.Request) (*pipeline.Request, error) {
 	if req.Message == nil || !req.Message.HasInput {
 		return req, nil
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params())
+	params := req.Message.ParamMembers()
 	responses := mcp.ObjectOrEmpty(params.Get("inputResponses"))
 	connect, confirm := responses.Get(connectInput), responses.Get(confirmInput)
 	if connect == nil && confirm == nil {

@@ -194,11 +194,8 @@ func without(v jsontext.Value, member string) jsontext.Value {
 // encrypted before the client got them.
 func (f *Filter) UpstreamParams() (mcp.Object, error) {
 	m := f.req.Message
-	params, err := mcp.ParseObject(m.Params())
-	if err != nil && m.Params() != nil {
-		return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
-	}
-	if params, err = f.WithUpstreamCursor(params); err != nil {
+	params, err := f.WithUpstreamCursor(m.ParamMembers())
+	if err != nil {
 		return nil, err
 	}
 	if m.HasState {

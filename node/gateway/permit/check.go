@@ -78,7 +78,7 @@ func clientPayload(req *pipeline.Request) (payload check.Payload, hasPayload boo
 		payload.Arguments, payload.Other = m.Arguments, m.OtherParams()
 	}
 	if m.HasInput {
-		params := mcp.ObjectOrEmpty(m.Params()) // mcp.Parse has validated them
+		params := m.ParamMembers()
 		payload.Input = params.Get("inputResponses")
 	}
 	return payload, req.IsAboutItem() && (!req.IsTaskRequest() || !payload.IsEmpty())

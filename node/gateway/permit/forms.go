@@ -7,7 +7,6 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -77,7 +76,7 @@ func (d *Authorized) redactCentrally() (jsontext.Value, error) {
 	if rules == nil {
 		return req.Message.Arguments, nil
 	}
-	params, _ := withoutUninspected(req, mcp.ObjectOrEmpty(req.Message.Params()))
+	params, _ := withoutUninspected(req, req.Message.ParamMembers())
 	params, _, err := redactParams(rules, req, params)
 	return params.Get("arguments"), err
 }

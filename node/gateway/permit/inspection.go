@@ -6,6 +6,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -24,7 +25,7 @@ func (d *Authorized) prepareInspection() error {
 	if rules == nil && len(d.approvers) == 0 && req.Approval.ID == "" && !a.hasChecks(req, query) {
 		return nil
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params()) // mcp.Parse has validated them
+	params := req.Message.ParamMembers()
 	params, isChanged := withoutUninspected(req, params)
 	if rules != nil {
 		redacted, names, err := redactParams(rules, req, params)
@@ -36,13 +37,14 @@ func (d *Authorized) prepareInspection() error {
 		d.out.Outcome.AddRedactions(names)
 	}
 	inspected := new(*req)
-	if isChanged {
+	switch {
+	case req.Message.IsIrregular && req.Message.Kind == mcp.Response:
+		inspected.Body = buffer.Whole(req.Message.Encode())
+	case req.Message.IsIrregular || isChanged:
 		var err error
 		if inspected, err = req.WithParams(params); err != nil {
 			return err
 		}
-	} else if req.Message.IsIrregular {
-		inspected.Body = req.Message.Encode()
 	}
 	inspected.IsInspected = true
 	inspected.ArgumentsChanged = req.ArgumentsChanged || !bytes.Equal(inspected.Message.Arguments, req.Message.Arguments)

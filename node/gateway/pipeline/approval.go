@@ -56,7 +56,7 @@ func (s Sealer) WithApproval(req *Request) (*Request, error) {
 	if err := json.Unmarshal([]byte(text), &state); err != nil {
 		return nil, err
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params())
+	params := req.Message.ParamMembers()
 	if params = params.Set("requestState", nil); state.Inner != nil {
 		params = params.Set("requestState", mcp.Quote(*state.Inner))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
@@ -155,7 +156,9 @@ type Request struct {
 	Header     http.Header // the client's HTTP header or, if Subrequest is set, the header that the gateway built
 	Modern     bool        // true for stateless MCP (2026-07-28), false for the earlier revisions with sessions
 	Message    *mcp.Message
-	Body       []byte // the raw JSON of Message; both are nil for GET and DELETE
+	Body       buffer.Spliced // the raw JSON of Message; both are empty for GET and DELETE
+	// copiedBytes is the size of the bodies that WithParams has made on the way to this request, without the parts that they share.
+	copiedBytes int
 
 	// UpstreamID is the id under which the upstream gets a request in a session that it keeps. It is nil for all other messages.
 	UpstreamID jsontext.Value
@@ -300,12 +303,12 @@ func (r *Request) RedactionQuery() redaction.Call {
 // WithParams returns a copy of the request whose message has other params.
 func (r *Request) WithParams(params mcp.Object) (*Request, error) {
 	changed := *r
-	changed.Body = mcp.RequestBody(r.Message.ID, r.Message.Method, params.JSON())
 	var err error
-	changed.Message, err = mcp.Parse(changed.Body)
+	changed.Message, changed.Body, err = r.Message.WithParams(params)
 	if err != nil {
 		return nil, Invalid(mcp.CodeInvalidParams, err.Error())
 	}
+	changed.copiedBytes += changed.Body.Len() - len(changed.Body.Insert)
 	return &changed, nil
 }
 
@@ -313,7 +316,7 @@ func (r *Request) WithParams(params mcp.Object) (*Request, error) {
 func (r *Request) WithoutMessage() *Request {
 	light := *r
 	light.Message = nil
-	light.Body = nil
+	light.Body = buffer.Spliced{}
 	light.Client.Body = nil
 	light.Client.Upload = nil
 	light.Client.Slots = nil
@@ -368,7 +371,7 @@ func (r *Request) NewSubrequest(u *raftfsm.Upstream, id jsontext.Value, method s
 	header, body := r.Envelope().Request(id, method, params)
 	header.Set("Content-Type", "application/json")
 	header.Set("Accept", "application/json, text/event-stream")
-	message, err := mcp.Parse(body)
+	message, err := mcp.Parse(body.Bytes())
 	if err != nil {
 		return nil, Invalid(mcp.CodeInvalidParams, err.Error())
 	}
@@ -386,7 +389,7 @@ func (r *Request) NewSubrequest(u *raftfsm.Upstream, id jsontext.Value, method s
 func (r *Request) HTTPRequest(ctx context.Context) *http.Request {
 	target := *r.Client.URL
 	header := r.Header.Clone()
-	body := r.Client.Body
+	body := buffer.Whole(r.Client.Body)
 	if r.Subrequest {
 		target, body = url.URL{Path: "/mcp/" + r.Upstream.Name}, r.Body
 		header.Set(HeaderEra, r.Client.Era)
@@ -409,8 +412,8 @@ func (r *Request) HTTPRequest(ctx context.Context) *http.Request {
 	}
 	header.Set(HeaderAcceptEncoding, compression.Gzip)
 	out := &http.Request{Method: r.HTTPMethod, URL: &target, Host: r.Client.Host, RemoteAddr: r.Client.RemoteAddr, Header: header}
-	if len(body) > 0 {
-		out.Body, out.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	if body.Len() > 0 {
+		out.Body, out.ContentLength = io.NopCloser(body.Reader()), int64(body.Len())
 	}
 	return out.WithContext(ctx)
 }

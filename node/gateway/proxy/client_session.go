@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -17,7 +18,7 @@ import (
 
 // passCancellation cancels the requests that a client's notification names, and tells the upstream under the ids that it knows.
 func (p permitted) passCancellation(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	params := mcp.ObjectOrEmpty(req.Message.Params())
+	params := req.Message.ParamMembers()
 	isFirst := true
 	for id := range p.sessions.Cancel(ctx, req) {
 		if !isFirst {
@@ -57,7 +58,7 @@ func (p permitted) ownRequest(req *pipeline.Request, replacement *backend.Sessio
 	header := http.Header{}
 	p.fillHeader(header, req)
 	header["Content-Type"], header["Accept"] = contentJSON, acceptBoth
-	return p.inSession(backend.Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: body}, req, replacement)
+	return p.inSession(backend.Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: buffer.Whole(body)}, req, replacement)
 }
 
 // inSession returns out as a request in the client's upstream session, if it has one, or in that session's replacement.
@@ -79,12 +80,12 @@ func (p *Proxy) replaceWithheldResponse(ctx context.Context, req *pipeline.Reque
 		return
 	}
 	own := *req
-	own.Body = mcp.WithheldResponse(req.Message.ID)
+	own.Body = buffer.Whole(mcp.WithheldResponse(req.Message.ID))
 	own.IsOwnResponse = true
 	own.CallerCharged = true
 	own.UpstreamCharged = true
 	var err error
-	own.Message, err = mcp.Parse(own.Body)
+	own.Message, err = mcp.Parse(own.Body.Bytes())
 	if err == nil {
 		_ = p.Handle(ctx, &own, out.Nested(new(pipeline.Receiver))) // the client is told of the refusal, whether or not this arrives
 	}

@@ -27,10 +27,7 @@ var (
 // sessionParams returns the params to send to the upstream. It removes requestState and inputResponses, which only the gateway may send
 // for a client with a session.
 func sessionParams(req *pipeline.Request, f *filter.Filter) (mcp.Object, error) {
-	params, err := mcp.ParseObject(req.Message.Params())
-	if err != nil && req.Message.Params() != nil {
-		return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
-	}
+	params := req.Message.ParamMembers()
 	return f.WithUpstreamCursor(f.WithUpstreamTaskIDs(params).Set("requestState", nil).Set("inputResponses", nil))
 }
 
@@ -158,16 +155,16 @@ func collectInput(ctx context.Context, req *pipeline.Request, inputRequests json
 func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
 	clientToken := req.Message.Meta.ProgressToken
-	buildParams := func(id jsontext.Value) (jsontext.Value, error) {
+	buildParams := func(id jsontext.Value) (mcp.Object, error) {
 		params, err := sessionParams(req, &f)
-		if err != nil || req.Message.Params() == nil {
+		if err != nil {
 			return nil, err
 		}
 		if clientToken != nil { // replace the client's progress token, because it must be unique within the upstream's session
 			meta := mcp.ObjectOrEmpty(req.Message.Meta.Raw)
 			params = params.SetObject("_meta", meta.Set("progressToken", id))
 		}
-		return params.JSON(), nil
+		return params, nil
 	}
 	return p.backend.Call(ctx, p.permit, req.SessionState.Level, "", buildParams, func(x *backend.Exchange) error {
 		return p.deliverToLegacy(x, req, &f, out)

@@ -46,15 +46,15 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 	}
 	cursor, _ := unsealed.Text("cursor")
 	logLevel := func() string { return m.Meta.LogLevel }
-	buildParams := func(id jsontext.Value) (jsontext.Value, error) {
-		text, err := mcp.LegacyParams(m, id)
+	buildParams := func(id jsontext.Value) (mcp.Object, error) {
+		params, err := mcp.LegacyParams(m, id)
 		if err != nil {
 			return nil, pipeline.Invalid(mcp.CodeInvalidParams, err.Error())
 		}
 		if m.Cursor == "" {
-			return text, nil
+			return params, nil
 		}
-		return mcp.ObjectOrEmpty(text).Set("cursor", mcp.Quote(cursor)).JSON(), nil
+		return params.Set("cursor", mcp.Quote(cursor)), nil
 	}
 	return p.backend.Call(ctx, p.permit, logLevel, cursor, buildParams, func(x *backend.Exchange) error {
 		return p.deliverToModern(x, req, &f, out)
@@ -223,7 +223,7 @@ func (p permitted) resume(ctx context.Context, req *pipeline.Request, f *filter.
 		x.End()
 		return err
 	}
-	params := mcp.ObjectOrEmpty(req.Message.Params())
+	params := req.Message.ParamMembers()
 	responses := mcp.ObjectOrEmpty(params.Get("inputResponses"))
 	input := responses.Get(upstreamInput)
 	if input == nil {

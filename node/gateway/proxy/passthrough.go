@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -83,25 +84,27 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 
 // upstreamBody returns the body to send to the upstream. It is the client's body, with any cursor, requestState or task ids decrypted, and
 // with the gateway's id in a session.
-func (p permitted) upstreamBody(req *pipeline.Request) ([]byte, error) {
+func (p permitted) upstreamBody(req *pipeline.Request) (buffer.Spliced, error) {
 	m := req.Message
 	switch {
 	case m != nil && (m.Cursor != "" || m.HasState || len(req.Tasks) > 0):
 		f := p.filters.For(req, nil, nil)
 		params, err := f.UpstreamParams()
-		return mcp.RequestBody(req.IDs().Upstream, m.Method, params.JSON()), err
+		return mcp.SplicedRequest(req.IDs().Upstream, m.Method, params), err
 	case req.UpstreamID == nil:
 		return req.Body, nil
 	case !m.IsIrregular:
-		return mcp.RequestBody(req.UpstreamID, m.Method, m.Params()), nil
+		return m.WithID(req.UpstreamID), nil
 	}
-	envelope, err := mcp.ParseObject(req.Body)
-	return envelope.Set("id", req.UpstreamID).JSON(), err
+	envelope, params, err := mcp.SplitRequest(req.Body)
+	return mcp.JoinRequest(envelope.Set("id", req.UpstreamID), params), err
 }
 
 // sendInClientSession sends the request, in the client's own upstream session if it has one. If the upstream has lost that session, it
 // retries once in a session that the gateway opens, because clients built on the official SDKs never start a new session by themselves.
-func (p permitted) sendInClientSession(ctx context.Context, req *pipeline.Request, body []byte, lastEvent string) (*http.Response, error) {
+func (p permitted) sendInClientSession(
+	ctx context.Context, req *pipeline.Request, body buffer.Spliced, lastEvent string,
+) (*http.Response, error) {
 	for isRetry := false; ; isRetry = true {
 		replacement, err := p.backend.Replacement(ctx, p.permit)
 		if err != nil {

@@ -75,7 +75,7 @@ func (k *AWSKey) Sign(scope raftfsm.Cloud, call *transport.Call, a *transport.Au
 		req.Header.Set(f.Name, f.Value)
 	}
 	maps.DeleteFunc(req.Header, func(name string, _ []string) bool { return rewrittenHeader.MatchString(name) })
-	if err := k.signRequest(req, call.Body, scope.Service, scope.Region); err != nil {
+	if err := k.signRequest(req, call.Body.Bytes(), scope.Service, scope.Region); err != nil {
 		return err
 	}
 	for _, name := range []string{"X-Amz-Date", "X-Amz-Content-Sha256", "X-Amz-Security-Token", "Authorization"} {
