@@ -17,8 +17,8 @@ import (
 const (
 	// maxBatch is how many bytes a connection holds before Write waits for the socket.
 	maxBatch = 64 << 10
-	// lastBatchTimeout gives a client as long to take the last batch as it may stay silent on an open connection.
-	lastBatchTimeout = keepAlive + pingTimeout
+	// batchTimeout gives a client as long to take one batch as it may stay silent on an open connection.
+	batchTimeout = keepAlive + pingTimeout
 )
 
 // batchingListener accepts connections that can combine their writes. They share the buffers, so that an idle connection has none.
@@ -64,6 +64,7 @@ type batchingConn struct {
 	mu    sync.Mutex    // protects the following, and is held while writing to the socket
 	batch *bytes.Buffer // nil if empty
 	err   error         // why a batch was lost
+	stall *time.Timer   // closes the connection if a write blocks; nil before the first
 }
 
 // Write implements net.Conn.
@@ -78,7 +79,7 @@ func (c *batchingConn) Write(p []byte) (int, error) {
 		return 0, c.err
 	}
 	if isDirect {
-		return c.Conn.Write(p)
+		return c.writeLocked(p)
 	}
 	if c.batch == nil {
 		c.batch = c.buffers.Get().(*bytes.Buffer)
@@ -94,9 +95,7 @@ func (c *batchingConn) flush() {
 }
 
 func (c *batchingConn) flushOrClose() {
-	ctx, cancel := context.WithTimeout(c.aborted, lastBatchTimeout)
-	defer cancel()
-	stop := task.AfterDone(ctx, func() { _ = c.Close() })
+	stop := task.AfterDone(c.aborted, func() { _ = c.Close() })
 	defer stop()
 	c.flush()
 }
@@ -105,13 +104,28 @@ func (c *batchingConn) flushLocked() {
 	if c.batch == nil {
 		return
 	}
-	_, c.err = c.Conn.Write(c.batch.Bytes())
+	_, c.err = c.writeLocked(c.batch.Bytes())
 	if c.err != nil {
 		_ = c.Close() // the server may not write again for a long time, so let its read fail
 	}
 	c.batch.Reset()
 	c.buffers.Put(c.batch)
 	c.batch = nil
+}
+
+// writeLocked writes to the socket. It closes an HTTP/2 connection whose client does not read, because a stream cannot be reset while the
+// socket is full, and its memory would never return. A write deadline would bypass the batching.
+func (c *batchingConn) writeLocked(p []byte) (int, error) {
+	if !c.isEnabled.Load() {
+		return c.Conn.Write(p)
+	}
+	if c.stall == nil {
+		c.stall = task.AfterFunc(batchTimeout, func() { _ = c.Close() })
+	} else {
+		c.stall.Reset(batchTimeout)
+	}
+	defer c.stall.Stop()
+	return c.Conn.Write(p)
 }
 
 // SetDeadline implements net.Conn.

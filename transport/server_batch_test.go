@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -87,12 +88,48 @@ func TestLastBatchOutlastsTheDeadlineOfTheClosingAlert(t *testing.T) {
 	}
 }
 
+func TestBlockedWriteEndsOnlyAClientThatStopsReading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn, far := batchingPipe(t)
+		_ = far.SetDeadline(time.Time{})
+		go func() { _, _ = io.Copy(io.Discard, conn) }()
+		go func() { // the client stays alive by its pings
+			for _, err := io.WriteString(far, "ping"); err == nil; _, err = io.WriteString(far, "ping") {
+				time.Sleep(time.Second)
+			}
+		}()
+		failed, part := make(chan time.Time), make([]byte, maxBatch+1) // virtual time would stand still behind a batch's mutex
+		go func() {
+			for _, err := conn.Write(part); err == nil; {
+				_, err = conn.Write(part)
+			}
+			failed <- time.Now()
+		}()
+		for i := range 10 {
+			time.Sleep(batchTimeout - time.Second)
+			if _, err := io.ReadFull(far, make([]byte, len(part))); err != nil {
+				t.Fatalf("read %d of a slow client failed: %v", i, err)
+			}
+		}
+		stopped := time.Now()
+		select {
+		case at := <-failed:
+			if got := at.Sub(stopped); got != batchTimeout {
+				t.Errorf("the write failed after %s, want %s", got, batchTimeout)
+			}
+		case <-time.After(time.Hour):
+			t.Fatal("the write still blocks an hour after the client stopped reading")
+		}
+		time.Sleep(time.Second) // lets the pings end
+	})
+}
+
 func TestAbortEndsTheWaitForTheLastBatch(t *testing.T) {
 	conn, _ := batchingPipe(t)
 	aborted, abort := context.WithCancel(t.Context())
 	conn.aborted = aborted
 	_, _ = io.WriteString(conn, "never read")
-	_ = conn.SetReadDeadline(time.Now().Add(lastBatchTimeout / 2))
+	_ = conn.SetReadDeadline(time.Now().Add(batchTimeout / 2))
 	go func() { _ = conn.SetWriteDeadline(time.Now().Add(time.Hour)) }()
 	abort()
 	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, io.ErrClosedPipe) {
@@ -204,7 +241,7 @@ func TestShutdownPastItsDeadlineDoesNotWaitForTheLastBatch(t *testing.T) {
 	giveUp()
 	select {
 	case <-open.Done():
-	case <-time.After(lastBatchTimeout / 2):
+	case <-time.After(batchTimeout / 2):
 		t.Error("the connection is still open after the shutdown was cut short")
 	}
 }
