@@ -35,6 +35,7 @@ var mechanisms = []string{
 // leaves may be imported by every package under node and cmd.
 var leaves = []string{
 	"node/config", "node/person", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking",
+	"internal/memlimit",
 }
 
 // parts must not import each other. Higher packages, such as node/gateway, node/api and node/server, combine them.
@@ -68,6 +69,7 @@ var allowed = map[string][]string{
 	"internal/lru":         nil,
 	"internal/masking":     nil,
 	"internal/mcp":         nil,
+	"internal/memlimit":    nil,
 	"internal/oauthmeta":   nil,
 	"internal/pemfile":     nil,
 	"internal/retry":       nil,
@@ -76,7 +78,7 @@ var allowed = map[string][]string{
 	"internal/timetext":    nil,
 	"internal/yamltext":    nil,
 
-	"transport": {"internal/buffer", "internal/pemfile"},
+	"transport": {"internal/pemfile"},
 	"crypto":    {"internal/format", "internal/durable"},
 	"raftfsm":   {"internal/format"},
 	"cluster":   base,

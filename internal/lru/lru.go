@@ -13,8 +13,10 @@ import (
 // Limits bounds a Cache. A zero field sets no limit.
 type Limits struct {
 	Entries int
-	Bytes   int           // the sum of the sizes given to PutSized
-	TTL     time.Duration // the lifetime of entries stored with Put or GetOrPut
+	Bytes   int // the sum of the sizes given to PutSized
+	// BytesFunc replaces Bytes by a limit that can change. It is called whenever a value is stored.
+	BytesFunc func() int
+	TTL       time.Duration // the lifetime of entries stored with Put or GetOrPut
 }
 
 // Cache is a bounded map that is safe for concurrent use. It starts no goroutine: expired entries are dropped when they are read,
@@ -136,6 +138,9 @@ func (c *Cache[K, V]) get(key K) (value V, ok bool) {
 
 func (c *Cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
 	c.remove(key)
+	if c.limits.BytesFunc != nil {
+		c.limits.Bytes = c.limits.BytesFunc()
+	}
 	if size > c.limits.Bytes {
 		return
 	}

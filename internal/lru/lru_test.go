@@ -70,3 +70,17 @@ func TestEveryValueThatLeavesIsReleasedOnce(t *testing.T) {
 		t.Errorf("released values = %q, want %q", released, want)
 	}
 }
+
+func TestALoweredLimitEvictsAtTheNextPut(t *testing.T) {
+	limit := 100
+	c := New[int, int](Limits{BytesFunc: func() int { return limit }})
+	for i := range 20 {
+		c.PutSized(i, i, 10, 0)
+	}
+	before := c.Len()
+	limit = 30
+	c.PutSized(20, 20, 10, 0)
+	if before != 10 || c.Len() != 3 {
+		t.Errorf("the cache held %d and then %d entries, want 10 and 3", before, c.Len())
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
@@ -19,8 +20,7 @@ import (
 )
 
 const (
-	maxCachedBytes = 128 << 20
-	entryOverhead  = 640 // the estimated bytes of an entry and its key, without the sealed token or the failure
+	entryOverhead = 640 // the estimated bytes of an entry and its key, without the sealed token or the failure
 	// askTimeout allows for the two token requests of an identity assertion (ID-JAG).
 	askTimeout = 45 * time.Second
 	// maxMargin is how long before its expiry a token is replaced, so that it does not expire on its way. A short-lived token gets a tenth
@@ -75,7 +75,7 @@ type entry struct {
 // NewCache returns an empty cache. ask sends a Request to a voter.
 func NewCache(state keyrings.Source, keys upstream.Keys, m *upstream.Manager, ask func(context.Context, Request) (Response, error)) *Cache {
 	return &Cache{
-		state: state, keys: keys, manager: m, ask: ask, entries: lru.New[cacheKey, *entry](lru.Limits{Bytes: maxCachedBytes}),
+		state: state, keys: keys, manager: m, ask: ask, entries: lru.New[cacheKey, *entry](lru.Limits{BytesFunc: memlimit.PresentedTokens.Bytes}),
 		now: func() time.Time { return time.Now().Round(0) }, // unlike the monotonic clock, the wall clock runs during a suspend
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
@@ -17,8 +18,8 @@ const (
 	maxConcurrentDeletes = 32
 	// stopTimeout is how long a node that stops waits for its DELETE requests.
 	stopTimeout = 2 * time.Second
-	// maxPassedBytes limits the memory for sessions that clients have opened themselves. passedOverhead estimates that of one lease.
-	maxPassedBytes, passedOverhead = 64 << 20, 4 << 10
+	// passedOverhead estimates the memory for the lease of a session that a client has opened itself.
+	passedOverhead = 4 << 10
 )
 
 // cleanup ends sessions at upstreams, because many keep a process or a browser for each.
@@ -43,7 +44,8 @@ type relayedSessionKey struct {
 
 func newCleanup() *cleanup {
 	c := &cleanup{
-		passed: lru.New[relayedSessionKey, *Session](lru.Limits{Bytes: maxPassedBytes}), slots: make(chan struct{}, maxConcurrentDeletes),
+		passed: lru.New[relayedSessionKey, *Session](lru.Limits{BytesFunc: memlimit.ClientSessions.Bytes}),
+		slots:  make(chan struct{}, maxConcurrentDeletes),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c

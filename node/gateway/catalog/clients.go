@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
 // These limit the clients that are remembered although they do not listen. A forgotten client's next stream fetches its lists again.
-const maxQuietClients, maxQuietBytes, quietLifetime = 20_000, 64 << 20, time.Hour
+const maxQuietClients, quietLifetime = 20_000, time.Hour
 
 // ClientKey names a client of /mcp. The clients without a session of one caller share a key if they ask in the same way.
 type ClientKey struct {
@@ -40,7 +41,7 @@ type client struct {
 func newClients() *Clients {
 	return &Clients{
 		listening: map[ClientKey]*client{},
-		quiet:     lru.New[ClientKey, *client](lru.Limits{Entries: maxQuietClients, Bytes: maxQuietBytes, TTL: quietLifetime}),
+		quiet:     lru.New[ClientKey, *client](lru.Limits{Entries: maxQuietClients, BytesFunc: memlimit.QuietClients.Bytes, TTL: quietLifetime}),
 	}
 }
 

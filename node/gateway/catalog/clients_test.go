@@ -3,6 +3,8 @@ package catalog
 import (
 	"fmt"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 )
 
 func TestLargeRowsDisplaceQuietClientsButNotListeningOnes(t *testing.T) {
@@ -18,7 +20,7 @@ func TestLargeRowsDisplaceQuietClientsButNotListeningOnes(t *testing.T) {
 		large.put(Cell{Items: Items{Slot: Slot{Upstream: fmt.Sprintf("%06d", i)}}})
 	}
 	large.put(cell)
-	for i := range maxQuietBytes / (maxRow * cellBytes) {
+	for i := range memlimit.QuietClients.Bytes() / (maxRow * cellBytes) {
 		key := ClientKey{Session: fmt.Sprint(i)}
 		clients.findLocked(key).served = large // filling each row would take seconds
 		clients.NoteServed(key, cell)

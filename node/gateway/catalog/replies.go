@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
@@ -17,8 +18,7 @@ import (
 )
 
 const (
-	maxRestBytes    = 1 << 20 // the largest result that is cached, not counting its items
-	maxRepliesBytes = 32 << 20
+	maxRestBytes = 1 << 20 // the largest result that is cached, not counting its items
 
 	// sharedOmits lists the parts of a request's identity that the cache key ignores. Callers share a cached list if they present the same
 	// credential, headers and capabilities to the upstream. Each caller's policies are applied when the list is read, and Get
@@ -64,7 +64,7 @@ type cachedList struct {
 }
 
 func newReplies(store *content.Store, changes *Changes) *Replies {
-	cache := lru.New[listKey, cachedList](lru.Limits{Bytes: maxRepliesBytes})
+	cache := lru.New[listKey, cachedList](lru.Limits{BytesFunc: memlimit.Replies.Bytes})
 	return &Replies{cache: cache, store: store, changes: changes, fetching: map[listKey]*flight{}}
 }
 

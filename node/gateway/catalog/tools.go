@@ -8,13 +8,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
-	maxToolsBytes = 64 << 20
 	// maxSourcePages limits the pages that are remembered for one credential. It exceeds the pages that are read of one list.
 	maxSourcePages = 128
 )
@@ -60,11 +60,11 @@ type Tools struct {
 
 func newTools() *Tools {
 	return &Tools{
-		sources:   lru.New[toolSource, []content.Digest](lru.Limits{Bytes: maxToolsBytes / 2}),
-		pages:     lru.New[content.Digest, *content.Tools](lru.Limits{Bytes: maxToolsBytes / 2}),
-		latest:    lru.New[toolKey, Sighting](lru.Limits{Bytes: maxToolsBytes}),
-		fullNames: lru.New[toolKey, string](lru.Limits{Bytes: maxToolsBytes / 8}),
-		recalled:  lru.New[toolKey, Tool](lru.Limits{Bytes: maxToolsBytes / 8}),
+		sources:   lru.New[toolSource, []content.Digest](lru.Limits{BytesFunc: memlimit.ToolSources.Bytes}),
+		pages:     lru.New[content.Digest, *content.Tools](lru.Limits{BytesFunc: memlimit.ToolPages.Bytes}),
+		latest:    lru.New[toolKey, Sighting](lru.Limits{BytesFunc: memlimit.LatestTools.Bytes}),
+		fullNames: lru.New[toolKey, string](lru.Limits{BytesFunc: memlimit.FullToolNames.Bytes}),
+		recalled:  lru.New[toolKey, Tool](lru.Limits{BytesFunc: memlimit.RecalledTools.Bytes}),
 
 		withMaskedNames: lru.New[pipeline.UpstreamVersion, struct{}](lru.Limits{Entries: maxEntries, TTL: maskedNameLifetime}),
 	}

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 )
 
 // List is all pages of an upstream's list. The list for server/discover has one item, the result.
@@ -45,7 +46,8 @@ func (s *Store) NewList(pages []*Page, filtered *Filtered) (*List, bool) {
 			size += itemOverhead + item.Tool.Size(item.Name)
 		}
 	}
-	if size > maxListsBytes/2 {
+	const largestUsual = 32 << 20 // a list of 16 MiB with short items
+	if size > max(memlimit.Lists.Bytes()/2, largestUsual) {
 		return nil, false
 	}
 	list := &List{Digest: Digest(sum.Sum(nil)), Pages: pages, Filtered: filtered}

@@ -8,6 +8,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 )
 
@@ -99,7 +100,7 @@ func (s *Store) Parse(member string, array jsontext.Value, isModern bool) (*Page
 	if member == "tools" {
 		page.Tools = toolsOf(page.Items)
 	}
-	if page.size <= maxPagesBytes/4 { // a larger one would evict the pages of all other upstreams
+	if page.size <= memlimit.Pages.Bytes()/4 { // a larger one would evict the pages of all other upstreams
 		s.pages.PutSized(digest, page, page.size, 0)
 	}
 	return page, nil

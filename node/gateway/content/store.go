@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 )
 
 const (
-	// Listings have a limit of their own, so that they never evict the lists from which they can be made again.
-	maxPagesBytes, maxListsBytes, maxListingsBytes = 64 << 20, 160 << 20, 96 << 20
-	maxToolsBytes                                  = 8 << 20
-	maxListingKeys                                 = 100_000
+	maxListingKeys = 100_000
 
 	// overhead estimates the bytes that a cache entry needs apart from its content.
 	overhead = 256
@@ -32,17 +30,17 @@ type Store struct {
 	pages    *lru.Cache[Digest, *Page]
 	tools    *lru.Cache[Digest, *Tool]
 	lists    *lru.Cache[Digest, *List]
-	listings *lru.Cache[Digest, *Listing]
+	listings *lru.Cache[Digest, *Listing] // kept apart, so that they never evict the lists from which they can be made again
 	byKey    *lru.Cache[ListingKey, Digest]
 }
 
 // NewStore returns an empty Store.
 func NewStore() *Store {
 	return &Store{
-		pages:    lru.New[Digest, *Page](lru.Limits{Bytes: maxPagesBytes}),
-		tools:    lru.New[Digest, *Tool](lru.Limits{Bytes: maxToolsBytes}),
-		lists:    lru.New[Digest, *List](lru.Limits{Bytes: maxListsBytes}),
-		listings: lru.New[Digest, *Listing](lru.Limits{Bytes: maxListingsBytes}),
+		pages:    lru.New[Digest, *Page](lru.Limits{BytesFunc: memlimit.Pages.Bytes}),
+		tools:    lru.New[Digest, *Tool](lru.Limits{BytesFunc: memlimit.ParsedTools.Bytes}),
+		lists:    lru.New[Digest, *List](lru.Limits{BytesFunc: memlimit.Lists.Bytes}),
+		listings: lru.New[Digest, *Listing](lru.Limits{BytesFunc: memlimit.Listings.Bytes}),
 		byKey:    lru.New[ListingKey, Digest](lru.Limits{Entries: maxListingKeys, TTL: unusedLifetime}),
 	}
 }
@@ -68,7 +66,7 @@ func (s *Store) intern(listing *Listing) *Listing {
 	if known, ok := s.listings.Get(listing.Digest); ok {
 		return known // its search index may have been built already
 	}
-	if size := listing.size(); size <= maxListingsBytes/3 { // a larger one would evict the listings of all other upstreams
+	if size := listing.size(); size <= memlimit.Listings.Bytes()/3 { // a larger one would evict the listings of all other upstreams
 		s.listings.PutSized(listing.Digest, listing, size, 0)
 	}
 	return listing

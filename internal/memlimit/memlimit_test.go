@@ -1,0 +1,31 @@
+package memlimit
+
+import (
+	"math"
+	"runtime/debug"
+	"testing"
+)
+
+func TestCachesTakeAtMostAQuarterOfTheLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for limitMiB, wantMiB := range map[int64]int{250: 98, 1024: 256, 16 << 10: 760, math.MaxInt64 >> 20: 760} {
+		debug.SetMemoryLimit(limitMiB << 20)
+		sum := 0
+		for c := range shares {
+			sum += Cache(c).Bytes()
+		}
+		if want := wantMiB << 20; sum > want || sum < want*99/100 {
+			t.Errorf("under a limit of %d MiB the caches may take %d MiB, want %d", limitMiB, sum>>20, wantMiB)
+		}
+	}
+}
+
+func TestTheCostliestCachesShrinkLast(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2400 << 20))
+	for c, share := range shares {
+		isFull, want := Cache(c).Bytes() == int(share.maxMiB<<20), Cache(c) == PresentedTokens || Cache(c) == ClientSessions
+		if isFull != want {
+			t.Errorf("cache %d has its full size: %t, want %t", c, isFull, want)
+		}
+	}
+}
