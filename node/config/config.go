@@ -103,7 +103,7 @@ type Node struct {
 	Compression string
 	// IdleTimeout is how long a client's connection stays open without a request.
 	IdleTimeout time.Duration
-	// MemoryBudget is the memory that large MCP messages may take together. Zero derives it from the memory limit.
+	// MemoryBudget is the memory that MCP calls may take together. Zero derives it from the memory limit.
 	MemoryBudget Size
 	// CompatibleWith is empty or PreviousRelease. While it is set, the cluster writes only what that release can read.
 	CompatibleWith string
@@ -265,7 +265,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.Compression, "compression", d.Compression,
 		"compress large results for clients that are distant (10 ms or more), always (for a node behind a proxy) or off")
 	flags.Var(&d.MemoryBudget, "memory-budget",
-		"memory for all large MCP messages together, such as 512MiB (default: a quarter of the memory limit, or 256MiB without one)")
+		"memory for all MCP calls together, such as 512MiB (default: a quarter of the memory limit, or 256MiB without one)")
 	flags.StringVar(&d.AltSvc, "alt-svc", d.AltSvc, "advertise HTTP/3 to TCP clients, at the port of --advertise: on or off")
 	flags.BoolVar(
 		&d.AuditArguments, "audit-arguments", d.AuditArguments, "record call arguments as sent to the upstream, not only their digest",

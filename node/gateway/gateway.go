@@ -159,7 +159,7 @@ func New(cfg Config) *Gateway {
 // Metadata serves the protected resource metadata of the gateway's endpoints, below downstream.PathMetadata.
 func (g *Gateway) Metadata() http.Handler { return g.metadata }
 
-// Memory returns the budget for large messages.
+// Memory returns the budget for calls and large messages.
 func (g *Gateway) Memory() *budget.Budget { return g.node.Memory }
 
 // Conditions is a source for health.Registry.Watch.

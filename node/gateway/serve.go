@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
@@ -52,6 +51,9 @@ func (g *Gateway) serve(in *inbound, w http.ResponseWriter, r *http.Request, err
 	if errors.Is(err, errAnswered) {
 		return
 	}
+	if err == nil {
+		err = in.admit(req)
+	}
 	if err == nil && g.shouldCompress(req, r) {
 		in.writer.AllowCompression()
 	}
@@ -74,7 +76,8 @@ type inbound struct {
 	writer   downstream.Writer
 	response pipeline.Response
 	// call is the payer for whom the request counts as a call in flight. It is zero for other requests.
-	call budget.Payer
+	call      budget.Payer
+	admission budget.Admission
 }
 
 func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr string) *inbound {
@@ -84,6 +87,7 @@ func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr stri
 			Era: "legacy", Host: r.Host, URL: r.URL, Header: r.Header, ProtoMajor: r.ProtoMajor, RemoteAddr: r.RemoteAddr, AuditAddr: auditAddr,
 		},
 	}}
+	in.request.Client.Admission = &in.admission
 	in.writer.Init(w, g.metadata)
 	in.writer.IsGET = r.Method == http.MethodGet
 	if r.Header[mcp.HeaderWantRequestID] != nil {
@@ -96,6 +100,7 @@ func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr stri
 func (in *inbound) close() {
 	in.writer.Close()
 	in.upload.Charge.Release()
+	in.admission.Release()
 	if in.call != (budget.Payer{}) {
 		in.call.EndCall()
 	}
@@ -103,40 +108,6 @@ func (in *inbound) close() {
 	if in.response.Guard != nil {
 		in.response.Guard.Close()
 	}
-}
-
-// AdmitLargeBody implements downstream.Gate.
-func (in *inbound) AdmitLargeBody() (err error) {
-	in.request.Client.Slots, err = in.gateway.authority.ReserveSlots(&in.request)
-	return err
-}
-
-// readMessage reads the body of a POST, unless the caller's limits or the node's memory budget refuse the request.
-func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err error) {
-	req := &in.request
-	req.Client.Body, err = in.upload.ReadMessage(w, r, req.Payer(), in, &in.message)
-	if err == nil {
-		req.Message, req.Body, req.Client.Upload = &in.message, buffer.Whole(req.Client.Body), &in.upload.Charge
-		if req.IsAboutItem() {
-			err = in.admitCall()
-		}
-	}
-	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Status == pipeline.Limited {
-		in.gateway.authority.RecordShed(req, &in.response, err)
-	}
-	return err
-}
-
-// admitCall waits for the call's turn in a burst, and refuses it if too many of the caller's results are waiting or unread.
-func (in *inbound) admitCall() error {
-	in.call = in.request.Payer()
-	if err := in.call.BeginCall(in.response.Guard.Context()); err != nil {
-		return err
-	}
-	if err := in.call.Admit(); err != nil {
-		return pipeline.Overloaded(err)
-	}
-	return nil
 }
 
 // decode authenticates and parses an HTTP request, and determines its upstream. On failure it returns as much of the request as is known,
@@ -329,6 +300,7 @@ func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipe
 		defer func() { err = end(err) }()
 	}
 	if nodes != nil {
+		req.SettleCharge()
 		defer g.aggregate.NoteCall(req, true) // searches and streams run on this node, wherever the call does
 		if req.WantsResponse() && req.Session.IsLocal() {
 			return g.sessions.Call(ctx, req, out, remote{g.cfg.Peers, nodes})

@@ -1,7 +1,6 @@
 package backend
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -51,8 +50,8 @@ type Exchange struct {
 	outlet    outlet   // receives messages from the session's GET stream
 	backlog   []result // Next returns these first
 	questions Questions
-	upload    *budget.Hold // the charge for the request's body, once the exchange has outlived that request
-	finished  atomic.Bool  // the upstream has stopped working on the request
+	admission budget.Admission // the call's charge, once the exchange has outlived the client's request
+	finished  atomic.Bool      // the upstream has stopped working on the request
 	// isClaimed is set by run before it sends the request, or by End if that comes first.
 	isClaimed atomic.Bool
 	// hasSignOfRunning is set once the session's GET stream has brought more than log messages, such as progress or a request for input.
@@ -288,7 +287,7 @@ func (x *Exchange) End() {
 	x.unbind()
 	x.cancel(nil)
 	x.permit.Close()
-	x.upload.Release()
+	x.admission.Release()
 	if !x.isClaimed.Swap(true) {
 		x.permit.Delivery().Retract() // undoes markSent
 	}
@@ -333,8 +332,10 @@ func (c *Client) Suspend(key string, x *Exchange, pending *mcp.Message) error {
 	if !x.unbind() {
 		return pipeline.ErrClientGone
 	}
+	if x.Pending == nil { // a resumed call already has the charge of its first request
+		x.admission = x.permit.Request().Client.Admission.Detach()
+	}
 	x.Pending = pending
-	x.upload = cmp.Or(x.upload, x.permit.Request().Client.Upload.Detach())
 	ctx := x.ctx // read this first, because another goroutine may take x as soon as it is added
 	if !c.suspended.Add(key, x) {
 		return errTooManySuspended

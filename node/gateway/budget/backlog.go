@@ -27,8 +27,8 @@ func (b *Budget) isBackloggedLocked(u *usage) bool {
 	return u.backlog > 0 && !b.hasRoomLocked(u, 0, callsPerFree)
 }
 
-// Admit returns ErrFull if so many of the caller's results are waiting or unread that it must not begin another call.
-func (p Payer) Admit() error {
+// CheckBacklog returns ErrFull if so many of the caller's results are waiting or unread that it must not begin another call.
+func (p Payer) CheckBacklog() error {
 	b := p.budget
 	if b.backlog.Load() == 0 {
 		return nil

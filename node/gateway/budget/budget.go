@@ -1,4 +1,7 @@
-// Package budget bounds the memory that the large messages of all MCP calls on a node take together, and shares it among callers.
+// Package budget bounds the memory that all MCP calls on a node take together, and shares it among callers and upstreams.
+//
+// Each call is admitted with a charge for its body and its overhead, or refused at once: see admission.go. Large messages on their way
+// share what the admitted calls leave.
 //
 // A message is charged by the [Reader] through which it enters the node, once it reaches [Small]. Smaller messages take no lock. If the
 // charge does not fit the caller's share, an upload waits briefly and is then refused. A result waits for as long as it takes, because its
@@ -11,11 +14,11 @@
 package budget
 
 import (
-	"math"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 )
 
 const (
@@ -34,17 +37,21 @@ type Caller struct{ Agent, User string }
 type Budget struct {
 	fixedSize int64        // zero if the size follows the memory limit
 	backlog   atomic.Int64 // bytes; changed only under mu
+	uncharged atomic.Int64 // the calls in flight that have no charge
 	bursts    bursts
 
 	mu        sync.Mutex // protects the following, and all usages and holds
-	used      int64      // without the overdraft
+	calls     ledger
+	controls  ledger // for the requests with Call.IsControl
+	used      int64  // by holds, without the overdraft
 	callers   map[Caller]*usage
 	queue     []*Hold // the holds that wait, oldest first
 	overdrawn *Hold   // the one hold that may grow beyond its share, or nil
 	serial    uint64
 	round     uint64 // counts the passes over the queue
 	shed      map[Reason]uint64
-	shortage  shortage
+	shortage  shortage // of memory for large messages
+	crowding  shortage // of room for calls
 }
 
 // usage is one caller's part of the budget. It exists while the caller has a hold.
@@ -57,11 +64,11 @@ type usage struct {
 	blockedIn uint64
 }
 
-// New returns a budget of size bytes. With size 0, it is a quarter of the Go runtime's memory limit, and follows changes of that limit. The
-// other quarters are for the backlog, the rest of the node, and garbage.
+// New returns a budget of size bytes. With size 0, it is a quarter of the Go runtime's memory limit, and follows changes of that limit.
 func New(size int64) *Budget {
 	return &Budget{
 		fixedSize: size, bursts: bursts{queues: map[Caller]*burstQueue{}}, callers: map[Caller]*usage{}, shed: map[Reason]uint64{},
+		calls: newLedger(), controls: newLedger(),
 	}
 }
 
@@ -69,11 +76,11 @@ func (b *Budget) size() int64 {
 	if b.fixedSize > 0 {
 		return b.fixedSize
 	}
-	limit := debug.SetMemoryLimit(-1) // a negative value only reads the limit
-	if limit == math.MaxInt64 {
+	quarter, hasLimit := memlimit.Quarter()
+	if !hasLimit {
 		return defaultSize
 	}
-	return max(limit/4, minSize)
+	return max(quarter, minSize)
 }
 
 // Payer is a caller's access to a budget. It holds nothing itself, and may be copied.
@@ -87,9 +94,10 @@ func (b *Budget) Payer(agent, user string) Payer { return Payer{b, Caller{agent,
 
 // fitsLocked reports whether h may grow to the size that it wants. A caller may hold half of what the others leave, so one caller gets at
 // most half of the budget, two get a third each, and there is room for the next to arrive. A caller's only message may use all that room.
+// Admitted calls count as others, also the caller's own.
 func (b *Budget) fitsLocked(h *Hold, size int64) bool {
 	own := h.owner.used - h.counted + h.wanted
-	others := b.used - h.owner.used
+	others := b.calls.total + b.used - h.owner.used
 	if isOnlyMessage := own == h.wanted; isOnlyMessage {
 		return own <= min(size/2, size-others)
 	}

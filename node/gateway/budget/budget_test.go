@@ -126,7 +126,7 @@ func TestAFullBacklogRefusesCallsBeforeItDropsResults(t *testing.T) {
 		var holds []*Hold
 		admitted := 0
 		for isDropped := false; !isDropped; {
-			if a.Admit() == nil {
+			if a.CheckBacklog() == nil {
 				admitted++
 			}
 			h, done := startResult(t.Context(), a, testSize)
@@ -137,7 +137,7 @@ func TestAFullBacklogRefusesCallsBeforeItDropsResults(t *testing.T) {
 			t.Errorf("%d of %d calls were admitted, with a backlog of %d: want at most half, within %d", admitted, len(holds), backlog, testSize)
 		}
 		streamed := other.NewHold()
-		if err := errors.Join(other.Admit(), streamed.joinBacklog()); err != nil {
+		if err := errors.Join(other.CheckBacklog(), streamed.joinBacklog()); err != nil {
 			t.Errorf("another caller got %v", err)
 		}
 		for _, h := range append(holds, streamed) {
@@ -214,12 +214,16 @@ func TestAKnownLengthIsChargedAtOnce(t *testing.T) {
 	if _, err := r.Reserve(); err != nil || b.Stats().Used != 2*mebibyte {
 		t.Errorf("%d bytes are used before the first read (error %v), want twice the length", b.Stats().Used, err)
 	}
-	detached := r.Detach()
-	r.Release()
-	if used := b.Stats().Used; used != 2*mebibyte {
-		t.Errorf("%d bytes are used after the charge was detached, want twice the length", used)
+	admission, err := b.Payer("agent", "").Admit(Call{Size: mebibyte, Upload: &r})
+	if used := b.Stats().Used; err != nil || used != 2*mebibyte+CallOverhead {
+		t.Errorf("%d bytes are used after the admission (error %v), want twice the length and the overhead", used, err)
 	}
-	detached.Release()
+	admission.Settle(mebibyte)
+	if used := b.Stats().Used; used != mebibyte+CallOverhead {
+		t.Errorf("%d bytes are used once the call is sent, want the length and the overhead", used)
+	}
+	r.Release()
+	admission.Release()
 	wantEmpty(t, b)
 }
 

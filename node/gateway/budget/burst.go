@@ -16,7 +16,7 @@ const (
 
 // bursts paces the start of calls. Go's scheduler has no priorities, so thousands of calls that begin together would make each step of a
 // Raft heartbeat wait behind all of them, and the leader would lose its term. Each caller has its own queue, so a burst delays no other
-// caller. Pacing also lets the first results of a burst reach the backlog in time for Admit to refuse the later calls unsent.
+// caller. Pacing also lets the first results of a burst reach the backlog in time for CheckBacklog to refuse later calls unsent.
 type bursts struct {
 	inFlight atomic.Int64
 

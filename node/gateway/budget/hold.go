@@ -169,6 +169,14 @@ func (h *Hold) countLocked(size int64) {
 	h.counted = size
 }
 
+// shrinkLocked takes up to n bytes out of an upload's hold, because they are now charged elsewhere.
+func (h *Hold) shrinkLocked(n int64) {
+	if !h.isReleased {
+		h.size = max(h.size-n, 0)
+		h.countLocked(h.size)
+	}
+}
+
 // Release gives the memory back, and ends a wait for more. It does nothing if h is nil or has been released.
 func (h *Hold) Release() {
 	if h == nil {

@@ -174,14 +174,6 @@ func (r *Reader) openHold() *Hold {
 	return h
 }
 
-// Detach takes the charge out of r, for a message that outlives its request. It returns nil if r is nil or has no charge.
-func (r *Reader) Detach() *Hold {
-	if r == nil {
-		return nil
-	}
-	return r.hold.Swap(nil)
-}
-
 // Release gives back the charge, and ends a wait for the budget. It may be called at any time, by any goroutine, and more than once.
 func (r *Reader) Release() {
 	r.isReleased.Store(true)

@@ -24,14 +24,14 @@ const (
 const (
 	// warnFor is how long the condition outlasts a shortage, so that operators see a short one too.
 	warnFor = 10 * time.Minute
-	// maxNamed is how many agents the condition names.
+	// maxNamed is how many agents or upstreams the condition names.
 	maxNamed = 3
 )
 
 // Stats describes a budget at one moment.
 type Stats struct {
-	// Size, Used and Backlog are in bytes. Used exceeds Size by at most one message.
-	Size, Used, Backlog int64
+	// Size, Used, Calls and Backlog are in bytes. Used includes Calls, the charges of the admitted calls.
+	Size, Used, Calls, Backlog int64
 	// Waiting is the number of messages that wait for memory.
 	Waiting int
 	// Shed counts the calls that were refused or ended since the node started.
@@ -42,7 +42,8 @@ type Stats struct {
 func (b *Budget) Stats() Stats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := Stats{Size: b.size(), Used: b.used, Backlog: b.backlog.Load(), Waiting: len(b.queue)}
+	calls := b.calls.total + b.controls.total
+	s := Stats{Size: b.size(), Used: b.used + calls, Calls: calls, Backlog: b.backlog.Load(), Waiting: len(b.queue)}
 	s.Shed = map[Reason]uint64{Refused: 0, Dropped: 0, TooSlow: 0}
 	maps.Copy(s.Shed, b.shed)
 	if h := b.overdrawn; h != nil {
@@ -58,23 +59,49 @@ type shortage struct {
 }
 
 func (b *Budget) noteShortageLocked(now time.Time) {
-	if now.Sub(b.shortage.at) >= time.Second && len(b.callers) > 0 {
-		b.shortage = shortage{at: now, heaviest: b.describeHeaviestLocked()}
+	if now.Sub(b.shortage.at) < time.Second || len(b.callers) == 0 {
+		return
 	}
+	byCaller := map[Caller]int64{}
+	for caller, u := range b.callers {
+		byCaller[caller] = u.used + u.backlog
+	}
+	b.shortage = shortage{at: now, heaviest: "the heaviest callers were " + describeCallers(byCaller)}
 }
 
-// describeHeaviestLocked names the agents that hold the most. It only counts their users, because every administrator can read a condition.
-func (b *Budget) describeHeaviestLocked() string {
+func (b *Budget) noteCrowdingLocked(l *ledger, now time.Time) {
+	if now.Sub(b.crowding.at) < time.Second {
+		return
+	}
+	var upstreams []string
+	for _, name := range findHeaviest(l.byUpstream) {
+		subject := "upstream " + name
+		if name == "" {
+			subject = "the lists of /mcp"
+		}
+		upstreams = append(upstreams, fmt.Sprintf("%s with %d MiB", subject, l.byUpstream[name]>>20))
+	}
+	heaviest := "most calls waited for " + strings.Join(upstreams, ", ") + "; they came from " + describeCallers(l.byCaller)
+	b.crowding = shortage{at: now, heaviest: heaviest}
+}
+
+// findHeaviest returns the few names with the most bytes.
+func findHeaviest(bytes map[string]int64) []string {
+	names := slices.SortedFunc(maps.Keys(bytes), func(a, b string) int { return cmp.Or(cmp.Compare(bytes[b], bytes[a]), cmp.Compare(a, b)) })
+	return names[:min(len(names), maxNamed)]
+}
+
+// describeCallers names the agents that hold the most. It only counts their users, because every administrator can read a condition.
+func describeCallers(byCaller map[Caller]int64) string {
 	bytes, users := map[string]int64{}, map[string]int{}
-	for caller, u := range b.callers {
-		bytes[caller.Agent] += u.used + u.backlog
+	for caller, n := range byCaller {
+		bytes[caller.Agent] += n
 		if caller.User != "" {
 			users[caller.Agent]++
 		}
 	}
-	agents := slices.SortedFunc(maps.Keys(bytes), func(a, b string) int { return cmp.Or(cmp.Compare(bytes[b], bytes[a]), cmp.Compare(a, b)) })
 	var parts []string
-	for _, agent := range agents[:min(len(agents), maxNamed)] {
+	for _, agent := range findHeaviest(bytes) {
 		part := fmt.Sprintf("agent %s with %d MiB", agent, bytes[agent]>>20)
 		switch n := users[agent]; {
 		case n == 1:
@@ -95,13 +122,25 @@ func (b *Budget) Conditions() []health.Condition {
 	if slices.ContainsFunc(b.queue, func(h *Hold) bool { return now.Sub(h.waitingSince) > briefWait }) {
 		b.noteShortageLocked(now)
 	}
-	if now.Sub(b.shortage.at) >= warnFor {
+	var problems, remedies []string
+	describe := func(what string, s shortage) string {
+		return fmt.Sprintf("%s at %s, because the memory budget of %d MiB did not suffice; %s",
+			what, s.at.UTC().Format(time.RFC3339), b.size()>>20, s.heaviest)
+	}
+	if now.Sub(b.crowding.at) < warnFor {
+		problems = append(problems, describe("calls were refused", b.crowding))
+		remedies = append(remedies, "Check whether these upstreams hang.")
+	}
+	if now.Sub(b.shortage.at) < warnFor {
+		problems = append(problems, describe("large messages were delayed or refused", b.shortage))
+	}
+	if problems == nil {
 		return nil
 	}
+	remedies = append(remedies,
+		"Set limits.atOnce for these agents, or give the node more memory. The audit log names the users of their calls.")
 	return []health.Condition{{
 		Kind: health.Capacity, Subject: "memory", State: health.Warning,
-		Message: fmt.Sprintf("large messages were delayed or refused at %s, because the memory budget of %d MiB did not suffice; "+
-			"the heaviest callers were %s", b.shortage.at.UTC().Format(time.RFC3339), b.size()>>20, b.shortage.heaviest),
-		Remedy: "Set limits.atOnce for these agents, or give the node more memory. The audit log names the users of their calls.",
+		Message: strings.Join(problems, "; also, "), Remedy: strings.Join(remedies, " "),
 	}}
 }

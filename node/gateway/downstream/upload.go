@@ -15,7 +15,7 @@ import (
 const (
 	maxBody         = 4 << 20
 	bodyReadTimeout = 30 * time.Second
-	// uploadWeight allows for the body as it arrived, and for its copies with another name or id and with redacted arguments.
+	// uploadWeight allows for the body as it arrived, and for the copies that redactions and checks make before it is sent.
 	uploadWeight = 3
 )
 

@@ -12,3 +12,15 @@ func SizeOf(result mcp.Object) (size int64) {
 	}
 	return size
 }
+
+// HeldBytes returns how many bytes of the request stay in memory until it ends: the client's body, the forms into which it has been
+// rewritten, and the message for the upstream, which shares the arguments.
+func (r *Request) HeldBytes() int64 {
+	if r.Message == nil {
+		return 0
+	}
+	return int64(cap(r.Client.Body) + r.copiedBytes + r.Body.Len() - len(r.Message.Arguments))
+}
+
+// SettleCharge is called before the request is sent. From then on, only HeldBytes count towards the memory budget.
+func (r *Request) SettleCharge() { r.Client.Admission.Settle(r.HeldBytes()) }

@@ -101,9 +101,9 @@ type Client struct {
 	IsForwarded bool
 	// SetRequestID sends the id of an audit record to the client. It is nil unless the client has sent mcp.HeaderWantRequestID.
 	SetRequestID func(id string)
-	// Upload holds the charge for Body, and Slots the places under the caller's limits that a large body has taken. Either may be nil.
-	Upload *budget.Reader
-	Slots  *limit.Slots
+	// Admission holds the request's charge, and Slots the places under the caller's limits that a large body has taken. Either may be nil.
+	Admission *budget.Admission
+	Slots     *limit.Slots
 }
 
 // Payer returns the caller as a payer in the node's memory budget.
@@ -318,7 +318,7 @@ func (r *Request) WithoutMessage() *Request {
 	light.Message = nil
 	light.Body = buffer.Spliced{}
 	light.Client.Body = nil
-	light.Client.Upload = nil
+	light.Client.Admission = nil
 	light.Client.Slots = nil
 	light.Tasks = nil
 	light.TakePage = nil
@@ -381,6 +381,7 @@ func (r *Request) NewSubrequest(u *raftfsm.Upstream, id jsontext.Value, method s
 		Subrequest: true, CallerCharged: r.CallerCharged, UpstreamCharged: r.UpstreamCharged, Admin: r.Admin,
 		ListedAfter: r.ListedAfter, ChangedAt: r.ChangedAt, SessionAfter: r.SessionAfter,
 	}
+	sub.Client.Admission = nil // the charge stays with the client's own request
 	sub.Client.Capabilities = message.Meta.ClientCapabilities
 	return sub, nil
 }

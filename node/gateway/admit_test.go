@@ -1,0 +1,164 @@
+package gateway
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/transport"
+)
+
+// crowd charges calls of agent A at an upstream until the next is refused.
+func (r *rig) crowd(upstream string) {
+	for payer := r.gateway.Memory().Payer("A", ""); ; {
+		if _, err := payer.Admit(budget.Call{Upstream: upstream, Upload: new(budget.Reader)}); err != nil {
+			return
+		}
+	}
+}
+
+func TestCallsAtACrowdedUpstreamAreRefusedUnsent(t *testing.T) {
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		c.call("t").wants(`"result"`)
+		c.crowd("u")
+		before := c.gateway.Memory().Stats().Calls
+		refused := c.call("t").wantsStatus(http.StatusServiceUnavailable)
+		if got := s.count("tools/call"); got != 1 || refused.header.Get("Retry-After") == "" {
+			t.Errorf("the upstream got %d calls and the client %v, want one call and Retry-After", got, refused.header)
+		}
+		if records := c.recorded(audit.KindUse, "tools/call"); len(records) != 2 || records[1].Decision != audit.Denied {
+			t.Errorf("the audit records are %+v, want a use and a denial", records)
+		}
+		c.agent("B", c.upstream).call("t").wants(`"result"`)
+		if got := c.gateway.Memory().Stats().Calls; got != before {
+			t.Errorf("calls hold %d bytes after they have ended, want %d", got, before)
+		}
+	})
+}
+
+func TestStreamsAndCancellationsPassACrowdedUpstream(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
+		call := c.send(http.MethodPost, `{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"slow"}}`, http.Header{})
+		r.crowd("u")
+		c.listen().wantsStatus(http.StatusOK)
+		c.send(http.MethodPost, `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":7}}`, http.Header{}).
+			wantsStatus(http.StatusAccepted)
+		if got := s.responses(); !strings.Contains(got, "notifications/cancelled") || !call.ended.Load() {
+			t.Errorf("the upstream got %q, want the cancellation of a call that has ended", got)
+		}
+	})
+}
+
+func TestASuspendedCallKeepsItsChargeAndResumesAtACrowdedUpstream(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "u")
+		r.crowd("elsewhere") // takes the places of the uncharged calls
+		idle := r.gateway.Memory().Stats().Calls
+		call := c.call("streaming")
+		s.send("running", question)
+		state := call.member("requestState")
+		charge := r.gateway.Memory().Stats().Calls - idle
+		if !call.ended.Load() || charge < budget.CallOverhead {
+			t.Fatalf("a suspended call holds %d bytes, want at least %d", charge, budget.CallOverhead)
+		}
+		r.crowd("u")
+		crowded := r.gateway.Memory().Stats().Calls
+		resumed := c.call("streaming", `"requestState":"`+state+`"`, `"inputResponses":{"upstream":{"action":"decline"}}`)
+		s.send("running", "done")
+		resumed.wants(`"done"`)
+		if got := r.gateway.Memory().Stats().Calls; got != crowded-charge {
+			t.Errorf("calls hold %d bytes after the resumed call, want %d", got, crowded-charge)
+		}
+	})
+}
+
+// blackHole is a transport at which calls of the tool hang never get a response. It keeps their bodies, as net/http does.
+type blackHole struct {
+	*rig
+	arrived []int64 // the lengths of the bodies
+}
+
+func (b *blackHole) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
+	if !strings.Contains(string(call.Body.Bytes()), `"name":"hang"`) {
+		return b.rig.Do(ctx, u, call)
+	}
+	length, _ := io.Copy(io.Discard, call.Body.Reader())
+	b.arrived = append(b.arrived, length)
+	<-ctx.Done()
+	runtime.KeepAlive(call)
+	return nil, ctx.Err()
+}
+
+func liveHeap() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// The test is not parallel, because it measures the heap of the process.
+func TestASentUploadIsHeldAndChargedOnce(t *testing.T) {
+	const size, calls = 1_000_000, 4
+	arguments := `"arguments":{"to":"ann@example.com","file":"` + strings.Repeat("x", size) + `"}`
+	measure := func(t *testing.T, c caller, wantCopies float64) {
+		hole, config := &blackHole{rig: c.rig}, c.config
+		config.Transport = hole
+		c.gateway = New(config)
+		if c.session != "" {
+			c.session = ""
+			c = c.initialize()
+		}
+		c.call("t").wants(`"result"`)
+		tool := `"name":"hang",`
+		if c.upstream == "" {
+			tool = `"name":"u__hang",`
+		}
+		body, header := c.request("1", "tools/call", tool+arguments)
+		before := liveHeap()
+		for range calls {
+			c.send(http.MethodPost, body, header.Clone())
+		}
+		time.Sleep(5 * time.Second) // a call waits for a new session to settle
+		synctest.Wait()
+		held, charged := float64(liveHeap()-before)/(calls*size), float64(c.gateway.Memory().Stats().Used)/(calls*size)
+		runtime.KeepAlive(body)
+		if len(hole.arrived) != calls || hole.arrived[0] < size {
+			t.Fatalf("the upstream got bodies of %v bytes, want %d whole ones", hole.arrived, calls)
+		}
+		if charged < held-0.1 || charged < wantCopies || charged > wantCopies+0.2 {
+			t.Errorf("an upload is held %.2f times and charged %.2f times, want both to be about %.0f", held, charged, wantCopies)
+		}
+	}
+	t.Run("unchanged", func(t *testing.T) {
+		eachWay(t, func(t *testing.T, _ *server, c caller) { measure(t, c, 1) })
+	})
+	t.Run("redacted", func(t *testing.T) {
+		eachWay(t, func(t *testing.T, _ *server, c caller) {
+			c.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
+				Name: "mail", Classes: []string{"email"}, Action: raftfsm.RedactionMask, Arguments: true,
+			}})
+			measure(t, c, 2)
+		})
+	})
+}
+
+func TestLargeArgumentsArriveWholeAndRedacted(t *testing.T) {
+	file := strings.Repeat("x", 10_000)
+	eachWay(t, func(t *testing.T, _ *server, c caller) {
+		arguments := `"arguments":{"to":"ann@example.com","file":"` + file + `"}`
+		c.call("t", arguments).wants("ann@example.com", file, `\"name\":\"t\"`)
+		c.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
+			Name: "mail", Classes: []string{"email"}, Action: raftfsm.RedactionMask, Arguments: true,
+		}})
+		c.call("t", arguments).wants("!ann@example.com", file, `\"name\":\"t\"`)
+	})
+}
