@@ -47,6 +47,8 @@ func TestAnOverloadedLeaderStaysWithinItsMemoryAndServesOthers(t *testing.T) {
 	before, err := c.status(ctx, r.target)
 	r.must(err)
 
+	r.applyOrdinaryWork(ctx)
+	r.applyAtHangingUpstream(ctx)
 	for _, l := range []overload{
 		{name: "results", agent: "plain", calls: 200, path: "/mcp", resultBytes: 5e6},
 		{name: "redacted results", agent: "redacted", calls: 200, path: "/mcp/big", resultBytes: 5e6},
@@ -122,6 +124,7 @@ func (r *overloadRun) prepare(ctx context.Context) {
 	c := r.cluster
 	r.must(errors.Join(
 		c.put(ctx, "upstreams", "Upstream", "big", r.startBigUpstream()),
+		c.put(ctx, "upstreams", "Upstream", "stuck", r.startBigUpstream()),
 		c.put(ctx, "policies", "Policy", "all", object{"cedar": `permit (principal, action, resource);`}),
 	))
 	r.tokens = map[string]string{}
@@ -138,10 +141,46 @@ func (r *overloadRun) prepare(ctx context.Context) {
 	r.target = r.leader(ctx, -1)
 }
 
-// apply runs one load while a bystander makes small calls to the same upstream, and checks the memory of all nodes.
-func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) {
+// applyOrdinaryWork has one agent send documents to a slow tool, fetch reports and keep many slow calls open, all at once.
+func (r *overloadRun) applyOrdinaryWork(ctx context.Context) {
+	began := time.Now()
+	var loads sync.WaitGroup
+	for _, l := range []overload{
+		{name: "documents", calls: 20, uploadBytes: 3e6, toolTime: 4 * time.Second, perSecond: 10},
+		{name: "reports", calls: 40, resultBytes: 2e6, perSecond: 10},
+		{name: "slow calls", calls: 300, uploadBytes: 2e3, toolTime: 3 * time.Second, perSecond: 200},
+	} {
+		l.agent, l.path = "plain", "/mcp"
+		loads.Go(func() {
+			if outcomes := r.send(ctx, l, "HTTP/2"); outcomes["ok"] != l.calls {
+				failUnlessStalled(r.t, began, "%d ordinary %s got %v, want only results", l.calls, l.name, outcomes)
+			}
+		})
+	}
+	loads.Wait()
+	r.t.Logf("ordinary work: %d MiB", r.takePeak(r.cluster.Nodes[r.target])>>20)
+}
+
+// applyAtHangingUpstream sends small calls that would together take more than the node's memory, if it admitted all of them.
+func (r *overloadRun) applyAtHangingUpstream(ctx context.Context) {
+	l := overload{
+		name: "stalled calls", agent: "plain", calls: 8000, perSecond: 1000, path: "/mcp/stuck", uploadBytes: 60e3, toolTime: time.Hour,
+	}
+	began := time.Now()
+	if outcomes := r.apply(ctx, l, "HTTP/2"); outcomes["503"] == 0 || outcomes["unfinished"] == 0 {
+		failUnlessStalled(r.t, began, "%s got %v, want some to wait and the rest to be refused", l.name, outcomes)
+	}
+	answer, err := r.cluster.Ask(ctx, r.target, http.MethodGet, "/v1/status", nil, nil)
+	r.must(err)
+	if !strings.Contains(string(answer.Body), "upstream stuck with") {
+		failUnlessStalled(r.t, began, "the leader's status does not name the hanging upstream: %s", answer.Body)
+	}
+}
+
+// apply runs one load while a bystander makes small calls to the upstream big, and checks the memory of all nodes.
+func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (outcomes map[string]int) {
 	name := fmt.Sprintf("%d %s over %s", l.calls, l.name, protocol)
-	loaded, stop := context.WithTimeout(ctx, overloadTime)
+	loaded, stop := context.WithTimeout(ctx, max(overloadTime, l.startOf(l.calls)))
 	defer stop()
 	var bystander sync.WaitGroup
 	var slowest time.Duration
@@ -157,7 +196,7 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) {
 			slowest = max(slowest, time.Since(began))
 		}
 	})
-	outcomes := r.send(loaded, l, protocol)
+	outcomes = r.send(loaded, l, protocol)
 	stop()
 	bystander.Wait()
 	for outcome := range outcomes {
@@ -175,6 +214,7 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) {
 			r.t.Logf("%s: %d MiB, the slowest small call took %s, outcomes %v", name, peak>>20, slowest.Round(time.Millisecond), outcomes)
 		}
 	}
+	return outcomes
 }
 
 // isIdle returns nil once the leader has ended the calls of the last load, and its admin API answers.

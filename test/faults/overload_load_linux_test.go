@@ -28,17 +28,28 @@ import (
 
 const callsPerConnection = 200
 
-// overload is a burst of equal calls by one agent.
+// overload is a series of equal calls by one agent.
 type overload struct {
 	name, agent, path        string
 	calls                    int
 	uploadBytes, resultBytes int
 	isUnread                 bool
+	toolTime                 time.Duration
+	perSecond                int // zero for a burst
+}
+
+// startOf returns how long after the first call the call with the given number begins.
+func (l overload) startOf(call int) time.Duration {
+	if l.perSecond == 0 {
+		return 0
+	}
+	return time.Duration(call) * time.Second / time.Duration(l.perSecond)
 }
 
 var (
 	requestID  = regexp.MustCompile(`"id":("[^"]*"|\d+)`)
 	resultSize = regexp.MustCompile(`"bytes":(\d+)`)
+	toolTime   = regexp.MustCompile(`"time":"(\w+)"`)
 )
 
 // startBigUpstream starts an HTTP/2 upstream whose tool returns as many bytes as it is asked for, and returns the upstream's spec.
@@ -78,6 +89,10 @@ func (r *overloadRun) serveBig(w http.ResponseWriter, in *http.Request, filler [
 	if found := resultSize.FindSubmatch(start); found != nil {
 		size, _ = strconv.Atoi(string(found[1]))
 	}
+	if found := toolTime.FindSubmatch(start); found != nil {
+		d, _ := time.ParseDuration(string(found[1]))
+		wait(in.Context(), d)
+	}
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":{"resultType":"complete","supportedVersions":["2026-07-28"],`+
 		`"capabilities":{"tools":{}},"tools":[],"content":[{"type":"text","text":"`, id[1])
@@ -109,9 +124,9 @@ func (r *overloadRun) newCall(l overload) func(context.Context, http.RoundTrippe
 	if l.path == "/mcp" {
 		tool = "big__get"
 	}
-	body := fmt.Appendf(nil, `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":%q,"arguments":{"bytes":%d,"file":%q},"_meta":{`+
-		`"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`,
-		tool, l.resultBytes, strings.Repeat("x", l.uploadBytes))
+	body := fmt.Appendf(nil, `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":%q,"arguments":{"bytes":%d,"time":%q,"file":%q},`+
+		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`,
+		tool, l.resultBytes, l.toolTime, strings.Repeat("x", l.uploadBytes))
 	return func(ctx context.Context, client http.RoundTripper) string {
 		request, _ := http.NewRequestWithContext(ctx, http.MethodPost, r.cluster.Nodes[r.target].URL+l.path, bytes.NewReader(body))
 		request.Header = http.Header{
@@ -148,7 +163,7 @@ func (r *overloadRun) newCall(l overload) func(context.Context, http.RoundTrippe
 	}
 }
 
-// send makes all calls of a load at once, and counts how they end.
+// send makes all calls of a load, and counts how they end.
 func (r *overloadRun) send(ctx context.Context, l overload, protocol string) (outcomes map[string]int) {
 	outcomes = map[string]int{}
 	call := r.newCall(l)
@@ -157,8 +172,9 @@ func (r *overloadRun) send(ctx context.Context, l overload, protocol string) (ou
 	for left := l.calls; left > 0; left -= callsPerConnection {
 		client, closeClient := r.connect(protocol)
 		defer closeClient()
-		for range min(left, callsPerConnection) {
+		for i := range min(left, callsPerConnection) {
 			calls.Go(func() {
+				wait(ctx, l.startOf(l.calls-left+i))
 				outcome := call(ctx, client)
 				mu.Lock()
 				defer mu.Unlock()
