@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -56,6 +57,8 @@ func (s *Server) exchange(ctx context.Context, r *tokenRequest) (*tokenResponse,
 		err = errors.New("the typ header is not that of an access token or ID token")
 	}
 	switch {
+	case errors.Is(err, identity.ErrTooLarge):
+		return nil, refuse(invalidRequest, "The subject_token is too large: have the identity provider put fewer claims into it").withCause(err)
 	case err != nil:
 		return nil, refuse(
 			invalidRequest, "The subject_token is not valid: it must be a user's token for this gateway that is neither expired nor revoked",

@@ -21,6 +21,7 @@ import (
 var (
 	ErrNoToken     = errors.New("the request has no token: send a gateway token as `Authorization: Bearer spt_...`")
 	ErrToken       = issuer.ErrToken
+	ErrTooLarge    = issuer.ErrTooLarge
 	ErrUnknown     = fmt.Errorf("%w: this cluster did not issue it, or deleted it after it expired", ErrToken)
 	ErrExpired     = errors.New("the token has expired: get a new one (for a gateway token, run `sallyport token issue`)")
 	ErrRevoked     = errors.New("the access of this token, its agent or its user has been revoked")

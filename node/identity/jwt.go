@@ -126,6 +126,9 @@ func (a *Authenticator) verifyOwnJWT(raw string) (*verifiedJWT, error) {
 func (a *Authenticator) verifyProviderJWT(
 	ctx context.Context, view raftfsm.View, raw string, grace time.Duration,
 ) (*raftfsm.IdentityProvider, *issuer.Token, error) {
+	if err := issuer.CheckSize(raw); err != nil {
+		return nil, nil, err
+	}
 	p := providerByIssuer(view, issuer.IssuerOf(raw))
 	if p == nil {
 		return nil, nil, fmt.Errorf(

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -291,5 +292,13 @@ func TestRevokingADelegatingAgentRevokesDerivedTokens(t *testing.T) {
 		if err := a.currentErr(c); !errors.Is(err, ErrRevoked) {
 			t.Errorf("%s: Current returned %v, want ErrRevoked", name, err)
 		}
+	}
+}
+
+func TestLargeTokenIsRefusedForItsSize(t *testing.T) {
+	_, a, _ := company(t)
+	header := token(t, map[string]string{"sub": "ann", "groups": strings.Repeat("g", 20_000)})
+	if _, err := a.Authenticate(t.Context(), header, "/mcp"); !errors.Is(err, ErrToken) || !strings.Contains(err.Error(), "too large") {
+		t.Errorf("Authenticate = %v, want ErrToken for the token's size", err)
 	}
 }

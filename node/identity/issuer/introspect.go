@@ -21,8 +21,8 @@ import (
 func (i *Issuers) Introspect(
 	ctx context.Context, p *raftfsm.IdentityProvider, clientSecret crypto.Secret, raw string,
 ) (active bool, err error) {
-	if len(raw) > maxTokenBytes {
-		return false, fmt.Errorf("%w: it has more than %d bytes", ErrToken, maxTokenBytes)
+	if err := CheckSize(raw); err != nil {
+		return false, err
 	}
 	s, err := i.source(p, p.Issuer)
 	if err != nil {

@@ -19,6 +19,8 @@ import (
 var (
 	// ErrToken means that the token is invalid and must be refused.
 	ErrToken = errors.New("the token is not valid")
+	// ErrTooLarge is the ErrToken of a token that was not read because of its size.
+	ErrTooLarge = fmt.Errorf("%w: it is too large", ErrToken)
 	// ErrUnavailable means that the token cannot be checked at the moment, because a request to the identity provider failed.
 	ErrUnavailable = errors.New("the identity provider is unavailable")
 )

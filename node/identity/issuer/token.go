@@ -105,10 +105,19 @@ func IssuerOf(raw string) string {
 	return claims.Issuer
 }
 
+// CheckSize returns an error that wraps ErrTooLarge if a token is too large to be read. IssuerOf finds no issuer in such a token.
+func CheckSize(raw string) error {
+	if len(raw) <= maxTokenBytes {
+		return nil
+	}
+	return fmt.Errorf("%w, with %d bytes of at most %d: have the identity provider put fewer groups or claims into it",
+		ErrTooLarge, len(raw), maxTokenBytes)
+}
+
 // parse decodes a token without verifying its signature.
 func parse(raw string) (*jose.JSONWebSignature, *Token, error) {
-	if len(raw) > maxTokenBytes {
-		return nil, nil, fmt.Errorf("%w: it has more than %d bytes", ErrToken, maxTokenBytes)
+	if err := CheckSize(raw); err != nil {
+		return nil, nil, err
 	}
 	signed, err := jose.ParseSignedCompact(raw, []jose.SignatureAlgorithm{
 		jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
