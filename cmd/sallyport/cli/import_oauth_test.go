@@ -3,6 +3,7 @@ package cli
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/importer"
@@ -23,6 +24,12 @@ func TestDetectOAuthFindsBearerChallenges(t *testing.T) {
 			w.WriteHeader(http.StatusUnauthorized)
 		case r.URL.Path == "/moved":
 			http.Redirect(w, r, "/login", http.StatusTemporaryRedirect)
+		case r.URL.Path == "/down":
+			panic(http.ErrAbortHandler)
+		case r.URL.Path == "/busy":
+			w.WriteHeader(http.StatusServiceUnavailable)
+		case r.URL.Path == "/page":
+			w.Header().Set("Content-Type", "text/html")
 		case r.URL.Path == "/basic":
 			w.Header().Set("WWW-Authenticate", "Basic")
 			w.WriteHeader(http.StatusUnauthorized)
@@ -40,12 +47,18 @@ func TestDetectOAuthFindsBearerChallenges(t *testing.T) {
 		{URL: server.URL + "/login?key=canary"},
 		{URL: server.URL + "/open"},
 		{URL: server.URL + "/basic"},
-		{URL: "http://127.0.0.1:1/"},
+		{URL: server.URL + "/down?key=canary"},
+		{URL: server.URL + "/busy"},
+		{URL: server.URL + "/page"},
 	}
 	detectOAuth(t.Context(), all)
 	for i, u := range all {
 		if u.OAuth != (i < 5) {
 			t.Errorf("%s: OAuth = %v, want the opposite", u.URL, u.OAuth)
+		}
+		notes := strings.Join(u.Notes, " ")
+		if wantNote := i >= 8; strings.Contains(notes, "could not find out") != wantNote || strings.Contains(notes, "canary") {
+			t.Errorf("%s: the notes are %q, want one that the probe failed: %t, and no key", u.URL, notes, wantNote)
 		}
 	}
 }
