@@ -1,8 +1,10 @@
 package oauthmeta
 
 import (
+	"encoding/base64"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	jsonv2 "github.com/go-json-experiment/json"
@@ -53,25 +55,52 @@ func (r Reason) String() string {
 
 // Sanitize makes a server's text safe to log: one short line of printable ASCII, with the given secrets masked.
 func Sanitize(text string, secrets ...string) string {
-	words := strings.FieldsFunc(text[:min(len(text), maxScannedBytes)], func(r rune) bool { return r <= ' ' || r > '~' })
-	text = Mask(strings.Join(words, " "), secrets)
+	text = Mask(text[:min(len(text), maxScannedBytes)], withBase64(secrets))
+	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' }), " ")
 	if len(text) > maxTextBytes {
 		return text[:maxTextBytes] + "..."
 	}
 	return text
 }
 
+// withBase64 returns the secrets together with their spellings in Base64, at each of the three alignments and in both alphabets.
+func withBase64(secrets []string) []string {
+	all := slices.Clone(secrets)
+	for _, secret := range secrets {
+		if len(secret) < maskedRun {
+			continue
+		}
+		for skipped := range 3 {
+			rest := []byte(secret[skipped:])
+			standard, urlSafe := base64.RawStdEncoding.EncodeToString(rest), base64.RawURLEncoding.EncodeToString(rest)
+			all = append(all, slices.Compact([]string{standard, urlSafe})...)
+		}
+	}
+	return all
+}
+
 // Mask replaces every part of a secret in text with asterisks. It ignores case, and also finds URL-escaped secrets.
 func Mask(text string, secrets []string) string {
-	masked := []byte(text)
+	masked, lower := []byte(text), lowerASCII(text)
 	for _, secret := range secrets {
 		n := min(len(secret), maskedRun)
-		forms := strings.ToLower(secret + "\x00" + url.QueryEscape(secret))
+		forms := lowerASCII(secret + "\x00" + url.QueryEscape(secret))
 		for i := 0; n >= minSecretBytes && i+n <= len(text); i++ {
-			if strings.Contains(forms, strings.ToLower(text[i:i+n])) {
+			if strings.Contains(forms, lower[i:i+n]) {
 				copy(masked[i:i+n], strings.Repeat("*", n))
 			}
 		}
 	}
 	return string(masked)
+}
+
+// lowerASCII is like strings.ToLower, but keeps every byte at its offset.
+func lowerASCII(text string) string {
+	lower := []byte(text)
+	for i, c := range lower {
+		if 'A' <= c && c <= 'Z' {
+			lower[i] += 'a' - 'A'
+		}
+	}
+	return string(lower)
 }

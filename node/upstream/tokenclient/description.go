@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/masking"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 )
 
@@ -67,7 +68,15 @@ func secretsIn(message []byte) ([]string, error) {
 	var secrets []string
 	if _, password, ok := r.BasicAuth(); ok {
 		plain, _ := url.QueryUnescape(password)
-		secrets = append(secrets, password, plain, strings.TrimPrefix(r.Header.Get("Authorization"), "Basic "))
+		secrets = append(secrets, password, plain)
+	}
+	for _, value := range r.Header.Values("Authorization") {
+		secrets = append(secrets, strings.TrimPrefix(strings.TrimPrefix(value, "Basic "), "Bearer "))
+	}
+	for p := range masking.Parameters(r.URL.RawQuery) {
+		if masking.IsSecretName(p.Name) || p.IsMasked() {
+			secrets = append(secrets, p.Value)
+		}
 	}
 	for name, values := range r.Header {
 		if name != "Authorization" && !slices.Contains(publicHeaders, name) {

@@ -27,10 +27,12 @@ func TestErrorDescriptionIsMaskedAndShortened(t *testing.T) {
 		"refresh token": {
 			`{"error":"invalid_grant","error_description":"token rt/Wq81+zL0pPx7aYt== is gone"}`, "token ******************** is gone",
 		},
-		"its beginning": {`{"error":"invalid_grant","error_description":"token rt/Wq81+zL... is gone"}`, "token **********... is gone"},
-		"it escaped":    {`{"error":"invalid_grant","error_description":"rt%2FWq81%2BzL0pPx7aYt%3D%3D"}`, strings.Repeat("*", 28)},
-		"in capitals":   {`{"error":"invalid_grant","error_description":"RT/WQ81+ZL0PPX7AYT=="}`, strings.Repeat("*", 20)},
-		"client secret": {`{"error":"invalid_client","error_description":"cl13nt-s3cret is not it"}`, "************* is not it"},
+		"its beginning":  {`{"error":"invalid_grant","error_description":"token rt/Wq81+zL... is gone"}`, "token **********... is gone"},
+		"it escaped":     {`{"error":"invalid_grant","error_description":"rt%2FWq81%2BzL0pPx7aYt%3D%3D"}`, strings.Repeat("*", 28)},
+		"in capitals":    {`{"error":"invalid_grant","error_description":"RT/WQ81+ZL0PPX7AYT=="}`, strings.Repeat("*", 20)},
+		"client secret":  {`{"error":"invalid_client","error_description":"cl13nt-s3cret is not it"}`, "************* is not it"},
+		"it in Base64":   {`{"error":"invalid_grant","error_description":"cnQvV3E4MSt6TDBwUHg3YVl0PT0"}`, strings.Repeat("*", 27)},
+		"key in the URL": {`{"error":"invalid_grant","error_description":"no k3y-in-url"}`, "no **********"},
 		"header of it": {
 			`{"error":"invalid_client","error_description":"Basic Z3c6Y2wxM250LXMzY3JldA=="}`, "Basic " + strings.Repeat("*", 24),
 		},
@@ -40,7 +42,7 @@ func TestErrorDescriptionIsMaskedAndShortened(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := Request{
-				Endpoint: "https://as.example/token",
+				Endpoint: "https://as.example/token?api_key=k3y-in-url",
 				Form:     url.Values{"grant_type": {"refresh_token"}, "refresh_token": {refreshToken}, "scope": {"mail"}},
 				Auth:     ClientAuth{Method: raftfsm.ClientSecretBasic, ClientID: "gw", Secret: crypto.SecretString(secret)},
 			}
