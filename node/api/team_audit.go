@@ -29,6 +29,7 @@ func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 	}
 	r.Arguments = nil
 	r.ArgumentsSHA256 = audit.Digest{}
-	r.Chain = "" // the chain hash covers the arguments too
+	r.Refusal = "" // it can quote arguments, or another team's server
+	r.Chain = ""   // the chain hash covers the arguments too
 	return r, isAboutCall(r.Kind)
 }

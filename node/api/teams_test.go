@@ -343,7 +343,7 @@ func TestTeamReadsOnlyItsCallsWithoutArguments(t *testing.T) {
 	for _, call := range [][2]string{{"fin-a", "hr-a"}, {"hr-a", "hr-a"}, {"shared-bot", "fin-a"}} {
 		err := b.audit.Append(t.Context(), audit.Record{
 			Time: time.Now(), ID: call[0], Kind: audit.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",
-			Decision: audit.Allowed, Arguments: []byte(`{"to":"canary"}`), ArgumentsSHA256: audit.Digest{1},
+			Decision: audit.Allowed, Arguments: []byte(`{"to":"canary"}`), ArgumentsSHA256: audit.Digest{1}, Refusal: "status 400: bad arguments",
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -39,6 +39,13 @@ func (r Record) IsProtocolTraffic() bool {
 
 // Explanation says why a request was denied or failed, or why a change was made.
 func (r Record) Explanation() string {
+	if r.Refusal != "" {
+		return r.ownExplanation() + "; refusal: " + r.Refusal
+	}
+	return r.ownExplanation()
+}
+
+func (r Record) ownExplanation() string {
 	switch {
 	case r.Error != "":
 		return r.Error
@@ -127,6 +134,7 @@ func (r *Record) setOutcome(o Record) {
 	r.Status = o.Status
 	r.Code = o.Code
 	r.Error = o.Error
+	r.Refusal = o.Refusal
 	r.Micros = o.Micros
 	r.Bytes = o.Bytes
 	for _, note := range o.Checks {

@@ -85,6 +85,7 @@ func (r *Record) appendTo(to []byte) []byte {
 	e.text(`,"status":`, r.Status)
 	e.text(`,"code":`, r.Code)
 	e.text(`,"error":`, r.Error)
+	e.text(`,"refusal":`, r.Refusal)
 	e.number(`,"micros":`, r.Micros)
 	e.number(`,"bytes":`, r.Bytes)
 	e.text(`,"trace":`, r.Trace)

@@ -54,7 +54,7 @@ const (
 	Asked   = "asked"
 )
 
-// Record is one line of the audit log. It holds no secret and no body.
+// Record is one line of the audit log. It holds no secret, and no body but the excerpt in Refusal.
 type Record struct {
 	// Time is when the record was made, by the node's clock.
 	Time time.Time `json:"time"`
@@ -119,6 +119,8 @@ type Record struct {
 	Code string `json:"code,omitempty"`
 	// Error is the error message.
 	Error string `json:"error,omitempty"`
+	// Refusal is a masked and redacted excerpt of the answer with which an upstream or a token endpoint refused. Teams do not see it.
+	Refusal string `json:"refusal,omitempty"`
 	// Micros is the call's duration in microseconds.
 	Micros int64 `json:"micros,omitempty"`
 	// Bytes is the number of bytes sent to the caller.

@@ -26,7 +26,7 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 	if presented.Applies(u, req.Caller) {
 		user = "" // the call says nothing about the user's stored credential
 	}
-	isForbidden := failure != nil && errors.As(failure, new(*pipeline.ForbiddenError))
+	isForbidden := failure != nil && errors.Is(failure, pipeline.ErrRequestForbidden)
 	switch {
 	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
 	case isForbidden, failure != nil && errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401

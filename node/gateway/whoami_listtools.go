@@ -3,6 +3,8 @@ package gateway
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -84,6 +86,9 @@ func (g *Gateway) ListTools(ctx context.Context, upstream, adminTokenID string) 
 	tools, err := g.aggregate.FetchTools(ctx, req, u)
 	if err != nil && ctx.Err() != nil {
 		err = pipeline.UpstreamFailure(&pipeline.Request{Upstream: u}, pipeline.ErrTimeout, "")
+	}
+	if failure, ok := errors.AsType[*pipeline.Error](err); ok && failure.Refusal != "" {
+		err = fmt.Errorf("%w; refusal: %s", err, failure.Refusal)
 	}
 	return tools, err
 }

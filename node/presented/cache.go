@@ -160,7 +160,7 @@ func (c *Cache) replace(key cacheKey, old *entry, call assertion.Call, bearerExp
 			next.failures += old.failures
 		}
 		next.renewAt = c.now().Add(max(retry.Delay(minBackoff, maxBackoff, next.failures), resp.Failure.RetryAfter))
-		size += len(resp.Failure.Message) + len(resp.Failure.Claims)
+		size += len(resp.Failure.Message) + len(resp.Failure.Claims) + len(resp.Failure.Refusal)
 	}
 	if wasRefused {
 		next.keepUntil = c.now().Add(minReplacementAge)

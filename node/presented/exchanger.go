@@ -97,8 +97,13 @@ func (x *Exchanger) exchange(
 	}
 	got, err := x.Manager.ExchangePresented(ctx, u, caller.User, token)
 	if err != nil {
+		failure = failureOf(u, err)
+		failure.Refusal = upstream.RefusalOf(err)
+		if failure.Refusal != "" { // the server's words belong in the audit record, where redactions apply
+			err = failure
+		}
 		x.Logger.Warn("cannot exchange a presented token", "upstream", u.Name, "agent", caller.Agent.Name, "user", caller.UserID(), "error", err)
-		return tokenclient.Response{}, failureOf(u, err)
+		return tokenclient.Response{}, failure
 	}
 	return got, nil
 }

@@ -26,13 +26,15 @@ const (
 	Unavailable FailureKind = "unavailable"
 )
 
-// Failure is the reason why a presented token was not exchanged. Callers may see all of it, so it holds neither an address nor the
-// authorization server's description.
+// Failure is the reason why a presented token was not exchanged. Callers may see all of it but Refusal, which alone holds an
+// address or the authorization server's description.
 type Failure struct {
 	Kind       FailureKind   `json:"kind"`
 	Message    string        `json:"message"`
 	Claims     string        `json:"claims,omitempty"`
 	RetryAfter time.Duration `json:"retryAfter,omitempty"`
+	// Refusal is the token endpoint's answer, for the audit record of the call.
+	Refusal string `json:"refusal,omitempty"`
 }
 
 func (f *Failure) Error() string { return f.Message }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -68,4 +69,18 @@ func TestRefusalsOfEntraReachTheCallerInTheFormThatItActsOn(t *testing.T) {
 				c.refusal, resp.StatusCode, challenge, body, c.status, c.challenge)
 		}
 	}
+}
+
+func TestRefusedExchangeKeepsItsReasonForOperators(t *testing.T) {
+	x, n := withPresentedTokens(t, onlyModernEra)
+	x.with(func() {
+		x.refusal = func(string) map[string]any { return entraError("invalid_grant", 53003, "Access has been blocked.") }
+	})
+	_, body := x.try(n, "files", x.userToken("bob", nil))
+	hold(t, "only the code for the caller", strings.Contains(body, "invalid_grant") && !strings.Contains(body, "AADSTS"), body)
+	until(t, func() bool {
+		records := n.admin(http.MethodGet, "/v1/audit?upstream=files&decision=denied", "").body
+		return regexp.MustCompile(`"refusal": ?"[^"]*\\"AADSTS53003`).MatchString(records)
+	})
+	x.keptSecrets()
 }

@@ -18,7 +18,7 @@ func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
 		subject := r.PostFormValue("subject_token")
 		if refused.CompareAndSwap(nil, subject); refused.Load() == subject {
 			w.WriteHeader(http.StatusBadRequest)
-			_, _ = io.WriteString(w, `{"error":"invalid_request","error_description":"the subject token is not active"}`)
+			_, _ = io.WriteString(w, `{"error":"login_required","error_description":"the subject token is not active"}`)
 			return
 		}
 		_, _ = io.WriteString(w, `{"access_token":"exchanged","token_type":"Bearer","expires_in":3600,`+

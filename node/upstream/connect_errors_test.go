@@ -187,6 +187,8 @@ func TestBadRefreshResponsesKeepTheOldAccessToken(t *testing.T) {
 			if c.state == raftfsm.CredentialEnded {
 				if _, err := f.Credential(t.Context(), u, ann); !isOne(err, ErrConnect) {
 					t.Errorf("Credential after the grant ended = %v, want ErrConnect", err)
+				} else if refusal := RefusalOf(err); !strings.Contains(refusal, "the token endpoint refused") {
+					t.Errorf("the refusal after the grant ended is %q, want the token endpoint's answer", refusal)
 				}
 				return
 			}

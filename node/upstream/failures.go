@@ -71,12 +71,12 @@ type withheldError struct{ error }
 // Unwrap returns the cause.
 func (w withheldError) Unwrap() error { return w.error }
 
-// reasonOf classifies a failure to obtain a token. It returns "" if the user has to act, or if this node is the cause.
+// reasonOf classifies a failure to obtain a token. It returns "" if the failure concerns one user, or if this node is the cause.
 func reasonOf(err error) raftfsm.FailureReason {
 	var own withheldError
 	var failed *tokenclient.Error
 	switch {
-	case errors.Is(err, ErrConnect), errors.As(err, &own), errors.Is(err, context.Canceled):
+	case errors.Is(err, ErrConnect), errors.Is(err, errFreshSignInRefused), errors.As(err, &own), errors.Is(err, context.Canceled):
 		return ""
 	case errors.Is(err, errSetup):
 		return raftfsm.FailureScope

@@ -41,6 +41,8 @@ func (s *store) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, err
 }
 
 type fixture struct {
+	loginTime int64 // of the sign-ins that signIn stores; zero makes them old
+
 	*Manager
 	t     *testing.T
 	store *store

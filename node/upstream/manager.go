@@ -238,7 +238,7 @@ func (m *Manager) credentialFromGrant(ctx context.Context, u *raftfsm.Upstream, 
 			return m.open(c)
 		}
 		if err := m.checkRenewable(u, user, c); err != nil {
-			return Credential{}, err
+			return Credential{}, withRefreshProblem(err, view, u, user, c)
 		}
 		if attempt == attempts {
 			return Credential{}, fmt.Errorf(
@@ -265,8 +265,9 @@ func isForOtherRecipient(view raftfsm.View, u *raftfsm.Upstream, c *raftfsm.Cred
 // explainFailure returns the error for a credential that could not be obtained. A cause that the replicated state shows, such as a
 // revocation, takes precedence over met, the error that the request returned.
 func (m *Manager) explainFailure(u *raftfsm.Upstream, user, id string, met error) error {
-	now, _ := m.store.Read().Credential(id)
-	return cmp.Or(m.checkRenewable(u, user, now), met)
+	view := m.store.Read()
+	now, _ := view.Credential(id)
+	return withRefreshProblem(cmp.Or(m.checkRenewable(u, user, now), met), view, u, user, now)
 }
 
 // missingCredential returns ErrConnect if a user can supply the missing credential, and ErrNoCredential if an operator must.

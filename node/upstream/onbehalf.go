@@ -56,7 +56,7 @@ func (m *Manager) onBehalf(ctx context.Context, u *raftfsm.Upstream, user string
 		return tokenclient.Response{}, errSignIn
 	}
 	got, err := m.exchangeSubject(ctx, u, subjectTokens{IdentityTokens: tokens, user: user, provider: p, tokenURL: signIn.TokenURL})
-	return got, m.explainRefusal(u, signIn, p, err)
+	return got, m.explainRefusal(u, user, signIn, p, err)
 }
 
 // exchangeSubject makes the token requests of an upstream's on-behalf-of grant.

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -13,6 +14,12 @@ import (
 
 // errSetup marks a refused exchange that no new sign-in would repair.
 var errSetup = errors.New("on-behalf-of is not set up correctly")
+
+// errFreshSignInRefused marks a refused exchange that concerns one user, for whom another sign-in would end in the same way.
+var errFreshSignInRefused = errors.New("the user had just signed in, so another sign-in would not help")
+
+// freshSignInAge is how long after a sign-in its age cannot be the reason for a refusal.
+const freshSignInAge = 5 * time.Minute
 
 // Entra ID reports all of these as invalid_grant. Only the number in the description tells them apart.
 var (
@@ -43,9 +50,28 @@ func PresentedTokenAdvice(u *raftfsm.Upstream, e *tokenclient.Error) string {
 	return ""
 }
 
-// explainRefusal turns the refusal of a stored sign-in into an error that asks either the user to sign in again, or an operator to correct
-// the setup. It records both kinds as the upstream's last error, and returns other errors unchanged.
-func (m *Manager) explainRefusal(u *raftfsm.Upstream, signIn *raftfsm.Credential, p *raftfsm.IdentityProvider, err error) error {
+// asksForInteraction reports whether the server has said that the user must do something at a sign-in (OpenID Connect Core 3.1.2.6).
+func asksForInteraction(e *tokenclient.Error) bool {
+	return e.Claims != "" || lacksConsent(e) || e.Code == "interaction_required" || e.Code == "login_required"
+}
+
+// isFreshSignIn reports whether a new sign-in would bring the same tokens. A sign-in that was refused while it was fresh stays so, or the
+// user would be asked again every few minutes.
+func (m *Manager) isFreshSignIn(u *raftfsm.Upstream, user string, signIn *raftfsm.Credential, p *raftfsm.IdentityProvider) bool {
+	record, ok := m.store.Read().User(user)
+	if !ok || signIn.UpstreamIndex < p.ModifyIndex {
+		return false
+	}
+	last, _ := m.backoffFor(u, raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user)))
+	wasRefused := last.signIn == signIn.UpstreamIndex && errors.Is(last.err, errFreshSignInRefused)
+	return wasRefused || m.now().Sub(time.UnixMilli(record.LoginTime)) < freshSignInAge
+}
+
+// explainRefusal turns the refusal of a stored sign-in into an error that asks the user to sign in again only if that can help. It records
+// the refusal as the upstream's last error, and returns other errors unchanged.
+func (m *Manager) explainRefusal(
+	u *raftfsm.Upstream, user string, signIn *raftfsm.Credential, p *raftfsm.IdentityProvider, err error,
+) error {
 	failed, ok := errors.AsType[*tokenclient.Error](err)
 	if !ok || !errors.Is(err, errSubjectRefused) {
 		return err
@@ -65,8 +91,11 @@ func (m *Manager) explainRefusal(u *raftfsm.Upstream, signIn *raftfsm.Credential
 	if advice != "" {
 		err = fmt.Errorf("%s: %w", advice, err)
 	}
-	if !canSignInHelp {
+	switch {
+	case !canSignInHelp:
 		err = fmt.Errorf("%w: %w", errSetup, err)
+	case !asksForInteraction(failed) && m.isFreshSignIn(u, user, signIn, p):
+		err, canSignInHelp = fmt.Errorf("%w: %w", errFreshSignInRefused, err), false
 	}
 	m.LastErrors.upstreamFailed(u, err)
 	if canSignInHelp {

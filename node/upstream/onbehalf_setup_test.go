@@ -60,6 +60,38 @@ func TestWrongSetupAtEntraIsExplainedInsteadOfAskingForASignIn(t *testing.T) {
 	}
 }
 
+func TestRefusedFreshSignInAsksForAnotherOnlyIfTheProviderWantsInteraction(t *testing.T) {
+	const blocked = `{"error":"invalid_grant","error_description":"AADSTS53003: Access has been blocked."}`
+	for name, test := range map[string]struct {
+		refusal    string
+		age        time.Duration
+		wantSignIn bool
+	}{
+		"fresh":       {refusal: blocked},
+		"old":         {refusal: blocked, age: 2 * freshSignInAge, wantSignIn: true},
+		"interaction": {refusal: `{"error":"interaction_required","error_description":"AADSTS50076"}`, wantSignIn: true},
+		"claims":      {refusal: `{"error":"invalid_grant","error_description":"AADSTS50076","claims":"{}"}`, wantSignIn: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, s := newFixture(t), newBothServers(t)
+			u := f.behalf(s, raftfsm.GrantJWTBearerOBO, nil)
+			f.loginTime = time.Now().Add(-test.age).UnixMilli()
+			f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("ann's")}, "", time.Now().Add(time.Hour))
+			s.answers(func(url.Values) (int, string) { return 400, test.refusal })
+			for _, when := range []string{"at first", "later"} {
+				_, err := f.Credential(t.Context(), u, ann)
+				if errors.Is(err, ErrConnect) != test.wantSignIn || !strings.Contains(RefusalOf(err), "AADSTS") {
+					t.Errorf("%s, Credential = %v, want the provider's reason, and a request for a sign-in: %t", when, err, test.wantSignIn)
+				}
+				if reason := reasonOf(err); reason != "" {
+					t.Errorf("%s, the refusal of one user counts as the upstream's failure %q, want none", when, reason)
+				}
+				f.clock.Add(int64(2 * freshSignInAge))
+			}
+		})
+	}
+}
+
 // awaitState waits for a report that the Manager sends in the background.
 func (f *fixture) awaitState(what string, isReached func() bool) {
 	f.t.Helper()

@@ -102,7 +102,7 @@ func (f *fixture) signIn(s *bothServers, name string, tokens IdentityTokens, ref
 	}
 	now := time.Now().UnixMilli()
 	session := &raftfsm.PutSession{
-		Time: now, Flow: name, Attempt: name, User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann"},
+		Time: now, Flow: name, Attempt: name, User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann", LoginTime: f.loginTime},
 		Session: raftfsm.Session{ID: name, Hash: sha256.Sum256([]byte(name)), User: ann, IdleTime: now + 1e6, ExpireTime: now + 1e6},
 	}
 	if kept != nil {

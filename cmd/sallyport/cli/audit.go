@@ -282,6 +282,9 @@ func recordRow(t *table, r api.AuditRecord) {
 	}
 	result = cmp.Or(r.Status, result)
 	why = cmp.Or(r.Error, why)
+	if r.Refusal != "" {
+		why = r.Explanation()
+	}
 	if why == "" && len(r.Policies) > 0 {
 		why = "policy " + fmt.Sprint(r.Policies)
 	}

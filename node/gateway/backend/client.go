@@ -104,6 +104,7 @@ type Request struct {
 	Cookies *Cookies
 
 	wantsLogs bool // the gateway has put a log level into a stateless request
+	isInquiry bool // the request looks into an earlier refusal, which stays the reason on record
 }
 
 // Header values that many requests share. They are never modified.
@@ -167,6 +168,9 @@ func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.R
 // send makes one HTTP request, without a retry. Every request to an upstream goes through it.
 func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Attempt, out Request) (*http.Response, error) {
 	req := p.Request()
+	if !out.isInquiry {
+		p.ForgetRefusal()
+	}
 	version := pipeline.VersionOf(req.Upstream)
 	if err := c.breaker.allow(version, time.Now()); err != nil {
 		return nil, pipeline.Outage{Err: err}
@@ -213,9 +217,19 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	out.Cookies.update(resp.Header)
 	concealHeader(resp.Header, secrets)
 	t.body, t.status = responseBody{Reader: secrets.Reader(resp.Body), permit: p}, resp.StatusCode
+	if isRefusal(&out, resp.StatusCode) {
+		sent := permit.RefusedRequest{Method: out.Method, Header: out.Header, IsUnreadable: hasUnknownEncoding(resp)}
+		t.body.refusal = t.attempt.NoteRefusal(sent, resp)
+	}
 	t.charged.ReadResult(ctx, req.Payer(), &t.body, resp.ContentLength)
 	resp.Body = t
 	return resp, nil
+}
+
+// isRefusal reports whether a status is worth recording. MCP lets a server decline streams and the end of sessions with 405.
+func isRefusal(out *Request, status int) bool {
+	isDeclined := status == http.StatusMethodNotAllowed && out.HTTPMethod != http.MethodPost
+	return status >= http.StatusBadRequest && !isDeclined && !out.isInquiry
 }
 
 // concealHeader masks the credential in response headers, which errors and audit records quote. A session id and its cookies leave the
@@ -323,15 +337,19 @@ func (t *roundTrip) Close() error {
 	return err
 }
 
-// Discard closes a response's body. It first reads a short remainder, if that arrives quickly, so that the connection can be reused.
+// Discard closes a response's body. It first reads a short remainder, if that arrives quickly, so that the connection can be reused. The
+// text of a refusal gets longer to arrive.
 func Discard(resp *http.Response) {
-	rest, isAtEnd := io.Reader(resp.Body), false
+	rest, isAtEnd, maxWait := io.Reader(resp.Body), false, 200*time.Millisecond
 	if t, ok := resp.Body.(*roundTrip); ok {
 		t.charged.Release()
 		rest, isAtEnd = &t.body, t.readToEnd
+		if t.body.refusal != nil {
+			maxWait = time.Second
+		}
 	}
 	if !isAtEnd {
-		const maxRest, maxWait = 64 << 10, 200 * time.Millisecond
+		const maxRest = 64 << 10
 		defer task.AfterFunc(maxWait, func() { _ = resp.Body.Close() }).Stop()
 		_, _ = io.CopyN(io.Discard, rest, maxRest)
 	}

@@ -17,7 +17,14 @@ import (
 // responseBody implements budget.Source.
 type responseBody struct {
 	conceal.Reader
-	permit *permit.Permit
+	permit  *permit.Permit
+	refusal *permit.Refusal // nil unless the body gives the reason for an error status
+}
+
+func (b *responseBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	b.refusal.Add(p[:n])
+	return n, err
 }
 
 func (b *responseBody) Interrupt() { _ = b.Close() }

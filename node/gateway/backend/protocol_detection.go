@@ -56,6 +56,7 @@ func (c *Client) Eras(ctx context.Context, p *permit.Permit) (Eras, error) {
 	if err != nil {
 		return Eras{}, err
 	}
+	p.ForgetRefusal() // that of the probe only showed what the upstream speaks
 	key, shared := erasKeys(p.Request())
 	if !found.isGuess {
 		c.eras.Delete(key)
@@ -122,7 +123,9 @@ func isUnauthorized(err error) bool {
 func (c *Client) acceptsInitialize(ctx context.Context, p *permit.Permit) bool {
 	s := &Session{client: c, key: p.Identity(), version: mcp.LatestLegacy}
 	id := s.newID()
-	resp, err := c.send(ctx, p, new(p.Attempt()), s.initializeRequest(id, p, s.version))
+	out := s.initializeRequest(id, p, s.version)
+	out.isInquiry = true
+	resp, err := c.send(ctx, p, new(p.Attempt()), out)
 	if err != nil {
 		return false
 	}
@@ -144,7 +147,7 @@ func (c *Client) ExplainRefusal(ctx context.Context, p *permit.Permit, err error
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	out := Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}}
+	out := Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}, isInquiry: true}
 	resp, failure := c.send(ctx, p, new(p.Attempt()), out)
 	if failure != nil {
 		return err

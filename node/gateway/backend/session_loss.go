@@ -42,7 +42,9 @@ func (c *Client) IsSessionGone(
 // IsSessionAlive pings the upstream to see whether it still knows a session. If the ping cannot be sent, it returns true.
 func (c *Client) IsSessionAlive(ctx context.Context, p *permit.Permit, ping PingBuilder) bool {
 	id := jsontext.Value(`"sallyport-ping"`)
-	resp, err := c.Do(ctx, p, ping(id))
+	out := ping(id)
+	out.isInquiry = true
+	resp, err := c.Do(ctx, p, out)
 	if err != nil {
 		return true
 	}

@@ -59,7 +59,9 @@ func (o opener) Open(key pipeline.Identity) (*Session, error) {
 		}
 	}
 	if refusal != nil {
-		return nil, initializeError(pipeline.ParseReplyError(refusal))
+		failure := pipeline.ParseReplyError(refusal)
+		o.permit.NoteRefusedHandshake(failure)
+		return nil, initializeError(failure)
 	}
 	if err != nil {
 		return nil, o.client.ExplainRefusal(o.ctx, o.permit, err)

@@ -71,11 +71,7 @@ func CheckResponse(resp *http.Response) error {
 			location, _ := resp.Location()
 			return &pipeline.RedirectError{Location: location}
 		}
-		isJSON := mcp.MediaType(resp.Header) == "application/json"
-		if !isJSON && status == http.StatusForbidden {
-			return readForbidden(resp)
-		}
-		if !isJSON {
+		if mcp.MediaType(resp.Header) != "application/json" {
 			return Unreadable(status, nil)
 		}
 	}
@@ -96,7 +92,8 @@ func Unreadable(status int, err error) error {
 	switch status {
 	case http.StatusOK:
 		return err
-
+	case http.StatusForbidden:
+		return pipeline.ErrRequestForbidden
 	case http.StatusNotFound:
 		return fmt.Errorf("%w: check spec.url", StatusError(status))
 	}
@@ -122,8 +119,6 @@ type responseStream struct {
 	resp   *http.Response
 	events *mcp.EventReader // nil for a JSON body
 	done   bool
-	// excerpt is the beginning of a JSON body with status 403.
-	excerpt string
 }
 
 // NewStream reads the messages of a response. The caller still has to close the response.
@@ -166,9 +161,6 @@ func (s *responseStream) Next() (Event, error) {
 	if s.resp.StatusCode == http.StatusOK {
 		return e, nil
 	}
-	if s.resp.StatusCode == http.StatusForbidden {
-		s.excerpt = excerpt("application/json", body.Bytes)
-	}
 	switch m, err := mcp.ParseLenient(body.Bytes); {
 	case err == nil && m.Error != nil:
 	case err == nil && isFailedResult(m):
@@ -180,11 +172,12 @@ func (s *responseStream) Next() (Event, error) {
 }
 
 // noReply returns the error for a JSON body that is not the response to the request.
-func (s *responseStream) noReply() error {
-	if s.resp.StatusCode == http.StatusForbidden {
-		return &pipeline.ForbiddenError{Excerpt: s.excerpt}
-	}
-	return Unreadable(s.resp.StatusCode, mcp.ErrReply)
+func (s *responseStream) noReply() error { return Unreadable(s.resp.StatusCode, mcp.ErrReply) }
+
+// isFailedResult reports whether a response carries the result of a tool that has failed.
+func isFailedResult(m *mcp.Message) bool {
+	result, _ := mcp.ParseObject(m.Result)
+	return m.Kind == mcp.Response && string(result.Get("isError")) == "true"
 }
 
 // brokenStream is the failure of an event stream's connection. Like a stream that ends early, such a stream may be resumable.

@@ -102,6 +102,14 @@ func (d *Authorized) recordDenial(reason string) {
 	d.appendDenial(d.newRecord(audit.Denied), reason)
 }
 
+// recordRefusal audits a request for which a token endpoint has given no credential. failure is what the caller is told.
+func (d *Authorized) recordRefusal(failure error, refusal string) {
+	r := d.newRecord(audit.Denied)
+	r.Refusal = pipeline.Truncate(d.authority.redactRefusal(d.req, refusal), maxRecordedText)
+	d.out.Outcome.Refusal = r.Refusal
+	d.appendDenial(r, "no credential: "+failure.Error())
+}
+
 // recordOverLimit audits a call that a limit has refused.
 func (d *Authorized) recordOverLimit(cause error) {
 	r := d.newRecord(audit.Denied)
@@ -158,6 +166,7 @@ func (a *Auditor) RecordOutcome(req *pipeline.Request, outcome *pipeline.Outcome
 		Redactions: outcome.Redactions, Status: string(cmp.Or(outcome.Status, pipeline.OK)), Code: outcome.Code,
 		Error: pipeline.Truncate(outcome.Problem, maxRecordedText), Micros: now.Sub(req.Began).Microseconds(), Bytes: bytes,
 		Checks: outcome.Checks, StalenessMillis: outcome.StalenessMillis, Stale: outcome.Stale,
+		Refusal: pipeline.Truncate(outcome.Refusal, maxRecordedText),
 	}
 	if req.Message != nil {
 		r.Item = pipeline.Truncate(req.Message.Item(), maxRecordedText)

@@ -71,12 +71,15 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 		credential, err = d.awaitCredential(wait)
 		cancel()
 	}
-	switch {
+	switch refusal := tokenRefusalOf(err); {
 	case errors.Is(err, upstream.ErrConnect):
-		err = a.connectRequired(req, err, upstream.QuestionOf(err))
+		if refusal != "" && !req.IsAboutUpstream() { // editors keep listing the tools of an account that has ended
+			d.recordRefusal(upstream.ErrConnect, refusal)
+		}
+		err = a.connectRequired(req, withoutRefusal(err), upstream.QuestionOf(err))
 	case err != nil && ctx.Err() == nil:
-		a.cfg.Logger.Warn("a call has no credential", "upstream", req.Upstream.Name, "error", err)
-		d.recordDenial("no credential: " + err.Error())
+		a.cfg.Logger.Warn("a call has no credential", "upstream", req.Upstream.Name, "error", withoutRefusal(err))
+		d.recordRefusal(withoutRefusal(err), refusal)
 		err = credentialFailure(req, err)
 	case err == nil && !a.isCurrent(req.Upstream):
 		err = errReconfigured(req.Upstream)
@@ -107,13 +110,12 @@ func (d *Authorized) awaitCredential(ctx context.Context) (upstream.Credential, 
 }
 
 // credentialFailure returns the error that a caller sees when no credential could be obtained. It omits the token endpoint's address and
-// error description, which belong only in the log.
+// error description, which are for operators.
 func credentialFailure(req *pipeline.Request, err error) error {
 	failed, fromEndpoint := errors.AsType[*tokenclient.Error](err)
 	switch {
 	case fromEndpoint && failed.Outcome == tokenclient.Refused:
-		err = fmt.Errorf("the gateway cannot get a token: %w",
-			&tokenclient.Error{Outcome: failed.Outcome, Status: failed.Status, Code: failed.Code})
+		err = fmt.Errorf("the gateway cannot get a token: %w", withoutDescription(failed))
 	case errors.Is(err, cluster.ErrStale), errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrNotLeader):
 		return cluster.ErrStale // the token has expired, and this node cannot reach the leader, which alone refreshes tokens
 	case fromEndpoint, !errors.Is(err, upstream.ErrNoCredential) && !errors.Is(err, context.DeadlineExceeded):

@@ -48,8 +48,9 @@ type progress struct {
 	delivery        *pipeline.Delivery
 	stalenessMillis atomic.Int64
 	lastStatus      atomic.Int32
-	approval        *heldApproval    // nil if the call needs none
-	charge          *dailycap.Charge // nil if no daily cap applies
+	refusal         atomic.Pointer[Refusal] // of the last request to the upstream, or nil
+	approval        *heldApproval           // nil if the call needs none
+	charge          *dailycap.Charge        // nil if no daily cap applies
 }
 
 // Permit finds the credential and writes the audit record. If the user must connect an account first, the error has a ConnectPrompt. The
@@ -178,13 +179,15 @@ func (p *Permit) RecordRepeat(ctx context.Context) error {
 func (p *Permit) Renew(ctx context.Context, refused Attempt) error {
 	a, u := p.authority, p.req.Upstream
 	next, err := a.replaceCredential(ctx, p.req, refused.credential)
+	p.noteTokenRefusal(tokenRefusalOf(err))
 	switch {
 	case errors.As(err, new(*pipeline.Error)): // the exchange of a presented token has failed
 		return err
 	case errors.Is(err, upstream.ErrConnect):
-		return p.ConnectRequired(err, upstream.QuestionOf(err))
+		return p.ConnectRequired(withoutRefusal(err), upstream.QuestionOf(err))
 	case err != nil:
-		a.cfg.Logger.Warn("an upstream refuses its credential", "upstream", u.Name, "credential", refused.credential.ID, "error", err)
+		a.cfg.Logger.Warn("an upstream refuses its credential",
+			"upstream", u.Name, "credential", refused.credential.ID, "error", withoutRefusal(err))
 		if errors.Is(err, cluster.ErrStale) {
 			return cluster.ErrStale
 		}
@@ -284,6 +287,7 @@ func (o *Owned) Close() {
 	if o.hasOwnRecord {
 		outcome := pipeline.Outcome{RecordID: o.record.ID, IsUse: true, StalenessMillis: o.own.stalenessMillis.Load()}
 		outcome.Stale = o.guard.HasUsedAllowance()
+		outcome.Refusal = o.describeRefusal()
 		if ended := o.guard.Err(); ended != nil {
 			outcome.Status, outcome.Problem = pipeline.BackgroundStatus(o.req, ended), ended.Error()
 		}

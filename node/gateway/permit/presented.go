@@ -38,7 +38,7 @@ func (d *Authorized) findPresentedCredential(ctx context.Context) (upstream.Cred
 	case !d.authority.isCurrent(u):
 		err = errReconfigured(u)
 	case err != nil && ctx.Err() == nil:
-		d.recordDenial("no credential: " + err.Error())
+		d.recordRefusal(err, tokenRefusalOf(err))
 	}
 	return credential, err
 }
@@ -73,12 +73,14 @@ func presentedFailure(req *pipeline.Request, err error) error {
 	named := fmt.Errorf("upstream %s: %w", req.Upstream.Name, failure)
 	switch failure.Kind {
 	case presented.InsufficientClaims:
-		return pipeline.InsufficientClaims(named.Error(), failure.Claims)
+		e := pipeline.InsufficientClaims(named.Error(), failure.Claims)
+		e.Err = named
+		return e
 	case presented.InvalidToken:
 		return pipeline.Unauthorized(named)
 	case presented.Refused:
 		e := pipeline.Failure(pipeline.Refused, mcp.CodeDenied, named.Error(), "call with another token, or ask an operator of this gateway")
-		e.IsForModel = req.Is("tools/call")
+		e.IsForModel, e.Err = req.Is("tools/call"), named
 		return e
 	}
 	return pipeline.UpstreamFailure(req, failure, pipeline.AdviceAskOperator)

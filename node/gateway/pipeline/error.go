@@ -46,6 +46,8 @@ type Error struct {
 	IsForModel bool
 	// Err is the underlying cause. Only the audit log gets its text, which may name addresses that the client must not learn.
 	Err error
+	// Refusal is Outcome.Refusal, in the failure of an administrator's request.
+	Refusal string
 }
 
 // HeaderNotServed tells a forwarding node that the failure in a response has MayTryElsewhere set.
@@ -168,6 +170,9 @@ var (
 	ErrCredentialRefused = errors.New("the upstream refuses the credential that this gateway has for it")
 	// ErrCredentialWanted means that an upstream for which no credential is configured has demanded one.
 	ErrCredentialWanted = errors.New("the upstream wants a credential (status 401), but has none: an operator must set spec.credential")
+	// ErrRequestForbidden is a response with status 403 and no MCP message. That status does not say that the credential is wrong: servers
+	// and their firewalls also send it for a feature that is switched off, or an address that is not allowed.
+	ErrRequestForbidden = errors.New("the upstream refuses the request with status 403")
 	// ErrOldTransport means that the upstream speaks only the transport of MCP 2024-11-05.
 	ErrOldTransport = errors.New("the upstream speaks only the HTTP+SSE transport of 2024, which the gateway does not support: " +
 		"an operator must set spec.url to its streamable HTTP address, which often ends in /mcp instead of /sse")
@@ -214,9 +219,6 @@ func describe(req *Request, err error) (e *Error) {
 	if known, ok := errors.AsType[*Error](err); ok {
 		return known
 	}
-	if forbidden, ok := errors.AsType[*ForbiddenError](err); ok {
-		return forbidden.describe(req)
-	}
 	_, isWithheld := errors.AsType[*redaction.Error](err)
 	refusal, isChecked := errors.AsType[*check.Error](err)
 	redirect, isRedirect := errors.AsType[*RedirectError](err)
@@ -253,6 +255,8 @@ func describe(req *Request, err error) (e *Error) {
 		e = &Error{Status: Cancelled, Message: err.Error()}
 	case errors.Is(err, ErrCredentialRefused):
 		e = UpstreamFailure(req, err, AdviceAskOperator)
+	case errors.Is(err, ErrRequestForbidden):
+		e = UpstreamFailure(req, err, "ask an operator of this gateway for the upstream's reason, which is in the audit log")
 	case errors.Is(err, ErrCredentialWanted), errors.Is(err, ErrOldTransport):
 		e = UpstreamFailure(req, err, adviceReconfigure)
 	case errors.Is(err, compression.ErrTooLarge):

@@ -39,6 +39,7 @@ const (
 type Outcome struct {
 	Status        Status // empty means OK
 	Code, Problem string
+	Refusal       string   // see audit.Record.Refusal
 	Redactions    []string // the names of the redactions that removed data from the request or response
 	Checks        []string // the decisions of external checks on results
 
@@ -253,6 +254,9 @@ func (r *Response) Fail(req *Request, err error) *Error {
 	}
 	e := classify(req, r.Guard, err, r.Delivery.Settle())
 	r.failure = e
+	if req.Admin {
+		e.Refusal = r.Outcome.Refusal
+	}
 	if r.Outcome.Status != Forwarded && e.Status != OK {
 		r.Outcome.Status = e.Status
 		r.Outcome.Code = ""

@@ -106,6 +106,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 		err = permitted{p, granted}.Handle(ctx, req, out)
 	}
 	p.noteServed(req, out, granted)
+	granted.ExplainFailure(&out.Outcome, err)
 	granted.ReportOutcome(out, err)
 	return err
 }

@@ -1,0 +1,28 @@
+package permit
+
+import (
+	"strings"
+	"testing"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+)
+
+func FuzzExcerptIsOneShortLineWithoutSecrets(f *testing.F) {
+	const secret = "Wq81zL0pPx7aYt3m"
+	f.Add(true, []byte("<style>p {}</style><p>Not\nallowed<script>"))
+	f.Add(false, []byte("\x1b[2J\xff"+strings.Repeat("é", 300)))
+	f.Add(false, []byte(strings.Repeat("x", maxExcerpt-10)+secret))
+	f.Fuzz(func(t *testing.T, isHTML bool, body []byte) {
+		r := Refusal{isHTML: isHTML, secrets: []crypto.Secret{crypto.SecretString(secret)}}
+		r.Add(body)
+		got := r.excerpt(func(text string) string { return text })
+		if len(got) > maxExcerpt+len("…") || !utf8.ValidString(got) || strings.ContainsFunc(got, unicode.IsControl) {
+			t.Errorf("the excerpt is %q, want at most %d bytes of printable text", got, maxExcerpt)
+		}
+		if strings.Contains(got, secret[:8]) {
+			t.Errorf("the excerpt is %q, want the secret masked", got)
+		}
+	})
+}

@@ -1,0 +1,177 @@
+package gateway
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func forbidCalls(s *server, contentType, body string) {
+	refuseCalls(s, http.StatusForbidden, contentType, body)
+}
+
+func refuseCalls(s *server, status int, contentType, body string) {
+	s.intercept = onCall(func(w http.ResponseWriter, _ *http.Request, m serverMessage) {
+		w.Header().Set("Content-Type", contentType)
+		w.WriteHeader(status)
+		fmt.Fprint(w, strings.ReplaceAll(body, "$ID", string(m.ID)))
+	})
+}
+
+func TestFailedResultWithStatus403IsPassedOnMaskedAndRedacted(t *testing.T) {
+	eachWay(t, func(_ *testing.T, s *server, c caller) {
+		c.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "mail", Classes: []string{"email"}, Action: raftfsm.RedactionMask}})
+		const text = "this API is not enabled for ada@corp.example with " + upstreamKey
+		forbidCalls(s, "application/json", `{"jsonrpc":"2.0","id":$ID,"result":{"isError":true,"content":[{"type":"text","text":"`+text+`"}]}}`)
+		c.call("t").wantsStatus(http.StatusOK).wants("this API is not enabled", `"isError":true`, "!"+upstreamKey, "!ada@corp.example")
+	})
+}
+
+func TestOtherReasonsForStatus403ReachOnlyTheAuditLog(t *testing.T) {
+	const reason = "not on the allow list: " + upstreamKey
+	for name, test := range map[string]struct{ contentType, body string }{
+		"JSON":               {"application/json", `{"error":{"code":403,"message":"` + reason + `"}}`},
+		"text":               {"text/plain", reason + strings.Repeat(" and more", 1000)},
+		"page":               {"text/html", "<style>" + strings.Repeat("p {} ", 200) + "</style><h1>" + reason + "</h1>"},
+		"successful result":  {"application/json", `{"jsonrpc":"2.0","id":$ID,"result":{"note":"` + reason + `"}}`},
+		"another call's end": {"application/json", `{"jsonrpc":"2.0","id":"other","result":{"isError":true,"note":"` + reason + `"}}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				forbidCalls(s, test.contentType, test.body)
+				c.call("t").wants("status 403", "audit log", "!allow list", "!credential", "!may have run")
+				recorded := fmt.Sprintf("%+v", c.recorded(audit.KindOutcome, "tools/call"))
+				if !strings.Contains(recorded, "not on the allow list") || strings.Contains(recorded, upstreamKey) {
+					t.Errorf("the audit log has %s, want the reason without the key", recorded)
+				}
+			})
+		})
+	}
+}
+
+// wantsRefusal checks the refusal in the last outcome of a method. A leading "!" marks a text that no field of the record may have.
+func (r *rig) wantsRefusal(method string, texts ...string) {
+	r.t.Helper()
+	synctest.Wait()
+	outcomes := r.recorded(audit.KindOutcome, method)
+	if len(outcomes) == 0 {
+		r.t.Fatalf("the audit log has no outcome of %s", method)
+	}
+	got := outcomes[len(outcomes)-1]
+	for _, text := range texts {
+		if absent, ok := strings.CutPrefix(text, "!"); ok {
+			if strings.Contains(fmt.Sprintf("%+v", got), absent) {
+				r.t.Errorf("the record is %+v, want it without %q", got, absent)
+			}
+		} else if !strings.Contains(got.Refusal, text) || strings.Contains(got.Error, "secret reason") {
+			r.t.Errorf("the record has the refusal %q and the error %q, want %q in the refusal alone", got.Refusal, got.Error, text)
+		}
+	}
+}
+
+func TestEveryRefusalOfACallIsRecordedUnlessItMayEchoArguments(t *testing.T) {
+	for status, mayEcho := range map[int]bool{
+		400: true, 401: false, 402: false, 404: false, 413: false, 421: false, 422: true, 429: false, 500: true, 503: true,
+	} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			eachWay(t, func(_ *testing.T, s *server, c caller) {
+				refuseCalls(s, status, "text/plain", "secret reason")
+				c.call("t").wants("!secret reason")
+				if mayEcho {
+					c.wantsRefusal("tools/call", fmt.Sprint("status ", status), "--audit-arguments", "!secret reason")
+					c.gateway.auditor.RecordArguments = true
+					c.call("t").wants("!secret reason")
+				}
+				c.wantsRefusal("tools/call", fmt.Sprintf("status %d: secret reason", status))
+			})
+		})
+	}
+}
+
+func TestRefusalIsMaskedAndRedactedBeforeItIsCut(t *testing.T) {
+	const tenant = "t-4f7c19ab02de"
+	padding := strings.Repeat("x", 290) + " "
+	for name, test := range map[string]struct{ body, hidden string }{
+		"key at the cut":             {padding + upstreamKey, upstreamKey[:6]},
+		"beginning of the key":       {upstreamKey[:10] + "...", upstreamKey[:6]},
+		"key in Base64":              {base64.StdEncoding.EncodeToString([]byte(upstreamKey)), "a2V5MGY5"},
+		"forwarded header":           {"no tenant " + tenant, tenant[:6]},
+		"forwarded header in Base64": {base64.StdEncoding.EncodeToString([]byte(tenant)), "dC00Zjdj"},
+		"address at the cut":         {padding + "lovelace@corp.example", "lovelace"},
+		"escape sequence":            {"\x1b[2J", "\x1b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(_ *testing.T, r *rig) {
+				refuseCalls(r.upstream("u", &server{modern: true}), http.StatusMisdirectedRequest, "text/plain", test.body)
+				r.edit(func(u *raftfsm.Upstream) { u.PassHeaders = []string{"X-Customer"} })
+				r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "mail", Classes: []string{"email"}, Action: raftfsm.RedactionMask}})
+				c := r.agent("A", "u")
+				c.prepare = func(request *http.Request) { request.Header.Set("X-Customer", tenant) }
+				c.call("t").wants("status 421")
+				r.wantsRefusal("tools/call", "status 421: ", "!"+test.hidden)
+			})
+		})
+	}
+}
+
+func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
+	for name, refuse := range map[string]func(http.ResponseWriter, serverMessage){
+		"status 400": func(w http.ResponseWriter, _ serverMessage) { http.Error(w, "secret reason", http.StatusBadRequest) },
+		"status 500": func(w http.ResponseWriter, _ serverMessage) {
+			http.Error(w, "secret reason", http.StatusInternalServerError)
+		},
+		"challenge": func(w http.ResponseWriter, _ serverMessage) {
+			w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token", error_description="secret reason `+upstreamKey+`"`)
+			w.WriteHeader(http.StatusUnauthorized)
+		},
+		"JSON-RPC error": func(w http.ResponseWriter, m serverMessage) {
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"error":{"code":-32000,"message":"secret reason"}}`, m.ID)
+		},
+		"body that never ends": func(w http.ResponseWriter, _ serverMessage) {
+			w.WriteHeader(http.StatusMisdirectedRequest)
+			for _, err := fmt.Fprint(w, "secret reason"); err == nil; _, err = fmt.Fprint(w, ".") {
+				time.Sleep(100 * time.Millisecond)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+					if m.Method == "initialize" || m.Method == "server/discover" {
+						refuse(w, m)
+					} else {
+						http.Error(w, "another reason", http.StatusNotFound)
+					}
+					return true
+				}
+				c := r.agent("A", "")
+				call := c.call("t")
+				time.Sleep(5 * time.Second) // in virtual time, the wait for the bodies ends
+				call.wants("upstream u", "!secret reason")
+				r.wantsRefusal("tools/call", "secret reason", "!"+upstreamKey)
+				c.ask("tools/list", "").wants("!secret reason")
+				if _, err := r.gateway.ListTools(t.Context(), "u", "admin"); err == nil || !strings.Contains(err.Error(), "secret reason") {
+					t.Errorf("ListTools = %v, want the upstream's reason", err)
+				}
+			})
+		})
+	}
+}
+
+func TestCallThatGetsPastARefusalRecordsNone(t *testing.T) {
+	eachWay(t, func(t *testing.T, _ *server, c caller) {
+		c.call("t").wantsStatus(http.StatusOK)
+		synctest.Wait()
+		if got := c.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Refusal != "" {
+			t.Errorf("the outcomes are %+v, want one without a refusal", got)
+		}
+	})
+}
