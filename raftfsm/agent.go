@@ -28,6 +28,8 @@ type Agent struct {
 	// SearchTools shows the agent a search tool instead of the aggregated tool list. PinnedTools (UPSTREAM/TOOL) stay listed next to it.
 	SearchTools bool     `cbor:"12,keyasint,omitempty" team:"free"`
 	PinnedTools []string `cbor:"13,keyasint,omitempty" team:"free"`
+	// ReturnURL is the page of the agent's app to which users return after they have connected an account.
+	ReturnURL string `cbor:"14,keyasint,omitempty" since:"12"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty" team:"free"`
 }

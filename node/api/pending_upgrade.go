@@ -19,6 +19,7 @@ var featuresOfLevel = []string{
 	"backups that any voter's key opens",
 	"the record of backups",
 	"dormant users",
+	"the return to an agent's app",
 	"the former names of groups",
 	"new addresses at a refresh",
 	"the suspension of users",

@@ -5,6 +5,7 @@ package manifest
 import (
 	"fmt"
 	"maps"
+	"net/url"
 	"reflect"
 	"regexp"
 	"slices"
@@ -124,6 +125,8 @@ type AgentSpec struct {
 	Tools string `json:"tools,omitempty" enum:"list,search"`
 	// PinnedTools are the tools that are listed in search mode too, as UPSTREAM/TOOL.
 	PinnedTools []string `json:"pinnedTools,omitempty" maxItems:"1024" nullable:"false"`
+	// ReturnURL is the app's page to which users return from the agent's connect links, with `?upstream=NAME`: https, or http to loopback.
+	ReturnURL string `json:"returnURL,omitempty" maxLength:"1024"`
 }
 
 // The values of AgentSpec.Tools.
@@ -244,6 +247,9 @@ func (a *Agent) Validate() Problems {
 		checkNames("/spec/owner", []string{a.Spec.Owner}, &p, qualifiedNameProblem)
 	}
 	checkNames("/spec/pinnedTools", a.Spec.PinnedTools, &p, itemIDProblem)
+	if a.Spec.ReturnURL != "" {
+		checkReturnURL("/spec/returnURL", a.Spec.ReturnURL, &p)
+	}
 	for i, id := range a.Spec.Clients {
 		at := fmt.Sprintf("/spec/clients/%d", i)
 		if id == "" || len(id) > maxClient || !printable(id) {
@@ -254,6 +260,19 @@ func (a *Agent) Validate() Problems {
 		}
 	}
 	return p
+}
+
+// checkReturnURL validates an address to which browsers are sent. It must need no escaping, so that every browser reads it as Go does.
+func checkReturnURL(at, text string, p *Problems) {
+	if !checkSecureURL(at, text, p) {
+		return
+	}
+	if strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"<>\`, r) }) {
+		p.add(at, "has a character that a URL cannot hold: percent-encode it, or write the host in Punycode")
+	}
+	if u, err := url.Parse(text); err == nil && u.Query().Has("upstream") {
+		p.add(at, "has the parameter upstream, which the gateway adds: remove it")
+	}
 }
 
 func printable(s string) bool {

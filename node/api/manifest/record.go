@@ -13,6 +13,7 @@ func (a *Agent) Record() raftfsm.Agent {
 		Name: a.Metadata.Name, Labels: a.Metadata.Labels, Description: a.Metadata.Description,
 		Roles: a.Spec.Roles, Clients: a.Spec.Clients, Limits: raftfsm.Limits(a.Spec.Limits),
 		Owner:             a.Spec.Owner,
+		ReturnURL:         a.Spec.ReturnURL,
 		RefusalsAsResults: a.Spec.ToolErrors == ToolErrorsResult, SearchTools: a.Spec.Tools == ToolsSearch, PinnedTools: a.Spec.PinnedTools,
 	}
 }
@@ -21,7 +22,9 @@ func (a *Agent) Record() raftfsm.Agent {
 func AgentOf(r *raftfsm.Agent) *Agent {
 	a := &Agent{
 		Envelope: envelope(KindAgent, r.Name, r.Description, r.Labels, r.Meta),
-		Spec:     AgentSpec{Roles: r.Roles, Clients: r.Clients, Limits: Limits(r.Limits), Owner: r.Owner, PinnedTools: r.PinnedTools},
+		Spec: AgentSpec{
+			Roles: r.Roles, Clients: r.Clients, Limits: Limits(r.Limits), Owner: r.Owner, PinnedTools: r.PinnedTools, ReturnURL: r.ReturnURL,
+		},
 	}
 	if r.SearchTools {
 		a.Spec.Tools = ToolsSearch
