@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
 
 // ReplyCopier streams the JSON-RPC response to one request, byte for byte and in constant memory. It checks the id, records the outcome,
-// and seals the result members that must not reach the client in clear.
+// seals the result members that must not reach the client in clear, and removes MetaError.
 type ReplyCopier struct {
 	dst  io.Writer
 	ids  RequestIDs
@@ -33,10 +34,13 @@ type ReplyCopier struct {
 	sawRPC    bool // the member jsonrpc, or an id of null
 	// errorIsObject and resultIsNull describe the values of these members.
 	errorIsObject, resultIsNull bool
+	// inMeta is true while meta copies the members of the result's _meta.
+	inMeta bool
+	meta   metaCopier
 
 	Reply Reply
 
-	scratch [2][48]byte // initial storage for key and value, which avoids allocations
+	scratch [3][48]byte // initial storage for key, value and meta, which avoids allocations
 }
 
 // RequestIDs are the ids of a request as the upstream and the client know it.
@@ -94,6 +98,17 @@ func (c *ReplyCopier) Start(dst io.Writer, ids RequestIDs, seal Sealer) {
 func (c *ReplyCopier) Write(p []byte) (int, error) {
 	from := 0 // bytes before this offset are already forwarded or buffered
 	for i := 0; i < len(p); i++ {
+		if c.inMeta {
+			n, err := c.copyMeta(p[from:i], p[i:])
+			if err != nil {
+				return 0, err
+			}
+			i += n
+			from = i
+		}
+		if i == len(p) {
+			break
+		}
 		if i = c.skip(p, i); i == len(p) {
 			break
 		}
@@ -129,6 +144,16 @@ func (c *ReplyCopier) Write(p []byte) (int, error) {
 		}
 	}
 	return len(p), nil
+}
+
+// copyMeta forwards the bytes that precede rest, and then the members of _meta in rest. It returns how much of rest it has consumed.
+func (c *ReplyCopier) copyMeta(before, rest []byte) (int, error) {
+	if _, err := c.dst.Write(before); err != nil {
+		return 0, err
+	}
+	n, isClosed, err := c.meta.copyMembers(c.dst, rest)
+	c.inMeta = !isClosed
+	return n, err
 }
 
 // skip passes over the content of strings and of deeply nested values, which is most of a response. It returns the offset of the next byte
@@ -259,6 +284,9 @@ func (c *ReplyCopier) open(object bool) error {
 	if c.depth <= 2 {
 		c.object[c.depth] = object
 		c.expectKey = object
+	}
+	if object && c.depth == 3 && c.object[2] && strings.EqualFold(c.name[1], "result") && strings.EqualFold(c.name[2], "_meta") {
+		c.inMeta, c.meta = true, metaCopier{held: c.scratch[2][:0]}
 	}
 	return nil
 }

@@ -84,6 +84,7 @@ func (f *Filter) Error(m *mcp.Message) []byte {
 // Result returns the result of a response as the caller may see it. It does not translate between MCP versions.
 func (f *Filter) Result(m *mcp.Message) (mcp.Object, error) {
 	result, err := mcp.ParseObject(m.Result)
+	result, _ = mcp.WithoutMetaError(result)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", mcp.ErrReply, err)

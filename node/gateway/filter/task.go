@@ -2,6 +2,7 @@ package filter
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -108,6 +109,14 @@ func (f *Filter) taskRules(task pipeline.Task) *redaction.Rules {
 func (f *Filter) taskStatus(task pipeline.Task, status mcp.Object) (_ mcp.Object, err error) {
 	if status.Get("taskId") != nil {
 		status = status.Set("taskId", mcp.Quote(task.Handle))
+	}
+	for i, m := range status {
+		if !strings.EqualFold(m.Name, "result") {
+			continue
+		}
+		if result, wasRemoved := mcp.WithoutMetaError(mcp.ObjectOrEmpty(m.Value)); wasRemoved {
+			status[i].Value = result.JSON()
+		}
 	}
 	rules := f.taskRules(task)
 	if rules == nil && !f.hasChecks(f.taskQuery(task)) {
