@@ -40,7 +40,7 @@ func withApprovals(r *rig) *approvalDesk {
 	}, nil)
 	r.approvals.Approvals = d.service
 	r.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gw.example"}})
-	r.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}})
+	r.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: mintProvider, ClientID: "c"}})
 	r.apply(&raftfsm.PutUser{User: raftfsm.User{ID: approverID, IdP: "corp", Subject: "lee"}})
 	r.apply(&raftfsm.PutRole{Role: raftfsm.Role{Name: "leads", Users: []string{approverID}}})
 	r.policy("large", `@approval("leads") forbid (principal, action == Action::"tools/call", resource)

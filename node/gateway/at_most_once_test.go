@@ -99,6 +99,43 @@ func TestACallRunsAtMostOnce(t *testing.T) {
 	}
 }
 
+func TestAnApprovalRunsOneCallAndOnlyWithAValidToken(t *testing.T) {
+	for name, kind := range tokenKinds() {
+		for event, happen := range map[string]func(*refund){"expiry": (*refund).expire, "revocation": (*refund).revokeToken} {
+			t.Run(name+" token, "+event, func(t *testing.T) {
+				eachWay(t, func(t *testing.T, s *server, c caller) {
+					approvals := withApprovals(c.rig)
+					d := &refundDesk{caller: c, server: s, mint: c.newMint(), kind: kind}
+					approveIfAsked := func() {
+						if len(approvals.pending()) > 0 {
+							approvals.decide(true, "")
+						}
+					}
+					d.renewToken()
+					d.renewSession()
+					call := d.call("t", largeRefund)
+					if got := len(approvals.pending()); got != 1 {
+						t.Fatalf("%d requests are pending, want 1: %s", got, call.read())
+					}
+					happen(&refund{refundDesk: d})
+					approveIfAsked()
+					if reply := readAll(call); !invitesRepeat(call, reply) || strings.Contains(reply, mcp.MayHaveRun) {
+						t.Errorf("the waiting call got %d %s, want a refusal at which clients get a new token", call.status.Load(), reply)
+					}
+					wantCalls(t, s, 0)
+
+					d.renewToken()
+					d.renewSession()
+					call = d.call("t", largeRefund)
+					approveIfAsked()
+					call.wants("acme", "!isError")
+					wantCalls(t, s, 1)
+				})
+			})
+		}
+	}
+}
+
 // verdictOf reads only what frameworks show to a model, which excludes an error's data.
 func verdictOf(reply string) verdict {
 	m, err := mcp.ParseLenient([]byte(reply[max(strings.Index(reply, "{"), 0):]))

@@ -145,6 +145,8 @@ func (r *rig) Credential(_ context.Context, u *raftfsm.Upstream, _ string) (upst
 	}, nil
 }
 
+func (*rig) IsConnected(*raftfsm.Upstream, string) bool { return true }
+
 func (r *rig) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {
 	return r.Credential(ctx, u, user)
 }

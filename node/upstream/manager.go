@@ -187,6 +187,14 @@ func (m *Manager) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user
 	return m.withSharedSecrets(c, u)
 }
 
+// IsConnected reports whether a user has an account or a sign-in that works at an upstream with personal credentials, or can be renewed
+// without them. It reads only this node's state, and opens no secret.
+func (m *Manager) IsConnected(u *raftfsm.Upstream, user string) bool {
+	view, id := m.store.Read(), raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user))
+	c, ok := view.Credential(id)
+	return !view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) && (ok && m.usable(c) || m.checkRenewable(u, user, c) == nil)
+}
+
 // withSharedSecrets adds the secrets that every request to an upstream carries beside the grant's.
 func (m *Manager) withSharedSecrets(c Credential, u *raftfsm.Upstream) (_ Credential, err error) {
 	if needsOriginAccess(u) {

@@ -39,8 +39,9 @@ const (
 		`"annotations":{"readOnlyHint":false,"destructiveHint":true,"openWorldHint":true}}`
 
 	defaultResults, maxResults = 10, 25
-	// maxNamedUpstreams limits how many upstreams are named in the description of find_tools.
-	maxNamedUpstreams = 64
+	// maxDescription limits the description of find_tools, which names upstreams. With some models, OpenAI's API refuses a request that has
+	// a longer one (getsentry/sentry-mcp, issue 106).
+	maxDescription = 1024
 	// maxCandidates is how many tools are suggested for a name that lacks its upstream.
 	maxCandidates = 5
 )
@@ -187,12 +188,18 @@ func (a *Aggregate) pinnedTools(req *pipeline.Request) toolIDs {
 }
 
 func findDefinition(upstreams []string) []byte {
-	if len(upstreams) > maxNamedUpstreams {
-		upstreams = append(upstreams[:maxNamedUpstreams], "and more")
+	const start, separator, more = findDescription + " Systems: ", ", ", "and more"
+	room := maxDescription - len(start+more+".")
+	for i, name := range upstreams {
+		room -= len(name + separator)
+		if room < 0 {
+			upstreams = append(upstreams[:i], more)
+			break
+		}
 	}
 	find := mcp.Object{
 		{Name: "name", Value: mcp.Quote(findToolsName)},
-		{Name: "description", Value: mcp.Quote(findDescription + " Systems: " + cmp.Or(strings.Join(upstreams, ", "), "none") + ".")},
+		{Name: "description", Value: mcp.Quote(start + cmp.Or(strings.Join(upstreams, separator), "none") + ".")},
 		{Name: "inputSchema", Value: jsontext.Value(findSchema)},
 		{Name: "annotations", Value: jsontext.Value(`{"readOnlyHint":true,"openWorldHint":false}`)},
 	}
@@ -206,7 +213,7 @@ func (a *Aggregate) findTools(ctx context.Context, req *pipeline.Request, out *p
 		Limit float64
 	}{Limit: defaultResults}
 	if json.Unmarshal(req.Message.Arguments, &in) != nil || strings.TrimSpace(in.Query) == "" || in.Limit < 1 {
-		return out.Result(req, pipeline.FailedTool(`find_tools takes {"query": "what you want to do", "limit": 10}`))
+		return pipeline.ForModel(invalidParams(`find_tools takes {"query": "what you want to do", "limit": 10}`))
 	}
 	found, err := a.search(ctx, req, out.Guard, in.Query, int(min(in.Limit, maxResults)))
 	if err == nil {

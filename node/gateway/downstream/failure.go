@@ -131,7 +131,7 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 	}
 	switch {
 	case e.Connect != nil && e.Connect.URL != "":
-		return connectMessage(req, e)
+		return connectMessage(req, e, requestID)
 	case e.Confirm != nil && req.AcceptsURLElicitation():
 		return elicitURL(req, confirmInput, e.Confirm, e.Message)
 	case req.Is("subscriptions/listen") && errors.Is(e, access.ErrDraining):
@@ -143,11 +143,11 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 		}
 		return mcp.ErrorBody(id, code, e.WithWarning(e.Message), nil)
 	case e.IsForModel:
-		return failedTool(req, e.Code, e.WithWarning(e.Message))
+		return failedTool(req, e, e.Message, requestID)
 	case e.Advice == "":
 		return mcp.ErrorBody(id, e.Code, e.WithWarning(e.Message), e.Data)
 	case req.Is("tools/call") && req.Caller.Agent.RefusalsAsResults && e.Code != mcp.CodeStale:
-		return failedTool(req, e.Code, e.WithWarning(e.Message+". "+e.Advice))
+		return failedTool(req, e, e.Message+". "+e.Advice, requestID)
 	}
 	data := mcp.Object{{Name: "advice", Value: mcp.Quote(e.Advice)}}
 	if req.IsForAggregate() && pipeline.IsOutage(e) {
@@ -161,11 +161,12 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 
 // failedTool returns a failure in the form that reaches the model. A session-based client that has asked for a task accepts only a task or
 // an error: the official SDK turns any other result into a schema error (MCP 2025-11-25, Tasks).
-func failedTool(req *pipeline.Request, code int, text string) []byte {
+func failedTool(req *pipeline.Request, e *pipeline.Error, text, requestID string) []byte {
+	text = e.WithWarning(text)
 	if req.Message.HasTask && !req.Modern {
-		return mcp.ErrorBody(req.Message.ID, code, text, nil)
+		return mcp.ErrorBody(req.Message.ID, e.Code, text, nil)
 	}
-	result := pipeline.FailedTool(text)
+	result := e.ToolResult(text, requestID).Set("isError", jsontext.Value("true"))
 	if req.Modern {
 		result = result.Set("resultType", mcp.Quote("complete"))
 	}
@@ -174,12 +175,12 @@ func failedTool(req *pipeline.Request, code int, text string) []byte {
 
 // connectMessage returns the response that shows a user the link for connecting an account. It uses the best form that the client supports:
 // an elicitation in URL mode, the "URL elicitation required" error of MCP 2025-11-25, or the text of a failed tool call.
-func connectMessage(req *pipeline.Request, e *pipeline.Error) []byte {
+func connectMessage(req *pipeline.Request, e *pipeline.Error, requestID string) []byte {
 	switch {
 	case req.AcceptsURLElicitation() && (!req.Modern || mcp.MayAskForInput(req.Message.Method) && !req.ConnectAccepted):
 		return elicitURL(req, connectInput, e.Connect, e.Message)
 	case req.Is("tools/call"):
-		return failedTool(req, e.Code, e.Message)
+		return failedTool(req, e, e.Message, requestID)
 	}
 	data := mcp.Object{{Name: "advice", Value: mcp.Quote(e.Advice)}, {Name: "url", Value: mcp.Quote(e.Connect.URL)}}
 	return mcp.ErrorBody(req.Message.ID, e.Code, e.Message, data.JSON())

@@ -151,20 +151,34 @@ func (l *Limiter) findRoom(key Key, now time.Time) (*count, error) {
 	return c, nil
 }
 
+// RateError means that a limit on the requests in a minute has been reached.
+type RateError struct {
+	Key Key
+	// Wait is the time until there may be room again.
+	Wait time.Duration
+}
+
+func (e *RateError) Error() string {
+	limited := fmt.Sprintf("%s is limited to %d %s a minute", e.Key, e.Key.Limits.PerMinute, e.Key.Unit)
+	if e.Key.Limits.ClusterWide {
+		return limited + " on all nodes together: try again in a while"
+	}
+	return fmt.Sprintf("%s on this node: try again in %.0f s", limited, math.Ceil(e.Wait.Seconds()))
+}
+
 func (l *Limiter) takeRate(key Key, c *count, now time.Time) error {
 	switch perMinute := key.Limits.PerMinute; {
 	case perMinute == 0:
 	case key.Limits.ClusterWide:
 		if c.window.sum(now)+l.peers.Others(key.id()) >= perMinute {
-			return fmt.Errorf("%s is limited to %d %s a minute on all nodes together: try again in a while", key, perMinute, key.Unit)
+			return &RateError{Key: key, Wait: time.Minute} // the times of other nodes' requests are unknown, but all will have left the window
 		}
 		c.window.add(now)
 	default:
 		reservation := c.rate.ReserveN(now, 1)
 		if wait := reservation.DelayFrom(now); wait > 0 {
 			reservation.CancelAt(now)
-			return fmt.Errorf("%s is limited to %d %s a minute on this node: try again in %.0f s", key, perMinute, key.Unit,
-				math.Ceil(wait.Seconds()))
+			return &RateError{Key: key, Wait: wait}
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ package permit
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
@@ -36,6 +37,8 @@ type Credentials interface {
 	Credential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error)
 	// LocalCredential is like Credential, but does not ask the leader whether an account has just been connected through another node.
 	LocalCredential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error)
+	// IsConnected reports from local state whether a user has nothing to do before an upstream with personal credentials can be used.
+	IsConnected(u *raftfsm.Upstream, user string) bool
 	// Rejected returns a replacement for a credential that the upstream has refused.
 	Rejected(ctx context.Context, u *raftfsm.Upstream, user string, refused upstream.Credential) (upstream.Credential, error)
 }
@@ -240,7 +243,11 @@ func (d *Authorized) take(key limit.Key) error {
 	release, err := d.authority.cfg.Limiter.TakeReserved(key, d.req.Client.Slots, time.Now())
 	if err != nil {
 		d.recordOverLimit(err)
-		return pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "call less often, or ask an operator for a higher limit")
+		e := pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "call less often, or ask an operator for a higher limit")
+		if exceeded, ok := errors.AsType[*limit.RateError](err); ok {
+			e.RetryAfter = exceeded.Wait
+		}
+		return e
 	}
 	d.releases = append(d.releases, release)
 	return nil

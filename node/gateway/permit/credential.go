@@ -146,7 +146,7 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 		e.Message = prompt.Reason + ", but this gateway does not know its public address"
 		e.Advice = "ask an operator to set spec.publicURL of the Cluster resource"
 	}
-	e.Connect, e.Err = prompt, cause
+	e.Connect, e.URL, e.Err = prompt, prompt.URL, cause
 	return e
 }
 

@@ -57,8 +57,10 @@ func (d *Authorized) capFailure(ctx context.Context, err error) error {
 		return err
 	}
 	d.recordOverLimit(err)
-	if _, isSpent := errors.AsType[*dailycap.SpentError](err); isSpent {
-		return pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "wait until then, or ask an operator for a higher cap")
+	if spent, ok := errors.AsType[*dailycap.SpentError](err); ok {
+		e := pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "wait until then, or ask an operator for a higher cap")
+		e.RetryAfter = time.Until(spent.Resets)
+		return e
 	}
 	const reason = "the call has a daily cap, and this node cannot reserve more calls at the cluster's leader"
 	return pipeline.Failure(pipeline.Stale, mcp.CodeStale, reason, "the call was not made: try again, or call another node")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -32,6 +33,10 @@ type Error struct {
 	Message, Advice string
 	Data            jsontext.Value // the JSON-RPC error's data member, for the errors for which MCP defines one
 	Header          http.Header
+	// URL is the page that the message asks the user to open, if any.
+	URL string
+	// RetryAfter is the time until a repeated call may succeed, or zero if that is unknown.
+	RetryAfter time.Duration
 
 	Challenge *Challenge
 	Connect   *ConnectPrompt

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 )
@@ -381,14 +379,4 @@ func (w *BodyWriter) Close() error {
 		return w.out.sink.EndBody()
 	}
 	return w.out.Reply(w.httpStatus, w.held)
-}
-
-// TextContent returns the content of a tool result that consists of one text.
-func TextContent(text string) jsontext.Value {
-	return mcp.Array([]jsontext.Value{mcp.Object{{Name: "type", Value: mcp.Quote("text")}, {Name: "text", Value: mcp.Quote(text)}}.JSON()})
-}
-
-// FailedTool returns a tool result that reports a failure to the model.
-func FailedTool(text string) mcp.Object {
-	return mcp.Object{{Name: "content", Value: TextContent(text)}, {Name: "isError", Value: jsontext.Value("true")}}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // unconnectedUpstream answers for an upstream at which the user has no account yet, so that the client can still connect to the gateway.
@@ -47,12 +48,7 @@ func (s unconnectedUpstream) Handle(ctx context.Context, req *pipeline.Request, 
 	if member, isList := mcp.IsList(req.Message.Method); isList {
 		var items []jsontext.Value
 		if member == "tools" {
-			items = append(items, mcp.Object{
-				{Name: "name", Value: mcp.Quote(pipeline.ConnectTool(req.Upstream))},
-				{Name: "description", Value: mcp.Quote("Tells the user how to make the tools of " + name + " usable: " + prompt)},
-				{Name: "inputSchema", Value: jsontext.Value(`{"type":"object"}`)},
-				{Name: "annotations", Value: jsontext.Value(`{"readOnlyHint":true}`)},
-			}.JSON())
+			items = append(items, connectDefinition(req.Upstream))
 		}
 		return out.Result(req, uncached.Set(member, mcp.Array(items)))
 	}
@@ -70,9 +66,22 @@ func (s unconnectedUpstream) Handle(ctx context.Context, req *pipeline.Request, 
 	case "subscriptions/listen":
 		return s.awaitAccount(ctx, req.Message.ID, out)
 	case "tools/call":
-		return out.Result(req, mcp.Object{{Name: "content", Value: pipeline.TextContent(prompt + " When that is done, list the tools again.")}})
+		return out.Result(req, s.required.ToolResult(prompt+" When that is done, list the tools again.", out.Outcome.RecordID))
 	}
 	return out.Result(req, nil)
+}
+
+// connectDefinition returns the tool that gives the link. The description lacks that link, which differs each time and would defeat the
+// models' prompt caches. OpenAI's API refuses a whole request if a schema has no properties (openai-agents-python, pull request 454).
+func connectDefinition(u *raftfsm.Upstream) jsontext.Value {
+	description := "The tools of " + u.Name + " appear once the user has connected their account. " +
+		"Call this tool to get the link at which they do that, and show them the link."
+	return mcp.Object{
+		{Name: "name", Value: mcp.Quote(pipeline.ConnectTool(u))},
+		{Name: "description", Value: mcp.Quote(description)},
+		{Name: "inputSchema", Value: jsontext.Value(`{"type":"object","properties":{}}`)},
+		{Name: "annotations", Value: jsontext.Value(`{"readOnlyHint":true}`)},
+	}.JSON()
 }
 
 // awaitAccount serves a subscription until the user has connected the account. It then announces that all lists have changed, and ends the
