@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -135,7 +136,8 @@ func (s *Server) Approve(ctx context.Context, r *Request, user, session string) 
 	record := raftfsm.Code{
 		ID: codeID(code), RedirectURI: r.RedirectURI, Challenge: r.Challenge, ExpireTime: now.Add(codeLifetime).UnixMilli(),
 		Authorization: raftfsm.Authorization{
-			ID: "oa-" + strings.ToLower(rand.Text()[:16]), Client: r.ClientID, ClientName: r.ClientName, Agent: r.Agent, User: user,
+			ID:     identity.AuthorizationPrefix + strings.ToLower(rand.Text()[:16]),
+			Client: r.ClientID, ClientName: r.ClientName, Agent: r.Agent, User: user,
 			Session:  session,
 			Resource: r.Resource, Scopes: r.Scopes,
 		},

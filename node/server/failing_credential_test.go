@@ -19,7 +19,7 @@ import (
 // tellsAlike has an agent call every node, and checks that all give the same reason for the missing credential.
 func tellsAlike(t *testing.T, upstream, token, says string, nodes ...*fixture) {
 	t.Helper()
-	own := regexp.MustCompile(`"requestId":"[^"]*"`)
+	own := regexp.MustCompile(`"requestId":"[^"]*"|invitation=[\w-]*`)
 	first := ""
 	for _, n := range nodes {
 		_, body := n.in(t).do(n.in(t).protocols()["HTTP/2.0"], n.in(t).modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))

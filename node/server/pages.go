@@ -31,7 +31,7 @@ func pagePaths() []string {
 	return []string{
 		userpages.PathLogin, userpages.PathLogout, userpages.PathCallback, userpages.PathCallback + "/{issuer}", userpages.PathConnect,
 		userpages.PathConnect + "/{upstream}", userpages.PathAuthorize, admins.PathConfirm, userpages.PathServers,
-		userpages.PathApprovals, userpages.PathApprovals + "/{id}",
+		userpages.PathConnect + "/{upstream}" + userpages.SuffixReturn, userpages.PathApprovals, userpages.PathApprovals + "/{id}",
 		authserver.PathMetadata, authserver.PathToken, authserver.PathRegister, authserver.PathRevoke, authserver.PathKeys,
 		authserver.PathConnector,
 		"/idp/",

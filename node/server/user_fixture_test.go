@@ -118,9 +118,15 @@ func (p *people) refused(token issued) (link string) {
 	for _, n := range p.nodes {
 		link = p.link(p.call(n, token.Token, "t"))
 		want := publicAddress + "/connect/crm?token=" + token.ID
-		hold(p.t, "the connect link from "+n.ID(), link == want, link, want)
+		hold(p.t, "the connect link from "+n.ID(), withoutInvitation(link) == want, link, want)
 	}
 	return link
+}
+
+// withoutInvitation returns a connect link without its last parameter, which differs each time.
+func withoutInvitation(link string) string {
+	stable, _, _ := strings.Cut(link, "&invitation=")
+	return stable
 }
 
 // link finds the address in the text of a failed tool call.

@@ -57,14 +57,14 @@ func TestConnectPromptMatchesTheClientsCapabilities(t *testing.T) {
 			hold(t, "input_required with a URL elicitation of the link for "+method,
 				err == nil && a.ID == "7" && a.Result.ResultType == "input_required" && len(a.Result.InputRequests) == 1 &&
 					asked.Method == "elicitation/create" &&
-					asked.Params.Mode == "url" && asked.Params.URL == link && asked.Params.Message != "", body)
+					asked.Params.Mode == "url" && withoutInvitation(asked.Params.URL) == link && asked.Params.Message != "", body)
 		}
 	})
 	t.Run("modern, told by a failed tool call", func(t *testing.T) {
 		for _, capabilities := range []string{cannot, formsOnly, `{"elicitation":true}`, `{"elicitation":{"url":true}}`} {
 			body := modern("tools/call", `"name":"t","arguments":{}`, capabilities)
 			hold(t, "a complete result with the link for the capabilities "+capabilities,
-				p.link(body) == link && strings.Contains(body, `"resultType":"complete"`), body)
+				withoutInvitation(p.link(body)) == link && strings.Contains(body, `"resultType":"complete"`), body)
 		}
 	})
 	t.Run("modern, told by an error", func(t *testing.T) {
@@ -72,10 +72,11 @@ func TestConnectPromptMatchesTheClientsCapabilities(t *testing.T) {
 	})
 	// The gateway answers the requests that describe the server by itself.
 	t.Run("modern, told on the way", func(t *testing.T) {
-		for method, says := range map[string]string{"tools/list": `"name":"connect_crm"`, "server/discover": `"instructions":`} {
-			body := modern(method, "", asks)
-			hold(t, "the connect link in the response to "+method, strings.Contains(body, says) && strings.Contains(body, link), body)
-		}
+		described, listed := modern("server/discover", "", asks), modern("tools/list", "", asks)
+		hold(t, "the connect link in the instructions", strings.Contains(described, link), described)
+		hold(t, "the same connect tool in every list, with properties and without a link",
+			listed == modern("tools/list", "", asks) && strings.Contains(listed, `"name":"connect_crm"`) &&
+				strings.Contains(listed, `"properties":{}`) && !strings.Contains(listed, publicAddress), listed)
 		hold(t, "an empty list of prompts", strings.Contains(modern("prompts/list", "", asks), `"prompts":[]`))
 		body := modern("tools/call", `"name":"connect_crm","arguments":{}`, cannot)
 		hold(t, "the link, and no error, from the connect tool", strings.Contains(body, link) && !strings.Contains(body, "isError"), body)
@@ -160,7 +161,8 @@ func TestConnectPromptMatchesTheClientsCapabilities(t *testing.T) {
 		}
 		toldToElicit(t, in(session, "tools/call", `{"name":"t"}`), link)
 		body := in(plain, "tools/call", `{"name":"t"}`)
-		hold(t, "a legacy result with the link for tools/call", p.link(body) == link && !strings.Contains(body, "resultType"), body)
+		hold(t, "a legacy result with the link for tools/call",
+			withoutInvitation(p.link(body)) == link && !strings.Contains(body, "resultType"), body)
 		hold(t, "the tool connect_crm in tools/list", strings.Contains(in(plain, "tools/list", `{}`), "connect_crm"))
 	})
 	p.kept()
@@ -194,7 +196,8 @@ func told(t *testing.T, body, link string) {
 	err := json.Unmarshal([]byte(body), &a)
 	hold(
 		t, "error 1004 with the link and advice",
-		err == nil && a.Error.Code == 1004 && a.Error.Data.URL == link && strings.Contains(a.Error.Message, link) && a.Error.Data.Advice != "",
+		err == nil && a.Error.Code == 1004 && withoutInvitation(a.Error.Data.URL) == link &&
+			strings.Contains(a.Error.Message, link) && a.Error.Data.Advice != "",
 		body,
 	)
 }
@@ -211,7 +214,7 @@ func toldToElicit(t *testing.T, body, link string) {
 	err := json.Unmarshal([]byte(body), &a)
 	asked := a.Error.Data.Elicitations
 	hold(t, "error -32042 with a URL elicitation of the link",
-		err == nil && a.Error.Code == -32042 && len(asked) == 1 && asked[0].Mode == "url" && asked[0].URL == link &&
+		err == nil && a.Error.Code == -32042 && len(asked) == 1 && asked[0].Mode == "url" && withoutInvitation(asked[0].URL) == link &&
 			asked[0].ElicitationID != "" && asked[0].Message != "", body)
 }
 

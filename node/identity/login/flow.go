@@ -107,7 +107,7 @@ func scopesOf(record *raftfsm.IdentityProvider) []string {
 // TakeConnectFlow handles the redirect from an upstream's authorization server, when a user connects an account. It consumes the stored
 // record of that
 // OAuth flow, and checks that this browser started the flow and that the response comes from the expected server. A failure that can be
-// explained to the user is an *Error. After most errors the flow is consumed too.
+// explained to the user is an *Error. After most errors the flow is consumed too, and is returned only so that the page can lead back.
 func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.Flow, url.Values, error) {
 	callback, err := parseCallback(r.URL.RawQuery)
 	if err != nil {
@@ -131,15 +131,15 @@ func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.
 	flow, ok := l.store.Read().Flow(id)
 	switch {
 	case ok && errors.Is(err, raftfsm.ErrUsed) && !flow.Done && flow.Attempt != nil && flow.Attempt.Node != l.node:
-		return nil, nil, failed(OutcomeInterrupted, "the callback from %q went to node %s, a former leader", flow.Issuer, flow.Attempt.Node)
+		return f, nil, failed(OutcomeInterrupted, "the callback from %q went to node %s, a former leader", flow.Issuer, flow.Attempt.Node)
 	case ok && err == nil && flow.Attempt == nil:
 		return nil, nil, fmt.Errorf("consume the flow of a callback: %w", cluster.ErrNotLeader)
 	case errors.Is(err, raftfsm.ErrNotFound):
 		return nil, nil, failed(OutcomeUnknown, "the flow of the callback has just been deleted")
 	case errors.Is(err, raftfsm.ErrUsed):
-		return nil, nil, failed(OutcomeUsed, "the callback has already been used")
+		return f, nil, failed(OutcomeUsed, "the callback has already been used")
 	case errors.Is(err, raftfsm.ErrExpired):
-		return nil, nil, failed(OutcomeExpired, "the flow of the callback has expired")
+		return f, nil, failed(OutcomeExpired, "the flow of the callback has expired")
 	case err != nil:
 		return nil, nil, fmt.Errorf("consume the flow of a callback: %w", err)
 	}
@@ -147,7 +147,7 @@ func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.
 		return nil, nil, failed(OutcomeUsed, "the flow of the callback was deleted, or consumed by another request")
 	}
 	if text, ok := cookieOf(r, flowCookie); !ok || hashOf(text) != flow.Browser {
-		return nil, nil, failed(OutcomeOtherBrowser, "the callback from %q belongs to a flow that another browser started", flow.Issuer)
+		return f, nil, failed(OutcomeOtherBrowser, "the callback from %q belongs to a flow that another browser started", flow.Issuer)
 	}
 	issuer := flow.Issuer
 	if issuer == flow.TokenURL { // the endpoints were given by hand, so the flow has no issuer: upstream.Manager.Finish checks iss

@@ -4,16 +4,12 @@ package useraccess
 import (
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -21,10 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/server/addresses"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
-	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -150,74 +143,4 @@ func (a Access) requestOf(user, agent string) policy.Request {
 	}
 	r.Facts = identity.FactsOf(view, user, now)
 	return r
-}
-
-// IsInvited implements userpages.Access.
-func (a Access) IsInvited(user, upstream, invitation string) bool {
-	sealed, err := base64.RawURLEncoding.DecodeString(invitation)
-	if err == nil {
-		_, err = a.Cluster.Keys().Named(raftfsm.KeyringSession).Open(sealed, invitationBinding(user, upstream))
-	}
-	return err == nil
-}
-
-// invite adds to a connect link the proof that the policies have permitted a call, if the page could not find that out by itself. The
-// permit may depend on groups or claims that only the caller's token has.
-func (a Access) invite(query url.Values, caller identity.Caller, upstream string) {
-	user := caller.UserID()
-	if user == "" || a.Usable(user, caller.Agent.Name)(upstream) {
-		return
-	}
-	sealed, err := a.Cluster.Keys().Named(raftfsm.KeyringSession).Seal(crypto.Secret{}, invitationBinding(user, upstream))
-	if err != nil {
-		a.Logger.Warn("a connect link lacks its invitation, so its page may refuse the user", "user", user, "upstream", upstream, "error", err)
-		return
-	}
-	query.Set("invitation", base64.RawURLEncoding.EncodeToString(sealed))
-}
-
-func invitationBinding(user, upstream string) crypto.Binding {
-	return crypto.Binding{Kind: "invitation", ID: raftfsm.CredentialID(upstream, raftfsm.UserSubject(user))}
-}
-
-// ConnectURL returns the page at which the caller's user connects an upstream, or signs in if that is all that is needed.
-func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Question) string {
-	view := a.Cluster.Read()
-	base := addresses.ClusterURL(view)
-	if base == "" {
-		return ""
-	}
-	if u, ok := view.Upstream(name); ok && u.Grant.OnBehalf() || caller.Paused {
-		query := url.Values{"return": {userpages.PathConnect}}
-		if caller.User != nil {
-			query.Set("idp", caller.User.IdP)
-			if c, ok := view.SignInOf(caller.User); ok && ask.Claims == "" {
-				ask.Claims = c.Claims
-			}
-		}
-		if ask.Prompt != "" {
-			query.Set("prompt", ask.Prompt)
-		}
-		if ask.Claims != "" {
-			query.Set("claims", ask.Claims)
-		}
-		return base + userpages.PathLogin + "?" + query.Encode()
-	}
-	query := url.Values{}
-	_, issued := view.GatewayToken(caller.Token)
-	if _, granted := view.Authorization(caller.Token); issued || granted { // so that the page can name the agent
-		query.Set("token", caller.Token)
-	}
-	a.invite(query, caller, name)
-	if len(ask.Scopes) > 0 {
-		query.Set("scope", strings.Join(ask.Scopes, " "))
-	}
-	if ask.Claims != "" {
-		query.Set("claims", ask.Claims)
-	}
-	address := base + userpages.PathConnect + "/" + name
-	if len(query) > 0 {
-		address += "?" + query.Encode()
-	}
-	return address
 }

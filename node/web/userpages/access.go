@@ -31,18 +31,21 @@ type Access interface {
 	UsableTools(user string) func(upstream, tool string) bool
 	// IsUsableByAnyAgent reports whether they could allow an app or some agent to use an upstream for the user.
 	IsUsableByAnyAgent(user, upstream string) bool
-	// IsInvited reports whether the gateway made a connect link's invitation for this user and upstream, in answer to a permitted call.
-	IsInvited(user, upstream, invitation string) bool
+	// OpenInvitation reports whether the gateway made a connect link's invitation for this user and upstream, and for which agent. The agent
+	// is empty in the invitations of earlier versions.
+	OpenInvitation(user, upstream, invitation string) (agent string, ok bool)
 }
 
 // actor is an agent or an app that acts for the signed-in user.
 type actor struct {
-	ID, Name, Detail string
-	Since, Last      string
-	FormToken        string
+	// ID names the token or authorization that the user can revoke. ID and Since are empty for an actor that only the audit log knows.
+	ID, Since          string
+	Name, Detail, Last string
+	FormToken          string
 }
 
-// actors lists the agents with a gateway token for the signed-in user, and the apps that this user has authorized.
+// actors lists the agents with a gateway token for the signed-in user, the apps that this user has authorized, and the other agents that
+// have recently acted for the user.
 func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	view := c.store.Read()
 	var list []actor
@@ -58,9 +61,6 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 			list = append(list, actor{ID: a.ID, Name: identity.AppName(a), Detail: "An app that you approved", Since: formatTime(a.CreateTime)})
 		}
 	}
-	if len(list) == 0 {
-		return nil
-	}
 	uses := c.access.LastUses(ctx, v.user.ID)
 	for i := range list {
 		list[i].FormToken, list[i].Last = v.FormToken, "No recent activity."
@@ -68,7 +68,26 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 			list[i].Last = lastUse(use)
 		}
 	}
+	list = append(list, recentActors(view, v.user.ID, uses)...)
 	slices.SortStableFunc(list, func(a, b actor) int { return strings.Compare(a.Name, b.Name) })
+	return list
+}
+
+// recentActors lists the agents that have called with a presented or traded token, of which the state has no record.
+func recentActors(view raftfsm.View, user string, uses map[string]audit.Record) (list []actor) {
+	latest := map[string]audit.Record{}
+	for token, use := range uses {
+		hasOwnEntry := ActsFor(view, token, user) || strings.HasPrefix(token, identity.AuthorizationPrefix) // or had one, until it ended
+		if !hasOwnEntry && use.Time.After(latest[use.Agent].Time) {
+			latest[use.Agent] = use
+		}
+	}
+	for name, use := range latest {
+		if name == raftfsm.AgentInteractive {
+			name = "Other apps"
+		}
+		list = append(list, actor{Name: name, Detail: "Has recently acted for you", Last: lastUse(use)})
+	}
 	return list
 }
 
@@ -106,7 +125,7 @@ func (c *Handler) handleRevokeForm(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	id := r.PostForm.Get("id")
-	if !actsFor(c.store.Read(), id, v.user.ID) {
+	if !ActsFor(c.store.Read(), id, v.user.ID) {
 		c.fail(w, r, &Error{Kind: Changed, Err: fmt.Errorf("revoke %q: no such token or authorization belongs to user %q", id, v.user.ID)},
 			PathConnect)
 		return
@@ -118,8 +137,8 @@ func (c *Handler) handleRevokeForm(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, PathConnect, http.StatusSeeOther)
 }
 
-// actsFor reports whether a gateway token or authorization belongs to a user.
-func actsFor(view raftfsm.View, id, user string) bool {
+// ActsFor reports whether a gateway token or authorization belongs to a user.
+func ActsFor(view raftfsm.View, id, user string) bool {
 	t, isToken := view.GatewayToken(id)
 	a, isAuthorization := view.Authorization(id)
 	return isToken && t.User == user || isAuthorization && a.User == user

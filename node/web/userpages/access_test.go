@@ -57,8 +57,13 @@ func (a *access) UsableTools(string) func(_, tool string) bool {
 // IsUsableByAnyAgent implements Access.
 func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user, "")(upstream) }
 
-// IsInvited implements Access.
-func (a *access) IsInvited(_, _, invitation string) bool { return invitation == "valid" }
+// OpenInvitation implements Access. The invitation alice-AGENT is for alice, and "valid" is one of an earlier version.
+func (a *access) OpenInvitation(user, _, invitation string) (agent string, ok bool) {
+	if agent, ok := strings.CutPrefix(invitation, strings.TrimPrefix(user, "corp#")+"-"); ok {
+		return agent, true
+	}
+	return "", invitation == "valid"
+}
 
 // EndAll implements Access.
 func (a *access) EndAll(ctx context.Context, user string) error {
@@ -86,7 +91,7 @@ func (f *fixture) letIn(id, user string) {
 func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
-	f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "Who acts for you", "No agent or app acts for you.")
+	f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "Who acts for you", "will appear here")
 	f.token("gt-alice", "corp#alice", nil)
 	f.token("gt-bob", "corp#bob", nil)
 	f.letIn("oa-alice", "corp#alice")

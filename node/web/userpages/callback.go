@@ -13,7 +13,8 @@ import (
 func (c *Handler) finishLogin(w http.ResponseWriter, r *http.Request) {
 	returnTo, err := c.signIn.Finish(w, r)
 	if err != nil {
-		c.fail(w, r, err, PathLogin+"?return="+escape(returnTo))
+		l, _ := linkAt(returnTo) // the zero link has no way back
+		c.showFailure(w, r, err, PathLogin+"?return="+escape(returnTo), c.wayBackOf(c.viewerOf(r), l))
 		return
 	}
 	http.Redirect(w, r, returnTo, http.StatusSeeOther)
@@ -21,35 +22,21 @@ func (c *Handler) finishLogin(w http.ResponseWriter, r *http.Request) {
 
 // finishConnect completes the connecting of an upstream account, provided that the user who started it is still signed in.
 func (c *Handler) finishConnect(w http.ResponseWriter, r *http.Request, flow *raftfsm.Flow, answer url.Values) {
-	again := PathConnect + "/" + flow.Upstream
-	if l, err := returnLink(flow); err == nil {
-		again = l.path()
-	}
-	v := c.viewerOf(r)
+	l, v := linkOfFlow(flow), c.viewerOf(r)
 	switch {
 	case v == nil:
-		c.fail(w, r, &Error{Kind: signedOut, Err: errors.New("finish a connection: the browser is not signed in")}, again)
+		c.failLink(w, r, &Error{Kind: signedOut, Err: errors.New("finish a connection: the browser is not signed in")}, l)
 		return
 	case v.user.ID != flow.User:
-		c.fail(
-			w, r, &Error{Kind: otherUser, Err: fmt.Errorf("finish a connection of user %q: user %q is signed in", flow.User, v.user.ID)}, again,
+		c.failLink(
+			w, r, &Error{Kind: otherUser, Err: fmt.Errorf("finish a connection of user %q: user %q is signed in", flow.User, v.user.ID)}, l,
 		)
 		return
 	}
 	if err := c.connections.Finish(r.Context(), flow, answer); err != nil {
-		c.fail(w, r, err, again)
+		c.failLink(w, r, err, l)
 		return
 	}
 	c.access.Connected(r.Context(), flow.User, flow.Upstream)
-	c.show(w, r, http.StatusOK, "connected", flow.Upstream+" is connected", flow.Upstream)
-}
-
-// returnLink returns the page at which the user began to connect an account, for the retry button. The stored path is validated again
-// instead of being trusted.
-func returnLink(flow *raftfsm.Flow) (link, error) {
-	u, err := url.Parse(flow.Return)
-	if err != nil {
-		return link{}, err
-	}
-	return readLink(flow.Upstream, u.Query())
+	c.showConnected(w, r, v, l)
 }

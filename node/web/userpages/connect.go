@@ -18,6 +18,8 @@ const (
 	maxTokenIDBytes = 100
 	maxScopeBytes   = 1024
 	maxClaimsBytes  = 600
+	// maxInvitationBytes allows for the longest name of an agent.
+	maxInvitationBytes = 256
 )
 
 // link holds the URL parameters of the page on which a user connects an account at an upstream.
@@ -27,7 +29,7 @@ type link struct {
 	token  string
 	scopes []string
 	claims string // the claims parameter for the authorization request (OpenID Connect Core section 5.5)
-	// invitation admits a user whose permit the page cannot see. Access.IsInvited checks it.
+	// invitation admits a user whose permit the page cannot see, and names the agent. Access.OpenInvitation reads it.
 	invitation string
 }
 
@@ -37,7 +39,7 @@ func readLink(upstream string, query url.Values) (link, error) {
 	l.invitation = query.Get("invitation")
 	bad := len(query["token"]) > 1 || len(query["scope"]) > 1 || len(query["claims"]) > 1 ||
 		len(l.token) > maxTokenIDBytes || len(query.Get("scope")) > maxScopeBytes || len(l.claims) > maxClaimsBytes ||
-		len(l.invitation) > maxTokenIDBytes || strings.ContainsFunc(l.token, notInName) || strings.ContainsFunc(upstream, notInName) ||
+		len(l.invitation) > maxInvitationBytes || strings.ContainsFunc(l.token, notInName) || strings.ContainsFunc(upstream, notInName) ||
 		slices.ContainsFunc(l.scopes, func(s string) bool { return strings.ContainsFunc(s, notInScope) })
 	if bad {
 		return link{}, &Error{Kind: badLink, Err: errLink}
@@ -93,43 +95,52 @@ func (c *Handler) authorizeLink(l link, v *viewer) (authorizedLink, error) {
 				l.upstream, v.user.ID),
 		}
 	}
+	name, err := c.checkLinkToken(view, l, v)
+	if agent := c.invitingAgent(v, l); agent != nil && agent.Name != raftfsm.AgentInteractive {
+		name = agent.Name
+	}
+	return authorizedLink{link: l, upstream: u, agent: name}, err
+}
+
+// checkLinkToken verifies the token that a link names, if any, and returns the name of its agent or app.
+func (c *Handler) checkLinkToken(view raftfsm.View, l link, v *viewer) (name string, err error) {
 	if l.token == "" {
-		return authorizedLink{link: l, upstream: u}, nil
+		return "", nil
 	}
 	if a, ok := view.Authorization(l.token); ok {
 		if a.User != v.user.ID {
-			return authorizedLink{}, &Error{
+			return "", &Error{
 				Kind: otherUser, Err: fmt.Errorf("connect upstream %s for authorization %s: it does not belong to user %q", l.upstream, l.token,
 					v.user.ID),
 			}
 		}
-		return authorizedLink{link: l, upstream: u, agent: identity.AppName(a)}, nil
+		return identity.AppName(a), nil
 	}
 	t, ok := view.GatewayToken(l.token)
 	if !ok || view.CheckGatewayToken(t, c.now().UnixMilli()) != nil {
-		return authorizedLink{}, &Error{
+		return "", &Error{
 			Kind: deadLink,
 			Err:  fmt.Errorf("connect upstream %s for token %q: the token is not valid", l.upstream, l.token),
 		}
 	}
 	switch {
 	case t.User == "":
-		return authorizedLink{}, &Error{
+		return "", &Error{
 			Kind: tokenWithoutUser,
 			Err:  fmt.Errorf("connect upstream %s for token %s: the token has no user", l.upstream, l.token),
 		}
 	case t.User != v.user.ID:
-		return authorizedLink{}, &Error{
+		return "", &Error{
 			Kind: otherUser, Err: fmt.Errorf("connect upstream %s for token %s: the token does not belong to user %q", l.upstream, l.token,
 				v.user.ID),
 		}
 	case len(t.Upstreams) > 0 && !slices.Contains(t.Upstreams, l.upstream):
-		return authorizedLink{}, &Error{
+		return "", &Error{
 			Kind: upstreamNotAllowed, Err: fmt.Errorf("connect upstream %s for token %s: the token is limited to other upstreams", l.upstream,
 				l.token),
 		}
 	}
-	return authorizedLink{link: l, upstream: u, agent: t.Agent}, nil
+	return t.Agent, nil
 }
 
 // connectable reports whether each user connects their own account to an upstream.
@@ -139,8 +150,8 @@ func connectable(u *raftfsm.Upstream) bool {
 
 // mayConnect reports whether a user may connect an account at an upstream. To others the upstream looks like one that does not exist.
 func (c *Handler) mayConnect(v *viewer, u *raftfsm.Upstream, invitation string) bool {
-	return connectable(u) &&
-		(c.stateOf(v, u).Held || c.access.IsInvited(v.user.ID, u.Name, invitation) || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
+	_, isInvited := c.access.OpenInvitation(v.user.ID, u.Name, invitation)
+	return connectable(u) && (c.stateOf(v, u).Held || isInvited || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
 }
 
 // connectPage is the template data of consent.html and enter.html.
@@ -154,6 +165,7 @@ type connectPage struct {
 	Token, Scope, Claims string // hidden fields of the form
 	Invitation           string
 	FormToken            string
+	Back                 wayBack
 	Keys                 []keyField // the inputs of enter.html
 }
 
@@ -185,27 +197,27 @@ func (c *Handler) connect(w http.ResponseWriter, r *http.Request) {
 	}
 	a, err := c.authorizeLink(l, v)
 	if err != nil {
-		c.fail(w, r, err, l.path())
+		c.failLink(w, r, err, l)
 		return
 	}
 	if a.upstream.EachUser {
 		c.show(w, r, http.StatusOK, "enter", "Connect "+l.upstream, connectPage{
 			Agent: a.agent, Upstream: l.upstream, Address: a.upstream.Address(), Host: hostOf(a.upstream.URL),
-			State: c.stateOf(v, a.upstream).Text,
-			Path:  PathConnect + "/" + l.upstream, Token: l.token, Invitation: l.invitation, FormToken: v.FormToken, Keys: keyFields(a.upstream),
+			State: c.stateOf(v, a.upstream).Text, Back: c.wayBackOf(v, l),
+			Path: PathConnect + "/" + l.upstream, Token: l.token, Invitation: l.invitation, FormToken: v.FormToken, Keys: keyFields(a.upstream),
 		})
 		return
 	}
 	d, err := c.connections.Describe(r.Context(), v.user.ID, l.upstream)
 	if err != nil {
-		c.fail(w, r, err, l.path())
+		c.failLink(w, r, err, l)
 		return
 	}
 	c.show(w, r, http.StatusOK, "consent", "Connect "+l.upstream, connectPage{
 		Agent: a.agent, Upstream: l.upstream, Address: a.upstream.Address(), Host: hostOf(a.upstream.URL),
 		Issuer: hostOf(d.Issuer), Scopes: d.Scopes,
 		More:  slices.DeleteFunc(slices.Clone(l.scopes), func(s string) bool { return slices.Contains(d.Scopes, s) }),
-		State: c.stateOf(v, a.upstream).Text, Path: PathConnect + "/" + l.upstream,
+		State: c.stateOf(v, a.upstream).Text, Path: PathConnect + "/" + l.upstream, Back: c.wayBackOf(v, l),
 		Token: l.token, Invitation: l.invitation, Scope: strings.Join(l.scopes, " "), Claims: l.claims, FormToken: v.FormToken,
 	})
 }
@@ -242,13 +254,12 @@ func (c *Handler) handleConnectForm(w http.ResponseWriter, r *http.Request) {
 // startConnect sends the signed-in user to the upstream's authorization server after they have consented.
 func (c *Handler) startConnect(w http.ResponseWriter, r *http.Request, l link, v *viewer) {
 	if c.publicURL() == "" {
-		c.fail(w, r, &Error{Kind: NoPublicURL, Err: errors.New("connect an account: spec.publicURL is not set in the Cluster resource")},
-			l.path())
+		c.failLink(w, r, &Error{Kind: NoPublicURL, Err: errors.New("connect an account: spec.publicURL is not set in the Cluster resource")}, l)
 		return
 	}
 	a, err := c.authorizeLink(l, v)
 	if err != nil {
-		c.fail(w, r, err, l.path())
+		c.failLink(w, r, err, l)
 		return
 	}
 	address, err := c.connections.Connect(r.Context(), upstream.ConnectRequest{
@@ -256,7 +267,7 @@ func (c *Handler) startConnect(w http.ResponseWriter, r *http.Request, l link, v
 		Question: upstream.Question{Scopes: l.scopes, Claims: l.claims},
 	})
 	if err != nil {
-		c.fail(w, r, err, l.path())
+		c.failLink(w, r, err, l)
 		return
 	}
 	c.log.Info("a user consented to connect an upstream", "user", v.user.ID, "upstream", l.upstream, "agent", a.agent, "token", l.token)
@@ -267,7 +278,7 @@ func (c *Handler) startConnect(w http.ResponseWriter, r *http.Request, l link, v
 func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewer) {
 	a, err := c.authorizeLink(l, v)
 	if err != nil {
-		c.fail(w, r, err, l.path())
+		c.failLink(w, r, err, l)
 		return
 	}
 	var values []crypto.Secret
@@ -275,11 +286,11 @@ func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewe
 		values = append(values, crypto.SecretString(r.PostForm.Get(field.Name)))
 	}
 	if err := c.connections.Enter(r.Context(), v.user.ID, l.upstream, values...); err != nil {
-		c.fail(w, r, err, l.path())
+		c.failLink(w, r, err, l)
 		return
 	}
 	c.access.Connected(r.Context(), v.user.ID, l.upstream)
-	c.show(w, r, http.StatusOK, "connected", l.upstream+" is connected", l.upstream)
+	c.showConnected(w, r, v, l)
 }
 
 func (c *Handler) disconnect(w http.ResponseWriter, r *http.Request, l link, v *viewer) {

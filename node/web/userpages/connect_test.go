@@ -124,7 +124,7 @@ func TestAnInvitationLastsThroughSignInAndTheFormForAKey(t *testing.T) {
 	const path = "/connect/forbidden"
 	page := f.browser.get(f.gateway.URL + path + "?invitation=valid")
 	f.browser.get(f.gateway.URL+path+"?invitation=other").wants(t, http.StatusNotFound, "nothing to connect")
-	f.browser.get(f.gateway.URL+path+"?invitation="+strings.Repeat("a", maxTokenIDBytes+1)).wants(t, http.StatusBadRequest, "not complete")
+	f.browser.get(f.gateway.URL+path+"?invitation="+strings.Repeat("a", maxInvitationBytes+1)).wants(t, http.StatusBadRequest, "not complete")
 	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).wants(t, http.StatusOK, "forbidden is connected")
 }
 

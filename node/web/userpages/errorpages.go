@@ -198,6 +198,7 @@ type message struct {
 	Other string
 	// Reload is the path of this page if reloading may help, or empty.
 	Reload string
+	Back   wayBack
 }
 
 // Interrupted shows the error page for a request that could not reach the leader, or lost it midway. A form may have taken effect.
@@ -242,6 +243,10 @@ func outcomeOf(err error) Outcome {
 
 // fail logs an error and shows its page. again is the path at which the user can retry, or empty.
 func (c *Handler) fail(w http.ResponseWriter, r *http.Request, err error, again string) {
+	c.showFailure(w, r, err, again, wayBack{})
+}
+
+func (c *Handler) showFailure(w http.ResponseWriter, r *http.Request, err error, again string, back wayBack) {
 	kind := outcomeOf(err)
 	e, ok := explain(kind)
 	if !ok {
@@ -252,7 +257,8 @@ func (c *Handler) fail(w http.ResponseWriter, r *http.Request, err error, again 
 		}
 		text := "The gateway had a fault. Try again in a moment. " +
 			"If the problem persists, tell your IT team."
-		c.show(w, r, http.StatusServiceUnavailable, "message", "The gateway is temporarily unavailable", message{Text: text, Again: again})
+		m := message{Text: text, Again: again, Back: back}
+		c.show(w, r, http.StatusServiceUnavailable, "message", "The gateway is temporarily unavailable", m)
 		return
 	}
 	level := slog.LevelInfo
@@ -260,7 +266,7 @@ func (c *Handler) fail(w http.ResponseWriter, r *http.Request, err error, again 
 		level = slog.LevelWarn
 	}
 	c.log.Log(r.Context(), level, "a sign-in or account connection failed", "outcome", string(kind), "error", err)
-	m := message{Text: e.text, Again: again}
+	m := message{Text: e.text, Again: again, Back: back}
 	if kind == otherUser || kind == signedOut {
 		m.Again, m.Other = "", PathLogin+"?as=other&return="+escape(again)
 	}

@@ -37,7 +37,7 @@ type SignIn interface {
 	// BindBrowser sets the cookie that ties the connecting of accounts to this browser, and returns the cookie's SHA-256.
 	BindBrowser(http.ResponseWriter, *http.Request) [32]byte
 	// TakeConnectFlow consumes the stored OAuth flow that a callback from an upstream's authorization server belongs to. This works once per
-	// flow.
+	// flow. With an error, the flow is returned if it is known, but must not be finished.
 	TakeConnectFlow(context.Context, *http.Request) (*raftfsm.Flow, url.Values, error)
 	// End signs a session out. elsewhere is the identity provider's logout URL, or empty.
 	End(context.Context, *raftfsm.Session) (elsewhere string, cookie *http.Cookie, err error)
@@ -106,6 +106,7 @@ func New(conf Config) *Handler {
 	c.routes.HandleFunc("POST "+PathConnect, c.handleRevokeForm)
 	c.routes.HandleFunc("GET "+PathConnect+"/{upstream}", c.connect)
 	c.routes.HandleFunc("POST "+PathConnect+"/{upstream}", c.handleConnectForm)
+	c.routes.HandleFunc("GET "+PathConnect+"/{upstream}"+SuffixReturn, c.returnAfterSignIn)
 	c.routes.HandleFunc("GET "+PathServers, c.servers)
 	c.routes.HandleFunc("GET /{$}", c.home)
 	c.routes.HandleFunc("GET "+PathStyle, style)

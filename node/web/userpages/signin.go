@@ -135,7 +135,11 @@ func (c *Handler) callback(w http.ResponseWriter, r *http.Request) {
 	}
 	flow, answer, err := c.signIn.TakeConnectFlow(r.Context(), r)
 	if err != nil {
-		c.fail(w, r, err, "")
+		var back wayBack
+		if flow != nil {
+			back = c.wayBackOf(c.viewerOf(r), linkOfFlow(flow))
+		}
+		c.showFailure(w, r, err, "", back)
 		return
 	}
 	c.finishConnect(w, r, flow, answer)
