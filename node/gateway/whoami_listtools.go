@@ -14,6 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/presented"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -31,6 +33,33 @@ type whoAmI struct {
 	Expires time.Time `json:"expires,omitzero"`
 	// Upstreams names the upstreams at which the caller may use at least one tool, prompt or resource.
 	Upstreams []string `json:"upstreams"`
+	// Accounts has an entry for each of those upstreams that has personal credentials. It is empty without a user.
+	Accounts []account `json:"accounts"`
+}
+
+// account tells an app whether to offer its user a link.
+type account struct {
+	Upstream  string `json:"upstream"`
+	Connected bool   `json:"connected"`
+	// URL is empty if the cluster has no public URL, or if the caller's own token is exchanged.
+	URL string `json:"url,omitempty"`
+}
+
+// describeAccount reads only local state, so that apps can ask for every page that they show.
+func (g *Gateway) describeAccount(caller identity.Caller, u *raftfsm.Upstream) account {
+	a := account{Upstream: u.Name}
+	var ask upstream.Question
+	switch {
+	case caller.Paused:
+		ask.Prompt = "login"
+	case presented.Applies(u, caller):
+		a.Connected = true
+		return a
+	default:
+		a.Connected = g.cfg.Credentials.IsConnected(u, caller.UserID())
+	}
+	a.URL = g.cfg.ConnectURL(u.Name, caller, ask)
+	return a
 }
 
 // ServeWhoAmI serves PathWhoAmI.
@@ -58,10 +87,13 @@ func (g *Gateway) describeCaller(in *inbound, r *http.Request) error {
 	caller := &req.Caller
 	description := whoAmI{
 		Agent: caller.Agent.Name, User: caller.UserID(), Groups: caller.Groups, Expires: caller.Expires,
-		Upstreams: []string{},
+		Upstreams: []string{}, Accounts: []account{},
 	}
 	for _, u := range g.aggregate.Usable(req) {
 		description.Upstreams = append(description.Upstreams, u.Name)
+		if u.PerUser() && caller.User != nil {
+			description.Accounts = append(description.Accounts, g.describeAccount(*caller, u))
+		}
 	}
 	body, err := json.Marshal(description)
 	if err != nil {
@@ -72,10 +104,10 @@ func (g *Gateway) describeCaller(in *inbound, r *http.Request) error {
 
 // ListTools lists all tools of an upstream for an administrator, who needs them in order to write the first policy.
 // The request uses the credential that all callers share, and is audited under the admin token's id.
-func (g *Gateway) ListTools(ctx context.Context, upstream, adminTokenID string) ([]mcp.Object, error) {
-	u, ok := g.cfg.State.Read().Upstream(upstream)
+func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]mcp.Object, error) {
+	u, ok := g.cfg.State.Read().Upstream(name)
 	if !ok {
-		return nil, pipeline.NoUpstream(upstream)
+		return nil, pipeline.NoUpstream(name)
 	}
 	ctx, cancel := context.WithTimeout(ctx, adminListTimeout)
 	defer cancel()
