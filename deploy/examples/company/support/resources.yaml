@@ -13,3 +13,4 @@ spec:
 apiVersion: sallyport/v1
 kind: Agent
 metadata: {name: support-bot, labels: {env: prod}}
+spec: {toolErrors: result}

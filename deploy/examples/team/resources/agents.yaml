@@ -2,10 +2,12 @@
 apiVersion: sallyport/v1
 kind: Agent
 metadata: {name: SupportAgent}
+spec: {toolErrors: result}
 ---
 apiVersion: sallyport/v1
 kind: Agent
 metadata: {name: BillingAgent}
+spec: {toolErrors: result}
 ---
 apiVersion: sallyport/v1
 kind: Role
