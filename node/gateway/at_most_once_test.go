@@ -118,6 +118,7 @@ func TestAnApprovalRunsOneCallAndOnlyWithAValidToken(t *testing.T) {
 						t.Fatalf("%d requests are pending, want 1: %s", got, call.read())
 					}
 					happen(&refund{refundDesk: d})
+					synctest.Wait()
 					approveIfAsked()
 					if reply := readAll(call); !invitesRepeat(call, reply) || strings.Contains(reply, mcp.MayHaveRun) {
 						t.Errorf("the waiting call got %d %s, want a refusal at which clients get a new token", call.status.Load(), reply)

@@ -84,6 +84,7 @@ func (g *Gateway) describeCaller(in *inbound, r *http.Request) error {
 	if err := g.authenticate(in, r, strings.TrimSuffix(req.Client.URL.Path, "/")); err != nil {
 		return err
 	}
+	req.Scope = g.reachOfToken(r, req.Client.Audience)
 	caller := &req.Caller
 	description := whoAmI{
 		Agent: caller.Agent.Name, User: caller.UserID(), Groups: caller.Groups, Expires: caller.Expires,
@@ -100,6 +101,21 @@ func (g *Gateway) describeCaller(in *inbound, r *http.Request) error {
 		return err
 	}
 	return in.response.Reply(http.StatusOK, body)
+}
+
+// reachOfToken returns what a token that is valid at path can reach. Its audience may be that path alone, which the policies do not know.
+func (g *Gateway) reachOfToken(r *http.Request, path string) pipeline.Scope {
+	name, isBelow := strings.CutPrefix(path, "/mcp/")
+	if !isBelow {
+		return pipeline.Scope{}
+	}
+	if _, err := g.cfg.Authenticator.Authenticate(r.Context(), r.Header, "/mcp"); err == nil {
+		return pipeline.Scope{}
+	}
+	if set, ok := strings.CutPrefix(name, "sets/"); ok {
+		return pipeline.Scope{Toolset: set}
+	}
+	return pipeline.Scope{Upstreams: []string{name}}
 }
 
 // ListTools lists all tools of an upstream for an administrator, who needs them in order to write the first policy.

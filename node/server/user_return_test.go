@@ -55,7 +55,8 @@ func TestUserConnectsAndReturnsWithEveryKindOfToken(t *testing.T) {
 			return token.Token
 		},
 		"signed-in": func(b *browser) string {
-			token, _ := editor.redeem(n, "", editor.code(b), nil)
+			b.press(b.open(editor.address(map[string]string{"resource": publicAddress + "/mcp"})), "approve")
+			token, _ := editor.redeem(n, "", editor.answer().Get("code"), nil)
 			return token
 		},
 		"presented": func(*browser) string { return c.company.access("presented", map[string]any{"azp": name + "-app"}) },
