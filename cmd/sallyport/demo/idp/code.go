@@ -11,7 +11,7 @@ import (
 )
 
 // CodeExchange redeems an authorization code (RFC 6749, section 4.1.3; RFC 7636). It adds an ID token if the scope has openid, and a
-// refresh token if the access token is for a resource other than the provider itself.
+// refresh token if the scope has offline_access or the access token is for a resource other than the provider itself.
 func (p *Provider) CodeExchange(_ context.Context, r *op.ClientRequest[oidc.AccessTokenRequest]) (*op.Response, error) {
 	granted, ok := p.grants.redeemCode(r.Data.Code, time.Now())
 	if !ok || granted.asked.ClientID != r.Client.GetID() || granted.asked.RedirectURI != r.Data.RedirectURI {
@@ -26,16 +26,16 @@ func (p *Provider) CodeExchange(_ context.Context, r *op.ClientRequest[oidc.Acce
 	if err := granted.checkResource(r.PostForm["resource"]); err != nil {
 		return nil, err
 	}
-	return p.answer(granted, p.config.FirstLifetime, slices.Contains(asked.Scopes, oidc.ScopeOpenID))
+	return p.answer(granted, p.config.FirstLifetime)
 }
 
-// RefreshToken consumes a refresh token, and issues new access and refresh tokens.
+// RefreshToken consumes a refresh token, and issues the grant's tokens again.
 func (p *Provider) RefreshToken(_ context.Context, r *op.ClientRequest[oidc.RefreshTokenRequest]) (*op.Response, error) {
 	granted, err := p.grants.spend(r.Data.RefreshToken, r.Client.GetID(), r.PostForm["resource"], time.Now())
 	if err != nil {
 		return nil, err
 	}
-	return p.answer(granted, p.config.PersonLifetime, false)
+	return p.answer(granted, p.config.PersonLifetime)
 }
 
 // Revocation revokes a refresh token's grant (RFC 7009). Access tokens are self-contained, and stay valid until they expire.
@@ -54,7 +54,7 @@ func (g *grant) checkResource(named []string) error {
 	return nil
 }
 
-func (p *Provider) answer(granted *grant, lifetime time.Duration, identity bool) (*op.Response, error) {
+func (p *Provider) answer(granted *grant, lifetime time.Duration) (*op.Response, error) {
 	asked, now := granted.asked, time.Now()
 	// The exp claim is truncated to whole seconds, so add one second to keep the token valid for all of expires_in.
 	token, err := p.accessToken(granted.person.Subject, asked.ClientID, []string{granted.resource}, asked.Scopes, lifetime+time.Second)
@@ -64,13 +64,13 @@ func (p *Provider) answer(granted *grant, lifetime time.Duration, identity bool)
 	out := oidc.AccessTokenResponse{
 		AccessToken: token, TokenType: oidc.BearerToken, ExpiresIn: uint64(lifetime.Seconds()), Scope: asked.Scopes,
 	}
-	if identity {
+	if slices.Contains(asked.Scopes, oidc.ScopeOpenID) {
 		out.IDToken, err = p.idToken(granted, now)
 		if err != nil {
 			return nil, err
 		}
 	}
-	if granted.resource != p.issuer {
+	if granted.resource != p.issuer || slices.Contains(asked.Scopes, oidc.ScopeOfflineAccess) {
 		out.RefreshToken = p.grants.issue(granted, now)
 	}
 	return op.NewResponse(out), nil

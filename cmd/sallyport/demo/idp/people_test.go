@@ -174,6 +174,20 @@ func TestUserSignsIn(t *testing.T) {
 	p.claims(t, answer["access_token"], p.Issuer())
 }
 
+func TestOfflineAccessRenewsTheIDToken(t *testing.T) {
+	p := startPeople(t)
+	noResource := url.Values{"resource": nil}
+	code := p.code(t, "ada", url.Values{"scope": {"openid offline_access"}, "resource": nil})
+	_, first := post(t, p.Provider, p.redeem(code, noResource), nil)
+	status, renewed := post(t, p.Provider, p.refresh(first["refresh_token"], noResource), nil)
+	if status != http.StatusOK {
+		t.Fatalf("refresh = %d %v, want 200", status, renewed)
+	}
+	if claims := p.claims(t, renewed["id_token"], "gateway"); claims["sub"] != "ada" {
+		t.Errorf("claims of the renewed ID token = %v, want sub ada", claims)
+	}
+}
+
 func TestUserConsentYieldsRotatingRefreshTokens(t *testing.T) {
 	p := startPeople(t)
 	id, page := p.form(t, nil)
