@@ -25,7 +25,7 @@ func (n *connection) provisionAgent(
 		return manifest.Envelope{APIVersion: manifest.APIVersion, Kind: k, Metadata: manifest.Metadata{Name: name}}
 	}
 	resources := []manifest.Resource{
-		&manifest.Agent{Envelope: envelope(manifest.KindAgent, agent)},
+		&manifest.Agent{Envelope: envelope(manifest.KindAgent, agent), Spec: manifest.AgentSpec{ToolErrors: manifest.ToolErrorsResult}},
 		&manifest.Policy{Envelope: envelope(manifest.KindPolicy, agent+"-imported")},
 	}
 	for i, r := range resources {

@@ -17,7 +17,9 @@ spec:
 apiVersion: sallyport/v1
 kind: Agent
 metadata: {name: ChatApp}
-spec: {clients: [chat-app]} # its client id at the identity provider
+spec:
+  clients: [chat-app] # its client id at the identity provider
+  toolErrors: result
 ---
 apiVersion: sallyport/v1
 kind: Policy

@@ -93,7 +93,7 @@ spec: {roles: [support]}
 apiVersion: sallyport/v1
 kind: Agent
 metadata: {name: Assistant}
-spec: {roles: [assistants]}
+spec: {roles: [assistants], toolErrors: result}
 ---
 apiVersion: sallyport/v1
 kind: Policy

@@ -15,3 +15,4 @@ kind: Agent
 metadata: {name: finance-reports, labels: {env: prod}}
 spec:
   limits: {perMinute: 60}
+  toolErrors: result # its model can read why a call has failed
