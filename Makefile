@@ -40,7 +40,7 @@ export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: check-format nodejs test-kubernetes build-windows test-windows
+.PHONY: demo-chat check-format nodejs test-kubernetes build-windows test-windows
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -60,6 +60,13 @@ dist: ## Build archives, packages and the image for PLATFORMS in bin/dist (SIGN:
 
 demo: build ## Run the demo on loopback (ARGS=--exit ends after the tour)
 	bin/sallyport demo $(ARGS)
+
+demo-chat: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
+demo-chat: nodejs build deploy/examples/chat/node_modules/.package-lock.json ## Run the example of a chat app against the demo
+	node deploy/examples/chat/demo.mjs
+
+deploy/examples/chat/node_modules/.package-lock.json: $(addprefix deploy/examples/chat/,package.json package-lock.json) | nodejs
+	cd deploy/examples/chat && npm ci
 
 docs: ## Regenerate the reference pages in docs/ from the code
 	UPDATE_DOCS=1 go test -vet=off -run TestManualReference -count 1 ./cmd/sallyport/cli
