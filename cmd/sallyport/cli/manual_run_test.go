@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-jose/go-jose/v4/jwt"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/mcpserver"
@@ -90,16 +91,33 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 		pairs = append(pairs, name+".example:8443", n.Public, name+".example:7443", n.Cluster)
 	}
 	login := httptest.NewUnstartedServer(nil)
-	login.Config.Handler = oauthtest.New("http://"+login.Listener.Addr().String(), oauthtest.OpenID)
+	provider := oauthtest.New("http://"+login.Listener.Addr().String(), oauthtest.OpenID)
+	login.Config.Handler = provider
+	w.writeIDTokens(provider)
 	login.Start()
 	t.Cleanup(login.Close)
 	sample, a := httptest.NewServer(mcpserver.Sample()), w.machines["a"]
 	t.Cleanup(sample.Close)
+	upstream := manualUpstream(t)
 	w.loopback = strings.NewReplacer(append(pairs,
 		"127.0.0.1:8443", a.Public, "https://gateway.example", a.URL(), "https://login.example", login.URL,
-		"http://127.0.0.1:3000", sample.URL, "https://ledger.example", sample.URL, "https://crm.example", manualUpstream(t),
+		"http://127.0.0.1:3000", sample.URL, "https://ledger.example", sample.URL, "https://crm.example", upstream,
+		"https://calendar.example", upstream, "https://chat.example", "http://"+w.service,
 	)...)
 	return w
+}
+
+// writeIDTokens saves the ID tokens that a reader's own app has once two users have signed in there.
+func (w *walkthrough) writeIDTokens(provider *oauthtest.Provider) {
+	for _, user := range []string{"ada", "grace"} {
+		token := provider.Sign("JWT", jwt.Claims{
+			Issuer: provider.Issuer(), Subject: user, Audience: jwt.Audience{"CHAT-CLIENT-ID"},
+			IssuedAt: jwt.NewNumericDate(time.Now()), Expiry: jwt.NewNumericDate(time.Now().Add(time.Hour)),
+		})
+		if err := os.WriteFile(filepath.Join(w.dir, user+".jwt"), []byte(token), 0o600); err != nil {
+			w.t.Fatal(err)
+		}
+	}
 }
 
 // manualUpstream serves the tools that the manual calls, and returns its origin.

@@ -123,6 +123,7 @@ npx -y @modelcontextprotocol/inspector --cli --method tools/list \
 func nextSteps(s *screen) {
 	s.heading("Where to go next")
 	s.verbatim(`Run a node of your own             docs/quickstart.md
+Build an agent for your users      docs/build-an-agent.md
 Take over a client's servers       sallyport import --help
 Let users sign in                  docs/identity-providers.md
 Run three nodes in production      docs/cluster.md
