@@ -171,6 +171,7 @@ func (g *generator) rotateRefreshToken() Command {
 	next := sha256.Sum256(fmt.Append(nil, "token at ", g.view.index))
 	c := &RotateRefreshToken{Time: g.time, Old: next[:], New: next[:], ExpireTime: timeAt(g.view.index + 50)}
 	c.AllowsRetry = rapid.Bool().Draw(g.T, "allows retry")
+	c.KeepsSuccessors = rapid.Bool().Draw(g.T, "keeps successors")
 	c.Authorization = one(g, "authorization", 1, g.view.Authorizations(), func(a *Authorization) string { return a.ID })
 	if a, ok := g.view.Authorization(c.Authorization); ok && len(a.RefreshTokens) > 0 {
 		c.Old = rapid.SampledFrom(a.RefreshTokens).Draw(g.T, "old").Hash

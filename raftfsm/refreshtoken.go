@@ -28,6 +28,9 @@ type RotateRefreshToken struct {
 	// AllowsRetry accepts the most recently spent token even after refreshGrace, because the client may never have received the response.
 	// The tokens that were issued after it are dropped. If the retry came from a thief, the client presents one of them and gets ErrUsed.
 	AllowsRetry bool `cbor:"7,keyasint,omitempty" since:"11"`
+	// KeepsSuccessors makes a retry leave the later tokens valid. It is for clients that authenticate: their tokens are of no use to a thief,
+	// and the retry may come from one worker while another holds the successor.
+	KeepsSuccessors bool `cbor:"8,keyasint,omitempty" since:"12"`
 }
 
 const (
@@ -93,7 +96,7 @@ func (c *RotateRefreshToken) rotateWithRetry(tokens []RefreshToken, presented in
 	if isRetry && otherSpentTime >= token.SpentTime {
 		return nil, ErrUsed
 	}
-	if isRetry {
+	if isRetry && !c.KeepsSuccessors {
 		tokens = tokens[:presented+1]
 	}
 	limit := maxBurstTokens

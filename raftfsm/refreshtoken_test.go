@@ -12,8 +12,9 @@ import (
 // rotation presents refresh tokens of the authorization au-ann. Tokens are numbered in the order of their issue, and the first is 0.
 type rotation struct {
 	*replica
-	now    int64
-	issued int
+	now             int64
+	issued          int
+	keepsSuccessors bool
 }
 
 func newRotation(t testing.TB) *rotation { return &rotation{replica: fuzzed(t), now: 100} }
@@ -31,7 +32,7 @@ func (r *rotation) present(token int) (int, error) {
 	r.issued++
 	return r.issued, r.do(&RotateRefreshToken{
 		Time: r.now, Authorization: "au-ann", Old: numberedHash(token), New: numberedHash(r.issued), ExpireTime: 1 << 50,
-		Family: []byte("family"), AllowsRetry: true,
+		Family: []byte("family"), AllowsRetry: true, KeepsSuccessors: r.keepsSuccessors,
 	})
 }
 
@@ -74,6 +75,20 @@ func TestSpentRefreshTokensAreAcceptedOnlyAsRetries(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestRetryCanKeepTheSuccessors(t *testing.T) {
+	r := newRotation(t)
+	r.keepsSuccessors = true
+	for i, step := range []struct {
+		token int
+		want  error
+	}{{0, nil}, {0, nil}, {1, nil}, {2, nil}, {0, ErrUsed}} {
+		if _, err := r.present(step.token); !errors.Is(err, step.want) {
+			t.Fatalf("step %d, with token %d: %v, want %v", i+1, step.token, err, step.want)
+		}
+		r.now += 2 * refreshGrace
 	}
 }
 
