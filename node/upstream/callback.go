@@ -203,7 +203,7 @@ func (m *Manager) connectCommand(f *raftfsm.Flow, u *raftfsm.Upstream, got token
 		old, _ := m.store.Read().Credential(c.ID)
 		c.Refused = refusedScopes(old, missing(got.Scopes, f.Scopes))
 	}
-	c.ExpireTime, c.RefreshTime = refresh.Times(m.now(), got.Expiry)
+	c.ExpireTime, c.RefreshTime = refresh.TimesFor(&c, m.now(), got.Expiry, got.RefreshExpiry)
 	return m.sealConnection(
 		&raftfsm.ConnectCredential{Time: m.now().UnixMilli(), Flow: f.ID, Attempt: f.Attempt.ID, Credential: c}, got.AccessToken,
 		got.RefreshToken,

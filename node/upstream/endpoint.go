@@ -110,7 +110,10 @@ func (e endpoint) Refresh(ctx context.Context, c *raftfsm.Credential, refreshTok
 	if err == nil {
 		e.recordTokenResult(u, nil)
 		e.refusedClients.accepted(clientKey{c.Issuer, c.ClientID})
-		return refresh.Tokens{Access: got.AccessToken, Refresh: got.RefreshToken, Scope: strings.Join(got.Scopes, " "), Expires: got.Expiry}, nil
+		return refresh.Tokens{
+			Access: got.AccessToken, Refresh: got.RefreshToken, Scope: strings.Join(got.Scopes, " "),
+			Expires: got.Expiry, RefreshExpires: got.RefreshExpiry,
+		}, nil
 	}
 	if left, ok := e.salvage(c, err); ok {
 		return left, nil

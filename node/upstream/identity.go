@@ -79,6 +79,7 @@ type SignIn struct {
 	Tokens                  IdentityTokens
 	Refresh                 crypto.Secret // the refresh token; empty if the provider issued none
 	Expires                 time.Time     // when the access token expires; zero if unknown
+	RefreshExpires          time.Time     // when the refresh token expires; zero if unknown
 	Scope                   string        // the granted scope, empty if unknown
 }
 
@@ -110,7 +111,7 @@ func (m *Manager) Identity(s SignIn) (*SealedIdentity, error) {
 	}
 	c.ID = raftfsm.CredentialID(c.Upstream, c.Subject)
 	c.Generation = view.NextGeneration(c.ID)
-	c.ExpireTime, c.RefreshTime = refresh.TimesFor(&c, m.now(), s.Tokens.Expires(s.Expires))
+	c.ExpireTime, c.RefreshTime = refresh.TimesFor(&c, m.now(), s.Tokens.Expires(s.Expires), s.RefreshExpires)
 	if s.Refresh.Empty() {
 		s.Refresh = reusableRefreshToken(view, endpoint{m}, &c)
 	}
@@ -229,7 +230,9 @@ func (e endpoint) refreshIdentity(
 	if err != nil {
 		return refresh.Tokens{}, &refresh.Failure{Reason: "the new tokens cannot be encoded"}
 	}
-	return refresh.Tokens{Access: text, Refresh: got.RefreshToken, Scope: c.Scope, Expires: tokens.Expires(got.Expiry)}, nil
+	return refresh.Tokens{
+		Access: text, Refresh: got.RefreshToken, Scope: c.Scope, Expires: tokens.Expires(got.Expiry), RefreshExpires: got.RefreshExpiry,
+	}, nil
 }
 
 func openSignIn(view raftfsm.View, keys sealing, c *raftfsm.Credential) (stored identityText, err error) {

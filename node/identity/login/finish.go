@@ -168,6 +168,7 @@ func (l *Login) exchange(ctx context.Context, record *raftfsm.IdentityProvider, 
 		Provider: record, TokenURL: p.Endpoint().TokenURL, RevocationURL: p.revocation, ID: crypto.SecretString(token), Expires: got.Expiry,
 		Access: crypto.SecretString(got.AccessToken), Refresh: crypto.SecretString(got.RefreshToken),
 	}
+	g.RefreshExpires = oauthmeta.RefreshExpiry(time.Now(), func(name string) string { return fmt.Sprint(got.Extra(name)) })
 	g.Scope, _ = got.Extra("scope").(string)
 	if got.ExpiresIn < 0 { // a negative lifetime is treated as unknown
 		g.Expires = time.Time{}

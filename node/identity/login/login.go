@@ -66,10 +66,10 @@ type Granted struct {
 	User                    string
 	Provider                *raftfsm.IdentityProvider
 	TokenURL, RevocationURL string
-	// Access and Refresh may be empty. Expires is the expiry of Access, or zero if it is unknown.
-	Access, ID, Refresh crypto.Secret
-	Expires             time.Time
-	Scope               string // empty if the token response has none
+	// Access and Refresh may be empty. Expires and RefreshExpires are their expiries, or zero if they are unknown.
+	Access, ID, Refresh     crypto.Secret
+	Expires, RefreshExpires time.Time
+	Scope                   string // empty if the token response has none
 }
 
 // SealedTokens holds the tokens of a sign-in in encrypted form. Its fields are copied to those of the same names in raftfsm.PutSession.

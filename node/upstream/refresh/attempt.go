@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	rand2 "math/rand/v2"
 	"strings"
 	"time"
 
@@ -242,7 +241,7 @@ func (a *attempt) succeed(ctx context.Context, c *raftfsm.Credential, t Tokens, 
 	if renewed.Scope == "" {
 		renewed.Scope = c.Scope // RFC 6749 section 5.1: an omitted scope is the requested one
 	}
-	renewed.ExpireTime, renewed.RefreshTime = TimesFor(c, time.Now(), t.Expires)
+	renewed.ExpireTime, renewed.RefreshTime = TimesFor(c, time.Now(), t.Expires, t.RefreshExpires)
 	done := a.outcome(raftfsm.RefreshRenewed, "")
 	done.Renewed = &renewed
 	a.finish(ctx, done)
@@ -285,37 +284,4 @@ func (a *attempt) kept(c *raftfsm.Credential, problem string, retryAfter time.Du
 func retryTime(c *raftfsm.Credential, retryAfter time.Duration) int64 {
 	delay := retry.Delay(1500*time.Millisecond, 450*time.Second, int(c.Failures)+1)
 	return time.Now().Add(max(delay, retryAfter)).UnixMilli()
-}
-
-// assumedLifetime decides when to refresh a token whose server states no lifetime.
-const assumedLifetime = time.Hour
-
-// Times returns when a token that was obtained now expires and when to refresh it, in Unix milliseconds. expires is zero if the server did
-// not say. The refresh comes at a random point between 70% and 80% of the lifetime, so that tokens obtained together are not refreshed
-// together, and never within the next second.
-func Times(now, expires time.Time) (expireTime, refreshTime int64) {
-	life := assumedLifetime
-	if !expires.IsZero() {
-		life, expireTime = max(expires.Sub(now), time.Millisecond), expires.UnixMilli()
-	}
-	early := life/5 + rand2.N(life/10+1)
-	return expireTime, now.Add(max(life-early, time.Second)).UnixMilli()
-}
-
-// sessionRefreshInterval keeps a sign-in alive whose refresh token ends with the user's session. Keycloak ends one after 30 idle minutes.
-const sessionRefreshInterval = 20 * time.Minute
-
-// TimesFor returns a token's expiry and refresh times like Times, but refreshes a user's sign-in at a fixed interval. Tokens that last
-// longer must not delay the check that the user still has an account. Tokens that expire sooner are refreshed when a call needs them.
-func TimesFor(c *raftfsm.Credential, now, expires time.Time) (expireTime, refreshTime int64) {
-	expireTime, refreshTime = Times(now, expires)
-	if !c.IsIdentity() {
-		return expireTime, refreshTime
-	}
-	after := func(interval time.Duration) int64 { return now.Add(interval - rand2.N(interval/10)).UnixMilli() }
-	checkTime := after(raftfsm.SignInCheckInterval)
-	if c.Scope == raftfsm.ScopeOffline {
-		return expireTime, checkTime
-	}
-	return expireTime, min(max(refreshTime, after(sessionRefreshInterval)), checkTime)
 }

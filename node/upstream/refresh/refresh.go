@@ -6,7 +6,7 @@
 //
 // schedule.go decides which credentials to refresh, queue.go paces the attempts, and breaker.go holds them back while a token endpoint
 // fails, judging by probe.go and census.go. attempt.go makes one attempt, delivery.go commits its outcome, and uncertain.go retries where
-// the provider's reuse rule allows.
+// the provider's reuse rule allows. times.go decides when new tokens are due.
 package refresh
 
 import (
@@ -79,7 +79,8 @@ type Tokens struct {
 	// Refresh is empty if the response had none. The old refresh token then stays if the provider's profile says so.
 	Refresh crypto.Secret
 	Scope   string
-	Expires time.Time // zero if the server did not say
+	// Expires and RefreshExpires are when Access and the refresh token expire. Each is zero if the server did not say.
+	Expires, RefreshExpires time.Time
 }
 
 // Failure describes a request that returned no tokens. The zero value means that the outcome is unknown.

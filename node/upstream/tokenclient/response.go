@@ -3,22 +3,19 @@ package tokenclient
 import (
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 )
 
 const (
 	maxTokenBytes = 16 << 10
 	maxScopeBytes = 32 << 10
-	// maxLifetime caps the lifetime that a server states for a token.
-	maxLifetime = 10 * 365 * 24 * time.Hour
 )
 
 // Response is a successful token response.
@@ -35,7 +32,8 @@ type Response struct {
 	// Scopes are the granted scopes, which may be fewer than requested. ScopeGiven is false if the server omitted them.
 	Scopes     []string
 	ScopeGiven bool
-	// Expiry and RefreshExpiry are counted from just before the request was sent. Zero means unknown.
+	// Expiry and RefreshExpiry are counted from just before the request was sent. Zero means unknown. Without a new refresh
+	// token, RefreshExpiry is that of the old one.
 	Expiry, RefreshExpiry time.Time
 }
 
@@ -104,12 +102,14 @@ func (r Request) tokens(m members, began time.Time) (a Response, err error) {
 		return Response{}, err
 	}
 	a.ScopeGiven = len(a.Scopes) > 0
-	if d := m.lifetime("expires_in"); d > 0 {
+	scalar := func(name string) string {
+		text, _ := m.scalar(name)
+		return text
+	}
+	if d := oauthmeta.Lifetime(scalar("expires_in")); d > 0 {
 		a.Expiry = began.Add(d)
 	}
-	if d := m.lifetime("refresh_token_expires_in", "refresh_expires_in"); d > 0 && !a.RefreshToken.Empty() {
-		a.RefreshExpiry = began.Add(d)
-	}
+	a.RefreshExpiry = oauthmeta.RefreshExpiry(began, scalar)
 	return a, nil
 }
 
@@ -162,19 +162,6 @@ func (f *fields) text(name string, limit int) string {
 
 func (f *fields) token(name string) crypto.Secret {
 	return crypto.SecretString(f.text(name, maxTokenBytes))
-}
-
-// lifetime returns the first of the named fields that holds a positive number of seconds, as a number or a string. It returns 0 if there is
-// none. Keycloak sends 0 for tokens that never expire.
-func (m members) lifetime(names ...string) time.Duration {
-	for _, name := range names {
-		text, _ := m.scalar(name)
-		seconds, err := strconv.ParseFloat(text, 64)
-		if err == nil && seconds > 0 && !math.IsInf(seconds, 0) {
-			return time.Duration(min(seconds, maxLifetime.Seconds()) * float64(time.Second))
-		}
-	}
-	return 0
 }
 
 // scopes returns the granted scopes. An empty field counts as omitted, because a scope cannot be empty (RFC 6749 section 3.3).

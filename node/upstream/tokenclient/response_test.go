@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 )
 
@@ -59,8 +60,8 @@ func TestTokenResponsesAreParsed(t *testing.T) {
 		"expires_in as string":       {got: with(`,"expires_in":"3600"`), want: want{access: "at-1", expiry: time.Hour}},
 		"expires_in as fraction":     {got: with(`,"expires_in":1.5`), want: want{access: "at-1", expiry: 1500 * time.Millisecond}},
 		"expires_in with exponent":   {got: with(`,"expires_in":3.6e3`), want: want{access: "at-1", expiry: time.Hour}},
-		"huge lifetime":              {got: with(`,"expires_in":1e300`), want: want{access: "at-1", expiry: maxLifetime}},
-		"lifetime beyond an integer": {got: with(`,"expires_in":99999999999999999999`), want: want{access: "at-1", expiry: maxLifetime}},
+		"huge lifetime":              {got: with(`,"expires_in":1e300`), want: want{access: "at-1", expiry: oauthmeta.MaxLifetime}},
+		"beyond an integer":          {got: with(`,"expires_in":99999999999999999999`), want: want{access: "at-1", expiry: oauthmeta.MaxLifetime}},
 		"negative lifetime":          {got: with(`,"expires_in":-1`), want: want{access: "at-1"}},
 		"no lifetime at all":         {got: with(`,"expires_in":0`), want: want{access: "at-1"}},
 		"lifetime in words":          {got: with(`,"expires_in":"soon"`), want: want{access: "at-1"}},
@@ -72,7 +73,7 @@ func TestTokenResponsesAreParsed(t *testing.T) {
 		"lifetime as true":           {got: with(`,"expires_in":true`), want: want{access: "at-1"}},
 		"a lifetime of 60 days":      {got: with(`,"expires_in":5184000`), want: want{access: "at-1", expiry: 60 * 24 * time.Hour}},
 		"no new refresh token": {got: with(`,"expires_in":60,"refresh_token_expires_in":60`), want: want{
-			access: "at-1", expiry: time.Minute,
+			access: "at-1", expiry: time.Minute, refreshEnd: time.Minute,
 		}},
 		"refresh_token null":        {got: with(`,"refresh_token":null`), want: want{access: "at-1"}},
 		"refresh_token empty":       {got: with(`,"refresh_token":""`), want: want{access: "at-1"}},
@@ -94,7 +95,7 @@ func TestTokenResponsesAreParsed(t *testing.T) {
 		}},
 		"huge end of the refresh token": {
 			got:  with(`,"refresh_token":"rt-2","refresh_token_expires_in":1e12`),
-			want: want{access: "at-1", refresh: "rt-2", refreshEnd: maxLifetime},
+			want: want{access: "at-1", refresh: "rt-2", refreshEnd: oauthmeta.MaxLifetime},
 		},
 		"other members":          {got: with(`,"x":{"y":[1,2]},"ok":true,"error":"","Access_Token":"no"`), want: want{access: "at-1"}},
 		"no token type":          {got: jsonReply(`{"access_token":"at-1"}`), want: want{access: "at-1"}},
@@ -410,8 +411,8 @@ func FuzzRead(f *testing.F) {
 			if status/100 != 2 || checkAccessToken(a.AccessToken.Expose()) != nil {
 				t.Errorf("accepted status %d with the token %q, want 2xx and a valid token", status, a.AccessToken.ExposeString())
 			}
-			if d := lasts(a.Expiry); d < 0 || d > maxLifetime {
-				t.Errorf("lifetime = %s, want 0 to maxLifetime", d)
+			if d := lasts(a.Expiry); d < 0 || d > oauthmeta.MaxLifetime {
+				t.Errorf("lifetime = %s, want 0 to ten years", d)
 			}
 			if slices.Contains(a.Scopes, "") || a.ScopeGiven != (len(a.Scopes) > 0) {
 				t.Errorf("scopes = %q with ScopeGiven = %v, want them consistent and no empty scope", a.Scopes, a.ScopeGiven)

@@ -1,0 +1,76 @@
+package refresh
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestRefreshIsDueBeforeTheRefreshTokenExpires(t *testing.T) {
+	now := time.UnixMilli(1e12)
+	account := func(age time.Duration) *raftfsm.Credential {
+		return &raftfsm.Credential{Upstream: upstreamName, ObtainTime: now.Add(-age).UnixMilli()}
+	}
+	signIn := &raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp"), Scope: raftfsm.ScopeOffline}
+	for name, c := range map[string]struct {
+		credential            *raftfsm.Credential
+		refreshLife, from, to time.Duration
+	}{
+		"a new account":          {&raftfsm.Credential{Upstream: upstreamName}, 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
+		"a sign-in":              {signIn, 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
+		"an extended grant":      {account(8 * time.Minute), 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
+		"a fixed end":            {account(8 * time.Minute), 2 * time.Minute, 42 * time.Minute, 48 * time.Minute},
+		"a long lifetime":        {account(time.Hour), 24 * time.Hour, 42 * time.Minute, 48 * time.Minute},
+		"too short for any help": {account(0), time.Second, 42 * time.Minute, 48 * time.Minute},
+	} {
+		expireTime, refreshTime := TimesFor(c.credential, now, now.Add(time.Hour), now.Add(c.refreshLife))
+		if after := time.UnixMilli(refreshTime).Sub(now); after < c.from || after > c.to || expireTime != now.Add(time.Hour).UnixMilli() {
+			t.Errorf("%s: refresh after %s and expiry at %d, want %s to %s and the access token's expiry", name, after, expireTime, c.from, c.to)
+		}
+	}
+}
+
+// expiringServer issues access tokens for a day, and refresh tokens that expire at nextEnd.
+type expiringServer struct {
+	*server
+	nextEnd func() time.Time
+}
+
+func (s expiringServer) Refresh(ctx context.Context, c *raftfsm.Credential, token crypto.Secret) (Tokens, *Failure) {
+	got, failure := s.server.Refresh(ctx, c, token)
+	got.Expires, got.RefreshExpires = time.Now().Add(24*time.Hour), s.nextEnd()
+	return got, failure
+}
+
+func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
+	const lifetime = 100 * time.Second
+	for name, c := range map[string]struct {
+		isFixed     bool
+		least, most int
+	}{"each refresh extends it": {false, 8, 9}, "its end is fixed": {true, 3, 3}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w, start := newWorld(t), time.Now()
+				r := w.process("one", nil)
+				r.Endpoint = expiringServer{w.server, func() time.Time {
+					if c.isFixed {
+						return start.Add(lifetime)
+					}
+					return time.Now().Add(lifetime)
+				}}
+				w.attempt(r) // the account was connected long ago, so only the second response can tell the lifetime
+				w.attempt(r)
+				w.lead(r)
+				time.Sleep(5 * lifetime)
+				sent, _ := w.counts()
+				if got := w.credential(); sent < c.least || sent > c.most || got.Failures > 0 {
+					t.Errorf("sent %d refresh tokens with %d failures, want %d to %d and none", sent, got.Failures, c.least, c.most)
+				}
+			})
+		})
+	}
+}
