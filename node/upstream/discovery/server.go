@@ -106,6 +106,7 @@ func serverMetadataURLs(issuer string) []string {
 	}
 	return []string{
 		base + oauthmeta.ServerPath + "/" + path, base + oauthmeta.OpenIDPath + "/" + path, base + "/" + path + oauthmeta.OpenIDPath,
+		base + "/" + path + oauthmeta.ServerPath, // no specification has this one, but some servers append both well-known paths
 	}
 }
 

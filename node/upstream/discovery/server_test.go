@@ -42,9 +42,12 @@ func TestServerMetadataURLsAreTriedInOrder(t *testing.T) {
 			false,
 		},
 		"path with slash": {"/t/", map[string]string{oauth + "/t": document(s.URL + "/t/")}, []string{oauth + "/t"}, false},
-		"nowhere":         {"/t", nil, []string{oauth + "/t", openID + "/t", "/t" + openID}, true},
+		"nowhere":         {"/t", nil, []string{oauth + "/t", openID + "/t", "/t" + openID, "/t" + oauth}, true},
 		"only of the root": {
-			"/t", map[string]string{oauth: document(s.URL + "/t")}, []string{oauth + "/t", openID + "/t", "/t" + openID}, true,
+			"/t", map[string]string{oauth: document(s.URL + "/t")}, []string{oauth + "/t", openID + "/t", "/t" + openID, "/t" + oauth}, true,
+		},
+		"fourth with path": {
+			"/t", map[string]string{"/t" + oauth: document(s.URL + "/t")}, []string{oauth + "/t", openID + "/t", "/t" + openID, "/t" + oauth}, false,
 		},
 		"of another, then own": {
 			"", map[string]string{oauth: document("https://evil.example"), openID: document(s.URL)}, []string{oauth, openID}, false,
