@@ -148,7 +148,10 @@ func (s *Server) BodyLimit(r *http.Request) int64 {
 // authenticate checks the bearer token against the named identity provider. An unknown name takes as long as a wrong token, so timing does
 // not reveal which providers exist.
 func (s *Server) authenticate(r *http.Request, name string) (*raftfsm.IdentityProvider, bool) {
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	token := r.Header.Get("Authorization") // Okta's header authentication can send the token without a scheme
+	if scheme, rest, _ := strings.Cut(token, " "); strings.EqualFold(scheme, "Bearer") {
+		token = rest
+	}
 	sum := sha256.Sum256([]byte(strings.TrimSpace(token)))
 	want := make([]byte, len(sum))
 	idp, known := s.store.Read().IdentityProvider(name)
@@ -156,5 +159,5 @@ func (s *Server) authenticate(r *http.Request, name string) (*raftfsm.IdentityPr
 		want = idp.ProvisioningHash
 	}
 	same := subtle.ConstantTimeCompare(sum[:], want) == 1
-	return idp, same && known && strings.EqualFold(scheme, "Bearer")
+	return idp, same && known
 }

@@ -30,7 +30,8 @@ func TestUnauthenticatedRequestsAreRefusedWithoutDetail(t *testing.T) {
 		{"corp", "Bearer "},
 		{"corp", "Bearer wrong"},
 		{"corp", "Basic " + token},
-		{"corp", token},
+		{"corp", "wrong"},
+		{"unprovisioned", ""},
 		{"nobody", "Bearer " + token},
 		{"unprovisioned", "Bearer " + token},
 		{"unprovisioned", "Bearer "},
@@ -48,7 +49,13 @@ func TestUnauthenticatedRequestsAreRefusedWithoutDetail(t *testing.T) {
 	if len(answers) != 1 {
 		t.Errorf("the refusals differ and so reveal their cause: %v", answers)
 	}
-	f.want(http.StatusOK, "GET", "/Users", "", "Authorization", "bearer "+token)
+}
+
+func TestTokenIsAcceptedWithOrWithoutTheScheme(t *testing.T) {
+	f := newFixture(t)
+	for _, header := range []string{"bearer " + token, token} {
+		f.want(http.StatusOK, "GET", "/Users", "", "Authorization", header)
+	}
 }
 
 func TestProvidersAreIsolated(t *testing.T) {
