@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -31,6 +32,9 @@ func TestMetadataReflectsTheSettings(t *testing.T) {
 	if m["issuer"] != base || m["token_endpoint"] != base+"/oauth/token" || m["client_id_metadata_document_supported"] != true ||
 		m["registration_endpoint"] != nil {
 		t.Errorf("metadata = %v, want the issuer, the token endpoint, client documents and no registration", m)
+	}
+	if scopes, _ := m["scopes_supported"].([]any); !slices.Contains(scopes, any("offline_access")) {
+		t.Errorf("scopes_supported = %v, want offline_access among them", scopes)
 	}
 	f.settings(func(s *raftfsm.Settings) { s.Registration = true })
 	if !strings.Contains(f.get(PathMetadata).Body.String(), base+"/oauth/register") {

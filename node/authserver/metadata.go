@@ -15,7 +15,8 @@ const (
 	grantAssertion   = "urn:ietf:params:oauth:grant-type:jwt-bearer"     // a JWT as the grant (RFC 7523)
 )
 
-// metadata serves the authorization server metadata (RFC 8414).
+// metadata serves the authorization server metadata (RFC 8414). A refresh token comes with every code, but some clients use it only if
+// offline_access is among the scopes.
 func (s *Server) metadata(w http.ResponseWriter, _ *http.Request) {
 	view := s.store.Read()
 	base, _ := issuer(view)
@@ -26,7 +27,7 @@ func (s *Server) metadata(w http.ResponseWriter, _ *http.Request) {
 		"token_endpoint":                        base + PathToken,
 		"revocation_endpoint":                   base + PathRevoke,
 		"jwks_uri":                              base + PathKeys,
-		"scopes_supported":                      Scopes(),
+		"scopes_supported":                      append(Scopes(), raftfsm.ScopeOffline),
 		"response_types_supported":              []string{"code"},
 		"response_modes_supported":              []string{"query"},
 		"grant_types_supported":                 []string{grantCode, grantRefresh, grantCredentials, grantExchange, grantAssertion},
