@@ -20,7 +20,7 @@ func withRegistration(t *testing.T) *fixture {
 	return f
 }
 
-// registered registers a client, and returns the parameter that names it.
+// registered registers a client, and returns the parameters that name and authenticate it.
 func (f *fixture) registered(metadata string) map[string]string {
 	f.t.Helper()
 	got := f.register(metadata)
@@ -28,7 +28,11 @@ func (f *fixture) registered(metadata string) map[string]string {
 	if err := json.Unmarshal(got.Body.Bytes(), &n); err != nil || got.ResponseRecorder.Code != http.StatusCreated {
 		f.t.Errorf("registration = %d %s, want 201", got.ResponseRecorder.Code, got.Body)
 	}
-	return map[string]string{"client_id": n.ID}
+	client := map[string]string{"client_id": n.ID}
+	if n.Secret != "" {
+		client["client_secret"] = n.Secret
+	}
+	return client
 }
 
 func (f *fixture) isKnown(client map[string]string) bool {

@@ -135,6 +135,20 @@ func TestRefreshReplayRevokesTheAuthorization(t *testing.T) {
 	f.renew(next, nil).wants(t, invalidGrant)
 }
 
+func TestStaleWorkerOfAnAuthenticatedClientLeavesTheOthersSignedIn(t *testing.T) {
+	f := withRegistration(t)
+	f.state.RaiseLevel()
+	client := f.registered(strings.Replace(publicClient, `"none"`, `"client_secret_post"`, 1))
+	stale := f.redeem(f.approve(map[string]string{"client_id": client["client_id"]}), client).wants(t, "").RefreshToken
+	newest := f.renew(stale, client).wants(t, "").RefreshToken
+	// While its successor is unused, the stale token looks like the retry after a lost response.
+	for _, want := range []string{"", invalidGrant} {
+		f.wait(time.Minute)
+		f.renew(stale, client).wants(t, want)
+		newest = f.renew(newest, client).wants(t, "").RefreshToken
+	}
+}
+
 func TestRefreshIsRepeatedAfterALostResponse(t *testing.T) {
 	f := newFixture(t)
 	held := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken

@@ -32,9 +32,13 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	rotate := &raftfsm.RotateRefreshToken{
 		Time: now.UnixMilli(), Authorization: id, Old: hashOf(old), New: hashOf(next), Family: hashOf(family),
 		ExpireTime: now.Add(authorizationIdleTimeout).UnixMilli(), AllowsRetry: true,
+		KeepsSuccessors: r.client.authenticated && r.view.UsesLevel(raftfsm.RecoveryLevel),
 	}
 	_, err = s.store.Apply(ctx, rotate)
 	switch {
+	// A thief could not use this client's token without its secret or key, so the token is from a worker that has missed a rotation.
+	case errors.Is(err, raftfsm.ErrUsed) && r.client.authenticated:
+		return nil, refuse(invalidGrant, "The refresh token has been replaced: use the newest one, or have the user sign in again").withCause(err)
 	case errors.Is(err, raftfsm.ErrUsed):
 		s.revokeAfterReplay(ctx, id, "a refresh token was presented after another had replaced it")
 		return nil, refuse(
