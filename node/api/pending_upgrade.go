@@ -22,6 +22,8 @@ var featuresOfLevel = []string{
 	"the return to an agent's app",
 	"the former names of groups",
 	"new addresses at a refresh",
+	"shorter access tokens",
+	"refresh tokens that outlast a stale worker",
 	"the suspension of users",
 	"accounts that outlast a password change or a deactivation",
 	"blocks that outlast a deletion or a new user claim",

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +36,8 @@ type AccessToken struct {
 	ID string
 	// Agent is the caller. User is the user it acts for, or empty.
 	Agent, User string
-	Client      string
+	// Client is the id of the OAuth client. In a parsed token, it may be the result of shortClientID.
+	Client string
 	// Authorization, GatewayToken and Session are the ids of the records that the token derives from, if any. Revoking one of them revokes the
 	// token. The restrictions of the gateway token apply too.
 	Authorization, GatewayToken, Session string
@@ -73,7 +75,30 @@ type accessClaims struct {
 	Client string      `json:"client_id"`
 	Scope  string      `json:"scope"`
 	Act    *actorClaim `json:"act,omitempty"`
-	Own    ownClaims   `json:"sallyport"`
+	privateClaims
+}
+
+// privateClaims has one of two forms of the claims that only the gateway reads.
+type privateClaims struct {
+	Own     ownClaims      `json:"sallyport,omitzero"`
+	Compact *compactClaims `json:"authz,omitempty"`
+}
+
+// compactClaims replace ownClaims in the token of an authorization, whose subject is its user. Desktop clients keep their id and tokens
+// in one Windows credential, which holds 1,280 characters. Nodes below level 12 find no agent in such a token, and refuse it.
+type compactClaims struct {
+	Authorization string `json:"id"`
+	Agent         string `json:"agent"`
+	Session       string `json:"sid,omitempty"`
+	Index         uint64 `json:"idx"`
+}
+
+// expand returns the claims of either form. subject is the token's sub claim.
+func (p privateClaims) expand(subject string) ownClaims {
+	if c := p.Compact; c != nil {
+		return ownClaims{Agent: c.Agent, User: subject, Authorization: c.Authorization, Session: c.Session, Index: c.Index}
+	}
+	return p.Own
 }
 
 // actorClaim is the "act" claim (RFC 8693 section 4.1).
@@ -103,17 +128,24 @@ func (s *Server) sign(ctx context.Context, view raftfsm.View, t *AccessToken) (s
 	for _, agent := range slices.Backward(t.Act) {
 		act = &actorClaim{Subject: agent, Act: act}
 	}
-	payload, err := json.Marshal(accessClaims{
+	claims := accessClaims{
 		Claims: jwt.Claims{
 			Issuer: base, Subject: subject, Audience: jwt.Audience{t.Audience}, ID: rand.Text(),
 			Expiry: jwt.NewNumericDate(t.Expires), IssuedAt: jwt.NewNumericDate(t.Issued),
 		},
 		Client: t.Client, Scope: strings.Join(t.Scopes, " "), Act: act,
-		Own: ownClaims{
-			Agent: t.Agent, User: t.User, Authorization: t.Authorization, GatewayToken: t.GatewayToken, Session: t.Session, Origins: t.Origins,
-			Index: t.Index, GrantExpires: jwt.NewNumericDate(t.GrantExpires), ProviderToken: t.ProviderToken, Traded: t.Traded,
-		},
-	})
+	}
+	claims.Own = ownClaims{
+		Agent: t.Agent, User: t.User, Authorization: t.Authorization, GatewayToken: t.GatewayToken, Session: t.Session, Origins: t.Origins,
+		Index: t.Index, GrantExpires: jwt.NewNumericDate(t.GrantExpires), ProviderToken: t.ProviderToken, Traded: t.Traded,
+	}
+	// The comparison keeps the compact form from dropping a claim, also one that is added later.
+	compact := privateClaims{Compact: &compactClaims{Authorization: t.Authorization, Agent: t.Agent, Session: t.Session, Index: t.Index}}
+	if t.Authorization != "" && view.UsesLevel(raftfsm.RecoveryLevel) && reflect.DeepEqual(compact.expand(subject), claims.Own) {
+		claims.privateClaims = compact
+		claims.Client = shortClientID(t.Client)
+	}
+	payload, err := json.Marshal(claims)
 	if err != nil {
 		return "", fmt.Errorf("encode an access token: %w", err)
 	}
@@ -164,11 +196,12 @@ func (s *Server) Parse(raw string) (*AccessToken, error) {
 	if c.Issuer != base || len(c.Audience) != 1 {
 		return nil, fmt.Errorf("%w: the issuer does not match, possibly because publicURL has changed", ErrToken)
 	}
+	own := c.expand(c.Subject)
 	t := &AccessToken{
-		ID: c.ID, Agent: c.Own.Agent, User: c.Own.User, Client: c.Client,
-		Authorization: c.Own.Authorization, GatewayToken: c.Own.GatewayToken, Session: c.Own.Session, Origins: c.Own.Origins, Index: c.Own.Index,
+		ID: c.ID, Agent: own.Agent, User: own.User, Client: c.Client,
+		Authorization: own.Authorization, GatewayToken: own.GatewayToken, Session: own.Session, Origins: own.Origins, Index: own.Index,
 		Audience: c.Audience[0], Scopes: strings.Fields(c.Scope), Issued: c.IssuedAt.Time(), Expires: c.Expiry.Time(),
-		GrantExpires: c.Own.GrantExpires.Time(), ProviderToken: c.Own.ProviderToken, Traded: c.Own.Traded, key: record.ID,
+		GrantExpires: own.GrantExpires.Time(), ProviderToken: own.ProviderToken, Traded: own.Traded, key: record.ID,
 	}
 	if !t.HasValidKey(view) {
 		return nil, fmt.Errorf("%w: the signing key has been replaced", ErrToken)

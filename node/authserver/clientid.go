@@ -73,6 +73,14 @@ func decodeClientID(key crypto.Secret, id string) (clientMetadata, error) {
 	return m, nil
 }
 
+// shortClientID returns the name of a client in a compact access token. The MAC of an id that carries metadata identifies the client too.
+func shortClientID(id string) string {
+	if _, mac, ok := strings.Cut(id, "."); ok && strings.HasPrefix(id, clientIDPrefix) {
+		return clientIDPrefix + mac
+	}
+	return id
+}
+
 func clientIDMAC(key crypto.Secret, content string) string {
 	mac := hmac.New(sha256.New, key.Expose())
 	mac.Write([]byte(content))

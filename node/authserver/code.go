@@ -2,6 +2,7 @@ package authserver
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/base64"
@@ -31,7 +32,7 @@ func (s *Server) redeemCode(ctx context.Context, r *tokenRequest) (*tokenRespons
 		return nil, err
 	}
 	now, authorization := s.now(), code.Authorization.ID
-	family := randomText()
+	family := rand.Text()
 	refresh := newRefreshToken(authorization, family)
 	_, err = s.store.Apply(ctx, &raftfsm.TakeCode{
 		Time: now.UnixMilli(), ID: id, RefreshHash: hashOf(refresh), Family: hashOf(family),
@@ -122,9 +123,9 @@ func (s *Server) revokeAfterReplay(ctx context.Context, authorization, reason st
 const refreshPrefix = "spr_"
 
 // newRefreshToken returns a refresh token that contains its authorization's id. family is a secret shared by all refresh tokens of that
-// authorization. It lets the server detect the replay of a token whose hash is no longer stored.
+// authorization. It lets the server detect the replay of a token whose hash is no longer stored. Each random part has 130 bits.
 func newRefreshToken(authorization, family string) string {
-	return refreshPrefix + authorization + "_" + family + "." + randomText()
+	return refreshPrefix + authorization + "_" + family + "." + rand.Text()
 }
 
 // familyOf extracts the family secret from a refresh token.

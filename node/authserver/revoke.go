@@ -46,7 +46,7 @@ func (s *Server) authorizationToRevoke(view raftfsm.View, c *client, token strin
 	}
 	t, err := s.Verify(token)
 	switch {
-	case err != nil || t.Client != c.id:
+	case err != nil || shortClientID(t.Client) != shortClientID(c.id):
 		return "", nil
 	case t.Authorization == "":
 		return "", refuse(unsupportedTokenType, "This access token cannot be revoked individually, and stays valid until it expires. "+

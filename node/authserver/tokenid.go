@@ -38,12 +38,13 @@ func AuditID(token string) string {
 		return ""
 	}
 	var claims struct {
-		ID  string    `json:"jti"`
-		Own ownClaims `json:"sallyport"`
+		ID string `json:"jti"`
+		privateClaims
 	}
 	payload, err := base64.RawURLEncoding.DecodeString(m[1])
 	if err != nil || jsonv2.Unmarshal(payload, &claims) != nil {
 		return ""
 	}
-	return cmp.Or(slices.Concat([]string{claims.Own.Authorization, claims.Own.GatewayToken}, claims.Own.Origins, []string{claims.ID})...)
+	own := claims.expand("")
+	return cmp.Or(slices.Concat([]string{own.Authorization, own.GatewayToken}, own.Origins, []string{claims.ID})...)
 }

@@ -1,0 +1,71 @@
+package authserver
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
+	const (
+		address = "https://mcp-gateway.corp.example.com"
+		subject = "0a21f0f2-0000-4000-8000-000000000007"
+		user    = "corp#" + subject
+		session = "corp#5b21f0f2-0000-4000-8000-000000000008"
+	)
+	f := newFixture(t)
+	f.state.RaiseLevel()
+	f.settings(func(s *raftfsm.Settings) { s.PublicURL, s.Registration = address, true })
+	f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: user, IdP: "corp", Subject: subject}})
+	f.state.Must(statetest.SignIn("https://login.test", user, session, f.millis())...)
+	client := f.registered(`{"client_name": "Terminal Agent", "client_uri": "https://agent.example/docs/mcp", "redirect_uris": ["` +
+		callback + `", "http://127.0.0.1:33418/callback"], "token_endpoint_auth_method": "none"}`)
+	asked, err := f.Authorize(t.Context(), question(client))
+	if err != nil {
+		t.Fatal(err)
+	}
+	redirect, err := f.Approve(t.Context(), asked, user, session)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := f.redeem(queryOf(t, redirect).Get("code"), client)
+	if token := f.accessToken(got); token.User != user || token.Session != session || token.Agent != raftfsm.AgentInteractive ||
+		token.Index == 0 || token.Authorization == "" || AuditID(got.AccessToken) != token.Authorization {
+		t.Errorf("token = %+v with the audit id %q, want the user's session and authorization", token, AuditID(got.AccessToken))
+	}
+	stored, err := json.Marshal(map[string]any{"url": address + "/mcp", "client_id": client["client_id"], "tokens": got.tokenResponse})
+	if err != nil || len(stored) > 1280 {
+		t.Errorf("the sign-in takes %d characters (err %v), want at most 1280", len(stored), err)
+	}
+}
+
+func TestTokensAreCompactOnlyOnceEveryNodeReadsThem(t *testing.T) {
+	for _, isUpgraded := range []bool{false, true} {
+		f := withRegistration(t)
+		if isUpgraded {
+			f.state.RaiseLevel()
+		}
+		client, other := f.registered(publicClient), f.registered(publicClient)
+		got := f.redeem(f.approve(client), client).wants(t, "")
+		payload, _ := base64.RawURLEncoding.DecodeString(strings.Split(got.AccessToken, ".")[1])
+		for _, old := range []string{`"sallyport":{"agent":"interactive","user":"corp#alice"`, client["client_id"]} {
+			if has := strings.Contains(string(payload), old); has == isUpgraded {
+				t.Errorf("upgraded: %t; the payload %s has %s: %t", isUpgraded, payload, old, has)
+			}
+		}
+		if !isUpgraded {
+			f.state.RaiseLevel() // the older form stays valid
+		}
+		authorization := f.accessToken(got).Authorization
+		for _, revoker := range []string{other["client_id"], client["client_id"]} {
+			f.post(PathRevoke, valuesOf(map[string]string{"client_id": revoker, "token": got.AccessToken})).wants(t, "")
+			if _, remains := f.state.Read().Authorization(authorization); remains == (revoker == client["client_id"]) {
+				t.Errorf("upgraded: %t; the authorization remains: %t; want only its own client to revoke it", isUpgraded, remains)
+			}
+		}
+	}
+}
