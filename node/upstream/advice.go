@@ -3,6 +3,7 @@ package upstream
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
@@ -35,10 +36,16 @@ func advised(u *raftfsm.Upstream, err error) error {
 	return fmt.Errorf("%w: %s", err, advice)
 }
 
+// subjectType matches error descriptions that blame the kind of a subject token.
+var subjectType = regexp.MustCompile(`(?i)token.type|\bid.?token`)
+
 func settingFor(u *raftfsm.Upstream, code, description string) string {
 	switch {
 	case code == "invalid_target", strings.Contains(strings.ToLower(description), "audience"):
 		return audienceFor(u)
+	case code == "invalid_request" && u.Grant == raftfsm.GrantIDJAG && u.PresentedToken && subjectType.MatchString(description):
+		return "the identity provider may issue assertions only for ID tokens: " +
+			"remove spec.credential.presentedToken, and have users sign in at the gateway"
 	case code == "invalid_scope":
 		return "set spec.credential.scopes to scopes that the authorization server allows for this client"
 	case code == "invalid_client" && u.ClientID != "":

@@ -33,9 +33,13 @@ func TestRefusalsNameTheSettingToChange(t *testing.T) {
 		"assertion for another": {
 			raftfsm.GrantJWTBearerOBO, refused("invalid_grant", "AADSTS500131: Assertion audience does not match the Client app"), "api://gw/access",
 		},
-		"scope":  {raftfsm.GrantClientCredentials, refused("invalid_scope", ""), "spec.credential.scopes"},
-		"client": {raftfsm.GrantClientCredentials, refused("invalid_client", ""), "clientSecret"},
-		"grant":  {raftfsm.GrantClientCredentials, refused("unauthorized_client", ""), "client_credentials"},
+		"access token for an ID-JAG": {
+			raftfsm.GrantIDJAG, refused("invalid_request", "Unsupported subject_token_type"), "remove spec.credential.presentedToken",
+		},
+		"bad token for an ID-JAG": {raftfsm.GrantIDJAG, refused("invalid_request", "Invalid token"), ""},
+		"scope":                   {raftfsm.GrantClientCredentials, refused("invalid_scope", ""), "spec.credential.scopes"},
+		"client":                  {raftfsm.GrantClientCredentials, refused("invalid_client", ""), "clientSecret"},
+		"grant":                   {raftfsm.GrantClientCredentials, refused("unauthorized_client", ""), "client_credentials"},
 		"no registration": {
 			raftfsm.GrantAuthorizationCode,
 			fmt.Errorf("register: %w", &discovery.RegistrationError{StatusError: oauthmeta.StatusError{Status: 403}}), "spec.credential.clientID",
@@ -44,7 +48,7 @@ func TestRefusalsNameTheSettingToChange(t *testing.T) {
 		"a server that is not there": {raftfsm.GrantClientCredentials, &tokenclient.Error{Outcome: tokenclient.NotSent}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := advised(&raftfsm.Upstream{Grant: c.grant, ClientID: "gw"}, c.err)
+			got := advised(&raftfsm.Upstream{Grant: c.grant, ClientID: "gw", PresentedToken: c.grant == raftfsm.GrantIDJAG}, c.err)
 			if !errors.Is(got, c.err) || !strings.Contains(got.Error(), c.want) || (c.want == "") != (got.Error() == c.err.Error()) {
 				t.Errorf("got %v, want %q", got, c.want)
 			}
