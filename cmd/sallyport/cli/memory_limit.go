@@ -26,7 +26,8 @@ const (
 
 // followMemoryLimit keeps Go's soft memory limit at 90% of the cgroup's, so that the garbage collector works harder before the kernel would
 // kill the node. The rest is for memory that the runtime does not manage. GOMEMLIMIT is respected. root is the root file system.
-func followMemoryLimit(root fs.FS, log *slog.Logger) (stop func()) {
+// On Amazon ECS, ecsMetadata is the URL of the metadata endpoint, and the task's limit counts too.
+func followMemoryLimit(root fs.FS, ecsMetadata string, log *slog.Logger) (stop func()) {
 	if os.Getenv("GOMEMLIMIT") != "" {
 		return func() {}
 	}
@@ -34,13 +35,14 @@ func followMemoryLimit(root fs.FS, log *slog.Logger) (stop func()) {
 	var following sync.WaitGroup
 	following.Go(func() {
 		defer debug.SetMemoryLimit(noMemoryLimit)
+		task := ecsTask{metadataURL: ecsMetadata, log: log}
 		for range retry.Poll(ctx, memoryLimitInterval) {
-			limit := cgroupMemoryLimit(root)
+			limit := min(cgroupMemoryLimit(root), task.memoryLimit(ctx))
 			if limit != noMemoryLimit {
 				limit -= limit / 10
 			}
 			if debug.SetMemoryLimit(limit) != limit {
-				log.Debug("the Go memory limit follows the cgroup's", "bytes", limit)
+				log.Debug("the Go memory limit follows the container's", "bytes", limit)
 			}
 		}
 	})

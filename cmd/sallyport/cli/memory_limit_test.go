@@ -43,7 +43,7 @@ func TestGoMemoryLimitFollowsTheCgroupUnlessItIsSet(t *testing.T) {
 		t.Setenv("GOMEMLIMIT", variable)
 		synctest.Test(t, func(t *testing.T) {
 			root := cgroupFiles("0::/\n", "memory.max", "100000000000")
-			defer followMemoryLimit(root, slog.New(slog.DiscardHandler))()
+			defer followMemoryLimit(root, "", slog.New(slog.DiscardHandler))()
 			time.Sleep(time.Second)
 			if got := debug.SetMemoryLimit(-1); got != want {
 				t.Errorf("with GOMEMLIMIT=%s, got the limit %d, want %d", variable, got, want)

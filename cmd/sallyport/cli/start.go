@@ -114,7 +114,7 @@ func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(con
 	defer restoreLog()
 	unsetMalformedOTel(log)
 	routeOTelLog(log)
-	defer followMemoryLimit(os.DirFS("/"), log)()
+	defer followMemoryLimit(os.DirFS("/"), os.Getenv(ecsMetadataVariable), log)()
 	// Catch SIGHUP before the node starts, so that an early reload request does not kill the process.
 	hangup := make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
