@@ -40,7 +40,7 @@ export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: demo-chat check-format nodejs test-kubernetes build-windows test-windows
+.PHONY: demo-chat check-format nodejs test-frameworks test-kubernetes build-windows test-windows
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -102,10 +102,15 @@ test-short: ## Run the quick tests of the core packages, which start no node
 test-race: ## Run the tests of PACKAGES (all) under the race detector
 	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES) $(ARGS)
 
-test-interop: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
+test-interop test-frameworks: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 test-interop: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
 test-interop: nodejs build test/interop/node_modules/.package-lock.json ## Test third-party clients, servers and services with a node
 	$(GO_TEST) -tags interop -count 1 -timeout 40m $(ARGS) ./test/interop
+
+# test-interop runs only the two frameworks that are quick to install.
+test-frameworks: bin/_openai-agents/bin/python test/interop/frameworks/node_modules/.package-lock.json
+test-frameworks: nodejs build test/interop/node_modules/.package-lock.json ## Test five agent frameworks with a node and a stub model
+	ALL_FRAMEWORKS=1 $(GO_TEST) -tags interop -count 1 -run ^TestFrameworks $(ARGS) ./test/interop
 
 test-faults: build ## Run clusters of processes under faults for DURATION (5m) and check their responses
 	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
@@ -182,6 +187,6 @@ bench: build bin/caddy ## Run the benchmarks, in about 14 minutes (ARGS="calls -
 	bin/sallyport-bench $(ARGS)
 
 clean: ## Remove all build output
-	rm -rf bin test/interop/node_modules
+	rm -rf bin test/interop/node_modules test/interop/frameworks/node_modules
 
 include test/tools.mk

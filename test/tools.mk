@@ -25,8 +25,13 @@ nodejs: # uses Node.js from PATH if it is new enough, or installs it from conda-
 		micromamba create -y -q -p $(CURDIR)/bin/_nodejs -c conda-forge nodejs=$(NODEJS) || { \
 		echo 'these tests need Node.js $(NODEJS) or newer: put it on the PATH, or micromamba, which then installs it' >&2; exit 1; }
 
-test/interop/node_modules/.package-lock.json: test/interop/package.json test/interop/package-lock.json | nodejs
-	cd test/interop && npm ci
+%/node_modules/.package-lock.json: %/package.json %/package-lock.json | nodejs
+	cd $* && npm ci
+
+bin/_openai-agents/bin/python: # OpenAI Agents for Python, from conda-forge
+	@command -v micromamba >/dev/null || { echo 'this test needs micromamba, which installs OpenAI Agents for Python' >&2; exit 1; }
+	rm -rf bin/_openai-agents
+	micromamba create -y -q -p $(CURDIR)/bin/_openai-agents -c conda-forge python=3.13 openai-agents=0.10.5 mcp=1.28.1
 
 bin/local-kms: # an emulator of AWS KMS
 	GOBIN=$(CURDIR)/bin go install github.com/nsmithuk/local-kms@v0.0.0-20260228092603-2a5e92d09ab6

@@ -3,7 +3,8 @@
 //   - the MCP conformance suite, both as a client and as a server,
 //   - the client of the official Go SDK, over HTTP/3,
 //   - the client and the server of the official TypeScript SDK, compared with a direct connection,
-//   - the MCP Inspector and mcp-remote, and
+//   - the MCP Inspector and mcp-remote,
+//   - agent frameworks, with a stub model, and
 //   - coding agents through which a user signs in.
 //
 // Some tests kill one of three nodes while they run. In others, a real OpenID provider (oidc-provider or LemonLDAP::NG) signs users in and
