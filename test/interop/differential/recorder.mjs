@@ -5,8 +5,8 @@ import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/
 import { servers } from './servers.mjs';
 import { Transcript } from './transcript.mjs';
 
-// sessionStream is the SDK's name for the GET stream.
-const sessionStream = '_GET_stream';
+// sessionStream is how the SDK ends its name for the GET stream in the event store.
+const sessionStream = '-000000000000';
 
 export class Recorder {
   sessions = [];
@@ -60,7 +60,7 @@ class ServerSession {
 
   async serve(request, response, message) {
     if (message) this.seen.noteReceived(message);
-    if (request.method === 'GET' && (request.headers['last-event-id'] ?? sessionStream).startsWith(sessionStream)) {
+    if (request.method === 'GET' && (request.headers['last-event-id'] ?? sessionStream).split('.')[0].endsWith(sessionStream)) {
       this.#streams.add(response);
       response.on('close', () => this.#streams.delete(response));
       await this.streamGate;
