@@ -4,6 +4,7 @@ package interop
 
 import (
 	"errors"
+	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -20,6 +21,23 @@ func listFrameworks() []framework {
 		{name: "openai-python", file: "openai_agents.py", endsRunAt401: true},
 		{name: "langchain", file: "langchain.mjs"},
 		{name: "mastra", file: "mastra.mjs"},
+	}
+}
+
+func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
+	page, err := os.ReadFile("../../docs/build-an-agent.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range listFrameworks() {
+		code, err := os.ReadFile("frameworks/" + f.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		block := regexp.MustCompile("```(js|python)\n" + regexp.QuoteMeta(string(code)) + "```\n")
+		if !block.Match(page) {
+			t.Errorf("docs/build-an-agent.md has no code block that equals frameworks/%s: copy the file there", f.file)
+		}
 	}
 }
 
