@@ -455,7 +455,7 @@ func TestWhoAmIDescribesTheCallersAccess(t *testing.T) {
 		resp, body := f.do(f.protocols()["HTTP/2.0"], r)
 		return resp.StatusCode, body
 	}
-	if status, body := ask(f.token); status != http.StatusOK || body != `{"agent":"A","upstreams":["crm"]}` {
+	if status, body := ask(f.token); status != http.StatusOK || body != `{"agent":"A","upstreams":["crm"],"accounts":[]}` {
 		t.Errorf("status %d, want 200 with agent A and upstream crm: %s", status, body)
 	}
 	if status, body := ask("spt_unknown"); status != http.StatusUnauthorized {
