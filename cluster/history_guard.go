@@ -112,7 +112,7 @@ func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntrie
 		lg.tellLeader(ctx, leader.id, applied)
 		return lg.stop()
 	}
-	switch lacks, err := lg.askLeader(ctx, leader.id, applied); {
+	switch lacks, err := lg.askIfDefendedEntryIsLost(ctx, leader.id, applied); {
 	case lacks:
 		return lg.stop()
 	case errors.Is(err, errLeaderBeforeUpgrade):
@@ -132,7 +132,7 @@ func (lg *logGuard) tellLeader(ctx context.Context, leader string, applied appli
 	ctx, cancel := context.WithTimeout(ctx, 4*lg.timing.rpc)
 	defer cancel()
 	for range retry.Poll(ctx, lg.timing.rpc/10) {
-		if _, err := lg.askLeader(ctx, leader, applied); err == nil {
+		if _, err := lg.askIfDefendedEntryIsLost(ctx, leader, applied); err == nil {
 			return
 		}
 	}
@@ -169,9 +169,9 @@ func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnap
 	switch {
 	case isOlder && !lg.isVoter(lg.id):
 		// An edge defends no entries. But its snapshot, such as an interrupted restore's, would remain the newest and return at each start.
-		lacks, err = lg.leaderLacks(ctx, leader, appliedEntry{Index: own.Index, Term: own.Term})
+		lacks, err = lg.askIfEntryIsLost(ctx, leader, appliedEntry{Index: own.Index, Term: own.Term})
 	case !lg.givesWay(applied, leader):
-		lacks, err = lg.askLeader(ctx, leader, applied)
+		lacks, err = lg.askIfDefendedEntryIsLost(ctx, leader, applied)
 	}
 	if err != nil {
 		return fmt.Errorf("ask the leader whether its snapshot may replace this node's log: %w", err)
@@ -182,17 +182,17 @@ func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnap
 	return nil
 }
 
-// askLeader reports whether the leader lacks an entry that this node must keep.
-func (lg *logGuard) askLeader(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
+// askIfDefendedEntryIsLost is askIfEntryIsLost for a node that defends its applied entries. Any other node does not ask, and gets false.
+func (lg *logGuard) askIfDefendedEntryIsLost(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
 	if !lg.runner.applied.isDurable() {
 		return false, nil
 	}
-	return lg.leaderLacks(ctx, leader, applied)
+	return lg.askIfEntryIsLost(ctx, leader, applied)
 }
 
-// leaderLacks reports whether the leader lacks an entry. A leader of the previous release cannot tell. It is trusted unless this node has
-// seen the upgrade end.
-func (lg *logGuard) leaderLacks(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
+// askIfEntryIsLost asks the leader whether it lacks an entry. A leader of the previous release cannot tell. It is trusted unless this node
+// has seen the upgrade end.
+func (lg *logGuard) askIfEntryIsLost(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2) // the leader waits for the response to its own request
 	defer cancel()
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
@@ -225,7 +225,7 @@ func (lg *logGuard) stop() error {
 // lostWritesNotice is how long the leader reports a voter's lost writes after that voter has last asked.
 const lostWritesNotice = time.Hour
 
-// handleLacks answers leaderLacks. The leader need not be established, because it may need the caller to commit its first entry.
+// handleLacks answers askIfEntryIsLost. The leader need not be established, because it may need the caller to commit its first entry.
 func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEntry) (bool, error) {
 	r := rr.currentRaft()
 	if r.State() != raft.Leader {
