@@ -44,8 +44,7 @@ type follower struct {
 const sourceBackoff = 30 * time.Second
 
 var errDiverged = errors.New(
-	"this node has applied writes that were lost when the cluster was recovered or rolled back, and forgets them at a restart: " +
-		"if that fails too, remove it and join it again",
+	"this node has writes that the cluster lacks, as after an interrupted restore, a recovery or a rollback: remove it and join it again",
 )
 
 // onLeaderIndex processes the leader's response to a freshness check. The response says whether this node is a follower, and gives the
