@@ -50,6 +50,7 @@ func knownErrors() []rpc.Known {
 		rpc.Is("expired", http.StatusServiceUnavailable, raftfsm.ErrExpired),
 		rpc.Is("removed", http.StatusServiceUnavailable, raftfsm.ErrRemoved),
 		rpc.Is("author-revoked", http.StatusServiceUnavailable, raftfsm.ErrAuthorRevoked),
+		rpc.Is("panicked", http.StatusInternalServerError, raftfsm.ErrPanicked),
 		rpc.Is("quorum", http.StatusServiceUnavailable, ErrQuorum),
 		rpc.Is("refused", http.StatusServiceUnavailable, ErrRefused),
 	}

@@ -32,7 +32,7 @@ type writer struct {
 }
 
 // Apply commits a command on the leader, and returns when it is durable on a quorum and applied locally. Any error other than ErrNotLeader,
-// ErrUnknownOutcome, ErrDiskFull and ErrOldNode is the command's own result, such as raftfsm.ErrConflict.
+// ErrUnknownOutcome, ErrDiskFull, ErrOldNode and raftfsm.ErrPanicked is the command's own result, such as raftfsm.ErrConflict.
 func (w *writer) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 	if !isAllowedOnFullDisk(c) && w.disk.Low() {
 		return raftfsm.Result{}, ErrDiskFull
@@ -62,9 +62,14 @@ const applyTimeout = 10 * time.Second // how long a write may wait to enter the 
 // allWrites is the capacity of the write semaphore, far more than can be in flight.
 const allWrites = 1 << 40
 
+// commit is the only way by which a command enters the log.
 func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.RequestID, author string) (raftfsm.Result, error) {
 	data, err := raftfsm.EncodeBy(c, id, author)
 	if err != nil {
+		return raftfsm.Result{}, err
+	}
+	// No type of command is exempt: after a recovery, jobs, outboxes and pending revocations submit their commands again.
+	if err := w.state.Try(data); err != nil {
 		return raftfsm.Result{}, err
 	}
 	if w.transfers.Load() > 0 || !w.writes.TryAcquire(1) {

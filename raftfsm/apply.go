@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
@@ -63,14 +64,22 @@ func (s *State) Apply(index uint64, data []byte) (Result, error) {
 	if index <= v.index {
 		return Result{}, fmt.Errorf("apply log entry %d after %d: %w", index, v.index, ErrPast)
 	}
+	task.InjectPanic("committed-command", data)
+	res, db := runEntry(v, index, data, e, &s.strings)
+	s.publish(db, index)
+	return res, nil
+}
+
+// runEntry returns the result of the log entry data, whose decoded form is e, and the uncommitted version of the state that follows v.
+func runEntry(v View, index uint64, data []byte, e logEntry, pool *stringPool) (Result, *store.DB) {
+	task.InjectPanic("command", data)
 	if c, ok := e.command.(repetitive); ok {
-		c.shareStrings(&s.strings)
+		c.shareStrings(pool)
 	}
 	res, tx := runCommand(v.db, index, e)
 	history := v.history()
 	tx.extendHistory(history, history.Current.After(index, data))
-	s.publish(tx.db, index)
-	return res, nil
+	return res, tx.db
 }
 
 // runCommand runs a command and returns its result and the transaction to commit. If the command fails, only its request id is recorded.

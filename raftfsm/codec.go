@@ -119,12 +119,28 @@ func Decode(data []byte) (Command, error) {
 	return e.command, err
 }
 
+// EntryKind returns the name of the type of a log entry's command, such as "PutAgent", without decoding it.
+func EntryKind(data []byte) string {
+	if t := entryType(data); newCommand(t) != nil {
+		return commands[t].name
+	}
+	return "unknown"
+}
+
+// entryType returns 0 if data is too short for a header.
+func entryType(data []byte) commandType {
+	if len(data) < headBytes {
+		return 0
+	}
+	return commandType(binary.BigEndian.Uint16(data[1:]) &^ hasAuthor)
+}
+
 // IsRevocation reports whether a log entry is a Revoke, without decoding it.
 func IsRevocation(data []byte) bool { return isEntryOf[*Revoke](data) }
 
 func isEntryOf[C Command](data []byte) bool {
 	var c C
-	return len(data) >= headBytes && commandType(binary.BigEndian.Uint16(data[1:])&^hasAuthor) == typeOf(c)
+	return entryType(data) == typeOf(c)
 }
 
 // decode parses a log entry. It also checks the steps of a change, so that a step of a later version stops the replica like any command.

@@ -44,6 +44,11 @@ func TestWorkForOnePersonReadsNoRecordsOfColleagues(t *testing.T) {
 		"a deactivation": applying(&PutAccount{Account: Account{ID: "p0", IdP: "corp", UserName: "p0", User: user}, MatchByName: true}),
 		"an erasure":     applying(&DeleteAccount{ID: "p0"}, &EraseUser{User: user}),
 		"a suspension":   applying(suspensionOf(user), admissionOf(user)),
+		"a draft of a revocation": func(r *replica) {
+			if err := r.Try(encode(t, &Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: user}}, RequestID{})); err != nil {
+				t.Error(err)
+			}
+		},
 		"a check of a user": func(r *replica) {
 			r.Read().StandingOf(&User{ID: "corp#new", IdP: "corp", Subject: "new", Email: "new@corp"})
 		},

@@ -58,6 +58,8 @@ func (a *api) problem(ctx context.Context, err error) error {
 		return invalid(problems)
 	case errors.Is(err, raftfsm.ErrAuthorRevoked):
 		return huma.Error403Forbidden("the change was rejected because this admin token has been revoked: use another token")
+	case errors.Is(err, raftfsm.ErrPanicked):
+		return huma.Error500InternalServerError(raftfsm.ErrPanicked.Error())
 	case errors.Is(err, raftfsm.ErrNotFound):
 		return huma.Error404NotFound(err.Error())
 	case errors.Is(err, raftfsm.ErrExists):

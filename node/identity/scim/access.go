@@ -24,7 +24,10 @@ func (s *Server) apply(ctx context.Context, action string, c raftfsm.Command) er
 	if err == nil {
 		return nil
 	}
-	if err = fmt.Errorf("%s: %w", action, err); !isRejection(err) {
+	switch err = fmt.Errorf("%s: %w", action, err); {
+	case errors.Is(err, raftfsm.ErrPanicked):
+		return errBug(err)
+	case !isRejection(err):
 		return unavailable(err)
 	}
 	return err

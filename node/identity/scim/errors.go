@@ -85,6 +85,14 @@ func unavailable(cause error) error {
 	}
 }
 
+// errBug reports a write that the leader has refused because its command panics. Repeating the request does not help.
+func errBug(cause error) error {
+	return &failure{
+		status: http.StatusInternalServerError, cause: cause,
+		detail: "The change was refused, because applying it hits a bug in Sallyport. An operator can find the details in the leader's log.",
+	}
+}
+
 // isRejection reports whether err is the state machine's rejection of a command. After any other error, the command may or may not have
 // been applied.
 func isRejection(err error) bool {

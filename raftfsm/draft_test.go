@@ -1,0 +1,77 @@
+package raftfsm
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
+
+func TestTryRejectsNoOrdinaryResultAndHasNoEffect(t *testing.T) {
+	r := withColleagues(t, 2)
+	before, pooled := snapshotOf(t, r.State), r.strings.bytes
+	view := r.Read()
+	watches := []Watch{view.WatchAll(), view.WatchChecks(), view.WatchRevocations()}
+	for _, c := range []Command{
+		&PutCheck{Check: Check{Name: "new"}},
+		&PutAccount{Account: Account{ID: "p0", IdP: "corp", UserName: "p0", User: "corp#p0", Groups: []string{"new"}}, MatchByName: true},
+		&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: "corp#p1"}},
+		&DeleteIdentityProvider{Name: "corp"},
+		&DeleteCheck{Name: "created by an entry in flight"},
+		&PutCheck{},
+	} {
+		if err := r.Try(encode(t, c, RequestID{1})); err != nil {
+			t.Errorf("Try(%T) = %v, want nil", c, err)
+		}
+	}
+	if !bytes.Equal(snapshotOf(t, r.State), before) || r.strings.bytes != pooled {
+		t.Error("Try has changed the state or its pool of strings")
+	}
+	for i, w := range watches {
+		if w.Fired() {
+			t.Errorf("Try has fired watch %d", i)
+		}
+	}
+}
+
+func TestDraftsRefuseACommandThatPanics(t *testing.T) {
+	// A state without the table of checks stands in for a bug in PutCheck.
+	var schemas []*store.Schema
+	for _, table := range tables {
+		if table.Schema != tableChecks.Schema {
+			schemas = append(schemas, table.Schema)
+		}
+	}
+	db := store.New(schemas...)
+	db.Commit(nil)
+	r := newReplica(t)
+	r.current.Store(new(newView(db, 0)))
+
+	for name, try := range map[string]func(Command) error{
+		"State.Try":   func(c Command) error { return r.Try(encode(t, c, RequestID{})) },
+		"Draft.Apply": r.Read().Draft().Apply,
+	} {
+		if err := try(&PutCheck{Check: Check{Name: "c"}}); !errors.Is(err, ErrPanicked) {
+			t.Errorf("%s of a command that panics = %v, want ErrPanicked", name, err)
+		}
+		if err := try(&Barrier{}); err != nil {
+			t.Errorf("%s of the next command = %v, want nil", name, err)
+		}
+	}
+}
+
+func TestEntryKindNeedsOnlyTheHeader(t *testing.T) {
+	authored, err := EncodeBy(&DeleteCheck{Name: "c"}, RequestID{}, "author")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		data []byte
+		want string
+	}{{authored[:headBytes], "DeleteCheck"}, {nil, "unknown"}, {bytes.Repeat([]byte{0xff}, headBytes), "unknown"}} {
+		if got := EntryKind(c.data); got != c.want {
+			t.Errorf("EntryKind(%x) = %q, want %q", c.data, got, c.want)
+		}
+	}
+}
