@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Backup prepares an archive of a stopped voter's state. As in a recovery, every entry in its log counts as committed. The archive has the
-// time of the last entry, if that is known.
+// Backup prepares an archive of a stopped voter's state. As in a recovery, every entry in its log counts as committed, but the archive
+// ends before FailedEntry. It has the time of the last entry, if that is known.
 func (s *Stopped) Backup(ctx context.Context, kek *crypto.KEK, wrappedKEK, version string) (*backup.Writer, error) {
 	identity, err := pki.OpenIdentity(s.dir, kek, false)
 	if err != nil {
@@ -44,8 +44,9 @@ func (s *Stopped) IsHistoryInDoubt() bool {
 	return s.dir.HistoryMark() != storage.HistoryMark{} || s.dir.IsOldCopy() || s.dir.Rollback() != nil
 }
 
-// loadState applies the whole log to the newest snapshot.
+// loadState applies the log to the newest snapshot. It ends before an entry whose command panics, and notes that entry in s.failedEntry.
 func (s *Stopped) loadState() (state *raftfsm.State, written time.Time, err error) {
+	s.isReplayed = true
 	logs, snaps, err := s.dir.OpenRaft(nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, written, err
@@ -68,7 +69,11 @@ func (s *Stopped) loadState() (state *raftfsm.State, written time.Time, err erro
 	if last := new(raft.Log); logs.GetLog(s.Index, last) == nil && !last.AppendedAt.IsZero() {
 		written = last.AppendedAt
 	}
-	return state, written, (&fsm{state: state}).replay(logs, s.Index)
+	err = (&fsm{state: state}).replay(logs, s.Index)
+	if errors.As(err, &s.failedEntry) {
+		return state, written, nil
+	}
+	return state, written, err
 }
 
 // applyPendingRevocations adds the revocations that the node accepted without a majority. A restore would otherwise undo them.
@@ -83,7 +88,8 @@ func (s *Stopped) applyPendingRevocations(state *raftfsm.State) error {
 		}
 		data, err := raftfsm.Encode(&raftfsm.Revoke{Time: e.Time, Revocation: e.Revocation}, raftfsm.RequestID{})
 		if err == nil {
-			_, err = state.Apply(state.Applied()+1, data) // a rejection is no error: the leader would have rejected it too
+			// A rejection is no error, because the leader would have rejected the revocation too.
+			_, err = applyCommand(state, &raft.Log{Index: state.Applied() + 1, Term: s.Term, Data: data})
 		}
 		if err != nil {
 			return fmt.Errorf("apply the pending revocation %s: %w", e.Revocation.ID, err)

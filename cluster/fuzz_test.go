@@ -115,7 +115,7 @@ func FuzzRecoveryFile(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		members, err := recoveryMembers(dir, "v1", data)
+		_, members, err := parseRecovery(dir, "v1", data)
 		if err != nil {
 			return
 		}

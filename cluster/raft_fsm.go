@@ -23,6 +23,8 @@ type fsm struct {
 	restored func(index uint64)
 	// versionErr is set once a snapshot turned out to have a format that this version cannot read. No other snapshot is loaded after that.
 	versionErr error
+	// halted is set once an entry could not be applied. Raft still delivers entries while it shuts down, and none of them may take effect.
+	halted error
 	// beforeApply is called with each batch of committed entries. It may be nil.
 	beforeApply func([]*raft.Log)
 	// afterApply is called with the last entry of each batch. It may be nil.
@@ -40,20 +42,23 @@ func (f *fsm) Apply(l *raft.Log) any { return f.apply(l) }
 
 // ApplyBatch implements raft.BatchingFSM.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
-	if f.beforeApply != nil && len(logs) > 0 {
+	if f.beforeApply != nil && len(logs) > 0 && f.halted == nil {
 		f.beforeApply(logs)
 	}
 	results := make([]any, len(logs))
 	for i, l := range logs {
 		results[i] = f.apply(l)
 	}
-	if f.afterApply != nil && len(logs) > 0 {
+	if f.afterApply != nil && len(logs) > 0 && f.halted == nil {
 		f.afterApply(logs[len(logs)-1])
 	}
 	return results
 }
 
 func (f *fsm) apply(l *raft.Log) any {
+	if f.halted != nil {
+		return f.unapplied(l)
+	}
 	if f.skipReplayed(l.Index) {
 		return nil
 	}
@@ -65,20 +70,32 @@ func (f *fsm) apply(l *raft.Log) any {
 	if commit != nil {
 		commit.Before = f.state.Read()
 	}
-	res, err := f.state.Apply(l.Index, l.Data)
+	res, err := applyCommand(f.state, l)
 	if err != nil {
-		// This entry could not be applied, so no later entry may be applied either. Block Raft here until the node stops.
-		if !errors.Is(err, format.ErrVersion) {
-			err = fmt.Errorf("%w: %s", err, storage.RepairAdvice)
-		}
-		f.fatal(fmt.Errorf("this node is stopping, because continuing would make its state differ from the other nodes': %w", err))
-		<-f.stop
-		return raftfsm.Result{Index: l.Index, Err: err}
+		f.halt(err)
+		return f.unapplied(l)
 	}
 	if commit != nil {
 		commit.After = f.state.Read()
 	}
 	return res
+}
+
+// halt stops the node because an entry could not be applied, and blocks Raft until then.
+func (f *fsm) halt(err error) {
+	if entry, ok := errors.AsType[*EntryError](err); ok {
+		err = fmt.Errorf("%w: %s", err, entry.advice())
+	} else if !errors.Is(err, format.ErrVersion) {
+		err = fmt.Errorf("%w: %s", err, storage.RepairAdvice)
+	}
+	f.halted = fmt.Errorf("this node is stopping, because continuing would make its state differ from the other nodes': %w", err)
+	f.fatal(f.halted)
+	<-f.stop
+}
+
+// unapplied returns the result of an entry after halt. The entry is committed, so another node or a later version may still apply it.
+func (f *fsm) unapplied(l *raft.Log) raftfsm.Result {
+	return raftfsm.Result{Index: l.Index, Err: fmt.Errorf("%w: %w", ErrUnknownOutcome, f.halted)}
 }
 
 // checkCommands refuses a log that contains a command this version cannot decode, before anything is appended. It skips entries that the
@@ -109,11 +126,16 @@ func checkCommands(logs raft.LogStore, snaps raft.SnapshotStore) error {
 
 // StoreConfiguration implements raft.ConfigurationStore; only the index matters here.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
-	f.state.Advance(index)
+	if f.halted == nil {
+		f.state.Advance(index)
+	}
 }
 
 // Snapshot implements raft.FSM.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	if f.halted != nil { // Raft would label the snapshot as if it had the entries that were not applied
+		return nil, f.halted
+	}
 	if f.replayed != 0 { // the state is ahead of Raft, which would label the snapshot with too low an index
 		return nil, errReplayed
 	}

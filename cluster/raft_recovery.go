@@ -37,6 +37,8 @@ const recoveredFile = "raft/recovered"
 type recovery struct {
 	Voters []string `json:"voters"`
 	Edges  []string `json:"edges,omitempty"`
+	// DiscardFrom is the index of an entry that cannot be applied. It is deleted with all later entries. 0 keeps the whole log.
+	DiscardFrom uint64 `json:"discardFrom,omitempty"`
 }
 
 // applyRecovery forces the Raft configuration in the recovery file, if there is one. Every entry in this node's log then counts as
@@ -50,9 +52,12 @@ func (rr *raftRunner) applyRecovery(conf *raft.Config, logs raft.LogStore, snaps
 	if err != nil {
 		return fmt.Errorf("read the recovery file: %w", err)
 	}
-	members, err := recoveryMembers(rr.dir, rr.id, data)
+	plan, members, err := parseRecovery(rr.dir, rr.id, data)
 	if err != nil {
 		return fmt.Errorf("recovery file %s: %w: correct or remove the file", path, err)
+	}
+	if err := rr.discardEntries(logs, plan.DiscardFrom); err != nil {
+		return fmt.Errorf("recover the cluster with %s: %w", path, err)
 	}
 	scratch, err := raftfsm.New()
 	if err != nil {
@@ -81,6 +86,23 @@ func (rr *raftRunner) applyRecovery(conf *raft.Config, logs raft.LogStore, snaps
 	if err := durable.Rename(path, path+recoveredSuffix); err != nil {
 		return fmt.Errorf("rename the recovery file, which would otherwise take effect again: %w", err)
 	}
+	return nil
+}
+
+// discardEntries deletes the log from an index on, unless that index is 0. No node has applied these entries, so none of them was
+// acknowledged and no refresh token was sent because of them. Their revocations are still pending, and are submitted again.
+func (rr *raftRunner) discardEntries(logs raft.LogStore, from uint64) error {
+	if from == 0 || from > rr.startIndex { // an interrupted recovery may have deleted the entries already
+		return nil
+	}
+	if covered := rr.snapshots.Newest().Index; from <= covered {
+		return fmt.Errorf("entry %d cannot be discarded, because this node has applied the log up to entry %d", from, covered)
+	}
+	rr.log.Warn("discarding the end of the Raft log, as the recovery file says", "first", from, "last", rr.startIndex)
+	if err := logs.DeleteRange(from, rr.startIndex); err != nil {
+		return fmt.Errorf("discard the entries from %d on: %w", from, err)
+	}
+	rr.startIndex = from - 1
 	return nil
 }
 
@@ -126,12 +148,17 @@ func recoverCluster(
 	return cmp.Or(f.versionErr, err)
 }
 
-// recoveryMembers parses a recovery file. The file must list only current members, each with its real role, and must include self.
-func recoveryMembers(d *directory.Directory, self string, data []byte) (raft.Configuration, error) {
-	var r recovery
+// parseRecovery parses a recovery file, and returns it with the Raft configuration that it describes.
+func parseRecovery(d *directory.Directory, self string, data []byte) (r recovery, members raft.Configuration, err error) {
 	if err := json.Unmarshal(data, &r); err != nil {
-		return raft.Configuration{}, fmt.Errorf(`the content must have the form {"voters": ["ID", ...], "edges": ["ID", ...]}: %w`, err)
+		return r, members, fmt.Errorf(`the content must have the form {"voters": ["ID", ...], "edges": ["ID", ...]}: %w`, err)
 	}
+	members, err = r.members(d, self)
+	return r, members, err
+}
+
+// members checks that the recovery lists only current members, each with its real role, and that it includes self.
+func (r recovery) members(d *directory.Directory, self string) (raft.Configuration, error) {
 	if !slices.Contains(r.Voters, self) && !slices.Contains(r.Edges, self) {
 		return raft.Configuration{}, fmt.Errorf("the list does not name this node, %s", self)
 	}

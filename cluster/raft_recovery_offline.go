@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
+	"github.com/sallyport-gateway/sallyport/cluster/freshness"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 )
 
@@ -24,6 +25,10 @@ type Stopped struct {
 
 	dir  *DataDir
 	loss *storage.LossError // set if the fields above describe the last snapshot, because later entries are lost
+
+	isReplayed  bool        // loadState has run, so failedEntry is known
+	failedEntry *EntryError // the first entry whose command panics
+	discardFrom uint64      // set by DiscardFrom
 }
 
 // OpenStopped reads a node's log. The node cannot start until Close is called.
@@ -115,6 +120,27 @@ func (s *Stopped) setMembers(members raft.Configuration) error {
 	return nil
 }
 
+// FailedEntry returns the first entry of the log whose command panics, or nil if there is none or the state cannot be loaded at all.
+func (s *Stopped) FailedEntry() *EntryError {
+	if !s.isReplayed {
+		_, _, _ = s.loadState() // the node reports any other error when it starts
+	}
+	return s.failedEntry
+}
+
+// DiscardFrom makes Recover give up the entry at index and all later ones. It accepts only the index of FailedEntry, so that a mistake
+// cannot discard writes that this node has acknowledged.
+func (s *Stopped) DiscardFrom(index uint64) error {
+	switch failed := s.FailedEntry(); {
+	case failed == nil:
+		return fmt.Errorf("no command in the log of node %s panics, so nothing may be discarded: leave out --discard-from", s.Node)
+	case failed.Index != index:
+		return fmt.Errorf("the log cannot be discarded from entry %d: %w: %s", index, failed, failed.advice())
+	}
+	s.discardFrom = index
+	return nil
+}
+
 // Recover writes the recovery file, so that at its next start this voter continues the cluster with only the given members. It returns the
 // members that are dropped. It fails on an edge, because a recovery would treat the edge's uncommitted entries as committed. Edges need no
 // recovery: they reconnect to the recovered voters.
@@ -133,12 +159,21 @@ func (s *Stopped) Recover(voters, edges []string) (lost []string, err error) {
 			return nil, fmt.Errorf("%s is not a member according to the log of node %s, which lists %q", id, s.Node, lost)
 		}
 	}
-	data, err := json.Marshal(recovery{Voters: voters, Edges: edges})
+	plan := recovery{Voters: voters, Edges: edges, DiscardFrom: s.discardFrom}
+	data, err := json.Marshal(plan)
 	if err != nil {
 		return nil, fmt.Errorf("encode the recovery file: %w", err)
 	}
-	if _, err := recoveryMembers(known, s.Node, data); err != nil {
+	if _, err := plan.members(known, s.Node); err != nil {
 		return nil, fmt.Errorf("node %s cannot be recovered with these members: %w", s.Node, err)
+	}
+	if failed := s.FailedEntry(); failed != nil {
+		if s.discardFrom != failed.Index {
+			return nil, fmt.Errorf("node %s would stop again: %w: %s", s.Node, failed, failed.advice())
+		}
+		if err := freshness.Forget(s.dir.File(freshness.FileName)); err != nil { // the stored proof may count discarded entries as committed
+			return nil, err
+		}
 	}
 	if err := s.dir.WriteFile(recoveryFile, append(data, '\n')); err != nil {
 		return nil, err

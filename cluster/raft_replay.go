@@ -29,7 +29,7 @@ func (f *fsm) replay(logs raft.LogStore, index uint64) error {
 		}
 		if l.Type != raft.LogCommand {
 			f.state.Advance(next)
-		} else if _, err := f.state.Apply(next, l.Data); err != nil {
+		} else if _, err := applyCommand(f.state, &l); err != nil {
 			return fmt.Errorf("apply entry %d: %w", next, err)
 		}
 		if f.afterApply != nil {

@@ -12,6 +12,9 @@ func Resident(dir string) (id string, runs bool) { return storage.Owner(dir) }
 // Stopped gives access to the data directory of a node that is not running.
 type Stopped = cluster.Stopped
 
+// EntryError names an entry of the Raft log that cannot be applied.
+type EntryError = cluster.EntryError
+
 // OpenStopped reads a node's Raft log, and prevents the node from starting until Close.
 func OpenStopped(dataDir string) (*Stopped, error) { return cluster.OpenStopped(dataDir) }
 

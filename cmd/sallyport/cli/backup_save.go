@@ -201,6 +201,9 @@ func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta 
 	}
 	note(c, "the log of node %s ends at term %d, index %d: the archive lacks any later writes of other voters",
 		node.Node, node.Term, node.Index)
+	if failed := node.FailedEntry(); failed != nil {
+		note(c, "warning: the archive ends before a write that stops this node: %v", failed)
+	}
 	if node.IsHistoryInDoubt() {
 		note(c, "warning: node %s is marked as outdated or as having another history, so the archive may lack revocations: "+
 			"prefer another voter, even one with a shorter log", node.Node)

@@ -25,6 +25,8 @@ type logPosition struct {
 	Recovery  *recovery `json:"recovery,omitempty"`
 	// Accounts counts what a recovery from this node does to users' accounts.
 	Accounts []api.AccountSurvival `json:"accounts,omitempty"`
+	// FailedEntry is the entry at which the node stops, because its command panics.
+	FailedEntry *server.EntryError `json:"failedEntry,omitempty"`
 }
 
 // recovery lists the cluster members that a recovered node assumes at its next start.
@@ -37,15 +39,19 @@ type recovery struct {
 func (a *app) nodeRecover() *cobra.Command {
 	var dataDir string
 	var voters, edges []string
+	var discardFrom uint64
 	c := &cobra.Command{
-		Use:   "recover --data-dir DIR [--voters ID,... [--edges ID,...]]",
+		Use:   "recover --data-dir DIR [--voters ID,... [--edges ID,...] [--discard-from INDEX]]",
 		Short: "Recover from the permanent loss of a majority of voters",
 		Long: `Show the last term and index in a stopped node's log. Compare the remaining voters: the highest term is the most recent,
 then the highest index. The command also counts the accounts whose users must reconnect after a recovery.
 
 With --voters, and --edges if there are any, the voter's next start continues with only these members. Every entry in
 its log then counts as committed. Writes that only the lost nodes had are lost. Never do this while a lost voter may
-return: there would be two clusters. Edges need no recovery.`,
+return: there would be two clusters. Edges need no recovery.
+
+The command also names a log entry that stops the node because of a bug. If no voter gets past that entry,
+--discard-from gives it up, together with all later entries.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			path := cmp.Or(dataDir, os.Getenv("SALLYPORT_DATA_DIR"))
@@ -54,6 +60,8 @@ return: there would be two clusters. Edges need no recovery.`,
 				return usagef("--data-dir is required: give the data directory of a surviving node, after stopping it")
 			case len(voters) == 0 && len(edges) > 0:
 				return usagef("--edges needs --voters: without a voter there is no cluster")
+			case len(voters) == 0 && discardFrom > 0:
+				return usagef("--discard-from needs --voters: name all voters that continue")
 			}
 			node, err := server.OpenStopped(path)
 			if err != nil {
@@ -67,6 +75,12 @@ return: there would be two clusters. Edges need no recovery.`,
 			s.Accounts, err = server.CountRecoverySurvival(node)
 			if err != nil { // the count must not stand in the way of the repair
 				note(c, "cannot count the accounts that must reconnect: %v", err)
+			}
+			s.FailedEntry = node.FailedEntry()
+			if discardFrom > 0 {
+				if err := node.DiscardFrom(discardFrom); err != nil {
+					return err
+				}
 			}
 			if len(voters) > 0 {
 				lost, err := node.Recover(voters, edges)
@@ -85,6 +99,7 @@ return: there would be two clusters. Edges need no recovery.`,
 	c.Flags().StringVar(&dataDir, "data-dir", "", "data directory of the node")
 	c.Flags().StringSliceVar(&voters, "voters", nil, "ids of the remaining voters")
 	c.Flags().StringSliceVar(&edges, "edges", nil, "ids of the remaining edges")
+	c.Flags().Uint64Var(&discardFrom, "discard-from", 0, "index of the log entry that cannot be applied; discard it and all later entries")
 	return c
 }
 
@@ -98,6 +113,9 @@ func (s logPosition) table(t *table) {
 	t.row("last index", fmt.Sprint(s.LastIndex))
 	t.row("voters", strings.Join(s.Voters, ", "))
 	t.row("other members", strings.Join(s.Others, ", "))
+	if e := s.FailedEntry; e != nil {
+		t.row("failed entry", fmt.Sprintf("%d (term %d, command %s)", e.Index, e.Term, e.Command))
+	}
 }
 
 // advise prints the operator's next steps.
@@ -106,15 +124,25 @@ func (s logPosition) advise(c *cobra.Command) {
 	if hasTriable(s.Accounts) {
 		note(c, "after a recovery, %s", trialAdvice)
 	}
+	if s.Recovery == nil && s.FailedEntry != nil {
+		note(c, "%v: if no voter gets past it, run this command on each voter with --voters and --discard-from %d",
+			s.FailedEntry, s.FailedEntry.Index)
+		return
+	}
 	if s.Recovery == nil {
 		note(c, "compare this output on all surviving voters; then, on each voter to keep, list the members with --voters and --edges")
 		return
 	}
 	note(c, "at its next start, %s continues with only the voters %s; writes that only the lost nodes had are lost",
 		s.Node, strings.Join(s.Recovery.Voters, ", "))
+	flags := "--voters and --edges"
+	if s.FailedEntry != nil {
+		note(c, "it then discards the entries %d to %d of its log", s.FailedEntry.Index, s.LastIndex)
+		flags = "--voters, --edges and --discard-from"
+	}
 	others := slices.DeleteFunc(slices.Clone(s.Recovery.Voters), func(id string) bool { return id == s.Node })
 	if len(others) > 0 {
-		note(c, "first give the same --voters and --edges on %s, then start all of them", strings.Join(others, ", "))
+		note(c, "first give the same %s on %s, then start all of them", flags, strings.Join(others, ", "))
 	}
 	for _, id := range s.Recovery.Lost {
 		note(c, "once there is a leader, run: sallyport node remove %s (never start that node again)", id)
