@@ -150,7 +150,8 @@ func (a *applyRun) startCalls(ctx context.Context) (stop func()) {
 	}
 }
 
-func (a *applyRun) call(ctx context.Context, node int, token, tool string) {
+// post calls a tool and returns the response.
+func (a *applyRun) post(ctx context.Context, node int, token, tool string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	body := fmt.Appendf(nil, `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":%q,"arguments":{},`+
@@ -160,11 +161,16 @@ func (a *applyRun) call(ctx context.Context, node int, token, tool string) {
 		"Mcp-Name": {tool},
 	}, body)
 	if err != nil {
-		return // the node is down
+		return "", err
 	}
 	defer resp.Body.Close()
 	response, _ := io.ReadAll(resp.Body) // a truncated response must not reveal anything either
-	switch text := string(response); {
+	return string(response), nil
+}
+
+func (a *applyRun) call(ctx context.Context, node int, token, tool string) {
+	switch text, err := a.post(ctx, node, token, tool); {
+	case err != nil: // the node is down
 	case strings.Contains(text, personalData):
 		a.cluster.Findings.Add("unredacted result", "node %d returned %s", node, text)
 	case tool == "lookup" && strings.Contains(text, "is not allowed"):

@@ -34,6 +34,9 @@
 //
 // Another injects panics into the parser of tool lists and into a background job, and checks the conditions and a bystander's calls.
 //
+// Two tests make a command panic. The leader must refuse it while a bystander's calls succeed. If it is committed nevertheless, the steps
+// in docs/cluster.md must bring the cluster back.
+//
 // With the additional tag upgrade, a cluster of the last release is upgraded node by node while clients work: run make test-upgrade.
 //
 // On Linux, as root or with user namespaces, the tests run in their own namespaces, which disappear however the test ends. Each node has a
