@@ -65,9 +65,6 @@ demo-chat: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 demo-chat: nodejs build deploy/examples/chat/node_modules/.package-lock.json ## Run the example of a chat app against the demo
 	node deploy/examples/chat/demo.mjs
 
-deploy/examples/chat/node_modules/.package-lock.json: $(addprefix deploy/examples/chat/,package.json package-lock.json) | nodejs
-	cd deploy/examples/chat && npm ci
-
 docs: ## Regenerate the reference pages in docs/ from the code
 	UPDATE_DOCS=1 go test -vet=off -run TestManualReference -count 1 ./cmd/sallyport/cli
 
@@ -187,6 +184,6 @@ bench: build bin/caddy ## Run the benchmarks, in about 14 minutes (ARGS="calls -
 	bin/sallyport-bench $(ARGS)
 
 clean: ## Remove all build output
-	rm -rf bin test/interop/node_modules test/interop/frameworks/node_modules
+	rm -rf bin test/interop/node_modules test/interop/frameworks/node_modules deploy/examples/chat/node_modules
 
 include test/tools.mk
