@@ -155,7 +155,7 @@ func itemsOf(t target, method string, list *content.List, listing *content.Listi
 	items := catalog.Items{Slot: t.slot(method), Certainty: catalog.Certain}
 	switch {
 	case list == nil:
-	case asksToConnect(t.Upstream, list): // one digest stands for all of these, because they differ only in each user's link
+	case asksToConnect(t.Upstream, list): // one digest stands for all of these, because they hold the same tool
 		items.Listing = content.Digest{1}
 	default:
 		items.List, items.Listing = list.Digest, listing.Digest
