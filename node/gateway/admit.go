@@ -56,7 +56,8 @@ func (in *inbound) admit(req *pipeline.Request) (err error) {
 	return err
 }
 
-// isControl reports whether a request lets earlier calls continue or end: it cancels them, or answers an upstream's question.
+// isControl reports whether a request lets earlier calls continue or end: it cancels them, or answers the question of a waiting call.
+// The answer to a stateless upstream is no such request. It is a whole call, for which nothing waits, and could crowd out cancellations.
 func (g *Gateway) isControl(req *pipeline.Request) bool {
 	switch req.Method() {
 	case http.MethodDelete, "notifications/cancelled", "response", "tasks/cancel", "tasks/update":
@@ -66,5 +67,5 @@ func (g *Gateway) isControl(req *pipeline.Request) bool {
 		return false
 	}
 	_, isResumed := g.sealer.Continues(req)
-	return isResumed || req.Modern && req.Message.HasInput
+	return isResumed
 }
