@@ -39,10 +39,14 @@ func (r Record) IsProtocolTraffic() bool {
 
 // Explanation says why a request was denied or failed, or why a change was made.
 func (r Record) Explanation() string {
-	if r.Refusal != "" {
-		return r.ownExplanation() + "; refusal: " + r.Refusal
+	own := r.ownExplanation()
+	switch {
+	case r.Refusal == "":
+		return own
+	case own == "": // background work, such as the end of a session, records a refusal without an error
+		return "refusal: " + r.Refusal
 	}
-	return r.ownExplanation()
+	return own + "; refusal: " + r.Refusal
 }
 
 func (r Record) ownExplanation() string {
