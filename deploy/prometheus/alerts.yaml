@@ -66,8 +66,8 @@ groups:
     for: 5m
     labels: {severity: warning}
     annotations:
-      summary: Node {{ $labels.instance }} refuses large calls for lack of memory
-      description: '`sallyport doctor` names the heaviest agents. Set their limits.atOnce, or give the node more memory.'
+      summary: Node {{ $labels.instance }} refuses calls for lack of memory
+      description: '`sallyport doctor` names the heaviest upstreams and agents. Repair an upstream that hangs, set limits.atOnce, or add memory.'
   - alert: SallyportBackupOverdue
     # A node that is cut off does not learn of backups, so all nodes must agree.
     expr: min by (job) (sallyport_backup_overdue) == 1

@@ -103,8 +103,8 @@ tests:
     exp_alerts:
     - exp_labels: {severity: warning, instance: a}
       exp_annotations:
-        summary: Node a refuses large calls for lack of memory
-        description: '`sallyport doctor` names the heaviest agents. Set their limits.atOnce, or give the node more memory.'
+        summary: Node a refuses calls for lack of memory
+        description: '`sallyport doctor` names the heaviest upstreams and agents. Repair an upstream that hangs, set limits.atOnce, or add memory.'
   - {eval_time: 15m, alertname: SallyportShedsLoad}
 
 - name: backups are overdue until one is saved, which a node that is cut off does not learn
