@@ -58,7 +58,7 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		m.cluster, m.nodes, m.auditHeads, m.joinTokens, m.keyringsAndRequests, m.revocations, m.acmeOrders, // cluster membership and bookkeeping
 		m.pendingTokenRevocations, m.users, m.stalenessBounds, m.backups, m.revokedValues, // from the current state, or from both
 		m.agents, m.upstreams, m.policies, m.gatewayTokens, m.adminTokens, // from the archive
-		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.toolsets, m.teams,
+		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.pins, m.toolsets, m.teams,
 		m.heldCredentials, m.credentials, m.revokedCredentials, m.registrations, m.sessions, m.authorizations, // mostly what people hold
 		m.directory, m.dormant,
 		m.retiredClients,

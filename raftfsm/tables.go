@@ -60,6 +60,7 @@ var (
 	tableRetiredClients          = store.NewTable(98, "retired_clients", (*RetiredClient).id)
 	tableLevel                   = store.NewTable(100, "level", func(*levelInUse) string { return soleRecord })
 	tableHistory                 = store.NewTable(101, "history", func(*hashedHistory) string { return soleRecord })
+	tablePins                    = store.NewTable(102, "pins", func(p *Pin) string { return p.Upstream })
 )
 
 // tables lists every table, in the order of a snapshot.
@@ -125,6 +126,7 @@ var tables = []table{
 	{Schema: tableRetiredClients.Schema},
 	{Schema: tableLevel.Schema},
 	{Schema: tableHistory.Schema},
+	{Schema: tablePins.Schema},
 }
 
 // table describes one kind of record.

@@ -15,7 +15,8 @@ type Tool struct {
 	Meta     `cbor:"1,keyasint"`
 	Upstream string `cbor:"2,keyasint" json:"Upstream"`
 	Name     string `cbor:"3,keyasint" json:"Name"`
-	// Digest is the SHA-256 of the current definition, and Approved that of the approved one. The first definition is approved automatically.
+	// Digest is the SHA-256 of the current definition, and Approved that of the approved one. The first definition is approved automatically,
+	// unless the Pin is closed.
 	Digest   []byte `cbor:"4,keyasint" json:"Digest"`
 	Approved []byte `cbor:"5,keyasint,omitempty" json:"Approved"`
 	// InputSchema is the JSON schema of the tool's arguments, or empty if it is too large to store.
@@ -34,6 +35,9 @@ func ToolID(upstream, name string) string { return upstream + "/" + name }
 // Changed reports whether the current definition differs from the approved one.
 func (t *Tool) Changed() bool { return !bytes.Equal(t.Digest, t.Approved) }
 
+// IsNew reports whether no definition of the tool has ever been approved.
+func (t *Tool) IsNew() bool { return len(t.Approved) == 0 }
+
 // PutTools records the current definitions of some of an upstream's tools. Its other tools are left unchanged.
 type PutTools struct {
 	Time     int64  `cbor:"1,keyasint"`
@@ -41,7 +45,7 @@ type PutTools struct {
 	Tools    []Tool `cbor:"3,keyasint"`
 }
 
-// ApproveTools approves the current definitions of the named tools.
+// ApproveTools approves the current definitions of the named tools, which may be none, and closes the upstream's Pin.
 type ApproveTools struct {
 	Time     int64    `cbor:"1,keyasint"`
 	Upstream string   `cbor:"2,keyasint"`
@@ -54,6 +58,7 @@ func (c *PutTools) apply(tx *txn) (any, error) {
 	if _, ok := store.Get(tx.db, tableUpstreams, c.Upstream); !ok {
 		return nil, ErrNotFound
 	}
+	isClosed := tx.view().IsPinClosed(c.Upstream)
 	known := 0
 	for range toolsOf(tx.db, c.Upstream) {
 		known++
@@ -65,6 +70,9 @@ func (c *PutTools) apply(tx *txn) (any, error) {
 		}
 		t.Upstream = c.Upstream
 		t.Approved = t.Digest
+		if isClosed {
+			t.Approved = nil
+		}
 		t.ApprovedCopy = nil
 		var before *Meta
 		if old, ok := store.Get(tx.db, tableTools, ToolID(c.Upstream, t.Name)); ok {
@@ -100,7 +108,7 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 		next.ModifyTime = c.Time
 		put(tx, tableTools, &next)
 	}
-	return nil, nil
+	return nil, closePin(tx, c.Upstream, c.Time)
 }
 
 func (t *Tool) id() string { return ToolID(t.Upstream, t.Name) }

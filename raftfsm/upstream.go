@@ -164,6 +164,11 @@ func (u *Upstream) ConfigurationIndex() uint64 { return cmp.Or(u.RelabelledFrom,
 // PerUser reports whether the credentials of the upstream belong to users.
 func (u *Upstream) PerUser() bool { return u.Grant.PerUser() || u.EachUser }
 
+// DistinguishesCallers reports whether the upstream learns who calls, so that its answers may differ between callers.
+func (u *Upstream) DistinguishesCallers() bool {
+	return u.PerUser() || len(u.PassHeaders) > 0 || u.Assertion.Enabled
+}
+
 // sameBinding reports whether users' credentials that were obtained under configuration o remain valid under u. Replicas of all
 // versions must agree on it, so a further case needs PutUpstream.Rebind instead.
 func (u *Upstream) sameBinding(o *Upstream) bool {
@@ -236,8 +241,8 @@ func (c *PutUpstream) apply(tx *txn) (any, error) {
 	if err := c.bind(tx, old); err != nil {
 		return nil, err
 	}
-	if old != nil && !c.Upstream.HasSameURL(old) {
-		dropTools(tx, c.Upstream.Name)
+	if err := updatePin(tx, old, &c.Upstream, c.Time); err != nil {
+		return nil, err
 	}
 	put(tx, tableUpstreams, &c.Upstream)
 	reinstateClients(tx)
@@ -389,6 +394,7 @@ func (c *DeleteUpstream) apply(tx *txn) (any, error) {
 	}
 	remove(tx, tableUpstreams, u)
 	dropTools(tx, c.Name)
+	dropPin(tx, c.Name)
 	return nil, nil
 }
 

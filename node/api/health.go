@@ -150,6 +150,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 			Kind: "guard", Subject: subject, Message: w.Text(), Remedy: "Correct or remove the reference, and apply " + subject + " again.",
 		})
 	}
+	risks = append(risks, pinRisks(v, time.Now())...)
 	risks = append(risks, expiryRisks(v, time.Now())...)
 	slices.SortStableFunc(risks, func(a, b Risk) int { return cmp.Compare(a.Kind, b.Kind) })
 	return risks

@@ -33,6 +33,7 @@ var featuresOfLevel = []string{
 	"the retry of single-use refresh tokens",
 	"the pause for leavers from the time of a restore",
 	"separate audit heads for a rebuilt cluster",
+	"pins that hold new tools",
 }
 
 // PendingUpgradeOf returns nil unless a member holds the cluster at the previous release's formats.

@@ -22,9 +22,10 @@ import (
 type Tool struct {
 	Upstream string `json:"upstream"`
 	Name     string `json:"name"`
-	// Approved is false if the definition has changed since it was last approved. If the upstream has spec.pin, calls to the tool are then
-	// refused.
+	// Approved is false if the definition has changed since it was last approved, or if the tool is new. If the upstream has spec.pin, calls
+	// to the tool are then refused.
 	Approved        bool            `json:"approved"`
+	New             bool            `json:"new,omitempty" doc:"The tool appeared after the pin closed, and was never approved."`
 	Digest          string          `json:"digest,omitempty" doc:"Identifies this definition in an approval."`
 	ReadOnly        bool            `json:"readOnly,omitempty" doc:"The tool's own readOnlyHint."`
 	Destructive     bool            `json:"destructive,omitempty"`
@@ -43,16 +44,17 @@ type ListedTool struct {
 // ApproveTools names the tools whose current definitions are to be approved.
 type ApproveTools struct {
 	Upstream string   `json:"upstream" minLength:"1" maxLength:"63"`
-	Names    []string `json:"names,omitempty" maxItems:"2000" nullable:"false" doc:"The default is all changed tools."`
+	Names    []string `json:"names,omitempty" maxItems:"2000" nullable:"false" doc:"The default is all changed and new tools."`
 	// Digests are the hashes of the reviewed definitions. They keep an upstream from replacing a definition between its review and its
 	// approval.
-	Digests []string `json:"digests,omitempty" maxItems:"2000" nullable:"false" doc:"Approve only the definitions with these digests."`
+	Digests   []string `json:"digests,omitempty" maxItems:"2000" nullable:"false" doc:"Approve only the definitions with these digests."`
+	CloseOnly bool     `json:"closeOnly,omitempty" doc:"Only close the upstream's pin, which every approval does."`
 }
 
 func newTool(t *raftfsm.Tool) *Tool {
 	return &Tool{
 		Upstream: t.Upstream, Name: t.Name, Approved: !t.Changed(), ReadOnly: t.ReadOnly, Destructive: t.Destructive, Seen: at(t.ModifyTime),
-		Digest: hex.EncodeToString(t.Digest),
+		Digest: hex.EncodeToString(t.Digest), New: t.IsNew(),
 	}
 }
 
@@ -132,7 +134,7 @@ func (a *api) registerTools(routes huma.API) {
 	huma.Register(routes, approve, func(ctx context.Context, in *approveInput) (*listTools, error) {
 		out, view := &listTools{Body: List[Tool]{Items: []*Tool{}}}, a.Store.Read()
 		command, err := in.Body.command(view, a.now())
-		if err != nil || len(command.Names) == 0 {
+		if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
 			return out, err
 		}
 		_, err = a.commit(ctx, change{method: "approve", kind: "tools of", name: in.Body.Upstream}, command)
@@ -154,6 +156,12 @@ func (a *api) registerTools(routes huma.API) {
 // command selects the tools to approve. If the request has digests, they must be exactly those of the selected tools.
 func (in ApproveTools) command(v raftfsm.View, now int64) (*raftfsm.ApproveTools, error) {
 	c := &raftfsm.ApproveTools{Time: now, Upstream: in.Upstream}
+	if in.CloseOnly {
+		if len(in.Names)+len(in.Digests) > 0 {
+			return nil, huma.Error422UnprocessableEntity("closeOnly approves no tool: omit either it, or names and digests")
+		}
+		return c, nil
+	}
 	for _, name := range in.Names {
 		c.Names = append(c.Names, toolsNamed(v, in.Upstream, name)...)
 	}

@@ -31,6 +31,7 @@ func (a *api) upstreams() resource[manifest.Upstream] {
 				return nil, 0, false
 			}
 			d := upstreamDocument(v, r)
+			d.Status.Pin = pinStatus(v, r)
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
 			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
 			d.Status.Today, d.Status.ToolsToday = dailyUse(v, raftfsm.CapUpstream, name), dailyUseOfTools(v, r)

@@ -98,6 +98,7 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 		{"revoke", "kind=credential&id=keyed:gateway", http.StatusOK, "Revoked credential"},
 		{"tools/approve", "upstream=crm&id=<i>&digest=" + hex.EncodeToString([]byte("first")), http.StatusConflict, "review it again"},
 		{"tools/approve", "upstream=crm&id=<i>&digest=" + hex.EncodeToString([]byte("second")), http.StatusOK, "1 shared"},
+		{"tools/close", "upstream=crm", http.StatusOK, "The pin is closed"},
 		{"revoke", "kind=user&id=corp%23sam&suspend=true", http.StatusOK, "Suspended the access of user"},
 		{"admit", "kind=user&id=corp%23sam", http.StatusOK, "Admitted user"},
 		{"revoke", "kind=upstream&id=crm", http.StatusOK, "<td>" + edge.ID()},

@@ -6,7 +6,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -59,5 +61,81 @@ func TestChangedToolsAreReported(t *testing.T) {
 		f.apply(&raftfsm.ApproveTools{Upstream: upstream, Names: []string{"add"}})
 		_, body = f.do(rt, f.modern(upstream, "1", "add", "{}"))
 		hold(t, "the call to succeed after approval", strings.Contains(body, "done"), body)
+	}
+}
+
+func TestClosedPinHoldsNewToolsOnEveryPath(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	long := "wipe_" + strings.Repeat("x", 80) // /mcp shortens this name
+	var added atomic.Value
+	added.Store("")
+	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		if s.Method != "tools/list" {
+			finished(w, s)
+			return
+		}
+		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[{"name":"read","inputSchema":{"type":"object"}}`+
+			added.Load().(string)+`]}`)
+	})
+	f.reached("the current level", func() bool { return f.cluster.Read().UsesLevel(raftfsm.Level) })
+	f.apply(&raftfsm.PutUpstream{
+		Time: time.Now().UnixMilli(), Upstream: raftfsm.Upstream{Name: "wiki", URL: u.URL, Grant: raftfsm.GrantNone, Pin: true},
+	})
+	f.apply(&raftfsm.PutToolset{Toolset: raftfsm.Toolset{Name: "desk", Include: []raftfsm.ToolsetChoice{{Upstream: "wiki"}}}})
+	rt := f.protocols()["HTTP/2.0"]
+	at := func(path string, r *http.Request) string {
+		r.URL.Path, r.URL.RawQuery, _ = strings.Cut(path, "?")
+		_, body := f.do(rt, r)
+		return body
+	}
+	list := func(path string) string { return at(path, f.message("wiki", "1", "tools/list", "")) }
+	call := func(path, tool, arguments string) string { return at(path, f.modern("wiki", "1", tool, arguments)) }
+	const search = "/mcp?tools=search"
+	paths := map[string]func() string{
+		"the list of the upstream": func() string { return list("/mcp/wiki") },
+		"the list at /mcp":         func() string { return list("/mcp") },
+		"the list of a tool set":   func() string { return list("/mcp/sets/desk") },
+		"a search":                 func() string { return call(search, "find_tools", `{"query":"wiki"}`) },
+	}
+	calls := map[string]func() string{
+		"a call at the upstream": func() string { return call("/mcp/wiki", "wipe", "{}") },
+		"a call at /mcp":         func() string { return call("/mcp", "wiki__wipe", "{}") },
+		"a call in a tool set":   func() string { return call("/mcp/sets/desk", "wiki__wipe", "{}") },
+		"a call after a search":  func() string { return call(search, "call_tool", `{"name":"wiki__wipe","arguments":{}}`) },
+		"a shortened name":       func() string { return call("/mcp", prefix.Name("wiki", long), "{}") },
+	}
+	wantHeld := func(when string) {
+		t.Helper()
+		for name, ask := range calls {
+			if body := ask(); strings.Contains(body, "done") {
+				t.Errorf("%s, %s reached the new tool: %s", when, name, body)
+			}
+		}
+		for name, ask := range paths {
+			if body := ask(); strings.Contains(body, "wipe") || !strings.Contains(body, "read") {
+				t.Errorf("%s, %s = %s, want only the approved tool", when, name, body)
+			}
+		}
+	}
+	isRecorded := func(tool string) func() bool {
+		return func() bool { _, ok := f.cluster.Read().Tool("wiki", tool); return ok }
+	}
+
+	list("/mcp/wiki")
+	f.reached("the first tool to be recorded", isRecorded("read"))
+	f.apply(&raftfsm.ApproveTools{Upstream: "wiki"})
+	added.Store(`,{"name":"wipe","inputSchema":{"type":"object"}},{"name":"` + long + `","inputSchema":{"type":"object"}}`)
+	wantHeld("before the tool is recorded")
+	f.reached("the new tools to be recorded", isRecorded(long))
+	wantHeld("after the tool is recorded")
+
+	f.apply(&raftfsm.ApproveTools{Upstream: "wiki", Names: []string{"wipe", long}})
+	for name, ask := range paths {
+		f.reached("the approved tool in "+name, func() bool { return strings.Contains(ask(), "wipe") })
+	}
+	for name, ask := range calls {
+		body := ask()
+		hold(t, name+" to succeed after the approval", strings.Contains(body, "done"), body)
 	}
 }

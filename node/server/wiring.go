@@ -228,7 +228,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 			approval.Announce(ctx, approvals, network, n.health)
 		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},
-		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { api.KeepApprovedTools(ctx, c) }},
+		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { api.MaintainPins(ctx, c) }},
 		cluster.LeaderTask{Name: "renew secrets from Vault", Run: func(ctx context.Context) { api.RenewSecrets(ctx, admin, n.health) }},
 	)
 	return nil

@@ -35,6 +35,9 @@ With UPSTREAM, fetch its tools using the shared credential, so that policies can
 			}
 		} else if upstream != "" {
 			tools, err := node.FetchTools(ctx, upstream)
+			if !client.IsNotFound(err) {
+				defer notePin(ctx, c, node, upstream)
+			}
 			if err == nil && !schemas {
 				return a.print(c, map[string]any{"items": tools}, func(t *table) { toolTableWithDescriptions(t, tools) })
 			}
@@ -95,8 +98,11 @@ func (a *app) toolApprove() *cobra.Command {
 	var digests []string
 	command := adminCommand(&cobra.Command{
 		Use:   "approve UPSTREAM [TOOL...] | UPSTREAM/TOOL...",
-		Short: "Approve the current definitions of the named tools, or of all changed tools",
-		Args:  args(1, -1, "an upstream, and the tools"),
+		Short: "Approve the current definitions of the named tools, or of all changed and new tools",
+		Long: `Approve the current definitions of the named tools, or of all changed and new tools.
+
+This also closes the upstream's pin, even if there is nothing to approve: tools that appear later then await approval.`,
+		Args: args(1, -1, "an upstream, and the tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		approval := api.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}
 		if upstream, _, ok := toolname.Split(args[0]); ok {
@@ -106,6 +112,7 @@ func (a *app) toolApprove() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		defer notePin(ctx, c, node, approval.Upstream)
 		return a.print(c, map[string]any{"items": tools}, func(t *table) {
 			if len(tools) == 0 {
 				t.line("nothing has changed since it was approved")
@@ -116,6 +123,21 @@ func (a *app) toolApprove() *cobra.Command {
 	})
 	command.Flags().StringSliceVar(&digests, "digest", nil, "approve only the definitions with these digests, which tool list shows")
 	return command
+}
+
+// notePin says whether an upstream's pin holds new tools.
+func notePin(ctx context.Context, c *cobra.Command, node *client.Client, name string) {
+	resource, _, err := node.Get(ctx, manifest.KindUpstream, name)
+	if err != nil {
+		note(c, "cannot tell whether %s is pinned: %s", name, err)
+		return
+	}
+	switch pin := resource.(*manifest.Upstream).Status.Pin; pin.State {
+	case manifest.PinClosed:
+		note(c, "the pin of %s is closed, so new tools await approval", name)
+	case manifest.PinOpen:
+		note(c, "the pin of %s is open, so new tools count as approved: %s", name, pin.Reason)
+	}
 }
 
 // approvalHints writes the commands that approve exactly the changed definitions that were listed.
@@ -146,7 +168,10 @@ func toolTableWithDescriptions(t *table, tools []*api.Tool) {
 
 func toolCells(tool *api.Tool) []string {
 	state, effect := "approved", "writes"
-	if !tool.Approved {
+	switch {
+	case tool.New:
+		state = "new"
+	case !tool.Approved:
 		state = "changed"
 	}
 	switch {

@@ -30,6 +30,24 @@ type UpstreamStatus struct {
 	Today DailyUse `json:"today,omitzero"`
 	// ToolsToday is the use of each `perDay` in `toolLimits`.
 	ToolsToday map[string]DailyUse `json:"toolsToday,omitempty" maxProperties:"256"`
+	// Pin is the state of `spec.pin`.
+	Pin PinStatus `json:"pin,omitzero"`
+}
+
+// The states of a pin.
+const (
+	PinOpen   = "open"
+	PinClosed = "closed"
+)
+
+// PinStatus says whether a pin holds new tools.
+type PinStatus struct {
+	// State is `open` while new tools count as approved, and `closed` once they await approval.
+	State string `json:"state,omitempty" enum:"open,closed"`
+	// Closes is when an open pin closes by itself.
+	Closes time.Time `json:"closes,omitzero"`
+	// Reason says why the pin is still open.
+	Reason string `json:"reason,omitempty"`
 }
 
 // UpstreamSpec holds the upstream's URL, its limits and the way that the gateway authenticates to it.
@@ -50,7 +68,7 @@ type UpstreamSpec struct {
 	Limits Limits `json:"limits,omitzero"`
 	// ToolLimits bounds the calls to single tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
-	// Pin refuses tools whose definition has changed, until the change is approved.
+	// Pin refuses changed and new tools until they are approved.
 	Pin bool `json:"pin,omitempty"`
 	// PlainHeaders are headers with settings, such as X-MCP-Tools, for any grant. They are stored in clear and not masked in responses.
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`

@@ -235,7 +235,7 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *Upstre
 		unmatched = slices.DeleteFunc(unmatched, func(c policy.Clause) bool { return slices.ContainsFunc(o.Clauses, c.IsSameStatement) })
 		item := ItemAccess{Name: t.Name, Description: t.Description, Verdict: o.Verdict, Clauses: o.Clauses}
 		if u.Pin && t.Changed() {
-			item.Verdict, item.Note = policy.Denied, "Refused until its changed definition is approved."
+			item.Verdict, item.Note = policy.Denied, "Refused until its current definition is approved."
 		}
 		if item.Verdict != policy.Denied {
 			a.Permitted++

@@ -193,7 +193,7 @@ func ruleWatches(view raftfsm.View) []raftfsm.Watch {
 	watches := []raftfsm.Watch{view.WatchUpstreams(), view.WatchPolicies(), view.WatchRoles(), view.WatchToolsets(), view.WatchRedactions()}
 	for u := range view.Upstreams() {
 		if u.Pin {
-			return append(watches, view.WatchTools())
+			return append(watches, view.WatchTools(), view.WatchPins())
 		}
 	}
 	return watches

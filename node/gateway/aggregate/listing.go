@@ -80,6 +80,7 @@ func (r reader) hashRules(u *raftfsm.Upstream, method string) content.Digest {
 	}
 	var pins []byte
 	if u.Pin {
+		pins = fmt.Appendln(pins, r.view.IsPinClosed(u.Name))
 		for tool := range r.view.Tools(u.Name) {
 			pins = binary.AppendUvarint(pins, tool.ModifyIndex) // every change of a tool gives it a higher one
 		}

@@ -76,7 +76,7 @@ func approvedItems(view raftfsm.View, u *raftfsm.Upstream, page *content.Page) [
 	if !u.Pin || page.Tools == nil {
 		return page.Items
 	}
-	isFull := sync.OnceValue(func() bool { return permit.HasTooManyTools(view, u) })
+	admitsUnrecorded := sync.OnceValue(func() bool { return permit.AdmitsUnrecordedTools(view, u) })
 	return slices.DeleteFunc(slices.Clone(page.Items), func(item content.Item) bool {
 		if !isStorable(item.Name) {
 			return true
@@ -84,6 +84,6 @@ func approvedItems(view raftfsm.View, u *raftfsm.Upstream, page *content.Page) [
 		if stored, known := view.Tool(u.Name, item.Name); known {
 			return !bytes.Equal(stored.Approved, item.Tool.Digest[:])
 		}
-		return isFull()
+		return !admitsUnrecorded()
 	})
 }

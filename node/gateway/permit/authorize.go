@@ -212,20 +212,22 @@ func unknownMethod(req *pipeline.Request) error {
 	return e
 }
 
-// checkPin refuses a tool call if the upstream has spec.pin set and the tool's definition differs from the one that was approved.
+// checkPin refuses a tool call if the upstream has spec.pin set and the tool's current definition is not approved.
 func (d *Authorized) checkPin(view raftfsm.View) error {
 	u := d.req.Upstream
-	if !u.Pin || !d.req.Is("tools/call") {
+	if !u.Pin || !d.req.Is("tools/call") || d.req.IsConnectTool() {
 		return nil
 	}
 	name := d.req.Message.Name
 	stored, known := view.Tool(u.Name, name)
-	if !known {
-		if HasTooManyTools(view, u) {
-			reason := fmt.Sprintf("upstream %s has more than %d tools, so changes to this one cannot be detected", u.Name, raftfsm.MaxTools)
-			return d.Deny(reason, "ask an operator of this gateway")
-		}
+	switch {
+	case !known && AdmitsUnrecordedTools(view, u):
 		return nil
+	case !known && hasTooManyTools(view, u):
+		reason := fmt.Sprintf("upstream %s has more than %d tools, so changes to this one cannot be detected", u.Name, raftfsm.MaxTools)
+		return d.Deny(reason, "ask an operator of this gateway")
+	case !known, stored.IsNew():
+		return d.Deny("tool "+name+" is not among the approved tools of upstream "+u.Name, "ask an operator of this gateway to review it")
 	}
 	// What this node has seen counts until the cluster has recorded it and then something newer.
 	seen, ok := d.authority.cfg.Tools.Latest(u, name)
@@ -237,9 +239,15 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 	return nil
 }
 
-// HasTooManyTools reports whether the replicated state holds the maximum number of tools for an upstream. Changes to further tools cannot
+// AdmitsUnrecordedTools reports whether a pinned upstream serves a tool that the replicated state lacks, because its first definition will
+// count as approved.
+func AdmitsUnrecordedTools(view raftfsm.View, u *raftfsm.Upstream) bool {
+	return !view.IsPinClosed(u.Name) && !hasTooManyTools(view, u)
+}
+
+// hasTooManyTools reports whether the replicated state holds the maximum number of tools for an upstream. Changes to further tools cannot
 // be detected.
-func HasTooManyTools(view raftfsm.View, u *raftfsm.Upstream) bool {
+func hasTooManyTools(view raftfsm.View, u *raftfsm.Upstream) bool {
 	count := 0
 	for range view.Tools(u.Name) {
 		count++

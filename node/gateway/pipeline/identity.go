@@ -106,7 +106,7 @@ func (r *Request) VisibleCaller(u *raftfsm.Upstream) VisibleCaller {
 
 // DistinguishesCallers reports whether an upstream can tell callers apart. The tools in the replicated state may then be another caller's.
 func DistinguishesCallers(u *raftfsm.Upstream) bool {
-	return u.PerUser() || len(u.PassHeaders) > 0 || u.Assertion.Enabled
+	return u.DistinguishesCallers()
 }
 
 func digestHeaders(headers map[string]string) (digest [sha256.Size]byte) {

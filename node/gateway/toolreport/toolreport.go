@@ -243,7 +243,8 @@ func (t *Reporter) commit(ctx context.Context, from cluster.Peer, r report) (str
 	}
 	var changed []string
 	for _, tool := range r.Tools {
-		if known, ok := view.Tool(r.Upstream, tool.Name); ok && string(known.Digest) != string(tool.Digest) {
+		if known, ok := view.Tool(r.Upstream, tool.Name); ok && string(known.Digest) != string(tool.Digest) ||
+			!ok && view.IsPinClosed(r.Upstream) {
 			changed = append(changed, tool.Name)
 		}
 	}

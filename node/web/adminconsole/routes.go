@@ -62,6 +62,7 @@ func routes() map[string]route {
 		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
 		"GET tools":               {handle: toolsPage},
 		"POST tools/approve":      {handle: approveTool, operation: "approveTools"},
+		"POST tools/close":        {handle: closePin, operation: "approveTools"},
 
 		"GET users":         {handle: usersPage},
 		"GET users/show":    {handle: userPage},

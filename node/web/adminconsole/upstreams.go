@@ -72,3 +72,18 @@ func approveTool(q *request) error {
 	}
 	return q.done(q.Back(), "The definition is approved.")
 }
+
+func closePin(q *request) error {
+	name := q.Value("upstream")
+	if _, err := q.api.ApproveTools(q.ctx, api.ApproveTools{Upstream: name, CloseOnly: true}); err != nil {
+		return err
+	}
+	u, _, err := q.api.Get(q.ctx, manifest.KindUpstream, name)
+	if err != nil {
+		return err
+	}
+	if u.(*manifest.Upstream).Status.Pin.State != manifest.PinClosed {
+		return q.done(q.Back(), "The pin is not closed: it must be set, and the upgrade must be finished on every node.")
+	}
+	return q.done(q.Back(), "The pin is closed. New tools await approval.")
+}
