@@ -73,6 +73,7 @@ func (h *Health) Conditions() (all []health.Condition) {
 	for u := range view.Upstreams() {
 		all = append(all, h.calls.Condition(u, now))
 		all = append(all, credentialConditions(view, u, users[u.Name], now)...)
+		all = append(all, h.m.exchanges.conditions(u, now)...)
 		all = append(all, originConditions(view, u, now)...)
 	}
 	return all

@@ -15,6 +15,7 @@ const backoffMemory = time.Hour
 func (m *Manager) forgetStaleFailures() {
 	now := m.now()
 	m.failures.forgetOldVersions(m.store.Read())
+	m.exchanges.forgetDeleted(m.store.Read())
 	m.refusedClients.forgetPast(now)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -88,6 +88,7 @@ type Manager struct {
 	onSignInRefresh   func(*raftfsm.IdentityProvider, error)
 	recent            raftfsm.LookupCache[raftfsm.Credential]
 	failures          failureTracker
+	exchanges         exchangeFailures
 	rejections        userRejections
 	renewals          *onBehalfRenewals
 	signInRenewals    *signInRenewals
@@ -108,6 +109,7 @@ type Manager struct {
 func New(c Config) *Manager {
 	m := &Manager{
 		store: c.Store, keys: c.Keys, pool: c.Pool, log: c.Logger, now: time.Now, failures: newFailureTracker(),
+		exchanges:         exchangeFailures{byUpstream: map[string]*exchangeRecord{}},
 		refusedClients:    refusedClients{refusals: map[clientKey]refusals{}},
 		authServerClients: newAuthServerClients(c.Version), sealing: sealing{c.Store, c.Keys}, outbox: c.Outbox, process: c.Process,
 		failed: map[string]cachedFailure{}, commitWait: defaultCommitWait, onSignInRefresh: c.OnSignInRefresh, assert: c.Assert,

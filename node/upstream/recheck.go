@@ -56,6 +56,12 @@ func (h *Health) RecheckCredentials(ctx context.Context, list ListTools) {
 	for u := range view.Upstreams() {
 		c := m.sharedCredential(u)
 		_, stopped := view.Stopped(u.Name)
+		if _, isFailing := m.exchanges.streakOf(u); isFailing && !stopped {
+			checks.Go(func() error {
+				m.exchanges.recheck(u, m.now(), func() bool { return h.tokenEndpointHasRecovered(ctx, u, raftfsm.FailureAnswer) })
+				return nil
+			})
+		}
 		if c == nil || c.FailureReason == "" || c.State == raftfsm.CredentialRevoked || stopped || u.SecretWithdrawn() {
 			continue
 		}

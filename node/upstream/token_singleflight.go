@@ -162,7 +162,8 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 	var got tokenclient.Response
 	var issuer string
 	var err error
-	if user, ok := strings.CutPrefix(subject, raftfsm.UserSubject("")); ok {
+	user, isExchange := strings.CutPrefix(subject, raftfsm.UserSubject(""))
+	if isExchange {
 		got, err = m.onBehalf(ctx, u, user)
 	} else if u.Grant.IsCloud() {
 		got, err = m.fetchFromCloud(ctx, u)
@@ -170,7 +171,11 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 		got, issuer, err = m.clientCredentials(ctx, u)
 	}
 	err = advised(u, err)
-	m.recordTokenResult(u, err)
+	if isExchange {
+		m.recordExchange(u, user, err)
+	} else {
+		m.recordTokenResult(u, err)
+	}
 	if err != nil {
 		return fmt.Errorf("upstream %s: %w", u.Name, err)
 	}
