@@ -61,6 +61,29 @@ groups:
     annotations:
       summary: The state of {{ $labels.kind }} {{ $labels.subject }} is unknown
       description: '`sallyport doctor` shows why.'
+  # Only the leader exports the next metrics. They cover every kind of risk, including those that a later version adds.
+  - alert: SallyportRisk
+    # The range bridges a change of the leader, which would otherwise restart the wait.
+    expr: max by (job, kind) (max_over_time(sallyport_risks[2m])) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: 'Risks of the kind {{ $labels.kind }}: {{ $value }}'
+      description: '`sallyport doctor` shows each risk and its remedy.'
+  - alert: SallyportRisksUnknown
+    expr: max by (job) (sallyport_raft_leader) == 1 unless count by (job) (sallyport_risks)
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The leader does not report risks
+      description: 'Run `sallyport doctor`, and look for the job "count risks". A leader of 0.4.0 does not have that job.'
+  - alert: SallyportNodeUnexamined
+    expr: max by (job) (max_over_time(sallyport_unexamined_nodes[2m])) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: 'Nodes whose conditions or disk forecast are unknown: {{ $value }}'
+      description: '`sallyport doctor --all` names the nodes.'
   - alert: SallyportShedsLoad
     expr: sum by (instance) (rate(sallyport_memory_budget_shed_total[2m])) > 0
     for: 5m
@@ -80,7 +103,7 @@ groups:
     expr: max(sallyport_tools_changed) > 0
     labels: {severity: warning}
     annotations:
-      summary: Upstreams have changed the definition of {{ $value }} tools
+      summary: Upstreams have {{ $value }} changed or new tools that are not approved
       description: 'Review the changes with `sallyport tool list`, and accept them with `sallyport tool approve`.'
   - alert: SallyportCallsFail
     expr: |

@@ -121,3 +121,47 @@ tests:
         summary: Users' accounts have had no backup for two days
         description: 'Read the log of the backup timer or CronJob, and run `sallyport backup save`.'
   - {eval_time: 25m, alertname: SallyportBackupOverdue}
+
+- name: a risk and a silent node outlast a change of the leader, and then end
+  interval: 1m
+  input_series:
+  - {series: 'sallyport_raft_leader{job="sallyport", instance="a"}', values: 1x8 0x30}
+  - {series: 'sallyport_raft_leader{job="sallyport", instance="b"}', values: 0x8 1x30}
+  - {series: 'sallyport_risks{job="sallyport", instance="a", kind="expiry"}', values: 2x8 stale}
+  - {series: 'sallyport_risks{job="sallyport", instance="b", kind="expiry"}', values: _x10 2x10 0x15}
+  - {series: 'sallyport_risks{job="sallyport", instance="b", kind="guard"}', values: _x10 0x25}
+  - {series: 'sallyport_unexamined_nodes{job="sallyport", instance="a"}', values: 1x8 stale}
+  - {series: 'sallyport_unexamined_nodes{job="sallyport", instance="b"}', values: _x10 1x10 0x15}
+  alert_rule_test:
+  - eval_time: 17m
+    alertname: SallyportRisk
+    exp_alerts:
+    - exp_labels: {severity: warning, job: sallyport, kind: expiry}
+      exp_annotations:
+        summary: 'Risks of the kind expiry: 2'
+        description: '`sallyport doctor` shows each risk and its remedy.'
+  - eval_time: 17m
+    alertname: SallyportNodeUnexamined
+    exp_alerts:
+    - exp_labels: {severity: warning, job: sallyport}
+      exp_annotations:
+        summary: 'Nodes whose conditions or disk forecast are unknown: 1'
+        description: '`sallyport doctor --all` names the nodes.'
+  - {eval_time: 30m, alertname: SallyportRisk}
+  - {eval_time: 30m, alertname: SallyportRisksUnknown}
+  - {eval_time: 30m, alertname: SallyportNodeUnexamined}
+
+- name: the leader stops counting risks
+  interval: 1m
+  input_series:
+  - {series: 'sallyport_raft_leader{job="sallyport", instance="a"}', values: 1x30}
+  - {series: 'sallyport_risks{job="sallyport", instance="a", kind="expiry"}', values: 0x4 stale}
+  alert_rule_test:
+  - {eval_time: 15m, alertname: SallyportRisksUnknown}
+  - eval_time: 25m
+    alertname: SallyportRisksUnknown
+    exp_alerts:
+    - exp_labels: {severity: warning, job: sallyport}
+      exp_annotations:
+        summary: The leader does not report risks
+        description: 'Run `sallyport doctor`, and look for the job "count risks". A leader of 0.4.0 does not have that job.'

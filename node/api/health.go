@@ -105,6 +105,7 @@ func conditionsOf(m Member, report *activity.Report) []health.Condition {
 	return []health.Condition{c}
 }
 
+// findRisks is the only source of risks, for both doctor and the metric sallyport_risks. The result is incomplete if ctx has ended.
 func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports map[string]*activity.Report) []Risk {
 	risks, voters := []Risk{}, 0
 	for _, m := range members {

@@ -123,6 +123,7 @@ func TestDashboardsUseOnlyExportedMetrics(t *testing.T) {
 	f := launch(t)
 	f.upstream("u", scripted(t, onlyModernEra, finished).URL)
 	f.serves(f.protocols()["HTTP/1.1"], "u")
+	f.reached("the risks to be counted", func() bool { return f.riskCount("guard") >= 0 })
 	families, err := f.metrics.Gather()
 	if err != nil {
 		t.Fatal(err)

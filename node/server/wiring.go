@@ -167,6 +167,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	peers.ReceiveCancellations(n.gateway.Cancel)
 	peers.ReceiveDepartures(n.gateway.StopListening)
 	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, upstream.SharedFailure)
+	risks := nodemetrics.NewRisks(n.metrics)
 	nodemetrics.WatchCertificates(n.metrics, certs.Leaf, c.Identity().Expires)
 
 	// Pages and the admin API.
@@ -229,6 +230,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},
 		cluster.LeaderTask{Name: "keep approved tools", Run: func(ctx context.Context) { api.MaintainPins(ctx, c) }},
+		cluster.LeaderTask{Name: "count risks", Run: func(ctx context.Context) { api.CountRisks(ctx, admin, risks) }},
 		cluster.LeaderTask{Name: "renew secrets from Vault", Run: func(ctx context.Context) { api.RenewSecrets(ctx, admin, n.health) }},
 	)
 	return nil

@@ -2,6 +2,7 @@ package activity
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,7 +42,8 @@ func Share(
 			r.Forecast, err = forecast()
 			if err != nil {
 				r.Conditions = append(r.Conditions, health.Condition{
-					Kind: health.Disk, Subject: "forecast", State: health.Unknown, Message: err.Error(), Remedy: "Monitor the disk by other means.",
+					Kind: health.Disk, Subject: forecastSubject, State: health.Unknown, Message: err.Error(),
+					Remedy: "Monitor the disk by other means.",
 				})
 			}
 		}
@@ -75,4 +77,12 @@ func Share(
 		asking.Wait()
 		return reports
 	}
+}
+
+// forecastSubject names the condition that replaces a forecast which could not be made.
+const forecastSubject = "forecast"
+
+// HasFailedForecast reports whether the node could not predict the use of its disk.
+func (r *Report) HasFailedForecast() bool {
+	return slices.ContainsFunc(r.Conditions, func(c health.Condition) bool { return c.Kind == health.Disk && c.Subject == forecastSubject })
 }

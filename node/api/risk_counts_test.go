@@ -1,0 +1,69 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+type keptCounts struct {
+	byKind     map[string]int
+	unexamined int
+}
+
+func (k *keptCounts) Set(byKind map[string]int, unexamined int) { *k = keptCounts{byKind, unexamined} }
+func (k *keptCounts) Clear()                                    { *k = keptCounts{} }
+
+type listedMembers struct {
+	Cluster
+	members []Member
+}
+
+func (l listedMembers) Members(context.Context) []Member { return l.members }
+
+func TestFailedCountIsNotZeroRisks(t *testing.T) {
+	b := newBench(t)
+	b.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
+	c := &Config{
+		Store: b.store, Cluster: listedMembers{members: []Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
+		Activity: func(context.Context, activity.Query) map[string]*activity.Report {
+			return map[string]*activity.Report{
+				"a": {Conditions: []health.Condition{{Kind: health.Disk, State: health.OK}}}, "old": {},
+				"unreadable": {Conditions: []health.Condition{{Kind: health.Disk, Subject: "forecast", State: health.Unknown}}},
+			}
+		},
+	}
+	var counts keptCounts
+	_, err := countRisksOnce(t.Context(), c, &counts)
+	if voters, ok := counts.byKind["voters"]; err != nil || counts.byKind["guard"] != 1 || !ok || voters != 0 || counts.unexamined != 3 {
+		t.Errorf("got %+v (err %v), want one guard, a zero for voters and three unexamined nodes", counts, err)
+	}
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := countRisksOnce(ended, c, &counts); err == nil || counts.byKind != nil {
+		t.Errorf("an interrupted count left %+v (err %v), want no counts and an error", counts, err)
+	}
+}
+
+func TestUndeclaredKindOfRiskIsCounted(t *testing.T) {
+	if got := countByKind([]Risk{{Kind: "future"}, {Kind: "future"}})["future"]; got != 2 {
+		t.Errorf("got the count %d, want 2", got)
+	}
+}
+
+func TestOnlyConfigurationChangesCauseACount(t *testing.T) {
+	b := guarded(t, false)
+	before := b.store.Read()
+	b.apply(&raftfsm.PutTools{Upstream: "erp", Tools: []raftfsm.Tool{{Name: "t", Digest: []byte{1}}}})
+	if hasConfigurationChanged(before, b.store.Read()) {
+		t.Error("a listed tool counts as a change of the configuration")
+	}
+	b.wants(b.do(RoleOwner, "DELETE", "/v1/agents/Free", ""), http.StatusNoContent, "")
+	if !hasConfigurationChanged(before, b.store.Read()) {
+		t.Error("the deletion of an agent does not count as a change of the configuration")
+	}
+}
