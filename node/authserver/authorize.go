@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -136,7 +135,7 @@ func (s *Server) Approve(ctx context.Context, r *Request, user, session string) 
 	record := raftfsm.Code{
 		ID: codeID(code), RedirectURI: r.RedirectURI, Challenge: r.Challenge, ExpireTime: now.Add(codeLifetime).UnixMilli(),
 		Authorization: raftfsm.Authorization{
-			ID:     identity.AuthorizationPrefix + strings.ToLower(rand.Text()[:16]),
+			ID:     AuthorizationPrefix + strings.ToLower(rand.Text()[:16]),
 			Client: r.ClientID, ClientName: r.ClientName, Agent: r.Agent, User: user,
 			Session:  session,
 			Resource: r.Resource, Scopes: r.Scopes,

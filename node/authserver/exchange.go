@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -57,7 +56,7 @@ func (s *Server) exchange(ctx context.Context, r *tokenRequest) (*tokenResponse,
 		err = errors.New("the typ header is not that of an access token or ID token")
 	}
 	switch {
-	case errors.Is(err, identity.ErrTooLarge):
+	case errors.Is(err, ErrSubjectTooLarge):
 		return nil, refuse(invalidRequest, "The subject_token is too large: have the identity provider put fewer claims into it").withCause(err)
 	case err != nil:
 		return nil, refuse(

@@ -7,6 +7,7 @@ package authserver
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net/http"
 	"time"
@@ -25,6 +26,12 @@ type Store interface {
 	Read() raftfsm.View
 	Apply(context.Context, raftfsm.Command) (raftfsm.Result, error)
 }
+
+// AuthorizationPrefix begins the id of every authorization.
+const AuthorizationPrefix = "oa-"
+
+// ErrSubjectTooLarge marks the error of Config.Subject for a token that was not read because of its size.
+var ErrSubjectTooLarge = errors.New("the subject token is too large")
 
 // Subject describes a verified token for a user, issued by an identity provider or by this gateway.
 type Subject struct {

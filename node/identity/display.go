@@ -30,9 +30,6 @@ func UserName(view raftfsm.View, id string) string {
 	return ""
 }
 
-// AuthorizationPrefix begins the id of every authorization.
-const AuthorizationPrefix = "oa-"
-
 // AppName returns the name of an authorized client with what is known of its origin. Every client chooses its own name. Only the host of a
 // metadata document is verified, as in "Claude (claude.ai)". Any other client appears as in "Cursor (unverified)".
 func AppName(a *raftfsm.Authorization) string {

@@ -63,6 +63,9 @@ func newAuthentication(
 }
 
 func toSubject(s identity.Subject, err error) (authserver.Subject, error) {
+	if errors.Is(err, identity.ErrTooLarge) {
+		return authserver.Subject{}, fmt.Errorf("%w: %w", authserver.ErrSubjectTooLarge, err)
+	}
 	subject := authserver.Subject{
 		User: s.User, Session: s.Session, Expires: s.Expires, Act: s.Act, Client: s.Client, ID: s.ID, Type: s.Type, Resource: s.Resource,
 		Scope: s.Scope, Origins: s.Origins, Agent: s.Agent, Traded: s.Traded,

@@ -58,7 +58,8 @@ func (p permitted) ownRequest(req *pipeline.Request, replacement *backend.Sessio
 	header := http.Header{}
 	p.fillHeader(header, req)
 	header["Content-Type"], header["Accept"] = contentJSON, acceptBoth
-	return p.inSession(backend.Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: buffer.Whole(body)}, req, replacement)
+	out := backend.Request{HTTPMethod: http.MethodPost, Method: method, Header: header, Body: buffer.Whole(body)}
+	return p.inSession(out, req, replacement)
 }
 
 // inSession returns out as a request in the client's upstream session, if it has one, or in that session's replacement.

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -77,7 +78,7 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 func recentActors(view raftfsm.View, user string, uses map[string]audit.Record) (list []actor) {
 	latest := map[string]audit.Record{}
 	for token, use := range uses {
-		hasOwnEntry := ActsFor(view, token, user) || strings.HasPrefix(token, identity.AuthorizationPrefix) // or had one, until it ended
+		hasOwnEntry := ActsFor(view, token, user) || strings.HasPrefix(token, authserver.AuthorizationPrefix) // or had one, until it ended
 		if !hasOwnEntry && use.Time.After(latest[use.Agent].Time) {
 			latest[use.Agent] = use
 		}
