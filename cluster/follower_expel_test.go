@@ -65,7 +65,7 @@ func TestEdgeWithEntriesOfAHigherTermIsNotFresh(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		older := indexResponse{Follow: true, Index: 1, Term: voters[0].currentRaft().CurrentTerm() - 1}
-		comesTo(t, edges[0].follower.onLeaderIndex(t.Context(), voters[0].id, older), "recovered or rolled back")
+		comesTo(t, edges[0].follower.onLeaderIndex(t.Context(), voters[0].id, older), "writes that the cluster lacks")
 	})
 }
 
