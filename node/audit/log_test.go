@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -263,8 +262,8 @@ func TestSearchFlushesBufferedRecords(t *testing.T) {
 }
 
 func TestLostBufferedRecordsAreReported(t *testing.T) {
-	var told atomic.Int32
-	l, err := Open(Config{Dir: t.TempDir(), Node: "n", Lost: func(error) { told.Add(1) }})
+	told := make(chan error, 2)
+	l, err := Open(Config{Dir: t.TempDir(), Node: "n", Lost: func(err error) { told <- err }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,7 +272,12 @@ func TestLostBufferedRecordsAreReported(t *testing.T) {
 	}
 	l.Note(Record{ID: "1"})
 	l.flush()
-	if told.Load() != 1 {
-		t.Errorf("the loss was reported %d times, want 1", told.Load())
+	select { // the writer reports the loss after it has released the waiters
+	case <-told:
+	case <-time.After(time.Minute):
+		t.Fatal("the loss was not reported")
+	}
+	if len(told) > 0 {
+		t.Errorf("the loss was reported again with %v, want it once", <-told)
 	}
 }
