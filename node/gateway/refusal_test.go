@@ -121,6 +121,23 @@ func TestRefusalIsMaskedAndRedactedBeforeItIsCut(t *testing.T) {
 	}
 }
 
+func TestEncodedRefusalsAreDecodedOrWithheld(t *testing.T) {
+	for name, test := range map[string]struct{ contentType, body, want, hidden string }{
+		"address in a page": {"text/html", "<p>no seat for lovelace&#64;corp.example</p>", "no seat for", "lovelace"},
+		"key in a page":     {"text/html", "<p>bad key &#107;" + upstreamKey[1:5] + "&#97;" + upstreamKey[6:] + "</p>", "bad key", "ey0f9"},
+		"undeclared gzip":   {"text/plain", "\x1f\x8b\x08\x00noise", "binary data", "noise"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(_ *testing.T, r *rig) {
+				refuseCalls(r.upstream("u", &server{modern: true}), http.StatusMisdirectedRequest, test.contentType, test.body)
+				r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "mail", Classes: []string{"email"}, Action: raftfsm.RedactionMask}})
+				r.agent("A", "u").call("t").wants("status 421")
+				r.wantsRefusal("tools/call", test.want, "!"+test.hidden)
+			})
+		})
+	}
+}
+
 func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
 	for name, refuse := range map[string]func(http.ResponseWriter, serverMessage){
 		"status 400": func(w http.ResponseWriter, _ serverMessage) { http.Error(w, "secret reason", http.StatusBadRequest) },

@@ -1,7 +1,9 @@
 package permit
 
 import (
+	"bytes"
 	"errors"
+	"html"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -74,6 +76,9 @@ func (t *Attempt) NoteRefusal(sent RefusedRequest, resp *http.Response) *Refusal
 	if mayEchoArguments(sent.Method, resp.StatusCode) && !p.authority.cfg.Auditor.RecordArguments {
 		p.progress.refusal.Store(&Refusal{summary: summary + ", whose text is recorded only with --audit-arguments"})
 		return nil
+	}
+	if sent.IsUnreadable {
+		summary += ", whose text has an unknown encoding"
 	}
 	r := t.newRefusal(summary, sent.Header)
 	r.isHTML = mcp.MediaType(resp.Header) == "text/html"
@@ -198,9 +203,14 @@ func (p *Permit) noteTokenRefusal(text string) {
 func (r *Refusal) text() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	text := string(conceal.New(r.callerSecrets...).Mask([]byte(r.challenge + " " + string(r.body))))
-	if r.isHTML {
-		text = htmlMarkup.ReplaceAllString(text, " ")
+	body := r.body
+	if bytes.IndexByte(body, 0) >= 0 { // such as compressed data without a Content-Encoding, in which nothing can be masked
+		body = []byte("(binary data)")
+	}
+	text := string(conceal.New(r.callerSecrets...).Mask([]byte(r.challenge + " " + string(body))))
+	if r.isHTML { // a character reference would hide a value from masks and redactions
+		text = html.UnescapeString(htmlMarkup.ReplaceAllString(text, " "))
+		text = string(conceal.New(r.secrets...).Mask([]byte(text)))
 	}
 	return strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
 }
