@@ -121,14 +121,14 @@ func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 		comesTo(t, leaf.follower.takeSegment(sign(parent, v.id, next, term)), "no voter has signed")
 		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next+1, term)), "the source sent entries")
 		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next-1, term)), "the source sent entries")
-		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next, term+1)), "writes that the cluster lacks")
+		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next, term+1)), "cluster lacks")
 
 		s.wires.block(v.id, parent.id) // which goes on answering that there is nothing new
 		s.mustPut("held-back")
 		s.remains("fresh", 11*time.Second, allFresh(es[3:]))
 
 		leaf.doomed = true
-		comesTo(t, leaf.follower.onLeaderIndex(t.Context(), v.id, indexResponse{Follow: true, Index: next, Term: term + 1}), "writes that the cluster lacks")
+		comesTo(t, leaf.follower.onLeaderIndex(t.Context(), v.id, indexResponse{Follow: true, Index: next, Term: term + 1}), "cluster lacks")
 	})
 }
 
