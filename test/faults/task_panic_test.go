@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -71,7 +72,7 @@ func TestPanicsInAParserAndInAJobCostNoBystandersCall(t *testing.T) {
 
 // serveTool starts an upstream that lists one tool, and returns its URL.
 func (r *poisonRun) serveTool(name, description string) string {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		var m message
 		_ = json.NewDecoder(request.Body).Decode(&m) // a probe has no body
 		reply := object{"jsonrpc": "2.0", "id": m.ID}
@@ -89,6 +90,10 @@ func (r *poisonRun) serveTool(name, description string) string {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(reply)
 	}))
+	l, err := net.Listen("tcp", net.JoinHostPort(r.cluster.Network.Host(), "0")) // nodes in namespaces cannot reach loopback
+	r.must(errors.Join(err, server.Listener.Close()))
+	server.Listener = l
+	server.Start()
 	r.t.Cleanup(server.Close)
 	return server.URL
 }
