@@ -87,6 +87,8 @@ type Credential struct {
 	Aside *Aside `cbor:"91,keyasint,omitempty" since:"11"`
 	// FirstGeneration is the generation from which only refreshes have led to this one, or 0 if that was not recorded.
 	FirstGeneration uint64 `cbor:"125,keyasint,omitempty" since:"12"`
+	// RenewalWindow is how soon a refresh must follow the previous one to keep the grant, in milliseconds, or 0 if no such time is known.
+	RenewalWindow int64 `cbor:"130,keyasint,omitempty" since:"12"`
 }
 
 // SameAccountSince returns the earliest generation that belongs to the same account as the present one. A refresh keeps the account, but a

@@ -21,6 +21,7 @@ func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
 	r.Sealed = nil
 	r.ExpireTime = 0
 	r.RefreshTime = 0
+	r.RenewalWindow = 0
 	r.Attempt = nil
 	r.Aside = nil
 	r.Generation++

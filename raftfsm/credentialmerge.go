@@ -102,6 +102,7 @@ func (m *merge) empty(c *Credential) {
 	c.Sealed = nil
 	c.ExpireTime = 0
 	c.RefreshTime = 0
+	c.RenewalWindow = 0
 }
 
 // credentialRevoked reports whether a credential was revoked after the backup. A later new grant does not matter, because the archive holds

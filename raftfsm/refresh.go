@@ -70,6 +70,8 @@ type Renewed struct {
 	// AccessToken is as in ConnectCredential, and Repeatable as in Credential.
 	AccessToken []byte `cbor:"9,keyasint,omitempty"`
 	Repeatable  bool   `cbor:"10,keyasint,omitempty"`
+	// RenewalWindow is as in Credential.
+	RenewalWindow int64 `cbor:"130,keyasint,omitempty" since:"12"`
 }
 
 // CompleteRefresh records the outcome of an attempt. Repeating it is not an error. It fails with ErrConflict if the attempt is not the
@@ -230,6 +232,7 @@ func (c *CompleteRefresh) renew(tx *txn, next *Credential) error {
 	next.Scope = n.Scope
 	next.ExpireTime = n.ExpireTime
 	next.RefreshTime = n.RefreshTime
+	next.RenewalWindow = n.RenewalWindow
 	next.ObtainTime = c.Time
 	next.RefreshHash = n.RefreshHash
 	next.Attempt = nil

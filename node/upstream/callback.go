@@ -204,6 +204,7 @@ func (m *Manager) connectCommand(f *raftfsm.Flow, u *raftfsm.Upstream, got token
 		c.Refused = refusedScopes(old, missing(got.Scopes, f.Scopes))
 	}
 	c.ExpireTime, c.RefreshTime = refresh.TimesFor(&c, m.now(), got.Expiry, got.RefreshExpiry)
+	c.RenewalWindow = refresh.WindowToStore(m.store.Read(), &c, m.now(), got.RefreshExpiry)
 	return m.sealConnection(
 		&raftfsm.ConnectCredential{Time: m.now().UnixMilli(), Flow: f.ID, Attempt: f.Attempt.ID, Credential: c}, got.AccessToken,
 		got.RefreshToken,

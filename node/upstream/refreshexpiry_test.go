@@ -12,6 +12,7 @@ import (
 func TestLifetimeOfARefreshTokenReachesTheSchedule(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.people(a)
+	f.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 	a.answers(sends(http.StatusOK, `{"access_token":"at","expires_in":86400,"refresh_token":"rt","refresh_token_expires_in":1000}`))
 	account := f.connect()
 	refreshed, failure := endpoint{f.Manager}.Refresh(t.Context(), account, crypto.SecretString("rt"))
@@ -29,6 +30,8 @@ func TestLifetimeOfARefreshTokenReachesTheSchedule(t *testing.T) {
 	for name, at := range map[string]time.Time{
 		"the refresh of a new account":    time.UnixMilli(account.RefreshTime),
 		"the refresh of a new sign-in":    time.UnixMilli(signIn.Credential.RefreshTime),
+		"the window of a new account":     time.Now().Add(time.Duration(account.RenewalWindow) * time.Millisecond),
+		"the window of a new sign-in":     time.Now().Add(time.Duration(signIn.Credential.RenewalWindow) * time.Millisecond),
 		"the expiry of a refreshed token": refreshed.RefreshExpires,
 	} {
 		if left := time.Until(at); left < 500*time.Second || left > 1000*time.Second {

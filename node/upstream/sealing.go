@@ -82,6 +82,7 @@ func (s sealing) SealAgain(c *raftfsm.Credential, r raftfsm.Renewed) (raftfsm.Re
 	again.Scope = r.Scope
 	again.ExpireTime = r.ExpireTime
 	again.RefreshTime = r.RefreshTime
+	again.RenewalWindow = r.RenewalWindow
 	return again, nil
 }
 

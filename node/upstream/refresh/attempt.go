@@ -242,6 +242,7 @@ func (a *attempt) succeed(ctx context.Context, c *raftfsm.Credential, t Tokens, 
 		renewed.Scope = c.Scope // RFC 6749 section 5.1: an omitted scope is the requested one
 	}
 	renewed.ExpireTime, renewed.RefreshTime = TimesFor(c, time.Now(), t.Expires, t.RefreshExpires)
+	renewed.RenewalWindow = WindowToStore(a.Store.Read(), c, time.Now(), t.RefreshExpires)
 	done := a.outcome(raftfsm.RefreshRenewed, "")
 	done.Renewed = &renewed
 	a.finish(ctx, done)

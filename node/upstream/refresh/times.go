@@ -25,21 +25,43 @@ func Times(now, expires time.Time) (expireTime, refreshTime int64) {
 // sessionRefreshInterval keeps a sign-in alive whose refresh token ends with the user's session. Keycloak ends one after 30 idle minutes.
 const sessionRefreshInterval = 20 * time.Minute
 
+// minRenewalWindow is the shortest lifetime of a refresh token that early refreshes keep alive. Shorter ones would have the leader
+// refresh every idle account without a pause.
+const minRenewalWindow = 4 * time.Minute
+
 // TimesFor is Times for a credential that can have a refresh token, which expires at refreshExpires unless that is zero. c has the
-// ObtainTime of the tokens that were refreshed, or 0 for a new grant.
+// ObtainTime and RenewalWindow of the tokens that were refreshed, which are 0 for a new grant.
 func TimesFor(c *raftfsm.Credential, now, expires, refreshExpires time.Time) (expireTime, refreshTime int64) {
 	expireTime, refreshTime = Times(now, expires)
 	if c.IsIdentity() {
 		refreshTime = signInRefreshTime(c, now, refreshTime)
 	}
-	if refreshExpires.IsZero() || hasFixedEnd(c, now, refreshExpires) {
-		return expireTime, refreshTime
-	}
-	// A refresh that would come too late is not brought forward, because its refusal would also end the access token.
-	if end, keepAliveTime := Times(now, refreshExpires); keepAliveTime < end {
+	if window := renewalWindow(c, now, refreshExpires); window > 0 {
+		_, keepAliveTime := Times(now, now.Add(window))
 		refreshTime = min(refreshTime, keepAliveTime)
 	}
 	return expireTime, refreshTime
+}
+
+// WindowToStore returns the RenewalWindow of new tokens. The last three arguments are as in TimesFor.
+func WindowToStore(view raftfsm.View, c *raftfsm.Credential, now, refreshExpires time.Time) int64 {
+	if !view.UsesLevel(raftfsm.RecoveryLevel) {
+		return 0
+	}
+	return renewalWindow(c, now, refreshExpires).Milliseconds()
+}
+
+// renewalWindow returns how soon the next refresh must come to keep a grant, or 0 if an early refresh would not help. A response without
+// a lifetime is taken to have started the previous one again: if the grant's end were fixed instead, no refresh could save it.
+func renewalWindow(c *raftfsm.Credential, now, refreshExpires time.Time) time.Duration {
+	if refreshExpires.IsZero() {
+		return time.Duration(c.RenewalWindow) * time.Millisecond
+	}
+	window := refreshExpires.Sub(now)
+	if window < minRenewalWindow || hasFixedEnd(c, now, refreshExpires) {
+		return 0
+	}
+	return window
 }
 
 // hasFixedEnd reports whether refreshes fail to extend a grant. A server that starts the lifetime again at each refresh gives the new

@@ -20,12 +20,12 @@ func TestRefreshIsDueBeforeTheRefreshTokenExpires(t *testing.T) {
 		credential            *raftfsm.Credential
 		refreshLife, from, to time.Duration
 	}{
-		"a new account":          {&raftfsm.Credential{Upstream: upstreamName}, 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
-		"a sign-in":              {signIn, 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
-		"an extended grant":      {account(8 * time.Minute), 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
-		"a fixed end":            {account(8 * time.Minute), 2 * time.Minute, 42 * time.Minute, 48 * time.Minute},
-		"a long lifetime":        {account(time.Hour), 24 * time.Hour, 42 * time.Minute, 48 * time.Minute},
-		"too short for any help": {account(0), time.Second, 42 * time.Minute, 48 * time.Minute},
+		"a new account":           {&raftfsm.Credential{Upstream: upstreamName}, 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
+		"a sign-in":               {signIn, 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
+		"an extended grant":       {account(8 * time.Minute), 10 * time.Minute, 7 * time.Minute, 8 * time.Minute},
+		"a fixed end":             {account(8 * time.Minute), 2 * time.Minute, 42 * time.Minute, 48 * time.Minute},
+		"a long lifetime":         {account(time.Hour), 24 * time.Hour, 42 * time.Minute, 48 * time.Minute},
+		"too short to keep alive": {account(0), 3 * time.Minute, 42 * time.Minute, 48 * time.Minute},
 	} {
 		expireTime, refreshTime := TimesFor(c.credential, now, now.Add(time.Hour), now.Add(c.refreshLife))
 		if after := time.UnixMilli(refreshTime).Sub(now); after < c.from || after > c.to || expireTime != now.Add(time.Hour).UnixMilli() {
@@ -47,18 +47,29 @@ func (s expiringServer) Refresh(ctx context.Context, c *raftfsm.Credential, toke
 }
 
 func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
-	const lifetime = 100 * time.Second
+	const lifetime = 10 * time.Minute
 	for name, c := range map[string]struct {
-		isFixed     bool
-		least, most int
-	}{"each refresh extends it": {false, 8, 9}, "its end is fixed": {true, 3, 3}} {
+		isFixed, fallsSilent, isUpgrading bool
+		least, most                       int
+	}{
+		"each refresh extends it":                  {least: 8, most: 9},
+		"its end is fixed":                         {isFixed: true, least: 3, most: 3},
+		"later responses omit the lifetime":        {fallsSilent: true, least: 8, most: 9},
+		"older nodes could not store the lifetime": {fallsSilent: true, isUpgrading: true, least: 3, most: 3},
+	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, start := newWorld(t), time.Now()
+				if !c.isUpgrading {
+					w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
+				}
 				r := w.process("one", nil)
 				r.Endpoint = expiringServer{w.server, func() time.Time {
-					if c.isFixed {
+					switch {
+					case c.isFixed:
 						return start.Add(lifetime)
+					case c.fallsSilent && time.Since(start) > lifetime/2:
+						return time.Time{}
 					}
 					return time.Now().Add(lifetime)
 				}}
