@@ -1,20 +1,15 @@
 package useraccess
 
 import (
-	"encoding/base64"
 	"net/url"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// levelNamedInvitations is the level from which an invitation names its agent. Earlier leaders refuse a link that is so long.
-const levelNamedInvitations = 12
 
 // ConnectURL returns the page at which the caller's user connects an upstream, or signs in if that is all that is needed.
 func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Question) string {
@@ -61,37 +56,4 @@ func (a Access) signInPath(view raftfsm.View, name string, caller identity.Calle
 		query.Set("claims", ask.Claims)
 	}
 	return userpages.PathLogin + "?" + query.Encode()
-}
-
-// invite returns the proof that the policies let the caller's agent use an upstream for its user. The page could not find that out by
-// itself, because the permit may depend on groups or claims that only the caller's token has.
-func (a Access) invite(view raftfsm.View, caller identity.Caller, upstream string) string {
-	var agent crypto.Secret
-	if view.UsesLevel(levelNamedInvitations) {
-		agent = crypto.SecretString(caller.Agent.Name)
-	}
-	sealed, err := a.Cluster.Keys().Named(raftfsm.KeyringSession).Seal(agent, invitationBinding(caller.UserID(), upstream))
-	if err != nil {
-		a.Logger.Warn("a connect link lacks its invitation, so its page may refuse the user",
-			"user", caller.UserID(), "upstream", upstream, "error", err)
-		return ""
-	}
-	return base64.RawURLEncoding.EncodeToString(sealed)
-}
-
-// OpenInvitation implements userpages.Access.
-func (a Access) OpenInvitation(user, upstream, invitation string) (agent string, ok bool) {
-	sealed, err := base64.RawURLEncoding.DecodeString(invitation)
-	if err != nil {
-		return "", false
-	}
-	name, err := a.Cluster.Keys().Named(raftfsm.KeyringSession).Open(sealed, invitationBinding(user, upstream))
-	if err != nil {
-		return "", false
-	}
-	return name.ExposeString(), true
-}
-
-func invitationBinding(user, upstream string) crypto.Binding {
-	return crypto.Binding{Kind: "invitation", ID: raftfsm.CredentialID(upstream, raftfsm.UserSubject(user))}
 }

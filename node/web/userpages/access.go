@@ -32,10 +32,20 @@ type Access interface {
 	UsableTools(user string) func(upstream, tool string) bool
 	// IsUsableByAnyAgent reports whether they could allow an app or some agent to use an upstream for the user.
 	IsUsableByAnyAgent(user, upstream string) bool
-	// OpenInvitation reports whether the gateway made a connect link's invitation for this user and upstream, and for which agent. The agent
-	// is empty in the invitations of earlier versions.
-	OpenInvitation(user, upstream, invitation string) (agent string, ok bool)
+	// OpenInvitation reads the invitation in a connect link for an upstream. user is empty if the browser is not signed in.
+	OpenInvitation(user, upstream, text string) Invitation
 }
+
+// Invitation is the gateway's proof that an agent may use an upstream for a user. It is the zero value if the gateway did not make it.
+type Invitation struct {
+	// Agent is empty in the invitations of earlier versions.
+	Agent string
+	// IsForUser reports whether it was made for the signed-in user.
+	IsForUser bool
+	IsExpired bool
+}
+
+func (i Invitation) admits() bool { return i.IsForUser && !i.IsExpired }
 
 // actor is an agent or an app that acts for the signed-in user.
 type actor struct {

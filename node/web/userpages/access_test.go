@@ -57,12 +57,12 @@ func (a *access) UsableTools(string) func(_, tool string) bool {
 // IsUsableByAnyAgent implements Access.
 func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user, "")(upstream) }
 
-// OpenInvitation implements Access. The invitation alice-AGENT is for alice, and "valid" is one of an earlier version.
-func (a *access) OpenInvitation(user, _, invitation string) (agent string, ok bool) {
-	if agent, ok := strings.CutPrefix(invitation, strings.TrimPrefix(user, "corp#")+"-"); ok {
-		return agent, true
-	}
-	return "", invitation == "valid"
+// OpenInvitation implements Access. The invitation alice-AGENT is for alice, alice-AGENT-old has expired, and "valid" is one of an
+// earlier version.
+func (a *access) OpenInvitation(user, _, text string) Invitation {
+	text, isExpired := strings.CutSuffix(text, "-old")
+	owner, agent, _ := strings.Cut(text, "-")
+	return Invitation{Agent: agent, IsForUser: user == "corp#"+owner || text == "valid", IsExpired: isExpired}
 }
 
 // EndAll implements Access.

@@ -13,8 +13,7 @@ import (
 func (c *Handler) finishLogin(w http.ResponseWriter, r *http.Request) {
 	returnTo, err := c.signIn.Finish(w, r)
 	if err != nil {
-		l, _ := linkAt(returnTo) // the zero link has no way back
-		c.showFailure(w, r, err, PathLogin+"?return="+escape(returnTo), c.wayBackOf(c.viewerOf(r), l))
+		c.failSignIn(w, r, err, PathLogin+"?return="+escape(returnTo), returnTo)
 		return
 	}
 	http.Redirect(w, r, returnTo, http.StatusSeeOther)

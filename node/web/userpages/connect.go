@@ -88,15 +88,20 @@ type authorizedLink struct {
 func (c *Handler) authorizeLink(l link, v *viewer) (authorizedLink, error) {
 	view := c.store.Read()
 	u, ok := view.Upstream(l.upstream)
-	if !ok || !c.mayConnect(v, u, l.invitation) {
+	invitation := c.invitationOf(v, l)
+	if !ok || !c.mayConnect(v, u, invitation) {
+		kind := NoUpstream
+		if invitation.IsForUser && invitation.IsExpired {
+			kind = expiredLink
+		}
 		return authorizedLink{}, &Error{
-			Kind: NoUpstream,
+			Kind: kind,
 			Err: fmt.Errorf("connect upstream %q: the upstream does not exist, has no per-user accounts, or no policy permits it to user %q",
 				l.upstream, v.user.ID),
 		}
 	}
 	name, err := c.checkLinkToken(view, l, v)
-	if agent := c.invitingAgent(v, l); agent != nil && agent.Name != raftfsm.AgentInteractive {
+	if agent := c.invitingAgent(invitation); agent != nil && invitation.admits() && agent.Name != raftfsm.AgentInteractive {
 		name = agent.Name
 	}
 	return authorizedLink{link: l, upstream: u, agent: name}, err
@@ -149,9 +154,8 @@ func connectable(u *raftfsm.Upstream) bool {
 }
 
 // mayConnect reports whether a user may connect an account at an upstream. To others the upstream looks like one that does not exist.
-func (c *Handler) mayConnect(v *viewer, u *raftfsm.Upstream, invitation string) bool {
-	_, isInvited := c.access.OpenInvitation(v.user.ID, u.Name, invitation)
-	return connectable(u) && (c.stateOf(v, u).Held || isInvited || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
+func (c *Handler) mayConnect(v *viewer, u *raftfsm.Upstream, invitation Invitation) bool {
+	return connectable(u) && (c.stateOf(v, u).Held || invitation.admits() || c.access.IsUsableByAnyAgent(v.user.ID, u.Name))
 }
 
 // connectPage is the template data of consent.html and enter.html.

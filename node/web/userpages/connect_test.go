@@ -128,6 +128,23 @@ func TestAnInvitationLastsThroughSignInAndTheFormForAKey(t *testing.T) {
 	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).wants(t, http.StatusOK, "forbidden is connected")
 }
 
+func TestExpiredInvitationNeitherAdmitsNorNamesItsAgent(t *testing.T) {
+	f := newFixture(t)
+	back := f.withChat()
+	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
+		Name: "forbidden", URL: "https://keys.example/mcp", Grant: raftfsm.GrantAuthorizationCode,
+	}})
+	f.browser.get(f.gateway.URL+"/connect/forbidden?invitation=alice-Chat-old").
+		wants(t, http.StatusGone, "This link has expired", "Ask your agent for a new link", "Go back to")
+	f.browser.get(f.gateway.URL+"/connect/forbidden?invitation=bob-Chat-old").wants(t, http.StatusNotFound, "nothing to connect")
+
+	permitted := f.browser.get(f.gateway.URL + chatLink + "-old")
+	permitted.wants(t, http.StatusOK, "You are about to let agents use your account")
+	if got := permitted.link(t, "Do not connect"); got != back {
+		t.Errorf("the way back leads to %s, want %s", got, back)
+	}
+}
+
 func TestUserEntersSeveralKeys(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{

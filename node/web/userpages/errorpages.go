@@ -55,6 +55,7 @@ const (
 
 	badLink            Outcome = "bad-link"
 	deadLink           Outcome = "dead-link"
+	expiredLink        Outcome = "expired-link"
 	tokenWithoutUser   Outcome = "nobody"
 	upstreamNotAllowed Outcome = "not-for-it"
 	otherUser          Outcome = "other-user"
@@ -165,6 +166,7 @@ func explain(o Outcome) (explanation, bool) {
 			http.StatusGone, "This link is no longer valid",
 			"The agent's token has expired, was revoked, or does not exist. Ask your agent for a new link.",
 		},
+		expiredLink: {http.StatusGone, "This link has expired", "Ask your agent for a new link, or choose Connect in your app again."},
 		tokenWithoutUser: {
 			http.StatusForbidden, "This agent does not act for a user",
 			"The agent's token has no user, so it cannot use your account. Ask an administrator to issue a token for you.",
@@ -267,6 +269,9 @@ func (c *Handler) showFailure(w http.ResponseWriter, r *http.Request, err error,
 	}
 	c.log.Log(r.Context(), level, "a sign-in or account connection failed", "outcome", string(kind), "error", err)
 	m := message{Text: e.text, Again: again, Back: back}
+	if kind == expiredLink {
+		m.Again = ""
+	}
 	if kind == otherUser || kind == signedOut {
 		m.Again, m.Other = "", PathLogin+"?as=other&return="+escape(again)
 	}

@@ -14,14 +14,18 @@ import (
 // SuffixReturn follows /connect/{upstream} in the path that leads back to the app after a sign-in.
 const SuffixReturn = "/return"
 
-// invitingAgent returns the agent for which the gateway made a link. It is nil unless the link is for the signed-in user, and the agent
-// still has access.
-func (c *Handler) invitingAgent(v *viewer, l link) *raftfsm.Agent {
-	if v == nil {
-		return nil
+// invitationOf opens a link's invitation. v is nil if the browser is not signed in.
+func (c *Handler) invitationOf(v *viewer, l link) Invitation {
+	var user string
+	if v != nil {
+		user = v.user.ID
 	}
-	name, _ := c.access.OpenInvitation(v.user.ID, l.upstream, l.invitation)
-	agent, ok := c.store.Read().Agent(name)
+	return c.access.OpenInvitation(user, l.upstream, l.invitation)
+}
+
+// invitingAgent returns the agent for which the gateway made an invitation, or nil if that agent no longer has access.
+func (c *Handler) invitingAgent(i Invitation) *raftfsm.Agent {
+	agent, ok := c.store.Read().Agent(i.Agent)
 	if !ok || agent.IsBlocked() {
 		return nil
 	}
@@ -31,9 +35,12 @@ func (c *Handler) invitingAgent(v *viewer, l link) *raftfsm.Agent {
 // wayBack is the link to the app from which the user came. It is the zero value if there is none.
 type wayBack struct{ Address, Host string }
 
+// wayBackOf returns the way back unless another user is signed in. It grants nothing, so it outlasts the invitation, and is also offered
+// after a failed sign-in, when the user is unknown.
 func (c *Handler) wayBackOf(v *viewer, l link) wayBack {
-	agent := c.invitingAgent(v, l)
-	if agent == nil || agent.ReturnURL == "" {
+	invitation := c.invitationOf(v, l)
+	agent := c.invitingAgent(invitation)
+	if agent == nil || agent.ReturnURL == "" || v != nil && !invitation.IsForUser {
 		return wayBack{}
 	}
 	separator := "?"
@@ -59,7 +66,8 @@ func (c *Handler) returnAfterSignIn(w http.ResponseWriter, r *http.Request) {
 		c.fail(w, r, err, "")
 		return
 	}
-	if back := c.wayBackOf(c.viewerOf(r), l); back.Address != "" {
+	v := c.viewerOf(r)
+	if back := c.wayBackOf(v, l); v != nil && back.Address != "" {
 		c.redirectExternal(w, r, back.Address, "You are signed in.")
 		return
 	}
@@ -69,6 +77,12 @@ func (c *Handler) returnAfterSignIn(w http.ResponseWriter, r *http.Request) {
 // failLink is fail for a connect link. The page offers to start again, and to go back to the app.
 func (c *Handler) failLink(w http.ResponseWriter, r *http.Request, err error, l link) {
 	c.showFailure(w, r, err, l.path(), c.wayBackOf(c.viewerOf(r), l))
+}
+
+// failSignIn is fail for a sign-in that was to end at the path returnTo. If that is a connect link, the page leads back to the app.
+func (c *Handler) failSignIn(w http.ResponseWriter, r *http.Request, err error, again, returnTo string) {
+	l, _ := linkAt(returnTo) // the zero link has no way back
+	c.showFailure(w, r, err, again, c.wayBackOf(c.viewerOf(r), l))
 }
 
 // linkAt returns the link in the path that a sign-in or a flow has stored. The path is validated again instead of being trusted.

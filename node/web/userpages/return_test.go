@@ -77,6 +77,13 @@ func TestUserWhoCancelsOrFailsCanGoBackToTheApp(t *testing.T) {
 			f.state.Must(&raftfsm.PutFlow{Flow: f.connections.flow(began, "late", time.Now().Add(-time.Second)), Sealed: []byte("sealed")})
 			return f.browser.get(f.gateway.URL + "/callback?code=a&state=late")
 		}},
+		"failed first sign-in": {"Go back to", func(f *fixture) *view {
+			f.provider.Behave(oauthtest.Behaviour{Subject: "alice", Claims: func(claims map[string]any) { claims["aud"] = "other" }})
+			return f.newBrowser().get(f.gateway.URL + chatLink)
+		}},
+		"sign-in that cannot begin": {"Go back to", func(f *fixture) *view {
+			return f.newBrowser().get(f.gateway.URL + "/login?idp=gone&return=" + escape(chatLink))
+		}},
 		"failed sign-in": {"Go back to", func(f *fixture) *view {
 			f.provider.Behave(oauthtest.Behaviour{Subject: "alice", Claims: func(claims map[string]any) { claims["aud"] = "other" }})
 			return f.browser.get(f.gateway.URL + "/login?return=" + escape("/connect/crm/return?invitation=alice-Chat"))
@@ -109,6 +116,9 @@ func TestOnlyTheUsersOwnInvitationOfALiveAgentLeadsAway(t *testing.T) {
 		)
 		f.agree("/connect/crm?"+query).wants(t, http.StatusOK, "You can close this page")
 		f.browser.get(f.gateway.URL+"/connect/crm/return?"+query).wants(t, http.StatusOK, "Who acts for you")
+	}
+	if got := f.newBrowser().get(f.gateway.URL + "/connect/crm/return?invitation=bob-Chat").Header.Get("Refresh"); got != "" {
+		t.Errorf("a browser that is not signed in gets Refresh %q, want none", got)
 	}
 }
 

@@ -43,7 +43,7 @@ func (c *Handler) login(w http.ResponseWriter, r *http.Request) {
 	}
 	address, err := c.signIn.Begin(w, r, idp, returnTo, prompt, query.Get("claims"))
 	if err != nil {
-		c.fail(w, r, err, "")
+		c.failSignIn(w, r, err, "", returnTo)
 		return
 	}
 	http.Redirect(w, r, address, http.StatusSeeOther)
