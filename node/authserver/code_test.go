@@ -147,6 +147,13 @@ func TestStaleWorkerOfAnAuthenticatedClientLeavesTheOthersSignedIn(t *testing.T)
 		f.renew(stale, client).wants(t, want)
 		newest = f.renew(newest, client).wants(t, "").RefreshToken
 	}
+	// The token alone neither refreshes nor counts as a reuse.
+	for _, token := range []string{stale, newest} {
+		f.renew(token, map[string]string{"client_id": client["client_id"]}).wants(t, invalidClient)
+	}
+	if got := strings.Count(f.log.String(), "presented a replaced refresh token"); got != 1 {
+		t.Errorf("the log has %d warnings of a replaced token, want 1:\n%s", got, f.log)
+	}
 }
 
 func TestRefreshIsRepeatedAfterALostResponse(t *testing.T) {

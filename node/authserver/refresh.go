@@ -36,8 +36,10 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	}
 	_, err = s.store.Apply(ctx, rotate)
 	switch {
-	// A thief could not use this client's token without its secret or key, so the token is from a worker that has missed a rotation.
+	// The token is most likely from a worker that has missed a rotation, because a thief would also need the client's secret or key.
 	case errors.Is(err, raftfsm.ErrUsed) && r.client.authenticated:
+		s.log.Warn("a client that authenticates presented a replaced refresh token: revoke the authorization if its secret may have leaked",
+			"authorization", id, "user", a.User)
 		return nil, refuse(invalidGrant, "The refresh token has been replaced: use the newest one, or have the user sign in again").withCause(err)
 	case errors.Is(err, raftfsm.ErrUsed):
 		s.revokeAfterReplay(ctx, id, "a refresh token was presented after another had replaced it")
