@@ -3,6 +3,7 @@ package authserver
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -10,7 +11,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// The manual names these amounts of metadata.
 func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
+	for auth, metadataBytes := range map[string]int{"none": 150, "client_secret_post": 100} {
+		if got := sizeOfSignIn(t, metadataBytes, auth); got > 1280 {
+			t.Errorf("with the method %s and %d bytes of metadata, the sign-in takes %d characters, want at most 1280", auth, metadataBytes, got)
+		}
+	}
+}
+
+// sizeOfSignIn returns how many characters a client stores whose name, home page and redirect URIs have metadataBytes together.
+func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 	const (
 		address = "https://mcp-gateway.corp.example.com"
 		subject = "0a21f0f2-0000-4000-8000-000000000007"
@@ -22,9 +33,11 @@ func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
 	f.settings(func(s *raftfsm.Settings) { s.PublicURL, s.Registration = address, true })
 	f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: user, IdP: "corp", Subject: subject}})
 	f.state.Must(statetest.SignIn("https://login.test", user, session, f.millis())...)
-	client := f.registered(`{"client_name": "Terminal Agent", "client_uri": "https://agent.example/docs/mcp", "redirect_uris": ["` +
-		callback + `", "http://127.0.0.1:33418/callback"], "token_endpoint_auth_method": "none"}`)
-	asked, err := f.Authorize(t.Context(), question(client))
+	const name, home, second = "Terminal Agent", "https://agent.example/", "http://127.0.0.1/"
+	padding := strings.Repeat("x", metadataBytes-len(name+home+second+callback))
+	client := f.registered(fmt.Sprintf(`{"client_name": %q, "client_uri": %q, "redirect_uris": [%q, %q], "token_endpoint_auth_method": %q}`,
+		name, home, callback, second+padding, auth))
+	asked, err := f.Authorize(t.Context(), question(map[string]string{"client_id": client["client_id"]}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,9 +51,10 @@ func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
 		t.Errorf("token = %+v with the audit id %q, want the user's session and authorization", token, AuditID(got.AccessToken))
 	}
 	stored, err := json.Marshal(map[string]any{"url": address + "/mcp", "client_id": client["client_id"], "tokens": got.tokenResponse})
-	if err != nil || len(stored) > 1280 {
-		t.Errorf("the sign-in takes %d characters (err %v), want at most 1280", len(stored), err)
+	if err != nil {
+		t.Fatal(err)
 	}
+	return len(stored)
 }
 
 func TestTokensAreCompactOnlyOnceEveryNodeReadsThem(t *testing.T) {
