@@ -37,18 +37,25 @@ func followMemoryLimit(root fs.FS, ecsMetadata string, log *slog.Logger) (stop f
 		defer debug.SetMemoryLimit(noMemoryLimit)
 		task := ecsTask{metadataURL: ecsMetadata, log: log}
 		for range retry.Poll(ctx, memoryLimitInterval) {
-			limit := min(cgroupMemoryLimit(root), task.memoryLimit(ctx))
-			if limit != noMemoryLimit {
-				limit -= limit / 10
-			}
-			if debug.SetMemoryLimit(limit) != limit {
-				log.Debug("the Go memory limit follows the container's", "bytes", limit)
-			}
+			// The task's endpoint may hang, so the limits that are known come first.
+			limit := cgroupMemoryLimit(root)
+			setMemoryLimit(min(limit, task.knownMemoryLimit()), log)
+			setMemoryLimit(min(limit, task.memoryLimit(ctx)), log)
 		}
 	})
 	return func() {
 		cancel()
 		following.Wait()
+	}
+}
+
+// setMemoryLimit derives Go's limit from the container's.
+func setMemoryLimit(limit int64, log *slog.Logger) {
+	if limit != noMemoryLimit {
+		limit -= limit / 10
+	}
+	if debug.SetMemoryLimit(limit) != limit {
+		log.Debug("the Go memory limit follows the container's", "bytes", limit)
 	}
 }
 

@@ -35,8 +35,11 @@ func (t *ecsTask) memoryLimit(ctx context.Context) int64 {
 			t.log.Warn("cannot read the memory limit of the ECS task: set GOMEMLIMIT if the node does not find it later", "error", err)
 		}
 	}
-	return cmp.Or(t.limit, noMemoryLimit)
+	return t.knownMemoryLimit()
 }
+
+// knownMemoryLimit is memoryLimit without a request.
+func (t *ecsTask) knownMemoryLimit() int64 { return cmp.Or(t.limit, noMemoryLimit) }
 
 func (t *ecsTask) fetchMemoryLimit(ctx context.Context) (int64, error) {
 	var metadata struct {

@@ -55,3 +55,20 @@ func TestGoMemoryLimitFollowsTheECSTask(t *testing.T) {
 		}
 	}
 }
+
+func TestCgroupLimitAppliesBeforeTheECSEndpointAnswers(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(noMemoryLimit))
+	t.Setenv("GOMEMLIMIT", "")
+	limits := make(chan int64, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		select {
+		case limits <- debug.SetMemoryLimit(-1):
+		default:
+		}
+	}))
+	defer server.Close()
+	defer followMemoryLimit(cgroupFiles("0::/\n", "memory.max", "100000000000"), server.URL, slog.New(slog.DiscardHandler))()
+	if got, want := <-limits, int64(90_000_000_000); got != want {
+		t.Errorf("while the endpoint is asked, got the limit %d, want %d", got, want)
+	}
+}
