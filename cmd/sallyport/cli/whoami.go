@@ -36,11 +36,24 @@ func (a *app) whoami() *cobra.Command {
 				t.row("groups", strings.Join(caller.Groups, ", "))
 				t.row("expires", formatTime(caller.Expires))
 				t.row("upstreams", strings.Join(caller.Upstreams, ", "))
+				for _, account := range caller.Accounts {
+					t.row("account", describeAccount(account))
+				}
 			})
 		},
 	}
 	found.flags(c)
 	return c
+}
+
+func describeAccount(a client.Account) string {
+	switch {
+	case a.Connected:
+		return a.Upstream + " is connected"
+	case a.URL == "":
+		return a.Upstream + " is not connected"
+	}
+	return a.Upstream + " is not connected: open " + a.URL
 }
 
 // callerOf asks the node which agent and user the token in access belongs to.

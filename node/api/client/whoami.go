@@ -14,6 +14,15 @@ type Caller struct {
 	Groups    []string  `json:"groups,omitempty"`
 	Expires   time.Time `json:"expires,omitzero"`
 	Upstreams []string  `json:"upstreams"` // the upstreams on which the token may use anything
+	// Accounts is nil if the node's version does not list them.
+	Accounts []Account `json:"accounts,omitzero"`
+}
+
+// Account is the state of the user's account at an upstream with personal credentials.
+type Account struct {
+	Upstream  string `json:"upstream"`
+	Connected bool   `json:"connected"`
+	URL       string `json:"url,omitempty"` // where the user connects the account
 }
 
 // WhoAmI describes the client's token, which must be a gateway token. path is the MCP endpoint that the token is for, or empty for all.
