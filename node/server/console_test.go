@@ -84,6 +84,8 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 	}{
 		{"agents", "name=B", http.StatusOK, "<h1>Agent B"},
 		{"agents", "name=B&roles=kept", http.StatusPreconditionFailed, `value="kept"`},
+		{"agents", "name=B", http.StatusPreconditionFailed, `name="toolErrors" value="result">`},
+		{"agents", "name=Modelled&toolErrors=result", http.StatusOK, "<h1>Agent Modelled"},
 		{"agents/roles", "name=B&roles=a,b", http.StatusOK, `value="a, b"`},
 		{"try", "agent=B&tool=crm/t", http.StatusOK, "Explain"},
 		{"agents/permit", "name=B&tool=crm/*", http.StatusUnprocessableEntity, "would also match other tools"},
@@ -106,6 +108,8 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 	} {
 		o.shows(o.post(c.path, c.form), c.status, c.says)
 	}
+	o.shows(o.open(o.base+"agents"), http.StatusOK, `name="toolErrors" value="result" checked`)
+	o.shows(o.open(o.base+"resources/agents/edit?name=Modelled"), http.StatusOK, "toolErrors: result")
 	f.reached("the edge's denial in the usage totals", func() bool {
 		return strings.Contains(o.open(o.base+"usage?period=30d&agent=B").text, ">crm/t</a>")
 	})

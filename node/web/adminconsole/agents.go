@@ -18,7 +18,7 @@ func agentsPage(q *request) error {
 func (q *request) agentLink() string { return link("agents/show", "name", q.Value("name")) }
 
 func createAgent(q *request) error {
-	spec := manifest.AgentSpec{Roles: q.words("roles"), Owner: q.Value("owner")}
+	spec := manifest.AgentSpec{Roles: q.words("roles"), Owner: q.Value("owner"), ToolErrors: q.Value("toolErrors")}
 	applied, err := q.api.Put(q.ctx, &manifest.Agent{Envelope: envelope(manifest.KindAgent, q.Value("name")), Spec: spec},
 		client.PutOptions{Create: true})
 	if err != nil {
