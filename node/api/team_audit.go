@@ -22,14 +22,19 @@ func (p principal) checkAuditSearch(v raftfsm.View, f audit.Filter) error {
 
 func isAboutCall(k audit.Kind) bool { return k == audit.KindUse || k == audit.KindOutcome }
 
+// mayReadRefusals reports whether the caller may see audit.Record.Refusal, which can quote arguments or another team's server.
+func (p principal) mayReadRefusals() bool { return p.may(authz{roles: auditors}) }
+
 // visibleRecord returns what the caller may see of an audit record. A team sees neither arguments nor their digest, which confirms a guess.
 func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool) {
+	if !p.mayReadRefusals() {
+		r.Refusal = ""
+	}
 	if p.role != RoleTeam {
 		return r, true
 	}
 	r.Arguments = nil
 	r.ArgumentsSHA256 = audit.Digest{}
-	r.Refusal = "" // it can quote arguments, or another team's server
-	r.Chain = ""   // the chain hash covers the arguments too
+	r.Chain = "" // the chain hash covers the arguments too
 	return r, isAboutCall(r.Kind)
 }

@@ -41,6 +41,27 @@ type ListedTool struct {
 	ReadOnly, Destructive bool
 }
 
+// RefusedListError is the failure of Config.ListTools if the upstream or its token endpoint has given a reason.
+type RefusedListError struct {
+	Err error
+	// Refusal is that of the list's audit record. It is not part of the message, because not every administrator may read it.
+	Refusal string
+}
+
+func (e *RefusedListError) Error() string { return e.Err.Error() }
+
+// describeListFailure tells an administrator no more about a failed list than its audit record would.
+func (p principal) describeListFailure(err error) string {
+	refused, ok := errors.AsType[*RefusedListError](err)
+	switch {
+	case !ok:
+		return err.Error()
+	case p.mayReadRefusals():
+		return err.Error() + "; refusal: " + refused.Refusal
+	}
+	return err.Error() + "; the server's reason is in the audit log, for the roles auditor, security and owner"
+}
+
 // ApproveTools names the tools whose current definitions are to be approved.
 type ApproveTools struct {
 	Upstream string   `json:"upstream" minLength:"1" maxLength:"63"`
@@ -106,7 +127,7 @@ func (a *api) registerTools(routes huma.API) {
 		// Detach the call from the admin token: a token refresh that it triggers must be stored even if that admin token is revoked meanwhile.
 		listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, caller(ctx).tokenID)
 		if err != nil {
-			return nil, huma.Error502BadGateway(err.Error())
+			return nil, huma.Error502BadGateway(caller(ctx).describeListFailure(err))
 		}
 		out, view := &listTools{Body: List[Tool]{Items: []*Tool{}}}, a.Store.Read()
 		for _, t := range listed {

@@ -3,8 +3,6 @@ package gateway
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -134,9 +132,6 @@ func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]m
 	tools, err := g.aggregate.FetchTools(ctx, req, u)
 	if err != nil && ctx.Err() != nil {
 		err = pipeline.UpstreamFailure(&pipeline.Request{Upstream: u}, pipeline.ErrTimeout, "")
-	}
-	if failure, ok := errors.AsType[*pipeline.Error](err); ok && failure.Refusal != "" {
-		err = fmt.Errorf("%w; refusal: %s", err, failure.Refusal)
 	}
 	return tools, err
 }

@@ -2,11 +2,14 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -64,4 +67,30 @@ func TestAdministratorSeesAPinnedToolThatHasJustChanged(t *testing.T) {
 	f.wants(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":true`)
 	text.Store("subtracts")
 	f.wants(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":false`)
+}
+
+func TestToolListShowsARefusalOnlyToReadersOfTheAuditLog(t *testing.T) {
+	t.Parallel()
+	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "not on the allow list", http.StatusForbidden)
+	}))
+	t.Cleanup(refusing.Close)
+	n := launch(t)
+	n.wants(n.admin(http.MethodPut, "/v1/teams/fin", `{"apiVersion":"sallyport/v1","kind":"Team","metadata":{"name":"fin"},`+
+		`"spec":{"owns":["fin-*"],"urls":["`+refusing.URL+`"]}}`), http.StatusCreated, "")
+	n.wants(n.admin(http.MethodPut, "/v1/upstreams/fin-a", `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"fin-a"},`+
+		`"spec":{"url":"`+refusing.URL+`"}}`), http.StatusCreated, "")
+	for terms, wantReason := range map[string]bool{
+		`{"role":"team","team":"fin"}`: false, `{"role":"operator"}`: false, `{"role":"security"}`: true, `{"role":"owner"}`: true,
+	} {
+		var token api.IssuedToken
+		if err := json.Unmarshal([]byte(n.admin(http.MethodPost, "/v1/admin-tokens", terms).body), &token); err != nil {
+			t.Fatal(err)
+		}
+		got := n.admin(http.MethodPost, "/v1/upstreams/fin-a/tools", "", "Authorization", "Bearer "+token.Text)
+		n.wants(got, http.StatusBadGateway, "status 403")
+		if strings.Contains(got.body, "allow list") != wantReason || strings.Contains(got.body, "auditor") == wantReason {
+			t.Errorf("%s got %s, want the reason: %t, and otherwise who can read it", terms, got.body, wantReason)
+		}
+	}
 }

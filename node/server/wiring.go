@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -28,6 +29,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/toolreport"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
@@ -298,6 +300,9 @@ func listTools(
 			t.Description, _ = tool.Text("description")
 			t.ReadOnly, t.Destructive = mcp.Hints(tool)
 			listed = append(listed, t)
+		}
+		if failure, ok := errors.AsType[*pipeline.Error](err); ok && failure.Refusal != "" {
+			err = &api.RefusedListError{Err: err, Refusal: failure.Refusal}
 		}
 		return listed, err
 	}

@@ -51,7 +51,7 @@ type Error struct {
 	IsForModel bool
 	// Err is the underlying cause. Only the audit log gets its text, which may name addresses that the client must not learn.
 	Err error
-	// Refusal is Outcome.Refusal, in the failure of an administrator's request.
+	// Refusal is Outcome.Refusal, in the failure of an administrator's request. It is not part of the message.
 	Refusal string
 }
 
