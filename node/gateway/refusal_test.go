@@ -2,14 +2,17 @@ package gateway
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -50,6 +53,11 @@ func TestOtherReasonsForStatus403ReachOnlyTheAuditLog(t *testing.T) {
 				recorded := fmt.Sprintf("%+v", c.recorded(audit.KindOutcome, "tools/call"))
 				if !strings.Contains(recorded, "not on the allow list") || strings.Contains(recorded, upstreamKey) {
 					t.Errorf("the audit log has %s, want the reason without the key", recorded)
+				}
+				for _, got := range c.recorded(audit.KindOutcome, "tools/call") {
+					if got.Error != "the upstream refuses the request with status 403" || got.Status != string(pipeline.UpstreamError) {
+						t.Errorf("the record has the status %q and the error %q, want the gateway's own words for a 403", got.Status, got.Error)
+					}
 				}
 			})
 		})
@@ -175,8 +183,10 @@ func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
 				call.wants("upstream u", "!secret reason")
 				r.wantsRefusal("tools/call", "secret reason", "!"+upstreamKey)
 				c.ask("tools/list", "").wants("!secret reason")
-				if _, err := r.gateway.ListTools(t.Context(), "u", "admin"); err == nil || !strings.Contains(err.Error(), "secret reason") {
-					t.Errorf("ListTools = %v, want the upstream's reason", err)
+				_, err := r.gateway.ListTools(t.Context(), "u", "admin")
+				failure, ok := errors.AsType[*pipeline.Error](err)
+				if !ok || !strings.Contains(failure.Refusal, "secret reason") || strings.Contains(err.Error(), "secret reason") {
+					t.Errorf("ListTools = %#v, want the upstream's reason beside the message", err)
 				}
 			})
 		})
@@ -190,5 +200,98 @@ func TestCallThatGetsPastARefusalRecordsNone(t *testing.T) {
 		if got := c.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Refusal != "" {
 			t.Errorf("the outcomes are %+v, want one without a refusal", got)
 		}
+	})
+}
+
+func TestRefusalInAnUnknownEncodingIsRecordedWithoutItsText(t *testing.T) {
+	eachWay(t, func(_ *testing.T, s *server, c caller) {
+		s.intercept = onCall(func(w http.ResponseWriter, _ *http.Request, _ serverMessage) {
+			w.Header().Set("Content-Encoding", "br")
+			http.Error(w, "secret reason", http.StatusMisdirectedRequest)
+		})
+		c.call("t").wants("!secret reason")
+		c.wantsRefusal("tools/call", "status 421, whose text has an unknown encoding", "!secret reason")
+	})
+}
+
+// refusingHandshakes returns a server without sessions. Once isRefusing is set, it refuses each handshake after a second, by number.
+func refusingHandshakes(isRefusing *atomic.Bool) *server {
+	var refused atomic.Int32
+	return &server{stateless: true, intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+		if m.Method != "initialize" || !isRefusing.Load() {
+			return false
+		}
+		time.Sleep(time.Second)
+		http.Error(w, fmt.Sprintf("reason %d of ada@corp.example", refused.Add(1)), http.StatusMisdirectedRequest)
+		return true
+	}}
+}
+
+func TestCallsThatWaitForAHandshakeShareItsRefusalOnlyWithTheSameCredential(t *testing.T) {
+	for name, test := range map[string]struct {
+		meanwhile func(*rig)
+		want      string
+	}{
+		"same credential": {func(*rig) {}, "status 421: reason 1 of ada@corp.example"},
+		"refreshed token": {func(r *rig) { r.generation.Add(1) }, "status 421: reason 1 of ada@corp.example"},
+		"edited upstream": {
+			func(r *rig) { r.edit(func(u *raftfsm.Upstream) { u.Description = "with another key" }) }, "status 421: reason 2 of ada@corp.example",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				var isRefusing atomic.Bool
+				r.upstream("u", refusingHandshakes(&isRefusing))
+				r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
+					Name: "mail", Agents: []string{"A"}, Classes: []string{"email"}, Action: raftfsm.RedactionMask,
+				}})
+				opener, waiter := r.lastingAgent("A"), r.lastingAgent("B")
+				opener.call("t").wantsStatus(http.StatusOK) // from now on, all callers share one session
+				time.Sleep(20 * time.Minute)
+				isRefusing.Store(true)
+				opener.call("t")
+				synctest.Wait()
+				test.meanwhile(r)
+				call := waiter.call("t")
+				time.Sleep(10 * time.Second)
+				call.wants("status 421", "!reason")
+				got := map[string]string{}
+				for _, record := range r.recorded(audit.KindOutcome, "tools/call") {
+					got[record.Agent] = record.Refusal
+				}
+				if !strings.Contains(got["A"], "reason 1") || strings.Contains(got["A"], "ada@") || got["B"] != test.want {
+					t.Errorf("the refusals are %q, want reason 1 redacted for A, and %q for B", got, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestRefusedSuccessorSessionDoesNotReplaceTheRefusalOfAList(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		var isRefusing atomic.Bool
+		listRefused := make(chan struct{})
+		r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			switch {
+			case isRefusing.Load() && m.Method == "initialize":
+				<-listRefused
+				time.Sleep(100 * time.Millisecond)
+				http.Error(w, "too many sessions", http.StatusTooManyRequests)
+			case m.Method == "prompts/list":
+				http.Error(w, "no prompts today", http.StatusMisdirectedRequest)
+				close(listRefused)
+				time.Sleep(500 * time.Millisecond) // the list's record waits for the end of this body
+			default:
+				return false
+			}
+			return true
+		}})
+		r.agent("A", "")
+		r.listInRecentSession("tools/list", "").wants("inputSchema")
+		time.Sleep(time.Minute)
+		isRefusing.Store(true)
+		r.listInRecentSession("prompts/list", "")
+		time.Sleep(time.Minute)
+		r.wantsRefusal("prompts/list", "status 421: no prompts today", "!too many sessions")
 	})
 }

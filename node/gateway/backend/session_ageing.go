@@ -57,7 +57,7 @@ func (s *Session) replace(ctx context.Context, p *permit.Permit) {
 		if r.wait == nil && time.Since(r.failedAt) >= replaceRetryDelay && s.client.sessions.Retain(s) {
 			replacing, endWait := context.WithTimeout(s.ctx, replaceTimeout)
 			r.wait = replacing
-			own := p.Detach()
+			own := p.DetachBeside()
 			task.Go(func() {
 				defer endWait()
 				defer s.Release()
@@ -76,7 +76,7 @@ func (s *Session) openSuccessor(p *permit.Permit) {
 	ctx, cancel := context.WithTimeout(p.Context(), successorTimeout)
 	defer cancel()
 	defer task.AfterDone(s.ctx, cancel)()
-	successor, err := task.Get(func() (*Session, error) { return opener{ctx, s.client, p}.Open(s.key) })
+	successor, err := task.Get(func() (*Session, error) { return opener{ctx, s.client, p}.handshake(s.key) })
 	if err != nil {
 		s.replacing.mu.Lock()
 		defer s.replacing.mu.Unlock()

@@ -44,8 +44,40 @@ func (o opener) IsPassive() bool {
 	return req.IsForAggregate() && req.IsStream() || req.IsBackgroundList() && !req.IsShared
 }
 
+// refusedHandshakeError takes an upstream's reason through the pool to the requests that wait for the session.
+type refusedHandshakeError struct {
+	error
+	refusal permit.SharedRefusal
+}
+
+// getSession returns the pool's session for a key. If it has waited for a handshake in which another credential was refused, it tries its
+// own: a key outlasts an edit of the upstream, and a caller's change of token.
+func (o opener) getSession(key pipeline.Identity) (*Session, error) {
+	for {
+		s, err := o.client.sessions.Get(o.ctx, key, o)
+		refused, ok := errors.AsType[*refusedHandshakeError](err)
+		if !ok {
+			return s, err
+		}
+		if o.permit.AdoptRefusal(refused.refusal) {
+			return nil, refused.error
+		}
+	}
+}
+
 // Open implements session.Opener.
 func (o opener) Open(key pipeline.Identity) (*Session, error) {
+	s, err := o.handshake(key)
+	if err == nil {
+		return s, nil
+	}
+	if refusal, ok := o.permit.ShareRefusal(); ok {
+		return nil, &refusedHandshakeError{err, refusal}
+	}
+	return nil, err
+}
+
+func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	s := o.client.newSession(key)
 	s.generation.Store(o.permit.Source().Generation)
 	version := mcp.LatestLegacy

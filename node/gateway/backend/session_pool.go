@@ -30,11 +30,11 @@ func poolKey(req *pipeline.Request, id pipeline.Identity) pipeline.Identity {
 // session if the request IsShared. The caller must release it.
 func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error) {
 	id, req := p.Identity(), p.Request()
-	s, err := c.sessions.Get(ctx, poolKey(req, id), opener{ctx, c, p})
+	s, err := opener{ctx, c, p}.getSession(poolKey(req, id))
 	if err == nil && s.isTooOldFor(req) {
 		s.replace(ctx, p)
 		s.Release()
-		s, err = c.sessions.Get(ctx, s.key, opener{ctx, c, p})
+		s, err = opener{ctx, c, p}.getSession(s.key)
 	}
 	if errors.Is(err, session.ErrPoolFull) { // the upstream is not at fault
 		return nil, pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "try again later, or call another node")

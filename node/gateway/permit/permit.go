@@ -226,8 +226,15 @@ type Owned struct {
 
 // Detach returns a permit for the same call that does not end with the HTTP request. It shares the audit record.
 func (p *Permit) Detach() *Owned {
+	detached := p.DetachBeside()
+	detached.progress = p.progress
+	return detached
+}
+
+// DetachBeside is like Detach, for requests that run beside the client's own. Their statuses and refusals do not become the client's.
+func (p *Permit) DetachBeside() *Owned {
 	detached := p.derive(p.req, p.guard.Terms())
-	detached.record, detached.progress = p.record, p.progress
+	detached.record = p.record
 	return detached
 }
 

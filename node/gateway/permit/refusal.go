@@ -118,6 +118,40 @@ func (p *Permit) ForgetRefusal() {
 	}
 }
 
+// sharedRefusalOmits lists the parts of an identity in which two requests may differ although the upstream gets the same credential and
+// headers from both. HasSameAccount compares the generations.
+const sharedRefusalOmits = pipeline.PartCaller | pipeline.PartToken | pipeline.PartClientSession | pipeline.PartGeneration |
+	pipeline.PartCapabilities | pipeline.PartDeclared
+
+// SharedRefusal is the refusal of a handshake for which other requests have waited. It is shared only by requests that the upstream cannot
+// tell apart, because its text may be about the credential. Each record applies the redactions of its own request.
+type SharedRefusal struct {
+	refusal *Refusal
+	sender  pipeline.Identity
+}
+
+// ShareRefusal returns the noted refusal, if there is one. The refused request must have carried none of the caller's data.
+func (p *Permit) ShareRefusal() (_ SharedRefusal, ok bool) {
+	r := p.progress.refusal.Load()
+	return SharedRefusal{r, p.Identity()}, r != nil
+}
+
+// AdoptRefusal notes a shared refusal as the permit's own. It returns false, and notes nothing, if another credential was refused.
+func (p *Permit) AdoptRefusal(shared SharedRefusal) bool {
+	if p.progress.refusal.Load() == shared.refusal { // this permit has made the handshake
+		return true
+	}
+	if !hasSameCredential(p.Identity(), shared.sender) || !p.HasSameAccount(shared.sender.Generation) {
+		return false
+	}
+	p.progress.refusal.Store(shared.refusal)
+	return true
+}
+
+func hasSameCredential(a, b pipeline.Identity) bool {
+	return a.Without(sharedRefusalOmits) == b.Without(sharedRefusalOmits)
+}
+
 // mayEchoArguments reports whether a response is of a kind in which servers quote the caller's data: a validation error or a stack trace.
 func mayEchoArguments(method string, status int) bool {
 	if status != http.StatusBadRequest && status != http.StatusUnprocessableEntity && status < http.StatusInternalServerError {

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
 func FuzzExcerptIsOneShortLineWithoutSecrets(f *testing.F) {
@@ -25,4 +26,21 @@ func FuzzExcerptIsOneShortLineWithoutSecrets(f *testing.F) {
 			t.Errorf("the excerpt is %q, want the secret masked", got)
 		}
 	})
+}
+
+func TestRefusalIsNotSharedWithAnotherCredential(t *testing.T) {
+	for name, test := range map[string]struct {
+		other pipeline.Identity
+		want  bool
+	}{
+		"caller":             {pipeline.Identity{Caller: "B", CallerIndex: 2, Token: "t2", ClientSession: "s2"}, true},
+		"account":            {pipeline.Identity{Account: "corp#bob"}, false},
+		"presented token":    {pipeline.Identity{Bearer: [32]byte{1}}, false},
+		"forwarded headers":  {pipeline.Identity{Headers: [32]byte{1}}, false},
+		"revoked credential": {pipeline.Identity{CredentialIndex: 2}, false},
+	} {
+		if got := hasSameCredential(pipeline.Identity{}, test.other); got != test.want {
+			t.Errorf("with another %s, hasSameCredential = %t, want %t", name, got, test.want)
+		}
+	}
 }
