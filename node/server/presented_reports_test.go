@@ -3,8 +3,11 @@ package server
 import (
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
 // These tests repeat what users have reported about on-behalf-of in other products.
@@ -82,5 +85,10 @@ func TestRefusedExchangeKeepsItsReasonForOperators(t *testing.T) {
 		records := n.admin(http.MethodGet, "/v1/audit?upstream=files&decision=denied", "").body
 		return regexp.MustCompile(`"refusal": ?"[^"]*\\"AADSTS53003`).MatchString(records)
 	})
+	denials := n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
+	hold(t, "a reason with the status and code alone", slices.ContainsFunc(denials, func(r audit.Record) bool {
+		return strings.HasPrefix(r.Reason, "no credential: ") && strings.Contains(r.Reason, "status 400, invalid_grant") &&
+			!strings.Contains(r.Reason, "AADSTS")
+	}), denials)
 	x.keptSecrets()
 }

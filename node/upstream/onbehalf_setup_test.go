@@ -3,6 +3,7 @@ package upstream
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/url"
 	"strings"
 	"testing"
@@ -103,4 +104,26 @@ func (f *fixture) awaitState(what string, isReached func() bool) {
 		}
 	}
 	f.t.Fatalf("timed out waiting for %s", what)
+}
+
+func TestLogAndStatusKeepATokenEndpointsReasonWithoutTheSecretsThatItEchoes(t *testing.T) {
+	const subjectToken = "Wq81zL0pPx7aYt3mKd52"
+	f, s := newFixture(t), newBothServers(t)
+	var log strings.Builder
+	f.log = slog.New(slog.NewTextHandler(&log, nil))
+	u := f.behalf(s, raftfsm.GrantJWTBearerOBO, nil)
+	f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString(subjectToken)}, "", time.Now().Add(time.Hour))
+	s.answers(func(form url.Values) (int, string) {
+		return 400, `{"error":"invalid_grant","error_description":"blocked: ` + form.Get("assertion") + `","trace":"other member"}`
+	})
+	_, err := f.Credential(t.Context(), u, ann)
+	f.awaitState("the upstream's last error", func() bool {
+		u, _ = f.store.Read().Upstream(u.Name)
+		return u.LastError != nil
+	})
+	for place, text := range map[string]string{"refusal": RefusalOf(err), "log": log.String(), "last error": u.LastError.Message} {
+		if !strings.Contains(text, "blocked: ***") || strings.Contains(text, subjectToken[:8]) || strings.Contains(text, "other member") {
+			t.Errorf("the %s is %q, want only the description, with the token masked", place, text)
+		}
+	}
 }
