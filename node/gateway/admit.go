@@ -17,8 +17,7 @@ func (in *inbound) AdmitLargeBody() (err error) {
 	return err
 }
 
-// readMessage reads the body of a POST, unless the caller's limits or the node's memory budget refuse it. A call then waits for its turn
-// in a burst.
+// readMessage reads the body of a POST, unless the caller's limits or the node's memory budget refuse it.
 func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err error) {
 	req := &in.request
 	req.Client.Body, err = in.upload.ReadMessage(w, r, req.Payer(), in, &in.message)
@@ -29,11 +28,13 @@ func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err erro
 		return err
 	}
 	req.Message, req.Body = &in.message, buffer.Whole(req.Client.Body)
-	if !req.IsAboutItem() {
-		return nil
-	}
-	in.call = req.Payer()
-	return in.call.BeginCall(in.response.Guard.Context())
+	return nil
+}
+
+// route finds the upstream of a request at /mcp. That is charged only if it has to wait for a list.
+func (in *inbound) route(req *pipeline.Request) (*pipeline.Request, error) {
+	routed, err := in.gateway.aggregate.Route(in.response.Guard, req)
+	return routed, in.shedIfFull(routed, err)
 }
 
 // admit charges a routed request until it ends. An idle stream has limits of its own, and the subrequests of a list are covered by that
@@ -44,12 +45,26 @@ func (in *inbound) admit(req *pipeline.Request) (err error) {
 	}
 	call := budget.Call{Upstream: req.Upstream.Name, Size: req.HeldBytes(), IsControl: in.gateway.isControl(req), Upload: &in.upload.Charge}
 	if req.IsAboutItem() && !call.IsControl {
-		err = req.Payer().CheckBacklog()
+		err = in.awaitTurn(req.Payer(), call.Size)
 	}
 	if err == nil {
 		in.admission, err = req.Payer().Admit(call)
 	}
-	if err != nil {
+	return in.shedIfFull(req, err)
+}
+
+// awaitTurn paces a call in a burst, and then checks that the caller's earlier results have not piled up meanwhile.
+func (in *inbound) awaitTurn(payer budget.Payer, size int64) error {
+	in.call = payer
+	if err := payer.BeginCall(in.response.Guard.Context(), size); err != nil {
+		return err
+	}
+	return payer.CheckBacklog()
+}
+
+// shedIfFull records a refusal by the budget, and turns it into the client's error. It returns any other error unchanged.
+func (in *inbound) shedIfFull(req *pipeline.Request, err error) error {
+	if errors.Is(err, budget.ErrCrowded) || errors.Is(err, budget.ErrFull) {
 		err = pipeline.Overloaded(err)
 		in.gateway.authority.RecordShed(req, &in.response, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -19,7 +20,7 @@ import (
 // crowd charges calls of agent A at an upstream until the next is refused.
 func (r *rig) crowd(upstream string) {
 	for payer := r.gateway.Memory().Payer("A", ""); ; {
-		if _, err := payer.Admit(budget.Call{Upstream: upstream, Upload: new(budget.Reader)}); err != nil {
+		if _, err := payer.Admit(budget.Call{Upstream: upstream}); err != nil {
 			return
 		}
 	}
@@ -40,6 +41,18 @@ func TestCallsAtACrowdedUpstreamAreRefusedUnsent(t *testing.T) {
 		c.agent("B", c.upstream).call("t").wants(`"result"`)
 		if got := c.gateway.Memory().Stats().Calls; got != before {
 			t.Errorf("calls hold %d bytes after they have ended, want %d", got, before)
+		}
+	})
+}
+
+// Such a call would otherwise wait for a hanging server's list before it is admitted.
+func TestALookupOfAShortenedNameIsRefusedAtACrowdedUpstream(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "")
+		r.crowd("u")
+		c.ask("tools/call", `"name":"`+toolname.Listed("u", strings.Repeat("x", 80))+`"`).wantsStatus(http.StatusServiceUnavailable)
+		if got := s.count("tools/list"); got != 0 {
+			t.Errorf("the upstream was asked for %d lists, want none", got)
 		}
 	})
 }

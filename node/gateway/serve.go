@@ -155,7 +155,7 @@ func (g *Gateway) decode(in *inbound, w http.ResponseWriter, r *http.Request) (r
 		return req, err
 	}
 	if routed.Prefixed {
-		return g.aggregate.Route(in.response.Guard, routed)
+		return in.route(routed)
 	}
 	return routed, nil
 }

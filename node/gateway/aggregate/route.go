@@ -183,6 +183,11 @@ func (a *Aggregate) fullName(guard *access.Guard, req *pipeline.Request, kind to
 		}
 		method = "tools/list"
 	}
+	admission, err := req.AdmitLookup(u.Name)
+	if err != nil {
+		return "", err
+	}
+	defer admission.Release()
 	r := a.newReader(req, guard)
 	got := r.load(guard.Context(), r.demand(u, method))
 	if got.list == nil {

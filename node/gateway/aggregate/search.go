@@ -118,6 +118,11 @@ func (a *Aggregate) CheckModelMayCall(ctx context.Context, req *pipeline.Request
 // explainUnknownName returns the failure of a call_tool whose name does not begin with an upstream that the caller may use. The upstream
 // is never guessed, since another one may have a tool of that name too. The model gets the candidates instead.
 func (a *Aggregate) explainUnknownName(ctx context.Context, req *pipeline.Request, guard *access.Guard, shown string) error {
+	admission, err := req.AdmitLookup("")
+	if err != nil {
+		return err
+	}
+	defer admission.Release()
 	charged, query := *req, shown
 	charged.CallerCharged = true
 	if _, name, isPrefixed := prefix.SplitName(shown); isPrefixed {

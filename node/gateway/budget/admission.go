@@ -24,7 +24,7 @@ type Call struct {
 	// IsControl is set for a request that lets a call in flight continue or end, such as a cancellation. Such requests have a ledger of their
 	// own, so that the calls never shut them out.
 	IsControl bool
-	// Upload is the reader through which the body came.
+	// Upload is the reader through which the body came. It is nil if the body's hold, if any, is to stay as it is.
 	Upload *Reader
 }
 
@@ -42,7 +42,11 @@ type Admission struct {
 //
 // A call is judged against the admitted calls only, so that large results cannot shut out small calls.
 func (p Payer) Admit(call Call) (Admission, error) {
-	b, upload := p.budget, call.Upload.hold.Load()
+	b := p.budget
+	var upload *Hold
+	if call.Upload != nil {
+		upload = call.Upload.hold.Load()
+	}
 	if upload == nil && call.Size < Small {
 		if b.uncharged.Add(1) <= unchargedCalls {
 			return Admission{budget: b}, nil

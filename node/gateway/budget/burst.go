@@ -12,6 +12,8 @@ const (
 	unpacedCalls = 128
 	// callsPerTurn is how many of one caller's calls may begin in one pass through the scheduler's queue.
 	callsPerTurn = 2
+	// waitingOverhead is the charge for a call that waits for its turn, apart from its body. It has no connection to an upstream yet.
+	waitingOverhead = CallOverhead / 4
 )
 
 // bursts paces the start of calls. Go's scheduler has no priorities, so thousands of calls that begin together would make each step of a
@@ -20,8 +22,9 @@ const (
 type bursts struct {
 	inFlight atomic.Int64
 
-	mu     sync.Mutex // protects queues and their lengths
-	queues map[Caller]*burstQueue
+	mu      sync.Mutex // protects the following, and the queues' lengths
+	queues  map[Caller]*burstQueue
+	waiting ledger // bounds the queues if calls keep arriving faster than the processors serve them
 }
 
 type burstQueue struct {
@@ -29,15 +32,21 @@ type burstQueue struct {
 	length int
 }
 
-// BeginCall counts a call as in flight until EndCall, which must follow even after an error. On a node with many calls in flight, it first
-// lets the goroutines run that are already waiting for a processor. That takes no time while a processor is idle.
-func (p Payer) BeginCall(ctx context.Context) error {
+// BeginCall counts a call of the given size as in flight until EndCall, which must follow even after an error. On a node with many calls
+// in flight, it first lets the goroutines run that are already waiting for a processor. That takes no time while a processor is idle.
+// It returns ErrCrowded at once if the caller's queue is full.
+func (p Payer) BeginCall(ctx context.Context, size int64) error {
 	b := &p.budget.bursts
 	if b.inFlight.Add(1) <= unpacedCalls {
 		return nil
 	}
-	q := b.join(p.caller)
-	defer b.leave(p.caller, q)
+	charge := waitingOverhead + min(size, Small) // a larger body has a hold
+	q := b.join(p.caller, charge, p.budget.size())
+	if q == nil {
+		p.budget.noteFullQueue()
+		return ErrCrowded
+	}
+	defer b.leave(p.caller, q, charge)
 	select {
 	case q.turns <- struct{}{}:
 		runtime.Gosched()
@@ -51,9 +60,14 @@ func (p Payer) BeginCall(ctx context.Context) error {
 // EndCall follows BeginCall.
 func (p Payer) EndCall() { p.budget.bursts.inFlight.Add(-1) }
 
-func (b *bursts) join(caller Caller) *burstQueue {
+// join adds a call to its caller's queue, or returns nil if the charge does not fit a budget of the given size.
+func (b *bursts) join(caller Caller, charge, size int64) *burstQueue {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if !b.waiting.fits(route{caller: caller}, charge, size) {
+		return nil
+	}
+	b.waiting.add(route{caller: caller}, charge)
 	q := b.queues[caller]
 	if q == nil {
 		q = &burstQueue{turns: make(chan struct{}, callsPerTurn)}
@@ -63,11 +77,18 @@ func (b *bursts) join(caller Caller) *burstQueue {
 	return q
 }
 
-func (b *bursts) leave(caller Caller, q *burstQueue) {
+func (b *bursts) leave(caller Caller, q *burstQueue, charge int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.waiting.add(route{caller: caller}, -charge)
 	q.length--
 	if q.length == 0 {
 		delete(b.queues, caller)
 	}
+}
+
+func (b *bursts) describeCallers() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return describeCallers(b.waiting.byCaller)
 }

@@ -85,6 +85,16 @@ func (b *Budget) noteCrowdingLocked(l *ledger, now time.Time) {
 	b.crowding = shortage{at: now, heaviest: heaviest}
 }
 
+// noteFullQueue records that a call was refused because too many were waiting for their turn.
+func (b *Budget) noteFullQueue() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.shed[Refused]++
+	if now := time.Now(); now.Sub(b.crowding.at) >= time.Second {
+		b.crowding = shortage{at: now, heaviest: "most calls waited for a processor; they came from " + b.bursts.describeCallers()}
+	}
+}
+
 // findHeaviest returns the few names with the most bytes.
 func findHeaviest(bytes map[string]int64) []string {
 	names := slices.SortedFunc(maps.Keys(bytes), func(a, b string) int { return cmp.Or(cmp.Compare(bytes[b], bytes[a]), cmp.Compare(a, b)) })
@@ -129,7 +139,7 @@ func (b *Budget) Conditions() []health.Condition {
 	}
 	if now.Sub(b.crowding.at) < warnFor {
 		problems = append(problems, describe("calls were refused", b.crowding))
-		remedies = append(remedies, "Check whether these upstreams hang.")
+		remedies = append(remedies, "Check whether an upstream hangs, or the node's processors are busy.")
 	}
 	if now.Sub(b.shortage.at) < warnFor {
 		problems = append(problems, describe("large messages were delayed or refused", b.shortage))

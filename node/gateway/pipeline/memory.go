@@ -1,6 +1,9 @@
 package pipeline
 
-import "github.com/sallyport-gateway/sallyport/internal/mcp"
+import (
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
+)
 
 // AssembledWeight is how many times its size a list takes in memory while Response.Result sends it: as items, as a result and as a message.
 const AssembledWeight = 3
@@ -20,6 +23,12 @@ func (r *Request) HeldBytes() int64 {
 		return 0
 	}
 	return int64(cap(r.Client.Body) + r.copiedBytes + r.Body.Len() - len(r.Message.Arguments))
+}
+
+// AdmitLookup charges a request that has not been admitted yet, while it waits for the list that leads to its upstream. The upstream is
+// empty if the request waits for several. The caller must release the admission.
+func (r *Request) AdmitLookup(upstream string) (budget.Admission, error) {
+	return r.Payer().Admit(budget.Call{Upstream: upstream, Size: min(r.HeldBytes(), budget.Small)}) // a larger body has a hold
 }
 
 // SettleCharge is called before the request is sent. From then on, only HeldBytes count towards the memory budget.
