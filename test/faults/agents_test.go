@@ -438,24 +438,36 @@ func (a *agents) findCommit(ctx context.Context, t token, r *rand.Rand) {
 		if ctx.Err() != nil {
 			return
 		}
-		node := r.IntN(len(a.cluster.Nodes))
-		bounded, cancel := context.WithTimeout(ctx, attemptTime)
-		answer, err := a.cluster.Ask(bounded, node, http.MethodGet, "/v1/tokens?consistency=linearizable&agent="+agentName, nil, nil)
-		cancel()
-		now, wall := a.clock.now(), time.Now()
-		var list struct {
-			Items []struct{ ID, State string }
-		}
-		if err == nil && answer.decode(&list) == nil {
-			for _, item := range list.Items {
-				if item.ID == t.id && item.State == "revoked" {
-					a.oracle.Ended(t.id, func(e *Ending) { e.commit(now, wall) })
-					return
-				}
-			}
+		if a.confirmCommit(ctx, t, r.IntN(len(a.cluster.Nodes))) == nil {
+			return
 		}
 		wait(ctx, 500*time.Millisecond)
 	}
+}
+
+// confirmCommit tells the oracle if a node has applied the token's revocation. The state in the list of tokens would be no evidence,
+// because that shows pending revocations too.
+func (a *agents) confirmCommit(ctx context.Context, t token, node int) error {
+	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	defer cancel()
+	answer, err := a.cluster.Ask(ctx, node, http.MethodGet, "/v1/revocations"+linearizable+"&limit=10000", nil, nil)
+	if err != nil {
+		return err
+	}
+	now, wall := a.clock.now(), time.Now()
+	var list struct {
+		Items []struct{ Subject string }
+	}
+	if err := answer.decode(&list); err != nil {
+		return err
+	}
+	for _, item := range list.Items {
+		if item.Subject == t.id {
+			a.oracle.Ended(t.id, func(e *Ending) { e.commit(now, wall) })
+			return nil
+		}
+	}
+	return fmt.Errorf("the revocation of %s is not committed", t.id)
 }
 
 // durations collects times.

@@ -236,8 +236,7 @@ func (s *scenario) revokeWithoutMajority(ctx context.Context) {
 		})
 		began := s.clock.now()
 		if err := s.await(ctx, "the pending revocation to be committed", func(ctx context.Context) error {
-			return s.committed(ctx,
-				t)
+			return s.agents.confirmCommit(ctx, t, 0)
 		}); err != nil {
 			s.t.Error(err)
 		}
@@ -347,27 +346,6 @@ func (s *scenario) freshToken(ctx context.Context) token {
 		}
 	}
 	return t
-}
-
-func (s *scenario) committed(ctx context.Context, t token) error {
-	answer, err := s.Ask(ctx, 0, http.MethodGet, "/v1/tokens"+linearizable, nil, nil)
-	if err != nil {
-		return err
-	}
-	now, wall := s.clock.now(), time.Now()
-	var list struct {
-		Items []struct{ ID, State string }
-	}
-	if err := answer.decode(&list); err != nil {
-		return err
-	}
-	for _, item := range list.Items {
-		if item.ID == t.id && item.State == "revoked" {
-			s.oracle.Ended(t.id, func(e *Ending) { e.commit(now, wall) })
-			return nil
-		}
-	}
-	return fmt.Errorf("it is not yet")
 }
 
 // A node that cannot be reached stops serving the token within max_staleness of the commit, and so does not hold the revocation up for
