@@ -111,7 +111,7 @@ test-frameworks: nodejs build test/interop/node_modules/.package-lock.json ## Te
 
 test-faults: build ## Run clusters of processes under faults for DURATION (5m) and check their responses
 	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
-	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -timeout 60m -v ./test/faults
+	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -parallel 3 -timeout 60m -v ./test/faults
 
 # The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.
 $(EARLIER:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'

@@ -16,6 +16,7 @@ import (
 
 // TestEdgeServesThroughAPartitionUnderAnAllowance cuts an edge off from the voter, and kills it during the partition.
 func TestEdgeServesThroughAPartitionUnderAnAllowance(t *testing.T) {
+	t.Parallel()
 	const voter, edge = 0, 1
 	s := settings(t)
 	s.Voters, s.Edges = 1, 1

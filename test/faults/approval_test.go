@@ -23,6 +23,7 @@ const approvedPerRound, leastRounds = 12, 4
 // In each round a user approves some calls, denies one and ignores one. Every call is then retried at all three nodes at once. The leader
 // is killed or paused as soon as the first calls have reached the upstream, while the others are spending their approvals.
 func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
+	t.Parallel()
 	s := settings(t)
 	c, err := NewCluster(s.Dir, s.Program, 3, 0)
 	if err != nil {

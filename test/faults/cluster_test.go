@@ -381,9 +381,9 @@ func (c *Cluster) setUp(ctx context.Context, args ...string) (output said, err e
 	return output, err
 }
 
-// Close stops all processes and removes everything except the logs.
+// Close stops all processes and removes everything except the logs and the findings.
 func (c *Cluster) Close() error {
-	var failed []error
+	failed := []error{os.WriteFile(filepath.Join(c.dir, findingsFile), []byte(strings.Join(c.Findings.Lines(), "\n")), 0o600)}
 	for _, n := range c.Nodes {
 		failed = append(failed, n.close())
 		if n.web != nil {

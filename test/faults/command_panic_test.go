@@ -26,6 +26,7 @@ import (
 const poison = "poisoned"
 
 func TestACommandThatPanicsIsRefusedAndCostsNoCall(t *testing.T) {
+	t.Parallel()
 	r := startPoisonRun(t, 0)
 	c, ctx := r.cluster, r.ctx
 	scimToken := rand.Text() + rand.Text()
@@ -93,6 +94,7 @@ func TestACommandThatPanicsIsRefusedAndCostsNoCall(t *testing.T) {
 
 // The test follows the section "An entry that stops every node" of docs/cluster.md. The bug stays in place throughout.
 func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
+	t.Parallel()
 	r := startPoisonRun(t, 1)
 	c, ctx, voters := r.cluster, r.ctx, r.cluster.Nodes[:3]
 	valid, revoked := r.issueToken("bystander"), r.issueToken("leaver")

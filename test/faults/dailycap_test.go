@@ -20,6 +20,7 @@ const (
 
 // Two agents send 3,000 calls each through three nodes, under a cap of 1,000. The second does so while nodes are killed and cut off.
 func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
+	t.Parallel()
 	s := settings(t)
 	if untilReset := time.Until(time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)); untilReset < 5*time.Minute {
 		time.Sleep(untilReset) // the cap would reset during the test

@@ -43,6 +43,8 @@
 // network namespace behind a bridge and, if loop devices exist, a file system whose power can be cut. Elsewhere nodes run on loopback
 // behind UDP proxies, and the report names the faults that were possible.
 //
+// The tests that mostly wait run in parallel, each on a network of its own. Those that keep the processors busy run alone.
+//
 // If the whole machine stalls, a missed promise of speed or availability is logged as NOT TESTED. The checks of safety always apply.
 //
 // These environment variables change a run:

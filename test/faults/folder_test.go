@@ -3,7 +3,6 @@
 package faults
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,8 +10,10 @@ import (
 	"testing"
 )
 
-// keptFolders has a line for each failed test. TestMain prints them last, where they are not buried in the output of later tests.
-var keptFolders []string
+const findingsFile = "findings.txt"
+
+// epilogue has the folders and findings of the failed tests. TestMain prints it last, where it is not buried in the nodes' logs.
+var epilogue = NewFindings()
 
 // workFolder makes a folder that stays if the test fails.
 func workFolder(t *testing.T) string {
@@ -26,7 +27,8 @@ func workFolder(t *testing.T) string {
 	t.Cleanup(func() {
 		if t.Failed() {
 			printLogEnds(t, dir)
-			keptFolders = append(keptFolders, fmt.Sprintf("%s failed: the nodes' logs are kept in %s", t.Name(), dir))
+			findings, _ := os.ReadFile(filepath.Join(dir, findingsFile)) // not every test has a cluster
+			epilogue.Add("failed tests", "%s: the nodes' logs are kept in %s\n%s", t.Name(), dir, findings)
 		} else if base == "" {
 			if err := os.RemoveAll(dir); err != nil {
 				t.Error(err)

@@ -110,10 +110,10 @@ func TestNamespacesIsolateNodes(t *testing.T) {
 		}
 	}()
 	const hub = -1
-	sockets := map[int]*net.UDPConn{hub: peer(t, hubHost+":7000")}
+	sockets := map[int]*net.UDPConn{hub: peer(t, n.Host()+":7000")}
 	for node := range 2 {
 		if err := n.within(node, func() error {
-			sockets[node] = peer(t, hostOf(node)+":7000")
+			sockets[node] = peer(t, n.hostOf(node)+":7000")
 			return nil
 		}); err != nil {
 			t.Fatal(err)

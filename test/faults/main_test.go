@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	}
 	go machine.watch()
 	m.Run()
-	for _, line := range keptFolders {
+	for _, line := range epilogue.Lines() {
 		fmt.Println(line)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,27 +21,31 @@ import (
 // Packets between two nodes are blocked by sending them to an unused hardware address. That drops them silently and in one direction,
 // without needing a firewall.
 type namespaces struct {
-	home  *os.File
-	nodes []*os.File
+	home   *os.File
+	nodes  []*os.File
+	subnet uint8
 }
 
+// lastSubnet gives each network its own names and addresses, so that several clusters can run at once.
+var lastSubnet atomic.Uint32
+
 const (
-	bridge     = "br0"
-	hubHost    = "10.213.0.1"
 	hubMAC     = "02:00:00:00:00:01"
 	nowhereMAC = "02:00:00:00:ff:ff"
 )
 
-func hostOf(node int) string { return fmt.Sprintf("10.213.0.%d", 10+node) }
-func macOf(node int) string  { return fmt.Sprintf("02:00:00:00:00:%02x", 0x10+node) }
-func linkOf(node int) string { return fmt.Sprintf("node%d", node) }
+func macOf(node int) string { return fmt.Sprintf("02:00:00:00:00:%02x", 0x10+node) }
+
+func (n *namespaces) bridge() string         { return fmt.Sprintf("br%d", n.subnet) }
+func (n *namespaces) hostOf(node int) string { return fmt.Sprintf("10.213.%d.%d", n.subnet, 10+node) }
+func (n *namespaces) linkOf(node int) string { return fmt.Sprintf("br%dnode%d", n.subnet, node) }
 
 func newNamespaces(nodes int) (*namespaces, error) {
 	home, err := currentNamespace()
 	if err != nil {
 		return nil, err
 	}
-	n := &namespaces{home: home}
+	n := &namespaces{home: home, subnet: uint8(lastSubnet.Add(1))}
 	if err := n.build(nodes); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -48,10 +53,11 @@ func newNamespaces(nodes int) (*namespaces, error) {
 }
 
 func (n *namespaces) build(nodes int) error {
+	bridge := n.bridge()
 	hub := []string{
 		"link add " + bridge + " type bridge",
 		"link set " + bridge + " address " + hubMAC + " up",
-		"addr add " + hubHost + "/24 dev " + bridge,
+		"addr add " + n.Host() + "/24 dev " + bridge,
 	}
 	if err := ip(hub...); err != nil {
 		return err
@@ -63,9 +69,9 @@ func (n *namespaces) build(nodes int) error {
 		}
 		n.nodes = append(n.nodes, space)
 		hub := []string{
-			fmt.Sprintf("link add %s type veth peer name eth0 netns /proc/%d/fd/%d", linkOf(node), os.Getpid(), space.Fd()),
-			fmt.Sprintf("link set %s master %s up", linkOf(node), bridge),
-			fmt.Sprintf("neigh replace %s lladdr %s nud permanent dev %s", hostOf(node), macOf(node), bridge),
+			fmt.Sprintf("link add %s type veth peer name eth0 netns /proc/%d/fd/%d", n.linkOf(node), os.Getpid(), space.Fd()),
+			fmt.Sprintf("link set %s master %s up", n.linkOf(node), bridge),
+			fmt.Sprintf("neigh replace %s lladdr %s nud permanent dev %s", n.hostOf(node), macOf(node), bridge),
 		}
 		if err := ip(hub...); err != nil {
 			return err
@@ -73,11 +79,11 @@ func (n *namespaces) build(nodes int) error {
 		inside := []string{
 			"link set lo up",
 			"link set eth0 address " + macOf(node) + " up",
-			"addr add " + hostOf(node) + "/24 dev eth0",
-			fmt.Sprintf("neigh replace %s lladdr %s nud permanent dev eth0", hubHost, hubMAC),
+			"addr add " + n.hostOf(node) + "/24 dev eth0",
+			fmt.Sprintf("neigh replace %s lladdr %s nud permanent dev eth0", n.Host(), hubMAC),
 		}
 		for _, other := range others([]int{node}, nodes) {
-			inside = append(inside, neighbour(other, macOf(other)))
+			inside = append(inside, n.neighbour(other, macOf(other)))
 		}
 		if err := n.within(node, func() error { return ip(inside...) }); err != nil {
 			return err
@@ -86,16 +92,16 @@ func (n *namespaces) build(nodes int) error {
 	return nil
 }
 
-func neighbour(node int, mac string) string {
-	return fmt.Sprintf("neigh replace %s lladdr %s nud permanent dev eth0", hostOf(node), mac)
+func (n *namespaces) neighbour(node int, mac string) string {
+	return fmt.Sprintf("neigh replace %s lladdr %s nud permanent dev eth0", n.hostOf(node), mac)
 }
 
 func (n *namespaces) Address(node int) Address {
-	host := hostOf(node)
+	host := n.hostOf(node)
 	return Address{Public: host + ":8443", Cluster: host + ":7443", Gossip: host + ":7444", Ops: "127.0.0.1:9443"}
 }
 
-func (n *namespaces) Host() string     { return hubHost }
+func (n *namespaces) Host() string     { return fmt.Sprintf("10.213.%d.1", n.subnet) }
 func (n *namespaces) Kinds() []Kind    { return []Kind{Split, Leader, Deaf, Mute, Unplug} }
 func (n *namespaces) Describe() string { return "a network namespace for each node" }
 
@@ -110,7 +116,7 @@ func (n *namespaces) Block(from int, to []int, blocked bool) error {
 		if blocked {
 			mac = nowhereMAC
 		}
-		commands = append(commands, neighbour(node, mac))
+		commands = append(commands, n.neighbour(node, mac))
 	}
 	return n.within(from, func() error { return ip(commands...) })
 }
@@ -120,14 +126,14 @@ func (n *namespaces) Plug(node int, plugged bool) error {
 	if plugged {
 		state = "up"
 	}
-	return ip(fmt.Sprintf("link set %s %s", linkOf(node), state))
+	return ip(fmt.Sprintf("link set %s %s", n.linkOf(node), state))
 }
 
 // Close takes the network down at once: the kernel itself removes the links of a namespace some time after its last process has ended.
 func (n *namespaces) Close() error {
-	failed := []error{n.home.Close(), ip("link del " + bridge)}
+	failed := []error{n.home.Close(), ip("link del " + n.bridge())}
 	for node, space := range n.nodes {
-		failed = append(failed, ip("link del "+linkOf(node)), space.Close())
+		failed = append(failed, ip("link del "+n.linkOf(node)), space.Close())
 	}
 	return errors.Join(failed...)
 }

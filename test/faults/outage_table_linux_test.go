@@ -43,6 +43,7 @@ type outages struct {
 //   - tokens that must be introspected: TestIntrospectedTokensStopWithinAMinuteOfAnOutage
 //   - a full leader that nobody can replace: TestFullDisksDoNotBlockTheRepair, TestNodeSurvivesAFullDiskAndEnforcesRevocations
 func TestOutagesStopOnlyWhatTheManualSays(t *testing.T) {
+	t.Parallel()
 	if !insideNamespaces() {
 		t.Skip("small disks need a mount namespace")
 	}

@@ -15,6 +15,7 @@ const outageAccounts = 100
 // TestOutagesAndDiskStallsKeepAccounts starts each fault while a refresh is in flight, and counts the accounts that do not work
 // afterwards. No user reconnects.
 func TestOutagesAndDiskStallsKeepAccounts(t *testing.T) {
+	t.Parallel()
 	s := settings(t)
 	s.Program = steppedProgram(t)
 	r, err := NewRefreshRun(s, outageAccounts)

@@ -80,6 +80,7 @@ type overloadRun struct {
 	target  int // the leader
 	tokens  map[string]string
 	running atomic.Int64 // the calls that the upstream is serving
+	refused atomic.Int64 // the calls of the present load that got status 503
 }
 
 func (n *Node) pid() string {
@@ -165,6 +166,7 @@ func (r *overloadRun) applyOrdinaryWork(ctx context.Context) {
 func (r *overloadRun) applyAtHangingUpstream(ctx context.Context) {
 	l := overload{
 		name: "stalled calls", agent: "plain", calls: 8000, perSecond: 1000, path: "/mcp/stuck", uploadBytes: 60e3, toolTime: time.Hour,
+		lastsUntilRefused: true,
 	}
 	began := time.Now()
 	if outcomes := r.apply(ctx, l, "HTTP/2"); outcomes["503"] == 0 || outcomes["unfinished"] == 0 {
@@ -180,11 +182,16 @@ func (r *overloadRun) applyAtHangingUpstream(ctx context.Context) {
 // apply runs one load while a bystander makes small calls to the upstream big, and checks the memory of all nodes.
 func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (outcomes map[string]int) {
 	name := fmt.Sprintf("%d %s over %s", l.calls, l.name, protocol)
-	loaded, stop := context.WithTimeout(ctx, max(overloadTime, l.startOf(l.calls)))
+	loaded, stop := context.WithCancel(ctx)
 	defer stop()
-	var bystander sync.WaitGroup
+	r.refused.Store(0)
+	var beside sync.WaitGroup
+	beside.Go(func() {
+		defer stop()
+		r.awaitEnd(loaded, l)
+	})
 	var slowest time.Duration
-	bystander.Go(func() {
+	beside.Go(func() {
 		client, closeClient := r.connect(protocol)
 		defer closeClient()
 		call := r.newCall(overload{agent: "bystander", path: "/mcp/big"})
@@ -198,7 +205,7 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (o
 	})
 	outcomes = r.send(loaded, l, protocol)
 	stop()
-	bystander.Wait()
+	beside.Wait()
 	for outcome := range outcomes {
 		if strings.HasPrefix(outcome, "unexpected") {
 			failUnlessStalled(r.t, time.Now(), "%s: got %q", name, outcome)
@@ -215,6 +222,14 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (o
 		}
 	}
 	return outcomes
+}
+
+// awaitEnd returns when a load has lasted long enough.
+func (r *overloadRun) awaitEnd(ctx context.Context, l overload) {
+	wait(ctx, max(overloadTime, l.startOf(l.calls)))
+	for end := time.Now().Add(time.Minute); l.lastsUntilRefused && r.refused.Load() == 0 && ctx.Err() == nil && time.Now().Before(end); {
+		wait(ctx, 100*time.Millisecond)
+	}
 }
 
 // isIdle returns nil once the leader has ended the calls of the last load, and its admin API answers.

@@ -36,6 +36,8 @@ type overload struct {
 	isUnread                 bool
 	toolTime                 time.Duration
 	perSecond                int // zero for a burst
+	// lastsUntilRefused gives a slow machine the time to reach the node's limit.
+	lastsUntilRefused bool
 }
 
 // startOf returns how long after the first call the call with the given number begins.
@@ -176,6 +178,9 @@ func (r *overloadRun) send(ctx context.Context, l overload, protocol string) (ou
 			calls.Go(func() {
 				wait(ctx, l.startOf(l.calls-left+i))
 				outcome := call(ctx, client)
+				if outcome == "503" {
+					r.refused.Add(1)
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				outcomes[outcome]++

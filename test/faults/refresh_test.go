@@ -73,6 +73,7 @@ func steppedProgram(t *testing.T) string {
 // A node is partitioned, with a response on its disk, until the others give the attempt up. Its late delivery must still repair the
 // credential of a user who has not reconnected.
 func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
+	t.Parallel()
 	s := settings(t)
 	s.Program = steppedProgram(t)
 	r, err := NewRefreshRun(s, 10)

@@ -21,6 +21,7 @@ type scenario struct {
 
 // The scenarios cover faults that the random plan produces too rarely or too briefly.
 func TestClusterSurvivesScriptedFaultScenarios(t *testing.T) {
+	t.Parallel()
 	settings := settings(t)
 	settings.Voters, settings.Edges = 3, 2
 	r, err := NewRun(settings)

@@ -19,6 +19,7 @@ import (
 )
 
 func TestPanicsInAParserAndInAJobCostNoBystandersCall(t *testing.T) {
+	t.Parallel()
 	const job, jobCondition = "share rate limits", "job/share rate limits"
 	const hidden = "text-that-no-log-may-quote"
 	r := startPoisonRun(t, 0)
