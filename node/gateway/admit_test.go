@@ -154,6 +154,12 @@ func TestASentUploadIsHeldAndChargedOnce(t *testing.T) {
 	t.Run("unchanged", func(t *testing.T) {
 		eachWay(t, func(t *testing.T, _ *server, c caller) { measure(t, c, 1) })
 	})
+	t.Run("without a length", func(t *testing.T) {
+		eachWay(t, func(t *testing.T, _ *server, c caller) {
+			c.prepare = func(r *http.Request) { r.ContentLength = -1 }
+			measure(t, c, 1)
+		})
+	})
 	t.Run("redacted", func(t *testing.T) {
 		eachWay(t, func(t *testing.T, _ *server, c caller) {
 			c.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{

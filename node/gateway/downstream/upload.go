@@ -1,6 +1,7 @@
 package downstream
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net/http"
@@ -76,7 +77,7 @@ func (u *Upload) read(w http.ResponseWriter, r *http.Request, payer budget.Payer
 	u.Charge.ReadUpload(r.Context(), payer, &u.source, r.ContentLength)
 	body, err := u.readWithTimeout(r)
 	if err == nil {
-		return body, nil
+		return trimBuffer(body), nil
 	}
 	u.Charge.Release()
 	refusal, isRefused := errors.AsType[*pipeline.Error](err)
@@ -95,6 +96,15 @@ func (u *Upload) read(w http.ResponseWriter, r *http.Request, payer budget.Payer
 	}
 	u.source.drain()
 	return nil, refusal
+}
+
+// trimBuffer frees the unused part of a large buffer. That of a body without Content-Length can have four times the body's size, and would
+// stay until the call ends.
+func trimBuffer(body []byte) []byte {
+	if cap(body)-len(body) > budget.Small {
+		return bytes.Clone(body)
+	}
+	return body
 }
 
 // readWithTimeout limits the read by the cheaper means: a watchdog on HTTP/2, and otherwise a deadline.
