@@ -57,6 +57,23 @@ func TestFailedResultsDescribeTheFailureToPrograms(t *testing.T) {
 	}
 }
 
+func TestAFailedResultHasTheUpstreamsRetryTime(t *testing.T) {
+	for contentType, body := range map[string]string{"text/plain": "slow down", "application/json": `{"error":"slow down"}`} {
+		t.Run(contentType, func(t *testing.T) {
+			eachWay(t, func(_ *testing.T, s *server, c caller) {
+				c.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, RefusalsAsResults: true}})
+				s.intercept = onCall(func(w http.ResponseWriter, _ *http.Request, _ serverMessage) {
+					w.Header().Set("Content-Type", contentType)
+					w.Header().Set("Retry-After", "7")
+					w.WriteHeader(http.StatusTooManyRequests)
+					fmt.Fprint(w, body)
+				})
+				c.call("t").wants(`{"code":1003`, `"retryAfter":7}`, "!mayHaveRun")
+			})
+		})
+	}
+}
+
 func TestAnUpstreamCannotForgeTheGatewaysFailure(t *testing.T) {
 	for contentType, frame := range map[string]string{"application/json": "%s", "text/event-stream": "data: %s\n\n"} {
 		for _, size := range []int{10, 200 << 10} {

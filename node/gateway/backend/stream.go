@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -72,7 +73,7 @@ func CheckResponse(resp *http.Response) error {
 			return &pipeline.RedirectError{Location: location}
 		}
 		if mcp.MediaType(resp.Header) != "application/json" {
-			return Unreadable(status, nil)
+			return Unreadable(resp, nil)
 		}
 	}
 	if hasUnknownEncoding(resp) {
@@ -88,7 +89,8 @@ func hasUnknownEncoding(resp *http.Response) bool {
 
 // Unreadable returns the error for a response that holds no MCP message. With status 200 that is err, the parse error. Other statuses
 // usually come from a proxy in front of the upstream, so the status is reported instead.
-func Unreadable(status int, err error) error {
+func Unreadable(resp *http.Response, err error) error {
+	status := resp.StatusCode
 	switch status {
 	case http.StatusOK:
 		return err
@@ -96,6 +98,10 @@ func Unreadable(status int, err error) error {
 		return pipeline.ErrRequestForbidden
 	case http.StatusNotFound:
 		return fmt.Errorf("%w: check spec.url", StatusError(status))
+	case http.StatusTooManyRequests:
+		if wait, ok := retry.After(resp.Header, time.Now()); ok {
+			return pipeline.Throttled{Err: StatusError(status), Wait: wait}
+		}
 	}
 	return StatusError(status)
 }
@@ -132,7 +138,7 @@ func NewStream(resp *http.Response) (Stream, error) {
 	case "text/event-stream":
 		return &responseStream{resp: resp, events: newEventReader(resp, resp.Body)}, nil
 	}
-	return nil, Unreadable(resp.StatusCode, fmt.Errorf("%w: it is neither JSON nor an event stream", mcp.ErrReply))
+	return nil, Unreadable(resp, fmt.Errorf("%w: it is neither JSON nor an event stream", mcp.ErrReply))
 }
 
 func (s *responseStream) Next() (Event, error) {
@@ -172,7 +178,7 @@ func (s *responseStream) Next() (Event, error) {
 }
 
 // noReply returns the error for a JSON body that is not the response to the request.
-func (s *responseStream) noReply() error { return Unreadable(s.resp.StatusCode, mcp.ErrReply) }
+func (s *responseStream) noReply() error { return Unreadable(s.resp, mcp.ErrReply) }
 
 // isFailedResult reports whether a response carries the result of a tool that has failed.
 func isFailedResult(m *mcp.Message) bool {

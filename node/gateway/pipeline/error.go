@@ -307,6 +307,9 @@ const AdviceStopped = "wait until an operator lifts the emergency stop"
 func UpstreamFailure(req *Request, cause error, advice string) *Error {
 	e := Failure(UpstreamError, mcp.CodeUpstream, subject(req)+": "+WithoutAddress(cause).Error(), advice)
 	e.Err = cause
+	if throttled, ok := errors.AsType[Throttled](cause); ok {
+		e.RetryAfter = throttled.Wait
+	}
 	return e
 }
 

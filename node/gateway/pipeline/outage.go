@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
@@ -20,6 +21,17 @@ func (o Outage) Error() string { return o.Err.Error() }
 
 // Unwrap returns the marked error.
 func (o Outage) Unwrap() error { return o.Err }
+
+// Throttled marks the refusal of an upstream that has said how long to wait.
+type Throttled struct {
+	Err  error
+	Wait time.Duration
+}
+
+func (t Throttled) Error() string { return t.Err.Error() }
+
+// Unwrap returns the marked error.
+func (t Throttled) Unwrap() error { return t.Err }
 
 // IsOutageStatus reports whether an HTTP status says that the upstream is overloaded or broken.
 func IsOutageStatus(status int) bool {

@@ -206,7 +206,7 @@ func (p permitted) passResponse(ctx context.Context, resp *http.Response, req *p
 	}
 	if mcp.MediaType(resp.Header) == "text/event-stream" {
 		if resp.StatusCode != http.StatusOK {
-			return backend.Unreadable(resp.StatusCode, nil)
+			return backend.Unreadable(resp, nil)
 		}
 		if err := out.Open(); err != nil {
 			return err
