@@ -33,7 +33,7 @@ type outages struct {
 
 // TestOutagesStopOnlyWhatTheManualSays has one subtest for each row of the table in docs/production.md. Other tests cover the rest:
 //
-//   - revocations without a majority or in a region that is cut off: TestClusterSurvivesScriptedFaultScenarios
+//   - revocations without a majority or in a region that is cut off: TestRevocationsHoldThroughPartitionsAndPauses
 //   - allowances: TestEdgeServesThroughAPartitionUnderAnAllowance
 //   - agents of users whom the provider no longer confirms: TestAgentsPauseADayAfterTheLastConfirmation
 //   - the provider's keys over time and across a restart: TestCachedKeysOutlastAnOutage, TestKeysSurviveARestartWhileTheIssuerIsDown

@@ -19,9 +19,36 @@ type scenario struct {
 	t *testing.T
 }
 
-// The scenarios cover faults that the random plan produces too rarely or too briefly.
-func TestClusterSurvivesScriptedFaultScenarios(t *testing.T) {
+// script is a fault that the random plan produces too rarely or too briefly.
+type script struct {
+	name string
+	run  func(*scenario, context.Context)
+}
+
+func TestRevocationsHoldThroughPartitionsAndPauses(t *testing.T) {
 	t.Parallel()
+	runScripts(t, []script{
+		{"a leader with the edges but without voters", (*scenario).leaderWithEdges},
+		{"revocation without a majority", (*scenario).revokeWithoutMajority},
+		{"revocation and a node that cannot be reached", (*scenario).revokeWithUnreachable},
+		{"revocation while the leader is paused", (*scenario).revokeWithPausedLeader},
+	})
+}
+
+func TestWritesGoOnThroughOneWayFaultsAndSlowDisks(t *testing.T) {
+	t.Parallel()
+	runScripts(t, []script{
+		{"a leader that does not hear", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Deaf, true) }},
+		{"a leader that is not heard", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Mute, true) }},
+		{"an edge that does not hear", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Deaf, false) }},
+		{"an edge that is not heard", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Mute, false) }},
+		{"a leader with a slow disk", (*scenario).slowLeaderDisk},
+		{"a swap is repeated", (*scenario).repeatedSwap},
+	})
+}
+
+// runScripts takes one cluster through the scripts, and then checks its whole history.
+func runScripts(t *testing.T, scripts []script) {
 	settings := settings(t)
 	settings.Voters, settings.Edges = 3, 2
 	r, err := NewRun(settings)
@@ -38,21 +65,7 @@ func TestClusterSurvivesScriptedFaultScenarios(t *testing.T) {
 	if err := r.Form(ctx); err != nil {
 		t.Fatalf("form the cluster: %v", err)
 	}
-	for _, c := range []struct {
-		name string
-		run  func(*scenario, context.Context)
-	}{
-		{"a leader with the edges but without voters", (*scenario).leaderWithEdges},
-		{"revocation without a majority", (*scenario).revokeWithoutMajority},
-		{"revocation and a node that cannot be reached", (*scenario).revokeWithUnreachable},
-		{"revocation while the leader is paused", (*scenario).revokeWithPausedLeader},
-		{"a leader that does not hear", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Deaf, true) }},
-		{"a leader that is not heard", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Mute, true) }},
-		{"an edge that does not hear", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Deaf, false) }},
-		{"an edge that is not heard", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Mute, false) }},
-		{"a leader with a slow disk", (*scenario).slowLeaderDisk},
-		{"a swap is repeated", (*scenario).repeatedSwap},
-	} {
+	for _, c := range scripts {
 		t.Run(c.name, func(t *testing.T) {
 			s := &scenario{Run: r, t: t}
 			c.run(s, ctx)
