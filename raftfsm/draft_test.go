@@ -3,7 +3,9 @@ package raftfsm
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
@@ -73,5 +75,48 @@ func TestEntryKindNeedsOnlyTheHeader(t *testing.T) {
 		if got := EntryKind(c.data); got != c.want {
 			t.Errorf("EntryKind(%x) = %q, want %q", c.data, got, c.want)
 		}
+	}
+}
+
+// BenchmarkDraft compares the draft of a command with its application, among 100,000 people. Give it a small count, as in -benchtime 20x.
+func BenchmarkDraft(b *testing.B) {
+	const people = 100_000
+	r := withColleagues(b, people)
+	for _, c := range []struct {
+		name    string
+		command func(n uint64) Command
+	}{
+		{"Barrier", func(uint64) Command { return &Barrier{} }},
+		{"PutUser", func(n uint64) Command { return &PutUser{User: *newUser(fmt.Sprint("corp#new", n))} }},
+		{"RevokeUser", func(n uint64) Command {
+			return &Revoke{Revocation: Revocation{ID: fmt.Sprint("r", n), Kind: RevokeUser, Subject: fmt.Sprint("corp#p", n%people)}}
+		}},
+		{"Purge", func(uint64) Command { return &Purge{} }},
+		{"Change1000", func(n uint64) Command {
+			change := &CommitChange{Revision: Revision{ID: fmt.Sprint("c", n)}}
+			for i := range 1000 {
+				put := &PutAgent{Agent: Agent{Name: fmt.Sprint("agent-", n, "-", i)}}
+				change.Part.Steps = append(change.Part.Steps, Step{Command: encode(b, put, RequestID{})})
+			}
+			return change
+		}},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			var drafting, applying time.Duration
+			for b.Loop() {
+				r.next++
+				data := encode(b, c.command(r.next), RequestID{})
+				began := time.Now()
+				draftErr := r.Try(data)
+				drafted := time.Now()
+				res, err := r.Apply(r.next, data)
+				drafting, applying = drafting+drafted.Sub(began), applying+time.Since(drafted)
+				if err := errors.Join(draftErr, err, res.Err); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(drafting)/float64(b.N), "ns/op")
+			b.ReportMetric(float64(drafting)/float64(applying), "draft/apply")
+		})
 	}
 }

@@ -312,6 +312,9 @@ func TestReplicasAgree(t *testing.T) {
 		whole, rest := newReplica(t), restored(t, middle)
 		for i, data := range h.entries {
 			index := uint64(i + 1)
+			if err := whole.Try(data); err != nil { // only the leader tries entries, so a draft must leave no trace
+				rt.Fatalf("the draft of entry %d: %v", index, err)
+			}
 			first, err := whole.Apply(index, data)
 			if err != nil {
 				rt.Fatal(err)

@@ -7,7 +7,7 @@ import (
 )
 
 // withColleagues returns a state in which each of n people has one record in each table that a revocation searches.
-func withColleagues(t *testing.T, n int) *replica {
+func withColleagues(t testing.TB, n int) *replica {
 	r := clustered(t)
 	r.must(provider("corp", 1), &RaiseLevel{Level: RecoveryLevel})
 	r.next++
