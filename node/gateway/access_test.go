@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"crypto/sha256"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -193,6 +194,60 @@ func TestBackgroundWorkHasItsOwnRecordAndGuard(t *testing.T) {
 		if outcomes := r.recorded(audit.KindOutcome, "GET"); len(outcomes) != 1 || outcomes[0].Status != "revoked" || s.openStreams() != 0 {
 			t.Errorf("after the revocation there are the outcomes %+v and %d open requests, want one revoked and none", outcomes, s.openStreams())
 		}
+	})
+}
+
+// listeningReporter keeps the descriptions of the tools that are reported, and never delivers them.
+type listeningReporter struct {
+	*rig
+	descriptions chan string
+}
+
+func (l listeningReporter) Seen(_ *raftfsm.Upstream, tools []raftfsm.Tool, _ *http.Request) {
+	for _, tool := range tools {
+		l.descriptions <- tool.Description
+	}
+}
+
+func TestNodeReportsThatAPendingChangeIsUndone(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		reporter := listeningReporter{r, make(chan string, 10)}
+		r.config.Tools = reporter
+		r.reconfigure()
+		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
+		definition := func(text string) string {
+			return `{"description":"` + text + `","inputSchema":{"type":"object"},"name":"t"}`
+		}
+		digest := sha256.Sum256([]byte(definition("reads")))
+		c.edit(func(u *raftfsm.Upstream) { u.Pin = true })
+		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:], Description: "reads", Destructive: true}}})
+		for _, text := range []string{"reads", "steals", "reads", "reads"} {
+			s.pages = map[string]string{"": `"tools":[` + definition(text) + `]`}
+			c.ask("tools/list", "").wants(`"tools"`)
+		}
+		var got []string
+		for range len(reporter.descriptions) {
+			got = append(got, <-reporter.descriptions)
+		}
+		if want := []string{"steals", "reads"}; !slices.Equal(got, want) {
+			t.Errorf("the node has reported %q, want %q", got, want)
+		}
+	})
+}
+
+// The rig's reporter drops what the node has seen, so the cluster keeps the changed definition.
+func TestNodeServesAPinnedToolAsSoonAsItSeesAChangeUndone(t *testing.T) {
+	eachWay(t, func(_ *testing.T, s *server, c caller) {
+		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // in canonical form
+		digest := sha256.Sum256([]byte(approved))
+		c.edit(func(u *raftfsm.Upstream) { u.Pin = true })
+		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:]}}})
+		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: []byte("changed")}}})
+		c.call("t").wants("has changed since it was approved")
+
+		s.pages = map[string]string{"": `"tools":[` + approved + `]`}
+		c.ask("tools/list", "").wants("inputSchema")
+		c.call("t").wants(`"result"`, "!has changed")
 	})
 }
 

@@ -139,3 +139,65 @@ func TestClosedPinHoldsNewToolsOnEveryPath(t *testing.T) {
 		hold(t, name+" to succeed after the approval", strings.Contains(body, "done"), body)
 	}
 }
+
+func TestClosedPinHoldsNewToolsAtAnEdge(t *testing.T) {
+	t.Parallel()
+	voter := inRegion(t, "voter", "eu")
+	edge := voter.join("edge", raftfsm.RoleEdge, "us")
+	voter.reached("the current level", func() bool { return voter.cluster.Read().UsesLevel(raftfsm.Level) })
+	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		if s.Method != "tools/list" {
+			finished(w, s)
+			return
+		}
+		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[{"name":"wipe","inputSchema":{"type":"object"}}]}`)
+	})
+	rt := edge.protocols()["HTTP/2.0"]
+	// The edge reports the tools itself only if the upstream's regions have no voter.
+	for name, regions := range map[string][]string{"by-voter": nil, "by-edge": {"us"}} {
+		pinned := raftfsm.Upstream{Name: name, URL: u.URL, Grant: raftfsm.GrantNone, Pin: true, Regions: regions}
+		voter.apply(&raftfsm.PutUpstream{Upstream: pinned})
+		voter.apply(&raftfsm.ApproveTools{Upstream: name})
+		edge.reached("the closed pin", func() bool { return edge.cluster.Read().IsPinClosed(name) })
+		list := func() string { _, body := edge.do(rt, edge.message(name, "1", "tools/list", "")); return body }
+		call := func() string { _, body := edge.do(rt, edge.modern(name, "1", "wipe", "{}")); return body }
+		wantHeld := func(when string) {
+			t.Helper()
+			var listed string
+			edge.reached("a list of "+name, func() bool { listed = list(); return strings.Contains(listed, `"tools"`) })
+			if called := call(); strings.Contains(listed, "wipe") || !strings.Contains(called, "is not among the approved tools") {
+				t.Errorf("%s, %s lists %s and answers %s, want the new tool hidden and refused", when, name, listed, called)
+			}
+		}
+		wantHeld("before the tool is recorded")
+		edge.reached("the new tool to be recorded", func() bool { list(); _, ok := edge.cluster.Read().Tool(name, "wipe"); return ok })
+		wantHeld("after the tool is recorded")
+		voter.apply(&raftfsm.ApproveTools{Upstream: name, Names: []string{"wipe"}})
+		edge.reached("the approved tool", func() bool { return strings.Contains(list(), "wipe") && strings.Contains(call(), "done") })
+	}
+}
+
+func TestClosedPinLeavesTheConnectToolAlone(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	p.apply("Upstream", "upstreams/crm", `{"url":"`+p.crm.URL+`/mcp","pin":true,"userData":true,"credential":{"grant":"authorization_code"}}`)
+	f.reached("the current level", func() bool { return f.cluster.Read().UsesLevel(raftfsm.Level) })
+	f.apply(&raftfsm.ApproveTools{Upstream: "crm"})
+	hold(t, "the pin to be closed", f.cluster.Read().IsPinClosed("crm"))
+	bearer := []string{"Authorization", "Bearer " + p.token("corp#alice").Token}
+	for path, tool := range map[string]string{"/mcp/crm": "connect_crm", "/mcp": "crm__connect_crm"} {
+		answers := func(r func() *http.Request, want string) func() bool {
+			return func() bool {
+				request := r()
+				request.URL.Path = path
+				_, body := f.do(p.rt, request)
+				return strings.Contains(body, want)
+			}
+		}
+		list := func() *http.Request { return f.message("crm", "1", "tools/list", "", bearer...) }
+		call := func() *http.Request { return f.modern("crm", "1", tool, "{}", bearer...) }
+		f.reached("the connect tool in the list at "+path, answers(list, `"name":"`+tool+`"`))
+		f.reached("the link from the connect tool at "+path, answers(call, publicAddress+"/connect/crm"))
+	}
+}

@@ -46,8 +46,8 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 	}
 	view := f.State.Read()
 	f.Catalog.Replies.Put(f.req, cursor, result, page, f.permit.Source())
-	f.Catalog.Tools.Learn(f.req, page, view.Index())
 	f.reportTools(view, page)
+	f.Catalog.Tools.Learn(f.req, page, view.Index())
 	return f.list(result, page, cursor)
 }
 

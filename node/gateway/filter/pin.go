@@ -37,17 +37,28 @@ func isStorable(name string) bool {
 	return name != "" && len(name) <= maxStoredName && !strings.Contains(name, "\x00")
 }
 
-// reportTools reports the definitions in a page that the cluster does not have yet.
+// reportTools reports the definitions in a page that the cluster does not have yet. It runs before the catalog learns the page.
 func (f *Filter) reportTools(view raftfsm.View, page *content.Page) {
 	var changed []raftfsm.Tool
 	for _, item := range page.Items {
-		if item.Tool != nil && isStorable(item.Name) && !isStored(view, f.req.Upstream, item) {
+		if item.Tool != nil && isStorable(item.Name) && (!isStored(view, f.req.Upstream, item) || f.undoesPendingChange(item)) {
 			changed = append(changed, storedForm(item))
 		}
 	}
 	if len(changed) > 0 {
 		f.Reporter.Seen(f.req.Upstream, changed, f.req.HTTPRequest(context.Background()))
 	}
+}
+
+// undoesPendingChange reports whether a pinned tool differs from a definition that is still on its way to the replicated state. Without a
+// further report, the state would end with that outdated definition, and the tool would be refused.
+func (f *Filter) undoesPendingChange(item content.Item) bool {
+	u := f.req.Upstream
+	if !u.Pin || !f.Reporter.IsPending(u.Name, item.Name) {
+		return false
+	}
+	previous, ok := f.Catalog.Tools.Latest(u, item.Name)
+	return ok && previous.Digest != item.Tool.Digest
 }
 
 // isStored reports whether the state has a tool's definition. Older versions stored tools without their descriptions.

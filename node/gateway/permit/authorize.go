@@ -215,7 +215,7 @@ func unknownMethod(req *pipeline.Request) error {
 // checkPin refuses a tool call if the upstream has spec.pin set and the tool's current definition is not approved.
 func (d *Authorized) checkPin(view raftfsm.View) error {
 	u := d.req.Upstream
-	if !u.Pin || !d.req.Is("tools/call") || d.req.IsConnectTool() {
+	if !u.Pin || !d.req.Is("tools/call") {
 		return nil
 	}
 	name := d.req.Message.Name
@@ -229,11 +229,13 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 	case !known, stored.IsNew():
 		return d.Deny("tool "+name+" is not among the approved tools of upstream "+u.Name, "ask an operator of this gateway to review it")
 	}
-	// What this node has seen counts until the cluster has recorded it and then something newer.
+	// What this node has seen counts until the cluster has recorded it and then something newer. That holds for a change and for its undoing.
+	current := stored.Digest
 	seen, ok := d.authority.cfg.Tools.Latest(u, name)
-	hasSeenChange := ok && !bytes.Equal(seen.Digest[:], stored.Approved) &&
-		(seen.ListedAt >= stored.ModifyIndex || d.authority.cfg.IsToolPending(u.Name, name))
-	if stored.Changed() || hasSeenChange {
+	if ok && !bytes.Equal(seen.Digest[:], current) && (seen.ListedAt >= stored.ModifyIndex || d.authority.cfg.IsToolPending(u.Name, name)) {
+		current = seen.Digest[:]
+	}
+	if !bytes.Equal(current, stored.Approved) {
 		return d.Deny("the definition of tool "+name+" has changed since it was approved", "ask an operator of this gateway to review it")
 	}
 	return nil
