@@ -52,17 +52,26 @@ const (
 	probeContradicted               // an exchange failed after a probe had passed, so probes do not show this outage
 )
 
-// recordExchange records the result of exchanging a user's stored sign-in.
+// recordExchange records the result of exchanging a user's stored sign-in. A failure that may be the user's own is blamed on the upstream
+// only if its configuration has worked for nobody, or if the server has broken down for several users in a row.
 func (m *Manager) recordExchange(u *raftfsm.Upstream, user string, err error) {
-	hasWorked := m.exchanges.note(u, user, err, m.now())
-	// A refusal is blamed on the configuration only if that has not worked for anybody.
-	reason := reasonOf(err)
+	hasWorked := m.exchanges.note(m.store.Read(), u, user, err, m.now())
 	failed, ok := errors.AsType[*tokenclient.Error](err)
-	mayBeUsersOwn := ok && isRefusal(failed) && !errors.Is(err, errSetup) &&
-		(reason == raftfsm.FailureRefused || reason == raftfsm.FailureScope)
-	if !hasWorked || !mayBeUsersOwn {
+	mayBeUsersOwn := ok && !isOutage(failed) && !errors.Is(err, errSetup) && reasonOf(err) != raftfsm.FailureClient
+	_, hasStreak := m.exchanges.streakOf(u)
+	if !hasWorked || !mayBeUsersOwn || hasStreak && !isRefusal(failed) {
 		m.recordTokenResult(u, err)
 	}
+}
+
+// hasStoredExchange reports whether the upstream's configuration has yielded a stored token, perhaps at an earlier leader.
+func hasStoredExchange(view raftfsm.View, u *raftfsm.Upstream) bool {
+	for c := range view.CredentialsAt(u.Name) {
+		if c.State == raftfsm.CredentialActive && c.Subject != raftfsm.SubjectGateway && c.UpstreamIndex >= u.ConfigurationIndex() {
+			return true
+		}
+	}
+	return false
 }
 
 // isRefusal reports whether a working server has judged the request.
@@ -77,7 +86,7 @@ func isOutage(e *tokenclient.Error) bool {
 }
 
 // note records the result of an exchange, and reports whether any has succeeded with this configuration.
-func (x *exchangeFailures) note(u *raftfsm.Upstream, user string, err error, now time.Time) (hasSucceeded bool) {
+func (x *exchangeFailures) note(view raftfsm.View, u *raftfsm.Upstream, user string, err error, now time.Time) (hasSucceeded bool) {
 	failed, wasAttempted := errors.AsType[*tokenclient.Error](err)
 	if err != nil && (!wasAttempted || failed.Outcome == tokenclient.NotSent || errors.Is(err, context.Canceled)) {
 		return false // recordTokenResult reports a request that cannot be sent
@@ -89,7 +98,7 @@ func (x *exchangeFailures) note(u *raftfsm.Upstream, user string, err error, now
 		return false
 	}
 	if r == nil || r.configuration < configuration || err == nil {
-		r = &exchangeRecord{configuration: configuration, hasSucceeded: err == nil, users: map[string]bool{}}
+		r = &exchangeRecord{configuration: configuration, hasSucceeded: err == nil || hasStoredExchange(view, u), users: map[string]bool{}}
 		x.byUpstream[u.Name] = r
 	}
 	if err != nil {

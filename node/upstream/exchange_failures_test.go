@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -108,19 +109,51 @@ func TestExchangesOfStoredSignInsCountTowardsAStreak(t *testing.T) {
 	}
 }
 
-func TestOneUsersRefusalDoesNotFailAnUpstreamThatWorks(t *testing.T) {
-	x := newExchanging(t, raftfsm.GrantJWTBearerOBO)
-	x.answer(http.StatusOK, issuedToken)
-	x.present(1, 1)
-	x.answer(http.StatusForbidden, `{"error":"access_denied"}`)
-	err := x.fetch(t.Context(), x.upstream, raftfsm.CredentialID("crm", raftfsm.UserSubject(ann)), 0)
-	if err == nil || !strings.Contains(err.Error(), "access_denied") {
-		t.Fatalf("the exchange returned %v, want the server's refusal", err)
+func TestOneUsersFailureDoesNotFailAnUpstreamThatWorks(t *testing.T) {
+	const denied, crashed = `{"error":"access_denied"}`, `{"error":"server_error"}`
+	worksHere := func(x exchanging) { x.present(1, 1) }
+	workedAtAnotherLeader := func(x exchanging) {
+		if err := x.fetch(x.t.Context(), x.upstream, raftfsm.CredentialID("crm", raftfsm.UserSubject(ann)), 0); err != nil {
+			x.t.Fatal(err)
+		}
+		clear(x.exchanges.byUpstream)
 	}
-	x.failures.mu.Lock()
-	defer x.failures.mu.Unlock()
-	if len(x.failures.pending) > 0 {
-		t.Errorf("got the reports %v, want none", x.failures.pending)
+	brokeForOthers := func(x exchanging) {
+		worksHere(x)
+		x.answer(http.StatusInternalServerError, crashed)
+		x.present(exchangeStreak-1, exchangeStreak-1)
+	}
+	for name, c := range map[string]struct {
+		before     func(exchanging)
+		status     int
+		body       string
+		isReported bool
+	}{
+		"a refusal":                   {worksHere, http.StatusForbidden, denied, false},
+		"a crash":                     {worksHere, http.StatusInternalServerError, crashed, false},
+		"a crash without a code":      {worksHere, http.StatusInternalServerError, "oops", false},
+		"a refusal after an election": {workedAtAnotherLeader, http.StatusForbidden, denied, false},
+		"a crash after an election":   {workedAtAnotherLeader, http.StatusInternalServerError, crashed, false},
+		"a crash for five users":      {brokeForOthers, http.StatusInternalServerError, crashed, true},
+		"an outage":                   {worksHere, http.StatusBadGateway, "", true},
+		"a refused client":            {worksHere, http.StatusUnauthorized, `{"error":"invalid_client"}`, true},
+		"no success so far":           {func(exchanging) {}, http.StatusForbidden, denied, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newExchanging(t, raftfsm.GrantJWTBearerOBO)
+			x.answer(http.StatusOK, issuedToken)
+			c.before(x)
+			x.answer(c.status, c.body)
+			err := x.fetch(t.Context(), x.upstream, raftfsm.CredentialID("crm", raftfsm.UserSubject(ann)), 1)
+			if failed, ok := errors.AsType[*tokenclient.Error](err); !ok || failed.Status != c.status {
+				t.Fatalf("the exchange returned %v, want the server's status %d", err, c.status)
+			}
+			x.failures.mu.Lock()
+			defer x.failures.mu.Unlock()
+			if got := len(x.failures.pending) > 0; got != c.isReported {
+				t.Errorf("the failure is reported for the whole upstream: %v, want %v", got, c.isReported)
+			}
+		})
 	}
 }
 

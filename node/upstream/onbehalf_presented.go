@@ -25,7 +25,7 @@ func (m *Manager) ExchangePresented(
 	subject := subjectTokens{IdentityTokens: IdentityTokens{Access: token}, user: user.ID, provider: p, isPresented: true}
 	got, err := m.exchangeSubject(ctx, u, subject)
 	err = advised(u, err)
-	m.exchanges.note(u, user.ID, err, m.now())
+	m.exchanges.note(m.store.Read(), u, user.ID, err, m.now())
 	if concernsAllCallers(err) {
 		m.recordTokenResult(u, err)
 	}
