@@ -77,6 +77,7 @@ func tokenRisks(v raftfsm.View, now time.Time) (risks []Risk) {
 
 // accountRisks reports the accounts whose registered client has a secret that expires, and those that lack a scope of their upstream.
 func accountRisks(v raftfsm.View, now time.Time) (risks []Risk) {
+	secretExpiry := upstream.ClientSecretExpiries(v)
 	for u := range v.Upstreams() {
 		if u.Grant != raftfsm.GrantAuthorizationCode {
 			continue
@@ -86,7 +87,7 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []Risk) {
 			if !c.IsAccount() || c.State != raftfsm.CredentialActive {
 				continue
 			}
-			if expires := upstream.ClientSecretExpiry(v, c); !expires.IsZero() && expires.Sub(now) <= upstream.SecretNotice {
+			if expires := secretExpiry(c); !expires.IsZero() && expires.Sub(now) <= upstream.SecretNotice {
 				expiring[expires.UnixMilli()]++
 			}
 			for _, scope := range upstream.ScopesAddedSince(u, c) {

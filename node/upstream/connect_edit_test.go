@@ -76,7 +76,7 @@ func TestClientWhoseSecretExpiresIsAvoidedOrReplacedInTime(t *testing.T) {
 		account := f.connect()
 		f.clock.Add(int64(20 * day))
 		isReplaced := f.begin().ClientID != account.ClientID
-		if expires := !ClientSecretExpiry(f.store.Read(), account).IsZero(); expires != wantsExpiry || isReplaced != wantsExpiry {
+		if expires := !ClientSecretExpiries(f.store.Read())(account).IsZero(); expires != wantsExpiry || isReplaced != wantsExpiry {
 			t.Errorf("with %s, the secret expires: %v, and the client is replaced: %v; want %v", methods, expires, isReplaced, wantsExpiry)
 		}
 		f.refreshes()
@@ -97,5 +97,18 @@ func TestCallUnderAMistakenURLGetsNoReturningAccount(t *testing.T) {
 	f.serves(f.binds(right), "access-1")
 	if _, err := f.Credential(t.Context(), mistaken, ann); !errors.Is(err, ErrNoCredential) {
 		t.Errorf("Credential for the mistaken URL: err = %v, want ErrNoCredential", err)
+	}
+}
+
+func TestExpiryOfAClientIsLookedUpOnceForAllItsAccounts(t *testing.T) {
+	f := newFixture(t)
+	f.must(&raftfsm.PutRegistration{Registration: raftfsm.Registration{Issuer: "https://other.example", ClientID: "other"}})
+	view := f.store.Read()
+	expiry, reads := ClientSecretExpiries(view), view.CountReads()
+	for account := range 3 {
+		expires := expiry(&raftfsm.Credential{Issuer: "https://as.example", ClientID: "configured", RefreshHash: []byte{1}})
+		if n := reads()["registrations"]; !expires.IsZero() || (n > 0) != (account == 0) {
+			t.Errorf("account %d expires at %v after %d reads, want no expiry, and reads only for the first account", account, expires, n)
+		}
 	}
 }

@@ -11,13 +11,25 @@ import (
 // SecretNotice is how long before a registered client's secret expires that operators are told, and that users get a new client.
 const SecretNotice = 14 * 24 * time.Hour
 
-// ClientSecretExpiry returns when the secret of the registered client that refreshes an account expires, or the zero time.
-func ClientSecretExpiry(view raftfsm.View, c *raftfsm.Credential) time.Time {
-	r, ok := findRegistration(view, c.Issuer, c.ClientID)
-	if !ok || r.ExpireTime == 0 || len(c.RefreshHash) == 0 {
-		return time.Time{}
+// ClientSecretExpiries returns a function that tells when the secret of the registered client that refreshes an account expires, or the
+// zero time. It looks each client up once, because a search for one that is not registered reads every registration.
+func ClientSecretExpiries(view raftfsm.View) func(*raftfsm.Credential) time.Time {
+	type client struct{ issuer, id string }
+	known := map[client]time.Time{}
+	return func(c *raftfsm.Credential) time.Time {
+		if len(c.RefreshHash) == 0 {
+			return time.Time{}
+		}
+		key := client{c.Issuer, c.ClientID}
+		expires, isKnown := known[key]
+		if !isKnown {
+			if r, ok := findRegistration(view, c.Issuer, c.ClientID); ok && r.ExpireTime != 0 {
+				expires = time.UnixMilli(r.ExpireTime)
+			}
+			known[key] = expires
+		}
+		return expires
 	}
-	return time.UnixMilli(r.ExpireTime)
 }
 
 // isDueForRenewal reports whether a registration's secret expires within SecretNotice, or has had half of a shorter life.

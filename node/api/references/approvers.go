@@ -54,7 +54,17 @@ func (x *index) mayHaveUnblockedMember(group string) bool {
 		return x.isUnused(p) || x.directoryOf(p).claimed[name]
 	}
 	g, ok := x.view.GroupNamed(idp, name)
-	return ok && slices.ContainsFunc(x.view.Members(g.ID), func(a *raftfsm.Account) bool {
-		return a.Active && a.User != "" && x.mayBeUnblocked(a.User)
-	})
+	return ok && x.hasUnblockedAccount(g)
+}
+
+// hasUnblockedAccount reads each SCIM group once, because many roles can name a group that holds everybody.
+func (x *index) hasUnblockedAccount(g *raftfsm.Group) bool {
+	has, isCached := x.usableGroups[g.ID]
+	if !isCached {
+		has = slices.ContainsFunc(x.view.Members(g.ID), func(a *raftfsm.Account) bool {
+			return a.Active && a.User != "" && x.mayBeUnblocked(a.User)
+		})
+		x.usableGroups[g.ID] = has
+	}
+	return has
 }

@@ -32,6 +32,7 @@ type index struct {
 	representatives map[string][]*raftfsm.Upstream // by ServerOf
 	directories     map[string]*directory          // by identity provider
 	emptyRoles      map[string]bool                // the results of lacksMembers
+	usableGroups    map[string]bool                // the results of hasUnblockedAccount
 }
 
 func newIndex(v raftfsm.View) *index {
@@ -51,6 +52,7 @@ func newIndex(v raftfsm.View) *index {
 		representatives: map[string][]*raftfsm.Upstream{},
 		directories:     map[string]*directory{},
 		emptyRoles:      map[string]bool{},
+		usableGroups:    map[string]bool{},
 	}
 	x.servers, x.forbids = sync.OnceValue(x.upstreamsByServer), sync.OnceValue(x.centralForbids)
 	return x

@@ -117,3 +117,24 @@ func TestManyNotesDoNotBecomeAWarning(t *testing.T) {
 		t.Errorf("got %v, want %d notes", found, maxWarnings)
 	}
 }
+
+func TestGroupOfManyApproverRolesIsReadOnce(t *testing.T) {
+	readsWith := func(roles int) int {
+		state := newState(t)
+		view := apply(t, state, corpWithSCIM(), &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "all"}},
+			&raftfsm.PutAccount{Account: raftfsm.Account{ID: "a", IdP: "corp", UserName: "ann", User: "corp#ann", Active: true}},
+			&raftfsm.PutMembers{Group: "g", Add: []string{"a"}})
+		for i := range roles {
+			name := fmt.Sprint("r", i)
+			cedar := `@approval("` + name + `") forbid (principal, action, resource);`
+			view = apply(t, state, &raftfsm.PutRole{Role: raftfsm.Role{Name: name, Groups: []string{"corp#all"}, Protected: true}},
+				&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: name, Cedar: cedar}})
+		}
+		reads := view.CountReads()
+		Check(t.Context(), view)
+		return reads()["accounts"]
+	}
+	if one, many := readsWith(1), readsWith(5); one == 0 || many != one {
+		t.Errorf("the check reads %d accounts with one role and %d with five, want the same number above zero", one, many)
+	}
+}
