@@ -88,7 +88,8 @@ func (i invitations) open(user, text string) userpages.Invitation {
 	}
 	expiry, rest := int64(binary.BigEndian.Uint64(content)), content[expiryBytes:]
 	return userpages.Invitation{
-		Agent: string(rest[userDigestBytes:]), IsForUser: bytes.Equal(rest[:userDigestBytes], userDigest(user)), IsExpired: i.now.Unix() > expiry,
+		Agent: string(rest[userDigestBytes:]), IsForUser: bytes.Equal(rest[:userDigestBytes], userDigest(user)),
+		IsExpired: i.now.Unix() > expiry,
 	}
 }
 

@@ -27,14 +27,14 @@ func TestInvitationIsForOneUserAndUpstreamAndExpires(t *testing.T) {
 		isSealedEarly, isOpenedEarly bool // before the upgrade is complete
 		want                         invitation
 	}{
-		"its user":                          {user: alice, age: 23 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true}},
-		"a day later":                       {user: alice, age: 25 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true, IsExpired: true}},
-		"another user":                      {user: "corp#bob", want: invitation{Agent: "Chat"}},
-		"not signed in":                     {want: invitation{Agent: "Chat"}},
-		"another upstream":                  {user: alice, upstream: "erp"},
-		"during the upgrade":                {user: alice, isSealedEarly: true, isOpenedEarly: true, want: invitation{IsForUser: true}},
-		"after the upgrade":                 {user: alice, isSealedEarly: true, want: invitation{IsForUser: true, IsExpired: true}},
-		"another user's during the upgrade": {user: "corp#bob", isSealedEarly: true, isOpenedEarly: true},
+		"its user":           {user: alice, age: 23 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true}},
+		"a day later":        {user: alice, age: 25 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true, IsExpired: true}},
+		"another user":       {user: "corp#bob", want: invitation{Agent: "Chat"}},
+		"not signed in":      {want: invitation{Agent: "Chat"}},
+		"another upstream":   {user: alice, upstream: "erp"},
+		"during the upgrade": {user: alice, isSealedEarly: true, isOpenedEarly: true, want: invitation{IsForUser: true}},
+		"after the upgrade":  {user: alice, isSealedEarly: true, want: invitation{IsForUser: true, IsExpired: true}},
+		"another's, early":   {user: "corp#bob", isSealedEarly: true, isOpenedEarly: true},
 	} {
 		i := newInvitations(t)
 		i.isUpgraded = !c.isSealedEarly
