@@ -1,7 +1,7 @@
 // Kim and Grace use deploy/examples/chat, first with its scripted model and then with a stub of a model's API. chat_test.go starts this.
 // With SCREENSHOTS=DIR it saves pictures of the pages there.
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -139,11 +139,26 @@ test('after the wait Kim gets the link, and asks again once Grace has approved',
   await kim.picture('conversation');
 });
 
+test('a large credit needs approval too', () => {
+  writeFileSync(`${app.dir}/kim.token`, sallyport(['token', 'issue', '--agent', 'Chat', '--user', 'corp#kim']));
+  const input = ['account=travel', 'amount=250000', 'memo=a credit'];
+  const call = ['call', '--token-file', `${app.dir}/kim.token`, 'accounting/write_transaction', ...input];
+  const env = { ...process.env, SALLYPORT_ADDR: gateway, SALLYPORT_CACERT: `${app.dir}/node/ca.pem` };
+  const { stdout, stderr } = spawnSync(`${REPOSITORY}/bin/sallyport`, call, { encoding: 'utf8', env, timeout: 60_000 });
+  assert.match(stdout + stderr, /needs approval/);
+});
+
 test('a form without its token and a callback with the wrong state are refused, and signing out ends the session', async () => {
   const { request } = kim.page;
   assert.equal((await request.post(`${app.url}messages`, { form: { text: 'Pay 1 for nothing' } })).status(), 403);
-  await request.get(`${app.url}login`, { maxRedirects: 0 });
-  assert.equal((await request.get(`${app.url}callback?code=a&state=b`)).status(), 403);
+  // The code and its verifier are valid, so only the state can be the reason.
+  const signIn = new URL((await request.get(`${app.url}login`, { maxRedirects: 0 })).headers().location);
+  signIn.searchParams.set('state', 'other');
+  await kim.page.goto(signIn.href);
+  await kim.press('Agree as Kim');
+  await kim.sees('The sign-in was cancelled or refused.');
+  await kim.press('Start again');
+  await kim.sees('Sign out');
 
   const cookies = await kim.page.context().cookies();
   await kim.press('Sign out');
@@ -170,12 +185,13 @@ test('a real model gets the tools and their results but no token, also after the
     const body = await json(request);
     requests.push({ path: request.url, key: request.headers.authorization, ...body });
     const last = body.messages.at(-1);
+    if (last.content === 'Take your time') return model.emit('held', response);
     const call = { id: 'call-1', type: 'function', function: { name: 'calendar__list_appointments', arguments: '{}' } };
     const message = last.role === 'tool' ? { content: `The stub read ${last.content}` } : { content: null, tool_calls: [call] };
     response.setHeader('Content-Type', 'application/json');
     response.end(JSON.stringify({ choices: [{ message: { role: 'assistant', ...message } }] }));
   }).listen(0, '127.0.0.1');
-  t.after(() => model.close());
+  t.after(() => model.close().closeAllConnections());
   await once(model, 'listening');
 
   // Tokens last at least a minute. The clock that user.mjs reads gains a minute at each reading, so the app renews for every request.
@@ -198,6 +214,13 @@ test('a real model gets the tools and their results but no token, also after the
   assert.deepEqual(tools.map((tool) => tool.function.name).sort(), ['accounting__query_ledger', 'calendar__list_appointments']);
   assert.equal(messages.at(-1).tool_call_id, 'call-1');
   assert.doesNotMatch(JSON.stringify(requests), /spt_|eyJ/);
+
+  // Signing out ends a run that waits for the model.
+  const signal = AbortSignal.timeout(60_000);
+  const [[held]] = await Promise.all([once(model, 'held', { signal }), grace.say('Take your time')]);
+  await grace.sees('Working.');
+  await Promise.all([once(held, 'close', { signal }), grace.press('Sign out')]);
+  await grace.signIn(second.url);
 
   sallyport(['revoke', 'user', 'corp#grace', '--wait']);
   await grace.page.goto(second.url);

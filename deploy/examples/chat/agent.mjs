@@ -13,9 +13,15 @@ export class Chat {
   // A turn has the messages for the model, and the entries that the page shows.
   turns = [];
   isBusy = false;
+  #ending = new AbortController();
 
   constructor(user) {
     this.user = user;
+  }
+
+  // end stops a run, so that the agent does not go on acting for a user who has signed out.
+  end() {
+    this.#ending.abort();
   }
 
   // answer never rejects: a failure becomes an entry of the turn.
@@ -39,16 +45,18 @@ export class Chat {
   }
 
   async #run(client, turn) {
+    const { signal } = this.#ending;
     const { tools } = await client.listTools();
     for (let step = 0; step < maxSteps; step++) {
-      const reply = await complete([{ role: 'system', content: instructions }, ...this.turns.flatMap((t) => t.messages)], tools);
+      const reply = await complete([{ role: 'system', content: instructions }, ...this.turns.flatMap((t) => t.messages)], tools, signal);
       turn.messages.push(reply);
       if (reply.content) turn.entries.push({ kind: 'assistant', text: reply.content });
       if (!reply.tool_calls?.length) return;
       for (const call of reply.tool_calls) {
         const entry = { kind: 'call', text: `${call.function.name} ${call.function.arguments}` };
         turn.entries.push(entry);
-        const result = await callTool(client, call.function);
+        const result = await callTool(client, call.function, signal);
+        signal.throwIfAborted();
         // Only this link becomes a button. The gateway has made it, while a link in a tool's or the model's text could lead anywhere.
         entry.failure = result._meta?.['sallyport/error'];
         const content = result.content.filter((part) => part.type === 'text').map((part) => part.text).join('\n');
@@ -60,11 +68,17 @@ export class Chat {
 }
 
 // callTool returns every failure as a result, because the model needs an answer to each of its calls.
-async function callTool(client, { name, arguments: json }) {
+async function callTool(client, { name, arguments: json }, signal) {
+  const failure = (text) => ({ isError: true, content: [{ type: 'text', text }] });
+  let input;
   try {
-    return await client.callTool({ name, arguments: JSON.parse(json || '{}') }, { timeout: callTimeout });
+    input = JSON.parse(json || '{}');
+  } catch {
+    return failure('The call was not made, because its arguments are not JSON.');
+  }
+  try {
+    return await client.callTool({ name, arguments: input }, { timeout: callTimeout, signal });
   } catch (error) {
-    const text = `The call failed: ${error.message}. It may have run, so ask the user before you repeat it.`;
-    return { isError: true, content: [{ type: 'text', text }] };
+    return failure(`The call failed: ${error.message}. It may have run, so ask the user before you repeat it.`);
   }
 }

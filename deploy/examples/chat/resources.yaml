@@ -26,4 +26,4 @@ spec:
   - users: ["corp#kim"]
     tools: [accounting/write_transaction]
     arguments: {account: {in: [travel]}}
-    approval: {by: finance-leads, unless: {amount: {min: -100000}}} # in cents; Grace is a finance lead
+    approval: {by: finance-leads, unless: {amount: {min: -100000, max: 100000}}} # in cents; Grace is a finance lead

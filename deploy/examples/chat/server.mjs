@@ -12,7 +12,7 @@ import { appURL, modelName, port } from './settings.mjs';
 import { beginSignIn, finishSignIn, SignInRequired } from './user.mjs';
 
 // The chats live in this process, so a restart signs everyone out.
-const chats = new LRUCache({ max: 10_000, ttl: 8 * 60 * 60 * 1000 });
+const chats = new LRUCache({ max: 10_000, ttl: 8 * 60 * 60 * 1000, dispose: (chat) => chat.end() });
 const isHTTPS = appURL.protocol === 'https:';
 
 const app = express();
@@ -53,7 +53,8 @@ app.get('/callback', async (req, res) => {
     chats.set(req.session.chatID, new Chat(user));
     res.redirect(303, '/');
   } catch (error) {
-    console.error(`a sign-in failed: ${error.error_description ?? error.message}`);
+    // The description comes from the URL, so it is quoted to keep it from forging lines of the log.
+    console.error(`a sign-in failed: ${JSON.stringify(error.error_description ?? error.message)}`);
     res.status(403).render('page', { problem: 'The sign-in was cancelled or refused.' });
   }
 });
