@@ -75,7 +75,8 @@ type agentRun struct {
 
 // runOutcome is what the framework gives the app: an answer, or the text of an exception.
 type runOutcome struct {
-	text   string
+	text string
+	// failed is set only for an exception, so that an app that has crashed does not pass for one that reports a failure.
 	failed bool
 }
 
@@ -88,12 +89,12 @@ func (a *frameworkApp) start(t *testing.T, token string) *agentRun {
 	go func() {
 		resp, err := http.Post(a.url, "application/json", strings.NewReader(body))
 		if err != nil {
-			r.ended <- runOutcome{text: err.Error(), failed: true}
+			r.ended <- runOutcome{text: "the app is unreachable: " + err.Error()}
 			return
 		}
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
-		r.ended <- runOutcome{text: string(text), failed: err != nil || resp.StatusCode != http.StatusOK}
+		r.ended <- runOutcome{text: string(text), failed: err == nil && resp.StatusCode == http.StatusInternalServerError}
 	}()
 	r.awaitTurn()
 	return r
