@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
 func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
@@ -51,4 +53,31 @@ func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
 	// The browser still has its session, so the link must lead to the identity provider anyway.
 	b.open(strings.ReplaceAll(link[1], `\u0026`, "&"))
 	c.opens("files", token)
+}
+
+func TestTokenEndpointsDescriptionIsOnlyInTheRefusalOfADenial(t *testing.T) {
+	t.Parallel()
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.WriteHeader(http.StatusBadRequest)
+		_, _ = io.WriteString(w, `{"error":"invalid_scope","error_description":"not licensed"}`)
+	}))
+	t.Cleanup(endpoint.Close)
+	n := launch(t)
+	c := newCallers(t, n)
+	c.apply("Upstream", "upstreams/files", `{"url":"`+c.notes.URL+`","credential":{"grant":"client_credentials",`+
+		`"tokenURL":"`+endpoint.URL+`","clientID":"sallyport","clientSecret":"secret"}}`)
+	c.apply("Policy", "policies/all", `{"cedar":"permit (principal, action, resource);"}`)
+	if _, body := c.try(n, "files", c.token("").Token); !strings.Contains(body, "invalid_scope") || strings.Contains(body, "not licensed") {
+		t.Errorf("the call got %s, want the error code without the description", body)
+	}
+	var denials []audit.Record
+	until(t, func() bool {
+		denials = n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
+		return len(denials) > 0
+	})
+	const wantReason = "no credential: the token endpoint refused: status 400, invalid_scope"
+	if got := denials[0]; got.Reason != wantReason || !strings.Contains(got.Refusal, "not licensed") {
+		t.Errorf("the denial has the reason %q and the refusal %q, want %q and the description", got.Reason, got.Refusal, wantReason)
+	}
 }
