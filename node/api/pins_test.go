@@ -64,6 +64,7 @@ func TestApprovalClosesThePin(t *testing.T) {
 	approve := func(fields string) answer {
 		return b.do(RoleSecurity, "POST", "/v1/tools/approve", `{"upstream":"wiki"`+fields+`}`)
 	}
+	b.wants(approve(""), http.StatusNotFound, "there is no upstream")
 	b.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "wiki", URL: "https://wiki.example", Grant: raftfsm.GrantNone, Pin: true}})
 	b.wants(approve(""), http.StatusOK, "")
 	b.wants(b.do(RoleViewer, "GET", "/v1/upstreams/wiki", ""), http.StatusOK, "until the upgrade is finished")

@@ -176,6 +176,9 @@ func (a *api) registerTools(routes huma.API) {
 
 // command selects the tools to approve. If the request has digests, they must be exactly those of the selected tools.
 func (in ApproveTools) command(v raftfsm.View, now int64) (*raftfsm.ApproveTools, error) {
+	if _, ok := v.Upstream(in.Upstream); !ok {
+		return nil, huma.Error404NotFound(fmt.Sprintf("there is no upstream %q: `sallyport get upstreams` lists them", in.Upstream))
+	}
 	c := &raftfsm.ApproveTools{Time: now, Upstream: in.Upstream}
 	if in.CloseOnly {
 		if len(in.Names)+len(in.Digests) > 0 {
