@@ -73,6 +73,8 @@ func requiresOAuth(ctx context.Context, u *importer.Upstream) (bool, error) {
 	switch mediaType := mcp.MediaType(answer.Header); {
 	case hasChallenge(answer):
 		return true, nil
+	case answer.Request.Method != http.MethodPost: // the redirect has turned the request into a GET
+		return false, errors.New("it answered with a redirect, perhaps to a login page")
 	case answer.StatusCode == http.StatusBadRequest && mediaType == "application/json": // a stateless server has no initialize
 	case answer.StatusCode/100 != 2:
 		return false, fmt.Errorf("it answered with status %d", answer.StatusCode)

@@ -24,6 +24,8 @@ func TestDetectOAuthFindsBearerChallenges(t *testing.T) {
 			w.WriteHeader(http.StatusUnauthorized)
 		case r.URL.Path == "/moved":
 			http.Redirect(w, r, "/login", http.StatusTemporaryRedirect)
+		case r.URL.Path == "/portal":
+			http.Redirect(w, r, "/open", http.StatusFound)
 		case r.URL.Path == "/down":
 			panic(http.ErrAbortHandler)
 		case r.URL.Path == "/busy":
@@ -50,6 +52,7 @@ func TestDetectOAuthFindsBearerChallenges(t *testing.T) {
 		{URL: server.URL + "/down?key=canary"},
 		{URL: server.URL + "/busy"},
 		{URL: server.URL + "/page"},
+		{URL: server.URL + "/portal"},
 	}
 	detectOAuth(t.Context(), all)
 	for i, u := range all {
