@@ -54,6 +54,7 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum(t *testing.T) {
 		{1, "x is not a member", []string{"--voters", "a,x"}},
 		{1, "e is not the id of a member with the role voter", []string{"--voters", "a,e"}},
 		{2, "--edges needs --voters", []string{"--edges", "e"}},
+		{2, "needs the index of the entry", []string{"--voters", "a", "--discard-from", "0"}},
 		{2, "takes no argument", []string{"a"}},
 	} {
 		text := runs(t, test.status, append([]string{"node", "recover", "--data-dir", a.dir}, test.args...)...)

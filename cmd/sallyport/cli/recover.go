@@ -60,6 +60,8 @@ The command also names a log entry that stops the node because of a bug. If no v
 				return usagef("--data-dir is required: give the data directory of a surviving node, after stopping it")
 			case len(voters) == 0 && len(edges) > 0:
 				return usagef("--edges needs --voters: without a voter there is no cluster")
+			case discardFrom == 0 && c.Flags().Changed("discard-from"):
+				return usagef("--discard-from needs the index of the entry that cannot be applied: run this command without it to see the index")
 			case len(voters) == 0 && discardFrom > 0:
 				return usagef("--discard-from needs --voters: name all voters that continue")
 			}
