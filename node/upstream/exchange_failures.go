@@ -53,15 +53,25 @@ const (
 )
 
 // recordExchange records the result of exchanging a user's stored sign-in. A failure that may be the user's own is blamed on the upstream
-// only if its configuration has worked for nobody, or if the server has broken down for several users in a row.
+// only if its configuration has worked for nobody, or if the server has broken down for two users in a row.
 func (m *Manager) recordExchange(u *raftfsm.Upstream, user string, err error) {
 	hasWorked := m.exchanges.note(m.store.Read(), u, user, err, m.now())
 	failed, ok := errors.AsType[*tokenclient.Error](err)
-	mayBeUsersOwn := ok && !isOutage(failed) && !errors.Is(err, errSetup) && reasonOf(err) != raftfsm.FailureClient
-	_, hasStreak := m.exchanges.streakOf(u)
-	if !hasWorked || !mayBeUsersOwn || hasStreak && !isRefusal(failed) {
+	isOneUsersCrash := ok && failed.Status == http.StatusInternalServerError && !isOutage(failed) && m.exchanges.countFailedUsers(u) == 1
+	mayBeUsersOwn := ok && (isRefusal(failed) || isOneUsersCrash) && !errors.Is(err, errSetup) && reasonOf(err) != raftfsm.FailureClient
+	if !hasWorked || !mayBeUsersOwn {
 		m.recordTokenResult(u, err)
 	}
+}
+
+// countFailedUsers returns how many users' exchanges have failed since an upstream's last successful one, up to exchangeStreak.
+func (x *exchangeFailures) countFailedUsers(u *raftfsm.Upstream) int {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if r := x.byUpstream[u.Name]; r != nil {
+		return len(r.users)
+	}
+	return 0
 }
 
 // hasStoredExchange reports whether the upstream's configuration has yielded a stored token, perhaps at an earlier leader.

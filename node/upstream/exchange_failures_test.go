@@ -118,10 +118,10 @@ func TestOneUsersFailureDoesNotFailAnUpstreamThatWorks(t *testing.T) {
 		}
 		clear(x.exchanges.byUpstream)
 	}
-	brokeForOthers := func(x exchanging) {
+	brokeForAnother := func(x exchanging) {
 		worksHere(x)
 		x.answer(http.StatusInternalServerError, crashed)
-		x.present(exchangeStreak-1, exchangeStreak-1)
+		x.present(1, 1)
 	}
 	for name, c := range map[string]struct {
 		before     func(exchanging)
@@ -134,7 +134,8 @@ func TestOneUsersFailureDoesNotFailAnUpstreamThatWorks(t *testing.T) {
 		"a crash without a code":      {worksHere, http.StatusInternalServerError, "oops", false},
 		"a refusal after an election": {workedAtAnotherLeader, http.StatusForbidden, denied, false},
 		"a crash after an election":   {workedAtAnotherLeader, http.StatusInternalServerError, crashed, false},
-		"a crash for five users":      {brokeForOthers, http.StatusInternalServerError, crashed, true},
+		"a crash for two users":       {brokeForAnother, http.StatusInternalServerError, crashed, true},
+		"a proxy's page":              {worksHere, http.StatusOK, "<html>", true},
 		"an outage":                   {worksHere, http.StatusBadGateway, "", true},
 		"a refused client":            {worksHere, http.StatusUnauthorized, `{"error":"invalid_client"}`, true},
 		"no success so far":           {func(exchanging) {}, http.StatusForbidden, denied, true},
