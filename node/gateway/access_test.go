@@ -236,7 +236,7 @@ func TestNodeReportsThatAPendingChangeIsUndone(t *testing.T) {
 }
 
 // The rig's reporter drops what the node has seen, so the cluster keeps the changed definition.
-func TestNodeServesAPinnedToolAsSoonAsItSeesAChangeUndone(t *testing.T) {
+func TestOnlyTheClusterLiftsTheRefusalOfAChangedTool(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // in canonical form
 		digest := sha256.Sum256([]byte(approved))
@@ -246,7 +246,10 @@ func TestNodeServesAPinnedToolAsSoonAsItSeesAChangeUndone(t *testing.T) {
 		c.call("t").wants("has changed since it was approved")
 
 		s.pages = map[string]string{"": `"tools":[` + approved + `]`}
-		c.ask("tools/list", "").wants("inputSchema")
+		c.ask("tools/list", "").wants(`"tools"`)
+		c.call("t").wants("has changed since it was approved")
+
+		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:]}}})
 		c.call("t").wants(`"result"`, "!has changed")
 	})
 }

@@ -229,13 +229,12 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 	case !known, stored.IsNew():
 		return d.Deny("tool "+name+" is not among the approved tools of upstream "+u.Name, "ask an operator of this gateway to review it")
 	}
-	// What this node has seen counts until the cluster has recorded it and then something newer. That holds for a change and for its undoing.
-	current := stored.Digest
+	// What this node has seen counts until the cluster has recorded it and then something newer. It counts only against a tool, because its
+	// report can be lost while the upstream returns to the changed definition.
 	seen, ok := d.authority.cfg.Tools.Latest(u, name)
-	if ok && !bytes.Equal(seen.Digest[:], current) && (seen.ListedAt >= stored.ModifyIndex || d.authority.cfg.IsToolPending(u.Name, name)) {
-		current = seen.Digest[:]
-	}
-	if !bytes.Equal(current, stored.Approved) {
+	hasSeenChange := ok && !bytes.Equal(seen.Digest[:], stored.Approved) &&
+		(seen.ListedAt >= stored.ModifyIndex || d.authority.cfg.IsToolPending(u.Name, name))
+	if stored.Changed() || hasSeenChange {
 		return d.Deny("the definition of tool "+name+" has changed since it was approved", "ask an operator of this gateway to review it")
 	}
 	return nil
