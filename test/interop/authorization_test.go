@@ -115,6 +115,7 @@ func (r report) meets(name string, n *node) bool {
 
 // The gateway as the client of the suite's MCP servers and authorization servers.
 func TestAuthorizationConformance(t *testing.T) {
+	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
 			n := startNode(t, startWitness(t, modern).url)
@@ -157,6 +158,7 @@ func signedIn(t *testing.T, n *node) (d *driver, at string) {
 
 // Servers of MCP 2025-03-26 have no resource metadata, and some have no metadata at all.
 func TestAuthorizationWithoutMetadata(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, startWitness(t, modern).url)
 	d, at := signedIn(t, n)
 	got := clientSuite(t, n.trusting(), at, "--suite", "backcompat")

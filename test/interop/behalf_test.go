@@ -27,6 +27,7 @@ spec:
 // Each grant repeatedly exchanges a sign-in at oidc-provider for upstream tokens, while the sign-in itself is refreshed. No assertion or
 // refresh token is presented twice.
 func TestOnBehalfGrantsKeepWorkingAcrossRenewals(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()
 	n := startNode(t, startWitness(t, modern).url)

@@ -12,6 +12,7 @@ import (
 
 // TestChatExampleInBrowser starts deploy/examples/chat as its README says, and has two users click through it.
 func TestChatExampleInBrowser(t *testing.T) {
+	t.Parallel()
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {
 		t.Skipf("%v: install Chromium, or set CHROMIUM to the path of it or of Chrome", err)

@@ -10,6 +10,7 @@ import (
 
 // The suite is the server behind a node. Every check that go-sdk's client passes directly must pass through the gateway.
 func TestClientConformance(t *testing.T) {
+	t.Parallel()
 	sdk := speaker{
 		command: []string{everythingProgram(t, "everything-client")},
 		knows:   func(scenario string) bool { return !strings.HasPrefix(scenario, "auth/") },

@@ -36,6 +36,7 @@ func TestInspectorWorksWithEveryClientAndServerEra(t *testing.T) {
 
 // The inspector gets only a command, as in an MCP client's configuration. sallyport connect finds the CA and the token by itself.
 func TestInspectorThroughConnect(t *testing.T) {
+	t.Parallel()
 	for eras, upstream := range upstreams {
 		t.Run(eras+" server", func(t *testing.T) {
 			n := startNode(t, upstream(t))
@@ -90,6 +91,7 @@ func inspect(t *testing.T, env []string, target ...string) {
 
 // mcp-remote is a stdio server before the node for clients that know no HTTP.
 func TestMCPRemote(t *testing.T) {
+	t.Parallel()
 	for eras, upstream := range upstreams {
 		t.Run(eras+" server", func(t *testing.T) {
 			n := startNode(t, upstream(t))

@@ -31,6 +31,7 @@ type reportCall struct {
 }
 
 func TestClientsReadCompressedResults(t *testing.T) {
+	t.Parallel()
 	var records strings.Builder
 	for i := range 10_000 { // several of the parts that the node compresses separately
 		fmt.Fprintf(&records, "record %d of the report; ", i)

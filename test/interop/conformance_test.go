@@ -9,6 +9,7 @@ import (
 
 // The shim alone must pass every scenario that the server passes. Otherwise a failure through a node could be the shim's.
 func TestConformanceThroughShim(t *testing.T) {
+	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
 			upstream := everythingServer(t, revision)
@@ -21,6 +22,7 @@ func TestConformanceThroughShim(t *testing.T) {
 // check that succeeds on the upstream itself fails through the node, scored or
 // not.
 func TestConformanceThroughNode(t *testing.T) {
+	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
 			upstream := everythingServer(t, revision)
@@ -54,6 +56,7 @@ var uncarried = map[era][]string{
 
 // Client and upstream are of different eras. Every scored scenario passes, except for features that the gateway does not translate.
 func TestConformanceAcrossEras(t *testing.T) {
+	t.Parallel()
 	for revision, upstream := range map[era]string{modern: "legacy", legacy: "modern"} {
 		t.Run(string(revision)+" before "+upstream, func(t *testing.T) {
 			n := startNode(t, upstreams[upstream](t))

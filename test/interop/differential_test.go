@@ -40,6 +40,7 @@ type seededScript struct {
 // The TypeScript SDK's client runs seeded scripts directly, at /mcp/UPSTREAM and at /mcp. The client and the server must see the same each
 // time, apart from the entries of differential/permitted.mjs.
 func TestServerBehavesAsItDoesDirectly(t *testing.T) {
+	t.Parallel()
 	for seeds := range slices.Chunk(differentialSeeds(t), scriptsAtOnce) {
 		t.Run(fmt.Sprintf("seeds %d-%d", seeds[0], seeds[len(seeds)-1]), func(t *testing.T) {
 			faults := runSeededScripts(t, seeds)
@@ -56,6 +57,7 @@ func TestServerBehavesAsItDoesDirectly(t *testing.T) {
 }
 
 func TestManualListsThePermittedDifferences(t *testing.T) {
+	t.Parallel()
 	printed, err := run(t, nil, "node", "--input-type=module", "--eval",
 		`import { permitted } from './differential/permitted.mjs'; for (const d of permitted) console.log(d.name, '|', d.at.join(', '));`)
 	if err != nil {

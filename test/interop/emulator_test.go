@@ -37,6 +37,7 @@ spec:
 
 // Each recipe signs a user in at an emulator of its provider, and keeps the sign-in through several refreshes.
 func TestRecipesSignInAtEmulators(t *testing.T) {
+	t.Parallel()
 	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // that of the emulator's users
 	for _, c := range []struct {
 		service, heading, host string

@@ -9,6 +9,7 @@ var extensions = map[string]func(*testing.T) string{"tasks-": startTasksServer, 
 
 // The suite marks all of these scenarios as pending.
 func TestExtensionsThatWorkDirectlyWorkThroughANode(t *testing.T) {
+	t.Parallel()
 	for prefix, start := range extensions {
 		t.Run(prefix, func(t *testing.T) {
 			server := start(t)

@@ -25,6 +25,7 @@ func listFrameworks() []framework {
 }
 
 func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
+	t.Parallel()
 	page, err := os.ReadFile("../../docs/build-an-agent.md")
 	if err != nil {
 		t.Fatal(err)
@@ -215,6 +216,7 @@ func (a *frameworkApp) checkHangingUpstream(t *testing.T) {
 
 // With its default, elicitation, LangChain pauses the run and gives the link to the app.
 func TestFrameworksWithInterruptsGiveLinksToTheApp(t *testing.T) {
+	t.Parallel()
 	f := framework{name: "langchain", file: "langchain-checkpointer.mjs"}
 	app := startFrameworkApp(t, f, startWorkplace(t, f))
 	user := app.newUser(t, "new")

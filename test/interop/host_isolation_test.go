@@ -48,6 +48,7 @@ func startSignInSite(t *testing.T) string {
 }
 
 func TestTwoUsersShareAConfinedHost(t *testing.T) {
+	t.Parallel()
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {
 		t.Skipf("%v: install Chromium, or set CHROMIUM to the path of it or of Chrome", err)

@@ -34,6 +34,7 @@ const stdioClientConfig = `{"mcpServers": {
 }}`
 
 func TestImportedStdioServersWorkUnderTheHost(t *testing.T) {
+	t.Parallel()
 	n := launchNode(t, "start", "--bootstrap")
 	dir := t.TempDir()
 	address := "http://" + testnode.FreeAddr()
@@ -78,6 +79,7 @@ servers:
 `
 
 func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
+	t.Parallel()
 	n := launchNode(t, "start", "--bootstrap")
 	address := "http://" + testnode.FreeAddr()
 	metrics := testnode.FreeAddr()
@@ -162,6 +164,7 @@ spec: {url: "%s/memory", credential: {grant: static, eachUser: true, header: {na
 `
 
 func TestUsersHaveTheirOwnProcessesUntilRevoked(t *testing.T) {
+	t.Parallel()
 	n := launchNode(t, "start", "--bootstrap")
 	dir := t.TempDir()
 	address := "http://" + testnode.FreeAddr()

@@ -134,6 +134,7 @@ func rename(body []byte, h http.Header) []byte {
 
 // Every scored scenario passes through /mcp with a single upstream.
 func TestConformanceThroughAggregateEndpoint(t *testing.T) {
+	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
 			n := startNode(t, everythingServer(t, revision))

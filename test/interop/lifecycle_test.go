@@ -73,6 +73,7 @@ type lifecycle struct {
 
 // Both servers return name, email and groups only at their userinfo endpoint.
 func TestUserLifecycleAtThirdPartyServers(t *testing.T) {
+	t.Parallel()
 	for name, launch := range map[string]launcher{"oidc-provider": launchDefaultProvider, "LemonLDAP::NG": launchLemonLDAP} {
 		t.Run(name, func(t *testing.T) {
 			l := &lifecycle{t: t, gateway: launchNode(t, "start", "--bootstrap")}

@@ -21,6 +21,7 @@ import (
 // upstreams and the identity provider of the people. Each step in the browser is
 // at another node of three.
 func TestOAuthThroughThreeNodes(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()
 	w := startWorld(t)
@@ -170,6 +171,7 @@ func (w *world) signsOut(ctx context.Context, t *testing.T, b *browser) {
 
 // A server that reads client metadata documents (draft-ietf-oauth-client-id-metadata-document) needs no registration by the gateway.
 func TestThirdPartyServerAcceptsTheClientMetadataDocument(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 	n := startNode(t, startWitness(t, modern).url)

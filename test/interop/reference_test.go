@@ -14,6 +14,7 @@ import (
 
 // The official SDK sees the same of the reference server through /mcp as directly, apart from the prefixes.
 func TestReferenceServerThroughAggregateEndpoint(t *testing.T) {
+	t.Parallel()
 	addr := testnode.FreeAddr()
 	_, port, _ := net.SplitHostPort(addr)
 	server := background(t, []string{"PORT=" + port}, "node", "reference_server.mjs")

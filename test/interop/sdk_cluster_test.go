@@ -106,6 +106,7 @@ func (c *caller) run(ctx context.Context, session *mcp.ClientSession, stop <-cha
 // The go-sdk client uses HTTP/3 and a token that the last node issued. Each request of a session may go to another node, and calls
 // continue while the leader dies and another is elected.
 func TestSDKThroughThreeNodes(t *testing.T) {
+	t.Parallel()
 	for _, e := range []era{legacy, modern} {
 		t.Run(string(e), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), deadline)

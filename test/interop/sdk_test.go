@@ -60,6 +60,7 @@ func (a *authorized) seen() []string {
 
 // The go-sdk client over real HTTP/3, in both eras before servers of both.
 func TestSDKOverHTTP3(t *testing.T) {
+	t.Parallel()
 	for eras, upstream := range upstreams {
 		n := startNode(t, upstream(t))
 		for _, client := range []era{legacy, modern} {

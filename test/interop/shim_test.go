@@ -69,6 +69,7 @@ func serve(t *testing.T, handler http.HandlerFunc) string {
 }
 
 func TestShimForwardsRequestsStreamsAndCancellation(t *testing.T) {
+	t.Parallel()
 	received := make(chan *http.Request, 1)
 	cancelled := make(chan struct{})
 	endpoint := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -12,6 +12,7 @@ import (
 // The client of the skills extension in the TypeScript SDK, before the servers that
 // the suite has for it.
 func TestSkillsClient(t *testing.T) {
+	t.Parallel()
 	sdk := speaker{
 		command: []string{"node", "skills.mjs"},
 		knows:   func(scenario string) bool { return strings.HasPrefix(scenario, "sep-2640-client-") },
@@ -41,6 +42,7 @@ func skillsServer(t *testing.T) (url string) {
 
 // The gateway does not forward resources/directory/read, so it must not announce directoryRead.
 func TestSkillsDirectoryIsNotAnnounced(t *testing.T) {
+	t.Parallel()
 	const scenario = "sep-2640-skills-directory"
 	n := startNode(t, skillsServer(t))
 	got := serverSuite(t, shim(t, n.endpoint(), n.token, n.roots), "--scenario", scenario, "--spec-version", string(modern), "--force")

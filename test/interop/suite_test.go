@@ -169,6 +169,7 @@ func (r report) failures(scenario string) string {
 }
 
 func TestReportFindsChecksLostThroughTheNode(t *testing.T) {
+	t.Parallel()
 	ok, bad, info := check{ID: "a", Status: "SUCCESS"}, check{ID: "a", Status: "FAILURE", Message: "broken"}, check{ID: "a", Status: "INFO"}
 	direct := report{checks: map[string][]check{"s": {ok, ok, info}}}
 	tests := map[string]struct {
