@@ -1,6 +1,8 @@
 package adminconsole
 
 import (
+	"cmp"
+
 	"github.com/sallyport-gateway/sallyport/internal/mcp/clientsetup"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -19,12 +21,11 @@ func (q *request) agentLink() string { return link("agents/show", "name", q.Valu
 
 func createAgent(q *request) error {
 	spec := manifest.AgentSpec{Roles: q.words("roles"), Owner: q.Value("owner"), ToolErrors: q.Value("toolErrors")}
-	applied, err := q.api.Put(q.ctx, &manifest.Agent{Envelope: envelope(manifest.KindAgent, q.Value("name")), Spec: spec},
-		client.PutOptions{Create: true})
-	if err != nil {
-		return err
-	}
-	return q.done(q.agentLink(), "The agent was created. Next, permit it to call a tool and issue a token.", applied.Warnings...)
+	return q.propose(proposal{
+		Resource: &manifest.Agent{Envelope: envelope(manifest.KindAgent, q.Value("name")), Spec: spec}, IsDirect: true,
+		Title: "Create an agent", Summary: "This creates the agent " + q.Value("name") + ".",
+		Next: q.agentLink(), Notice: "The agent was created. Next, permit it to call a tool and issue a token.",
+	})
 }
 
 func agentPage(q *request) error {
@@ -48,16 +49,16 @@ func agentPage(q *request) error {
 }
 
 func setRoles(q *request) error {
-	agent, _, err := q.api.Get(q.ctx, manifest.KindAgent, q.Value("name"))
+	agent, etag, err := q.api.Get(q.ctx, manifest.KindAgent, q.Value("name"))
 	if err != nil {
 		return err
 	}
 	agent.(*manifest.Agent).Spec.Roles = q.words("roles")
-	applied, err := q.api.Put(q.ctx, agent, client.PutOptions{IfMatch: q.Value("etag")})
-	if err != nil {
-		return err
-	}
-	return q.done(q.agentLink(), "The roles are saved.", applied.Warnings...)
+	return q.propose(proposal{
+		Resource: agent, ETag: cmp.Or(q.Value("etag"), etag), IsDirect: true,
+		Title: "Change the roles", Summary: "This replaces the roles of the agent " + q.Value("name") + ".",
+		Next: q.agentLink(), Notice: "The roles are saved.",
+	})
 }
 
 func issueToken(q *request) error {

@@ -96,7 +96,14 @@ func (q *request) serve(key string) error {
 	if why := q.Why(key); why != "" {
 		return refuse(http.StatusForbidden, "This action is not available: "+why+".")
 	}
-	err := route.handle(q)
+	wantsForm, err := q.resumePreview()
+	if err != nil {
+		return err
+	}
+	if wantsForm && route.again != nil {
+		return route.again(q)
+	}
+	err = route.handle(q)
 	if err != nil && route.again != nil {
 		q.report(err)
 		return route.again(q)

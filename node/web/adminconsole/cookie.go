@@ -59,15 +59,20 @@ func openCookie(r *http.Request, sealer Sealer, name string) url.Values {
 	if err != nil {
 		return nil
 	}
-	sealed, err := base64.RawURLEncoding.DecodeString(c.Value)
+	return openValues(sealer, c.Value, binding(name))
+}
+
+// openValues returns the values in a text that the console has sealed, or nil if it cannot be decrypted.
+func openValues(sealer Sealer, encoded string, b crypto.Binding) url.Values {
+	sealed, err := base64.RawURLEncoding.DecodeString(encoded)
 	if err != nil {
 		return nil
 	}
-	text, err := sealer.Open(sealed, binding(name))
+	text, err := sealer.Open(sealed, b)
 	if err != nil {
 		return nil
 	}
-	values, _ := url.ParseQuery(text.ExposeString()) // cannot fail: setCookie encoded it
+	values, _ := url.ParseQuery(text.ExposeString()) // cannot fail: the console encoded it
 	return values
 }
 

@@ -104,8 +104,7 @@ func (e editor) apply(q *request) error {
 	if err != nil {
 		return e.refused(q, err)
 	}
-	name := applied.Resource.Head().Metadata.Name
-	return q.done(link(e.Path()+"/edit", "name", name), fmt.Sprintf("%s %s is %s.", e.Kind, name, applied.Outcome), applied.Warnings...)
+	return q.written(link(e.Path()+"/edit", "name", applied.Resource.Head().Metadata.Name), "", applied)
 }
 
 // check validates the document with a dry run. For a redaction, it also applies the redaction to the sample.

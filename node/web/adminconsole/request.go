@@ -32,6 +32,8 @@ type request struct {
 	// pasted is true if the user pasted an existing admin token. Signing out must not revoke that token.
 	pasted bool
 	team   *manifest.Team // set if the token is a team's
+	// previewed is set if the request confirms a preview. See propose.
+	previewed *previewed
 
 	Self api.Self // the signed-in administrator and their role; zero before sign-in
 	Node api.Status

@@ -1,0 +1,148 @@
+package adminconsole
+
+import (
+	"encoding/base64"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// proposal is a resource that a form wants to write. The form's POST handler builds it and ends with
+//
+//	return q.propose(proposal{
+//		Resource: agent, ETag: etag, Title: "Change the roles", Summary: "Billing gets the role finance.",
+//		Next: q.agentLink(), Notice: "The roles are saved.",
+//	})
+//
+// The first POST only shows a preview. Its button Apply posts to the same route, so the handler runs again with the same values and must
+// change nothing before it calls propose. That second call writes the resource and ETag of the preview, whatever the handler has built or
+// read this time. The preview's other button calls the route's again handler with the entered values, or leads back if there is none.
+type proposal struct {
+	Resource manifest.Resource
+	// ETag is the version that Resource is an edit of. If it is empty, the resource must not exist yet.
+	ETag string
+	// Title and Summary, which is a sentence, introduce the preview.
+	Title, Summary string
+	// Next is the page to show after the write, with Notice at its top. The default notice names the resource and the outcome.
+	Next, Notice string
+	// After, if set, runs after the write. It returns the notice in the place of Notice, and may add warnings.
+	After func(*client.Applied) string
+	// IsDirect skips the preview, unless the change has losses or the form sends the field "preview".
+	IsDirect bool
+}
+
+// previewed is what a preview has shown. It travels through the browser encrypted, because the form and the resource can hold secrets.
+type previewed struct {
+	form     url.Values
+	resource manifest.Resource
+	etag     string
+	losses   string
+}
+
+// propose shows the preview of a write, or makes the write if the request confirms that preview.
+func (q *request) propose(p proposal) error {
+	var accepted string
+	if q.previewed != nil {
+		p.Resource, p.ETag, accepted = q.previewed.resource, q.previewed.etag, q.previewed.losses
+	}
+	planned, err := q.put(p, true)
+	if err != nil {
+		return err
+	}
+	isAgreed := q.previewed != nil || p.IsDirect && q.Value("preview") == ""
+	if !isAgreed || len(planned.Losses) > 0 && planned.Losses.Join(", ") != accepted {
+		return q.showPreview(p, planned)
+	}
+	applied, err := q.put(p, false)
+	if err != nil {
+		return err
+	}
+	if p.After != nil {
+		p.Notice = p.After(&applied)
+	}
+	return q.written(p.Next, p.Notice, applied)
+}
+
+func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
+	applied, err := q.api.Put(q.ctx, p.Resource, client.PutOptions{DryRun: dryRun, IfMatch: p.ETag, Create: p.ETag == ""})
+	if statusOf(err) != http.StatusPreconditionFailed {
+		return applied, err
+	}
+	text := "%s %s was changed meanwhile, so nothing was written. Look at it again, and repeat your change."
+	if p.ETag == "" {
+		text = "%s %s exists already, so nothing was written. Edit it, or choose another name."
+	}
+	return applied, refuse(http.StatusPreconditionFailed, fmt.Sprintf(text, p.Resource.Head().Kind, p.Resource.Head().Metadata.Name))
+}
+
+// written leads to the page that follows a write.
+func (q *request) written(next, notice string, applied client.Applied) error {
+	head := applied.Resource.Head()
+	if notice == "" {
+		notice = fmt.Sprintf("%s %s is %s.", head.Kind, head.Metadata.Name, applied.Outcome)
+	}
+	return q.done(next, notice, applied.Warnings...)
+}
+
+func (q *request) showPreview(p proposal, planned client.Applied) error {
+	text, err := yamlOf(manifest.Declared(p.Resource))
+	if err != nil {
+		return err
+	}
+	sealed, err := q.sealPreview(previewed{form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: planned.Losses.Join(", ")})
+	if err != nil {
+		return err
+	}
+	path := strings.TrimPrefix(q.r.URL.Path, Path)
+	apply := action{Path: link(path), Label: "Apply", CSRF: q.CSRF(), Back: q.Back(), Fields: map[string]string{"previewed": sealed}}
+	q.Here = q.Back()
+	return q.render("proposal", p.Title, data{
+		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == api.Unchanged,
+		"HasForm": q.console.routes["POST "+path].again != nil,
+	})
+}
+
+// previewBinding makes a sealed preview useless in another session and at another route.
+func (q *request) previewBinding() crypto.Binding {
+	return crypto.Binding{Kind: "console-preview", ID: q.r.URL.Path + " " + q.CSRF()}
+}
+
+func (q *request) sealPreview(p previewed) (string, error) {
+	resource, err := manifest.Reveal(manifest.Declared(p.resource))
+	if err != nil {
+		return "", err
+	}
+	values := url.Values{"form": {p.form.Encode()}, "resource": {string(resource)}, "etag": {p.etag}, "losses": {p.losses}}
+	sealed, err := q.console.Sealer.Seal(crypto.SecretString(values.Encode()), q.previewBinding())
+	if err != nil {
+		return "", fmt.Errorf("seal a preview: %w", err)
+	}
+	return base64.RawURLEncoding.EncodeToString(sealed), nil
+}
+
+// resumePreview replaces the form of a preview's buttons with the form that led to the preview. It reports whether the user wants to
+// return to that form.
+func (q *request) resumePreview() (wantsForm bool, err error) {
+	text := q.r.PostForm.Get("previewed")
+	if text == "" {
+		return false, nil
+	}
+	values := openValues(q.console.Sealer, text, q.previewBinding())
+	resource, err := manifest.Decode([]byte(values.Get("resource")))
+	if err != nil {
+		return false, invalid("This preview is no longer valid, so nothing was written. Fill in the form again.")
+	}
+	wantsForm = q.Value("revise") != ""
+	form, _ := url.ParseQuery(values.Get("form")) // cannot fail: sealPreview encoded it
+	q.r.Form, q.r.PostForm = form, form
+	if !wantsForm {
+		q.previewed = &previewed{resource: resource, etag: values.Get("etag"), losses: values.Get("losses")}
+	}
+	return wantsForm, nil
+}
