@@ -74,7 +74,7 @@ func (r release) manPage(command []string, short, help string) (page string, sub
 			for _, flag := range s.items(helpFlag) {
 				fmt.Fprintf(&b, ".TP\n\\fB%s\\fR\n%s\n", roff(flag.term), roff(flag.text))
 			}
-		case strings.HasSuffix(s.heading, "Commands"):
+		case strings.Contains(s.heading, "Commands"):
 			for _, sub := range s.items(helpCommand) {
 				fmt.Fprintf(&b, ".TP\n.BR %s (1)\n%s\n", roff(name+"-"+sub.term), roff(sub.text))
 				subcommands = append(subcommands, sub)

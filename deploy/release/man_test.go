@@ -19,6 +19,9 @@ Examples:
   sallyport node --id 'a' \
     --wait
 
+Commands to repair:
+  recover     Recover
+
 Available Commands:
   start       Run a node until
               it stops
@@ -38,7 +41,7 @@ Use "sallyport node [command] --help" for more information.
 		`\-\-id \(aqa\(aq \e`,
 		"\\fB\\-\\-id string\\fR\nname, unlike \\-\\-region  here\n.SH SEE ALSO\n.BR sallyport (1)",
 	)
-	if want := []item{{"start", "Run a node until it stops"}}; !slices.Equal(subcommands, want) {
+	if want := []item{{"recover", "Recover"}, {"start", "Run a node until it stops"}}; !slices.Equal(subcommands, want) {
 		t.Errorf("the subcommands are %q, want %q", subcommands, want)
 	}
 	_, _, err = release{}.manPage(nil, "", "some other format")

@@ -119,14 +119,15 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR.`
 		return checkSystem(runtime.GOOS, c)
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usagef("%s", err) })
-	root.AddCommand(
-		a.node(), a.doctor(), a.keys(), a.backup(),
-		a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema(),
-		a.token(), a.credential(), a.revoke(), a.suspend(), a.admit(), a.call(), a.agent(), a.policy(), a.tool(), a.approval(), a.audit(),
-		a.importCommand(), a.connect(), a.whoami(), a.tools(), hostCommand(a.version), a.demo(), sampleServerCommand(),
-		a.login(), a.logout(), a.profiles(),
-		a.completion(), a.versionCommand(),
-	)
+	addTask(root, "get started", a.demo(), sampleServerCommand(), a.importCommand(), hostCommand(a.version))
+	addTask(root, "configure the gateway",
+		a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema())
+	addTask(root, "grant access", a.token(), a.credential(), a.policy(), a.tool(), a.approval())
+	addTask(root, "stop and restore access", a.revoke(), a.suspend(), a.admit(), a.agent())
+	addTask(root, "use tools", a.connect(), a.call(), a.tools(), a.whoami())
+	addTask(root, "run and watch a cluster", a.node(), a.doctor(), a.audit(), a.keys(), a.backup())
+	own := addTask(root, "set up this command line", a.login(), a.logout(), a.profiles(), a.completion(), a.versionCommand())
+	root.SetHelpCommandGroupID(own.ID)
 	root.InitDefaultHelpCmd()
 	root.SetHelpFunc(printHelp)
 	root.SetUsageFunc(func(c *cobra.Command) error {

@@ -15,6 +15,17 @@ const (
 	maxHelpWidth     = 100
 )
 
+// addTask adds commands that the help lists together, under the task that they serve.
+func addTask(root *cobra.Command, task string, commands ...*cobra.Command) *cobra.Group {
+	group := &cobra.Group{ID: task, Title: "Commands to " + task + ":"}
+	root.AddGroup(group)
+	for _, c := range commands {
+		c.GroupID = group.ID
+	}
+	root.AddCommand(commands...)
+	return group
+}
+
 func printHelp(c *cobra.Command, _ []string) {
 	out := c.OutOrStdout()
 	width := min(cmp.Or(screenOf(out).width, defaultHelpWidth), maxHelpWidth)
@@ -34,15 +45,10 @@ func writeUsage(out io.Writer, c *cobra.Command, width int) {
 	if c.HasExample() {
 		fmt.Fprintf(out, "\nExamples:\n%s\n", c.Example)
 	}
-	if c.HasAvailableSubCommands() {
-		fmt.Fprintln(out, "\nAvailable Commands:")
-		for _, sub := range c.Commands() {
-			if sub.IsAvailableCommand() || sub.Name() == "help" {
-				name := fmt.Sprintf("  %-*s ", sub.NamePadding(), sub.Name())
-				fmt.Fprintln(out, wrapLine(name+sub.Short, width, len(name)))
-			}
-		}
+	for _, group := range c.Groups() {
+		writeCommands(out, c, *group, width)
 	}
+	writeCommands(out, c, cobra.Group{Title: "Available Commands:"}, width)
 	if c.HasAvailableLocalFlags() {
 		fmt.Fprintf(out, "\nFlags:\n%s", c.LocalFlags().FlagUsagesWrapped(width))
 	}
@@ -52,6 +58,20 @@ func writeUsage(out io.Writer, c *cobra.Command, width int) {
 	if c.HasAvailableSubCommands() {
 		more := fmt.Sprintf("Use \"%s [command] --help\" for more information about a command.", c.CommandPath())
 		fmt.Fprintf(out, "\n%s\n", wrapLine(more, width, 0))
+	}
+}
+
+// writeCommands lists the subcommands in a group, if there are any. The group without an id has those that belong to no other.
+func writeCommands(out io.Writer, c *cobra.Command, group cobra.Group, width int) {
+	var lines []string
+	for _, sub := range c.Commands() {
+		if sub.GroupID == group.ID && (sub.IsAvailableCommand() || sub.Name() == "help") {
+			name := fmt.Sprintf("  %-*s ", sub.NamePadding(), sub.Name())
+			lines = append(lines, wrapLine(name+sub.Short, width, len(name)))
+		}
+	}
+	if len(lines) > 0 {
+		fmt.Fprintf(out, "\n%s\n%s\n", group.Title, strings.Join(lines, "\n"))
 	}
 }
 

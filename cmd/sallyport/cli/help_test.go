@@ -24,6 +24,22 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 	}
 }
 
+func TestHelpListsEveryCommandUnderATask(t *testing.T) {
+	root := (&app{}).root()
+	var out bytes.Buffer
+	root.SetOut(&out)
+	if err := root.Help(); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range root.Commands() {
+		_, section, _ := strings.Cut(out.String(), "\nCommands to "+c.GroupID+":")
+		section, _, _ = strings.Cut(section, "\n\n")
+		if line := "\n  " + c.Name() + " "; !c.Hidden && (!strings.Contains(section, line) || strings.Count(out.String(), line) != 1) {
+			t.Errorf("the help does not list %s once, under a task: add the command with addTask", c.Name())
+		}
+	}
+}
+
 func TestTextIsWrapped(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"a paragraph":    {"one two three four\nfive\n\nsix", "one two\nthree four\nfive\n\nsix"},
