@@ -1,6 +1,7 @@
 package adminconsole
 
 import (
+	"maps"
 	"net/http"
 	"strings"
 
@@ -34,7 +35,6 @@ func routes() map[string]route {
 
 		"GET ":             {handle: overviewPage},
 		"GET find":         {handle: findPage},
-		"GET usage":        {handle: usagePage},
 		"GET audit":        {handle: auditPage, operation: "searchAudit"},
 		"GET audit/record": {handle: recordPage, operation: "searchAudit"},
 		"GET audit/export": {handle: exportAudit, operation: "searchAudit"},
@@ -55,26 +55,6 @@ func routes() map[string]route {
 		"GET agents/permit":  {handle: permitPage},
 		"POST agents/permit": {handle: permit, again: permitPage, operation: "putPolicy"},
 
-		"GET upstreams":           {handle: upstreamsPage},
-		"POST upstreams/discover": {handle: discover, again: upstreamsPage, operation: "discover"},
-		"POST upstreams":          {handle: addUpstream, again: discover, operation: "putUpstream"},
-		"GET upstreams/show":      {handle: upstreamPage},
-		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
-		"GET tools":               {handle: toolsPage},
-		"POST tools/approve":      {handle: approveTool, operation: "approveTools"},
-		"POST tools/close":        {handle: closePin, operation: "approveTools"},
-
-		"GET users":         {handle: usersPage},
-		"GET users/show":    {handle: userPage},
-		"GET people":        {handle: usersPage}, // the former addresses of these two pages
-		"GET people/show":   {handle: userPage},
-		"GET review":        {handle: matrixPage}, // the former address of access
-		"GET review/export": {handle: exportReach, operation: "listReach"},
-		"GET review/unused": {handle: exportUnused, operation: "searchAudit"},
-
-		"GET access":            {handle: matrixPage},
-		"GET access/withdraw":   {handle: withdrawalPage, operation: "withdrawAccess"},
-		"POST access/withdraw":  {handle: withdraw, again: withdrawalPage, operation: "withdrawAccess"},
 		"GET history":           {handle: historyPage},
 		"GET history/show":      {handle: revisionPage},
 		"GET history/rollback":  {handle: rollbackPage},
@@ -96,9 +76,10 @@ func routes() map[string]route {
 		"POST keys/rotate":    {handle: rotateKeys, operation: "rotateKeys"},
 		"POST keys/ca":        {handle: rotateCA, operation: "rotateCA"},
 		"POST keys/backup":    {handle: saveBackup, operation: "saveBackup"},
-		"GET settings":        {handle: settingsPage},
-		"POST settings":       {handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken"},
 	}
+	maps.Copy(all, peopleRoutes())
+	maps.Copy(all, upstreamRoutes())
+	maps.Copy(all, settingsRoutes())
 	for _, k := range manifest.Kinds() {
 		e := editor{k}
 		all["GET "+e.Path()] = route{handle: e.list}

@@ -5,6 +5,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
+// settingsRoutes returns the routes of the settings pages.
+func settingsRoutes() map[string]route {
+	return map[string]route{
+		"GET settings":  {handle: settingsPage},
+		"POST settings": {handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken"},
+	}
+}
+
 func settingsPage(q *request) (err error) {
 	d := data{"Kinds": manifest.Kinds()}
 	if q.Self.Needs["listAdminTokens"] == "" {

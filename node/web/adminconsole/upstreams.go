@@ -9,6 +9,23 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
+// upstreamRoutes returns the routes of the pages about upstreams, their tools and who may use them.
+func upstreamRoutes() map[string]route {
+	return map[string]route{
+		"GET upstreams":           {handle: upstreamsPage},
+		"POST upstreams/discover": {handle: discover, again: upstreamsPage, operation: "discover"},
+		"POST upstreams":          {handle: addUpstream, again: discover, operation: "putUpstream"},
+		"GET upstreams/show":      {handle: upstreamPage},
+		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
+		"GET tools":               {handle: toolsPage},
+		"POST tools/approve":      {handle: approveTool, operation: "approveTools"},
+		"POST tools/close":        {handle: closePin, operation: "approveTools"},
+		"GET access":              {handle: matrixPage},
+		"GET access/withdraw":     {handle: withdrawalPage, operation: "withdrawAccess"},
+		"POST access/withdraw":    {handle: withdraw, again: withdrawalPage, operation: "withdrawAccess"},
+	}
+}
+
 func upstreamsPage(q *request) (err error) {
 	d := data{}
 	d["List"], err = listResources[manifest.Upstream](q, manifest.KindUpstream, "upstreams")

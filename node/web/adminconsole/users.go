@@ -8,6 +8,20 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 )
 
+// peopleRoutes returns the routes of the pages about people, their usage and reviews.
+func peopleRoutes() map[string]route {
+	return map[string]route{
+		"GET usage":         {handle: usagePage},
+		"GET users":         {handle: usersPage},
+		"GET users/show":    {handle: userPage},
+		"GET people":        {handle: usersPage}, // the former addresses of these two pages
+		"GET people/show":   {handle: userPage},
+		"GET review":        {handle: matrixPage}, // the former address of access
+		"GET review/export": {handle: exportReach, operation: "listReach"},
+		"GET review/unused": {handle: exportUnused, operation: "searchAudit"},
+	}
+}
+
 func usersPage(q *request) error {
 	list, err := q.api.UserPage(q.ctx, q.page())
 	if err != nil {
