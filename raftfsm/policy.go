@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"iter"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
@@ -31,6 +32,20 @@ type PolicyRule struct {
 	Resources []string         `cbor:"7,keyasint,omitempty" team:"own:upstream"`
 	Arguments []PolicyArgument `cbor:"8,keyasint,omitempty" team:"free"`
 	Approval  *PolicyApproval  `cbor:"9,keyasint,omitempty" team:"fields"`
+	Until     string           `cbor:"10,keyasint,omitempty" team:"free" since:"12"` // as its author wrote it
+}
+
+// End returns the first second, in UTC, in which the rule no longer applies. A date lasts through that day in UTC. The time is zero if
+// Until is empty or invalid.
+func (r PolicyRule) End() (time.Time, error) {
+	if r.Until == "" {
+		return time.Time{}, nil
+	}
+	if day, err := time.Parse(time.DateOnly, r.Until); err == nil {
+		return day.AddDate(0, 0, 1), nil
+	}
+	end, err := time.Parse(time.RFC3339, r.Until)
+	return end.UTC().Truncate(time.Second), err
 }
 
 // PolicyApproval makes the tool calls that a rule permits wait for an approval, unless their arguments are within all limits in Unless.

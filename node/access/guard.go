@@ -81,7 +81,8 @@ type Terms struct {
 	// Serves gives the work ExpiryGrace while a tool call may be running. It may be nil.
 	Serves ToolCalls
 	// Permitted evaluates the policies again. It is not called for a Call, and may be nil.
-	Permitted func() error
+	// It is called again at recheckAt, unless that is zero.
+	Permitted func() (recheckAt time.Time, err error)
 }
 
 func (t *Terms) expiryGrace() time.Duration {
@@ -130,6 +131,7 @@ type Guard struct {
 	evaluated  bool
 	version    raftfsm.Version
 	validUntil time.Time
+	recheckAt  time.Time
 }
 
 // Context is cancelled when the guard ends the work, with the reason as its cause.
@@ -256,8 +258,12 @@ func (g *Guard) checkAccess(force bool) error {
 	return nil
 }
 
-// isDueLocked reports whether the holder has expired, and no grace is left. A call that its upstream refuses unread loses its grace again.
+// isDueLocked reports whether a rule has ended, or the holder has expired and no grace is left. A call that its upstream refuses unread
+// loses its grace again.
 func (g *Guard) isDueLocked() bool {
+	if !g.recheckAt.IsZero() && !time.Now().Before(g.recheckAt) {
+		return true
+	}
 	if g.validUntil.IsZero() {
 		return false
 	}
@@ -294,9 +300,9 @@ func (g *Guard) evaluate(view raftfsm.View) (err error) {
 	case HasMoved(view, terms.Upstream):
 		return ErrUpstreamChanged
 	case terms.Permitted != nil:
-		return terms.Permitted()
+		g.recheckAt, err = terms.Permitted()
 	}
-	return nil
+	return err
 }
 
 // HasMoved reports whether an upstream was deleted, or now has another URL or grant.

@@ -34,6 +34,7 @@ var featuresOfLevel = []string{
 	"the pause for leavers from the time of a restore",
 	"separate audit heads for a rebuilt cluster",
 	"pins that hold new tools",
+	"the end dates of rules",
 }
 
 // PendingUpgradeOf returns nil unless a member holds the cluster at the previous release's formats.

@@ -143,7 +143,7 @@ func isCallerType(t types.EntityType) bool { return t == typeAgent || t == typeU
 // attributes, on headers or on the time.
 func (e *Engine) ListClass(r Request) (class string, ok bool) {
 	c := e.load(&r)
-	name := fmt.Appendf(nil, "%d %s", c.index, r.Era)
+	name := fmt.Appendf(nil, "%d %d %s", c.index, c.periodOf(r.Time), r.Era)
 	ok = c.passesEachReading(r, func(r Request) bool {
 		key := c.audienceKey(&r)
 		name = fmt.Appendf(name, " %t %x", key.isInteractive, key.audience)
@@ -161,5 +161,5 @@ func (q *query) holdsVolatileStatement() bool {
 	})
 }
 
-// ReadsTime reports whether a decision under this version can change with the time alone.
+// ReadsTime reports whether a decision under this version can change with the time alone, other than at NextEnd.
 func (v Version) ReadsTime() bool { return v.compiled.reads[attrTime] }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cedar-policy/cedar-go"
 	publicast "github.com/cedar-policy/cedar-go/ast"
@@ -67,6 +68,9 @@ func (s *source) clause(action string, rest *ast.Policy) Clause {
 		bare := ast.Permit()
 		bare.Conditions = rest.Conditions
 		c.Condition = decided.ReplaceAllString(shortConditions(cedar.NewPolicyFromAST((*publicast.Policy)(bare))), "$1")
+	}
+	if !s.end.IsZero() {
+		c.Condition = strings.TrimSpace(c.Condition + " until " + s.end.Format(time.RFC3339))
 	}
 	return c
 }

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/cedar-policy/cedar-go"
 	"github.com/cedar-policy/cedar-go/types"
@@ -41,6 +42,7 @@ type compiled struct {
 	reads           reads               // the context attributes that any policy reads
 	tools           map[string]hint     // tool annotations by tool id, loaded only if a policy reads them
 	hasPersonal     bool                // some statement isPersonal
+	ends            []time.Time         // the ends of the statements, in order
 	// Lists have their own cache, so that one long list does not evict the decisions on everybody's calls.
 	plans  decisionCache[*plan]
 	listed decisionCache[bool]
@@ -67,6 +69,7 @@ type statement struct {
 	forbid bool
 	reads  reads
 	wants  argumentUse
+	end    time.Time // the end of the statement's rule, if it has one; policy and tree then lack that condition
 	// approver is set for a forbid that an approval lifts: a role, or ApproverUser.
 	approver string
 	// principal and resource come from the scope: an entity, a type (empty ID), or the zero value if unconstrained.
@@ -130,6 +133,7 @@ func compile(v raftfsm.View, before parsed) *compiled {
 			c.add(v, one, p.Shadow)
 		}
 	}
+	slices.SortFunc(c.ends, time.Time.Compare)
 	for u := range v.Upstreams() {
 		c.places[u.Name] = c.placesOf(u.Name)
 	}
@@ -145,12 +149,16 @@ func compile(v raftfsm.View, before parsed) *compiled {
 func statements(p *raftfsm.Policy) (all []*statement, err error) {
 	list, err := parse(p.Name, p.Cedar)
 	for i, one := range list {
+		var end time.Time
+		if len(p.Rules) > 0 {
+			one, end = cutEnd(one)
+		}
 		tree := (*ast.Policy)(one.AST())
 		conditions := *tree
 		conditions.Principal, conditions.Resource = ast.ScopeTypeAll{}, ast.ScopeTypeAll{}
 		s := &statement{
 			id: p.Name, policy: one, tree: tree, forbid: one.Effect() == cedar.Forbid, reads: readsOf(tree), wants: argumentUseOf(tree),
-			principal: scopeOf(tree.Principal), resource: scopeOf(tree.Resource), approver: approverOf(one),
+			principal: scopeOf(tree.Principal), resource: scopeOf(tree.Resource), approver: approverOf(one), end: end,
 			allEntities: entitiesIn(tree), conditionEntities: entitiesIn(&conditions), testsItem: testsItem(tree), isPersonal: isPersonal(tree),
 		}
 		s.places, s.patterns = placesOfPolicy(tree)
@@ -175,6 +183,9 @@ func (c *compiled) add(v raftfsm.View, one *statement, shadow bool) {
 	}
 	if s.reads[attrReadOnly] || s.reads[attrDestructive] {
 		c.hintReaders = c.hintReaders.with(s)
+	}
+	if !s.end.IsZero() {
+		c.ends = append(c.ends, s.end)
 	}
 	c.addMentions(one)
 	c.hasPersonal = c.hasPersonal || s.isPersonal

@@ -22,6 +22,7 @@ type Decision struct {
 	// UnmetConditions holds the conditions of the permits in Unmet, as far as they may be shown to the caller.
 	UnmetConditions []string
 	// Causes says which arguments are missing, have the wrong type or are over a limit, for the policies in Unmet and Errors.
+	// It also names a permit that has ended.
 	Causes []string
 	// DeniedPrincipal names the principal, agent or user, that has no permit. GroupsUnknown is copied from the request if a permit needs
 	// groups.

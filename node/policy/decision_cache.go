@@ -39,6 +39,7 @@ type cacheKey struct {
 
 	era, action, upstream, item string
 	hints                       Hints
+	period                      int         // the number of statements that have ended
 	week                        sampledWeek // set only for MayUseSoon
 }
 
@@ -81,7 +82,7 @@ func (r *Request) isCacheable() bool { return r.AgentIndex != 0 && len(r.Item) <
 
 // itemKey returns the part of a key that does not concern the caller.
 func (c *compiled) itemKey(r *Request) cacheKey {
-	key := cacheKey{era: r.Era, action: r.Action, upstream: r.Upstream, item: r.Item}
+	key := cacheKey{era: r.Era, action: r.Action, upstream: r.Upstream, item: r.Item, period: c.periodOf(r.Time)}
 	if c.hintReaders != nil {
 		key.hints = r.Hints
 	}

@@ -263,6 +263,9 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 		if len(d.Unmet) == 0 {
 			d.SuggestedPolicy = q.suggest(who)
 		}
+		if ended := q.describeEnded(who.uid); ended != "" {
+			d.Causes = append(d.Causes, ended)
+		}
 		if r.User != "" {
 			d.DeniedPrincipal = who.name
 		}
@@ -274,7 +277,7 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 		}
 	}
 	if blamed := append(failedForbids, d.Unmet...); len(blamed) > 0 {
-		d.Causes = causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)
+		d.Causes = append(d.Causes, causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)...)
 	}
 	return d
 }

@@ -33,7 +33,12 @@ func (q *query) heldBy(who types.EntityUID) sources {
 }
 
 // writtenFor is heldBy without regard to unknown facts.
-func (q *query) writtenFor(who types.EntityUID) (found sources) {
+func (q *query) writtenFor(who types.EntityUID) sources {
+	return q.everWrittenFor(who).withoutEnded(q.Time)
+}
+
+// everWrittenFor is writtenFor with the statements that have ended.
+func (q *query) everWrittenFor(who types.EntityUID) (found sources) {
 	for _, holder := range q.c.appendHolders(nil, &q.Request, who) {
 		found = q.c.byPrincipal[holder].appendAt(found, q.places)
 	}
@@ -43,7 +48,7 @@ func (q *query) writtenFor(who types.EntityUID) (found sources) {
 // dependentOnGroups returns the statements at the request's upstream that refer to groups of the user's identity provider.
 func (q *query) dependentOnGroups() sources {
 	idp, _ := splitUser(q.User)
-	return q.c.byGroupProvider[idp].appendAt(nil, q.places).inOrder()
+	return q.c.byGroupProvider[idp].appendAt(nil, q.places).inOrder().withoutEnded(q.Time)
 }
 
 // candidates returns the statements that can apply to the request, and the context attributes that they read. Other statements must be

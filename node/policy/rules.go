@@ -32,7 +32,7 @@ func RulesToCedar(rules []raftfsm.PolicyRule) string {
 				permitted = slices.Concat(conditions, writeArguments(r.Arguments, false))
 			}
 			for _, who := range principalScopes(r) {
-				head := fmt.Sprintf("(principal %s, action == %s, %s)", who, cedarUID(typeAction, things.action), scope)
+				head := fmt.Sprintf("(principal %s, action == %s, %s)%s", who, cedarUID(typeAction, things.action), scope, writeEnd(r))
 				fmt.Fprintf(&out, "permit %s%s;\n", head, writeClause("when", permitted))
 				if a := r.Approval; a != nil {
 					fmt.Fprintf(

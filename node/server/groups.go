@@ -21,7 +21,7 @@ func needsFreshGroups(view raftfsm.View, rules *policy.Engine, a *raftfsm.Author
 	if p, ok := view.IdentityProvider(user.IdP); !ok || !identity.GroupsExpired(view, p, user, now) {
 		return false
 	}
-	r := policy.Request{Agent: a.Agent, User: user.ID, Facts: identity.FactsOf(view, user.ID, now)}
+	r := policy.Request{Agent: a.Agent, User: user.ID, Facts: identity.FactsOf(view, user.ID, now), Time: now}
 	if agent, ok := view.Agent(a.Agent); ok {
 		r.Roles, r.Labels = agent.Roles, agent.Labels
 	}

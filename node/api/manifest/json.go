@@ -58,6 +58,11 @@ func decode(document *yamltext.Document, empty func(Kind) (Resource, error)) (Re
 	if err := document.Decode(r, jsonv2.RejectUnknownMembers(true)); err != nil {
 		return nil, Problems{problemOf(err)}
 	}
+	if policy, ok := r.(*Policy); ok {
+		if problems := policy.findEmptyEnds(document); len(problems) > 0 {
+			return nil, problems
+		}
+	}
 	normalize(r)
 	return r, nil
 }

@@ -46,6 +46,8 @@ type Rule struct {
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
 	// Approval makes the tool calls that the rule permits wait for a person.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`
+	// Until ends the rule: after a day in UTC, such as 2027-03-31, or at a time with its zone, such as 2027-03-31T18:00:00+02:00.
+	Until string `json:"until,omitempty"`
 }
 
 // Approval says who must approve the calls of a rule, and which calls are exempt.
@@ -115,6 +117,7 @@ func (r Rule) validate(at string, p *Problems) {
 		p.add(at+"/arguments", "apply only to tools: give tools, or remove arguments")
 	}
 	validateArguments(at+"/arguments", r.Arguments, p)
+	r.validateEnd(at+"/until", p)
 	if r.Approval == nil {
 		return
 	}
@@ -156,7 +159,7 @@ func (c *Policy) Record() raftfsm.Policy {
 	for _, r := range c.Spec.Allow {
 		rule := raftfsm.PolicyRule{
 			Agents: r.Agents, Roles: r.Roles, Groups: r.Groups, Users: r.Users, Tools: r.Tools, Prompts: r.Prompts, Resources: r.Resources,
-			Arguments: argumentRecords(r.Arguments),
+			Arguments: argumentRecords(r.Arguments), Until: r.Until,
 		}
 		if a := r.Approval; a != nil {
 			rule.Approval = &raftfsm.PolicyApproval{By: a.By, Unless: argumentRecords(a.Unless)}
@@ -195,7 +198,7 @@ func PolicyOf(r *raftfsm.Policy) *Policy {
 	for _, rule := range r.Rules {
 		allow := Rule{
 			Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, Tools: rule.Tools, Prompts: rule.Prompts,
-			Resources: rule.Resources, Arguments: argumentsOf(rule.Arguments),
+			Resources: rule.Resources, Arguments: argumentsOf(rule.Arguments), Until: rule.Until,
 		}
 		if a := rule.Approval; a != nil {
 			allow.Approval = &Approval{By: a.By, Unless: argumentsOf(a.Unless)}

@@ -113,7 +113,7 @@ type subject struct {
 
 // subject evaluates a user as the built-in agent does, which needs no permit of its own.
 func (in Inspector) subject(g Grantee) *subject {
-	s := &subject{Grantee: g, request: policy.Request{Agent: cmp.Or(g.Agent, raftfsm.AgentInteractive), User: g.User}}
+	s := &subject{Grantee: g, request: policy.Request{Agent: cmp.Or(g.Agent, raftfsm.AgentInteractive), User: g.User, Time: in.Now}}
 	if agent, ok := in.View.Agent(s.request.Agent); ok {
 		s.request.Roles, s.request.Labels = agent.Roles, agent.Labels
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -103,6 +104,9 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		c.reportEach(at+"/resources", rule.Resources, c.item)
 		for _, name := range slices.Sorted(maps.Keys(rule.Arguments)) {
 			c.checkBounds(pointerTo(at+"/arguments", name), rule.Arguments[name])
+		}
+		if end := rule.End(); !end.IsZero() && end.Before(time.Now()) {
+			c.noteForAuthor(at+"/until", "has passed, so the rule permits nothing: remove the rule, or give a later date")
 		}
 		if a := rule.Approval; a != nil {
 			c.addWarning(Warning{Pointer: at + "/approval/by", Message: c.approver(a.By), IsNote: c.needsAdministrator(a.By), about: a.By})

@@ -96,6 +96,9 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 	d.next, d.isPostponed = time.Now().Add(maxCheckInterval), false
 	d.watchAccounts(ctx)
 	r := d.newReader(d.req, d.guard)
+	if end := r.req.Policies.NextEnd(r.req.Began); !end.IsZero() {
+		d.checkAgainAt(end)
+	}
 	usable := d.Usable(r.req)
 	d.adjust(ctx, r.req, usable)
 	differs, pinned := d.compareOffered(d.hashOffered(r.req, usable)), d.pinnedTools(r.req)

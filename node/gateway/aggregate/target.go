@@ -41,7 +41,9 @@ func (a *Aggregate) newReader(req *pipeline.Request, guard *access.Guard) reader
 	if caller, err := a.filters.Policies.Callers.At(r.view, req.Caller); err == nil {
 		r.req.Caller = caller
 	}
-	r.version = maphash.Bytes(a.seed, fmt.Appendf(r.req.Caller.AppendCacheKey(nil), "%d %d", edits, r.req.Caller.Agent.ModifyIndex))
+	nextEnd := r.req.Policies.NextEnd(r.req.Began).Unix()
+	key := fmt.Appendf(r.req.Caller.AppendCacheKey(nil), "%d %d %d", edits, r.req.Caller.Agent.ModifyIndex, nextEnd)
+	r.version = maphash.Bytes(a.seed, key)
 	return r
 }
 

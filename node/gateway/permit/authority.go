@@ -191,7 +191,7 @@ func (a *Authority) terms(req *pipeline.Request, out *pipeline.Response) access.
 	terms := req.BaseTerms(&out.Delivery)
 	terms.Upstream = req.Upstream
 	if terms.Kind == access.Stream && !req.IsAggregate() {
-		terms.Permitted = func() error { return a.cfg.Policies.recheck(req) }
+		terms.Permitted = a.cfg.Policies.rechecker(req)
 	}
 	return terms
 }

@@ -255,7 +255,7 @@ func (p *Permit) Background(method string, serves access.ToolCalls) (*Owned, err
 func (a *Authority) backgroundTerms(req *pipeline.Request, use access.CredentialUse, serves access.ToolCalls) access.Terms {
 	return access.Terms{
 		Kind: access.Background, Upstream: req.Upstream, Credentials: use, Serves: serves,
-		Permitted: func() error { return a.cfg.Policies.recheck(req) },
+		Permitted: a.cfg.Policies.rechecker(req),
 	}
 }
 

@@ -117,6 +117,15 @@ func (p *Policies) refreshWithin(req *pipeline.Request, grace time.Duration) (*p
 	return &current, err
 }
 
+// rechecker returns the function for access.Terms.Permitted.
+func (p *Policies) rechecker(req *pipeline.Request) func() (time.Time, error) {
+	return func() (time.Time, error) {
+		version, _ := p.Decider.Current()
+		nextEnd := version.NextEnd(time.Now()) // before the check, so that a rule which ends meanwhile is not missed
+		return nextEnd, p.recheck(req)
+	}
+}
+
 // recheck evaluates the current policies for a stream or other long-lived request, and returns an error if they no longer allow it.
 func (p *Policies) recheck(req *pipeline.Request) error {
 	if req.Watch.IsOpen() { // a member that is no longer permitted leaves the watcher

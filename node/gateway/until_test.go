@@ -1,0 +1,49 @@
+package gateway
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// allowFor replaces the rig's policy by a rule for all of upstream u that ends after about d, and by further rules. It returns the end.
+func (r *rig) allowFor(d time.Duration, rules ...raftfsm.PolicyRule) time.Time {
+	end := time.Now().Add(d).Truncate(time.Second)
+	rules = append(rules, raftfsm.PolicyRule{Roles: []string{"r"}, Tools: []string{"u/*"}, Until: end.Format(time.RFC3339)})
+	r.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "all", Rules: rules, Cedar: policy.RulesToCedar(rules)}})
+	return end
+}
+
+func TestEndOfARuleEndsStreamsButLetsCallsFinish(t *testing.T) {
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		end := c.allowFor(3 * time.Second)
+		call, stream := c.call("waiting"), c.listen()
+		c.call("t").wants(`"result"`)
+		time.Sleep(time.Until(end) + time.Second)
+		if stream.read(); c.upstream != "" && !stream.ended.Load() {
+			t.Error("the stream is still open a second after the end of its rule")
+		}
+		c.call("t").wants(`"error"`)
+		s.send("running", "done")
+		call.wants(`"done"`)
+	})
+}
+
+func TestListeningClientLosesToolsWhenTheirRuleEnds(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("kept") + "," + tool("lent") }))
+		end := r.allowFor(90*time.Second, raftfsm.PolicyRule{Roles: []string{"r"}, Tools: []string{"u/kept"}})
+		c := r.lastingAgent("A").initialize()
+		stream := c.listen()
+		c.ask("tools/list", "").wants("u__lent")
+		time.Sleep(time.Until(end) - 2*time.Second)
+		stream.wants("!list_changed")
+		time.Sleep(4 * time.Second)
+		stream.wants("tools/list_changed")
+		c.ask("tools/list", "").wants("u__kept", "!u__lent")
+		c.call("lent").wants("ended at " + end.UTC().Format(time.RFC3339))
+	})
+}
