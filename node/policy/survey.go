@@ -2,10 +2,12 @@ package policy
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
 
+	publicast "github.com/cedar-policy/cedar-go/ast"
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
@@ -41,7 +43,8 @@ type openPermit struct {
 	rest  *ast.Policy
 }
 
-// Survey prepares the questions about the agent and user of r. The request's action, item and context are ignored.
+// Survey prepares the questions about the agent and user of r. The request's action, item and context are ignored, and its time
+// only rules out the rules that have ended.
 func (v Version) Survey(r Request) *Survey {
 	s := &Survey{c: v.compiled, caller: r}
 	for _, reading := range s.c.readings(r)[1:] {
@@ -51,7 +54,7 @@ func (v Version) Survey(r Request) *Survey {
 	for _, who := range principals(r) {
 		held := map[string][]*source{}
 		for _, holder := range unique(q.c.appendHolders(nil, &q.Request, who.uid)) {
-			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder()
+			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder().withoutEnded(r.Time)
 			s.unknownFact = cmp.Or(s.unknownFact, q.describeUnknownOf(who.uid, written))
 			for _, p := range q.withUnknownFacts(who.uid, written) {
 				if p.shadow || !p.forbid && who.needsNoPermit {
@@ -96,16 +99,30 @@ func (s *Survey) MayConcern(upstream string) bool {
 
 // PermitsOn lists the enforced permits that may cover something on an upstream, for any principal.
 func (v Version) PermitsOn(upstream string) (permits []Clause) {
-	var found sources
-	for _, held := range v.compiled.byPrincipal {
-		found = held.appendAt(found, v.compiled.placesOf(upstream))
-	}
-	for _, p := range found.inOrder() {
-		if !p.forbid && !p.shadow && v.compiled.mayCover(p.resource, p.tree, upstream) {
+	for _, p := range v.compiled.enforcedOn(upstream) {
+		if !p.forbid {
 			permits = append(permits, p.clause("", p.tree))
 		}
 	}
 	return permits
+}
+
+// StatementsOn yields the enforced permits and forbids that may cover something on an upstream, each with its Cedar text.
+func (v Version) StatementsOn(upstream string) iter.Seq2[Clause, string] {
+	return func(yield func(Clause, string) bool) {
+		for _, p := range v.compiled.enforcedOn(upstream) {
+			if !yield(p.clause(actionCallTool, p.tree), string((*publicast.Policy)(p.tree).MarshalCedar())) {
+				return
+			}
+		}
+	}
+}
+
+func (c *compiled) enforcedOn(upstream string) (found sources) {
+	for _, held := range c.byPrincipal {
+		found = held.appendAt(found, c.placesOf(upstream))
+	}
+	return slices.DeleteFunc(found.inOrder(), func(p *source) bool { return p.shadow || !c.mayCover(p.resource, p.tree, upstream) })
 }
 
 func (c *compiled) mayCover(scope types.EntityUID, p *ast.Policy, upstream string) bool {
@@ -143,7 +160,7 @@ func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {
 			}
 			switch clauses = append(clauses, p.clause(action, rest)); {
 			case !p.forbid:
-				may, always = true, always || sure.canBeTrue
+				may, always = true, always || sure.canBeTrue && p.end.IsZero()
 			case p.alwaysDenies(action, can):
 				isDenied = true
 			case sure.canBeTrue:
