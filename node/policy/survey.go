@@ -2,10 +2,10 @@ package policy
 
 import (
 	"cmp"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	publicast "github.com/cedar-policy/cedar-go/ast"
 	"github.com/cedar-policy/cedar-go/types"
@@ -107,15 +107,19 @@ func (v Version) PermitsOn(upstream string) (permits []Clause) {
 	return permits
 }
 
-// StatementsOn yields the enforced permits and forbids that may cover something on an upstream, each with its Cedar text.
-func (v Version) StatementsOn(upstream string) iter.Seq2[Clause, string] {
-	return func(yield func(Clause, string) bool) {
-		for _, p := range v.compiled.enforcedOn(upstream) {
-			if !yield(p.clause(actionCallTool, p.tree), string((*publicast.Policy)(p.tree).MarshalCedar())) {
-				return
-			}
-		}
+// WrittenClause is a whole statement. Text is its Cedar without the condition that End stands for.
+type WrittenClause struct {
+	Clause
+	Text string
+	End  time.Time
+}
+
+// StatementsOn lists the enforced permits and forbids that may cover something on an upstream, including those that have ended.
+func (v Version) StatementsOn(upstream string) (list []WrittenClause) {
+	for _, p := range v.compiled.enforcedOn(upstream) {
+		list = append(list, WrittenClause{p.clause(actionCallTool, p.tree), string((*publicast.Policy)(p.tree).MarshalCedar()), p.end})
 	}
+	return list
 }
 
 func (c *compiled) enforcedOn(upstream string) (found sources) {

@@ -36,3 +36,13 @@ func (c *Client) Withdraw(ctx context.Context, w api.WithdrawalRequest, dryRun b
 	query := modeQuery(api.ChangeMode{DryRun: dryRun})
 	return fetch[api.WithdrawalAnswer](ctx, c, request{method: http.MethodPost, path: api.PathWithdrawal, query: query, body: body})
 }
+
+// AccessRules reads the permits and forbids that concern an upstream.
+func (c *Client) AccessRules(ctx context.Context, upstream string) (permissions.AccessRules, error) {
+	return get[permissions.AccessRules](ctx, c, api.PathAccessRules, url.Values{"upstream": {upstream}})
+}
+
+// RuleUser finds the user whom a rule should name, by id, verified email address or provisioned login.
+func (c *Client) RuleUser(ctx context.Context, name string) (api.RuleUser, error) {
+	return get[api.RuleUser](ctx, c, api.PathAccessUser, url.Values{"name": {name}})
+}

@@ -1,0 +1,61 @@
+package api
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// The paths of the operations that help to read and write the rules of an upstream.
+const (
+	PathAccessRules = PathAccess + "/rules"
+	PathAccessUser  = PathAccess + "/user"
+)
+
+// RuleUser is a user as a rule must name them.
+type RuleUser struct {
+	ID   string `json:"id" doc:"IDP#SUB."`
+	Name string `json:"name,omitempty" doc:"Omitted for teams, and if the user is not known yet."`
+}
+
+func (a *api) registerAccessRules(routes huma.API) {
+	readers := authz{roles: everyone, teams: true}
+
+	type rulesInput struct {
+		Upstream string `query:"upstream" required:"true" maxLength:"63"`
+	}
+	type rulesOutput struct{ Body permissions.AccessRules }
+	list := operation(readers, http.MethodGet, PathAccessRules, "listAccessRules", "List the permits and forbids that concern an upstream")
+	huma.Register(routes, list, func(ctx context.Context, in *rulesInput) (*rulesOutput, error) {
+		inspector := accessRoutes{a}.inspector()
+		u, ok := inspector.View.Upstream(in.Upstream)
+		if !ok {
+			return nil, errNoResource(manifest.KindUpstream, in.Upstream)
+		}
+		rules := inspector.RulesAt(u)
+		for _, r := range rules.Items {
+			if kind, id := r.Principal(); kind == "user" {
+				r.UserName = userName(ctx, inspector.View, id)
+			}
+		}
+		return &rulesOutput{rules}, nil
+	})
+
+	type ruleUserInput struct {
+		Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
+	}
+	type ruleUserOutput struct{ Body RuleUser }
+	find := operation(readers, http.MethodGet, PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
+	huma.Register(routes, find, func(ctx context.Context, in *ruleUserInput) (*ruleUserOutput, error) {
+		v := a.Store.Read()
+		id, err := findGrantee(ctx, v, in.Name)
+		if err != nil {
+			return nil, err
+		}
+		return &ruleUserOutput{RuleUser{ID: id, Name: userName(ctx, v, id)}}, nil
+	})
+}

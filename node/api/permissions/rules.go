@@ -1,0 +1,176 @@
+package permissions
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// AccessRules lists the enforced rules that concern one upstream. Unlike an AccessReport, its cost does not grow with the number of users.
+type AccessRules struct {
+	Items []*AccessRule `json:"items" nullable:"false" doc:"Forbids come first, and rules that have ended last."`
+	// Roles is separate because many rules can name one role.
+	Roles map[string]RoleMembers `json:"roles,omitempty" doc:"The members of the roles that the items name."`
+	Notes []string               `json:"notes,omitempty" nullable:"false" doc:"What limits access besides the rules."`
+}
+
+// AccessRule is a Cedar statement, or an allow rule as far as it concerns one principal and one upstream.
+type AccessRule struct {
+	Policy   string `json:"policy"`
+	Effect   string `json:"effect" enum:"permit,forbid,approval"`
+	Holder   string `json:"holder" doc:"The principal, such as group corp#sales, agent A, role finance or every user."`
+	UserName string `json:"userName,omitempty" doc:"The name of a holder who is a user. Teams do not get it."`
+	Needs    string `json:"needs,omitempty" doc:"Who must approve calls."`
+	Cedar    string `json:"cedar,omitempty" doc:"The statement, if the policy is written in Cedar."`
+
+	Digest     string                       `json:"digest,omitempty" doc:"Identifies an allow rule within its policy."`
+	Tools      []string                     `json:"tools,omitempty" nullable:"false" doc:"Names and patterns, without the upstream."`
+	Prompts    []string                     `json:"prompts,omitempty" nullable:"false"`
+	Resources  []string                     `json:"resources,omitempty" nullable:"false"`
+	Arguments  map[string]manifest.Argument `json:"arguments,omitempty"`
+	Exempt     map[string]manifest.Argument `json:"exempt,omitempty" doc:"Calls within these limits need no approval."`
+	ByWildcard bool                         `json:"byWildcard,omitempty" doc:"A pattern covers this upstream together with others."`
+	End        time.Time                    `json:"end,omitzero"`
+	HasEnded   bool                         `json:"hasEnded,omitempty"`
+}
+
+// RoleMembers summarizes who has a role.
+type RoleMembers struct {
+	Groups []string `json:"groups,omitempty" nullable:"false"`
+	Agents []string `json:"agents,omitempty" nullable:"false"`
+	Users  int      `json:"users" doc:"How many users the role names directly."`
+}
+
+// Principal splits the holder into agent, role, group or user, and its name. Both are empty for a holder such as "every user".
+func (r *AccessRule) Principal() (kind, name string) {
+	if strings.HasPrefix(r.Holder, "every") {
+		return "", ""
+	}
+	kind, name, _ = strings.Cut(r.Holder, " ")
+	return kind, name
+}
+
+// rank puts first the rules that override others, and then those that concern the most callers.
+func (r *AccessRule) rank() int {
+	kinds := []string{"", "group", "role", "user", "agent"}
+	switch {
+	case r.HasEnded:
+		return len(kinds)
+	case r.Effect != policy.EffectPermit:
+		return -1
+	}
+	kind, _ := r.Principal()
+	return slices.Index(kinds, kind)
+}
+
+// RulesAt returns the rules that permit or forbid something on an upstream.
+func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
+	list := AccessRules{Items: []*AccessRule{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
+	for _, c := range in.Policies.StatementsOn(u.Name) {
+		if stored, ok := in.View.Policy(c.Policy); !ok || len(stored.Rules) == 0 {
+			list.Items = append(list.Items, &AccessRule{
+				Policy: c.Policy, Effect: c.Effect, Holder: c.Holder, Needs: c.Needs, Cedar: c.Text, End: c.End,
+			})
+		}
+	}
+	for stored := range in.View.Policies() {
+		if stored.Shadow {
+			continue
+		}
+		for _, r := range manifest.PolicyOf(stored).Spec.Allow {
+			list.Items = append(list.Items, describeRule(stored.Name, r, u.Name)...)
+		}
+	}
+	for _, item := range list.Items {
+		item.HasEnded = !item.End.IsZero() && !in.Now.Before(item.End)
+	}
+	slices.SortStableFunc(list.Items, func(a, b *AccessRule) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.Holder, b.Holder)) })
+	list.Roles = in.membersOfRoles(list.Items)
+	return list
+}
+
+// describeRule returns one item for each principal of a rule, or none if the rule does not concern the upstream.
+func describeRule(policyName string, r manifest.Rule, upstream string) (items []*AccessRule) {
+	isWildcard := false
+	namesThere := func(ids []string) (names []string) {
+		for _, id := range ids {
+			if pattern, name, _ := toolname.Split(id); toolname.Match(pattern, upstream) {
+				names = append(names, name)
+				isWildcard = isWildcard || pattern != upstream
+			}
+		}
+		return names
+	}
+	item := AccessRule{
+		Policy: policyName, Effect: policy.EffectPermit, End: r.End(),
+		Tools: namesThere(r.Tools), Prompts: namesThere(r.Prompts), Resources: namesThere(r.Resources),
+	}
+	if len(item.Tools)+len(item.Prompts)+len(item.Resources) == 0 {
+		return nil
+	}
+	item.Digest, item.ByWildcard = digestOf(r), isWildcard
+	if len(item.Tools) > 0 {
+		item.Arguments = r.Arguments
+	}
+	if r.Approval != nil {
+		item.Needs, item.Exempt = policy.DescribeApprovers([]string{r.Approval.By}), r.Approval.Unless
+	}
+	for kind, names := range map[string][]string{"agent": r.Agents, "role": r.Roles, "group": r.Groups, "user": r.Users} {
+		for _, name := range names {
+			item.Holder = kind + " " + name
+			items = append(items, new(item))
+		}
+	}
+	return items
+}
+
+func (in Inspector) membersOfRoles(items []*AccessRule) map[string]RoleMembers {
+	roles := map[string]RoleMembers{}
+	for _, item := range items {
+		if kind, name := item.Principal(); kind == "role" {
+			role, _ := in.View.Role(name)
+			role = cmp.Or(role, &raftfsm.Role{}) // agents can have a role that no resource defines
+			roles[name] = RoleMembers{Groups: role.Groups, Agents: slices.Clip(role.Agents), Users: len(role.Users)}
+		}
+	}
+	for agent := range in.View.Agents() {
+		for _, name := range agent.Roles {
+			if members, isNamed := roles[name]; isNamed {
+				members.Agents = append(members.Agents, agent.Name)
+				roles[name] = members
+			}
+		}
+	}
+	for name, members := range roles {
+		members.Agents = slices.Compact(slices.Sorted(slices.Values(members.Agents)))
+		roles[name] = members
+	}
+	return roles
+}
+
+// digestOf identifies a rule by its content, because another rule may have taken its position since it was listed.
+func digestOf(r manifest.Rule) string {
+	text, _ := json.Marshal(r) // cannot fail: the rule comes from a stored policy
+	return fmt.Sprintf("%.8x", sha256.Sum256(text))
+}
+
+// WithoutRule returns a policy's rules without the AccessRule of this digest and holder. The rule's other principals and other upstreams
+// keep their access. ok is false if there is no such rule, or if a wildcard ties the upstream to others.
+func WithoutRule(rules []manifest.Rule, digest, holder, upstream string) (left []manifest.Rule, ok bool) {
+	i := slices.IndexFunc(rules, func(r manifest.Rule) bool { return digestOf(r) == digest })
+	if i < 0 {
+		return nil, false
+	}
+	plan := Plan{withdrawal: Withdrawal{Upstream: upstream}}
+	left = slices.Concat(rules[:i], plan.split(rules[i], []string{holder}), rules[i+1:])
+	return left, len(plan.removed) > 0 && !slices.ContainsFunc(plan.removed, plan.withdrawal.isExceededBy)
+}
