@@ -15,7 +15,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 // The names of the baselines, as package peer gives them.
@@ -35,9 +34,34 @@ type workload struct {
 	goals map[string]float64
 }
 
-// workloads begins each size with the framings of real servers. The workloads without goals show whether the code is tuned to the others.
-func workloads() []workload {
-	const medium, large = 20_000, 200_000
+// The sizes of results, besides 400 bytes.
+const medium, large = 20_000, 200_000
+
+func workloads() []workload { return slices.Concat(userWorkloads(), agentWorkloads()) }
+
+// userWorkloads are the calls of an employee's editor to an upstream with TLS, which answers with an event as the official SDKs do.
+// The client and the upstream use the same version of HTTP.
+func userWorkloads() (all []workload) {
+	plain, redacted := map[string]float64{"user": 1.3}, map[string]float64{"user": 1.3, "user-classes": 0}
+	for _, size := range []workload{
+		{name: "400B", goals: plain},
+		{name: "20kB", shape: corpus.Records, bytes: medium, goals: redacted},
+		{name: "200kB", shape: corpus.Records, bytes: large, goals: redacted},
+	} {
+		size.framing = peer.AsEvent
+		all = append(all, size.withTLS("h2", peer.TLS), size.withTLS("h1", peer.TLSHTTP1))
+	}
+	return all
+}
+
+func (w workload) withTLS(protocol string, transport peer.Transport) workload {
+	w.name += "-tls-" + protocol
+	w.protocol, w.transport = protocol, transport
+	return w
+}
+
+// agentWorkloads begins each size with the framings of real servers. Those without goals show whether the code is tuned to the others.
+func agentWorkloads() []workload {
 	largeGoals := map[string]float64{"upstream": 1.5, "mcp": 1.5, "classes": 4, "field": 4, caddy: 0}
 	mediumGoals := map[string]float64{"upstream": 1.25, "mcp": 1.35, "classes": 4, "field": 4, caddy: 0}
 	noGoals := map[string]float64{"upstream": 0, "mcp": 0, "classes": 0}
@@ -47,7 +71,7 @@ func workloads() []workload {
 		{name: "400B-h3", protocol: "h3", goals: map[string]float64{"upstream": 1.05, "mcp": 0, caddy: 0}},
 		{name: "400B-h2", protocol: "h2", goals: onlyUpstream},
 		{name: "400B-h1", protocol: "h1", goals: onlyUpstream},
-		{name: "400B-tls", protocol: "h3", transport: peer.TLS, goals: onlyUpstream},
+		{name: "400B-tls", protocol: "h3", transport: peer.TLS, goals: map[string]float64{"user": 0, "upstream": 0}},
 		{name: "20kB-chunks", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.InChunks, goals: mediumGoals},
 		{name: "20kB-event", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.AsEvent, goals: noGoals},
 		{name: "200kB-chunks", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.InChunks, goals: largeGoals},
@@ -61,7 +85,7 @@ func workloads() []workload {
 
 // description is the name that a large workload had in 0.2.0, any part of which -only still accepts.
 func (w workload) description() string {
-	if w.shape == "" {
+	if w.shape == "" || w.transport != peer.Plain {
 		return ""
 	}
 	text := fmt.Sprintf("%d kB of %s over HTTP/%s", w.bytes/1000, w.shape, strings.TrimPrefix(w.protocol, "h"))
@@ -81,23 +105,6 @@ func (w workload) scenario(length time.Duration) scenario {
 	arguments := fmt.Sprintf(`{"shape":%q,"bytes":%d,"framing":%q}`, w.shape, w.bytes, w.framing)
 	request := load.Request{Method: "tools/call", Tool: "result", Arguments: arguments, Bytes: w.bytes / 2}
 	return scenario{name: w.name, request: request, connections: 4, workers: 16, length: cmp.Or(length, time.Second)}
-}
-
-// resultWay is the way that a call takes: an endpoint and a redaction of the node, or Caddy. It is a column of the table of CPU per call.
-type resultWay struct {
-	name      string
-	isMerged  bool
-	redaction *manifest.RedactionSpec
-}
-
-func resultWays() []resultWay {
-	return []resultWay{
-		{name: "upstream"},
-		{name: "mcp", isMerged: true},
-		{name: "classes", redaction: &manifest.RedactionSpec{Classes: []string{"email", "phone", "card"}}},
-		{name: "field", redaction: &manifest.RedactionSpec{Fields: []string{"$..email"}}},
-		{name: caddy},
-	}
 }
 
 // choiceFlag defines a flag that narrows a list to the elements that it names. If describe is not nil, a part of the elements' descriptions
@@ -190,11 +197,11 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 	if i := slices.IndexFunc(ways, func(way resultWay) bool { return way.name == caddy }); i >= 0 {
 		proxies, ways = append(proxies, caddy), slices.Delete(ways, i, i+1)
 	}
-	g, subjects, err := startWays(ctx, s.sallyport(), upstream, ways, w.protocol)
+	nodes, subjects, err := startWays(ctx, s.sallyport(), upstream, ways, w.protocol)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, g.Close()) }()
+	defer func() { err = errors.Join(err, nodes.Close()) }()
 	o := callOptions{protocol: w.protocol}
 	baselines, stop, err := o.startBefore(ctx, s.bench, upstream, proxies)
 	defer func() { err = errors.Join(err, stop()) }()
@@ -229,37 +236,4 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 		}
 	}
 	return nil
-}
-
-// startWays starts one node with an agent for each element of ways. That element's redaction applies only to its agent.
-func startWays(ctx context.Context, program string, upstream *peer.Server, ways []resultWay, protocol string) (
-	*peer.Gateway, []server, error,
-) {
-	var redactions []manifest.Resource
-	for i, way := range ways {
-		if way.redaction != nil {
-			r := &manifest.Redaction{Spec: *way.redaction}
-			r.APIVersion = manifest.APIVersion
-			r.Kind = manifest.KindRedaction
-			r.Metadata.Name = fmt.Sprint("way", i)
-			r.Spec.Agents, redactions = []string{peer.AgentName(i)}, append(redactions, r)
-		}
-	}
-	g, err := peer.StartGateway(ctx, program, upstream, redactions...)
-	if err != nil {
-		return nil, nil, err
-	}
-	tokens, err := g.Agents(ctx, len(ways))
-	if err != nil {
-		return nil, nil, errors.Join(err, g.Close())
-	}
-	subjects := make([]server, len(ways))
-	for i, way := range ways {
-		subjects[i] = subjectOf(g.Server, protocol)
-		if way.isMerged {
-			subjects[i] = atMergedEndpoint(subjects[i])
-		}
-		subjects[i].name, subjects[i].targets[0].Token = way.name, tokens[i]
-	}
-	return g, subjects, nil
 }

@@ -291,7 +291,7 @@ type StatusError int
 func (s StatusError) Error() string { return fmt.Sprint("status ", int(s)) }
 
 func (e *Editor) newRequest(ctx context.Context, m message) (*http.Request, error) {
-	token, err := e.conf.SignIn.token(ctx, e.network)
+	token, err := e.conf.SignIn.Token(ctx, e.network)
 	if err != nil {
 		return nil, err
 	}

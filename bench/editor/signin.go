@@ -65,8 +65,8 @@ func ResumeSignIn(origin, clientID, refreshToken string) *SignIn {
 	return &SignIn{origin: origin, clientID: clientID, refresh: crypto.SecretString(refreshToken)}
 }
 
-// token returns the access token, and refreshes it first if it is about to expire.
-func (s *SignIn) token(ctx context.Context, network http.RoundTripper) (crypto.Secret, error) {
+// Token returns the access token, and refreshes it first if it is about to expire.
+func (s *SignIn) Token(ctx context.Context, network http.RoundTripper) (crypto.Secret, error) {
 	const margin = 10 * time.Second
 	s.mu.Lock()
 	defer s.mu.Unlock()

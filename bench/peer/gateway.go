@@ -113,9 +113,6 @@ const upstreamPath = "/mcp/u"
 // upstreamKey has the length and form of a real key. The gateway searches responses only for secrets that are long enough.
 const upstreamKey = "bench-key_4eC39HqLyjWDarjtT1zdp7dcX8vB2mN5"
 
-// AgentName returns the name of the i-th agent that Agents creates.
-func AgentName(i int) string { return fmt.Sprint("Bench", i) }
-
 // startNode starts a node process in a new temporary directory.
 func startNode(o Options, program, name, verb string, args ...string) (*Gateway, error) {
 	dir, err := os.MkdirTemp("", "sallyport-bench-")
@@ -224,13 +221,9 @@ func (s *Server) start(program string, args ...string) (err error) {
 
 // configure applies the benchmark's resources and issues a token.
 func (g *Gateway) configure(ctx context.Context, upstream *Server, more []manifest.Resource) error {
-	ca := ""
-	if upstream.CAFile != "" {
-		pem, err := os.ReadFile(upstream.CAFile)
-		if err != nil {
-			return err
-		}
-		ca = string(pem)
+	ca, err := upstream.caCert()
+	if err != nil {
+		return err
 	}
 	envelope := func(k manifest.Kind, name string) manifest.Envelope {
 		return manifest.Envelope{APIVersion: manifest.APIVersion, Kind: k, Metadata: manifest.Metadata{Name: name}}
@@ -266,7 +259,7 @@ func (g *Gateway) Agents(ctx context.Context, count int) ([]string, error) {
 		a := &manifest.Agent{
 			Envelope: manifest.Envelope{
 				APIVersion: manifest.APIVersion, Kind: manifest.KindAgent,
-				Metadata: manifest.Metadata{Name: AgentName(i)},
+				Metadata: manifest.Metadata{Name: fmt.Sprint("Bench", i)},
 			},
 			Spec: manifest.AgentSpec{Roles: []string{"bench"}},
 		}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -58,18 +57,12 @@ func StartOffice(ctx context.Context, g *Gateway, c OfficeConfig) (*Office, erro
 }
 
 func (o *Office) configure(ctx context.Context, g *Gateway, c OfficeConfig) error {
-	ca, err := os.ReadFile(o.upstreams.CAFile)
+	ca, err := o.upstreams.caCert()
 	if err != nil {
 		return err
 	}
 	var text documents
-	idp := o.startProvider(g, c, oauthtest.OpenID)
-	sources := "claims: {groups: groups}"
-	if c.Sizes == staff.Company {
-		sources += ", provisioning: {token: " + scimToken + "}"
-	}
-	text.add("Cluster", "default", "publicURL: %q, registration: true, accessTokenLifetime: 1h", g.Origin)
-	text.add("IdentityProvider", staff.Provider, "issuer: %q, %s, scopes: [offline_access], %s", idp.Issuer(), oauthClient(), sources)
+	text.addSignIn(g.Origin, o.startProvider(g, c, oauthtest.OpenID), c.Sizes)
 	kinds := []upstreamKind{withSessions, modern, withSessions, stateless}
 	for i := range c.Upstreams {
 		name := OfficeUpstream(i)
@@ -81,7 +74,6 @@ func (o *Office) configure(ctx context.Context, g *Gateway, c OfficeConfig) erro
 		}
 		text.add("Upstream", name, "url: %q, caCert: %q, userData: %t, credential: {%s}", address, ca, i < c.Accounts, credential)
 	}
-	text.add("Policy", "staff", `allow: [{groups: ["%s#%s"], tools: ["*/*"]}]`, staff.Provider, staff.Everyone.ExternalID())
 	return g.apply(ctx, text.String())
 }
 
