@@ -15,6 +15,7 @@ import (
 // Gateway describes the gateway that a client should connect to.
 type Gateway struct {
 	URL       string // the MCP endpoint
+	Name      string // the name of the entry in the client; by default it follows from URL
 	Authority string // the path of the CA certificate; empty if the system trusts the gateway
 	TokenFile string // if set, clients send the gateway token in this file instead of signing in
 	Program   string // the path of the sallyport binary on this machine
@@ -28,6 +29,9 @@ type Gateway struct {
 
 // name returns the server name for client settings: the upstream's name, or "sallyport" for the merged endpoint.
 func (g Gateway) name() string {
+	if g.Name != "" {
+		return g.Name
+	}
 	address, _, _ := strings.Cut(g.URL, "?")
 	if name := path.Base(address); name != "mcp" {
 		return name

@@ -15,7 +15,7 @@ import (
 )
 
 // PathServers is the catalogue. With ?name= it shows one server, with ?set= one tool set, and with ?setup=all the settings for all of the
-// user's servers.
+// user's servers. With these, tools=list or tools=search chooses how the app gets its tools.
 const PathServers = "/servers"
 
 const (
@@ -63,6 +63,7 @@ type catalogue struct {
 type setupPage struct {
 	Server *entry // nil for all of the user's servers
 	URL    string // empty if the user may not use the server
+	Tools  toolChoice
 	// Apps have an install link, OtherApps have none, and Samples are programs for developers.
 	Apps, OtherApps, Samples []app
 }
@@ -131,7 +132,7 @@ func (e entry) matches(words []string) bool {
 
 func (c *Handler) servers(w http.ResponseWriter, r *http.Request) {
 	query := url.Values{}
-	for _, key := range []string{"name", "set", "setup", "q"} {
+	for _, key := range []string{"name", "set", "setup", "tools", "q"} {
 		if value := strings.TrimSpace(r.FormValue(key)); value != "" {
 			query.Set(key, strings.ToValidUTF8(value[:min(len(value), maxSearchBytes)], ""))
 		}
@@ -147,12 +148,12 @@ func (c *Handler) servers(w http.ResponseWriter, r *http.Request) {
 	}
 	switch i := slices.IndexFunc(entries, isAsked); {
 	case i >= 0:
-		c.showSetup(w, r, &entries[i])
+		c.showSetup(w, r, v, entries, &entries[i])
 	case query.Has("name"), query.Has("set"):
 		text := "The link is wrong, or this server is not offered to you."
 		c.show(w, r, http.StatusNotFound, "message", "This server was not found", message{Text: text})
 	case query.Has("setup"):
-		c.showSetup(w, r, nil)
+		c.showSetup(w, r, v, entries, nil)
 	default:
 		page, _ := strconv.Atoi(r.FormValue("page")) // anything else leads to the first page
 		c.show(w, r, http.StatusOK, "servers", "Servers", newCatalogue(entries, query.Get("q"), page))
@@ -187,7 +188,7 @@ func newCatalogue(entries []entry, search string, page int) catalogue {
 }
 
 // showSetup shows how to add a server to an app, or how to ask for access to it. A nil server stands for all of the user's servers.
-func (c *Handler) showSetup(w http.ResponseWriter, r *http.Request, server *entry) {
+func (c *Handler) showSetup(w http.ResponseWriter, r *http.Request, v *viewer, entries []entry, server *entry) {
 	if server != nil && !server.IsUsable {
 		c.show(w, r, http.StatusOK, "setup", server.Title, setupPage{Server: server})
 		return
@@ -198,17 +199,18 @@ func (c *Handler) showSetup(w http.ResponseWriter, r *http.Request, server *entr
 		g.Documents = !s.NoClientDocuments
 		g.Registration = s.Registration
 	}
-	title, endpoint := "Set up all your servers", "/mcp"
+	title := "Set up all your servers"
 	if server != nil {
-		title, endpoint = "Set up "+server.Title, server.endpoint()
+		title, g.Name = "Set up "+server.Title, server.Name
 	}
+	tools, endpoint := c.chooseTools(v.user.ID, entries, server, r.FormValue("tools"))
 	g.URL += endpoint
 	clients, err := clientsetup.All(g)
 	if err != nil {
 		c.fail(w, r, err, PathServers)
 		return
 	}
-	page := setupPage{Server: server, URL: g.URL}
+	page := setupPage{Server: server, URL: g.URL, Tools: tools}
 	for _, client := range clients {
 		switch a := (app{Named: client, URL: g.URL, Install: template.URL(client.Link)}); {
 		case a.Link != "":
