@@ -84,4 +84,6 @@ func (a *api) registerDiscovery(routes huma.API) {
 		}
 		return &discoverOutput{out}, nil
 	})
+	a.registerIssuerDiscovery(routes)
+	a.registerSignIns(routes)
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
@@ -67,6 +68,17 @@ func (s *source) discover(ctx context.Context) (*issuerMetadata, error) {
 		}
 	}
 	return nil, missing
+}
+
+// CheckKeys reports whether a provider publishes keys that the gateway can use. It caches nothing.
+func CheckKeys(ctx context.Context, p *raftfsm.IdentityProvider) error {
+	s, err := newSource(p, p.Issuer, time.Now, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return err
+	}
+	defer s.client.CloseIdleConnections()
+	_, err = s.discover(ctx)
+	return err
 }
 
 // isAbsent reports whether an error means that the issuer has no metadata at an address, so that the next address should be tried.

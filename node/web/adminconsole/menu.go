@@ -32,7 +32,7 @@ func (q *request) Menu() []menuGroup {
 			{"Tool sets", "resources/toolsets"},
 			{"Try a call", "try"},
 		}},
-		{"Cluster", []menuItem{{"Nodes", "nodes"}, {"Keys and backup", "keys"}, {"Settings", "settings"}}},
+		{"Cluster", []menuItem{{"Sign-in", "providers"}, {"Nodes", "nodes"}, {"Keys and backup", "keys"}, {"Settings", "settings"}}},
 	}
 	for i, g := range groups {
 		groups[i].Items = slices.DeleteFunc(g.Items, func(item menuItem) bool { return q.team != nil && q.Why("GET "+item.Path) != "" })

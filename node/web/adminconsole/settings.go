@@ -10,6 +10,13 @@ func settingsRoutes() map[string]route {
 	return map[string]route{
 		"GET settings":  {handle: settingsPage},
 		"POST settings": {handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken"},
+
+		"GET providers":          {handle: providersPage},
+		"POST providers/address": {handle: setAddress, again: providersPage, operation: "putCluster"},
+		"GET providers/show":     {handle: providerPage},
+		"GET providers/edit":     {handle: providerFormPage},
+		"POST providers/edit":    {handle: saveProvider, again: providerFormPage, operation: "putIdentityProvider"},
+		"POST providers/test":    {handle: testIssuer, operation: "discoverIssuer"},
 	}
 }
 

@@ -1,0 +1,97 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/identity/login"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// The paths of the operations that help to set up an identity provider.
+const (
+	PathIssuerDiscovery = "/v1/discovery/issuer"
+	PathSignIns         = "/v1/signins"
+)
+
+const (
+	issuerProbeTimeout = 5 * time.Second
+	maxLatestSignIns   = 5
+)
+
+// IssuerRequest names an OpenID Connect issuer to test before it is added as an identity provider.
+type IssuerRequest struct {
+	Issuer string `json:"issuer" maxLength:"2048"`
+	CACert string `json:"caCert,omitempty" doc:"A PEM certificate to trust besides the system's roots."`
+}
+
+// IssuerDiscovery is the result of testing an issuer. Exactly one of its fields is set.
+type IssuerDiscovery struct {
+	SignInURL string `json:"signInURL,omitempty" doc:"The issuer's authorization endpoint."`
+	Problem   string `json:"problem,omitempty" doc:"Why users could not sign in at the issuer."`
+}
+
+// registerIssuerDiscovery adds the test of an issuer. It allows the same roles and URLs as applying an identity provider does.
+func (a *api) registerIssuerDiscovery(routes huma.API) {
+	type issuerInput struct{ Body IssuerRequest }
+	type issuerOutput struct{ Body IssuerDiscovery }
+	discover := operation(authz{roles: security}, http.MethodPost, PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
+	huma.Register(routes, discover, func(ctx context.Context, in *issuerInput) (*issuerOutput, error) {
+		record := raftfsm.IdentityProvider{Name: "preview", ClientID: "preview", Issuer: in.Body.Issuer, CACert: []byte(in.Body.CACert)}
+		if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
+			return nil, invalid(problems)
+		}
+		if a.Audit.Append(ctx, a.auditRecord(ctx, change{method: "discover", kind: "issuer", name: raftfsm.Origin(record.Issuer)}, nil)) != nil {
+			return nil, errUnrecorded()
+		}
+		ctx, cancel := context.WithTimeout(ctx, issuerProbeTimeout)
+		defer cancel()
+		address, err := login.Probe(ctx, &record)
+		switch {
+		case err == nil:
+			return &issuerOutput{IssuerDiscovery{SignInURL: address}}, nil
+		case ctx.Err() != nil:
+			return &issuerOutput{IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}}, nil
+		}
+		return &issuerOutput{IssuerDiscovery{Problem: err.Error()}}, nil
+	})
+}
+
+func (a *api) registerSignIns(routes huma.API) {
+	type signInsInput struct {
+		Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
+	}
+	type signInsOutput struct{ Body List[User] }
+	list := operation(authz{roles: everyone}, http.MethodGet, PathSignIns, "listSignIns", "List the five users who signed in last")
+	huma.Register(routes, list, func(ctx context.Context, in *signInsInput) (*signInsOutput, error) {
+		v, users := a.Store.Read(), []*User{}
+		for _, r := range latestSignIns(v, in.Provider) {
+			user := newUser(v, r, a.Clock())
+			if maySeeUsers(ctx) {
+				user.Groups = groupsOfUser(v, r.ID, a.Clock())
+			}
+			users = append(users, user)
+		}
+		return &signInsOutput{List[User]{Items: users}}, nil
+	})
+}
+
+// latestSignIns returns the users who signed in last, with the latest first. An empty provider means all.
+func latestSignIns(v raftfsm.View, provider string) (latest []*raftfsm.User) {
+	for u := range v.Users() {
+		if u.LoginTime == 0 || provider != "" && u.IdP != provider {
+			continue
+		}
+		i, _ := slices.BinarySearchFunc(latest, u, func(a, b *raftfsm.User) int { return cmp.Compare(b.LoginTime, a.LoginTime) })
+		latest = slices.Insert(latest, i, u)
+		latest = latest[:min(len(latest), maxLatestSignIns)]
+	}
+	return latest
+}

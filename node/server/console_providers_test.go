@@ -1,0 +1,83 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// previewAndApply sends a form, checks that its preview has a text and no secret, and applies it.
+func (o operator) previewAndApply(path string, form url.Values, says string) page {
+	o.t.Helper()
+	preview := o.post(path, form.Encode())
+	o.shows(preview, http.StatusOK, says)
+	sealed := regexp.MustCompile(`name="previewed" value="([^"]+)"`).FindStringSubmatch(preview.text)
+	if sealed == nil || strings.Contains(preview.text, oauthtest.ClientSecret) {
+		o.t.Fatalf("want a preview without the secret, got:\n%s", preview.text)
+	}
+	return o.post(path, "previewed="+sealed[1])
+}
+
+func TestConsoleSetsUpSignIn(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := &people{t: t, nodes: []*fixture{f}, idp: oauthtest.NewProvider(t, publicAddress+"/callback")}
+	o := p.operator(f)
+	o.post("signin", "token="+f.owner)
+	o.shows(o.open(o.base+"providers/edit"), http.StatusOK, "There is no redirect URI")
+
+	p.apply("Cluster", "clusters/default", `{"protectedUsers":true}`)
+	o.shows(o.post("providers/address", "publicURL=gateway"), http.StatusUnprocessableEntity, `value="gateway"`)
+	o.shows(o.previewAndApply("providers/address", url.Values{"publicURL": {publicAddress}}, "publicURL"), http.StatusOK, "recipe=okta")
+	o.shows(o.open(o.base+"resources/clusters/edit?name=default"), http.StatusOK, "protectedUsers: true")
+	for _, says := range []string{publicAddress + "/callback", `value="oid"`} {
+		o.shows(o.open(o.base+"providers/edit?recipe=entra"), http.StatusOK, says)
+	}
+
+	form := url.Values{"name": {"corp"}, "issuer": {"login"}, "client": {oauthtest.ClientID}, "groups": {"groups"}, "recipe": {"entra"}}
+	o.shows(o.post("providers/test", form.Encode()), http.StatusUnprocessableEntity, "spec.issuer")
+	form.Set("issuer", p.idp.Issuer()+"/")
+	o.shows(o.post("providers/test", form.Encode()), http.StatusOK, "unknown authority")
+	form.Set("ca", string(p.idp.CA()))
+	o.shows(o.post("providers/edit", form.Encode()), http.StatusUnprocessableEntity, "Enter the client secret")
+	form.Set("secret", oauthtest.ClientSecret)
+	o.shows(o.post("providers/edit", form.Encode()), http.StatusOK, "names a different issuer")
+	form.Set("issuer", p.idp.Issuer())
+	p.idp.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { m["jwks_uri"] = p.idp.Issuer() + "/no-keys" }})
+	o.shows(o.post("providers/test", form.Encode()), http.StatusOK, "/no-keys")
+	p.idp.Behave(oauthtest.Behaviour{Claims: func(claims map[string]any) { claims["groups"] = []string{"<i>staff"} }})
+	o.shows(o.post("providers/test", form.Encode()), http.StatusOK, "The issuer works")
+	o.shows(o.previewAndApply("providers/edit", form, "People sign in at"), http.StatusOK, "Nobody has signed in yet")
+	o.shows(o.post("providers/edit", form.Encode()), http.StatusPreconditionFailed, "exists already")
+
+	// An edit keeps the secret, and the fields that the form lacks.
+	form.Del("secret")
+	form.Del("recipe")
+	form.Set("edit", "corp")
+	form.Set("scopes", "email")
+	form.Set("etag", f.admin(http.MethodGet, "/v1/identityproviders/corp", "").Header.Get("ETag"))
+	o.shows(o.previewAndApply("providers/edit", form, "missingGroups: empty"), http.StatusOK, "Try a sign-in")
+	o.shows(o.post("providers/edit", form.Encode()), http.StatusPreconditionFailed, "changed meanwhile")
+
+	for i := range int64(7) {
+		subject := fmt.Sprint("early", i)
+		f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + subject, IdP: "corp", Subject: subject, LoginTime: i}})
+	}
+	o.shows(o.open("/login?idp=corp&return=/servers"), http.StatusOK, "<h1>Servers")
+	shown := o.open(o.base + "providers/show?name=corp")
+	o.shows(shown, http.StatusOK, "&lt;i&gt;staff")
+	order := strings.Join(regexp.MustCompile(`%23\w+`).FindAllString(shown.text, -1), "")
+	hold(t, "the five latest sign-ins, in order", order == "%23alice%23early6%23early5%23early4%23early3", order)
+
+	issued := f.admin(http.MethodPost, "/v1/admin-tokens", `{"role":"viewer"}`)
+	viewer := p.operator(f)
+	viewer.post("signin", "token="+regexp.MustCompile(`spa_[\w-]+`).FindString(issued.body))
+	viewer.shows(viewer.open(o.base+"providers/show?name=corp"), http.StatusOK, "Your role cannot see groups")
+	viewer.shows(viewer.post("providers/test", form.Encode()), http.StatusForbidden, "needs the role security")
+}

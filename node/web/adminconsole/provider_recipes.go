@@ -1,0 +1,83 @@
+package adminconsole
+
+import "github.com/sallyport-gateway/sallyport/node/api/manifest"
+
+// recipe is how to set up sign-in with one product. docs/providers.md has the longer versions, with SCIM and token exchange.
+type recipe struct {
+	ID, Title string
+	// Steps are done at the provider. Text in backquotes is shown as code.
+	Steps []string
+	// IssuerExample is the shape of an issuer that differs between customers.
+	IssuerExample string
+	// Spec is what the form starts with.
+	Spec manifest.IdentityProviderSpec
+}
+
+// recipes returns all recipes. The last one fits any provider.
+func recipes() []recipe {
+	scopes := []string{"profile", "email", "offline_access"}
+	groups := manifest.ClaimNames{Groups: "groups"}
+	return []recipe{{
+		ID: "okta", Title: "Okta", IssuerExample: "https://ORG.okta.com",
+		Spec: manifest.IdentityProviderSpec{Scopes: []string{"profile", "email", "groups", "offline_access"}, Claims: groups},
+		Steps: []string{
+			"In the Admin Console, create an OIDC web application with the addresses below and the grant type Refresh Token.",
+			"Assign users to the application.",
+			"On its Sign On tab, set a filter for the claim `groups` that matches the groups to which you will give access.",
+			"The issuer is the address of your organization, without `/oauth2/default`.",
+		},
+	}, {
+		ID: "entra", Title: "Microsoft Entra ID", IssuerExample: "https://login.microsoftonline.com/TENANT-ID/v2.0",
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: manifest.ClaimNames{User: "oid", Groups: "groups", MissingGroups: "empty"}},
+		Steps: []string{
+			"In the Entra admin center, register a single-tenant application with the redirect URI below, of the platform Web.",
+			"Under Certificates & secrets, create a client secret. It expires within two years, so plan to enter a new one here.",
+			"Under API permissions, add `openid`, `profile`, `email` and `offline_access` of Microsoft Graph, and grant admin consent.",
+			"Under Token configuration, add the groups claim to ID and access tokens. Groups arrive as object ids, at most 200 for a user.",
+		},
+	}, {
+		ID: "google", Title: "Google Workspace",
+		Spec: manifest.IdentityProviderSpec{
+			Issuer: "https://accounts.google.com", Scopes: []string{"profile", "email"},
+			AuthorizeParams: map[string]string{"access_type": "offline"},
+		},
+		Steps: []string{
+			"In a Google Cloud project of your organization, set the app's audience to Internal. An external app admits every Google account.",
+			"Create an OAuth client for a web application, with the redirect URI below.",
+			"Google sends no groups. Give access to single people, or have a tool of your own push the groups by SCIM.",
+		},
+	}, {
+		ID: "keycloak", Title: "Keycloak", IssuerExample: "https://HOST/realms/REALM",
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: groups},
+		Steps: []string{
+			"Create an OpenID Connect client with client authentication and the addresses below.",
+			"Add a group membership mapper for the claim `groups`. It sends full paths, such as `/support`.",
+		},
+	}, {
+		ID: "auth0", Title: "Auth0", IssuerExample: "https://TENANT.auth0.com/",
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes},
+		Steps: []string{
+			"Create a regular web application with the addresses below.",
+			"Put users' groups into a custom claim of the ID token, and enter its name as the groups claim.",
+			"The issuer ends with a slash.",
+		},
+	}, {
+		ID: "other", Title: "Another provider", IssuerExample: "https://login.example",
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: groups},
+		Steps: []string{
+			"Register an OpenID Connect web application with the addresses below, and the grants `authorization_code` and `refresh_token`.",
+			"Have the provider put users' groups into a claim of the ID token or of userinfo.",
+		},
+	}}
+}
+
+// findRecipe returns the recipe with an id, or else the one for any provider.
+func findRecipe(id string) recipe {
+	all := recipes()
+	for _, r := range all {
+		if r.ID == id {
+			return r
+		}
+	}
+	return all[len(all)-1]
+}

@@ -1,0 +1,97 @@
+package adminconsole
+
+import (
+	"cmp"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// clusterSettings returns the Cluster resource, or an empty one without an ETag if there is none.
+func (q *request) clusterSettings() (_ *manifest.Cluster, etag string, _ error) {
+	const name = "default"
+	r, etag, err := q.api.Get(q.ctx, manifest.KindCluster, name)
+	if client.IsNotFound(err) {
+		return &manifest.Cluster{Envelope: envelope(manifest.KindCluster, name)}, "", nil
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	return r.(*manifest.Cluster), etag, nil
+}
+
+// providersPage shows the gateway's address, the identity providers, and the recipes for a new one.
+func providersPage(q *request) error {
+	settings, _, err := q.clusterSettings()
+	if err != nil {
+		return err
+	}
+	list, err := client.ResourcePage[manifest.IdentityProvider](q.ctx, q.api, manifest.KindIdentityProvider, q.page())
+	if err != nil {
+		return err
+	}
+	isEditing := q.r.PostForm.Has("publicURL")
+	if !isEditing {
+		q.r.Form.Set("publicURL", cmp.Or(settings.Spec.PublicURL, q.Node.URL))
+		q.setChecked("registration", settings.Spec.Registration || settings.Spec.PublicURL == "")
+	}
+	q.Here = link("providers")
+	return q.render("providers", "Sign-in", data{"Settings": settings.Spec, "IsEditing": isEditing, "List": list, "Recipes": recipes()})
+}
+
+// setChecked sets the value of a checkbox.
+func (q *request) setChecked(name string, isChecked bool) {
+	q.r.Form.Del(name)
+	if isChecked {
+		q.r.Form.Set(name, "on")
+	}
+}
+
+// setAddress changes the two settings of the Cluster that sign-in needs, and keeps all others.
+func setAddress(q *request) error {
+	address := q.Value("publicURL")
+	if address == "" {
+		return invalid("Enter the address at which people reach the gateway, such as https://gateway.example.")
+	}
+	settings, etag, err := q.clusterSettings()
+	if err != nil {
+		return err
+	}
+	summary := "People reach the gateway at " + address + "."
+	if old := settings.Spec.PublicURL; old != "" && old != address {
+		summary += " The redirect URI changes with the address, so sign-ins fail until you register the new one at each provider."
+	}
+	settings.Spec.PublicURL = address
+	settings.Spec.Registration = q.Value("registration") != ""
+	return q.propose(proposal{
+		Resource: settings, ETag: etag, Title: "Set the gateway's address", Summary: summary,
+		Next: link("providers"), Notice: "The address is saved.",
+	})
+}
+
+// providerPage shows whether an identity provider works, and what it has said about the users who signed in last.
+func providerPage(q *request) error {
+	name := q.Value("name")
+	if name == "" {
+		return q.done(link("providers"), "")
+	}
+	provider, _, err := q.api.Get(q.ctx, manifest.KindIdentityProvider, name)
+	if err != nil {
+		return err
+	}
+	settings, _, err := q.clusterSettings()
+	if err != nil {
+		return err
+	}
+	users, err := q.api.LatestSignIns(q.ctx, name)
+	if err != nil {
+		return err
+	}
+	return q.render("provider", "Identity provider "+name, data{"Provider": provider, "Address": settings.Spec.PublicURL, "Users": users})
+}
+
+// IssuerCondition returns whether this node can use an identity provider's issuer.
+func (q *request) IssuerCondition(provider string) health.Condition {
+	return client.IssuerCondition(q.Node, provider)
+}
