@@ -163,6 +163,12 @@ func membersOf(db *store.DB, group string) []*Account {
 // Members lists the accounts in a group.
 func (v View) Members(group string) []*Account { return membersOf(v.db, group) }
 
+// CountMembers returns the number of accounts in a group, without reading them.
+func (v View) CountMembers(group string) int {
+	_, total := store.Page(v.db, accountsByGroup, group, 0, 0)
+	return total
+}
+
 // Group finds a group by id.
 func (v View) Group(id string) (*Group, bool) { return store.Get(v.db, tableGroups, id) }
 

@@ -171,6 +171,7 @@ func New(cfg Config) http.Handler {
 	a.registerRevocations(routes)
 	a.registerUsers(routes)
 	a.registerUserErasure(routes)
+	a.registerGroups(routes)
 	a.registerCredentials(routes)
 	a.registerRefresh(routes)
 	a.registerRefreshTrials(routes)

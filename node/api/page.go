@@ -1,8 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"iter"
+	"slices"
 	"strings"
+	"unicode"
 )
 
 // Page holds the pagination parameters of a list.
@@ -63,4 +66,27 @@ func searchOf[R, D any](p SearchPage, all iter.Seq[R], idOf func(R) string, made
 		}
 		return made(r)
 	})
+}
+
+// sortedItem is a record with the unique key that orders it in a list.
+type sortedItem[R any] struct {
+	key    string
+	record R
+}
+
+// nameKey returns a key that sorts by name, ignoring case and accents, and then by id. An empty name sorts last. The key is also the
+// position of a page, so paging continues in the right place after that record is renamed or deleted.
+func nameKey(name, id string) string {
+	const maxNameBytes = 150 // leaves room for a user's id in Page.After
+	name = strings.ToLower(withoutAccents(strings.TrimSpace(name)))
+	if len(name) > maxNameBytes {
+		name = strings.ToValidUTF8(name[:maxNameBytes], "")
+	}
+	return cmp.Or(name, string(unicode.MaxRune)) + "\t" + id // a tab sorts before a space, and so "Ann" before "Ann Lee"
+}
+
+// sortedPageOf is pageOf for records that are not stored in the list's order. It reorders items.
+func sortedPageOf[R, D any](p Page, items []sortedItem[R], made func(R) *D) List[D] {
+	slices.SortFunc(items, func(a, b sortedItem[R]) int { return strings.Compare(a.key, b.key) })
+	return pageOf(p, slices.Values(items), func(i sortedItem[R]) string { return i.key }, func(i sortedItem[R]) *D { return made(i.record) })
 }

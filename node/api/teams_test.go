@@ -80,7 +80,7 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 	token := b.issued("hr", "/v1/tokens", `{"agent":"hr-a"}`).ID
 	revision := b.change("hr", PathChanges, changeBody("", document("/v1/agents/hr-b", `{}`))).Revision
 	reads := strings.Fields(`access access/matrix agents approvals checks clusters credentials health identityproviders overview policies
-		policy/schema redactions revisions revocations roles self teams tokens tools toolsets upstreams usage warnings login`)
+		policy/schema redactions revisions revocations roles self teams tokens tools toolsets upstreams usage warnings login groups`)
 	bodies := map[string]string{
 		"apply": changeBody("", teamFiles("hr")[1]), "change": `{"delete":[{"kind":"Agent","name":"hr-a"}]}`, "rollback": `{}`,
 		"issueToken": `{"agent":"hr-a"}`, "rotateToken": `{}`, "discover": `{"url":"https://a.hr.example"}`,
@@ -99,7 +99,8 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 	for path, operations := range described.Paths {
 		for method, o := range operations {
 			collection, _, _ := strings.Cut(strings.TrimPrefix(path, "/v1/"), "/{")
-			if method == "get" && slices.Contains(reads, collection) || o.OperationID == "logout" || o.OperationID == "finishLogin" {
+			isOpenRead := method == "get" && slices.Contains(reads, collection) && o.OperationID != "listGroupMembers"
+			if isOpenRead || o.OperationID == "logout" || o.OperationID == "finishLogin" {
 				if _, isClosed := self.Needs[o.OperationID]; isClosed {
 					t.Errorf("%s %s is closed to teams, want it open", method, path)
 				}

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// User describes a user of an identity provider.
+// User describes a user of an identity provider. Until their first sign-in, their name, email address and login come from SCIM.
 type User struct {
 	ID      string    `json:"id" doc:"IDP#SUB."`
 	IdP     string    `json:"identityProvider"`
@@ -98,9 +98,9 @@ func groupsOfUser(v raftfsm.View, id string, now time.Time) *UserGroups {
 	switch u, _ := v.User(id); {
 	case groups.Unknown != "":
 	case identity.HasProvisionedGroups(v, u):
-		groups.Source = "scim"
+		groups.Source = GroupsFromSCIM
 	default:
-		groups.Source, groups.Time = "claim", at(u.GroupsTime)
+		groups.Source, groups.Time = GroupsFromClaim, at(u.GroupsTime)
 	}
 	return groups
 }
@@ -151,11 +151,11 @@ func authorizationsOf(v raftfsm.View, user string) (list []*Authorization) {
 }
 
 func newUser(v raftfsm.View, r *raftfsm.User, now time.Time) *User {
-	status := statusOf(v, r, now)
+	status, l := statusOf(v, r, now), labelsOfUser(v, r)
 	return &User{
-		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: r.Name, Email: r.Email, Created: at(r.CreateTime), LastLogin: at(r.LoginTime),
+		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: l.name, Email: l.email, Created: at(r.CreateTime), LastLogin: at(r.LoginTime),
 		Disabled: r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: identity.PauseTime(v, r),
-		Today: dailyUse(v, raftfsm.CapUser, r.ID), Login: r.Login, EmailVerified: r.EmailVerified, Status: status,
+		Today: dailyUse(v, raftfsm.CapUser, r.ID), Login: l.login, EmailVerified: r.EmailVerified, Status: status,
 		Suspended: r.Suspended || status == UserSuspended,
 	}
 }
@@ -171,19 +171,18 @@ type userInput struct {
 func idOfUser(u *raftfsm.User) string { return u.ID }
 
 func (a *api) registerUsers(routes huma.API) {
+	type listInput struct {
+		SearchPage
+		Sort string `query:"sort" enum:"id,name" doc:"The default is id. Keep the same order for all pages."`
+	}
 	type listUsers struct{ Body List[User] }
 	huma.Register(routes, operation(authz{roles: everyone}, http.MethodGet, "/v1/users", "listUsers", "List users"),
-		func(_ context.Context, in *SearchPage) (*listUsers, error) {
+		func(_ context.Context, in *listInput) (*listUsers, error) {
 			v := a.Store.Read()
-			named, search := matchUsers(v, in.Search), SearchPage{Search: withoutAccents(in.Search)}
-			return &listUsers{
-				pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *User {
-					if _, isNamed := named[u.ID]; !isNamed && !in.matches(u.ID, u.Email, u.Login) && !search.matches(withoutAccents(u.Name)) {
-						return nil
-					}
-					return newUser(v, u, a.Clock())
-				}),
-			}, nil
+			if in.Sort == "name" {
+				return &listUsers{usersByName(v, in.SearchPage, v.Users(), a.Clock())}, nil
+			}
+			return &listUsers{usersByID(v, in.SearchPage, a.Clock())}, nil
 		})
 
 	type getUser struct{ Body *User }

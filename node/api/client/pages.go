@@ -15,7 +15,7 @@ type Page struct {
 	Limit int
 	// After is the Next value of the previous page.
 	After string
-	// Search is a substring of the name. Only resources, users and tools can be searched.
+	// Search is a substring of the name. Only resources, users, groups and tools can be searched.
 	Search string
 }
 
@@ -46,6 +46,11 @@ func (c *Client) AdminTokenPage(ctx context.Context, p Page) (api.List[api.Admin
 // UserPage reads a page of users.
 func (c *Client) UserPage(ctx context.Context, p Page) (api.List[api.User], error) {
 	return page[api.User](ctx, c, "/v1/users", p, nil)
+}
+
+// UsersByName reads a page of users, who are sorted by name. The node reads all users for each page.
+func (c *Client) UsersByName(ctx context.Context, p Page) (api.List[api.User], error) {
+	return page[api.User](ctx, c, "/v1/users", p, map[string]string{"sort": "name"})
 }
 
 // CredentialPage reads a page of credentials. needs, if set, keeps only those that need action by "user", "operator" or "anybody".

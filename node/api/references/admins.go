@@ -14,16 +14,19 @@ func (c *checker) checkProviderAdmins(s *manifest.IdentityProviderSpec) {
 	if !ok || !s.Provisioning.Token.Given() {
 		return
 	}
-	check := func(role string, entries []string) {
+	eachAdminRole(s.Admins, func(role string, entries []string) {
 		for i, entry := range entries {
 			c.addWarning(Warning{Pointer: fmt.Sprint("/spec/admins/", role, "/", i), Message: c.adminGroup(p, "", entry), IsNote: true})
 		}
-	}
-	check("owner", s.Admins.Owner)
-	check("security", s.Admins.Security)
-	check("operator", s.Admins.Operator)
-	check("auditor", s.Admins.Auditor)
-	check("viewer", s.Admins.Viewer)
+	})
+}
+
+func eachAdminRole(a manifest.Admins, visit func(role string, entries []string)) {
+	visit("owner", a.Owner)
+	visit("security", a.Security)
+	visit("operator", a.Operator)
+	visit("auditor", a.Auditor)
+	visit("viewer", a.Viewer)
 }
 
 func (c *checker) checkTeamAdmins(admins []string) {

@@ -1,0 +1,254 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Group describes a group of an identity provider's users.
+type Group struct {
+	ID      string   `json:"id" doc:"IDP#NAME: the first of names, if there is one."`
+	IdP     string   `json:"identityProvider"`
+	Name    string   `json:"name" doc:"The name at the identity provider."`
+	Names   []string `json:"names" nullable:"false" doc:"Each IDP#NAME by which rules can refer to the group."`
+	AdminID string   `json:"adminID,omitempty" doc:"The id to write after group: in an admin role. Without one, the group can have no role."`
+	Source  string   `json:"source" enum:"scim,claim" doc:"claim is that of users' last sign-ins, so other members are not known."`
+	Members int      `json:"members" doc:"Includes blocked users."`
+	// Unlinked is set only for a single group.
+	Unlinked int                    `json:"unlinked,omitempty" doc:"The members whose SCIM accounts name no user. No rule applies to them."`
+	Rules    []references.GroupRule `json:"rules" nullable:"false" doc:"The rules that name the group."`
+
+	record *raftfsm.Group // for a claimed group, it has only IdP and Name
+}
+
+// The sources of groups.
+const (
+	GroupsFromSCIM  = "scim"
+	GroupsFromClaim = "claim"
+)
+
+// DescribeSource names the group's source in words.
+func (g Group) DescribeSource() string {
+	if g.Source == GroupsFromSCIM {
+		return "SCIM"
+	}
+	return "sign-in claims"
+}
+
+// NamedBy returns the resources that hold the group's rules, each once.
+func (g Group) NamedBy() (names []ResourceName) {
+	for _, rule := range g.Rules {
+		names = append(names, ResourceName{rule.Kind, rule.Name})
+	}
+	return slices.Compact(names)
+}
+
+// Notes explains where the group's rules reach other people than its list of members suggests.
+func (g Group) Notes() (notes []string) {
+	if g.Source == GroupsFromClaim {
+		notes = append(notes, "Only users whose last sign-in reported this group are known as members. The identity provider may have more.")
+	}
+	if len(g.Names) == 0 {
+		notes = append(notes, "Rules cannot name this group, because its name is another group's id. Rename it at the identity provider.")
+	}
+	if g.Unlinked > 0 {
+		notes = append(notes, "The list omits "+count(g.Unlinked, "SCIM account")+" without a user's subject, to which no rule applies. "+
+			"Check spec.provisioning of the identity provider.")
+	}
+	return notes
+}
+
+func provisionedGroup(v raftfsm.View, r *raftfsm.Group) *Group {
+	g := &Group{
+		ID: raftfsm.UserID(r.IdP, r.ID), IdP: r.IdP, Name: r.Name, Names: []string{}, AdminID: cmp.Or(r.ExternalID, r.ID),
+		Source: GroupsFromSCIM, Members: v.CountMembers(r.ID), record: r,
+	}
+	// The externalId comes first, because it outlasts a renaming and no user can choose it.
+	for _, name := range slices.Backward(v.GroupNames(r)) {
+		g.Names = append(g.Names, raftfsm.UserID(r.IdP, name))
+	}
+	if len(g.Names) > 0 {
+		g.ID = g.Names[0]
+	}
+	return g
+}
+
+// claimedGroups reads all users of a provider, because an index of their claims would cost every node memory for each membership.
+func claimedGroups(v raftfsm.View, p *raftfsm.IdentityProvider) (groups []*Group) {
+	type tally struct {
+		members int
+		last    *raftfsm.User // a claim can list a group twice
+	}
+	tallies := map[string]*tally{}
+	for u := range usersAt(v, p.Name) {
+		for _, name := range u.Groups {
+			switch t := tallies[name]; {
+			case t == nil:
+				tallies[name] = &tally{1, u}
+			case t.last != u:
+				*t = tally{t.members + 1, u}
+			}
+		}
+	}
+	for name, t := range tallies {
+		id := raftfsm.UserID(p.Name, name)
+		g := &Group{
+			ID: id, IdP: p.Name, Name: name, Names: []string{id}, Source: GroupsFromClaim, Members: t.members,
+			record: &raftfsm.Group{IdP: p.Name, Name: name},
+		}
+		if !p.Provisions() {
+			g.AdminID = name
+		}
+		groups = append(groups, g)
+	}
+	return groups
+}
+
+func usersAt(v raftfsm.View, idp string) iter.Seq[*raftfsm.User] {
+	return func(yield func(*raftfsm.User) bool) {
+		for u := range raftfsm.From[raftfsm.User](v, raftfsm.UserID(idp, "")) {
+			if u.IdP != idp || !yield(u) {
+				return
+			}
+		}
+	}
+}
+
+// visibleGroups returns the groups that can give access, without their rules. A team sees only those to which it may give access.
+func visibleGroups(ctx context.Context, v raftfsm.View) (groups []*Group) {
+	for p := range v.IdentityProviders() {
+		switch {
+		case v.ProvisionsGroups(p):
+			for r := range v.GroupsAt(p.Name) {
+				groups = append(groups, provisionedGroup(v, r))
+			}
+		case p.GroupsClaim != "":
+			groups = append(groups, claimedGroups(v, p)...)
+		}
+	}
+	team := caller(ctx).teamIn(v)
+	if team == nil {
+		return groups
+	}
+	var visible []*Group
+	for _, g := range groups {
+		g.Names = slices.DeleteFunc(g.Names, func(id string) bool { return !manifest.MayNameGroup(team, id) })
+		if len(g.Names) > 0 {
+			g.ID = g.Names[0]
+			visible = append(visible, g)
+		}
+	}
+	return visible
+}
+
+// findGroup returns the group with an id. The prefix IDP# is optional while only one provider has the name.
+func findGroup(ctx context.Context, v raftfsm.View, text string) (*Group, error) {
+	var found *Group
+	var ids []string
+	_, _, isQualified := splitUserID(v, text)
+	for _, g := range visibleGroups(ctx, v) {
+		id := text
+		if !isQualified {
+			id = raftfsm.UserID(g.IdP, text)
+		}
+		if g.ID == id || slices.Contains(g.Names, id) {
+			found, ids = g, append(ids, g.ID)
+		}
+	}
+	switch {
+	case found == nil:
+		return nil, huma.Error404NotFound(fmt.Sprintf("there is no group %q: groups are known from SCIM or after a member's first sign-in, "+
+			"and `sallyport get groups` lists them", text))
+	case len(ids) > 1:
+		return nil, huma.Error409Conflict(fmt.Sprintf("%q names several groups: give one of %s", text, strings.Join(ids, ", ")))
+	}
+	return found, nil
+}
+
+func addGroupRules(v raftfsm.View, groups ...*Group) {
+	rules := references.FindGroupRules(v)
+	for _, g := range groups {
+		g.Rules = rules.Of(g.record)
+	}
+}
+
+func membersOf(v raftfsm.View, g *Group) (users []*raftfsm.User) {
+	if g.Source == GroupsFromClaim {
+		for u := range usersAt(v, g.IdP) {
+			if slices.Contains(u.Groups, g.Name) {
+				users = append(users, u)
+			}
+		}
+		return users
+	}
+	for _, account := range v.Members(g.record.ID) {
+		if u, ok := v.User(account.User); ok {
+			users = append(users, u)
+		}
+	}
+	return users
+}
+
+func (a *api) registerGroups(routes huma.API) {
+	readers := authz{roles: everyone, teams: true}
+	type listGroups struct{ Body List[Group] }
+	huma.Register(routes, operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
+		func(ctx context.Context, in *SearchPage) (*listGroups, error) {
+			v, search := a.Store.Read(), SearchPage{Search: withoutAccents(in.Search)}
+			var found []sortedItem[*Group]
+			for _, g := range visibleGroups(ctx, v) {
+				if in.matches(g.Names...) || search.matches(withoutAccents(g.Name)) {
+					// The id of a claimed group can be too long for Page.After.
+					found = append(found, sortedItem[*Group]{nameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), g})
+				}
+			}
+			list := sortedPageOf(in.Page, found, func(g *Group) *Group { return g })
+			addGroupRules(v, list.Items...)
+			return &listGroups{list}, nil
+		})
+
+	type GroupInput struct {
+		ID string `path:"id" maxLength:"2048" doc:"IDP#NAME, or a NAME that only one identity provider has, percent-encoded."`
+	}
+	type getGroup struct{ Body *Group }
+	huma.Register(routes, operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
+		func(ctx context.Context, in *GroupInput) (*getGroup, error) {
+			v := a.Store.Read()
+			g, err := findGroup(ctx, v, in.ID)
+			if err != nil {
+				return nil, err
+			}
+			if g.Source == GroupsFromSCIM {
+				g.Unlinked = g.Members - len(membersOf(v, g))
+			}
+			addGroupRules(v, g)
+			return &getGroup{g}, nil
+		})
+
+	type membersInput struct {
+		GroupInput
+		SearchPage
+	}
+	type listMembers struct{ Body List[User] }
+	members := operation(authz{roles: auditors}, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List a group's users by name")
+	huma.Register(routes, members, func(ctx context.Context, in *membersInput) (*listMembers, error) {
+		v := a.Store.Read()
+		g, err := findGroup(ctx, v, in.ID)
+		if err != nil {
+			return nil, err
+		}
+		return &listMembers{usersByName(v, in.SearchPage, slices.Values(membersOf(v, g)), a.Clock())}, nil
+	})
+}

@@ -1,0 +1,166 @@
+package references
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// GroupRule is a place where a resource names a group.
+type GroupRule struct {
+	Kind    manifest.Kind `json:"kind"`
+	Name    string        `json:"name"`
+	Pointer string        `json:"pointer" doc:"The field, as a JSON pointer."`
+	Summary string        `json:"summary" doc:"What the rule does, in words."`
+	Problem string        `json:"problem,omitempty" doc:"Why the rule may not do that, and the remedy."`
+}
+
+// GroupRules finds the rules that name a group. It reads the configuration once for any number of groups.
+type GroupRules struct {
+	view raftfsm.View
+	// Both maps have keys of the form IDP#NAME. Admin roles are kept apart, because they know a group by other names than policies do.
+	access, admin map[string][]GroupRule
+}
+
+// FindGroupRules collects the rules in v that name groups.
+func FindGroupRules(v raftfsm.View) *GroupRules {
+	x := &GroupRules{view: v, access: map[string][]GroupRule{}, admin: map[string][]GroupRule{}}
+	for r := range resources(v) {
+		x.addResource(r)
+	}
+	return x
+}
+
+func ruleAt(r manifest.Resource, pointer, summary string) GroupRule {
+	return GroupRule{Kind: r.Head().Kind, Name: r.Head().Metadata.Name, Pointer: pointer, Summary: summary}
+}
+
+func (x *GroupRules) add(rule GroupRule, groups ...string) {
+	for _, id := range groups {
+		x.access[id] = append(x.access[id], rule)
+	}
+}
+
+func (x *GroupRules) addAdmin(rule GroupRule, idp, entry string) {
+	if name, isGroup := strings.CutPrefix(entry, raftfsm.AdminGroup); isGroup {
+		id := raftfsm.UserID(idp, name)
+		x.admin[id] = append(x.admin[id], rule)
+	}
+}
+
+func (x *GroupRules) addResource(r manifest.Resource) {
+	switch r := r.(type) {
+	case *manifest.Policy:
+		x.addPolicy(r)
+	case *manifest.Role:
+		x.add(ruleAt(r, "/spec/groups", "gives members this role"), r.Spec.Groups...)
+	case *manifest.Redaction:
+		x.add(ruleAt(r, "/spec/groups", "redacts members' calls to "+cmp.Or(someOf(r.Spec.Upstreams), "any upstream")), r.Spec.Groups...)
+	case *manifest.Check:
+		x.add(ruleAt(r, "/spec/groups", "checks members' calls to "+cmp.Or(someOf(r.Spec.Upstreams), "any upstream")), r.Spec.Groups...)
+	case *manifest.Upstream:
+		if a := r.Spec.Credential.Assertion; a != nil {
+			x.add(ruleAt(r, "/spec/credential/assertion/groups", "tells the server that a caller is a member"), a.Groups...)
+		}
+	case *manifest.IdentityProvider:
+		eachAdminRole(r.Spec.Admins, func(role string, entries []string) {
+			for _, entry := range entries {
+				x.addAdmin(ruleAt(r, "/spec/admins/"+role, "gives members the admin role "+role), r.Metadata.Name, entry)
+			}
+		})
+	case *manifest.Team:
+		for _, qualified := range r.Spec.Admins {
+			idp, entry, _ := strings.Cut(qualified, "#")
+			x.addAdmin(ruleAt(r, "/spec/admins", "lets members manage this team"), idp, entry)
+		}
+		for _, caller := range r.Spec.Callers {
+			if id, isGroup := strings.CutPrefix(caller, "group/"); isGroup {
+				x.add(ruleAt(r, "/spec/callers", "lets this team give the group access"), id)
+			}
+		}
+	}
+}
+
+func (x *GroupRules) addPolicy(p *manifest.Policy) {
+	var mode string
+	if p.Spec.Shadow {
+		mode = " (shadow: not enforced)"
+	}
+	for i, rule := range p.Spec.Allow {
+		summary := "allows " + someOf(slices.Concat(rule.Tools, rule.Prompts, rule.Resources))
+		if len(rule.Arguments) > 0 {
+			summary += ", for some arguments"
+		}
+		if rule.Until != "" {
+			summary += ", until " + rule.Until
+		}
+		if rule.Approval != nil {
+			summary += ", with approval by " + rule.Approval.By
+		}
+		x.add(ruleAt(p, fmt.Sprint("/spec/allow/", i, "/groups"), summary+mode), rule.Groups...)
+	}
+	if len(p.Spec.Allow) > 0 || !strings.Contains(p.Spec.Cedar, "Group") { // parsing is the slow part
+		return
+	}
+	found, _ := policy.References(p.Metadata.Name, p.Spec.Cedar) // Check reports a stored policy that does not parse
+	for _, r := range found {
+		if r.Type != "Group" {
+			continue
+		}
+		effect := "permit"
+		if r.InForbid {
+			effect = "forbid"
+		}
+		// The group may stand in an exception, so the summary does not say that its members are permitted or forbidden.
+		x.add(ruleAt(p, "/spec/cedar", fmt.Sprintf("names the group in a %s, in line %d%s", effect, r.Line, mode)), r.ID)
+	}
+}
+
+func someOf(names []string) string {
+	const shown = 5
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}
+
+// Of returns the rules that name a group, also by a former name. For a group that only claims report, g has just IdP and Name.
+func (x *GroupRules) Of(g *raftfsm.Group) []GroupRule {
+	c, rules := checker{index: newIndex(x.view)}, []GroupRule{}
+	add := func(found []GroupRule, problem string) {
+		for _, rule := range found {
+			rule.Problem = problem
+			rules = append(rules, rule)
+		}
+	}
+	names := x.view.GroupNames(g)
+	for _, name := range names {
+		add(x.access[raftfsm.UserID(g.IdP, name)], "")
+	}
+	for _, name := range g.FormerNames {
+		id := raftfsm.UserID(g.IdP, name)
+		if fate, remedy := c.formerGroup(id); fate != "" {
+			add(x.access[id], fate+", and a former name only restricts: "+remedy)
+		}
+	}
+	p, hasProvider := x.view.IdentityProvider(g.IdP)
+	for _, name := range append(names, g.ID) {
+		for _, rule := range x.admin[raftfsm.UserID(g.IdP, name)] {
+			var qualifier string
+			if rule.Kind == manifest.KindTeam {
+				qualifier = g.IdP + "#"
+			}
+			if hasProvider && p.Provisions() {
+				rule.Problem = c.adminGroup(p, qualifier, raftfsm.AdminGroup+name)
+			}
+			rules = append(rules, rule)
+		}
+	}
+	slices.SortStableFunc(rules, func(a, b GroupRule) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
+	return slices.Compact(rules)
+}

@@ -1,0 +1,80 @@
+package api
+
+import (
+	"cmp"
+	"iter"
+	"strings"
+	"time"
+
+	jsonv2 "github.com/go-json-experiment/json"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// userLabels are the names by which administrators recognize a user.
+type userLabels struct{ name, email, login string }
+
+// labelsOfUser falls back on the SCIM account, because a provisioned user's own record has only an id until their first sign-in.
+func labelsOfUser(v raftfsm.View, u *raftfsm.User) userLabels {
+	l := userLabels{u.Name, u.Email, u.Login}
+	if u.Name != "" {
+		return l
+	}
+	account, ok := v.AccountOf(u.ID)
+	if !ok {
+		return l
+	}
+	l.name = nameInAccount(account)
+	if u.LoginTime == 0 { // afterwards, a missing address is a fact that policies see
+		l.login = cmp.Or(l.login, account.UserName)
+		if len(account.Emails) > 0 {
+			l.email = cmp.Or(l.email, account.Emails[0])
+		}
+	}
+	return l
+}
+
+// nameInAccount reads the attributes of RFC 7643, section 4.1.1, whose names ignore case.
+func nameInAccount(a *raftfsm.Account) string {
+	var attributes struct {
+		Display string `json:"displayName"`
+		Name    struct {
+			Formatted string `json:"formatted"`
+			Given     string `json:"givenName"`
+			Family    string `json:"familyName"`
+		} `json:"name"`
+	}
+	_ = jsonv2.Unmarshal(a.Attributes, &attributes, jsonv2.MatchCaseInsensitiveNames(true)) // a missing or malformed name stays empty
+	return strings.TrimSpace(cmp.Or(attributes.Display, attributes.Name.Formatted, attributes.Name.Given+" "+attributes.Name.Family))
+}
+
+// userFilter returns a function that reports whether a user matches a search.
+func userFilter(v raftfsm.View, p SearchPage) func(id string, l userLabels) bool {
+	named, plain := matchUsers(v, p.Search), SearchPage{Search: withoutAccents(p.Search)}
+	return func(id string, l userLabels) bool {
+		_, isNamed := named[id]
+		return isNamed || p.matches(id, l.email, l.login) || plain.matches(withoutAccents(l.name))
+	}
+}
+
+func usersByID(v raftfsm.View, p SearchPage, now time.Time) List[User] {
+	matches := userFilter(v, p)
+	return pageOf(p.Page, raftfsm.From[raftfsm.User](v, p.After), idOfUser, func(u *raftfsm.User) *User {
+		if p.Search != "" && !matches(u.ID, labelsOfUser(v, u)) {
+			return nil
+		}
+		return newUser(v, u, now)
+	})
+}
+
+// usersByName sorts a user without a name by their address or login. Users who have only an id, as erased ones do, come last.
+func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], now time.Time) List[User] {
+	var found []sortedItem[*raftfsm.User]
+	matches := userFilter(v, p)
+	for u := range users {
+		if l := labelsOfUser(v, u); matches(u.ID, l) {
+			found = append(found, sortedItem[*raftfsm.User]{nameKey(cmp.Or(l.name, l.email, l.login), u.ID), u})
+		}
+	}
+	return sortedPageOf(p.Page, found, func(u *raftfsm.User) *User { return newUser(v, u, now) })
+}
