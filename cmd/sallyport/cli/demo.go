@@ -11,13 +11,14 @@ import (
 )
 
 func (a *app) demo() *cobra.Command {
-	var exit, serveNotes bool
+	var exit, verbose, serveNotes bool
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local cluster with a scripted tour",
 		Long: `Run three nodes, an identity provider and four MCP servers on loopback, with a scripted tour. They keep running until
 interrupted and leave no files behind.
 
+A terminal shows each step's title and outcome, and the details of steps that fail. Other output has all details.
 The exit status is 0 if every step of the tour passed.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -28,10 +29,11 @@ The exit status is 0 if every step of the tour passed.`,
 			if err != nil {
 				return fmt.Errorf("find the path of this program: %w", err)
 			}
-			return demo.Run(c.Context(), demo.Config{Version: a.version, Executable: program, Out: c.OutOrStdout(), Exit: exit})
+			return demo.Run(c.Context(), demo.Config{Version: a.version, Executable: program, Out: c.OutOrStdout(), Exit: exit, Verbose: verbose})
 		},
 	}
 	c.Flags().BoolVar(&exit, "exit", false, "exit after the tour")
+	c.Flags().BoolVar(&verbose, "verbose", false, "show every request, check and example at a terminal too")
 	c.Flags().BoolVar(&serveNotes, demo.NotesFlag, false, "act as the demo's stdio server")
 	c.Flags().Lookup(demo.NotesFlag).Hidden = true
 	return c

@@ -20,6 +20,8 @@ type Config struct {
 	Out io.Writer
 	// Exit stops the demo after the tour, instead of leaving it running for the user to try.
 	Exit bool
+	// Verbose shows all details even if Out is a terminal.
+	Verbose bool
 }
 
 // Run starts the demo, runs the tour, and keeps serving until ctx ends. It returns an error if a check of the tour fails, and removes all
@@ -38,6 +40,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 // present prints the introduction, runs the tour and prints the example commands.
 func (s *environment) present(ctx context.Context, cfg Config) error {
 	screen := newScreen(cfg.Out, os.Getenv)
+	screen.brief = isTerminal(cfg.Out) && !cfg.Verbose
 	s.introduce(screen)
 	failed := s.runTour(ctx, screen)
 	switch {
@@ -62,6 +65,9 @@ Assistant ────┘                  └─┬────┬─┘       
                             node-2 ┴────┴ node-3
 `)
 	screen.gap()
+	if screen.brief {
+		return
+	}
 	screen.paragraph("An agent holds one gateway token, which only the gateway accepts. " +
 		"For each call, a node identifies the agent, checks the policies, adds the upstream's OAuth token and writes an audit record. " +
 		"Agents never see OAuth tokens. Three nodes replicate their state with Raft over QUIC, and any of them can serve any call. " +
@@ -126,7 +132,12 @@ func (s *environment) printExamples(ctx context.Context, screen *screen, program
 	for _, name := range []string{"crm", "notes"} {
 		_, _ = s.admin.FetchTools(ctx, name)
 	}
-	return hints(screen, location{program: program, dir: s.dir, gateway: s.first().URL()})
+	at := location{program: program, dir: s.dir, gateway: s.first().URL()}
+	if screen.brief {
+		briefHints(screen, at)
+		return nil
+	}
+	return hints(screen, at)
 }
 
 // stayUp blocks until ctx ends or a node stops.

@@ -30,6 +30,23 @@ type location struct {
 
 func (p location) mcpURL() string { return p.gateway + "/mcp/accounting" }
 
+// briefHints prints the console's link and two things to try. With the tour's result, they fit a terminal of 24 lines.
+func briefHints(s *screen, p location) {
+	s.heading("The console is at " + p.gateway + "/console/")
+	s.paragraph("Accept the demo's certificate and sign in as Grace. Two things to try:")
+	s.gap()
+	s.paragraph("1. Call a tool from another terminal, and find the call on the Audit page:")
+	s.verbatim(fmt.Sprintf(` cd %s
+ %s call --data-dir %s \
+   --token-file %s accounting/query_ledger account=travel limit=5
+`, quoted(p.dir), quoted(p.program), nodeDir, tokenFile))
+	s.paragraph("2. See what an employee sees. In a private window, sign in as Kim at")
+	s.verbatim(" " + p.gateway + "/servers")
+	s.gap()
+	s.paragraph("`sallyport demo --verbose` shows every request and check, and more to try.\n" +
+		"Ctrl-C stops the demo. For your own servers, see docs/quickstart.md.")
+}
+
 // hints prints example commands and client settings for the running demo.
 func hints(s *screen, p location) error {
 	clients, err := clientConfig(p, "mcpServers", clientEntry{Command: p.program})

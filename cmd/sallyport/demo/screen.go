@@ -1,6 +1,7 @@
 package demo
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -24,6 +25,7 @@ const (
 type screen struct {
 	out    *output
 	colour bool
+	brief  bool // a step that passes takes one line
 	hidden []crypto.Secret
 
 	steps  int
@@ -80,6 +82,35 @@ func (s *screen) heading(title string) {
 func (s *screen) step(title string) {
 	s.steps++
 	fmt.Fprintf(s.out, "\n%s\n", s.paint(bold, fmt.Sprintf("%-*d%s", indent, s.steps, s.clean(title))))
+}
+
+// runStep shows one step. An error from walk is a failed check, unless the tour was interrupted.
+func (s *screen) runStep(ctx context.Context, title string, walk func(context.Context) error) {
+	run := func() {
+		if err := walk(ctx); err != nil && ctx.Err() == nil {
+			s.check(false, err.Error())
+		}
+	}
+	if !s.brief {
+		s.step(title)
+		run()
+		return
+	}
+	s.steps++
+	fmt.Fprintf(s.out, "%-*d%-*s", indent, s.steps, screenWidth-indent-labelWidth, s.clean(title))
+	var details strings.Builder
+	visible, failedBefore := s.out, len(s.failed)
+	s.out = &output{Writer: &details}
+	run()
+	s.out = visible
+	switch {
+	case ctx.Err() != nil:
+		s.gap()
+	case len(s.failed) > failedBefore:
+		fmt.Fprintf(s.out, "%s\n%s\n", s.paint(red, "FAILED"), &details)
+	default:
+		fmt.Fprintln(s.out, s.paint(green, "ok"))
+	}
 }
 
 // block prints lines under one label, each wrapped.

@@ -2,6 +2,8 @@ package demo
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -201,5 +203,31 @@ func TestMask(t *testing.T) {
 		if got := mask(crypto.SecretString(text)); got != want {
 			t.Errorf("mask(%q) = %q, want %q", text, got, want)
 		}
+	}
+}
+
+func TestBriefScreenShowsDetailsOnlyOfFailedSteps(t *testing.T) {
+	var out bytes.Buffer
+	s := newScreen(&out, os.Getenv)
+	s.brief = true
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	s.runStep(ctx, "Fails", func(context.Context) error { s.block("sent", "a request"); return errors.New("no response") })
+	s.runStep(ctx, "Passes", func(context.Context) error { s.check(true, "a claim"); return nil })
+	s.runStep(ctx, "Stops", func(context.Context) error { interrupt(); return ctx.Err() })
+	s.summary()
+	const want = "1 Fails FAILED sent a request FAILED no response 2 Passes ok 3 Stops 1 of 2 checks FAILED: step 1: no response"
+	if got := strings.Join(strings.Fields(out.String()), " "); got != want {
+		t.Errorf("the screen shows %q, want %q", got, want)
+	}
+}
+
+func TestBriefHintsFitOneScreen(t *testing.T) {
+	var out bytes.Buffer
+	s := newScreen(&out, os.Getenv)
+	s.summary()
+	briefHints(s, location{program: "/home/ada/sallyport/bin/sallyport", dir: "/tmp/sallyport-demo-1", gateway: "https://127.0.0.1:18443"})
+	if text := out.String(); len(wrap(text, screenWidth)) > 24 || !strings.Contains(text, "https://127.0.0.1:18443/console/") {
+		t.Errorf("the demo ends with this, want at most 24 lines with the console's link:\n%s", text)
 	}
 }

@@ -115,13 +115,9 @@ func (t *tour) run(ctx context.Context) {
 		{"Ada lets Assistant use her calendar", t.showConnectedAccount},
 		{"Ada leaves the company, and Assistant loses her access", t.showDeactivation},
 	}, presented) {
-		t.screen.step(step.title)
-		err := step.walk(ctx)
+		t.screen.runStep(ctx, step.title, step.walk)
 		if ctx.Err() != nil {
 			return
-		}
-		if err != nil {
-			t.screen.check(false, err.Error())
 		}
 	}
 }
