@@ -155,7 +155,7 @@ func startWhenDiskHasSpace(ctx context.Context, cfg config.Node, log *slog.Logge
 
 func start(ctx context.Context, n *Node) (*Node, error) {
 	err := n.build(ctx,
-		n.openDir, n.listenPublic, n.listenCluster, n.enterCluster,
+		n.openDir, n.checkPorts, n.listenPublic, n.listenCluster, n.enterCluster,
 		withTimeout(n.openParts), withTimeout(n.awaitState), withTimeout(n.openFront), n.acceptClients,
 	)
 	if err != nil {

@@ -33,6 +33,36 @@ func TestFailedStartReleasesItsPorts(t *testing.T) {
 	}
 }
 
+func TestStartReportsAllPortClashesAtOnce(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t.TempDir())
+	occupy := func(network string) string {
+		address := testnode.FreeAddr()
+		socket, err := bindSocket(network, address)
+		succeeds(t, err)
+		t.Cleanup(func() { _ = socket.Close() })
+		return address
+	}
+	cfg.Listen, cfg.ClusterListen, cfg.GossipListen = occupy("tcp"), occupy("udp"), occupy("udp")
+	cfg.MetricsListen = testnode.FreeAddr()
+	cfg.OpsListen = cfg.MetricsListen
+	_, err := Start(t.Context(), cfg, "test", slog.New(slog.DiscardHandler))
+	for _, want := range []string{
+		"--listen " + cfg.Listen + " (TCP,", "--cluster-listen " + cfg.ClusterListen, "--gossip-listen " + cfg.GossipListen + " (UDP,",
+		"--ops-listen " + cfg.OpsListen,
+	} {
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Start = %v, want an error with %q", err, want)
+		}
+	}
+	cfg.Listen, cfg.ClusterListen, cfg.OpsListen = "127.0.0.1:0", "127.0.0.1:0", ""
+	n, err := Start(t.Context(), cfg, "test", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatalf("Start with only the gossip port in use = %v, want the node to serve", err)
+	}
+	succeeds(t, n.Shutdown(t.Context()))
+}
+
 // Gossip starts only once the node has its keys, which can be long after it has announced the address.
 func TestChosenGossipPortIsHeldUntilGossipStarts(t *testing.T) {
 	t.Parallel()
