@@ -20,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/cluster/seeds"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -68,6 +69,8 @@ type JoinConfig struct {
 	Pods      Pods     // authenticates a node that has no Token; may be nil
 	Addresses []string // addresses of existing members; see package seeds
 	Logger    *slog.Logger
+	// Patience is how long Join begins new attempts while the members may still be starting. With zero it makes one attempt.
+	Patience time.Duration
 }
 
 // These wrappers ignore Close, because the node keeps using the socket after joining. noCloseUDPConn also exposes the methods of
@@ -93,7 +96,30 @@ func withoutClose(conn net.PacketConn) net.PacketConn {
 // Join makes this node a member of the cluster that issued the token. It stores the node's keys and certificates in the data directory,
 // ready for Open. An interrupted Join can be repeated with the same token.
 func Join(ctx context.Context, cfg JoinConfig) error {
-	return asJoiner(cfg, func(j *joiner) error { return j.join(ctx) })
+	deadline := time.Now().Add(cfg.Patience)
+	isFinal := func(err error) bool {
+		unhandled, ok := errors.AsType[*unhandledJoinError](err)
+		return !ok || !unhandled.mayBeStarting || !time.Now().Before(deadline)
+	}
+	return asJoiner(cfg, func(j *joiner) error { return j.keepTrying(ctx, j.join, isFinal) })
+}
+
+// keepTrying repeats an attempt until it succeeds or its error is final. It logs each new reason for waiting.
+func (j *joiner) keepTrying(ctx context.Context, attempt func(context.Context) error, isFinal func(error) bool) error {
+	backoff := retry.Backoff{Min: 500 * time.Millisecond, Max: 4 * time.Second}
+	for said := ""; ; {
+		err := attempt(ctx)
+		if err == nil || isFinal(err) {
+			return err
+		}
+		if err.Error() != said && ctx.Err() == nil {
+			said = err.Error()
+			j.Logger.Warn("this node waits to join its cluster", "reason", said)
+		}
+		if backoff.Wait(ctx) != nil {
+			return fmt.Errorf("%w: %s", context.Cause(ctx), said)
+		}
+	}
 }
 
 // asJoiner runs f while this node listens for other nodes with a self-signed certificate, which marks it as having no cluster yet. If the
@@ -150,11 +176,11 @@ func (j *joiner) join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var failures []string
-	retryable := []error{errUnreachable, ErrNoLeader, ErrNotLeader, ErrUnknownOutcome}
+	unhandled := &unhandledJoinError{}
+	retryable := []error{errUnreachable, errUntrusted, ErrNoLeader, ErrNotLeader, ErrUnknownOutcome}
 	addresses, err := seeds.Resolve(ctx, net.DefaultResolver, j.Addresses)
 	if err != nil {
-		failures = append(failures, err.Error())
+		unhandled.add(err)
 	}
 	for _, address := range addresses {
 		answer, cluster, err := j.ask(ctx, address, means)
@@ -162,15 +188,34 @@ func (j *joiner) join(ctx context.Context) error {
 		case err == nil:
 			return j.store(cluster, answer)
 		case ctx.Err() == nil && slices.ContainsFunc(retryable, func(target error) bool { return errors.Is(err, target) }):
-			failures = append(failures, err.Error())
+			unhandled.add(err)
 		default:
 			return err
 		}
 	}
-	return fmt.Errorf("no member of the cluster could handle the join request: %s", strings.Join(failures, "; "))
+	return unhandled
 }
 
-var errUnreachable = errors.New("cannot be reached")
+var (
+	errUnreachable = errors.New("cannot be reached")
+	errUntrusted   = errors.New("is not trusted")
+)
+
+// unhandledJoinError says why no address has admitted or refused the node.
+type unhandledJoinError struct {
+	failures      []string
+	mayBeStarting bool // false if every address has shown a wrong certificate, which waiting does not change
+}
+
+func (e *unhandledJoinError) add(err error) {
+	e.failures = append(e.failures, err.Error())
+	e.mayBeStarting = e.mayBeStarting || !errors.Is(err, errUntrusted)
+}
+
+// Error implements error.
+func (e *unhandledJoinError) Error() string {
+	return "no member of the cluster could handle the join request: " + strings.Join(e.failures, "; ")
+}
 
 // joinCredentials authenticate both sides of a join. verify checks that a member's certificate chain belongs to the intended cluster.
 // podToken authenticates this node if it has no join token.
@@ -212,11 +257,13 @@ func (j *joiner) credentials(ctx context.Context) (m joinCredentials, err error)
 
 func (j *joiner) ask(ctx context.Context, address string, means joinCredentials) (answer JoinAnswer, cluster string, err error) {
 	var found atomic.Pointer[string] // the cluster id that the member presented; atomic, because a handshake may outlast this function
+	var distrust atomic.Pointer[error]
 	pin := func(chain []*x509.Certificate) error {
 		if id, _ := crypto.IdentityOf(chain[0]); id.Cluster == noCluster {
 			return errors.New("that node has no cluster yet")
 		}
 		if err := means.verify(chain); err != nil {
+			distrust.Store(&err)
 			return err
 		}
 		id, err := crypto.IdentityOf(chain[0])
@@ -226,6 +273,9 @@ func (j *joiner) ask(ctx context.Context, address string, means joinCredentials)
 	failed := func(err error) error {
 		if answered := new(rpc.Error); errors.As(err, &answered) {
 			return fmt.Errorf("join through %s: %w", address, err)
+		}
+		if reason := distrust.Load(); reason != nil {
+			return fmt.Errorf("the node at %s %w: %w", address, errUntrusted, *reason)
 		}
 		return fmt.Errorf("the member at %s %w: %w", address, errUnreachable, cmp.Or(errors.Unwrap(err), err))
 	}

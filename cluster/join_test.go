@@ -273,3 +273,46 @@ func TestJoinSendsNoRequestToAServerThatFailsThePinCheck(t *testing.T) {
 		}
 	})
 }
+
+func TestJoinWaitsOnlyForAMemberThatMayBeStarting(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		first := s.bootstrap("v1")
+		token := s.token(raftfsm.RoleEdge)
+		n := s.add("e1", "eu")
+		n.claim()
+		conn := s.wires.listen(n.id, n.addr)
+		defer conn.Close()
+		const patience = time.Minute
+		join := func(token crypto.JoinToken) (time.Duration, error) {
+			began := time.Now()
+			err := Join(t.Context(), JoinConfig{
+				DataDir: n.data, KEK: s.kek, Conn: conn, Self: n.self, Token: token, Addresses: []string{first.addr.String()},
+				Logger: s.log.logger(n.id), Patience: patience,
+			})
+			return time.Since(began), err
+		}
+		foreign, unknown := token, token
+		foreign.Pin[0] ^= 1
+		unknown.ID = "unknown"
+		for _, wrong := range []crypto.JoinToken{foreign, unknown} {
+			if took, err := join(wrong); err == nil || took > patience/10 {
+				t.Errorf("Join with a wrong token = %v after %s, want an error at once", err, took)
+			}
+		}
+
+		first.stop()
+		if took, err := join(token); err == nil || took < patience || took > 2*patience {
+			t.Errorf("Join at a stopped member = %v after %s, want an error after about %s", err, took, patience)
+		}
+		done := make(chan error, 1)
+		go func() {
+			_, err := join(token)
+			done <- err
+		}()
+		time.Sleep(patience / 2)
+		first.start()
+		if err := <-done; err != nil {
+			t.Errorf("Join at a member that starts late = %v, want success", err)
+		}
+	})
+}

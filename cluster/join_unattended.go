@@ -9,12 +9,10 @@ import (
 	"net"
 	"os"
 	"sync/atomic"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/seeds"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -41,21 +39,9 @@ func Seek(ctx context.Context, cfg SeekConfig) error {
 	if _, err := os.Stat(storage.LogPath(cfg.DataDir.Path)); err == nil && cfg.Bootstrap {
 		return nil // a Raft log exists, so this node has already begun to create the cluster
 	}
-	backoff := retry.Backoff{Min: 500 * time.Millisecond, Max: 4 * time.Second}
+	isFinal := func(err error) bool { return errors.Is(err, errNoJoinCredentials) }
 	return asJoiner(cfg.JoinConfig, func(j *joiner) error {
-		for said := ""; ; {
-			err := j.seekOnce(ctx, cfg)
-			if err == nil || errors.Is(err, errNoJoinCredentials) {
-				return err
-			}
-			if err.Error() != said && ctx.Err() == nil {
-				said = err.Error()
-				j.Logger.Warn("this node waits to join its cluster", "reason", said)
-			}
-			if backoff.Wait(ctx) != nil {
-				return fmt.Errorf("%w: %s", context.Cause(ctx), said)
-			}
-		}
+		return j.keepTrying(ctx, func(ctx context.Context) error { return j.seekOnce(ctx, cfg) }, isFinal)
 	})
 }
 

@@ -26,6 +26,8 @@ type Node struct {
 	Join string
 	// JoinTokenFile holds the join token. It is read only until the node is a member.
 	JoinTokenFile string
+	// JoinTimeout is how long the command `node join` keeps trying. It is a flag of that command only.
+	JoinTimeout time.Duration
 	// Kubernetes names the Helm release whose pods may join with their service account tokens. KubernetesDir is the volume with those tokens.
 	Kubernetes    string
 	KubernetesDir string

@@ -71,7 +71,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 	return err
 }
 
-// joinCluster makes one attempt for the command `node join`. With --join it retries until it succeeds.
+// joinCluster tries for --join-timeout in the command `node join`. With --join it retries until it succeeds.
 func (n *Node) joinCluster(ctx context.Context, kek *crypto.KEK, pods cluster.Pods) error {
 	join := cluster.JoinConfig{
 		DataDir: n.dir, KEK: kek, Conn: n.clusterConn, Self: n.self, Token: n.joinToken, Pods: pods, Addresses: n.seeds(), Logger: n.log,
@@ -80,6 +80,7 @@ func (n *Node) joinCluster(ctx context.Context, kek *crypto.KEK, pods cluster.Po
 	case len(join.Addresses) == 0:
 		return nil
 	case len(n.joinAddresses) > 0:
+		join.Patience = n.cfg.JoinTimeout
 		return cluster.Join(ctx, join)
 	}
 	seek := cluster.SeekConfig{JoinConfig: join, Bootstrap: n.cfg.Bootstrap}

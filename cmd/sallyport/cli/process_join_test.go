@@ -268,7 +268,7 @@ func TestInvalidJoinAttemptsAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := filepath.Join(t.TempDir(), "data")
-			args := append([]string{"--token", test.token}, test.args...)
+			args := append([]string{"--token", test.token, "--join-timeout", "0"}, test.args...)
 			switch test.at {
 			case "":
 				args = append(args, at)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
@@ -54,6 +55,7 @@ const maxJoinAddresses = 64
 
 func (a *app) nodeJoin() *cobra.Command {
 	var token string
+	var timeout time.Duration
 	var wait bool
 	var settings *config.Settings
 	c := &cobra.Command{
@@ -61,13 +63,20 @@ func (a *app) nodeJoin() *cobra.Command {
 		Short: "Join a cluster and run the node",
 		Long: `Join a cluster, then run the node like "node start". The token comes from "sallyport node token create". ADDRESS is the
 host:port of any voter's --cluster-listen. Every node needs its own data directory and key-encryption key. A node that
-is already a member just starts.`,
+is already a member just starts.
+
+While no voter responds or the cluster has no leader, the command keeps trying for --join-timeout. A refusal, such as
+that of a wrong token, ends it at once.`,
 		Args: args(1, maxJoinAddresses, "the cluster address of a voter, host:port"),
 		RunE: func(c *cobra.Command, addresses []string) error {
 			cfg, err := settings.Load(os.Environ())
 			if err != nil {
 				return usagef("the configuration of the node is not valid: %s", err)
 			}
+			if timeout < 0 {
+				return usagef("--join-timeout must not be negative: give a duration such as 5m, or 0 for one attempt")
+			}
+			cfg.JoinTimeout = timeout
 			joining, err := readJoinToken(c.InOrStdin(), token)
 			if err != nil {
 				return err
@@ -79,6 +88,7 @@ is already a member just starts.`,
 	}
 	settings = config.AddFlags(c.Flags())
 	waitFlag(c, &wait)
+	timetext.DurationFlag(c.Flags(), &timeout, "join-timeout", time.Minute, "how long to wait for a voter that is starting; 0 tries once")
 	c.Flags().StringVar(&token, "token", "", "join token, or - to read it from standard input (SALLYPORT_JOIN_TOKEN)")
 	return c
 }
