@@ -32,9 +32,9 @@ differently, and what it could not examine. It examines calls for up to ten seco
 
 An edit or prune that invalidates users' accounts sets them aside for 7 days, and undoing it brings them back.
 
-At a terminal, the command asks before it costs accounts or users, and before a prune destroys tokens or secrets, unless
-the variable CI is set. Once a Team exists, a prune that destroys anything needs --yes wherever it cannot ask. A team's
-token implies --team.
+At a terminal, the command asks before it costs accounts or users, before a Cluster document removes settings, and before
+a prune destroys tokens or secrets, unless the variable CI is set. Once a Team exists, a prune that destroys anything
+needs --yes wherever it cannot ask. A team's token implies --team.
 
 One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
 refused if a subdirectory has documents that were not read.`,
@@ -93,18 +93,23 @@ func changeFiles(
 	for _, d := range wanted {
 		change.Documents = append(change.Documents, d.Resource)
 	}
-	notes := removedSettingsNotes(ctx, node, wanted)
 	var teams []*manifest.Team
 	if change.Prune {
 		if teams, err = preparePrune(ctx, node, &change); err != nil {
 			return nil, result, explainChangeError(err, wanted, true)
 		}
 	}
+	defer reopenTerminal(c, from)()
 	isConfirmed, err := confirmLosses(ctx, c, node, change)
 	if err != nil {
 		return nil, result, explainChangeError(err, wanted, true)
 	}
 	change.Yes = change.Yes || isConfirmed
+	var notes []string
+	removed, _ := node.RemovedSettings(ctx, change.Documents...) // the change will meet the same error
+	if len(removed) > 0 {
+		notes = append(notes, "cluster/default: the document replaces all settings, and removes these: "+strings.Join(removed, ", "))
+	}
 	if result, err = node.Change(ctx, change); err != nil {
 		return nil, result, explainChangeError(err, wanted, change.DryRun)
 	}

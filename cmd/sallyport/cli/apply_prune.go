@@ -2,13 +2,8 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
-	"maps"
-	"os"
 	"slices"
 	"strings"
-
-	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -16,12 +11,6 @@ import (
 
 // maxListedNames is how many names a note lists.
 const maxListedNames = 5
-
-// isAttended reports whether a person can answer a question. Some CI systems give their jobs a terminal.
-func isAttended(c *cobra.Command) bool {
-	_, isTerminal := terminal(c)
-	return isTerminal && os.Getenv("CI") == ""
-}
 
 // preparePrune fills in the team of the caller's token, and returns the stored teams and those of the change.
 func preparePrune(ctx context.Context, node *client.Client, change *client.Change) ([]*manifest.Team, error) {
@@ -77,31 +66,4 @@ func unprunedNotes(ctx context.Context, node *client.Client, change client.Chang
 		}
 	}
 	return notes
-}
-
-// removedSettingsNotes names the stored settings that the Cluster document among wanted lacks, and therefore removes.
-func removedSettingsNotes(ctx context.Context, node *client.Client, wanted []*manifest.Document) []string {
-	i := slices.IndexFunc(wanted, func(d *manifest.Document) bool { return d.Head().Kind == manifest.KindCluster })
-	if i < 0 {
-		return nil
-	}
-	stored, _, err := node.Get(ctx, manifest.KindCluster, wanted[i].Head().Metadata.Name)
-	if err != nil {
-		return nil // there are no settings yet, or the change will meet the same error
-	}
-	removed, kept := specFields(stored), specFields(wanted[i].Resource)
-	if removed = slices.DeleteFunc(removed, func(name string) bool { return slices.Contains(kept, name) }); len(removed) == 0 {
-		return nil
-	}
-	return []string{"cluster/default: the document replaces all settings, and removes these: " + strings.Join(removed, ", ")}
-}
-
-// specFields returns the sorted names of the fields that are set in a resource's spec.
-func specFields(r manifest.Resource) []string {
-	var document struct {
-		Spec map[string]json.RawMessage `json:"spec"`
-	}
-	text, _ := json.Marshal(r) // a resource that was decoded can be encoded
-	_ = json.Unmarshal(text, &document)
-	return slices.Sorted(maps.Keys(document.Spec))
 }

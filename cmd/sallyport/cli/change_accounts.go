@@ -38,10 +38,17 @@ func (n *keptNames) String() string { return fmt.Sprint(*n) }
 // Type implements pflag.Value.
 func (*keptNames) Type() string { return "stringArray" }
 
-// confirmLosses asks at a terminal before a change that costs accounts or users, or whose prune destroys anything. It reports whether the
-// user was asked and has agreed. Elsewhere it lets the change go on, so that pipelines need no --yes.
+// confirmLosses asks at a terminal before a change that costs accounts, users or the cluster's settings, or whose prune destroys anything.
+// It reports whether the user was asked and has agreed. Elsewhere it lets the change go on, so that pipelines need no --yes.
 func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, change client.Change) (isConfirmed bool, err error) {
-	if change.Yes || change.DryRun || !isAttended(c) || !change.Prune && !mayCostAccounts(change) {
+	if change.Yes || change.DryRun || !isAttended(c) {
+		return false, nil
+	}
+	removed, err := node.RemovedSettings(ctx, change.Documents...)
+	if err != nil {
+		return false, err
+	}
+	if len(removed) == 0 && !change.Prune && !mayCostAccounts(change) {
 		return false, nil
 	}
 	change.ChangeMode = api.ChangeMode{DryRun: true}
@@ -52,12 +59,16 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 	needsConsent := func(item api.ChangedResource) bool {
 		return item.Losses.HasAccountsOrUsers() || change.Prune && item.Outcome == api.Deleted && len(item.Losses) > 0
 	}
-	if !slices.ContainsFunc(planned.Items, needsConsent) {
+	if len(removed) == 0 && !slices.ContainsFunc(planned.Items, needsConsent) {
 		return false, nil
 	}
 	verb, listed := "delete ", 0
 	for _, item := range planned.Items {
 		switch {
+		case item.Kind == manifest.KindCluster && len(removed) > 0:
+			effects := append(item.Losses.Effects(), "removes these settings: "+strings.Join(removed, ", "))
+			note(c, "%s would be replaced, which %s", item.ResourceName, strings.Join(effects, " and "))
+			note(c, "to keep them, add your fields to the output of `sallyport get cluster -o yaml`, and apply that")
 		case len(item.Losses) > 0:
 			note(c, "%s would be %s, which %s", item.ResourceName, item.Outcome, strings.Join(item.Losses.Effects(), " and "))
 		case item.Outcome == api.Deleted:

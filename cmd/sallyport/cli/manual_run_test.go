@@ -26,6 +26,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/manual"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 var (
@@ -103,6 +104,7 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 		"127.0.0.1:8443", a.Public, "https://gateway.example", a.URL(), "https://login.example", login.URL,
 		"http://127.0.0.1:3000", sample.URL, "https://ledger.example", sample.URL, "https://crm.example", upstream,
 		"https://calendar.example", upstream, "https://chat.example", "http://"+w.service,
+		"https://mcp.gateway.example", w.machines["b"].URL(),
 	)...)
 	return w
 }
@@ -170,6 +172,9 @@ func (w *walkthrough) follow(block manual.Block) {
 		w.serveProgram(block.At, code)
 		return
 	}
+	if block.Mark == "settings" {
+		block.Mark, code = "apply", w.withSettings(block.At, code)
+	}
 	if block.Mark == "apply" {
 		block.Mark, code = "run", "sallyport apply -f - <<'EOF'\n"+code+"EOF\n"
 	}
@@ -200,6 +205,29 @@ func (w *walkthrough) follow(block manual.Block) {
 		w.t.Fatalf("%s (%s): err = %v, want failure = %v and %q in the output:\n%s", block.At, block.Mark, err, fails, want, out)
 	}
 	w.t.Logf("%s\n%s", block.At, out)
+}
+
+// withSettings returns the stored Cluster document with more fields in its spec.
+func (w *walkthrough) withSettings(at, fields string) string {
+	stored, err := w.shell(w.t.Context(), "a", "sallyport get cluster default -o json").Output()
+	var cluster manifest.Cluster
+	if err := cmp.Or(err, json.Unmarshal(stored, &cluster)); err != nil {
+		w.t.Fatalf("%s: read the cluster's settings: %v", at, err)
+	}
+	const head = "apiVersion: sallyport/v1\nkind: Cluster\nmetadata: {name: default}\nspec:\n  "
+	documents, err := manifest.ParseYAML("block", []byte(head+strings.ReplaceAll(fields, "\n", "\n  ")))
+	if err != nil {
+		w.t.Fatalf("%s: the settings are invalid: %v", at, err)
+	}
+	added, err := json.Marshal(documents[0].Resource)
+	if err := cmp.Or(err, json.Unmarshal(added, &cluster)); err != nil {
+		w.t.Fatalf("%s: add the settings: %v", at, err)
+	}
+	merged, err := json.Marshal(manifest.Declared(&cluster))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return string(merged) + "\n"
 }
 
 // serve runs a block that ends by starting a node, as in a terminal of its own.

@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"os"
+	"runtime"
+	"slices"
+
+	"github.com/spf13/cobra"
+)
+
+// isAttended reports whether a person can answer a question. Some CI systems give their jobs a terminal.
+func isAttended(c *cobra.Command) bool {
+	_, isTerminal := terminal(c)
+	return isTerminal && os.Getenv("CI") == ""
+}
+
+// reopenTerminal lets a command ask questions after its documents have used up standard input, as a pasted example's do. It does nothing
+// unless the question would appear at a terminal.
+func reopenTerminal(c *cobra.Command, from *documents) (restore func()) {
+	if !slices.Contains(from.paths, "-") || !isTerminal(c.ErrOrStderr()) {
+		return func() {}
+	}
+	device := "/dev/tty"
+	if runtime.GOOS == "windows" {
+		device = "CONIN$"
+	}
+	keyboard, err := os.OpenFile(device, os.O_RDWR, 0)
+	if err != nil {
+		return func() {} // the process has no controlling terminal
+	}
+	before := c.InOrStdin()
+	c.SetIn(keyboard)
+	return func() {
+		c.SetIn(before)
+		_ = keyboard.Close()
+	}
+}
