@@ -213,3 +213,20 @@ func TestConsoleAsksBeforeAnEditCostsAccounts(t *testing.T) {
 	done := o.post("resources/upstreams/edit", form+"&accepted=1+connected+account+after+7+days")
 	hold(t, "the confirmed edit to be applied", strings.Contains(done.text, "Upstream crm is changed"), done.text)
 }
+
+func TestConsoleAsksBeforeADocumentRemovesSettings(t *testing.T) {
+	t.Parallel()
+	e := newEditedAccount(t)
+	o := e.operator(e.node)
+	o.post("signin", "token="+url.QueryEscape(e.node.owner))
+	form := func(fields string) string {
+		return "name=default&text=" + url.QueryEscape("{apiVersion: sallyport/v1, kind: Cluster, metadata: {name: default}, "+
+			"spec: {publicURL: '"+e.node.URL()+"', networks: [127.0.0.0/8], registration: true, "+fields+"}}")
+	}
+	const path, changed = "resources/clusters/edit", "Cluster default is changed"
+	o.shows(o.post(path, form("protectedUsers: true, podVoters: 3")), http.StatusOK, changed)
+	asked := o.post(path, form("")+"&accepted=podVoters")
+	o.shows(asked, http.StatusOK, "This change removes these settings: podVoters, protectedUsers.")
+	o.shows(asked, http.StatusOK, `name="accepted" value="podVoters, protectedUsers"`)
+	o.shows(o.post(path, form("")+"&accepted=podVoters,+protectedUsers"), http.StatusOK, changed)
+}

@@ -89,14 +89,16 @@ func (e editor) put(q *request, dryRun bool) (client.Applied, error) {
 
 func (q *request) document() string { return strings.ReplaceAll(q.Value("text"), "\r\n", "\n") + "\n" }
 
-// apply asks first if the change costs accounts or users. The form then names the losses that were shown, so that others are asked again.
+// apply asks first if the change costs accounts, users or the cluster's settings. The form then names the losses that were shown, so that
+// others are asked again.
 func (e editor) apply(q *request) error {
-	if e.HasAccounts() {
+	if e.HasAccounts() || e.Kind == manifest.KindCluster {
 		planned, err := e.put(q, true)
 		if err != nil {
 			return e.refused(q, err)
 		}
-		if lost := planned.Losses.Join(", "); planned.Losses.HasAccountsOrUsers() && q.Value("accepted") != lost {
+		needsConsent := planned.Losses.HasAccountsOrUsers() || len(planned.RemovedSettings) > 0
+		if lost := joinLosses(planned); needsConsent && q.Value("accepted") != lost {
 			return e.show(q, data{"Checked": planned, "Losses": lost})
 		}
 	}

@@ -1,10 +1,12 @@
 package adminconsole
 
 import (
+	"context"
 	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
@@ -35,14 +37,17 @@ type proposal struct {
 	After func(*client.Applied) string
 	// IsDirect skips the preview, unless the change has losses or the form sends the field "preview".
 	IsDirect bool
+	// IsDeletion deletes Resource, which is then the stored version.
+	IsDeletion bool
 }
 
 // previewed is what a preview has shown. It travels through the browser encrypted, because the form and the resource can hold secrets.
 type previewed struct {
-	form     url.Values
-	resource manifest.Resource
-	etag     string
-	losses   string
+	form       url.Values
+	resource   manifest.Resource
+	etag       string
+	losses     string
+	isDeletion bool
 }
 
 // propose shows the preview of a write, or makes the write if the request confirms that preview.
@@ -50,13 +55,14 @@ func (q *request) propose(p proposal) error {
 	var accepted string
 	if q.previewed != nil {
 		p.Resource, p.ETag, accepted = q.previewed.resource, q.previewed.etag, q.previewed.losses
+		p.IsDeletion = q.previewed.isDeletion
 	}
 	planned, err := q.put(p, true)
 	if err != nil {
 		return err
 	}
 	isAgreed := q.previewed != nil || p.IsDirect && q.Value("preview") == ""
-	if !isAgreed || len(planned.Losses) > 0 && planned.Losses.Join(", ") != accepted {
+	if lost := joinLosses(planned); !isAgreed || lost != "" && lost != accepted {
 		return q.showPreview(p, planned)
 	}
 	applied, err := q.put(p, false)
@@ -69,8 +75,17 @@ func (q *request) propose(p proposal) error {
 	return q.written(p.Next, p.Notice, applied)
 }
 
+// joinLosses lists all that a planned write takes away. A confirmation holds only while this text stays the same.
+func joinLosses(planned client.Applied) string {
+	return strings.Join(append(planned.Losses.Texts(), planned.RemovedSettings...), ", ")
+}
+
 func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
-	applied, err := q.api.Put(q.ctx, p.Resource, client.PutOptions{DryRun: dryRun, IfMatch: p.ETag, Create: p.ETag == ""})
+	write := q.api.Put
+	if p.IsDeletion {
+		write = q.deleteVersion
+	}
+	applied, err := write(q.ctx, p.Resource, client.PutOptions{DryRun: dryRun, IfMatch: p.ETag, Create: p.ETag == ""})
 	if statusOf(err) != http.StatusPreconditionFailed {
 		return applied, err
 	}
@@ -79,6 +94,27 @@ func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 		text = "%s %s exists already, so nothing was written. Edit it, or choose another name."
 	}
 	return applied, refuse(http.StatusPreconditionFailed, fmt.Sprintf(text, p.Resource.Head().Kind, p.Resource.Head().Metadata.Name))
+}
+
+// deleteVersion deletes r if it still has the ETag how.IfMatch. The API has no conditional deletion, so an edit in the moment between the
+// two requests is deleted too. The history can bring it back.
+func (q *request) deleteVersion(ctx context.Context, r manifest.Resource, how client.PutOptions) (client.Applied, error) {
+	name := api.ResourceName{Kind: r.Head().Kind, Name: r.Head().Metadata.Name}
+	_, etag, err := q.api.Get(ctx, name.Kind, name.Name)
+	if err != nil {
+		return client.Applied{}, err
+	}
+	if etag != how.IfMatch {
+		return client.Applied{}, refuse(http.StatusPreconditionFailed, "The resource was changed meanwhile.")
+	}
+	mode := api.ChangeMode{DryRun: how.DryRun, Preview: how.DryRun}
+	answer, err := q.api.Change(ctx, client.Change{Delete: []api.ResourceName{name}, ChangeMode: mode})
+	deleted := client.Applied{Outcome: api.Deleted, Resource: r, Calls: answer.Calls}
+	deleted.Warnings = append(answer.AllWarnings(), answer.Unexamined...)
+	for _, item := range answer.Items {
+		deleted.Losses = append(deleted.Losses, item.Losses...)
+	}
+	return deleted, err
 }
 
 // written leads to the page that follows a write.
@@ -95,7 +131,9 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 	if err != nil {
 		return err
 	}
-	sealed, err := q.sealPreview(previewed{form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: planned.Losses.Join(", ")})
+	sealed, err := q.sealPreview(previewed{
+		form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: joinLosses(planned), isDeletion: p.IsDeletion,
+	})
 	if err != nil {
 		return err
 	}
@@ -104,7 +142,7 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 	q.Here = q.Back()
 	return q.render("proposal", p.Title, data{
 		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == api.Unchanged,
-		"HasForm": q.console.routes["POST "+path].again != nil,
+		"HasForm": q.console.routes["POST "+path].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "", "IsDeletion": p.IsDeletion,
 	})
 }
 
@@ -119,6 +157,7 @@ func (q *request) sealPreview(p previewed) (string, error) {
 		return "", err
 	}
 	values := url.Values{"form": {p.form.Encode()}, "resource": {string(resource)}, "etag": {p.etag}, "losses": {p.losses}}
+	values.Set("deletion", strconv.FormatBool(p.isDeletion))
 	sealed, err := q.console.Sealer.Seal(crypto.SecretString(values.Encode()), q.previewBinding())
 	if err != nil {
 		return "", fmt.Errorf("seal a preview: %w", err)
@@ -143,6 +182,7 @@ func (q *request) resumePreview() (wantsForm bool, err error) {
 	q.r.Form, q.r.PostForm = form, form
 	if !wantsForm {
 		q.previewed = &previewed{resource: resource, etag: values.Get("etag"), losses: values.Get("losses")}
+		q.previewed.isDeletion = values.Get("deletion") == "true"
 	}
 	return wantsForm, nil
 }
