@@ -167,6 +167,7 @@ func New(cfg Config) http.Handler {
 	a.registerDiscovery(routes)
 	a.registerReview(routes)
 	accessRoutes{a}.register(routes)
+	a.registerAccessRules(routes)
 	a.registerRedactionCheck(routes)
 	a.registerRevocations(routes)
 	a.registerUsers(routes)
