@@ -42,7 +42,7 @@ func (q *request) PublicURL() string {
 
 var requestID = regexp.MustCompile(`^([A-Z2-7]{26}|ad-[a-z2-7]{16})$`)
 
-// findPage searches agents, users and upstreams at once. A request id leads directly to its audit record, and the
+// findPage searches agents, users, groups and upstreams at once. A request id leads directly to its audit record, and the
 // id or email address of one user to that user's page.
 func findPage(q *request) (err error) {
 	d, p := data{}, client.Page{Limit: 10, Search: q.Value("q")}
@@ -61,7 +61,11 @@ func findPage(q *request) (err error) {
 		}
 	}
 	if q.team == nil {
-		d["Users"], err = q.api.UserPage(q.ctx, p)
+		d["Users"], err = q.api.UsersByName(q.ctx, p)
+		if err != nil {
+			return err
+		}
+		d["Groups"], err = q.api.GroupPage(q.ctx, p)
 		if err != nil {
 			return err
 		}

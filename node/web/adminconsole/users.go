@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 )
@@ -16,6 +17,9 @@ func peopleRoutes() map[string]route {
 		"GET users/show":    {handle: userPage},
 		"GET people":        {handle: usersPage}, // the former addresses of these two pages
 		"GET people/show":   {handle: userPage},
+		"POST users/erase":  {handle: eraseUser, operation: "eraseUser"},
+		"GET groups":        {handle: groupsPage},
+		"GET groups/show":   {handle: groupPage},
 		"GET review":        {handle: matrixPage}, // the former address of access
 		"GET review/export": {handle: exportReach, operation: "listReach"},
 		"GET review/unused": {handle: exportUnused, operation: "searchAudit"},
@@ -23,7 +27,7 @@ func peopleRoutes() map[string]route {
 }
 
 func usersPage(q *request) error {
-	list, err := q.api.UserPage(q.ctx, q.page())
+	list, err := q.api.UsersByName(q.ctx, q.page())
 	if err != nil {
 		return err
 	}
@@ -54,7 +58,7 @@ func userPage(q *request) error {
 	}
 	d["IsFolded"] = q.Value("only") == ""
 	addAccess(q, d, client.AccessQuery{User: user.ID, Upstream: q.Value("only")})
-	return q.render("user", cmp.Or(user.Name, user.Email, user.ID), d)
+	return q.render("user", textfile.Visible(cmp.Or(user.Name, user.Email, user.Login, user.ID)), d)
 }
 
 // checkCallOf asks the policies whether a user's own apps may call the tool in the request.

@@ -1,0 +1,62 @@
+package adminconsole
+
+import (
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+)
+
+// groupRow is a group in the list of groups.
+type groupRow struct {
+	*api.Group
+	Size string
+	// Resources are the first resources that name the group, and More counts the others.
+	Resources []api.ResourceName
+	More      int
+}
+
+func groupsPage(q *request) error {
+	const maxResources = 3
+	list, err := q.api.GroupPage(q.ctx, q.page())
+	if err != nil {
+		return err
+	}
+	var rows []groupRow
+	for _, g := range list.Items {
+		names := g.NamedBy()
+		shown := min(len(names), maxResources)
+		rows = append(rows, groupRow{g, number(uint64(g.Members)), names[:shown], len(names) - shown})
+	}
+	return q.render("groups", "Groups", data{"Groups": rows, "Next": list.Next})
+}
+
+// groupRuleRow is a rule on the page of a group.
+type groupRuleRow struct {
+	references.GroupRule
+	Resource api.ResourceName
+}
+
+func groupPage(q *request) error {
+	id := q.r.Form.Get("id") // a group's name may end with a space
+	if id == "" {
+		return q.done(link("groups"), "")
+	}
+	group, err := q.api.Group(q.ctx, id)
+	if err != nil {
+		return err
+	}
+	var rules []groupRuleRow
+	for _, rule := range group.Rules {
+		rules = append(rules, groupRuleRow{rule, api.ResourceName{Kind: rule.Kind, Name: rule.Name}})
+	}
+	d := data{"Group": group, "Size": number(uint64(group.Members)), "Rules": rules}
+	if role, isRefused := q.Self.Needs["listGroupMembers"]; isRefused {
+		d["MembersNeed"] = role
+	} else {
+		d["Users"], err = q.api.GroupMemberPage(q.ctx, group.ID, q.page())
+		if err != nil {
+			return err
+		}
+	}
+	return q.render("group", "Group "+textfile.Visible(group.Name), d)
+}

@@ -1,0 +1,70 @@
+package adminconsole
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/api"
+)
+
+// UserActions returns the buttons that admit, suspend and erase a user, as far as the user's state gives them a purpose.
+func (q *request) UserActions(u api.User) (actions []action, err error) {
+	name := textfile.Visible(cmp.Or(u.Name, u.Email, u.Login, u.ID))
+	add := func(path, label, question, why string, pairs ...string) {
+		a, failure := q.Action(path, label, append(pairs, "kind", "user", "id", u.ID)...)
+		a.Question, a.Destructive, a.Why = question, path != "admit", cmp.Or(why, a.Why)
+		actions, err = append(actions, a), cmp.Or(err, failure)
+	}
+	// The API lets operators admit agents and upstreams, but admitting a user needs the same role as erasing one.
+	whyNot := q.Why("POST users/erase")
+	switch {
+	case u.Suspended, u.BarredBy != "":
+		add("admit", "Admit", "", whyNot)
+	case u.Disabled && u.Account != api.AccountProvisioned: // only the identity provider can reactivate a user's own SCIM account
+		add("admit", "Admit", name+" was blocked as a leaver, and can sign in again if you admit them.", whyNot)
+	}
+	if !u.Suspended {
+		add("revoke", "Suspend", "The access of "+name+" ends until they are admitted. "+
+			"Their connections return if they sign in again within seven days.", "", "suspend", "true")
+	}
+	erasure := "The name, email address, login, claims and connections of " + name + " are erased. This cannot be undone."
+	switch {
+	case isLeaver(u):
+		add("users/erase", "Erase", erasure, "")
+	case u.Account == api.AccountProvisioned:
+		add("users/erase", "Erase", erasure, cmp.Or(whyNot, "still active in SCIM"))
+	default:
+		add("users/erase", "Block and erase", erasure+" They cannot sign in until they are admitted.", "", "block", "true")
+	}
+	return actions, err
+}
+
+func isLeaver(u api.User) bool { return u.Disabled || u.Status == api.UserDisabled }
+
+// UserRowActions selects the UserActions for a row of a list, in which a leaver is erased and any other user is suspended.
+func (q *request) UserRowActions(u api.User) ([]action, error) {
+	omitted := link("users/erase")
+	if isLeaver(u) {
+		omitted = link("revoke")
+	}
+	actions, err := q.UserActions(u)
+	return slices.DeleteFunc(actions, func(a action) bool { return a.Why != "" || a.Path == omitted }), err
+}
+
+func eraseUser(q *request) error {
+	user, err := q.api.User(q.ctx, q.Value("id"))
+	if err != nil {
+		return err
+	}
+	block := q.Value("block") != ""
+	if !block && !isLeaver(user) && !user.Suspended {
+		return invalid("User %s has access again, so nothing was erased. Deactivate them at the identity provider first.", user.ID)
+	}
+	if err := q.api.EraseUser(q.ctx, user.ID, q.Value("reason"), block); err != nil {
+		return err
+	}
+	// The page that sent the form may have found the user by an address, or be that of a group which had no other member.
+	return q.done(link("users/show", "id", user.ID),
+		"Erased user "+user.ID+". The id stays, so that they remain blocked. Audit logs and backups are untouched.")
+}
