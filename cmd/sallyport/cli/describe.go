@@ -19,6 +19,7 @@ type description struct {
 	Credentials []*api.Credential `json:"credentials,omitempty"`
 	Warnings    []string          `json:"warnings,omitempty"`
 	Problems    *api.UserProblems `json:"problems,omitempty"`
+	Members     []*api.User       `json:"members,omitempty"`
 	// Access is what an agent or user may use, or who may use an upstream.
 	Access *permissions.AccessReport `json:"access,omitempty"`
 }
@@ -30,7 +31,9 @@ func (a *app) describe() *cobra.Command {
 		Long: `Show a resource with its warnings, access, tokens and credentials.
 
 "describe user" takes an id, email address or login, and begins with what may keep that user's tools from working. Their
-groups, their latest denials and failures and what they may use need the role auditor.`,
+groups, their latest denials and failures and what they may use need the role auditor.
+
+"describe group" takes IDP#NAME or just the name, and shows the rules that name the group. Its members need the role auditor.`,
 		Args: shownArgs(2, 2, "a kind ("+strings.Join(kindNames(), ", ")+") and a name"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		if found, ok := findRecordKind(args[0]); ok {
@@ -74,8 +77,11 @@ func storedWarnings(ctx context.Context, c *cobra.Command, node *client.Client, 
 }
 
 func (a *app) describeRecord(ctx context.Context, c *cobra.Command, node *client.Client, which recordKind, name string) error {
-	if which.plural == "users" {
+	switch which.plural {
+	case "users":
 		return a.describeUser(ctx, c, node, name)
+	case "groups":
+		return a.describeGroup(ctx, c, node, name)
 	}
 	found, err := which.find(ctx, node, name)
 	if err != nil {

@@ -35,7 +35,7 @@ func newRecordKind[T any](
 		if err != nil {
 			return recordSet{}, err
 		}
-		if name != "" && plural != "users" { // the node has looked up the user, whose name need not be their id
+		if name != "" && plural != "users" && plural != "groups" { // the node has looked these up, by a name that need not be the id
 			all = slices.DeleteFunc(all, func(one T) bool { return nameOf(one) != name })
 			if len(all) == 0 {
 				return recordSet{}, fmt.Errorf(
@@ -60,6 +60,7 @@ func recordKinds() []recordKind {
 			user, err := node.User(ctx, name)
 			return []*api.User{&user}, err
 		}, func(u *api.User) string { return u.ID }, userTable),
+		newRecordKind("groups", readGroups, func(g *api.Group) string { return g.ID }, groupTable),
 		newRecordKind("tokens", func(ctx context.Context, node *client.Client, _ string) ([]*api.Token, error) {
 			return node.Tokens(ctx, client.TokenQuery{})
 		}, func(t *api.Token) string { return t.ID }, tokenTable),
@@ -128,6 +129,9 @@ func kindArgs(least, most int, what string) cobra.PositionalArgs {
 			return err
 		}
 		if r, ok := findRecordKind(given[0]); ok {
+			if r.plural == "groups" {
+				return usagef("groups are read-only and cannot be applied or deleted: change them at the identity provider")
+			}
 			return usagef("%s are read-only and cannot be applied or deleted: use `sallyport revoke` to end access", r.plural)
 		}
 		if _, err := manifest.ParseKind(given[0]); err != nil {
