@@ -90,12 +90,13 @@ func TestConsoleOffersATeamOnlyWhatItMayDo(t *testing.T) {
 		}
 	}
 	controls := regexp.MustCompile(
-		`>(Edit YAML|Show its calls|Permit tools|Revoke agent|Revoke|Issue token|Save roles|Test|Stop calls|Apply|Delete|Roll back|New \w+)<`)
+		`>(Edit YAML|Show its calls|Permit tools|Revoke agent|Revoke|Issue token|Save roles|Test|Stop calls|Apply|Delete|Roll back|` +
+			`Give access|Take away|New \w+)<`)
 	for path, want := range map[string]string{
 		"agents/show?name=finance-bot":               "Show its calls,Edit YAML,Revoke agent,Permit tools,Save roles,Revoke,Issue token",
 		"agents/show?name=A":                         "Permit tools",
 		"agents/show?name=zeta-bot":                  "",
-		"upstreams/show?name=ledger":                 "Test,Show its calls,Edit YAML,Stop calls",
+		"upstreams/show?name=ledger":                 "Test,Show its calls,Edit YAML,Stop calls,Give access,Take away",
 		"upstreams/show?name=zeta-crm":               "",
 		"resources/agents/edit?name=finance-bot":     "Apply,Delete",
 		"resources/policies/edit?name=finance-cedar": "",

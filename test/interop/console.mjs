@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
 import { chromium } from 'playwright-core';
+import { accessibilityFaults, layoutFaults } from './page_checks.mjs';
 
 const { CHROMIUM, PROGRAM, DEMO_DIR, GATEWAY, PICTURES, SCREENSHOTS } = process.env;
 const demoFile = (name) => readFileSync(`${DEMO_DIR}/${name}`, 'utf8').trim();
@@ -61,26 +62,6 @@ async function download(name) {
   return readFileSync(await file.path());
 }
 
-// layoutFaults runs in the page. It names what scrolls sideways, and the words that are broken across lines although they fit on one.
-function layoutFaults() {
-  const faults = [document.documentElement, ...document.querySelectorAll('main *:not(input, select, textarea)')]
-    .filter((e) => e.scrollWidth > e.clientWidth + 1 && (!e.parentElement || getComputedStyle(e).overflowX === 'auto'))
-    .map((e) => `scrolls sideways: ${e.cloneNode().outerHTML} ${e.textContent.trim().slice(0, 40)}`);
-  const texts = document.createTreeWalker(document.querySelector('main'), NodeFilter.SHOW_TEXT);
-  while (texts.nextNode()) {
-    const element = texts.currentNode.parentElement;
-    if (element.closest('pre') || !element.checkVisibility()) continue;
-    for (const word of texts.currentNode.data.matchAll(/\b[a-z]{2,20}\b/gi)) {
-      const range = new Range();
-      range.setStart(texts.currentNode, word.index);
-      range.setEnd(texts.currentNode, word.index + word[0].length);
-      const lines = new Set([...range.getClientRects()].filter((box) => box.width > 0).map((box) => box.top));
-      if (lines.size > 1) faults.push(`broken word: ${word[0]}`);
-    }
-  }
-  return faults;
-}
-
 let inspected = 0;
 
 // checkLayout checks that the page fits a phone. With SCREENSHOTS it saves the page in both themes and at phone width.
@@ -100,8 +81,7 @@ async function checkLayout() {
 // inspect checks the page's layout, and its accessibility with axe.
 async function inspect() {
   await checkLayout();
-  const found = await page.evaluate(`${readFileSync('node_modules/axe-core/axe.min.js', 'utf8')};
-    axe.run({ preload: false, resultTypes: ['violations'] }).then(({ violations }) => violations.map((v) => v.id + ' ' + v.nodes[0].html))`);
+  const found = await accessibilityFaults(page);
   findings.push(...found.map((finding) => `${page.url()}: ${finding}`));
 }
 
@@ -254,6 +234,8 @@ step('credentials, users and the access review', async () => {
   await press('Refresh', row('corp#grace'));
   await sees('is renewed');
   await inspect();
+  await menu('Groups');
+  await inspect();
   await menu('Users');
   await press(/./, row('corp#ada'));
   await inspect();
@@ -291,6 +273,54 @@ step('a permit is taken back, and the change is found and rolled back', async ()
   await sees('is rolled back');
   await page.goto('/console/upstreams/show?name=accounting');
   await sees('query_ledger', row('FinanceAgent'));
+});
+
+step('a group and a person are given access, and a rule is taken away', async () => {
+  await press('Give access');
+  await page.getByLabel('Only the tools').check();
+  await page.getByLabel('query_ledger').check();
+  await inspect();
+  await submit({ Group: '<i>auditors', 'Last day (optional)': '2200-01-31' }, 'Preview');
+  await inspect();
+  await press('Back to the form');
+  await submit({}, 'Preview');
+  await submit({}, 'Apply');
+  await sees('the tool query_ledger', row('<i>auditors, members not known').filter({ hasText: '2200-01-31' }));
+  await press('Give access');
+  await page.getByLabel('A person').check();
+  assert.equal(await page.locator('option[value="corp#ada"]').count(), 1);
+  await page.getByLabel('Person', { exact: true }).fill('grac');
+  await page.locator('option[value="corp#ada"]').waitFor({ state: 'detached' });
+  await submit({ Person: await page.locator('#s-user option').getAttribute('value') }, 'Preview');
+  await submit({}, 'Apply');
+  await sees('all tools', row('corp#grace'));
+  await inspect();
+  await press('Take away', row('auditors'));
+  await checkLayout();
+  await press(/^(Apply|Delete)$/);
+  await sees('is taken away');
+  assert.equal(await row('auditors').count(), 0);
+});
+
+step('a key is replaced, and a command in the place of a URL leads to the host', async () => {
+  await menu('Upstreams');
+  await submit({ 'URL of the MCP endpoint': await row('accounting').locator('code').innerText() }, 'Preview');
+  await page.getByLabel('One API key').check();
+  await submit({ Name: 'keyed', 'Complete header value': 'Bearer the-first-key' }, 'Show the YAML first');
+  await submit({}, 'Apply');
+  await press('Replace key');
+  await inspect();
+  await submit({ 'New value of the header Authorization': 'Bearer the-wrong-key' }, 'Preview');
+  await submit({}, 'Apply');
+  await sees('did not list its tools');
+  await press('Edit YAML');
+  await confirm('Delete');
+  await menu('Upstreams');
+  await submit({ 'URL of the MCP endpoint': `npx -y @example/server-notes "it's" '$(false) \\n'` }, 'Preview');
+  await inspect();
+  const save = await page.locator('pre').first().innerText();
+  const saved = execFileSync('sh', ['-c', `${save} && cat notes.mcp.json`], { cwd: DEMO_DIR });
+  assert.deepEqual(JSON.parse(saved).mcpServers.notes, { command: 'npx', args: ['-y', '@example/server-notes', "it's", '$(false) \\n'] });
 });
 
 step('policies and redactions', async () => {

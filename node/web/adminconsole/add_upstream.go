@@ -17,6 +17,9 @@ import (
 
 // discover probes a URL, and shows its name, its tools, the credential that it needs, and the form to add it as an upstream.
 func discover(q *request) error {
+	if isCommand(q.Value("url")) {
+		return stdioPage(q)
+	}
 	probe := api.DiscoveryRequest{URL: q.Value("url"), Insecure: q.Value("insecure") != ""}
 	switch q.Value("grant") {
 	case "static":
@@ -87,17 +90,30 @@ func addUpstream(q *request) error {
 		c.ClientSecret = q.secret("secret")
 		c.Scopes = q.words("scopes")
 	}
-	applied, err := q.api.Put(q.ctx, u, client.PutOptions{Create: true})
+	name := u.Metadata.Name
+	return q.propose(proposal{
+		Resource: u, IsDirect: true, Title: "Add an upstream", Next: link("upstreams/show", "name", name),
+		Summary: "This adds the upstream " + name + ".",
+		After: func(applied *client.Applied) string {
+			notice := "The upstream was added." + q.tryListing(u, applied)
+			if u.Spec.UserData {
+				notice += " Users connect their accounts at " + q.PublicURL() + "/connect/" + name + "."
+			}
+			return notice + " Next, choose who may use it."
+		},
+	})
+}
+
+// tryListing tests an upstream that was just written, unless that needs a user. It returns a sentence to append to the notice, or adds a
+// warning.
+func (q *request) tryListing(u *manifest.Upstream, applied *client.Applied) string {
+	if record := u.Record(); record.PerUser() {
+		return ""
+	}
+	tools, err := q.api.FetchTools(q.ctx, u.Metadata.Name)
 	if err != nil {
-		return err
-	}
-	notice := "The upstream was added."
-	if u.Spec.UserData {
-		notice += " Users connect their accounts at " + q.PublicURL() + "/connect/" + u.Metadata.Name + "."
-	} else if tools, err := q.api.FetchTools(q.ctx, u.Metadata.Name); err != nil {
 		applied.Warnings = append(applied.Warnings, "the upstream did not list its tools: "+err.Error())
-	} else {
-		notice += fmt.Sprintf(" Tools found: %d. Next, open Agents and permit an agent to call one.", len(tools))
+		return ""
 	}
-	return q.done(link("upstreams/show", "name", u.Metadata.Name), notice, applied.Warnings...)
+	return fmt.Sprintf(" Tools found: %d.", len(tools))
 }

@@ -28,33 +28,53 @@ func permitPage(q *request) error {
 		return err
 	}
 	tools.Items = slices.DeleteFunc(tools.Items, func(t *api.Tool) bool { return !q.isOwn(manifest.KindUpstream, t.Upstream) })
-	chosen := map[string]bool{}
-	for _, tool := range q.r.Form["tool"] {
-		chosen[tool] = true
-	}
 	q.Here = link("agents/permit", "name", name, "search", q.Value("search"), "after", q.Value("after"))
-	return q.render("permit", "Permit tools for "+name, data{"Tools": tools, "Chosen": chosen})
+	return q.render("permit", "Permit tools for "+name, data{"Tools": tools, "Chosen": q.checkedTools()})
+}
+
+func (q *request) checkedTools() map[string]bool {
+	checked := map[string]bool{}
+	for _, tool := range q.r.Form["tool"] {
+		checked[tool] = true
+	}
+	return checked
+}
+
+// chosenTools returns the checked tools, followed by the typed patterns. There is at least one.
+func (q *request) chosenTools(patterns []string) ([]string, error) {
+	tools := slices.Sorted(slices.Values(q.r.Form["tool"]))
+	// An upstream chooses the names of its tools, and a rule would read a * in one as a pattern.
+	if i := slices.IndexFunc(tools, func(tool string) bool { return strings.Contains(tool, "*") }); i >= 0 {
+		return nil, invalid("The name %q would also match other tools. Permit it with a Cedar policy instead.", tools[i])
+	}
+	for _, pattern := range patterns {
+		if pattern != "" && !slices.Contains(tools, pattern) {
+			tools = append(tools, pattern)
+		}
+	}
+	if len(tools) == 0 {
+		return nil, invalid("Choose at least one tool.")
+	}
+	return tools, nil
 }
 
 var notInName = regexp.MustCompile(`[^A-Za-z0-9]+`)
 
+// newPolicyName makes a name from words. A digest of the policy's content keeps names unique despite sanitizing and truncation.
+func (q *request) newPolicyName(words, content string) string {
+	name := strings.Trim(notInName.ReplaceAllString(words, "-"), "-")
+	return fmt.Sprintf("%.56s-%.3x", q.ownPolicyName(name), sha256.Sum256([]byte(content)))
+}
+
 // permit allows one agent to call the chosen tools. It creates a separate policy each time, so that it never overwrites one that is
 // managed in files.
 func permit(q *request) error {
-	agent, tools := q.Value("name"), slices.Sorted(slices.Values(q.r.Form["tool"]))
-	// An upstream chooses the names of its tools, and a rule would read a * in one as a pattern.
-	if i := slices.IndexFunc(tools, func(tool string) bool { return strings.Contains(tool, "*") }); i >= 0 {
-		return invalid("The name %q would also match other tools. Permit it with a Cedar policy instead.", tools[i])
+	agent := q.Value("name")
+	tools, err := q.chosenTools([]string{q.Value("pattern")})
+	if err != nil {
+		return err
 	}
-	if pattern := q.Value("pattern"); pattern != "" {
-		tools = append(tools, pattern)
-	}
-	if len(tools) == 0 {
-		return invalid("Choose at least one tool.")
-	}
-	name := strings.Trim(notInName.ReplaceAllString(agent+"-"+tools[0], "-"), "-")
-	digest := sha256.Sum256([]byte(agent + " " + strings.Join(tools, " "))) // keeps policy names unique despite sanitizing and truncation
-	name = fmt.Sprintf("%.56s-%x", q.ownPolicyName(name), digest[:3])
+	name := q.newPolicyName(agent+"-"+tools[0], agent+" "+strings.Join(tools, " "))
 	spec := manifest.PolicySpec{Allow: []manifest.Rule{{Agents: []string{agent}, Tools: tools}}}
 	applied, err := q.api.Put(q.ctx, &manifest.Policy{Envelope: envelope(manifest.KindPolicy, name), Spec: spec},
 		client.PutOptions{Create: true})

@@ -27,10 +27,18 @@ func teamRules() map[string]teamRule {
 		spec := manifest.PolicySpec{Allow: []manifest.Rule{{Agents: []string{agent}}}}
 		return len(q.team.Fits(&manifest.Policy{Envelope: envelope(manifest.KindPolicy, q.ownPolicyName(agent+"-tool")), Spec: spec})) == 0
 	}
+	givesAccess := func(q *request, p url.Values) bool {
+		name := p.Get("name")
+		return q.team.Owns(manifest.KindUpstream, name) && q.team.Owns(manifest.KindPolicy, q.ownPolicyName(name+"-access"))
+	}
+	changesUpstream := func(q *request, p url.Values) bool { return q.canChange(manifest.KindUpstream, p.Get("name")) }
 	rules := map[string]teamRule{
 		"GET audit": namesOwnCalls, "GET audit/record": namesOwnCalls, "GET audit/export": namesOwnCalls,
 		"GET try": callsAsOwnAgent, "POST agents/roles": changesAgent, "POST agents/token": changesAgent,
 		"GET agents/permit": permitsAgent, "POST agents/permit": permitsAgent,
+		"GET upstreams/give": givesAccess, "POST upstreams/give": givesAccess,
+		"GET upstreams/key": changesUpstream, "POST upstreams/key": changesUpstream,
+		"POST upstreams/take":      func(q *request, p url.Values) bool { return q.canChange(manifest.KindPolicy, p.Get("policy")) },
 		"POST upstreams/test":      func(q *request, p url.Values) bool { return q.team.Owns(manifest.KindUpstream, p.Get("name")) },
 		"POST credentials/refresh": func(q *request, p url.Values) bool { return q.ownsCredential(p.Get("id")) },
 		"POST revoke":              (*request).canRevoke,
@@ -39,7 +47,7 @@ func teamRules() map[string]teamRule {
 		"POST signout", "GET ", "GET find", "GET usage", "GET approvals", "GET credentials", "GET revocation", "GET agents", "POST agents",
 		"GET agents/show", "GET upstreams", "POST upstreams/discover", "POST upstreams", "GET upstreams/show", "GET tools", "GET review",
 		"GET access", "GET history", "GET history/show", "GET history/rollback", "POST history/rollback", "GET policies", "POST try",
-		"POST try/json", "GET settings",
+		"POST try/json", "GET settings", "GET upstreams/grantees",
 	} {
 		rules[key] = always
 	}

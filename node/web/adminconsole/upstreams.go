@@ -17,6 +17,12 @@ func upstreamRoutes() map[string]route {
 		"POST upstreams":          {handle: addUpstream, again: discover, operation: "putUpstream"},
 		"GET upstreams/show":      {handle: upstreamPage},
 		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
+		"GET upstreams/grantees":  {handle: granteesPage},
+		"GET upstreams/give":      {handle: giveAccessPage},
+		"POST upstreams/give":     {handle: giveAccess, again: giveAccessPage, operation: "putPolicy"},
+		"POST upstreams/take":     {handle: takeAway, operation: "putPolicy"},
+		"GET upstreams/key":       {handle: replaceKeyPage},
+		"POST upstreams/key":      {handle: replaceKey, again: replaceKeyPage, operation: "putUpstream"},
 		"GET tools":               {handle: toolsPage},
 		"POST tools/approve":      {handle: approveTool, operation: "approveTools"},
 		"POST tools/close":        {handle: closePin, operation: "approveTools"},
@@ -69,8 +75,9 @@ func showUpstream(q *request, d data) error {
 	if err != nil {
 		return err
 	}
-	addAccess(q, d, client.AccessQuery{Upstream: name})
+	d["Keys"] = sharedKeys(u.(*manifest.Upstream))
 	d["Upstream"], q.Here = u, link("upstreams/show", "name", name, "after", q.Value("after"))
+	d["Rules"], d["RulesProblem"] = q.rulesAt(name) // after a failure, the rest of the page must still work
 	return q.render("upstream", "Upstream "+name, d)
 }
 

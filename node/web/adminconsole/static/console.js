@@ -1,4 +1,4 @@
-// Live regions, copy buttons, labels of table cells and the search shortcut. Every page works without this script.
+// Live regions, copy buttons, suggestions, labels of table cells and the search shortcut. Every page works without this script.
 const every = 3000;
 const toggle = document.getElementById('live');
 const status = document.getElementById('live-status');
@@ -77,6 +77,21 @@ document.addEventListener('submit', async (event) => {
   } finally {
     button.disabled = false;
   }
+});
+
+// An input with data-suggest takes the choices for its text from that page, because no page can hold a whole directory.
+async function suggest(input) {
+  const text = input.value;
+  const response = await fetch(`${input.dataset.suggest}&${new URLSearchParams({ [input.name]: text })}`);
+  const choices = new DOMParser().parseFromString(await response.text(), 'text/html').getElementById(input.list.id);
+  if (choices && input.value === text && !choices.isEqualNode(input.list)) input.list.replaceChildren(...choices.children);
+}
+
+let suggesting;
+document.addEventListener('input', ({ target }) => {
+  if (!target.dataset.suggest) return;
+  clearTimeout(suggesting);
+  suggesting = setTimeout(() => suggest(target).catch(() => {}), 250); // after a failure, a name can still be typed in full
 });
 
 document.addEventListener('keydown', (event) => {

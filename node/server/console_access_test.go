@@ -1,0 +1,155 @@
+package server
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// submitForm sends the hidden fields of the first form on a page that contains text.
+func (o operator) submitForm(from page, text string) page {
+	o.t.Helper()
+	for _, form := range regexp.MustCompile(`(?s)<form method="post".*?</form>`).FindAllString(from.text, -1) {
+		if !strings.Contains(form, text) {
+			continue
+		}
+		values := url.Values{}
+		for _, input := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(form, -1) {
+			values.Set(input[1], html.UnescapeString(input[2]))
+		}
+		return o.post(regexp.MustCompile(`action="` + adminconsole.Path + `([^"]+)`).FindStringSubmatch(form)[1], values.Encode())
+	}
+	o.t.Fatalf("%s has no form with %q: %s", from.Request.URL, text, from.text)
+	return page{}
+}
+
+// applyProposal confirms a preview, which must warn of pipelines.
+func (o operator) applyProposal(preview page) page {
+	o.t.Helper()
+	o.shows(preview, http.StatusOK, "pipeline")
+	return o.submitForm(preview, `name="previewed"`)
+}
+
+// newWiki returns an owner at the console of a node with the upstream wiki, which no user may use. ann and bob are in the group <eng>.
+func newWiki(t *testing.T) (*fixture, *people, operator) {
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	p.apply("IdentityProvider", "identityproviders/corp", p.providerSpec(`,"claims":{"groups":"groups"}`))
+	p.apply("Upstream", "upstreams/wiki", `{"url":"`+scripted(t, onlyModernEra, finished).URL+`"}`)
+	f.apply(&raftfsm.DeletePolicy{Name: "users"})
+	for _, name := range []string{"ann", "bob"} {
+		now := time.Now().UnixMilli()
+		f.apply(&raftfsm.PutUser{Time: now, User: raftfsm.User{
+			ID: "corp#" + name, IdP: "corp", Subject: name, Email: name + "@corp.example", EmailVerified: name == "ann",
+			Groups: []string{"<eng>"}, GroupsTime: now, LoginTime: now,
+		}})
+	}
+	o := p.operator(f)
+	o.post("signin", "token="+f.owner)
+	return f, p, o
+}
+
+func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	token := p.token("corp#ann").Token
+	mayCall := func() bool {
+		_, body := f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+token))
+		return strings.Contains(body, `"done"`)
+	}
+	const give = "name=wiki&kind=group&group=<eng>&tools=all"
+	preview := o.post("upstreams/give", give+"&until=2200-01-31")
+	hold(t, "no access before the preview is confirmed", !mayCall())
+	shown := o.applyProposal(preview)
+	o.shows(shown, http.StatusOK, "&lt;eng&gt;</bdi></a>, 2 people")
+	o.shows(shown, http.StatusOK, ">2200-01-31<")
+	hold(t, "access for a member, but no row", mayCall() && !strings.Contains(shown.text, "corp#ann"))
+	o.shows(o.open(o.base+"upstreams/grantees?name=wiki"), http.StatusOK, "corp#ann")
+
+	extended := o.applyProposal(o.post("upstreams/give", give))
+	hold(t, "the end date to be replaced", !strings.Contains(extended.text, "2200-01-31"), extended.text)
+	o.shows(o.submitForm(shown, "Take away"), http.StatusConflict, "changed meanwhile")
+	o.shows(o.applyProposal(o.submitForm(extended, "Take away")), http.StatusOK, "is taken away")
+	hold(t, "no access after the rule is taken away", !mayCall())
+
+	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>","corp#ops"],"tools":["wiki/*"]}]}`)
+	shown = o.applyProposal(o.submitForm(o.open(o.base+"upstreams/show?name=wiki"), "corp#ops"))
+	hold(t, "only the other group to keep a shared rule", mayCall() && !strings.Contains(shown.text, "<bdi>ops"), shown.text)
+	preview = o.submitForm(shown, "Take away")
+	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/*"]},{"agents":["A"],"tools":["crm/*"]}]}`)
+	o.shows(o.applyProposal(preview), http.StatusPreconditionFailed, "changed meanwhile")
+
+	var many strings.Builder
+	for i := range 70 {
+		fmt.Fprintf(&many, "&tool=t%02d", i)
+	}
+	for _, c := range []struct {
+		form   string
+		status int
+		says   string
+	}{
+		{"kind=group&group=new&tools=all", http.StatusOK, "No member of this group is known yet"},
+		{"kind=user&user=ann@corp.example&pattern=wiki/get_*&others=on", http.StatusOK, "(corp#ann) may use the tools get_*; all prompts"},
+		{"kind=agent&agent=A" + many.String(), http.StatusOK, "wiki/t69"},
+		{"kind=user&user=bob@corp.example&tools=all", http.StatusConflict, "has not verified"},
+		{"kind=agent&agent=Typo&tools=all", http.StatusNotFound, `value="Typo"`},
+		{"kind=group&agent=A&tools=all", http.StatusUnprocessableEntity, "Choose the group"},
+		{"kind=agent&agent=A&tools=chosen", http.StatusUnprocessableEntity, "at least one tool"},
+		{"kind=agent&agent=A&tool=*", http.StatusUnprocessableEntity, "would also match other tools"},
+		{"kind=agent&agent=A&tools=all&until=2020-01-01", http.StatusUnprocessableEntity, "today or later"},
+	} {
+		o.shows(o.post("upstreams/give", "name=wiki&"+c.form), c.status, c.says)
+	}
+}
+
+func TestConsoleLetsATeamGiveAccessToItsCallers(t *testing.T) {
+	t.Parallel()
+	f, p, owner := newWiki(t)
+	p.apply("Team", "teams/docs", `{"owns":["docs-*","upstream/wiki"],"callers":["group/corp#*"]}`)
+	p.apply("Policy", "policies/central", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)
+	o := p.operator(f)
+	o.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=docs").text))
+	o.shows(o.open(o.base+"upstreams/give?name=wiki"), http.StatusOK, "&lt;eng&gt;, 2 people")
+	o.shows(o.post("upstreams/give", "name=wiki&kind=agent&agent=A&tools=all"), http.StatusForbidden, "not in spec.callers")
+	o.shows(o.post("upstreams/give", "name=crm&kind=group&group=<eng>&tools=all"), http.StatusForbidden, "not in spec.owns")
+	o.shows(o.post("upstreams/give", "name=wiki&kind=user&user=ann@corp.example&tools=all"), http.StatusForbidden, "cannot look up")
+	shown := o.applyProposal(o.post("upstreams/give", "name=wiki&kind=group&group=<eng>&tools=all&until=2200-01-31"))
+	o.shows(shown, http.StatusOK, "by policy docs-wiki-eng-")
+	shown = o.applyProposal(o.submitForm(shown, "Take away"))
+	o.shows(shown, http.StatusOK, "corp#ann")
+	hold(t, "neither a button nor an address for the central rule", !regexp.MustCompile(`Take away|ann@`).MatchString(shown.text), shown.text)
+}
+
+func TestConsoleReplacesAStaticKey(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	server := scripted(t, onlyModernEra, finished)
+	p.apply("Upstream", "upstreams/keyed", `{"url":"`+server.URL+`?tenant=kept-in-url","credential":{"grant":"static",
+		"header":{"name":"X-Key","value":"the-first-key"},"query":[{"name":"app","value":"the-first-app"}]}}`)
+	replace := func(form, want string) {
+		t.Helper()
+		preview := o.post("upstreams/key", "name=keyed&"+form)
+		shown := o.applyProposal(preview)
+		o.shows(shown, http.StatusOK, "The key is saved")
+		hold(t, "no key in a page", !regexp.MustCompile(`the-\w+-(key|app)`).MatchString(preview.text+shown.text))
+		f.serves(f.protocols()["HTTP/2.0"], "keyed")
+		calls := server.got("tools/call")
+		last := calls[len(calls)-1]
+		if got := last.Header.Get("X-Key") + " " + last.URL.Query().Encode(); got != want {
+			t.Errorf("the upstream got %q, want %q", got, want)
+		}
+	}
+	o.shows(o.post("upstreams/key", "name=keyed"), http.StatusUnprocessableEntity, "Enter the new key")
+	replace("header=the-second-key", "the-second-key app=the-first-app&tenant=kept-in-url")
+	o.shows(o.post("revoke", "kind=credential&id=keyed:gateway"), http.StatusOK, "Revoked credential")
+	o.shows(o.open(o.base+"upstreams/show?name=keyed"), http.StatusOK, "Replace key")
+	replace("header=the-third-key&query/app=the-third-app", "the-third-key app=the-third-app&tenant=kept-in-url")
+}

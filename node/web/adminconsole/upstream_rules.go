@@ -1,0 +1,223 @@
+package adminconsole
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// ruleTable is one page of the rules that concern an upstream.
+type ruleTable struct {
+	Rows  []ruleRow
+	Notes []string
+	Total int
+	Pager pager
+}
+
+type ruleRow struct {
+	*permissions.AccessRule
+	Who holder
+	// Members are the first groups and agents of a role, and a count of the others.
+	Members []holder
+}
+
+// holder is a principal as the page shows it. Link is empty if there is no page that the reader could open.
+type holder struct{ Name, Size, Detail, Link string }
+
+func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
+	rules, err := q.api.AccessRules(q.ctx, upstream)
+	if err != nil {
+		return t, err
+	}
+	t.Notes, t.Total = rules.Notes, len(rules.Items)
+	first, _ := strconv.Atoi(q.Value("rules"))
+	if first < 0 || first >= t.Total {
+		first = 0
+	}
+	end := min(first+pageSize, t.Total)
+	if first > 0 {
+		t.Pager.First = q.With("rules", "")
+	}
+	if end < t.Total {
+		t.Pager.Next = q.With("rules", strconv.Itoa(end))
+	}
+	groups, err := q.groupsByRuleName(rules)
+	if err != nil {
+		return t, err
+	}
+	for _, r := range rules.Items[first:end] {
+		row := ruleRow{AccessRule: r, Who: holder{Name: r.Holder}}
+		switch kind, name := r.Principal(); kind {
+		case "group":
+			row.Who = q.groupHolder(name, groups[name])
+		case "agent":
+			row.Who = agentHolder(name, upstream)
+		case "user":
+			row.Who = holder{Name: name, Detail: "person"}
+			if r.UserName != "" {
+				row.Who = holder{Name: r.UserName, Detail: "person " + name, Link: granteeLink(permissions.Grantee{User: name}, upstream)}
+			}
+		case "role":
+			row.Who, row.Members = holder{Name: name, Detail: "role"}, q.roleMembers(rules.Roles[name], groups, upstream)
+		}
+		t.Rows = append(t.Rows, row)
+	}
+	return t, nil
+}
+
+// groupsByRuleName reads the groups only if the rules may name any, because counting claimed groups reads every user.
+func (q *request) groupsByRuleName(rules permissions.AccessRules) (map[string]*api.Group, error) {
+	mayNameGroup := func(r *permissions.AccessRule) bool {
+		kind, name := r.Principal()
+		return kind == "group" || kind == "role" && len(rules.Roles[name].Groups) > 0
+	}
+	if !slices.ContainsFunc(rules.Items, mayNameGroup) {
+		return nil, nil
+	}
+	list, err := q.api.GroupPage(q.ctx, client.Page{})
+	groups := map[string]*api.Group{}
+	for _, g := range list.Items {
+		for _, name := range g.Names {
+			groups[name] = g
+		}
+	}
+	return groups, err
+}
+
+// groupHolder describes the group that a rule calls id. g is nil if the gateway does not know the group, or the reader may not.
+func (q *request) groupHolder(id string, g *api.Group) holder {
+	if g == nil {
+		_, name, _ := strings.Cut(id, "#")
+		return holder{Name: cmp.Or(name, id), Size: "members not known", Detail: "group " + id}
+	}
+	h := holder{Name: g.Name, Size: headcount(g.Members), Detail: "group " + id, Link: q.Offered("groups/show", "id", g.ID)}
+	if g.Source == api.GroupsFromClaim {
+		h.Detail += ", counted at sign-in"
+	}
+	return h
+}
+
+func agentHolder(name, upstream string) holder {
+	return holder{Name: name, Detail: "agent", Link: granteeLink(permissions.Grantee{Agent: name}, upstream)}
+}
+
+func (q *request) roleMembers(role permissions.RoleMembers, groups map[string]*api.Group, upstream string) (members []holder) {
+	const most = 6
+	for _, id := range role.Groups {
+		members = append(members, q.groupHolder(id, groups[id]))
+	}
+	for _, name := range role.Agents {
+		members = append(members, agentHolder(name, upstream))
+	}
+	if len(members) > most {
+		members = append(members[:most], holder{Name: fmt.Sprintf("and %d more", len(members)-most)})
+	}
+	if role.Users > 0 {
+		members = append(members, holder{Name: headcount(role.Users) + " by name"})
+	}
+	if len(members) == 0 {
+		return []holder{{Name: "no members"}}
+	}
+	return members
+}
+
+func headcount(n int) string {
+	if n == 1 {
+		return "1 person"
+	}
+	return number(uint64(n)) + " people"
+}
+
+// describeItems returns a phrase such as "all tools; the prompt summary". The names lack their upstream.
+func describeItems(tools, prompts, resources []string) string {
+	const most = 12
+	var parts []string
+	add := func(kind string, names []string) {
+		switch {
+		case len(names) == 0:
+		case slices.Contains(names, "*"):
+			parts = append(parts, "all "+kind+"s")
+		case len(names) == 1 && !strings.Contains(names[0], "*"):
+			parts = append(parts, "the "+kind+" "+names[0])
+		case len(names) > most:
+			parts = append(parts, fmt.Sprintf("the %ss %s and %d more", kind, strings.Join(names[:most], ", "), len(names)-most))
+		default:
+			parts = append(parts, "the "+kind+"s "+strings.Join(names, ", "))
+		}
+	}
+	add("tool", tools)
+	add("prompt", prompts)
+	add("resource", resources)
+	return strings.Join(parts, "; ")
+}
+
+// Items describes what an allow rule permits.
+func (r ruleRow) Items() string { return describeItems(r.Tools, r.Prompts, r.Resources) }
+
+// Terms lists the conditions of the rule. The policy's own page has their values.
+func (r ruleRow) Terms() (terms []string) {
+	names := func(arguments map[string]manifest.Argument) string {
+		return strings.Join(slices.Sorted(maps.Keys(arguments)), ", ")
+	}
+	if len(r.Arguments) > 0 {
+		terms = append(terms, "Restricted arguments: "+names(r.Arguments))
+	}
+	if len(r.Exempt) > 0 {
+		terms = append(terms, "Needs "+r.Needs+", depending on "+names(r.Exempt))
+	} else if r.Needs != "" {
+		terms = append(terms, "Needs "+r.Needs)
+	}
+	return terms
+}
+
+// Until returns the last day of a rule that ends at midnight, which is how its author gave it, and otherwise the time of its end.
+func (r ruleRow) Until() string {
+	if r.End.Truncate(24 * time.Hour).Equal(r.End) {
+		return r.End.UTC().AddDate(0, 0, -1).Format(time.DateOnly)
+	}
+	return moment(r.End)
+}
+
+// granteesPage shows the result of an upstream's rules for each agent and user.
+func granteesPage(q *request) error {
+	d, name := data{}, q.Value("name")
+	addAccess(q, d, client.AccessQuery{Upstream: name})
+	return q.render("grantees", "Who may use "+name, d)
+}
+
+// takeAway removes one row of the table from its policy, and the policy if nothing else is in it.
+func takeAway(q *request) error {
+	upstream, who, name := q.Value("name"), q.r.Form.Get("id"), q.Value("policy")
+	stored, etag, err := q.api.Get(q.ctx, manifest.KindPolicy, name)
+	if err != nil {
+		return err
+	}
+	document := stored.(*manifest.Policy)
+	manifest.DropTranslation(document)
+	left, ok := permissions.WithoutRule(document.Spec.Allow, q.Value("rule"), who, upstream)
+	if !ok {
+		return refuse(http.StatusConflict, "Policy "+name+" was changed meanwhile, so nothing was taken away. Look at the rules again.")
+	}
+	p := proposal{
+		Resource: document, ETag: etag, Title: "Take away access to " + upstream, IsDeletion: len(left) == 0,
+		Summary: fmt.Sprintf("This rule of policy %s will no longer apply to %s at %s. Access through other rules stays.", name, who, upstream),
+		Next:    link("upstreams/show", "name", upstream), Notice: "The rule for " + who + " is taken away. You can undo this under History.",
+	}
+	if q.Value("needs") != "" {
+		p.Summary += " Calls that those permit will no longer wait for this rule's approval."
+	}
+	if !p.IsDeletion {
+		document.Spec.Allow = left
+	}
+	return q.propose(p)
+}
