@@ -26,7 +26,7 @@ func (n *Node) checkPorts(context.Context) error {
 		{"gossip-listen", n.cfg.GossipListen, "gossip", both},
 		{"acme-http-listen", n.cfg.ACME.HTTPListen, "HTTP-01 challenges", tcp},
 		{"metrics-listen", n.cfg.MetricsListen, "metrics", tcp},
-		{"ops-listen", n.cfg.OpsListen, "metrics and profiles; may be empty", tcp},
+		{"ops-listen", n.cfg.OpsListen, "metrics and profiles", tcp},
 	} {
 		if l.address == "" || strings.HasSuffix(l.address, ":0") {
 			continue
@@ -53,7 +53,7 @@ func (n *Node) checkPorts(context.Context) error {
 			"address", n.cfg.GossipListen)
 		return nil
 	}
-	return fmt.Errorf("%w: free each of these, or give its flag a port of its own:\n  %s", syscall.EADDRINUSE, strings.Join(clashes, "\n  "))
+	return fmt.Errorf("%w: %s: free each address, or give its flag another port", syscall.EADDRINUSE, strings.Join(clashes, ", "))
 }
 
 func bindSocket(network, address string) (io.Closer, error) {
