@@ -230,3 +230,15 @@ func TestConsoleAsksBeforeADocumentRemovesSettings(t *testing.T) {
 	o.shows(asked, http.StatusOK, `name="accepted" value="podVoters, protectedUsers"`)
 	o.shows(o.post(path, form("")+"&accepted=podVoters,+protectedUsers"), http.StatusOK, changed)
 }
+
+func TestConsolePreviewSaysWhatAPipelineWouldUndo(t *testing.T) {
+	t.Parallel()
+	e := newEditedAccount(t)
+	o := e.operator(e.node)
+	o.post("signin", "token="+url.QueryEscape(e.node.owner))
+	o.shows(o.post("agents", "name=Billing&preview=yes"), http.StatusOK, "its next run can delete it")
+	o.post("agents", "name=Billing")
+	edited := o.post("agents/roles", "name=Billing&roles=finance&preview=yes")
+	o.shows(edited, http.StatusOK, "its next run undoes this")
+	o.shows(edited, http.StatusOK, "Last changed by")
+}

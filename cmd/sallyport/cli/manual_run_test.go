@@ -104,7 +104,6 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 		"127.0.0.1:8443", a.Public, "https://gateway.example", a.URL(), "https://login.example", login.URL,
 		"http://127.0.0.1:3000", sample.URL, "https://ledger.example", sample.URL, "https://crm.example", upstream,
 		"https://calendar.example", upstream, "https://chat.example", "http://"+w.service,
-		"https://mcp.gateway.example", w.machines["b"].URL(),
 	)...)
 	return w
 }
@@ -214,8 +213,7 @@ func (w *walkthrough) withSettings(at, fields string) string {
 	if err := cmp.Or(err, json.Unmarshal(stored, &cluster)); err != nil {
 		w.t.Fatalf("%s: read the cluster's settings: %v", at, err)
 	}
-	const head = "apiVersion: sallyport/v1\nkind: Cluster\nmetadata: {name: default}\nspec:\n  "
-	documents, err := manifest.ParseYAML("block", []byte(head+strings.ReplaceAll(fields, "\n", "\n  ")))
+	documents, err := manifest.ParseYAML("block", []byte(clusterDocument(fields)))
 	if err != nil {
 		w.t.Fatalf("%s: the settings are invalid: %v", at, err)
 	}

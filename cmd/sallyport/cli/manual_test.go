@@ -96,6 +96,10 @@ func TestManualMistakesAreFound(t *testing.T) {
 	}
 }
 
+func clusterDocument(fields string) string {
+	return "apiVersion: sallyport/v1\nkind: Cluster\nmetadata: {name: default}\nspec:\n  " + strings.ReplaceAll(fields, "\n", "\n  ")
+}
+
 func TestManualResourcesAreValid(t *testing.T) {
 	const upstream = "apiVersion: sallyport/v1\nkind: Upstream\nmetadata: {name: a}\nspec:\n  url: https://a.example/mcp\n  "
 	for _, page := range manualPages(t) {
@@ -103,6 +107,9 @@ func TestManualResourcesAreValid(t *testing.T) {
 			text := block.Code
 			if strings.HasPrefix(text, "credential:") {
 				text = upstream + strings.ReplaceAll(text, "\n", "\n  ")
+			}
+			if strings.HasPrefix(text, "publicURL:") || strings.HasPrefix(text, "secretPaths:") {
+				text = clusterDocument(text)
 			}
 			if !strings.HasPrefix(text, "apiVersion: sallyport/") {
 				continue
