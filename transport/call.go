@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -84,8 +83,8 @@ func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Resp
 	}
 	r.Header = call.Header // each attempt has its own copy
 	pool := cmp.Or(t.withoutHTTP2.Load(), t.netHTTP)
-	resp, err := pool.send(r, func(attempt *http.Request, conn net.Conn) error {
-		a, err := call.authorize(tcpRoundTrip(conn) >= t.limits.DistantRoundTrip)
+	resp, err := pool.send(r, func(attempt *http.Request, conn *pooledConn) error {
+		a, err := call.authorize(conn.roundTripTime >= t.limits.DistantRoundTrip)
 		if err != nil {
 			return err
 		}

@@ -30,8 +30,10 @@ type batchingListener struct {
 
 // newBatchingListener returns a listener whose connections stop waiting for their last batches when aborted ends.
 func newBatchingListener(aborted context.Context, l net.Listener) batchingListener {
-	return batchingListener{Listener: l, aborted: aborted, buffers: &sync.Pool{New: func() any { return new(bytes.Buffer) }}}
+	return batchingListener{Listener: l, aborted: aborted, buffers: newBatchPool()}
 }
+
+func newBatchPool() *sync.Pool { return &sync.Pool{New: func() any { return new(bytes.Buffer) }} }
 
 // Accept implements net.Listener.
 func (l batchingListener) Accept() (net.Conn, error) {

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
@@ -62,15 +63,16 @@ const (
 // Unlike http.Transport, it avoids idle connections that the server may be closing, and does not repeat a request with a body that the
 // server may have processed. A request can allow repeats with an Idempotency-Key header whose value is nil.
 type UpstreamTransport struct {
-	pool   *http.Transport
-	dialer net.Dialer
-	now    func() time.Time
+	pool    *http.Transport
+	dialer  net.Dialer
+	batches *sync.Pool
+	now     func() time.Time
 }
 
 // NewUpstreamTransport returns an empty pool.
 func NewUpstreamTransport(limits UpstreamLimits) *UpstreamTransport {
 	limits.setDefaults()
-	t := &UpstreamTransport{dialer: net.Dialer{Timeout: limits.DialTimeout}, now: limits.now}
+	t := &UpstreamTransport{dialer: net.Dialer{Timeout: limits.DialTimeout}, batches: newBatchPool(), now: limits.now}
 	t.pool = &http.Transport{
 		Proxy:                  ProxyOf,
 		OnProxyConnectResponse: CheckProxyResponse,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptrace"
 	"strings"
@@ -25,7 +24,7 @@ func (t *UpstreamTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func hasBody(r *http.Request) bool { return r.Body != nil && r.Body != http.NoBody }
 
 // prepareFunc completes a request once it has a connection. If it returns an error, nothing is sent.
-type prepareFunc func(*http.Request, net.Conn) error
+type prepareFunc func(*http.Request, *pooledConn) error
 
 // send makes attempts until the server may have processed one. prepare may be nil.
 func (t *UpstreamTransport) send(r *http.Request, prepare prepareFunc) (*http.Response, error) {
@@ -110,9 +109,14 @@ func isMarkedRepeatable(r *http.Request) bool {
 // gotConn runs just before net/http writes. To keep it from writing over HTTP/2, it is enough to cancel the context. Over HTTP/1.1 it is
 // not, so the connection is closed.
 func (a *upstreamAttempt) gotConn(got httptrace.GotConnInfo) {
-	a.conn = http1ConnOf(got.Conn)
+	conn, isHTTP2 := pooledConnOf(got.Conn)
+	a.conn = conn
+	if isHTTP2 {
+		a.conn = nil
+		conn.isEnabled.Store(true)
+	}
 	a.isReused = a.conn != nil && got.Reused
-	a.withheld = a.admit(got.Conn)
+	a.withheld = a.admit(conn)
 	if a.withheld == nil {
 		return
 	}
@@ -123,7 +127,7 @@ func (a *upstreamAttempt) gotConn(got httptrace.GotConnInfo) {
 }
 
 // admit prepares the request for conn, unless the server may be closing conn.
-func (a *upstreamAttempt) admit(conn net.Conn) error {
+func (a *upstreamAttempt) admit(conn *pooledConn) error {
 	var idle idleTimer
 	if a.conn != nil {
 		idle = a.conn.takeIdleTimer(a.transport.now())

@@ -11,7 +11,7 @@ import (
 
 // pooledConn is a TCP connection in net/http's pool. It carries the idle timer from one request to the next.
 type pooledConn struct {
-	net.Conn
+	batchingConn  // enabled for HTTP/2, whose client writes a request's header, its body and each window update separately
 	roundTripTime time.Duration
 	idle          atomic.Pointer[idleTimer] // nil while a request uses the connection
 }
@@ -21,13 +21,13 @@ func (t *UpstreamTransport) dialPooled(ctx context.Context, network, address str
 	if err != nil {
 		return nil, err
 	}
-	c, now := &pooledConn{Conn: conn, roundTripTime: tcpRoundTrip(conn)}, t.now()
+	c := &pooledConn{
+		batchingConn: batchingConn{Conn: conn, buffers: t.batches, aborted: context.Background()}, roundTripTime: tcpRoundTrip(conn),
+	}
+	now := t.now()
 	c.idle.Store(&idleTimer{earliest: now, latest: now}) // net/http keeps a new connection whose request has found another
 	return c, nil
 }
-
-// NetConn returns the underlying connection, as that of tls.Conn does.
-func (c *pooledConn) NetConn() net.Conn { return c.Conn }
 
 // takeIdleTimer marks the connection as in use.
 func (c *pooledConn) takeIdleTimer(now time.Time) idleTimer {
@@ -37,16 +37,14 @@ func (c *pooledConn) takeIdleTimer(now time.Time) idleTimer {
 	return idleTimer{earliest: now, latest: now} // net/http passes a connection on just before the last read of a response returns
 }
 
-// http1ConnOf returns the connection below the TLS of the server and of a proxy, or nil if conn uses HTTP/2.
-func http1ConnOf(conn net.Conn) *pooledConn {
+// pooledConnOf returns the connection below the TLS of the server and of a proxy.
+func pooledConnOf(conn net.Conn) (_ *pooledConn, isHTTP2 bool) {
 	secured, ok := conn.(*tls.Conn)
-	if ok && secured.ConnectionState().NegotiatedProtocol == "h2" {
-		return nil
-	}
+	isHTTP2 = ok && secured.ConnectionState().NegotiatedProtocol == "h2"
 	for ; ok; secured, ok = conn.(*tls.Conn) {
 		conn = secured.NetConn()
 	}
-	return conn.(*pooledConn)
+	return conn.(*pooledConn), isHTTP2
 }
 
 // pooledBody is a response body. Its end gives the connection its idle timer, and Close cancels the request's context.
