@@ -42,14 +42,21 @@ func (w *Writer) writePartLocked(p []byte, compress, flush bool) (err error) {
 		err = w.gzip.Store(p)
 	}
 	if err == nil && flush && w.gzip != nil {
-		if err = w.gzip.Flush(); err == nil {
-			err = w.writeLocked(nil, true)
-		}
+		err = w.flushLocked()
 	}
 	if err == nil {
 		w.written += int64(len(p))
 	}
 	return err
+}
+
+func (w *Writer) flushLocked() error {
+	if w.gzip != nil {
+		if err := w.gzip.Flush(); err != nil {
+			return err
+		}
+	}
+	return w.writeLocked(nil, true)
 }
 
 // connection is a Writer, whose lock is held, as the destination of compressed bytes.

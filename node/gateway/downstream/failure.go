@@ -26,13 +26,16 @@ var contentProblem = []string{"application/problem+json"}
 func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.state == partial || w.state == complete {
+	if w.state == partial || w.state == replied || w.state == complete {
 		return
 	}
 	w.mayCompress = false
 	// Ignore write errors, since there is no other way to reach the client.
 	reply := func(httpStatus int, contentType []string, body []byte) {
 		_ = w.replyLocked(httpStatus, contentType, mcp.Event{Type: "message", Data: body})
+		if w.state == replied { // the node may be about to stop
+			_ = w.flushLocked()
+		}
 	}
 	if w.state == unwritten {
 		maps.Copy(w.http.Header(), e.Header)
@@ -53,7 +56,7 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 		reply(http.StatusOK, contentJSON, mcp.ErrorBody(req.Message.ID, mcp.CodeInternal, e.WithWarning(e.Message), nil))
 	case errors.Is(e, pipeline.ErrCancelled): // a cancelled request gets no response (MCP 2025-11-25, Cancellation)
 		w.openLocked()
-		_ = w.writeEventLocked([]byte(": cancelled\n\n"), false)
+		_ = w.sendEventLocked([]byte(": cancelled\n\n"))
 		w.state = complete
 	case w.state == streaming && !req.WantsResponse():
 		reply(0, nil, endOfSessionStream(e))

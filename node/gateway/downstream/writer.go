@@ -24,6 +24,9 @@ const (
 	// proxies close silent requests.
 	maxSilence        = 10 * time.Second
 	keepAliveInterval = 15 * time.Second
+	// maxEndWait is how long a reply in an event stream waits for the end of the response, with which it shares a write. The end is late
+	// only if the upstream keeps its own stream open.
+	maxEndWait = time.Millisecond
 	// writeTimeout is how long a client may take to read one write.
 	writeTimeout = 30 * time.Second
 	// Writes of up to bufferedSize bytes fit in the buffers of any connection. They cannot block, and so need no deadline.
@@ -47,6 +50,7 @@ const (
 	unwritten writerState = iota
 	streaming             // an event stream is open
 	partial               // part of a JSON body or of an event has been written
+	replied               // the last event is written, but not flushed
 	complete
 )
 
@@ -99,20 +103,23 @@ func (w *Writer) KeepAlive() {
 
 func (w *Writer) armLocked(after time.Duration) {
 	if w.keepAlive == nil {
-		w.keepAlive = task.AfterFunc(after, w.sendKeepAlive)
+		w.keepAlive = task.AfterFunc(after, w.endSilence)
 	} else {
 		w.keepAlive.Reset(after)
 	}
 }
 
-func (w *Writer) sendKeepAlive() {
+// endSilence sends what a waiting client needs: the header, a keep-alive or the rest of the reply.
+func (w *Writer) endSilence() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch w.state {
 	case unwritten:
 		w.openLocked()
 	case streaming:
-		_ = w.writeEventLocked([]byte(": keep-alive\n\n"), false) // if the client has gone, the request's context is cancelled anyway
+		_ = w.sendEventLocked([]byte(": keep-alive\n\n")) // if the client has gone, the request's context is cancelled anyway
+	case replied:
+		_ = w.flushLocked()
 	}
 }
 
@@ -176,7 +183,7 @@ func (w *Writer) Send(e mcp.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.openLocked()
-	return w.writeEventLocked(mcp.AppendEvent(nil, e), false)
+	return w.sendEventLocked(mcp.AppendEvent(nil, e))
 }
 
 // Reply implements pipeline.Sink.
@@ -200,7 +207,7 @@ func (w *Writer) replyLocked(httpStatus int, contentType []string, e mcp.Event) 
 		w.writeHeaderLocked(httpStatus, contentType)
 		err = w.writePartLocked(e.Data, true, false)
 	}
-	if w.state != partial {
+	if w.state != partial && w.state != replied {
 		w.state = complete
 	}
 	return err
@@ -212,11 +219,17 @@ func (w *Writer) replyAsEventLocked(e mcp.Event) error {
 		encoded.Grow(e.EncodedSize())
 	}
 	compress := w.mayCompress && len(e.Data) >= compression.MinSize
-	if err := w.writeEventLocked(mcp.AppendEvent(encoded.Bytes, e), compress); err != nil {
+	if err := w.writeEventLocked(mcp.AppendEvent(encoded.Bytes, e), compress, false); err != nil {
 		return err // keep the buffer out of the pool, because Go's HTTP/2 server may still be reading it after a failed write
 	}
 	encoded.Release()
+	w.awaitEndLocked()
 	return nil
+}
+
+func (w *Writer) awaitEndLocked() {
+	w.state = replied
+	w.armLocked(maxEndWait)
 }
 
 func (w *Writer) writeHeaderLocked(httpStatus int, contentType []string) {
@@ -248,10 +261,12 @@ func (w *Writer) BeginBody(httpStatus int, event *mcp.Event) bool {
 func (w *Writer) EndBody() (err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.isInEvent {
-		err = w.writePartLocked([]byte(mcp.EndOfEvent), true, true)
+	if !w.isInEvent {
+		w.state = complete
+		return nil
 	}
-	w.state = complete
+	err = w.writePartLocked([]byte(mcp.EndOfEvent), true, false)
+	w.awaitEndLocked()
 	return err
 }
 
@@ -286,9 +301,14 @@ func (w *Writer) AcceptNow() {
 	_ = http.NewResponseController(w.http).Flush()
 }
 
-func (w *Writer) writeEventLocked(event []byte, compress bool) error {
-	w.keepAlive.Stop()
+// sendEventLocked writes and flushes an event that is not the reply.
+func (w *Writer) sendEventLocked(event []byte) error {
 	defer w.armLocked(keepAliveInterval)
+	return w.writeEventLocked(event, false, true)
+}
+
+func (w *Writer) writeEventLocked(event []byte, compress, flush bool) error {
+	w.keepAlive.Stop()
 	w.isLarge = len(event) >= budget.Small
 	for len(event) > pipeline.BodyChunk {
 		if err := w.writePartLocked(event[:pipeline.BodyChunk], compress, false); err != nil || w.guarded != nil && w.guarded.Err() != nil {
@@ -297,7 +317,7 @@ func (w *Writer) writeEventLocked(event []byte, compress bool) error {
 		}
 		event = event[pipeline.BodyChunk:]
 	}
-	return w.writePartLocked(event, compress, true)
+	return w.writePartLocked(event, compress, flush)
 }
 
 // writeLocked writes p to the client, and breaks the write off after writeTimeout.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,6 +96,42 @@ func TestReplyEventIsRecycledOnlyAfterASuccessfulWrite(t *testing.T) {
 		}
 		if isErased := !bytes.Contains(client.kept, []byte("x")); isErased != (failure == nil) {
 			t.Errorf("after a write with error %v, the buffer was recycled: %t", failure, isErased)
+		}
+	}
+}
+
+// flushCounter is an http.ResponseWriter that counts its flushes.
+type flushCounter struct {
+	retaining
+	flushes atomic.Int32
+}
+
+func (f *flushCounter) Flush() { f.flushes.Add(1) }
+
+func TestReplyEventIsFlushedOnlyIfTheResponseStaysOpen(t *testing.T) {
+	for name, reply := range map[string]func(*Writer){
+		"whole": func(w *Writer) { _ = w.Reply(http.StatusOK, mcp.Event{Data: []byte("{}")}) },
+		"in parts": func(w *Writer) {
+			w.BeginBody(http.StatusOK, &mcp.Event{})
+			_ = w.WriteBody([]byte("{}"))
+			_ = w.EndBody()
+		},
+	} {
+		for openFor, want := range map[time.Duration]int32{0: 0, 2 * maxEndWait: 1} {
+			synctest.Test(t, func(t *testing.T) {
+				var client flushCounter
+				var w Writer
+				w.Init(&client, nil)
+				_ = w.Open()
+				client.flushes.Store(0)
+				reply(&w)
+				time.Sleep(openFor)
+				w.Close()
+				time.Sleep(time.Minute)
+				if got := client.flushes.Load(); got != want {
+					t.Errorf("%s, then open for %v: %d flushes, want %d", name, openFor, got, want)
+				}
+			})
 		}
 	}
 }
