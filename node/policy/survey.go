@@ -98,8 +98,8 @@ func (s *Survey) MayConcern(upstream string) bool {
 }
 
 // PermitsOn lists the enforced permits that may cover something on an upstream, for any principal.
-func (v Version) PermitsOn(upstream string) (permits []Clause) {
-	for _, p := range v.compiled.enforcedOn(upstream) {
+func (v Version) PermitsOn(upstream string, now time.Time) (permits []Clause) {
+	for _, p := range v.compiled.enforcedOn(upstream).withoutEnded(now) {
 		if !p.forbid {
 			permits = append(permits, p.clause("", p.tree))
 		}

@@ -61,3 +61,19 @@ func TestListsAreSharedUntilARuleEnds(t *testing.T) {
 		t.Errorf("the classes are %q, %q and %q, want only the last to differ", early, late, after)
 	}
 }
+
+func TestReviewsShowARuleWithItsEndAndOmitItAfterwards(t *testing.T) {
+	engine := engineWithRules(t, raftfsm.PolicyRule{Roles: []string{"finance"}, Tools: []string{"accounting/*"}, Until: "2030-01-01"})
+	version, _ := engine.Current()
+	r := finance(`{}`)
+	r.Time = time.Date(2030, 1, 1, 23, 0, 0, 0, time.UTC)
+	before := version.Survey(r).Outlook(r.Action, r.Upstream, r.Item)
+	if before.Verdict != Conditional || before.Clauses[0].Terms() != "until 2030-01-02T00:00:00Z" {
+		t.Errorf("before the end, the outlook is %+v, want the end as its condition", before)
+	}
+	r.Time = r.Time.Add(time.Hour)
+	after, permits := version.Survey(r).Outlook(r.Action, r.Upstream, r.Item), version.PermitsOn(r.Upstream, r.Time)
+	if after.Verdict != Denied || len(permits) > 0 {
+		t.Errorf("after the end, the outlook is %+v with the permits %v, want no access", after, permits)
+	}
+}

@@ -177,7 +177,7 @@ func (in Inspector) Upstreams(g Grantee) (names []string, groupsUnknown string) 
 // At returns who may use an upstream. Users are examined only if withUsers is set.
 func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page) (AccessReport, error) {
 	report := AccessReport{
-		Items: []*UpstreamAccess{}, Permits: in.Policies.PermitsOn(u.Name), Notes: slices.Concat(in.notes(), in.notesAt(u)),
+		Items: []*UpstreamAccess{}, Permits: in.Policies.PermitsOn(u.Name, in.Now), Notes: slices.Concat(in.notes(), in.notesAt(u)),
 	}
 	undecided := 0
 	for g := range in.grantees(true, withUsers) {
