@@ -50,6 +50,7 @@ refused if a subdirectory has documents that were not read.`,
 				note(c, "note: upstream/%s: %s", u.Metadata.Name, u.MaskingNote())
 			}
 		}
+		noteIssuerProblems(ctx, c, node, wanted, result)
 		return a.printChange(c, result, resultsOf(result), change.DryRun, change.Strict)
 	})
 	from.flags(c)
