@@ -21,6 +21,7 @@ func (q *request) Menu() []menuGroup {
 			{"Access", "access"},
 			{"Agents", "agents"},
 			{"Users", "users"},
+			{"Groups", "groups"},
 			{"Policies", "policies"},
 			{"Redactions", "resources/redactions"},
 			{"Checks", "resources/checks"},
