@@ -100,7 +100,7 @@ func saveProvider(q *request) error {
 			return err
 		}
 		if tested.Problem != "" {
-			summary = fmt.Sprintf("The issuer failed its test, so nobody could sign in now: %s.", tested.Problem)
+			q.Problem = fmt.Sprintf("The issuer failed its test, so nobody could sign in now: %s.", tested.Problem)
 		}
 	}
 	return q.propose(proposal{
