@@ -21,13 +21,19 @@ func TestApprovalInBrowser(t *testing.T) { runAgainstDemo(t, "approvals.mjs") }
 // TestEmployeeInBrowser goes from the gateway's address to a tool call through the entry of an install link, and to a request link.
 func TestEmployeeInBrowser(t *testing.T) { runAgainstDemo(t, "employee.mjs") }
 
-// runAgainstDemo starts the demo, waits for the end of its tour, and runs a script that drives Chromium.
-func runAgainstDemo(t *testing.T, file string) {
+func findChromium(t *testing.T) string {
 	t.Helper()
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {
 		t.Skipf("%v: install Chromium, or set CHROMIUM to the path of it or of Chrome", err)
 	}
+	return chromium
+}
+
+// runAgainstDemo starts the demo, waits for the end of its tour, and runs a script that drives Chromium.
+func runAgainstDemo(t *testing.T, file string) {
+	t.Helper()
+	chromium := findChromium(t)
 	program, err := filepath.Abs("../../bin/sallyport")
 	if err != nil {
 		t.Fatal(err)
@@ -40,9 +46,14 @@ func runAgainstDemo(t *testing.T, file string) {
 	if found == nil {
 		t.Fatal("the demo does not print its directory and the address of the console")
 	}
+	runBrowserScript(t, file, "CHROMIUM="+chromium, "PROGRAM="+program, "DEMO_DIR="+found[1], "GATEWAY="+found[2],
+		"NODE_EXTRA_CA_CERTS="+found[1]+"/node/ca.pem")
+}
+
+func runBrowserScript(t *testing.T, file string, env ...string) {
+	t.Helper()
 	script := command(t.Context(), t, "env", "node", "--test-reporter=spec", file)
-	script.Env = append(script.Env, "CHROMIUM="+chromium, "PROGRAM="+program, "DEMO_DIR="+found[1], "GATEWAY="+found[2])
-	script.Env = append(script.Env, "NODE_EXTRA_CA_CERTS="+found[1]+"/node/ca.pem")
+	script.Env = append(script.Env, env...)
 	printed, err := script.CombinedOutput()
 	t.Logf("%s", printed)
 	if err != nil {

@@ -36,6 +36,7 @@ type provided struct {
 	Documents bool                      `json:"documents"`
 	Lifetime  int                       `json:"lifetime,omitempty"` // seconds
 	Trusts    []string                  `json:"trusts,omitempty"`
+	Groups    map[string][]string       `json:"groups,omitempty"` // by subject
 	KnownAs   map[string]string         `json:"knownAs,omitempty"`
 }
 
