@@ -1,0 +1,58 @@
+package server
+
+import (
+	"fmt"
+	"html"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestConsoleListsGroupsAndManagesTheirMembers(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "dir", Issuer: p.crm.URL, GroupsClaim: "groups"}})
+	const name = "<i>R&D/ops"
+	for i := range 51 {
+		f.apply(&raftfsm.PutUser{User: raftfsm.User{
+			ID: fmt.Sprint("dir#", i), IdP: "dir", Subject: fmt.Sprint(i), Name: fmt.Sprint("<i>Person ", 99-i),
+			LoginTime: 1, GroupsTime: 1, Groups: []string{name},
+		}})
+	}
+	p.apply("Policy", "policies/ops", `{"allow":[{"groups":["dir#`+name+`"],"tools":["crm/*"]}]}`)
+	o := p.operator(f)
+	o.post("signin", "token="+f.owner)
+	group := "groups/show?id=" + url.QueryEscape("dir#"+name)
+	for path, says := range map[string]string{"groups": "policy/ops", group: "allows crm/*", "find?q=ops": html.EscapeString(name)} {
+		got := o.open(o.base + path)
+		o.shows(got, http.StatusOK, says)
+		hold(t, "the names in "+path+" to stay text", !strings.Contains(got.text, "<i>"), got.text)
+	}
+	for _, path := range []string{"users", group} {
+		first := o.open(o.base + path).text
+		next := nextPage.FindStringSubmatch(first)
+		if next == nil || strings.Contains(first, "Person 99") {
+			t.Fatalf("%s shows %s, want the last name on a second page", path, first)
+		}
+		o.shows(o.open(o.base+html.UnescapeString(next[1])), http.StatusOK, "Person 99")
+	}
+
+	const user = "kind=user&id=dir%230"
+	offers := func(button string) {
+		t.Helper()
+		o.shows(o.open(o.base+"users?search=dir%230"), http.StatusOK, ">"+button+"<")
+	}
+	offers("Suspend")
+	o.shows(o.post("revoke", user+"&suspend=true"), http.StatusOK, "Suspended")
+	offers("Admit")
+	o.shows(o.post("admit", user), http.StatusOK, "Admitted")
+	o.shows(o.post("users/erase", user), http.StatusUnprocessableEntity, "nothing was erased")
+	o.shows(o.open(o.base+"users/show?id=dir%230"), http.StatusOK, `name="block" value="true"`)
+	o.shows(o.post("users/erase", user+"&block=true"), http.StatusOK, "<h1>dir#0")
+	offers("Admit")
+	o.shows(o.open(o.base+group), http.StatusOK, "<dt>Members<dd>50")
+}
