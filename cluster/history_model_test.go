@@ -1,17 +1,15 @@
 package cluster
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/seedtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-var disasterSeeds = flag.Uint64("disasters", 4, "the number of seeds for TestOneHistoryThroughRandomDisasters")
 
 // disasters draws what happens to a cluster of three voters and an edge. After each step, an operator replaces the nodes that have stopped.
 type disasters struct {
@@ -26,7 +24,7 @@ type disasters struct {
 // After every step, all nodes that serve have the same state and refuse the revoked tokens. A node may stop only if the step dooms it.
 // rotatingProvider checks that no refresh token is sent twice.
 func TestOneHistoryThroughRandomDisasters(t *testing.T) {
-	for seed := range *disasterSeeds {
+	for seed := range seedtest.Seeds(t, 4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.form(3, 1)

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/internal/seedtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -115,7 +116,7 @@ func (s *sim) putPolicy(name string, size int) uint64 {
 
 // The model knows the size of every entry ever written. The state grows and shrinks, and the node restarts at random.
 func TestSnapshotsAndLogFollowTheModel(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range seedtest.Seeds(t, 3) {
 		simulate(t, func(t *testing.T, s *sim) {
 			const leastEntries, leastBytes = 24, 32 << 10
 			s.tamper = func(n *Node) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/sallyport-gateway/sallyport/internal/seedtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -237,7 +238,7 @@ func TestMembershipChangesUnderLoadLoseNoWrites(t *testing.T) {
 
 // TestLinearizableUnderPartitions cuts at random.
 func TestLinearizableUnderPartitions(t *testing.T) {
-	for seed := range uint64(2) {
+	for seed := range seedtest.Seeds(t, 2) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				voters, edges := s.form(3, 1)

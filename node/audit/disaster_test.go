@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/seedtest"
 )
 
 // machine runs a log through stops and power cuts, and models what the log must then contain.
@@ -236,7 +238,7 @@ func (m *machine) damageFiles() {
 }
 
 func TestPowerCutsVerifyAndOtherLossesAreReported(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range seedtest.Seeds(t, 100) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newMachine(t, seed)
