@@ -158,7 +158,7 @@ func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*matrixOutpu
 func (r accessRoutes) addUsage(ctx context.Context, q *permissions.MatrixQuery, period string) (notes []string) {
 	const unmarked = "No permit is marked as unused, because "
 	if q.OfUsers {
-		return []string{unmarked + "calls are not counted by user."}
+		return []string{unmarked + "the matrix compares only agents' permits with their calls."}
 	}
 	totals, err := ReadUsage(ctx, &r.api.Config, usage.Query{Period: period, By: "agent,upstream"})
 	if err != nil {

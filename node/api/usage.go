@@ -24,6 +24,8 @@ type Usage struct {
 	Omitted    int               `json:"omitted,omitempty" doc:"The number of groups beyond the limit."`
 	Missing    map[string]string `json:"missing,omitempty" doc:"The nodes whose figures are absent or too low, each with the reason."`
 	Incomplete bool              `json:"incomplete,omitempty" doc:"There were too many names, so groups and filtered figures may lack calls."`
+
+	GroupsUnknown uint64 `json:"groupsUnknown,omitempty" doc:"The calls that count for no group, because their users' groups are unknown."`
 }
 
 // UsageFigures counts calls.
@@ -37,11 +39,14 @@ type UsageFigures struct {
 	P95     manifest.Duration `json:"p95,omitzero"`
 }
 
-// UsageGroup counts the calls of one agent, upstream or tool, or of a combination.
+// UsageGroup counts the calls of one agent, upstream, tool, user or group of users, or of a combination.
 type UsageGroup struct {
 	Agent    string `json:"agent,omitempty"`
 	Upstream string `json:"upstream,omitempty"`
 	Tool     string `json:"tool,omitempty"`
+	User     string `json:"user,omitempty" doc:"IDP#SUB."`
+	UserName string `json:"userName,omitempty" doc:"The user's present name. Teams do not see it."`
+	Group    string `json:"group,omitempty" doc:"IDP#NAME. A call counts for each group that its user is in now."`
 	UsageFigures
 }
 
@@ -59,17 +64,28 @@ func registerUsage(routes huma.API, c *Config) {
 		Agent    string `query:"agent" maxLength:"63"`
 		Upstream string `query:"upstream" maxLength:"63"`
 		Tool     string `query:"tool" maxLength:"128" doc:"A tool's name at its upstream."`
-		By       string `query:"by" pattern:"^(agent|upstream|tool)(,(agent|upstream|tool))*$" doc:"Group by agent, upstream or tool, or a list."`
+		User     string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
+		Group    string `query:"group" maxLength:"1024" doc:"Only the calls of this group's present members, as IDP#NAME."`
+		By       string `query:"by" pattern:"^(agent|upstream|tool|user|group)(,(agent|upstream|tool|user|group))*$" doc:"What to group by."`
 		Limit    int    `query:"limit" minimum:"0" doc:"The maximum number of groups; 0 for all."`
 	}
 	type usageOutput struct{ Body Usage }
 	get := operation(authz{roles: everyone, stale: true, teams: true}, http.MethodGet, PathUsage, "getUsage",
 		"Calls, denials, failures and latency")
+	get.Description += " Users and groups need the role auditor; a team may see the users of its own agent or upstream." +
+		" With either, the figures cover only calls for users, and have neither tools nor latency."
 	huma.Register(routes, get, func(ctx context.Context, in *usageInput) (*usageOutput, error) {
-		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool}
-		u, err := ReadUsage(ctx, c, usage.Query{Period: in.Period, Filter: filter, By: in.By})
+		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
+		v, q := c.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
+		if err := resolveUsagePeople(ctx, v, &q); err != nil {
+			return nil, err
+		}
+		u, err := ReadUsage(ctx, c, q)
 		if in.Limit > 0 && len(u.Groups) > in.Limit {
 			u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
+		}
+		for i, g := range u.Groups {
+			u.Groups[i].UserName = userName(ctx, v, g.User)
 		}
 		return &usageOutput{u}, err
 	})
@@ -84,7 +100,7 @@ func ReadUsage(ctx context.Context, c *Config, q usage.Query) (Usage, error) {
 	}
 	u := Usage{
 		Since: m.Period.Start(q.Now), Step: manifest.Duration(m.Period.Step), Groups: []UsageGroup{},
-		Missing: m.Missing, Incomplete: m.Incomplete,
+		Missing: m.Missing, Incomplete: m.Incomplete, GroupsUnknown: m.GroupsUnknown,
 	}
 	var total usage.Figures
 	for _, f := range m.Series {
@@ -92,7 +108,9 @@ func ReadUsage(ctx context.Context, c *Config, q usage.Query) (Usage, error) {
 		u.Series = append(u.Series, usageFigures(&f))
 	}
 	for _, g := range m.Groups {
-		u.Groups = append(u.Groups, UsageGroup{g.Agent, g.Upstream, g.Tool, usageFigures(&g.Figures)})
+		u.Groups = append(u.Groups, UsageGroup{
+			Agent: g.Agent, Upstream: g.Upstream, Tool: g.Tool, User: g.User, Group: g.Group, UsageFigures: usageFigures(&g.Figures),
+		})
 	}
 	u.Total = usageFigures(&total)
 	return u, nil

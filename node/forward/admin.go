@@ -47,7 +47,7 @@ func NewAdmin(p *Peers, adminAPI http.Handler, listNodes http.HandlerFunc) *Admi
 	// These have no rate, because each request needs an admin token, and may be a revocation or a repair.
 	p.cluster.Handle(rpc.ForMembers("/v1/", api.MaxChangeBytes, rpc.Unlimited()), http.HandlerFunc(a.serveForwarded))
 	p.cluster.Handle(rpc.ForMembers("POST "+api.PathRestore, 2*backup.MaxBytes, rpc.Unlimited()), http.HandlerFunc(a.serveForwarded))
-	for _, path := range []string{api.PathAudit, api.PathUsage, api.PathMatrix, api.PathRevocationProgress} {
+	for _, path := range []string{api.PathAudit, api.PathUsage, api.PathMatrix, api.PathReach, api.PathRevocationProgress} {
 		p.cluster.Handle(rpc.ForMembers("GET "+path, 0, rpc.Unlimited()), http.HandlerFunc(a.serve))
 	}
 	return a
@@ -61,6 +61,7 @@ func (a *Admin) Route(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+api.PathAudit, a.untilStopping(a.serveAudit))
 	mux.HandleFunc("GET "+api.PathUsage, a.serveAudit)
 	mux.HandleFunc("GET "+api.PathMatrix, a.serveAudit)
+	mux.HandleFunc("GET "+api.PathReach, a.serveReach)
 	mux.HandleFunc("GET "+api.PathNodes, a.listNodes)
 }
 
@@ -298,6 +299,18 @@ func (a *Admin) serveAudit(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	WriteProblem(w, http.StatusServiceUnavailable, "no voter can be reached, and only voters read the cluster's audit logs: try again later")
+}
+
+// serveReach lets a voter list who can use what, because only voters may ask the nodes for users' last calls. Without a voter whose release
+// does that, an edge answers itself, and the list says which calls it lacks.
+func (a *Admin) serveReach(w http.ResponseWriter, r *http.Request) {
+	for _, m := range a.cluster.Members() {
+		if !a.IsVoter() && m.Voter && m.Healthy() && m.Record.Level >= raftfsm.RecoveryLevel {
+			a.Proxy(m.Record.ID, "the voter that was asked for the list did not respond: repeat the request").ServeHTTP(w, r)
+			return
+		}
+	}
+	a.serve(w, r)
 }
 
 // serveRevocationProgress forwards a query about a revocation to the voter that accepted it. It never forwards to an edge, because a

@@ -113,6 +113,10 @@ func TestConsoleWorksOnAnEdge(t *testing.T) {
 	f.reached("the edge's denial in the usage totals", func() bool {
 		return strings.Contains(o.open(o.base+"usage?period=30d&agent=B").text, ">crm/t</a>")
 	})
+	f.reached("a review with the last calls of all nodes", func() bool {
+		review := o.open(o.base + "review/export").text
+		return strings.Contains(review, "user,corp#alice") && !strings.Contains(review, "are missing")
+	})
 }
 
 func TestConsoleExportsUnusedUpstreamsToolsAndTokens(t *testing.T) {

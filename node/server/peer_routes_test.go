@@ -37,6 +37,7 @@ POST /revocations/heard            voters         1
 GET /log/snapshot                  members        0  0.1/s, burst 10
 GET /v1/access/matrix              members        0  unlimited
 GET /v1/audit                      members        0  unlimited
+GET /v1/reach                      members        0  unlimited
 GET /v1/revocations/{id}/progress  members        0  unlimited
 GET /v1/usage                      members        0  unlimited
 POST /acme/order                   members       16  1/s, burst 20

@@ -293,11 +293,19 @@ func missing(was, is any, at string, free []string) (lines []string) {
 	return lines
 }
 
-// loosened reports whether a member of a schema refuses nothing that it accepted: an upper limit was raised or dropped, or an integer may
-// now be any number.
+// loosened reports whether a member of a schema refuses nothing that it accepted: an upper limit was raised or dropped, an integer may
+// now be any number, or a pattern has further words as alternatives.
 func loosened(name string, was, is any) bool {
 	if name == "type" && was == "integer" && is == "number" || name == "format" && was == "int64" && is == "double" {
 		return true
+	}
+	if old, ok := was.(string); ok && name == "pattern" {
+		return old == regexp.MustCompile(`\|[a-z]+`).ReplaceAllStringFunc(fmt.Sprint(is), func(alternative string) string {
+			if strings.Contains(old, alternative) {
+				return alternative
+			}
+			return ""
+		})
 	}
 	before, isNumber := was.(float64)
 	now, _ := is.(float64)

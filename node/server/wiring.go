@@ -78,7 +78,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.events.Append = n.audit.AppendCommitted
 	records := clusterlog.New(n.audit, c, id, log)
 	denials := audit.NewDenials()
-	totals := usage.New(n.audit, log)
+	totals := usage.New(n.audit, api.UsageGroupsOf(c.Read), log)
 	longestStaleness := func() time.Duration { return c.Read().LongestStaleness(c.Freshness().Bound()) }
 	n.revoker = &revoker.Revoker{Cluster: c, Audit: n.audit, MaxStaleness: longestStaleness, Logger: log}
 	n.monitor = access.NewMonitor(c, c.Freshness())

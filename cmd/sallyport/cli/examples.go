@@ -266,6 +266,12 @@ sallyport schema > sallyport.schema.json`,
 		"suspend": `
 sallyport suspend user ada@corp.example --wait`,
 
+		"usage": `
+sallyport usage
+sallyport usage --by user --upstream accounting --period 30d
+sallyport usage --by group,upstream --limit 0 -o json
+sallyport usage --user ada@corp.example`,
+
 		"validate": `
 sallyport validate -f resources/
 # in a pull request: also verify the names of tools, and fail on warnings

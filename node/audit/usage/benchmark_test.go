@@ -24,7 +24,7 @@ func BenchmarkTenMillionRecords(b *testing.B) {
 	if dir == "" {
 		dir = b.TempDir()
 	}
-	totals := New(openLog(b, dir), slog.New(slog.DiscardHandler))
+	totals := New(openLog(b, dir), nil, slog.New(slog.DiscardHandler))
 	now := time.Now()
 	random := rand.New(rand.NewPCG(1, 1))
 	const (

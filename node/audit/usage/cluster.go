@@ -14,6 +14,8 @@ const (
 	pathUsage = "/audit/usage"
 	// collectTimeout limits how long a page waits for other nodes.
 	collectTimeout = 2 * time.Second
+	// peopleTimeout replaces it for figures by user or group, for which a node may have to read 100,000 users.
+	peopleTimeout = 5 * time.Second
 )
 
 // Merged holds the figures of the whole cluster.
@@ -64,7 +66,11 @@ func collect(
 	if err != nil {
 		return Merged{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, collectTimeout)
+	timeout := collectTimeout
+	if q.isBy("user") || q.UsesGroups() {
+		timeout = peopleTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reports := make([]Report, len(members))
 	var asking task.WaitGroup
@@ -77,13 +83,20 @@ func collect(
 			r, err := ask(ctx, m.Record.ID, q)
 			if err != nil {
 				r = Report{Problem: "the node did not answer: " + err.Error()}
+			} else if q.UsesPeople() && !r.HasPeople {
+				r = Report{Problem: "the node does not count calls by user until it is upgraded"}
 			}
 			reports[i] = r
 		})
 	}
 	asking.Wait()
 	all, groups := Merged{Report{Series: make([]Figures, p.Intervals)}, p, map[string]string{}}, groupSet{}
+	all.LastCalls = map[string]int64{}
 	for i, r := range reports {
+		all.GroupsUnknown += r.GroupsUnknown
+		for id, last := range r.LastCalls {
+			all.LastCalls[id] = max(all.LastCalls[id], last)
+		}
 		all.Incomplete = all.Incomplete || r.Incomplete
 		if r.Problem != "" {
 			all.Missing[members[i].Record.ID] = r.Problem

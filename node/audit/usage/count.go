@@ -1,6 +1,7 @@
 package usage
 
 import (
+	"iter"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -10,15 +11,16 @@ import (
 
 // Period is a span of time that ends with the current interval. Intervals begin at multiples of Step, in UTC.
 type Period struct {
-	Name      string
-	Step      time.Duration
-	Intervals int
-	maxKeys   int // the number of combinations of agent, upstream and tool that an interval counts apart
+	Name         string
+	Step         time.Duration
+	Intervals    int
+	maxKeys      int // the number of combinations of agent, upstream and tool that an interval counts apart
+	maxUserCells int // the number of userCells in an interval
 }
 
 // Periods returns the periods for which totals are kept, the shortest first.
 func Periods() [3]Period {
-	return [3]Period{{"1h", time.Minute, 60, 500}, {"24h", time.Hour, 24, 2000}, {"30d", 24 * time.Hour, 30, 6000}}
+	return [3]Period{{"1h", time.Minute, 60, 500, 4000}, {"24h", time.Hour, 24, 2000, 16_000}, {"30d", 24 * time.Hour, 30, 6000, 50_000}}
 }
 
 // number returns the number of the interval that contains t, counted from the Unix epoch.
@@ -46,8 +48,9 @@ type state struct {
 	Position audit.Position `cbor:"position"` // all records before it are counted
 	// Rings holds the intervals of each period, at their number modulo the length. One more than the period has is for a clock that is ahead.
 	Rings [3][]interval `cbor:"rings"`
-	// Open has the hashed ids of allowed calls that have no outcome yet, so that a call that the gateway repeats counts once.
-	Open map[uint64]bool `cbor:"open"`
+	Open  openCalls     `cbor:"open"`
+	// People is absent from a file that a release up to 0.4.0 has written.
+	People *people `cbor:"people"`
 	// Gap says which part of the log could not be read, and GapTime when that was noticed.
 	Gap     string `cbor:"gap"`
 	GapTime int64  `cbor:"gapTime"`
@@ -55,58 +58,91 @@ type state struct {
 	key []byte // a buffer for lookups
 }
 
+// openCalls has the hashed ids of allowed calls that have no outcome yet, so that a call that the gateway repeats counts once.
+type openCalls map[uint64]bool
+
 type interval struct {
 	Number  int64               `cbor:"number"`
 	Cells   map[string]*Figures `cbor:"cells"`
 	ByAgent map[string]int      `cbor:"byAgent"` // the number of keys of each agent
+	Users   userTally           `cbor:"users"`
 }
 
 func newState(from audit.Position) *state {
-	s := &state{Position: from, Open: map[uint64]bool{}}
+	s := &state{Position: from, Open: openCalls{}, People: newPeople()}
 	for i, p := range Periods() {
 		s.Rings[i] = make([]interval, p.Intervals+1)
 	}
 	return s
 }
 
-// count adds one record. Calls count when they are decided, and failures and durations when they end, like the records that
-// audit.OnlyCalls and audit.OnlyFailures select.
-func (s *state) count(e *entry, now time.Time) {
-	var add Figures
+// figuresOf returns what a record counts for, and whether it ends a call. Calls count when they are decided, and failures and durations
+// when they end, like the records that audit.OnlyCalls and audit.OnlyFailures select.
+func (open openCalls) figuresOf(e *entry) (add Figures, ended bool) {
 	isUse, isCall := string(e.kind) == string(audit.KindUse), audit.IsCall(string(e.method))
-	ended := isCall && string(e.kind) == string(audit.KindOutcome)
+	ended = isCall && string(e.kind) == string(audit.KindOutcome)
 	switch {
 	case isUse && string(e.decision) == audit.Denied:
 		add.Denied = audit.CountDenials(e.reason)
 	case isUse && string(e.decision) == audit.Asked:
 		add.Asked = 1
-	case isUse && isCall && !s.Open[xxhash.Sum64(e.id)]:
-		if len(s.Open) >= maxOpen { // crashes leave calls without an outcome
-			clear(s.Open)
+	case isUse && isCall && !open[xxhash.Sum64(e.id)]:
+		if len(open) >= maxOpen { // crashes leave calls without an outcome
+			clear(open)
 		}
-		add.Allowed, s.Open[xxhash.Sum64(e.id)] = 1, true
+		add.Allowed, open[xxhash.Sum64(e.id)] = 1, true
 	case ended:
-		if delete(s.Open, xxhash.Sum64(e.id)); audit.IsFailure(string(e.status)) {
+		if delete(open, xxhash.Sum64(e.id)); audit.IsFailure(string(e.status)) {
 			add.Failed = 1
 		}
-	default:
+	}
+	return add, ended
+}
+
+// count adds one record.
+func (s *state) count(e *entry, now time.Time) {
+	add, ended := s.Open.figuresOf(e)
+	if add.isEmpty() && !ended {
 		return
 	}
+	s.countUser(e, &add, now)
 	if string(e.method) != "tools/call" {
 		e.item = nil // every role can read the totals, but a resource's URI is only for readers of the audit log
 	}
 	for i, p := range Periods() {
-		number := p.number(e.time)
-		if age := p.number(now) - number; age < -1 || age >= int64(p.Intervals) || number < 0 {
+		in := s.intervalAt(i, e.time, now)
+		if in == nil {
 			continue
-		}
-		in := &s.Rings[i][number%int64(len(s.Rings[i]))]
-		if in.Number != number || in.Cells == nil {
-			*in = interval{number, map[string]*Figures{}, map[string]int{}}
 		}
 		cell := s.cell(in, p.maxKeys, e)
 		if cell.Add(&add); ended {
 			cell.addDuration(e.micros)
+		}
+	}
+}
+
+// intervalAt returns the interval of a ring that counts a record of time t, or nil if t is outside the period.
+func (s *state) intervalAt(ring int, t, now time.Time) *interval {
+	p := Periods()[ring]
+	number := p.number(t)
+	if age := p.number(now) - number; age < -1 || age >= int64(p.Intervals) || number < 0 {
+		return nil
+	}
+	in := &s.Rings[ring][number%int64(len(s.Rings[ring]))]
+	if in.Number != number || in.Cells == nil {
+		*in = interval{Number: number, Cells: map[string]*Figures{}, ByAgent: map[string]int{}}
+	}
+	return in
+}
+
+// intervalsOf yields the intervals of the period that ends now, each with its index in a series.
+func (s *state) intervalsOf(ring int, now time.Time) iter.Seq2[int64, interval] {
+	p := Periods()[ring]
+	return func(yield func(int64, interval) bool) {
+		for _, in := range s.Rings[ring] {
+			if i := in.Number - p.number(p.Start(now)); i >= 0 && i < int64(p.Intervals) && !yield(i, in) {
+				return
+			}
 		}
 	}
 }

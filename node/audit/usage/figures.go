@@ -22,6 +22,8 @@ const firstBinMicros, binsPerDoubling, lastBin = 100, 3, 72
 // Calls returns the number of calls that were allowed or denied.
 func (f *Figures) Calls() uint64 { return f.Allowed + f.Denied }
 
+func (f *Figures) isEmpty() bool { return f.Calls()+f.Asked+f.Failed == 0 }
+
 func (f *Figures) addDuration(micros uint64) {
 	f.addToBin(0, min(lastBin, uint32(math.Ceil(binsPerDoubling*math.Log2(max(1, float64(micros)/firstBinMicros))))), 1)
 }

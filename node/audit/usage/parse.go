@@ -7,9 +7,9 @@ import (
 
 // entry holds the fields of an audit record that the totals need. They are slices of the line, and keep their JSON escapes.
 type entry struct {
-	time                                                              time.Time
-	id, kind, agent, upstream, method, item, decision, reason, status []byte
-	micros                                                            uint64
+	time                                                                    time.Time
+	id, kind, agent, user, upstream, method, item, decision, reason, status []byte
+	micros                                                                  uint64
 }
 
 // parse reads a line that the audit log's encoder wrote, and reports whether it is a whole record. It allocates nothing, and is ten times
@@ -47,6 +47,8 @@ func (e *entry) set(name, value []byte) {
 		e.kind = value
 	case "agent":
 		e.agent = value
+	case "user":
+		e.user = value
 	case "upstream":
 		e.upstream = value
 	case "method":

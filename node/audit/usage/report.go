@@ -15,17 +15,23 @@ type Names struct {
 	Agent    string `json:"agent,omitempty"`
 	Upstream string `json:"upstream,omitempty"`
 	Tool     string `json:"tool,omitempty"`
+	User     string `json:"user,omitempty"`
+	Group    string `json:"group,omitempty"` // a group of users, as IDP#NAME
 }
 
 // Query selects and groups calls.
 type Query struct {
 	Period string `json:"period"` // the name of one of Periods
 	Filter Names  `json:"filter"`
-	// By is empty, or a comma-separated list of agent, upstream and tool. A tool includes its upstream.
+	// By is empty, or a comma-separated list of agent, upstream, tool, user and group. A tool includes its upstream.
 	By string `json:"by,omitempty"`
 	// Now selects the period's last interval, so that nodes with different clocks report the same intervals.
 	Now time.Time `json:"now"`
+	// LastCallsOf asks for Report.LastCalls instead of figures.
+	LastCallsOf *Callers `json:"lastCallsOf,omitempty"`
 }
+
+func (q *Query) isBy(dimension string) bool { return strings.Contains(q.By, dimension) }
 
 // Group holds the figures of one name or combination of names.
 type Group struct {
@@ -41,6 +47,12 @@ type Report struct {
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Problem says why a node's figures may be too low.
 	Problem string `json:"problem,omitempty"`
+	// HasPeople confirms that the node has understood a query that UsesPeople. Releases up to 0.4.0 answer one with everybody's calls.
+	HasPeople bool `json:"hasPeople,omitempty"`
+	// GroupsUnknown is the number of calls that count for no group of users, because their user's groups are unknown.
+	GroupsUnknown uint64 `json:"groupsUnknown,omitempty"`
+	// LastCalls holds the time of each caller's last allowed call, in Unix seconds.
+	LastCalls map[string]int64 `json:"lastCalls,omitempty"`
 }
 
 // PeriodNamed returns the period with a name, and its index in Periods.
@@ -69,14 +81,13 @@ func (t *Totals) Report(ctx context.Context, q Query) (Report, error) {
 	} else if t.state.GapTime >= p.Start(q.Now).Unix() {
 		r.Problem = "the node could not count a part of its audit log: " + t.state.Gap
 	}
-	byTool := strings.Contains(q.By, "tool")
-	by := [3]bool{strings.Contains(q.By, "agent"), byTool || strings.Contains(q.By, "upstream"), byTool}
+	if q.UsesPeople() {
+		t.state.reportPeople(&r, &q, ring, t.groupsOf)
+		return r, nil
+	}
+	by := [3]bool{q.isBy("agent"), q.isBy("tool") || q.isBy("upstream"), q.isBy("tool")}
 	filter := [3]string{q.Filter.Agent, q.Filter.Upstream, q.Filter.Tool}
-	for _, in := range t.state.Rings[ring] {
-		i := in.Number - p.number(p.Start(q.Now))
-		if i < 0 || i >= int64(p.Intervals) {
-			continue
-		}
+	for i, in := range t.state.intervalsOf(ring, q.Now) {
 		for key, cell := range in.Cells {
 			names := splitKey(key)
 			matches, mayMatch, named := true, true, true
@@ -94,7 +105,7 @@ func (t *Totals) Report(ctx context.Context, q Query) (Report, error) {
 				r.Series[i].Add(cell)
 			}
 			if matches && named && !isFolded && q.By != "" {
-				groups.add(Names{names[0], names[1], names[2]}, cell)
+				groups.add(Names{Agent: names[0], Upstream: names[1], Tool: names[2]}, cell)
 			}
 		}
 	}
@@ -106,13 +117,18 @@ func (t *Totals) Report(ctx context.Context, q Query) (Report, error) {
 func splitKey(key string) (names [3]string) {
 	for i := range names {
 		names[i], key, _ = strings.Cut(key, separator)
-		if strings.Contains(names[i], `\`) {
-			plain := names[i]
-			_ = json.Unmarshal([]byte(`"`+plain+`"`), &plain) // a name from a corrupt line stays as it is
-			names[i] = plain
-		}
+		names[i] = unescape(names[i])
 	}
 	return names
+}
+
+func unescape(name string) string {
+	if !strings.Contains(name, `\`) {
+		return name
+	}
+	plain := name
+	_ = json.Unmarshal([]byte(`"`+name+`"`), &plain) // a name from a corrupt line stays as it is
+	return plain
 }
 
 type groupSet map[Names]*Figures
@@ -126,13 +142,17 @@ func (s groupSet) add(names Names, f *Figures) {
 	sum.Add(f)
 }
 
-func (s groupSet) sorted() (groups []Group) {
+func (s groupSet) sorted() []Group {
+	groups := make([]Group, 0, len(s))
 	for names, f := range s {
 		groups = append(groups, Group{names, *f})
 	}
 	slices.SortFunc(groups, func(a, b Group) int {
-		return cmp.Or(cmp.Compare(b.Calls(), a.Calls()), cmp.Compare(a.Agent, b.Agent), cmp.Compare(a.Upstream, b.Upstream),
-			cmp.Compare(a.Tool, b.Tool))
+		if a.Calls() != b.Calls() {
+			return cmp.Compare(b.Calls(), a.Calls())
+		}
+		return cmp.Or(cmp.Compare(a.Agent, b.Agent), cmp.Compare(a.Upstream, b.Upstream),
+			cmp.Compare(a.Tool, b.Tool), cmp.Compare(a.User, b.User), cmp.Compare(a.Group, b.Group))
 	})
 	return groups
 }

@@ -1,4 +1,4 @@
-// Package usage keeps totals of the calls in a node's audit log, by agent, upstream and tool, and merges the totals of all nodes.
+// Package usage keeps totals of the calls in a node's audit log, by agent, upstream, tool and user, and merges the totals of all nodes.
 //
 // A background job reads the log, so a call does no work for the totals. A file beside the log holds the totals with the position up to
 // which they count. After a crash the job continues from there, and without a valid file it counts the last 30 days again.
@@ -39,20 +39,24 @@ const (
 
 // Totals holds the totals of one node.
 type Totals struct {
-	log    *audit.Log
-	logger *slog.Logger
-	now    func() time.Time
-	wake   chan chan struct{} // asks Run to count now, and to close the channel afterwards
+	log      *audit.Log
+	logger   *slog.Logger
+	groupsOf GroupsOf
+	now      func() time.Time
+	wake     chan chan struct{} // asks Run to count now, and to close the channel afterwards
 
-	saved audit.Position // the position in the file; only Run uses it
+	saved         audit.Position // the position in the file; only Run uses it
+	peopleChanged bool           // the file is out of date even at that position; only Run uses it
 
 	mu    sync.RWMutex // protects state, which only Run changes
 	state *state
 }
 
 // New returns the totals of a log. They are empty until Run has loaded them.
-func New(log *audit.Log, logger *slog.Logger) *Totals {
-	return &Totals{log: log, logger: logger, now: time.Now, wake: make(chan chan struct{}), state: newState(audit.Position{})}
+func New(log *audit.Log, groupsOf GroupsOf, logger *slog.Logger) *Totals {
+	return &Totals{
+		log: log, groupsOf: groupsOf, logger: logger, now: time.Now, wake: make(chan chan struct{}), state: newState(audit.Position{}),
+	}
 }
 
 // Run loads the totals, and keeps them up to date until ctx ends.
@@ -66,7 +70,9 @@ func (t *Totals) Run(ctx context.Context) {
 	for counted := make(chan struct{}); ; {
 		err := task.Run(func() error { return t.catchUp(ctx) }) // a query may be waiting
 		close(counted)
+		err = errors.Join(err, t.countBacklog(ctx))
 		if time.Now().After(nextSave) || ctx.Err() != nil {
+			t.prunePeople()
 			saveErr, nextSave = t.save(), time.Now().Add(saveInterval)
 		}
 		if ctx.Err() != nil {
@@ -113,6 +119,14 @@ func (t *Totals) catchUp(ctx context.Context) error {
 	return err
 }
 
+func (t *Totals) prunePeople() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.state.People.prune(t.now()) {
+		t.peopleChanged = true
+	}
+}
+
 func (t *Totals) load() {
 	data, err := os.ReadFile(filepath.Join(t.log.Dir, fileName))
 	var s *state
@@ -122,11 +136,16 @@ func (t *Totals) load() {
 	if err == nil && t.log.End().Before(s.Position) {
 		err = errors.New("the totals count records that the audit log does not have")
 	}
+	oldest := t.log.PositionBefore(Periods()[2].Start(t.now()))
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			t.logger.Warn("the usage totals are counted again from the audit log", "reason", err)
 		}
-		s = newState(t.log.PositionBefore(Periods()[2].Start(t.now())))
+		s = newState(oldest)
+	}
+	if s.People == nil {
+		s.People = newPeople()
+		s.People.Backlog = &backlog{From: oldest, To: s.Position, Open: openCalls{}}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -159,7 +178,7 @@ func decode(data []byte) (*state, error) {
 
 // save writes the file, unless the rest of the disk is reserved for Raft and revocations.
 func (t *Totals) save() error {
-	if t.saved == t.state.Position || t.log.Low != nil && t.log.Low() {
+	if t.saved == t.state.Position && !t.peopleChanged || t.log.Low != nil && t.log.Low() {
 		return nil
 	}
 	if _, err := t.log.Head(); err != nil { // a power failure must not take records from the log that the file counts
@@ -175,6 +194,7 @@ func (t *Totals) save() error {
 		return fmt.Errorf("save the usage totals: %w", err)
 	}
 	t.saved = t.state.Position
+	t.peopleChanged = false
 	return nil
 }
 

@@ -33,7 +33,7 @@ func openLog(t testing.TB, dir string) *audit.Log {
 
 // run runs the totals of a log until the test ends. The test must be in a synctest bubble.
 func run(t *testing.T, l *audit.Log) *Totals {
-	totals := New(l, slog.New(slog.DiscardHandler))
+	totals := New(l, testGroups, slog.New(slog.DiscardHandler))
 	go totals.Run(t.Context())
 	t.Cleanup(synctest.Wait)
 	synctest.Wait()
@@ -90,7 +90,7 @@ func describe(r Report, sum Figures) string {
 	counts := func(f Figures) string { return fmt.Sprintf("%d/%d/%d/%d", f.Allowed, f.Denied, f.Asked, f.Failed) }
 	parts := []string{counts(sum)}
 	for _, g := range r.Groups {
-		parts = append(parts, strings.Join(strings.Fields(g.Agent+" "+g.Upstream+" "+g.Tool+" "+counts(g.Figures)), " "))
+		parts = append(parts, strings.Join(strings.Fields(g.Group+" "+g.User+" "+g.Agent+" "+g.Upstream+" "+g.Tool+" "+counts(g.Figures)), " "))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -203,7 +203,7 @@ func TestGapsAreReported(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "19991231T000000.000000000.jsonl.gz"), []byte("this is not gzip"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if r, _ := report(t, New(l, nil), Query{Period: "1h"}); !strings.Contains(r.Problem, "still counting") {
+		if r, _ := report(t, New(l, nil, nil), Query{Period: "1h"}); !strings.Contains(r.Problem, "still counting") {
 			t.Errorf("before counting, the problem is %q, want that the node is still counting", r.Problem)
 		}
 		totals := run(t, l)
@@ -296,7 +296,7 @@ func logLines(t testing.TB, records []audit.Record) (lines [][]byte) {
 }
 
 func TestCountingAllocatesNothing(t *testing.T) {
-	lines := logLines(t, call("1", "a crm get", "ok", 0))
+	lines := logLines(t, by("ada", call("1", "a crm get", "ok", 0)...))
 	s := newState(audit.Position{})
 	now := time.Now()
 	var e entry

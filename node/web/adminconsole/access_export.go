@@ -2,6 +2,7 @@ package adminconsole
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,11 +15,13 @@ const unusedFor = 90 * 24 * time.Hour
 
 func exportReach(q *request) error {
 	return q.downloadTable("access.csv", func(row func(...string)) error {
-		row("type", "id", "owner or mail address", "upstreams", "last seen (UTC)", "groups unknown")
+		row("type", "id", "owner or mail address", "upstreams", "last seen (UTC)", "groups unknown",
+			"name", "addresses", "status", "groups", "admin roles", "last seen uncertain")
 		for _, of := range []string{"agent", "user"} {
 			read := func(p client.Page) (api.List[api.Reach], error) { return q.api.ReachPage(q.ctx, of+"s", p) }
 			err := eachItem(read, func(r *api.Reach) error {
-				row(of, r.ID, r.Detail, strings.Join(r.Upstreams, " "), moment(r.LastSeen), r.GroupsUnknown)
+				row(of, r.ID, r.Detail, strings.Join(r.Upstreams, " "), moment(r.LastSeen), r.GroupsUnknown,
+					r.Name, listCell(r.Addresses), string(r.Status), listCell(r.Groups), listCell(r.AdminRoles), r.LastSeenUncertain)
 				return nil
 			})
 			if err != nil {
@@ -27,6 +30,18 @@ func exportReach(q *request) error {
 		}
 		return nil
 	})
+}
+
+// listCell joins names with commas. It quotes a name that could pass for several.
+func listCell(names []string) string {
+	var list []string
+	for _, name := range names {
+		if strings.ContainsAny(name, ",\"\r\n") {
+			name = strconv.Quote(name)
+		}
+		list = append(list, name)
+	}
+	return strings.Join(list, ", ")
 }
 
 // exportUnused downloads the active tokens, upstreams and tools that are older than 90 days and were not used in that time. Tokens store

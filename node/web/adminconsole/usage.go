@@ -2,7 +2,9 @@ package adminconsole
 
 import (
 	"cmp"
+	"errors"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -18,10 +20,14 @@ type usageRow struct {
 	Since, Until time.Time
 }
 
-// Records returns the address of the audit records behind a figure: calls, denied, failed or asked.
+// Records returns the address of the audit records behind a figure: calls, denied, failed or asked. It returns "" for a group,
+// because records do not have their users' groups.
 func (r usageRow) Records(figure string) string {
+	if r.Group != "" && r.User == "" {
+		return ""
+	}
 	const minute = "2006-01-02 15:04"
-	pairs := []string{"agent", r.Agent, "upstream", r.Upstream, "item", r.Tool, "since", r.Since.UTC().Format(minute)}
+	pairs := []string{"agent", r.Agent, "upstream", r.Upstream, "item", r.Tool, "user", r.User, "since", r.Since.UTC().Format(minute)}
 	if !r.Until.IsZero() {
 		pairs = append(pairs, "until", r.Until.UTC().Format(minute))
 	}
@@ -36,10 +42,28 @@ func (r usageRow) Records(figure string) string {
 	return link("audit", pairs...)
 }
 
+// linkedFigure is a count with the address of its audit records, if they have one.
+type linkedFigure struct {
+	Count uint64
+	Link  string
+}
+
+// Figure pairs a count with its Records.
+func (r usageRow) Figure(figure string, count uint64) linkedFigure {
+	return linkedFigure{count, r.Records(figure)}
+}
+
 // usageView is the result of a usage query, for display.
 type usageView struct {
 	api.Usage
 	Query client.UsageQuery
+	// Refusal says why the caller may not see a table of people, and Problem why it could not be read.
+	Refusal, Problem string
+}
+
+// IsOfPeople reports whether the figures come from the counts per user, which have no latency.
+func (v usageView) IsOfPeople() bool {
+	return v.Query.User != "" || v.Query.Group != "" || v.Query.By == "user" || v.Query.By == "group"
 }
 
 // row returns the row of a group for the whole period. The query's filters fill in the names that the group lacks.
@@ -47,6 +71,8 @@ func (v usageView) row(g api.UsageGroup) usageRow {
 	g.Agent = cmp.Or(g.Agent, v.Query.Agent)
 	g.Upstream = cmp.Or(g.Upstream, v.Query.Upstream)
 	g.Tool = cmp.Or(g.Tool, v.Query.Tool)
+	g.User = cmp.Or(g.User, v.Query.User)
+	g.Group = cmp.Or(g.Group, v.Query.Group)
 	return usageRow{UsageGroup: g, Since: v.Since}
 }
 
@@ -94,14 +120,15 @@ func usagePage(q *request) error {
 	const few, many = 10, 500
 	query := client.UsageQuery{
 		Period: cmp.Or(q.Value("period"), "24h"), Agent: q.Value("agent"), Upstream: q.Value("upstream"), Tool: q.Value("tool"), Limit: few,
+		User: q.Value("user"), Group: q.Value("group"),
 	}
 	if !slices.Contains(api.UsagePeriods(), query.Period) {
 		return invalid("%q is not a period. Choose one of %s.", query.Period, strings.Join(api.UsagePeriods(), ", "))
 	}
-	var views [3]usageView
-	var errs [3]error
+	breakdowns := query.Breakdowns()
+	views, errs := make([]usageView, len(breakdowns)), make([]error, len(breakdowns))
 	var asking task.WaitGroup
-	for i, by := range []string{"agent", "upstream", "tool"} {
+	for i, by := range breakdowns {
 		v := &views[i]
 		v.Query, v.Query.By = query, by
 		if q.Value("more") == by {
@@ -110,8 +137,17 @@ func usagePage(q *request) error {
 		asking.Go(func() { v.Usage, errs[i] = q.api.Usage(q.ctx, v.Query) })
 	}
 	asking.Wait()
-	if err := cmp.Or(errs[:]...); err != nil {
+	charted := slices.Index(breakdowns, "agent")
+	if err := cmp.Or(errs[charted:]...); err != nil {
 		return err
 	}
-	return q.render("usage", "Usage", data{"Usage": views[0], "Views": views})
+	for i, err := range errs[:charted] { // the page is of use without the tables of people
+		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Status == http.StatusForbidden {
+			views[i].Refusal = err.Error()
+		} else if err != nil {
+			views[i].Problem = err.Error()
+		}
+		maps.DeleteFunc(views[i].Missing, func(node, why string) bool { return views[charted].Missing[node] == why })
+	}
+	return q.render("usage", "Usage", data{"Usage": views[charted], "Views": views})
 }

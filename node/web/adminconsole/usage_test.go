@@ -1,6 +1,7 @@
 package adminconsole
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -23,5 +24,21 @@ func TestChartHasAxesAndLeadsToRecords(t *testing.T) {
 	}
 	if want := "/console/audit?agent=a&only=failures&since=2026-12-01+10%3A00&until=2026-12-01+11%3A00"; c.Bars[1].Link != want {
 		t.Errorf("the bar leads to %s, want %s", c.Bars[1].Link, want)
+	}
+}
+
+func TestGroupLeadsToRecordsOnlyThroughItsUsers(t *testing.T) {
+	v := usageView{Query: client.UsageQuery{Group: "corp#staff"}}
+	if got := v.Whole().Records("calls"); got != "" {
+		t.Errorf("a group's calls lead to %s, want no link", got)
+	}
+	if got := v.row(api.UsageGroup{User: "corp#ada"}).Records("calls"); !strings.Contains(got, "user=corp%23ada") {
+		t.Errorf("a member's calls lead to %q, want their records", got)
+	}
+}
+
+func TestExportedGroupCannotPassForTwo(t *testing.T) {
+	if got, want := listCell([]string{"corp#a b", "corp#c, corp#d"}), `corp#a b, "corp#c, corp#d"`; got != want {
+		t.Errorf("got the cell %s, want %s", got, want)
 	}
 }

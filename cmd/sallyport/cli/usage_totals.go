@@ -1,0 +1,149 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+)
+
+func (a *app) usageTotals() *cobra.Command {
+	q := client.UsageQuery{Period: "24h"}
+	var tool client.AuditQuery
+	c := adminCommand(&cobra.Command{
+		Use:   "usage",
+		Short: "Count calls by user, group, agent, upstream or tool",
+		Long: `Count the calls of all nodes by user, group, agent, upstream or tool.
+
+Without --by, it prints every table that you may see, and -o json has only the totals. Users and groups need the role
+auditor, and cannot be combined with tools. A group counts the calls of its present members.`,
+		Args: noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		if err := resolveToolFlag(ctx, c, node, &tool); err != nil {
+			return err
+		}
+		q.Upstream, q.Tool = tool.Upstream, tool.Item
+		whole, err := node.Usage(ctx, q)
+		if err != nil {
+			return err
+		}
+		parts := []usageTable{{q.By, whole}}
+		if q.By == "" && a.format == "table" {
+			if parts, err = readUsageTables(ctx, c, node, q); err != nil {
+				return err
+			}
+		}
+		err = a.print(c, whole, func(t *table) {
+			total := whole.Total
+			t.line(fmt.Sprintf("Calls since %s: %d (%d denied, %d failed)", formatTime(whole.Since), total.Calls, total.Denied, total.Failed))
+			for _, part := range parts {
+				part.write(t)
+			}
+		})
+		noteUsageGaps(c, parts)
+		noteUnknownUser(ctx, c, node, q.User, int(whole.Total.Calls))
+		return err
+	})
+	choiceFlag(c, &q.Period, "period", "the period that ends now", api.UsagePeriods()...)
+	c.Flags().StringVar(&q.By, "by", "", "one row for each user, group, agent, upstream or tool; combine them with commas")
+	c.Flags().StringVar(&q.User, "user", "", "only the calls of this user"+userForms)
+	c.Flags().StringVar(&q.Group, "group", "", "only the calls of this group's members, as IDP#NAME")
+	c.Flags().StringVar(&q.Agent, "agent", "", "only the calls of this agent")
+	c.Flags().StringVar(&tool.Upstream, "upstream", "", "only the calls to this upstream")
+	c.Flags().Var(toolFilter{&tool}, "tool", "only the calls of this tool, as UPSTREAM/TOOL")
+	c.Flags().IntVar(&q.Limit, "limit", 10, "maximum number of rows in a table, the busiest first; 0 for all")
+	c.PreRunE = func(*cobra.Command, []string) error {
+		for by := range strings.SplitSeq(q.By, ",") {
+			if all := (client.UsageQuery{}).Breakdowns(); q.By != "" && !slices.Contains(all, by) {
+				return usagef("calls cannot be counted by %q: give --by one or more of %s", by, strings.Join(all, ", "))
+			}
+		}
+		if q.Limit < 0 {
+			return usagef("--limit cannot be negative: use 0 for all rows")
+		}
+		return nil
+	}
+	return c
+}
+
+// usageTable is the answer for one value of --by.
+type usageTable struct {
+	by string
+	api.Usage
+}
+
+// readUsageTables reads each breakdown that the caller may see, and that the node's release has.
+func readUsageTables(ctx context.Context, c *cobra.Command, node *client.Client, q client.UsageQuery) (tables []usageTable, _ error) {
+	for _, by := range q.Breakdowns() {
+		q.By = by
+		u, err := node.Usage(ctx, q)
+		refused, isRefused := errors.AsType[*client.Error](err)
+		switch {
+		case isRefused && refused.Status == http.StatusUnprocessableEntity: // the node has accepted the same query without By
+			note(c, "no table by %s: the node's release does not count that, so ask an upgraded voter", by)
+		case isRefused && refused.Status == http.StatusForbidden:
+			note(c, "no table by %s: %s", by, err)
+		case err != nil:
+			return nil, err
+		default:
+			tables = append(tables, usageTable{by, u})
+		}
+	}
+	return tables, nil
+}
+
+func (u usageTable) write(t *table) {
+	if len(u.Groups) == 0 {
+		return
+	}
+	columns := strings.Split(strings.Replace(u.by, "user", "user,name", 1)+",calls,denied,failed", ",")
+	if u.Total.P50 != 0 {
+		columns = append(columns, "median", "p95")
+	}
+	t.line("")
+	t.row(strings.Fields(strings.ToUpper(strings.Join(columns, " ")))...)
+	for _, g := range u.Groups {
+		values := map[string]any{
+			"user": g.User, "name": g.UserName, "group": g.Group, "agent": g.Agent, "upstream": g.Upstream, "tool": g.Upstream + "/" + g.Tool,
+			"calls": g.Calls, "denied": g.Denied, "failed": g.Failed, "median": "", "p95": "",
+		}
+		if g.P50 != 0 {
+			const precision = 100 * time.Microsecond
+			values["median"], values["p95"] = time.Duration(g.P50).Round(precision), time.Duration(g.P95).Round(precision)
+		}
+		var cells []string
+		for _, column := range columns {
+			cells = append(cells, fmt.Sprint(values[column]))
+		}
+		t.row(cells...)
+	}
+	if u.Omitted > 0 {
+		t.line(fmt.Sprintf("and %d more; --limit 0 shows all", u.Omitted))
+	}
+}
+
+// noteUsageGaps warns once about each reason why figures may be too low.
+func noteUsageGaps(c *cobra.Command, tables []usageTable) {
+	missing := map[string]string{}
+	var groupsUnknown uint64
+	for _, u := range tables {
+		maps.Copy(missing, u.Missing)
+		groupsUnknown = max(groupsUnknown, u.GroupsUnknown)
+	}
+	noteMissing(c, missing)
+	if slices.ContainsFunc(tables, func(u usageTable) bool { return u.Incomplete }) {
+		note(c, "warning: there were too many names to count each apart, so some calls are missing")
+	}
+	if groupsUnknown > 0 {
+		note(c, "calls that count for no group, because their users' groups are unknown: %d", groupsUnknown)
+	}
+}

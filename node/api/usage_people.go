@@ -1,0 +1,69 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/audit/usage"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// resolveUsagePeople checks that the caller may ask a query about people, and rewrites its user and group as the totals name them. The
+// counts per user summarize the audit log, so they have the same readers.
+func resolveUsagePeople(ctx context.Context, v raftfsm.View, q *usage.Query) (err error) {
+	switch who := caller(ctx); {
+	case !q.UsesPeople():
+		return nil
+	case who.role == RoleTeam && !q.UsesGroups():
+		if err := who.checkAuditSearch(v, audit.Filter{Agent: q.Filter.Agent, Upstream: q.Filter.Upstream}); err != nil {
+			return err
+		}
+	case !maySeeUsers(ctx):
+		return huma.Error403Forbidden("the usage of users and groups is shown only to the roles auditor, security and owner")
+	}
+	if q.UsesTools() {
+		return huma.Error422UnprocessableEntity("users' calls are not counted by tool: leave out the tool, or search the audit log")
+	}
+	if q.Filter.Group != "" {
+		group, err := findGroup(ctx, v, q.Filter.Group)
+		if err != nil {
+			return err
+		}
+		q.Filter.Group = mainGroupName(v, group.ID)
+	}
+	q.Filter.User, err = findUser(ctx, v, q.Filter.User)
+	return err
+}
+
+// UsageGroupsOf returns the function by which the usage totals find a user's present groups.
+func UsageGroupsOf(read func() raftfsm.View) usage.GroupsOf {
+	return func(user string, now time.Time) ([]string, bool) {
+		v := read()
+		facts := identity.FactsOf(v, user, now)
+		return mainGroupNames(v, facts.Groups), facts.GroupsUnknown == ""
+	}
+}
+
+// mainGroupNames names each group once, in order. A user's facts list a SCIM group under both its display name and its external id.
+func mainGroupNames(v raftfsm.View, groups []string) []string {
+	names := make([]string, len(groups))
+	for i, group := range groups {
+		names[i] = mainGroupName(v, group)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func mainGroupName(v raftfsm.View, group string) string {
+	idp, name, _ := strings.Cut(group, "#")
+	if g, ok := v.GroupByExternalID(idp, name); ok {
+		return idp + "#" + v.GroupNames(g)[0]
+	}
+	return group
+}
