@@ -242,7 +242,7 @@ func (a *api) registerGroups(routes huma.API) {
 		SearchPage
 	}
 	type listMembers struct{ Body List[User] }
-	members := operation(authz{roles: auditors}, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List a group's users by name")
+	members := operation(authz{roles: auditors}, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
 	huma.Register(routes, members, func(ctx context.Context, in *membersInput) (*listMembers, error) {
 		v := a.Store.Read()
 		g, err := findGroup(ctx, v, in.ID)

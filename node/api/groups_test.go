@@ -27,7 +27,8 @@ func (b *bench) provision() {
 		b.apply(&raftfsm.PutAccount{Account: a})
 	}
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "research", ExternalID: "x1"}})
-	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "R&D / ops", ExternalID: "x1"}, KeepNames: []string{"research"}})
+	renamed := raftfsm.Group{ID: "g1", IdP: "dir", Name: "R&D / ops", ExternalID: "x1"}
+	b.apply(&raftfsm.PutGroup{Group: renamed, KeepNames: []string{"research"}})
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g2", IdP: "dir", Name: "staff"}})
 	b.apply(&raftfsm.PutMembers{Group: "g1", Add: []string{"1", "2", "3"}})
 }

@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api"
 )
 
 // UserActions returns the buttons that admit, suspend and erase a user, as far as the user's state gives them a purpose.
 func (q *request) UserActions(u api.User) (actions []action, err error) {
-	name := textfile.Visible(cmp.Or(u.Name, u.Email, u.Login, u.ID))
 	add := func(path, label, question, why string, pairs ...string) {
 		a, failure := q.Action(path, label, append(pairs, "kind", "user", "id", u.ID)...)
 		a.Question, a.Destructive, a.Why = question, path != "admit", cmp.Or(why, a.Why)
@@ -22,13 +20,13 @@ func (q *request) UserActions(u api.User) (actions []action, err error) {
 	case u.Suspended, u.BarredBy != "":
 		add("admit", "Admit", "", whyNot)
 	case u.Disabled && u.Account != api.AccountProvisioned: // only the identity provider can reactivate a user's own SCIM account
-		add("admit", "Admit", name+" was blocked as a leaver, and can sign in again if you admit them.", whyNot)
+		add("admit", "Admit", "This user was blocked as a leaver, and can sign in again if you admit them.", whyNot)
 	}
 	if !u.Suspended {
-		add("revoke", "Suspend", "The access of "+name+" ends until they are admitted. "+
+		add("revoke", "Suspend", "Their access ends until they are admitted. "+
 			"Their connections return if they sign in again within seven days.", "", "suspend", "true")
 	}
-	erasure := "The name, email address, login, claims and connections of " + name + " are erased. This cannot be undone."
+	erasure := "Their name, email address, login, claims and connections are erased. This cannot be undone."
 	switch {
 	case isLeaver(u):
 		add("users/erase", "Erase", erasure, "")
@@ -58,8 +56,8 @@ func eraseUser(q *request) error {
 		return err
 	}
 	block := q.Value("block") != ""
-	if !block && !isLeaver(user) && !user.Suspended {
-		return invalid("User %s has access again, so nothing was erased. Deactivate them at the identity provider first.", user.ID)
+	if !block && !isLeaver(user) {
+		return invalid("User %s has not left, so nothing was erased. Deactivate them at the identity provider first.", user.ID)
 	}
 	if err := q.api.EraseUser(q.ctx, user.ID, q.Value("reason"), block); err != nil {
 		return err
