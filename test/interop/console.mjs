@@ -297,7 +297,7 @@ step('a group and a person are given access, and a rule is taken away', async ()
   await inspect();
   await press('Take away', row('auditors'));
   await checkLayout();
-  await press(/^(Apply|Delete)$/);
+  await submit({}, 'Apply');
   await sees('is taken away');
   assert.equal(await row('auditors').count(), 0);
 });

@@ -99,7 +99,7 @@ func (q *request) groupRecipient(text string) (recipient, error) {
 		return recipient{}, err
 	}
 	if len(providers) == 0 {
-		return recipient{}, invalid("Groups come from an identity provider. Set up sign-in under Settings first.")
+		return recipient{}, invalid("Groups come from an identity provider. Set one up under Sign-in first.")
 	}
 	if idp, name, ok := strings.Cut(text, "#"); ok && slices.Contains(providers, idp) {
 		providers, text = []string{idp}, name
@@ -123,7 +123,7 @@ func (q *request) groupRecipient(text string) (recipient, error) {
 		r.description = fmt.Sprintf("The group %s (%s)", summary(known[0].Name), headcount(known[0].Members))
 	case len(ids) == 1:
 		r.description = "The group " + summary(text)
-		r.note = "No member of this group is known yet, so check its spelling. Members get access when they sign in."
+		r.note = "No member of this group is known yet, so check its spelling. The rule applies once the provider reports members."
 	default:
 		return r, invalid("Say which identity provider's group you mean: write %s.", strings.Join(ids, " or "))
 	}

@@ -197,14 +197,14 @@ func granteesPage(q *request) error {
 
 // takeAway removes one row of the table from its policy, and the policy if nothing else is in it.
 func takeAway(q *request) error {
-	upstream, who, name := q.Value("name"), q.r.Form.Get("id"), q.Value("policy")
+	upstream, who, name := q.Value("name"), q.Value("id"), q.Value("policy")
 	stored, etag, err := q.api.Get(q.ctx, manifest.KindPolicy, name)
 	if err != nil {
 		return err
 	}
 	document := stored.(*manifest.Policy)
 	manifest.DropTranslation(document)
-	left, ok := permissions.WithoutRule(document.Spec.Allow, q.Value("rule"), who, upstream)
+	left, ok := permissions.WithoutRule(document.Spec.Allow, q.Value("rule"), q.r.Form.Get("holder"), upstream)
 	if !ok {
 		return refuse(http.StatusConflict, "Policy "+name+" was changed meanwhile, so nothing was taken away. Look at the rules again.")
 	}

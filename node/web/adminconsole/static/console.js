@@ -22,7 +22,7 @@ function inUse(region) {
 }
 
 async function refresh() {
-  const response = await fetch(toggle.dataset.source, { signal: AbortSignal.timeout(10 * every) });
+  const response = await fetch(toggle.dataset.source, { headers: { 'Sallyport-Live': '1' }, signal: AbortSignal.timeout(10 * every) });
   if (response.redirected) return location.assign(response.url); // the session has ended
   if (!response.ok) throw new Error(`status ${response.status}`);
   const next = new DOMParser().parseFromString(await response.text(), 'text/html');
