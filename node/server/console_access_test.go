@@ -153,3 +153,14 @@ func TestConsoleReplacesAStaticKey(t *testing.T) {
 	o.shows(o.open(o.base+"upstreams/show?name=keyed"), http.StatusOK, "Replace key")
 	replace("header=the-third-key&query/app=the-third-app", "the-third-key app=the-third-app&tenant=kept-in-url")
 }
+
+func TestConsoleSendsContainersToAHostWithoutIsolation(t *testing.T) {
+	t.Parallel()
+	_, _, o := newWiki(t)
+	for command, isContainer := range map[string]bool{"docker run -i -e KEY=the-key mcp/time": true, "KEY=the-key uvx mcp-time": false} {
+		shown := o.post("upstreams/discover", "url="+url.QueryEscape(command))
+		o.shows(shown, http.StatusOK, "sallyport import time.mcp.json --host")
+		hold(t, "isolation to be off only for a container", strings.Contains(shown.text, "--host-isolation=false") == isContainer, command)
+		hold(t, "no key in the page", !strings.Contains(shown.text, "the-key"), command)
+	}
+}

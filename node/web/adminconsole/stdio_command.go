@@ -41,8 +41,14 @@ func stdioPage(q *request) error {
 		return err
 	}
 	file := name + ".mcp.json" // the reader may have an mcp.json already
+	hostFile, flags := "sallyport-host.yaml", "--host http://127.0.0.1:8450"
+	if c.isContainer() {
+		hostFile = "container-host.yaml"
+		flags = "--host http://127.0.0.1:8451 --host-isolation=false --host-file " + hostFile
+	}
 	return q.render("stdio", "Add a server that runs as a command", data{
-		"Name": name, "File": file, "HasEnv": len(c.Env) > 0, "Placeholder": envPlaceholder,
+		"Name": name, "HasEnv": len(c.Env) > 0, "Placeholder": envPlaceholder, "IsContainer": c.isContainer(),
+		"Import": "sallyport import " + file + " " + flags, "Host": "sallyport host " + hostFile,
 		"Save": `printf '%s\n' ` + shellWord(string(entry)) + " > " + file, // the echo of some shells would interpret JSON's backslashes
 	})
 }
@@ -73,7 +79,7 @@ func parseCommand(line string) (stdioCommand, error) {
 }
 
 func (c stdioCommand) isContainer() bool {
-	return slices.Contains([]string{"docker", "podman"}, path.Base(c.Command))
+	return slices.Contains([]string{"docker", "podman", "nerdctl"}, path.Base(c.Command))
 }
 
 // splitWords splits a line as a POSIX shell does. It refuses what a shell would expand or run, because the host uses no shell.
