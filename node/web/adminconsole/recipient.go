@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -70,7 +71,7 @@ func (q *request) chosenRecipient() (recipient, error) {
 	switch text := q.Value(kind); {
 	case text == "":
 	case kind == "group":
-		return q.groupRecipient(text)
+		return q.groupRecipient(q.r.Form.Get(kind))
 	case kind == "user":
 		return q.userRecipient(text)
 	case kind == "agent":
@@ -101,20 +102,26 @@ func (q *request) groupRecipient(text string) (recipient, error) {
 	if len(providers) == 0 {
 		return recipient{}, invalid("Groups come from an identity provider. Set one up under Sign-in first.")
 	}
-	if idp, name, ok := strings.Cut(text, "#"); ok && slices.Contains(providers, idp) {
+	if idp, name, ok := strings.Cut(strings.TrimLeftFunc(text, unicode.IsSpace), "#"); ok && slices.Contains(providers, idp) {
 		providers, text = []string{idp}, name
 	}
+	plain := strings.TrimSpace(text)
 	var ids []string
 	var known []api.Group
 	for _, idp := range providers {
-		ids = append(ids, idp+"#"+text)
-		if g, err := q.api.Group(q.ctx, idp+"#"+text); err == nil {
+		ids = append(ids, idp+"#"+plain)
+		// Spaces around a name are usually pasted by accident, but some directories' names have them.
+		g, err := q.api.Group(q.ctx, idp+"#"+text)
+		if statusOf(err) == http.StatusNotFound && plain != text {
+			g, err = q.api.Group(q.ctx, idp+"#"+plain)
+		}
+		if err == nil {
 			known = append(known, g)
 		} else if statusOf(err) != http.StatusNotFound {
 			return recipient{}, err
 		}
 	}
-	r := recipient{id: ids[0], slug: text}
+	r := recipient{id: ids[0], slug: plain}
 	switch {
 	case len(known) == 1 && len(known[0].Names) == 0:
 		return r, invalid("%s", strings.Join(known[0].Notes(), " "))
@@ -122,13 +129,26 @@ func (q *request) groupRecipient(text string) (recipient, error) {
 		r.id, r.slug = known[0].ID, known[0].Name
 		r.description = fmt.Sprintf("The group %s (%s)", summary(known[0].Name), headcount(known[0].Members))
 	case len(ids) == 1:
-		r.description = "The group " + summary(text)
-		r.note = "No member of this group is known yet, so check its spelling. The rule applies once the provider reports members."
+		r.description = "The group " + summary(plain)
+		r.note, err = q.describeUnknownGroup(providers[0], plain)
 	default:
 		return r, invalid("Say which identity provider's group you mean: write %s.", strings.Join(ids, " or "))
 	}
 	r.rule.Groups = []string{r.id}
-	return r, nil
+	return r, err
+}
+
+// describeUnknownGroup points out a known group whose name differs only in case or surrounding spaces. It does not choose that group,
+// because the provider may have both.
+func (q *request) describeUnknownGroup(idp, name string) (string, error) {
+	const unknown = "No member of this group is known yet, so check its spelling. "
+	similar, err := q.api.GroupPage(q.ctx, client.Page{Limit: pageSize, Search: truncate(name, 200)})
+	for _, g := range similar.Items {
+		if g.IdP == idp && strings.EqualFold(strings.TrimSpace(g.Name), name) {
+			return unknown + fmt.Sprintf("Names must match exactly: did you mean %q (%s)?", g.Name, headcount(g.Members)), nil
+		}
+	}
+	return unknown + "The rule applies once the provider reports members.", err
 }
 
 // providerNames lists the identity providers.

@@ -1,0 +1,28 @@
+package server
+
+import (
+	"html"
+	"net/http"
+	"net/url"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestConsoleTellsSimilarGroupNamesApart(t *testing.T) {
+	t.Parallel()
+	f, _, o := newWiki(t)
+	f.apply(&raftfsm.PutUser{User: raftfsm.User{
+		ID: "corp#cy", IdP: "corp", Subject: "cy", Groups: []string{"ops", "ops "}, GroupsTime: 1, LoginTime: 1,
+	}})
+	for typed, says := range map[string]string{
+		"corp#ops ":    `- "corp#ops "`,
+		"corp#ops":     `- "corp#ops"`,
+		" corp#<eng> ": "The group <eng> (2 people)",
+		" new ":        `- "corp#new"`,
+		"<ENG>":        `did you mean "<eng>" (2 people)?`,
+	} {
+		preview := o.post("upstreams/give", "name=wiki&kind=group&tools=all&group="+url.QueryEscape(typed))
+		o.shows(preview, http.StatusOK, html.EscapeString(says))
+	}
+}
