@@ -48,7 +48,17 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	o.shows(o.post("providers/edit", form.Encode()), http.StatusUnprocessableEntity, "Enter the client secret")
 	form.Set("secret", oauthtest.ClientSecret)
 	o.shows(o.post("providers/edit", form.Encode()), http.StatusOK, "names a different issuer")
+	for path, says := range map[string]string{
+		"/.well-known/openid-configuration": "remove /.well-known/openid-configuration from its end",
+		"/typo":                             "no valid metadata at " + p.idp.Issuer() + "/typo/.well-known/openid-configuration",
+	} {
+		form.Set("issuer", p.idp.Issuer()+path)
+		o.shows(o.post("providers/test", form.Encode()), http.StatusOK, says)
+	}
 	form.Set("issuer", p.idp.Issuer())
+	for _, name := range []string{"My+IdP", ".", ".."} {
+		o.shows(o.post("providers/edit", "name="+name+"&"+form.Encode()), http.StatusUnprocessableEntity, "is not a valid name")
+	}
 	p.idp.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { m["jwks_uri"] = p.idp.Issuer() + "/no-keys" }})
 	o.shows(o.post("providers/test", form.Encode()), http.StatusOK, "/no-keys")
 	p.idp.Behave(oauthtest.Behaviour{Claims: func(claims map[string]any) { claims["groups"] = []string{"<i>staff"} }})

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -113,7 +114,11 @@ func (c *Client) EraseUser(ctx context.Context, id, reason string, block bool) e
 }
 
 func resourcePath(k manifest.Kind, name string) string {
-	return "/v1/" + k.Plural() + "/" + url.PathEscape(name)
+	segment := url.PathEscape(name)
+	if name == "." || name == ".." { // unescaped, these would lead to another path
+		segment = strings.Repeat("%2E", len(name))
+	}
+	return "/v1/" + k.Plural() + "/" + segment
 }
 
 // decodeResource decodes a resource from a response. It ignores unknown fields, which a newer node may send.

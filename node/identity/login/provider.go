@@ -101,13 +101,19 @@ func discover(ctx context.Context, record *raftfsm.IdentityProvider) (*provider,
 		return nil, err
 	}
 	client.Transport = limitedTransport{client.Transport}
-	m, err := oauthmeta.Reader{Client: client}.Server(ctx, strings.TrimSuffix(record.Issuer, "/")+oauthmeta.OpenIDPath, record.Issuer)
+	base := strings.TrimSuffix(record.Issuer, "/")
+	m, err := oauthmeta.Reader{Client: client}.Server(ctx, base+oauthmeta.OpenIDPath, record.Issuer)
 	if mismatch, ok := errors.AsType[*oauthmeta.IssuerError](err); ok {
 		return nil, fmt.Errorf(
 			"the metadata names a different issuer: set spec.issuer to exactly %q if that is the right one", oauthmeta.Sanitize(mismatch.Issuer),
 		)
 	}
-	if err != nil {
+	switch {
+	case err != nil && strings.HasSuffix(base, oauthmeta.OpenIDPath):
+		return nil, fmt.Errorf("spec.issuer is the address of the metadata: remove %s from its end", oauthmeta.OpenIDPath)
+	case oauthmeta.StatusOf(err) == http.StatusNotFound, errors.Is(err, oauthmeta.ErrMalformed):
+		return nil, fmt.Errorf("there is no valid metadata at %s (%w): check spec.issuer, including its path", base+oauthmeta.OpenIDPath, err)
+	case err != nil:
 		return nil, fmt.Errorf("read the provider's metadata: %w", err)
 	}
 	if !issuer.IsBrowserEndpoint(m.AuthorizationEndpoint) {
