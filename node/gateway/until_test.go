@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"io"
 	"net/http"
 	"testing"
 	"time"
@@ -29,6 +30,27 @@ func TestEndOfARuleEndsStreamsButLetsCallsFinish(t *testing.T) {
 		c.call("t").wants(`"error"`)
 		s.send("running", "done")
 		call.wants(`"done"`)
+	})
+}
+
+// lateBody is a request body that arrives at a given time.
+type lateBody struct {
+	io.ReadCloser
+	arrival time.Time
+}
+
+func (b lateBody) Read(p []byte) (int, error) {
+	time.Sleep(time.Until(b.arrival))
+	return b.ReadCloser.Read(p)
+}
+
+func TestSlowUploadDoesNotOutlastTheEndOfARule(t *testing.T) {
+	eachWay(t, func(_ *testing.T, _ *server, c caller) {
+		end := c.allowFor(2 * time.Second)
+		c.prepare = func(r *http.Request) { r.Body = lateBody{r.Body, end} }
+		call := c.call("t")
+		time.Sleep(time.Until(end))
+		call.wants("ended at")
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
@@ -46,6 +47,7 @@ func (d *Authorized) authorize(view raftfsm.View) error {
 	hasItems := false
 	for query := range policies.queries(req) {
 		hasItems = true
+		query.Time = time.Now() // not the start of the request, or a slow upload would outlast the end of a rule
 		query, d.decision = policy.CheckAllForms(policies.Decider.Check, query)
 		if !d.decision.Allowed && !d.decision.NeedsApproval() {
 			return d.denyByPolicy(query)
