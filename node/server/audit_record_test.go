@@ -42,17 +42,17 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for _, eras := range []string{onlyModernEra, onlyLegacyEra} {
+		name := map[string]string{onlyModernEra: "u", onlyLegacyEra: "old"}[eras]
 		u := scripted(t, eras, func(w http.ResponseWriter, s *seen) {
 			if s.Method == "tools/call" {
-				found := f.records(audit.Filter{Agent: "A", Upstream: "u", Item: "t", Kind: string(audit.KindUse)})
-				if len(found) != 1 || found[0].Decision != audit.Allowed || found[0].Credential != "u:gateway" || found[0].Generation == 0 ||
+				found := f.records(audit.Filter{Agent: "A", Upstream: name, Item: "t", Kind: string(audit.KindUse)})
+				if len(found) != 1 || found[0].Decision != audit.Allowed || found[0].Credential != name+":gateway" || found[0].Generation == 0 ||
 					found[0].ArgumentsSHA256 == (audit.Digest{}) || found[0].Token == "" || fmt.Sprint(found[0].Policies) != "[all]" {
 					t.Errorf("audit records during the call = %+v, want one allowed use with its credential, token and policy", found)
 				}
 			}
 			finished(w, s)
 		})
-		name := map[string]string{onlyModernEra: "u", onlyLegacyEra: "old"}[eras]
 		f.static(name, u.URL, "X-Api-Key", "k")
 		resp, body := f.do(f.protocols()["HTTP/3.0"], f.modern(name, "1", "t", `{"a":1}`))
 		if resp.StatusCode != http.StatusOK || !strings.Contains(body, "done") {
