@@ -100,7 +100,6 @@ func changeFiles(
 			return nil, result, explainChangeError(err, wanted, true)
 		}
 	}
-	defer reopenTerminal(c, from)()
 	isConfirmed, err := confirmLosses(ctx, c, node, change)
 	if err != nil {
 		return nil, result, explainChangeError(err, wanted, true)
@@ -109,6 +108,7 @@ func changeFiles(
 	var notes []string
 	removed, _ := node.RemovedSettings(ctx, change.Documents...) // the change will meet the same error
 	if len(removed) > 0 {
+		defer reopenTerminal(c, from)() // only for this question, so that other scripts with -f - never wait
 		notes = append(notes, "cluster/default: the document replaces all settings, and removes these: "+strings.Join(removed, ", "))
 	}
 	if result, err = node.Change(ctx, change); err != nil {

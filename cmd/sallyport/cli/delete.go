@@ -78,7 +78,6 @@ func (a *app) deleteFiles(ctx context.Context, c *cobra.Command, node *client.Cl
 	if err != nil {
 		return err
 	}
-	defer reopenTerminal(c, from)()
 	for _, d := range slices.Backward(named) {
 		change.Delete = append(change.Delete, api.ResourceName{Kind: d.Head().Kind, Name: d.Head().Metadata.Name})
 	}
