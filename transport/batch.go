@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
@@ -17,7 +18,7 @@ import (
 const (
 	// maxBatch is how many bytes a connection holds before Write waits for the socket.
 	maxBatch = 64 << 10
-	// batchTimeout gives a client as long to take one batch as it may stay silent on an open connection.
+	// batchTimeout gives a peer as long to take one batch as it may stay silent on an open connection.
 	batchTimeout = keepAlive + pingTimeout
 )
 
@@ -51,7 +52,7 @@ func batchIfHTTP2(hello *tls.ClientHelloInfo) {
 	}
 }
 
-// batchingConn lies below TLS and sends consecutive writes with one system call. Go's HTTP/2 server writes a response's header, each TLS
+// batchingConn lies below TLS and sends consecutive writes with one system call. Go's HTTP/2 writes a message's header, each TLS
 // record of its body and its end separately. No timer delays a batch: it is sent as soon as a processor is free.
 //
 // A write that has a deadline returns only when the socket has taken all bytes. TLS sets one for its closing alert, so closing the TLS
@@ -107,8 +108,10 @@ func (c *batchingConn) flushLocked() {
 		return
 	}
 	_, c.err = c.writeLocked(c.batch.Bytes())
-	if c.err != nil {
-		_ = c.Close() // the server may not write again for a long time, so let its read fail
+	// The owner may not write again for a long time, so let its read fail. After a reset that happens by itself, once the owner has read
+	// the peer's last responses.
+	if c.err != nil && !IsReset(c.err) && !errors.Is(c.err, syscall.EPIPE) {
+		_ = c.Close()
 	}
 	c.batch.Reset()
 	c.buffers.Put(c.batch)

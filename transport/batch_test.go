@@ -12,6 +12,7 @@ import (
 	"os"
 	"runtime"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -122,6 +123,22 @@ func TestBlockedWriteEndsOnlyAClientThatStopsReading(t *testing.T) {
 		}
 		time.Sleep(time.Second) // lets the pings end
 	})
+}
+
+// resetConn is a connection whose peer has sent its last bytes and a reset.
+type resetConn struct{ net.Conn }
+
+func (resetConn) Write([]byte) (int, error) { return 0, syscall.EPIPE }
+
+func TestLastResponseCanBeReadAfterAReset(t *testing.T) {
+	conn, far := batchingPipe(t)
+	conn.Conn = resetConn{conn.Conn}
+	_, _ = io.WriteString(conn, "a window update")
+	conn.flush()
+	go func() { _, _ = io.WriteString(far, "!") }()
+	if _, err := conn.Read(make([]byte, 1)); err != nil {
+		t.Errorf("the read after a failed batch got %v, want the peer's last byte", err)
+	}
 }
 
 func TestAbortEndsTheWaitForTheLastBatch(t *testing.T) {

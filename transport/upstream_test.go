@@ -45,6 +45,22 @@ func TestUpstreamTransportUsesHTTP2AndVerifiesCertificates(t *testing.T) {
 	mustFail(t, "an unknown authority", err, "certificate signed by unknown authority")
 }
 
+func TestWritesToAnHTTP2UpstreamAreBatched(t *testing.T) {
+	upstream, pair := startUpstream(t, func(http.ResponseWriter, *http.Request) {})
+	pool := NewUpstreamTransport(UpstreamLimits{RootCAs: pair.pool(t)})
+	defer pool.CloseIdleConnections()
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, upstream.URL, nil)
+	var isBatched bool
+	resp, err := pool.send(request, func(_ *http.Request, conn *pooledConn) error {
+		isBatched = conn.isEnabled.Load()
+		return nil
+	})
+	if err != nil || !isBatched {
+		t.Fatalf("batching is %t with error %v, want it enabled", isBatched, err)
+	}
+	_ = resp.Body.Close()
+}
+
 func TestUpstreamConnectionsAreReused(t *testing.T) {
 	var mu sync.Mutex
 	connections := map[string]bool{}
