@@ -52,7 +52,7 @@ func TestInvalidClusterSettingsAreRefused(t *testing.T) {
 		want   string
 	}{
 		"plain http":  {func(s *ClusterSpec) { s.PublicURL = "http://gateway.example" }, "is not encrypted: use https"},
-		"no scheme":   {func(s *ClusterSpec) { s.PublicURL = "gateway.example" }, "spec.publicURL: is not a URL with a host"},
+		"no scheme":   {func(s *ClusterSpec) { s.PublicURL = "gateway.example" }, "spec.publicURL: is not a URL with a host: begin it"},
 		"query":       {func(s *ClusterSpec) { s.PublicURL = "https://gateway.example?a=b" }, "spec.publicURL: has a query"},
 		"empty query": {func(s *ClusterSpec) { s.PublicURL = "https://gateway.example?" }, "spec.publicURL: has a query"},
 		"fragment":    {func(s *ClusterSpec) { s.PublicURL = "https://gateway.example#a" }, "spec.publicURL: has a fragment"},

@@ -272,7 +272,7 @@ func checkAddress(at, text string, insecure bool, instead string, p *Problems) b
 	case found:
 		p.add(at, "%s", invisibleProblem(hidden))
 	case err != nil || u.Host == "" || u.Hostname() == "":
-		p.add(at, "is not a URL with a host, such as https://accounting.example/mcp")
+		p.add(at, "is not a URL with a host: begin it with https:// and the host's name")
 	case u.User != nil:
 		p.add(at, "contains a user name or password: move it to the credential")
 	case u.Fragment != "" || strings.Contains(text, "#"):
