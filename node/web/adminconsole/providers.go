@@ -61,6 +61,7 @@ func setAddress(q *request) error {
 	summary := "People reach the gateway at " + address + "."
 	if old := settings.Spec.PublicURL; old != "" && old != address {
 		summary += " The redirect URI changes with the address, so sign-ins fail until you register the new one at each provider."
+		summary += " Hosts of stdio servers need the new address in their files too."
 	}
 	settings.Spec.PublicURL = address
 	settings.Spec.Registration = q.Value("registration") != ""

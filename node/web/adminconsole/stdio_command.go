@@ -22,7 +22,7 @@ type stdioCommand struct {
 const envPlaceholder = "YOUR_VALUE"
 
 var (
-	assignment = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_]*)=`)
+	assignment = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*=`)
 	// commandLine matches a variable, a program with arguments, or the path of a program. A host name has a dot or a colon.
 	commandLine = regexp.MustCompile(`^(\w+=|[\w-]+(\.(\d+|exe|cmd))?\s+\S|["']?(\.\.?)?/[^/]|~/)`)
 )
@@ -60,14 +60,15 @@ func parseCommand(line string) (stdioCommand, error) {
 		return c, err
 	}
 	for i, word := range words {
-		switch variable := assignment.FindStringSubmatch(word); {
-		case c.Command == "" && variable != nil:
-			c.Env[variable[1]] = envPlaceholder
+		name, _, _ := strings.Cut(word, "=")
+		switch {
+		case setsVariable(words[:i], word):
+			c.Env[name] = envPlaceholder
+			if c.Command != "" { // the container engine passes the variable on by its name
+				c.Args = append(c.Args, name)
+			}
 		case c.Command == "":
 			c.Command = word
-		case variable != nil && c.isContainer() && (words[i-1] == "-e" || words[i-1] == "--env"):
-			c.Env[variable[1]] = envPlaceholder
-			c.Args = append(c.Args, variable[1])
 		default:
 			c.Args = append(c.Args, word)
 		}
@@ -76,6 +77,20 @@ func parseCommand(line string) (stdioCommand, error) {
 		return c, errors.New("it names no program: add one after the variables")
 	}
 	return c, nil
+}
+
+// setsVariable reports whether a word sets a variable, ahead of the program or as a container's option. The page drops such a value, so
+// it may be a placeholder like $KEY or <key>.
+func setsVariable(before []string, word string) bool {
+	if !assignment.MatchString(word) {
+		return false
+	}
+	program := slices.IndexFunc(before, func(w string) bool { return !assignment.MatchString(w) })
+	if program < 0 {
+		return true
+	}
+	option := before[len(before)-1]
+	return (option == "-e" || option == "--env") && stdioCommand{Command: before[program]}.isContainer()
 }
 
 func (c stdioCommand) isContainer() bool {
@@ -109,7 +124,7 @@ func splitWords(line string) (words []string, err error) {
 				words = append(words, string(word))
 			}
 			word, inWord = nil, false
-		case needsShell(c, quote, inWord) && !(strings.ContainsRune("$<>", c) && assignment.MatchString(string(word))):
+		case needsShell(c, quote, inWord) && !(strings.ContainsRune("$<>", c) && setsVariable(words, string(word))):
 			return nil, errors.New("its " + string(c) + " needs a shell: give one program, with its paths and values written out")
 		default:
 			word, inWord = append(word, c), true

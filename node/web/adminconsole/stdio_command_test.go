@@ -17,6 +17,8 @@ func TestCommandsBecomeEntriesOfAClient(t *testing.T) {
 		"npx a && b":    "its & needs a shell",
 		`npx a "$HOME"`: "its $ needs a shell",
 		"npx a ~/notes": "its ~ needs a shell",
+		"npx a b=$HOME": "its $ needs a shell",
+		"KEY=$KEY ./a":  `a {"./a" [] map["KEY":"YOUR_VALUE"]}`,
 		"npx 'a":        "it ends inside quotes",
 		"KEY=secret":    "it names no program",
 	} {
