@@ -84,7 +84,7 @@ func (r *Reach) addTokenUse(tokens iter.Seq[*raftfsm.GatewayToken]) {
 
 func (r *Reach) addPerson(v raftfsm.View, u *raftfsm.User, now time.Time) {
 	facts := identity.FactsOf(v, u.ID, now)
-	r.Name = identity.UserName(v, u.ID)
+	r.Name = displayName(v, u.ID)
 	r.Status = statusOf(v, u, now)
 	r.Groups = mainGroupNames(v, facts.Groups)
 	r.GroupsUnknown = facts.GroupsUnknown

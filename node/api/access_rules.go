@@ -8,6 +8,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // The paths of the operations that help to read and write the rules of an upstream.
@@ -20,6 +22,20 @@ const (
 type RuleUser struct {
 	ID   string `json:"id" doc:"IDP#SUB."`
 	Name string `json:"name,omitempty" doc:"Omitted for teams, and if the user is not known yet."`
+}
+
+func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map[string]string {
+	former := map[string]string{}
+	for _, id := range ids {
+		switch fate, remedy := references.FormerGroup(v, id); {
+		case fate == "":
+		case caller(ctx).role == RoleTeam: // the remedy has the new name, which may not be among the team's callers
+			former[id] = fate
+		default:
+			former[id] = fate + ": " + remedy
+		}
+	}
+	return former
 }
 
 func (a *api) registerAccessRules(routes huma.API) {
@@ -42,6 +58,7 @@ func (a *api) registerAccessRules(routes huma.API) {
 				r.UserName = userName(ctx, inspector.View, id)
 			}
 		}
+		rules.FormerGroups = describeFormerGroups(ctx, inspector.View, rules.Groups())
 		return &rulesOutput{rules}, nil
 	})
 

@@ -23,6 +23,8 @@ type Revision struct {
 	Author  string `json:"author,omitempty"`
 	Token   string `json:"token,omitempty"`
 	Message string `json:"message,omitempty"`
+	// ByServiceToken is set if Token is still stored and belongs to no user, as a pipeline's token does.
+	ByServiceToken bool `json:"byServiceToken,omitempty"`
 	// Undoes is the id of the revision that this one rolls back.
 	Undoes string `json:"undoes,omitempty"`
 	// Changes is empty if the revision marks the restore of a backup.
@@ -79,7 +81,7 @@ func listRevisions(v raftfsm.View, in *historyInput) List[Revision] {
 		var item *Revision
 		switch e := wanted[r.ID]; {
 		case e != nil:
-			item = revisionHead(r)
+			item = revisionHead(v, r)
 			item.Changes = append(item.Changes, changedResourceOf(e, in.Documents))
 		case in.Name == "" || !hasEdits(v, r):
 			item = revisionOf(v, r, in.Documents)
@@ -102,14 +104,16 @@ func hasEdits(v raftfsm.View, r *raftfsm.Revision) bool {
 	return false
 }
 
-func revisionHead(r *raftfsm.Revision) *Revision {
+func revisionHead(v raftfsm.View, r *raftfsm.Revision) *Revision {
+	token, isStored := v.AdminToken(r.Token)
 	return &Revision{
 		ID: r.ID, Time: at(r.Time), Author: r.Author, Token: r.Token, Message: r.Message, Undoes: r.Undoes, Changes: []ChangedResource{},
+		ByServiceToken: isStored && token.User == "",
 	}
 }
 
 func revisionOf(v raftfsm.View, r *raftfsm.Revision, withDocuments bool) *Revision {
-	out := revisionHead(r)
+	out := revisionHead(v, r)
 	for e := range v.Edits(r.ID) {
 		out.Changes = append(out.Changes, changedResourceOf(e, withDocuments))
 	}

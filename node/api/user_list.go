@@ -8,6 +8,7 @@ import (
 
 	jsonv2 "github.com/go-json-experiment/json"
 
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -32,6 +33,15 @@ func labelsOfUser(v raftfsm.View, u *raftfsm.User) userLabels {
 		}
 	}
 	return l
+}
+
+// displayName returns the name that the list of users shows, or "" if there is only an id.
+func displayName(v raftfsm.View, id string) string {
+	u, ok := v.User(id)
+	if !ok {
+		return ""
+	}
+	return cmp.Or(labelsOfUser(v, u).name, identity.UserName(v, id))
 }
 
 // nameInAccount reads the attributes of RFC 7643, section 4.1.1, whose names ignore case.

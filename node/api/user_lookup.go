@@ -221,5 +221,5 @@ func userName(ctx context.Context, v raftfsm.View, id string) string {
 	if caller(ctx).role == RoleTeam {
 		return ""
 	}
-	return identity.UserName(v, id)
+	return displayName(v, id)
 }

@@ -128,6 +128,79 @@ func TestConsoleLetsATeamGiveAccessToItsCallers(t *testing.T) {
 	hold(t, "neither a button nor an address for the central rule", !regexp.MustCompile(`Take away|ann@`).MatchString(shown.text), shown.text)
 }
 
+// provisionResearch adds the identity provider dir. Its SCIM group research has the id x1, and Zoe, who has never signed in.
+func provisionResearch(f *fixture, p *people) {
+	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+		Name: "dir", Issuer: p.crm.URL, ClientID: "gateway", ProvisioningHash: []byte("hash"),
+		Admins: &raftfsm.Admins{Auditor: []string{"group:x1"}},
+	}})
+	f.apply(&raftfsm.PutAccount{Account: raftfsm.Account{
+		ID: "1", IdP: "dir", User: "dir#1", Active: true, UserName: "z@dir.example", Emails: []string{"z@dir.example"},
+		Attributes: []byte(`{"displayName":"Zoe"}`),
+	}})
+	f.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "research", ExternalID: "x1"}})
+	f.apply(&raftfsm.PutMembers{Group: "g1", Add: []string{"1"}})
+}
+
+func TestConsoleFollowsARenamedGroup(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	provisionResearch(f, p)
+	p.apply("Policy", "policies/by-name", `{"allow":[{"groups":["dir#research"],"tools":["wiki/t"]}]}`)
+	shown := o.applyProposal(o.post("upstreams/give", "name=wiki&kind=group&group=research&tools=all&until=2200-01-31"))
+	hold(t, "both rules to apply", !strings.Contains(shown.text, "gives nobody access"), shown.text)
+
+	f.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "lab", ExternalID: "x1"}, KeepNames: []string{"research"}})
+	shown = o.applyProposal(o.post("upstreams/give", "name=wiki&kind=group&group=lab&tools=all&until=2100-01-31"))
+	if strings.Contains(shown.text, "2200-01-31") {
+		t.Error("the page still has the first end date, want it replaced")
+	}
+	if got := strings.Count(shown.text, ">gives nobody access<"); got != 1 {
+		t.Errorf("%d rules are marked as giving nobody access, want the one with the former name", got)
+	}
+}
+
+func TestReviewExportDescribesAProvisionedUser(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	provisionResearch(f, p)
+	review := o.open(o.base + "review/export")
+	o.shows(review, http.StatusOK, "groups unknown,name,addresses,status,groups,admin roles,last seen uncertain")
+	o.shows(review, http.StatusOK, "user,dir#1,,,never,,Zoe,z@dir.example,active,dir#research,auditor,")
+}
+
+func TestPreviewNamesTheTokenThatMayUndoIt(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	pipeline := p.operator(f)
+	pipeline.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(o.post("settings", "role=owner&label=deploy").text))
+	const give, warning = "name=wiki&kind=agent&agent=A&tools=all&until=", "<bdi>deploy</bdi></b> created this Policy"
+	pipeline.applyProposal(pipeline.post("upstreams/give", give))
+	hold(t, "no warning of the session's own token", !strings.Contains(pipeline.post("upstreams/give", give+"2200-01-01").text, warning))
+	for _, day := range []string{"2200-01-01", "2200-01-02"} { // an edit in the console does not end the warning
+		preview := o.post("upstreams/give", give+day)
+		o.shows(preview, http.StatusOK, warning)
+		o.applyProposal(preview)
+	}
+}
+
+func TestLiveUsageLeavesOutPeople(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	p.apply("Policy", "policies/ann", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)
+	f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+p.token("corp#ann").Token))
+	hour := o.base + "usage?period=1h"
+	f.reached("a table of users that is not live", func() bool { return strings.Contains(o.open(hour).text, `"by-user" class="usage">`) })
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, hour, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("Sallyport-Live", "1")
+	update := o.follow(r)
+	o.shows(update, http.StatusOK, `"by-agent" class="usage" data-live>`)
+	hold(t, "no table of users in a live update", !strings.Contains(update.text, "by-user"))
+}
+
 func TestConsoleReplacesAStaticKey(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)

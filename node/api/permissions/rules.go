@@ -20,7 +20,23 @@ type AccessRules struct {
 	Items []*AccessRule `json:"items" nullable:"false" doc:"Forbids come first, and rules that have ended last."`
 	// Roles is separate because many rules can name one role.
 	Roles map[string]RoleMembers `json:"roles,omitempty" doc:"The members of the roles that the items name."`
-	Notes []string               `json:"notes,omitempty" nullable:"false" doc:"What limits access besides the rules."`
+	// FormerGroups is separate because both items and roles name groups.
+	FormerGroups map[string]string `json:"formerGroups,omitempty" doc:"The named groups that were renamed or deleted, each with its fate."`
+
+	Notes []string `json:"notes,omitempty" nullable:"false" doc:"What limits access besides the rules."`
+}
+
+// Groups returns the groups that the rules name, directly or through a role. A group can appear more than once.
+func (a AccessRules) Groups() (ids []string) {
+	for _, r := range a.Items {
+		if kind, id := r.Principal(); kind == "group" {
+			ids = append(ids, id)
+		}
+	}
+	for _, role := range a.Roles {
+		ids = append(ids, role.Groups...)
+	}
+	return ids
 }
 
 // AccessRule is a Cedar statement, or an allow rule as far as it concerns one principal and one upstream.

@@ -121,6 +121,12 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 	}
 }
 
+// FormerGroup says what has become of a group, if id is only a former name. A permit for such a name gives nobody access.
+func FormerGroup(v raftfsm.View, id string) (fate, remedy string) {
+	c := checker{index: newIndex(v)}
+	return c.formerGroup(id)
+}
+
 func someOf(names []string) string {
 	const shown = 5
 	if len(names) <= shown {
@@ -145,7 +151,7 @@ func (x *GroupRules) Of(g *raftfsm.Group) []GroupRule {
 	for _, name := range g.FormerNames {
 		id := raftfsm.UserID(g.IdP, name)
 		if fate, remedy := c.formerGroup(id); fate != "" {
-			add(x.access[id], fate+", and a former name only restricts: "+remedy)
+			add(x.access[id], fate+", so this name no longer gives access, though it can still restrict: "+remedy)
 		}
 	}
 	p, hasProvider := x.view.IdentityProvider(g.IdP)

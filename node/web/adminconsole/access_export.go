@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -32,11 +33,11 @@ func exportReach(q *request) error {
 	})
 }
 
-// listCell joins names with commas. It quotes a name that could pass for several.
+// listCell joins names with commas. It quotes a name that could pass for several, or that has invisible characters.
 func listCell(names []string) string {
 	var list []string
 	for _, name := range names {
-		if strings.ContainsAny(name, ",\"\r\n") {
+		if strings.ContainsAny(name, ",\"\r\n") || textfile.Visible(name) != name {
 			name = strconv.Quote(name)
 		}
 		list = append(list, name)

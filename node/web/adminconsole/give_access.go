@@ -64,6 +64,10 @@ func giveAccess(q *request) error {
 		period = "through " + rule.Until + " (UTC)"
 	}
 	name := q.newPolicyName(upstream+"-"+who.slug, fmt.Sprintf("%q", [][]string{{upstream, q.Value("kind"), who.id}, tools, others}))
+	name, err = q.earlierPolicyName(name, upstream, who)
+	if err != nil {
+		return err
+	}
 	document := &manifest.Policy{Envelope: envelope(manifest.KindPolicy, name)}
 	document.Spec.Allow = rulesFor(rule, withUpstream(upstream, tools), withUpstream(upstream, others))
 	p := proposal{
@@ -109,6 +113,19 @@ func rulesFor(rule manifest.Rule, tools, others []string) (rules []manifest.Rule
 	}
 	rules[0].Prompts, rules[0].Resources = others, others
 	return rules
+}
+
+// earlierPolicyName returns the name under which the same access was given before, or else name. The two differ after a group is renamed,
+// but end with the same digest. A second policy could not shorten the access that the first one gives.
+func (q *request) earlierPolicyName(name, upstream string, who recipient) (string, error) {
+	rules, err := q.api.AccessRules(q.ctx, upstream)
+	digest := name[strings.LastIndex(name, "-"):]
+	for _, r := range rules.Items {
+		if _, id := r.Principal(); id == who.id && strings.HasSuffix(r.Policy, digest) && q.isOwn(manifest.KindPolicy, r.Policy) {
+			return r.Policy, nil
+		}
+	}
+	return name, err
 }
 
 // adoptEarlierPolicy turns next into an edit of the policy that gave the same access with any end date, and returns that policy's ETag.

@@ -66,9 +66,19 @@ func rollBack(q *request) error {
 
 // LastChange returns the newest revision that changed a resource, or nil if the history has none or cannot be read.
 func (q *request) LastChange(kind manifest.Kind, name string) *api.Revision {
+	return q.findRecentChange(kind, name, func(*api.Revision) bool { return true })
+}
+
+// PipelineChange returns a recent change of a resource that a pipeline may have made, or nil. The history does not record which program
+// wrote, so the sign of a pipeline is an admin token that belongs neither to a user nor to this session.
+func (q *request) PipelineChange(kind manifest.Kind, name string) *api.Revision {
+	return q.findRecentChange(kind, name, func(r *api.Revision) bool { return r.ByServiceToken && r.Token != q.Self.Token })
+}
+
+func (q *request) findRecentChange(kind manifest.Kind, name string, matches func(*api.Revision) bool) *api.Revision {
 	const limit = 10 // restores of backups are listed too
 	list, _ := q.api.Revisions(q.ctx, client.RevisionQuery{Resource: api.ResourceName{Kind: kind, Name: name}}, client.Page{Limit: limit})
-	if i := slices.IndexFunc(list.Items, func(r *api.Revision) bool { return len(r.Changes) > 0 }); i >= 0 {
+	if i := slices.IndexFunc(list.Items, func(r *api.Revision) bool { return len(r.Changes) > 0 && matches(r) }); i >= 0 {
 		return list.Items[i]
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
 // ruleTable is one page of the rules that concern an upstream.
@@ -29,6 +30,9 @@ type ruleRow struct {
 	Who holder
 	// Members are the first groups and agents of a role, and a count of the others.
 	Members []holder
+	// FormerGroups explains each group of the row that was renamed or deleted. IsVoid is set if the row therefore permits nothing.
+	FormerGroups []string
+	IsVoid       bool
 }
 
 // holder is a principal as the page shows it. Link is empty if there is no page that the reader could open.
@@ -60,6 +64,11 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 		switch kind, name := r.Principal(); kind {
 		case "group":
 			row.Who = q.groupHolder(name, groups[name])
+			if fate := rules.FormerGroups[name]; fate != "" {
+				row.Who.Size = ""
+				row.FormerGroups = []string{fate}
+				row.IsVoid = r.Effect == policy.EffectPermit
+			}
 		case "agent":
 			row.Who = agentHolder(name, upstream)
 		case "user":
@@ -69,19 +78,20 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 			}
 		case "role":
 			row.Who, row.Members = holder{Name: name, Detail: "role"}, q.roleMembers(rules.Roles[name], groups, upstream)
+			for _, id := range rules.Roles[name].Groups {
+				if fate := rules.FormerGroups[id]; fate != "" {
+					row.FormerGroups = append(row.FormerGroups, fate)
+				}
+			}
 		}
 		t.Rows = append(t.Rows, row)
 	}
 	return t, nil
 }
 
-// groupsByRuleName reads the groups only if the rules may name any, because counting claimed groups reads every user.
+// groupsByRuleName reads the groups only if the rules name any, because counting claimed groups reads every user.
 func (q *request) groupsByRuleName(rules permissions.AccessRules) (map[string]*api.Group, error) {
-	mayNameGroup := func(r *permissions.AccessRule) bool {
-		kind, name := r.Principal()
-		return kind == "group" || kind == "role" && len(rules.Roles[name].Groups) > 0
-	}
-	if !slices.ContainsFunc(rules.Items, mayNameGroup) {
+	if len(rules.Groups()) == 0 {
 		return nil, nil
 	}
 	list, err := q.api.GroupPage(q.ctx, client.Page{})

@@ -78,7 +78,7 @@ func showUpstream(q *request, d data) error {
 	d["Keys"] = sharedKeys(u.(*manifest.Upstream))
 	d["Upstream"], q.Here = u, link("upstreams/show", "name", name, "after", q.Value("after"))
 	d["Rules"] = ruleTable{}
-	if q.r.Header.Get("Sallyport-Live") == "" { // a live update uses only the tools, and must not count the groups every few seconds
+	if !q.isLiveUpdate() { // a live update uses only the tools, and must not count the groups every few seconds
 		d["Rules"], d["RulesProblem"] = q.rulesAt(name) // after a failure, the rest of the page must still work
 	}
 	return q.render("upstream", "Upstream "+name, d)

@@ -126,6 +126,9 @@ func usagePage(q *request) error {
 		return invalid("%q is not a period. Choose one of %s.", query.Period, strings.Join(api.UsagePeriods(), ", "))
 	}
 	breakdowns := query.Breakdowns()
+	if q.isLiveUpdate() { // a table of people makes every node go through all of its users
+		breakdowns = slices.DeleteFunc(breakdowns, func(by string) bool { return by == "user" || by == "group" })
+	}
 	views, errs := make([]usageView, len(breakdowns)), make([]error, len(breakdowns))
 	var asking task.WaitGroup
 	for i, by := range breakdowns {

@@ -38,7 +38,7 @@ func TestGroupLeadsToRecordsOnlyThroughItsUsers(t *testing.T) {
 }
 
 func TestExportedGroupCannotPassForTwo(t *testing.T) {
-	if got, want := listCell([]string{"corp#a b", "corp#c, corp#d"}), `corp#a b, "corp#c, corp#d"`; got != want {
+	if got, want := listCell([]string{"corp#a b", "corp#c, corp#d", "e\u202e"}), `corp#a b, "corp#c, corp#d", "e\u202e"`; got != want {
 		t.Errorf("got the cell %s, want %s", got, want)
 	}
 }
