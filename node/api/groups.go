@@ -177,10 +177,11 @@ func findGroup(ctx context.Context, v raftfsm.View, text string) (*Group, error)
 	return found, nil
 }
 
-func addGroupRules(v raftfsm.View, groups ...*Group) {
+func (a *api) addGroupRules(v raftfsm.View, groups ...*Group) {
 	rules := references.FindGroupRules(v)
 	for _, g := range groups {
 		g.Rules = rules.Of(g.record)
+		rules.MarkEnded(g.Rules, a.Clock())
 	}
 }
 
@@ -215,7 +216,7 @@ func (a *api) registerGroups(routes huma.API) {
 				}
 			}
 			list := sortedPageOf(in.Page, found, func(g *Group) *Group { return g })
-			addGroupRules(v, list.Items...)
+			a.addGroupRules(v, list.Items...)
 			return &listGroups{list}, nil
 		})
 
@@ -233,7 +234,7 @@ func (a *api) registerGroups(routes huma.API) {
 			if g.Source == GroupsFromSCIM {
 				g.Unlinked = g.Members - len(membersOf(v, g))
 			}
-			addGroupRules(v, g)
+			a.addGroupRules(v, g)
 			return &getGroup{g}, nil
 		})
 

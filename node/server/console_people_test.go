@@ -56,3 +56,15 @@ func TestConsoleListsGroupsAndManagesTheirMembers(t *testing.T) {
 	offers("Admit")
 	o.shows(o.open(o.base+group), http.StatusOK, "<dt>Members<dd>50")
 }
+
+func TestConsoleMarksTheEndedRulesOfAGroup(t *testing.T) {
+	t.Parallel()
+	_, p, o := newWiki(t)
+	p.apply("Policy", "policies/eng", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/a"]},
+		{"groups":["corp#<eng>"],"tools":["wiki/b"],"until":"2020-01-31"},{"groups":["corp#<eng>"],"tools":["wiki/c"],"until":"2200-01-31"}]}`)
+	shown := o.open(o.base + "groups/show?id=" + url.QueryEscape("corp#<eng>"))
+	o.shows(shown, http.StatusOK, "this rule has ended")
+	for row := range strings.SplitSeq(shown.text, "<tr>") {
+		hold(t, "only the ended rule to be marked", strings.Contains(row, "has ended") == strings.Contains(row, "until 2020"), row)
+	}
+}

@@ -1,0 +1,24 @@
+package references
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// MarkEnded sets the problem of each rule whose end has passed, so that the rule is not taken for access that the group still has.
+func (x *GroupRules) MarkEnded(rules []GroupRule, now time.Time) {
+	for i, rule := range rules {
+		p, ok := x.view.Policy(rule.Name)
+		if !ok || rule.Kind != manifest.KindPolicy {
+			continue
+		}
+		for n, stored := range p.Rules {
+			end, _ := stored.End() // a stored rule is valid
+			if !end.IsZero() && !now.Before(end) && rule.Pointer == fmt.Sprint("/spec/allow/", n, "/groups") {
+				rules[i].Problem = "this rule has ended and gives no access: remove it, or set a later end"
+			}
+		}
+	}
+}
