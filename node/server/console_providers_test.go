@@ -49,7 +49,7 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	form.Set("secret", oauthtest.ClientSecret)
 	o.shows(o.post("providers/edit", form.Encode()), http.StatusOK, "names a different issuer")
 	for path, says := range map[string]string{
-		"/.well-known/openid-configuration": "remove /.well-known/openid-configuration from its end",
+		"/.well-known/openid-configuration": "which is probably " + p.idp.Issuer(),
 		"/typo":                             "no valid metadata at " + p.idp.Issuer() + "/typo/.well-known/openid-configuration",
 	} {
 		form.Set("issuer", p.idp.Issuer()+path)

@@ -101,18 +101,16 @@ func discover(ctx context.Context, record *raftfsm.IdentityProvider) (*provider,
 		return nil, err
 	}
 	client.Transport = limitedTransport{client.Transport}
-	base := strings.TrimSuffix(record.Issuer, "/")
-	m, err := oauthmeta.Reader{Client: client}.Server(ctx, base+oauthmeta.OpenIDPath, record.Issuer)
+	address := strings.TrimSuffix(record.Issuer, "/") + oauthmeta.OpenIDPath
+	m, err := oauthmeta.Reader{Client: client}.Server(ctx, address, record.Issuer)
 	if mismatch, ok := errors.AsType[*oauthmeta.IssuerError](err); ok {
 		return nil, fmt.Errorf(
 			"the metadata names a different issuer: set spec.issuer to exactly %q if that is the right one", oauthmeta.Sanitize(mismatch.Issuer),
 		)
 	}
 	switch {
-	case err != nil && strings.HasSuffix(base, oauthmeta.OpenIDPath):
-		return nil, fmt.Errorf("spec.issuer is the address of the metadata: remove %s from its end", oauthmeta.OpenIDPath)
 	case oauthmeta.StatusOf(err) == http.StatusNotFound, errors.Is(err, oauthmeta.ErrMalformed):
-		return nil, fmt.Errorf("there is no valid metadata at %s (%w): check spec.issuer, including its path", base+oauthmeta.OpenIDPath, err)
+		return nil, fmt.Errorf("there is no valid metadata at %s (%w): check spec.issuer, including its path", address, err)
 	case err != nil:
 		return nil, fmt.Errorf("read the provider's metadata: %w", err)
 	}
