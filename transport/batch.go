@@ -18,6 +18,8 @@ import (
 const (
 	// maxBatch is how many bytes a connection holds before Write waits for the socket.
 	maxBatch = 64 << 10
+	// http1Buffer is the size of the buffer of Go's HTTP/1.1 server. No write follows a shorter one at once, so it begins no batch.
+	http1Buffer = 4 << 10
 	// batchTimeout gives a peer as long to take one batch as it may stay silent on an open connection.
 	batchTimeout = keepAlive + pingTimeout
 )
@@ -45,9 +47,10 @@ func (l batchingListener) Accept() (net.Conn, error) {
 	return &batchingConn{Conn: conn, buffers: l.buffers, aborted: l.aborted}, nil
 }
 
-// batchIfHTTP2 enables batching for a client that offers HTTP/2. An HTTP/1.1 response is mostly one write, and would gain nothing.
-func batchIfHTTP2(hello *tls.ClientHelloInfo) {
-	if conn, ok := hello.Conn.(*batchingConn); ok && slices.Contains(hello.SupportedProtos, "h2") {
+// enableBatching enables batching for a client's connection.
+func enableBatching(hello *tls.ClientHelloInfo) {
+	if conn, ok := hello.Conn.(*batchingConn); ok {
+		conn.isHTTP1.Store(!slices.Contains(hello.SupportedProtos, "h2"))
 		conn.isEnabled.Store(true)
 	}
 }
@@ -62,6 +65,7 @@ type batchingConn struct {
 	buffers     *sync.Pool
 	aborted     context.Context
 	isEnabled   atomic.Bool
+	isHTTP1     atomic.Bool
 	hasDeadline atomic.Bool
 
 	mu    sync.Mutex    // protects the following, and is held while writing to the socket
@@ -74,7 +78,8 @@ type batchingConn struct {
 func (c *batchingConn) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isDirect := !c.isEnabled.Load() || c.hasDeadline.Load() || len(p) > maxBatch
+	isAlone := c.isHTTP1.Load() && c.batch == nil && len(p) < http1Buffer
+	isDirect := isAlone || !c.isEnabled.Load() || c.hasDeadline.Load() || len(p) > maxBatch
 	if isDirect || c.batch != nil && c.batch.Len()+len(p) > maxBatch {
 		c.flushLocked()
 	}
@@ -118,7 +123,7 @@ func (c *batchingConn) flushLocked() {
 	c.batch = nil
 }
 
-// writeLocked writes to the socket. It closes an HTTP/2 connection whose client does not read, because a stream cannot be reset while the
+// writeLocked writes to the socket. It closes a connection whose peer does not read, because a stream cannot be reset while the
 // socket is full, and its memory would never return. A write deadline would bypass the batching.
 func (c *batchingConn) writeLocked(p []byte) (int, error) {
 	if !c.isEnabled.Load() {

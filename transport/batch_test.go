@@ -125,6 +125,18 @@ func TestBlockedWriteEndsOnlyAClientThatStopsReading(t *testing.T) {
 	})
 }
 
+func TestOnlyAFullBufferBeginsABatchOverHTTP1(t *testing.T) {
+	for size, wantBatch := range map[int]bool{http1Buffer - 1: false, http1Buffer: true} {
+		near, far := net.Pipe()
+		_ = far.Close() // a direct write now fails, and one into a batch does not
+		conn := &batchingConn{Conn: near, buffers: newBatchPool(), aborted: t.Context()}
+		enableBatching(&tls.ClientHelloInfo{Conn: conn, SupportedProtos: []string{"http/1.1"}})
+		if _, err := conn.Write(make([]byte, size)); (err == nil) != wantBatch {
+			t.Errorf("a write of %d bytes got %v, want a batch: %t", size, err, wantBatch)
+		}
+	}
+}
+
 // resetConn is a connection whose peer has sent its last bytes and a reset.
 type resetConn struct{ net.Conn }
 

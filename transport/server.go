@@ -230,7 +230,7 @@ func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *
 			GetCertificate: config.GetCertificate,
 			MinVersion:     tls.VersionTLS12,
 			GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-				batchIfHTTP2(hello)
+				enableBatching(hello)
 				return challengeConfig(hello, config.GetChallenge), nil
 			},
 		},
