@@ -130,6 +130,7 @@ var allowed = map[string][]string{
 	"internal/acmetest":   nil,
 	"internal/manual":     nil,
 	"internal/oauthtest":  nil,
+	"internal/seedtest":   nil,
 	"internal/statetest":  {"internal/oauthtest", "cluster/keyrings", "crypto", "raftfsm"},
 	"internal/testnode":   {"internal/freeport"},
 	"internal/testreport": nil,

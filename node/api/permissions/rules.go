@@ -75,13 +75,16 @@ func (r *AccessRule) Principal() (kind, name string) {
 	return kind, name
 }
 
+// IsPermit reports whether the rule gives access, rather than restricting it.
+func (r *AccessRule) IsPermit() bool { return r.Effect == policy.EffectPermit }
+
 // rank puts first the rules that override others, and then those that concern the most callers.
 func (r *AccessRule) rank() int {
 	kinds := []string{"", "group", "role", "user", "agent"}
 	switch {
 	case r.HasEnded:
 		return len(kinds)
-	case r.Effect != policy.EffectPermit:
+	case !r.IsPermit():
 		return -1
 	}
 	kind, _ := r.Principal()

@@ -14,7 +14,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
 // ruleTable is one page of the rules that concern an upstream.
@@ -67,7 +66,7 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 			if fate := rules.FormerGroups[name]; fate != "" {
 				row.Who.Size = ""
 				row.FormerGroups = []string{fate}
-				row.IsVoid = r.Effect == policy.EffectPermit
+				row.IsVoid = r.IsPermit()
 			}
 		case "agent":
 			row.Who = agentHolder(name, upstream)
