@@ -100,17 +100,17 @@ func changeFiles(
 			return nil, result, explainChangeError(err, wanted, true)
 		}
 	}
-	isConfirmed, err := confirmLosses(ctx, c, node, change)
-	if err != nil {
-		return nil, result, explainChangeError(err, wanted, true)
-	}
-	change.Yes = change.Yes || isConfirmed
 	var notes []string
 	removed, _ := node.RemovedSettings(ctx, change.Documents...) // the change will meet the same error
 	if len(removed) > 0 {
 		defer reopenTerminal(c, from)() // only for this question, so that other scripts with -f - never wait
 		notes = append(notes, "cluster/default: the document replaces all settings, and removes these: "+strings.Join(removed, ", "))
 	}
+	isConfirmed, err := confirmLosses(ctx, c, node, change)
+	if err != nil {
+		return nil, result, explainChangeError(err, wanted, true)
+	}
+	change.Yes = change.Yes || isConfirmed
 	if result, err = node.Change(ctx, change); err != nil {
 		return nil, result, explainChangeError(err, wanted, change.DryRun)
 	}
