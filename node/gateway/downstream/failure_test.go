@@ -22,6 +22,7 @@ func TestClaimsChallengeIsInTheErrorOnceAStreamHasBegun(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.Fail(&pipeline.Request{HTTPMethod: http.MethodPost, Message: message}, pipeline.InsufficientClaims("more claims", `{"a":1}`), "")
+	w.Close()
 
 	const want = `"data":{"error":"insufficient_claims","claims":"eyJhIjoxfQ=="}`
 	if body := recorder.Body.String(); !strings.Contains(body, want) {
