@@ -2,6 +2,7 @@ package redaction_test
 
 import (
 	"bytes"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -96,7 +97,7 @@ func (p pair) difference(in string) string {
 // isWithinReference reports whether the reference can judge a message. It knows neither members that MCP does not define nor JSON amid
 // other text. The tests in prose_test.go and unknown_test.go state what happens to those.
 func (p pair) isWithinReference(kind string, n *node) bool {
-	if p.reference.hasPaths && n.has(func(s *node) bool { return s.inner == nil && keyLike.MatchString(s.text) }) {
+	if p.reference.hasPaths && n.has(func(s *node) bool { return s.inner == nil && hasColon(s.text) }) {
 		return false
 	}
 	hasOnly := func(names ...string) bool {
@@ -132,7 +133,19 @@ func (p pair) isWithinReference(kind string, n *node) bool {
 		(content == nil || !slices.ContainsFunc(content.items, isUnusual))
 }
 
-var keyLike, fieldLike = regexp.MustCompile(`(?i):|003a`), regexp.MustCompile(`(?i)[ab\\]`)
+var escapedASCII, fieldLike = regexp.MustCompile(`\\+u00[0-7][[:xdigit:]]`), regexp.MustCompile(`(?i)[ab\\]`)
+
+// hasColon reports whether a text has a colon under any number of escapes, whose own characters may be escaped again.
+func hasColon(text string) bool {
+	if strings.Contains(text, ":") || strings.Contains(strings.ToLower(text), "003a") {
+		return true
+	}
+	decoded := escapedASCII.ReplaceAllStringFunc(text, func(escape string) string {
+		character, _ := hex.DecodeString(escape[len(escape)-2:])
+		return string(character)
+	})
+	return decoded != text && hasColon(decoded)
+}
 
 // mayWrapText reports whether n leads to a text through nothing but arrays, lone members and strings of JSON. See wrapped_text_test.go.
 func (n *node) mayWrapText() bool {
