@@ -179,7 +179,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (60s) each
 	@grep -roE --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[[:alnum:]_]+' . | sort | while IFS=': ' read -r file _ target; do \
 		echo "== $${file%/*} $$target"; go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s "$${file%/*}" || exit 1; done
 
-bench: build bin/caddy ## Run the benchmarks, in about 14 minutes (ARGS="calls -h": one scenario and its flags)
+bench: build bin/caddy ## Run the benchmarks, which takes over 14 minutes (ARGS="calls -h": one scenario and its flags)
 	go build -o bin/sallyport-bench ./bench
 	bin/sallyport-bench $(ARGS)
 
