@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
@@ -36,14 +37,11 @@ func secretsIn(value []byte) [][]byte {
 
 var (
 	quotedString = regexp.MustCompile(`"([^"]+)"`)
-	field        = regexp.MustCompile(`[^\s,;&]+`)
 	// label captures a field's value without a leading NAME= or EMAIL:. Those prefixes are not secret, and may legitimately occur in results.
 	label = regexp.MustCompile(`^(?:[\w.-]+=["']?)?(?:[^@:]+@[\w.-]+:)?([^=:"'].*)`)
 	// enclosure matches the quotes around a part, with the brackets of a JSON value. They must not count as secret: masking them in a
 	// response would make its JSON invalid.
 	enclosure = regexp.MustCompile(`^[{\[]*["']+|["']+[}\]]*$`)
-	// word matches a run of the characters that most API keys and tokens consist of (token68 in RFC 9110, section 11.2).
-	word = regexp.MustCompile(`[\w.~+/-]+`)
 )
 
 // partsOf splits a header value in several ways, because its syntax is unknown: an upstream may echo just the KEY of `Token token="KEY"`,
@@ -52,20 +50,44 @@ func partsOf(value string) (parts []string) {
 	for _, quoted := range quotedString.FindAllStringSubmatch(value, -1) {
 		parts = append(parts, quoted[1])
 	}
-	for _, part := range field.FindAllString(value, -1) {
-		if m := label.FindStringSubmatch(part); m != nil {
-			part = m[1]
+	for field := range strings.FieldsFuncSeq(value, isFieldSeparator) {
+		// Most fields are plain tokens. For one of 1.5 kB, the regular expressions would take longer than the rest of a call.
+		if token := strings.TrimRight(field, "="); isWord(token) {
+			parts = append(parts, field, token)
+		} else {
+			parts = append(parts, partsOfField(field)...)
 		}
-		part = enclosure.ReplaceAllString(part, "")
-		parts = append(parts, part)
-		if decoded, err := url.PathUnescape(part); err == nil { // cookie values are often percent-encoded
-			part = decoded
-		}
-		_, password, _ := strings.Cut(part, ":")
-		parts = append(append(parts, part, enclosure.ReplaceAllString(password, "")), word.FindAllString(part, -1)...)
 	}
 	return parts
 }
+
+func partsOfField(field string) []string {
+	if m := label.FindStringSubmatch(field); m != nil {
+		field = m[1]
+	}
+	field = enclosure.ReplaceAllString(field, "")
+	decoded, err := url.PathUnescape(field) // cookie values are often percent-encoded
+	if err != nil {
+		decoded = field
+	}
+	_, password, _ := strings.Cut(decoded, ":")
+	return append(strings.FieldsFunc(decoded, isWordSeparator), field, decoded, enclosure.ReplaceAllString(password, ""))
+}
+
+func isFieldSeparator(c rune) bool {
+	switch c {
+	case ' ', '\t', '\n', '\f', '\r', ',', ';', '&':
+		return true
+	}
+	return false
+}
+
+// isWordSeparator is false for the characters that most API keys and tokens consist of (token68 in RFC 9110, section 11.2).
+func isWordSeparator(c rune) bool {
+	return c > unicode.MaxASCII || !isAlphanumeric(byte(c)) && !strings.ContainsRune("-._~+/", c)
+}
+
+func isWord(text string) bool { return !strings.ContainsFunc(text, isWordSeparator) }
 
 // credentialsIn returns the part of a header value after the scheme and, for Basic, also the decoded password (RFC 7617).
 func credentialsIn(value []byte) [][]byte {
@@ -115,6 +137,8 @@ func withoutRepetition(secret []byte) []byte {
 	return secret
 }
 
+var toBase64URL = strings.NewReplacer("+", "-", "/", "_")
+
 // formsOf returns the spellings to search for: the secret and its Base64 encodings. Backslashes are removed, because each level of JSON
 // quoting changes their number.
 func formsOf(secret []byte) [][]byte {
@@ -129,7 +153,7 @@ func formsOf(secret []byte) [][]byte {
 		standard := base64Within(secret, before)
 		forms = append(forms, standard)
 		if bytes.ContainsAny(standard, "+/") {
-			forms = append(forms, []byte(strings.NewReplacer("+", "-", "/", "_").Replace(string(standard))))
+			forms = append(forms, []byte(toBase64URL.Replace(string(standard))))
 		}
 	}
 	// Drop forms so short that they could match by chance. They arise from a secret that consists mostly of backslashes.
