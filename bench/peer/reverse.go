@@ -57,7 +57,18 @@ func serveReverse(_ context.Context, args []string) (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	return listenPlainly(args[2], newReverseProxy(to, roots))
+	return listenPlainly(args[2], fullDuplex(newReverseProxy(to, roots)))
+}
+
+// fullDuplex keeps the HTTP/1.1 server from closing a request's body when the response begins. The proxy's last read of that body would
+// fail, and break the response off (https://go.dev/issue/40747).
+func fullDuplex(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ProtoMajor == 1 {
+			_ = http.NewResponseController(w).EnableFullDuplex() // net/http's own writer supports it
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func newReverseProxy(upstream *url.URL, roots *x509.CertPool) *httputil.ReverseProxy {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -8,12 +9,37 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
 type emptyResults struct{}
 
 func (emptyResults) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, ContentLength: 2, Body: io.NopCloser(strings.NewReader("{}"))}, nil
+}
+
+func TestReverseProxyReadsTheRequestAfterTheResponseHasBegun(t *testing.T) {
+	echo := httptest.NewServer(fullDuplex(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).Flush()
+		_, _ = io.Copy(w, r.Body)
+	})))
+	defer echo.Close()
+	proxy := httptest.NewServer(fullDuplex(newReverseProxy(&url.URL{Scheme: "http", Host: echo.Listener.Addr().String()}, nil)))
+	defer proxy.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	body, sender := io.Pipe()
+	context.AfterFunc(ctx, func() { sender.CloseWithError(ctx.Err()) })
+	resp, err := http.Post(proxy.URL, "text/plain", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	_, _ = io.WriteString(sender, "late")
+	sender.Close()
+	if got, err := io.ReadAll(resp.Body); string(got) != "late" || err != nil {
+		t.Errorf("got the body %q and the error %v, want late", got, err)
+	}
 }
 
 // A baseline that allocates a buffer for each response would flatter every ratio.
