@@ -36,7 +36,7 @@ func (o populationOptions) office() peer.OfficeConfig {
 const (
 	// callers is how many people call in addition to the idle editors: one in each era at each node.
 	callers = 6
-	// settleTimeout is how long editors get to become ready after the last one has started, or after a node was killed.
+	// settleTimeout is how long to wait for replication, or for the next editor to become ready.
 	settleTimeout = 5 * time.Minute
 	// listSessionTime is how soon a node ends the sessions in which it has listed for a user. Ending them is part of an editor's start.
 	listSessionTime = 30 * time.Second

@@ -49,6 +49,7 @@ func (p *population) reportEditorCost(start, settle, idle phaseResult) {
 	auditBytes := phaseResult{before: start.before, after: settle.after}.growth(func(n nodeSample) int64 { return n.audit.Bytes })
 	p.note("An editor's start took %.0f ms of CPU, and wrote %.0f bytes of audit log before compression.",
 		p.cost.startMilliseconds, auditBytes/editors)
+	p.note("With all editors idle, the nodes used %.2f cores together.", p.cost.idleCores)
 	if p.options.isCapable {
 		p.note("The editors declared roots and elicitation. Upstreams received the callers' roots %d times.", idle.after.upstreams.Roots)
 	}

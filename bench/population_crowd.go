@@ -136,7 +136,8 @@ func (c *crowd) startEditors(ctx context.Context, signIns []*editor.SignIn) (edi
 // awaitReady waits until all editors are ready. An editor for which isStale returns true has yet to notice that it is not.
 func awaitReady(ctx context.Context, editors []*editor.Editor, isStale func(*editor.Editor) bool) error {
 	const pollInterval = 100 * time.Millisecond
-	for deadline := time.Now().Add(settleTimeout); ; {
+	fewest, deadline := len(editors), time.Now().Add(settleTimeout)
+	for {
 		waiting := 0
 		for _, e := range editors {
 			if isStale != nil && isStale(e) || !e.IsReady() {
@@ -146,8 +147,10 @@ func awaitReady(ctx context.Context, editors []*editor.Editor, isStale func(*edi
 		switch {
 		case waiting == 0:
 			return nil
+		case waiting < fewest:
+			fewest, deadline = waiting, time.Now().Add(settleTimeout)
 		case time.Now().After(deadline):
-			return fmt.Errorf("%d of %d editors have no stream or no complete list after %s", waiting, len(editors), settleTimeout)
+			return fmt.Errorf("%d of %d editors have no stream or no complete list after %s without progress", waiting, len(editors), settleTimeout)
 		}
 		if err := retry.Sleep(ctx, pollInterval); err != nil {
 			return err
