@@ -2,7 +2,7 @@ package aggregate
 
 import (
 	"context"
-	"sync"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -15,10 +15,12 @@ import (
 const (
 	// maxParts is how many upstreams' fetches a node works on at once, for all requests.
 	maxParts = 512
-	// maxPartTime is how long a fetch counts towards maxParts. After that it is waiting for its upstream, and not for a processor.
+	// maxPartTime is how long a fetch or a page counts. After that it is waiting for its upstream or client, and not for a processor.
 	maxPartTime = 2 * time.Second
 	// busyParts replaces maxParts while the processors are busy. More fetches would finish no sooner, and each would take longer.
 	busyParts = 64
+	// largePage is the size from which sending a page takes more CPU than the rest of its request.
+	largePage = 256 << 10
 	// busyPoll is how often the next list checks whether it may begin.
 	busyPoll = 2 * time.Millisecond
 	// maxBusyTimeout replaces listTimeout while lists wait for the processors. Clients give up after a minute, which includes their turn.
@@ -26,64 +28,69 @@ const (
 )
 
 // admission makes lists wait their turn when thousands of clients arrive together, as after the loss of another node. If all began at once,
-// each would take memory, and then reach listTimeout without any upstream being slow. All callers share it, but each has only one request
-// in the queue, so that one caller's flood delays the others by one list.
+// each would take memory, and then reach listTimeout without any upstream being slow. They would also keep Raft's goroutines from running,
+// so that the node became stale and all its other clients listed again.
 type admission struct {
 	isBusy func() bool // may be nil
-
-	next    *semaphore.Weighted // held by the list whose turn comes next
-	parts   *semaphore.Weighted
-	running atomic.Int64 // the number of parts that are held
 	// busyPolls counts how often a list has had to wait for the processors.
 	busyPolls atomic.Uint64
 
-	mu     sync.Mutex // protects queues and their lengths
-	queues map[string]*callerQueue
-}
+	lists   *queue // of the requests that need fetches
+	parts   *semaphore.Weighted
+	running atomic.Int64 // the number of parts that are held
 
-type callerQueue struct {
-	first  *semaphore.Weighted
-	length int
+	pages   *queue // of the large pages that are ready to be sent
+	sending atomic.Int64
+	// A page waits while the processors are busy and more than busyPages are being sent. Each keeps one processor from other work, so this
+	// leaves half of them for calls and Raft.
+	busyPages int64
 }
 
 func newAdmission(isBusy func() bool) *admission {
 	return &admission{
-		isBusy: isBusy, next: semaphore.NewWeighted(1), parts: semaphore.NewWeighted(maxParts), queues: map[string]*callerQueue{},
+		isBusy: isBusy, lists: newQueue(), parts: semaphore.NewWeighted(maxParts),
+		pages: newQueue(), busyPages: int64(runtime.GOMAXPROCS(0)-1) / 2,
 	}
 }
 
 // admit waits until a caller may begin count fetches, which must not exceed maxParts. The caller must then call begin for each.
 func (a *admission) admit(ctx context.Context, caller string, count int) error {
-	var q *callerQueue
-	task.Locked(&a.mu, func() {
-		q = a.queues[caller]
-		if q == nil {
-			q = &callerQueue{first: semaphore.NewWeighted(1)}
-			a.queues[caller] = q
+	return a.lists.inTurn(ctx, caller, func() error {
+		// The waiting pages go first, so that a node completes lists before it begins more. No caller's name is used, because all lists would
+		// then wait for that caller's other pages.
+		if err := a.pages.inTurn(ctx, "", func() error { return nil }); err != nil {
+			return err
 		}
-		q.length++
+		if err := a.awaitProcessors(ctx, &a.running, busyParts); err != nil {
+			return err
+		}
+		if err := a.parts.Acquire(ctx, int64(count)); err != nil {
+			return err
+		}
+		a.running.Add(int64(count))
+		return nil
 	})
-	defer func() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		q.length--
-		if q.length == 0 {
-			delete(a.queues, caller)
-		}
-	}()
-	if err := q.first.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer q.first.Release(1)
-	return a.acquire(ctx, int64(count))
 }
 
-func (a *admission) acquire(ctx context.Context, count int64) error {
-	if err := a.next.Acquire(ctx, 1); err != nil {
-		return err
+// admitPage waits until a page of a size in bytes may be sent. The caller must call end after sending it.
+func (a *admission) admitPage(ctx context.Context, caller string, size int64) (end func(), err error) {
+	if size < largePage {
+		return func() {}, nil
 	}
-	defer a.next.Release(1)
-	for a.isBusy != nil && a.running.Load() > busyParts {
+	err = a.pages.inTurn(ctx, caller, func() error {
+		if err := a.awaitProcessors(ctx, &a.sending, a.busyPages); err != nil {
+			return err
+		}
+		a.sending.Add(1)
+		end = releaseInTime(func() { a.sending.Add(-1) })
+		return nil
+	})
+	return end, err
+}
+
+// awaitProcessors waits while the processors are busy and the work in progress exceeds a limit.
+func (a *admission) awaitProcessors(ctx context.Context, inProgress *atomic.Int64, limit int64) error {
+	for a.isBusy != nil && inProgress.Load() > limit {
 		// The pause comes first, so that the previous list has begun its work.
 		if err := retry.Sleep(ctx, busyPoll); err != nil {
 			return err
@@ -93,10 +100,6 @@ func (a *admission) acquire(ctx context.Context, count int64) error {
 		}
 		a.busyPolls.Add(1)
 	}
-	if err := a.parts.Acquire(ctx, count); err != nil {
-		return err
-	}
-	a.running.Add(count)
 	return nil
 }
 
@@ -121,17 +124,11 @@ func (a *admission) afterTimeout(timeout time.Duration, f func()) (stop func()) 
 }
 
 // isWaiting reports whether one of a caller's lists is waiting for its turn.
-func (a *admission) isWaiting(caller string) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.queues[caller] != nil
-}
+func (a *admission) isWaiting(caller string) bool { return a.lists.has(caller) }
 
 // admitIfIdle admits one fetch for which no client is waiting, unless that would delay a request.
 func (a *admission) admitIfIdle() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.queues) > 0 && a.running.Load() >= busyParts/2 || !a.parts.TryAcquire(1) {
+	if !a.lists.isEmpty() && a.running.Load() >= busyParts/2 || !a.parts.TryAcquire(1) {
 		return false
 	}
 	a.running.Add(1)
@@ -140,15 +137,18 @@ func (a *admission) admitIfIdle() bool {
 
 // begin counts an admitted fetch until end is called, or for maxPartTime.
 func (a *admission) begin() (end func()) {
-	timer := task.AfterFunc(maxPartTime, a.release)
-	return func() {
-		if timer.Stop() {
-			a.release()
-		}
-	}
+	return releaseInTime(func() {
+		a.running.Add(-1)
+		a.parts.Release(1)
+	})
 }
 
-func (a *admission) release() {
-	a.running.Add(-1)
-	a.parts.Release(1)
+// releaseInTime calls release once: when end is called, or after maxPartTime.
+func releaseInTime(release func()) (end func()) {
+	timer := task.AfterFunc(maxPartTime, release)
+	return func() {
+		if timer.Stop() {
+			release()
+		}
+	}
 }

@@ -65,14 +65,14 @@ func offeredCell(method string, offered content.Digest) catalog.Cell {
 
 // check returns the kinds of list that differ from the client's.
 func (d *detector) check(ctx context.Context) (changed []string) {
-	if d.awaitsFirstList() {
-		d.next = time.Now().Add(d.postponements.Next())
-		return nil
-	}
 	select {
 	case d.checking <- struct{}{}:
 		defer func() { <-d.checking }()
 	case <-ctx.Done():
+		return nil
+	}
+	if d.awaitsFirstList() { // the list may have arrived during the wait above
+		d.next = time.Now().Add(d.postponements.Next())
 		return nil
 	}
 	// The comparison needs a deep stack, which the goroutine of every idle stream would otherwise keep.

@@ -150,6 +150,11 @@ func (p *mergedPage) addItems(joined []byte) {
 }
 
 func (p *mergedPage) send(ctx context.Context, out *pipeline.Response) error {
+	end, err := p.reader.admission.admitPage(ctx, p.req.Caller.Principal(), p.size)
+	if err != nil {
+		return context.Cause(ctx)
+	}
+	defer end()
 	memory, err := p.req.Payer().Await(ctx, p.size, 1) // the items are not copied, but a slow client keeps them from being freed
 	if err != nil {
 		return err
