@@ -187,7 +187,7 @@ func (p *population) measurePhases(ctx context.Context) error {
 	}
 	p.reportLatency(alone, inCrowd)
 	if p.options.kill != "none" {
-		err = p.killNode(ctx, editors)
+		err = p.killNode(ctx, editors, working)
 	}
 	p.reportTotals()
 	return err
@@ -222,30 +222,4 @@ func (p *population) startCallers(ctx context.Context) ([]*editor.Editor, error)
 	}
 	p.last, err = p.sample(ctx)
 	return working, err
-}
-
-// killNode kills a node, and measures how long its editors take to have a stream and a complete list at the others.
-func (p *population) killNode(ctx context.Context, editors []*editor.Editor) error {
-	victim := p.cluster.leader(ctx, p.cluster.nodes)
-	if victim < 0 {
-		return errors.New("the cluster has no leader")
-	}
-	if p.options.kill == "follower" {
-		victim = (victim + 1) % len(p.cluster.nodes)
-	}
-	isAtVictim := func(e *editor.Editor) bool { return e.Node() == victim }
-	displaced := len(slices.DeleteFunc(slices.Clone(editors), func(e *editor.Editor) bool { return !isAtVictim(e) }))
-	p.killed = p.cluster.nodes[victim]
-	p.crowd.expectsRetries.Store(true)
-	failover, err := p.phase(ctx, "failover", func() error {
-		if err := p.killed.Kill(); err != nil {
-			return err
-		}
-		return awaitReady(ctx, editors, isAtVictim)
-	})
-	if err == nil {
-		name := fmt.Sprintf("until the %d editors of the killed %s are back", displaced, p.options.kill)
-		p.goal(name, "%.1f s", failover.took.Seconds(), 120, false)
-	}
-	return err
 }
