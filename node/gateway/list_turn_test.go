@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -8,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // askWithoutReading lists the tools for a client that never reads the body. It returns when the response has begun.
@@ -18,6 +21,21 @@ func (r *rig) askWithoutReading(c caller) *http.Response {
 	request := httptest.NewRequestWithContext(r.t.Context(), http.MethodPost, "/mcp", strings.NewReader(body))
 	request.Header = header
 	return roundTrip(r.gateway, request)
+}
+
+// stallPages declares the upstream u with one tool of a size, and gives every turn for a page to a client that does not read.
+func (r *rig) stallPages(size int, isBusy bool) {
+	r.config.IsBusy = func() bool { return isBusy }
+	r.gateway.Close()
+	r.gateway = New(r.config)
+	description := `"description":"` + strings.Repeat("x", size) + `"`
+	r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t", description) }))
+	r.storeCredential()
+	c := r.agent("Stalled", "")
+	for range max(runtime.GOMAXPROCS(0)/2, 1) {
+		resp := r.askWithoutReading(c)
+		context.AfterFunc(r.t.Context(), func() { resp.Body.Close() })
+	}
 }
 
 func TestOnlyLargePagesWaitAndOnlyOnABusyNode(t *testing.T) {
@@ -31,22 +49,34 @@ func TestOnlyLargePagesWaitAndOnlyOnABusyNode(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
-				r.config.IsBusy = func() bool { return test.isBusy }
-				r.gateway.Close()
-				r.gateway = New(r.config)
-				description := `"description":"` + strings.Repeat("x", test.size) + `"`
-				r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t", description) }))
-				c, began := r.agent("A", ""), time.Now()
-				for range runtime.GOMAXPROCS(0) + 2 {
-					resp := r.askWithoutReading(c)
-					defer resp.Body.Close()
-					if resp.StatusCode != http.StatusOK {
-						t.Fatalf("got status %d, want 200", resp.StatusCode)
-					}
-					synctest.Wait()
+				r.stallPages(test.size, test.isBusy)
+				began := time.Now()
+				resp := r.askWithoutReading(r.agent("A", ""))
+				defer resp.Body.Close()
+				took := time.Since(began)
+				if hasWaited := took > 100*time.Millisecond; resp.StatusCode != http.StatusOK || hasWaited != test.waits || took > time.Second {
+					t.Errorf("got status %d after %s, want 200 within a second, and a wait: %t", resp.StatusCode, took, test.waits)
 				}
-				if took := time.Since(began); (took > time.Second) != test.waits {
-					t.Errorf("the last page began after %s, want a wait: %t", took, test.waits)
+			})
+		})
+	}
+}
+
+func TestPageFollowsAChangeWhileItWaits(t *testing.T) {
+	for name, change := range map[string]func(*rig){
+		"none":       func(*rig) {},
+		"policy":     func(r *rig) { r.policy("hide", `forbid (principal, action, resource == Tool::"u/t");`) },
+		"credential": func(r *rig) { r.revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				r.stallPages(300_000, true)
+				list := r.agent("A", "").ask("tools/list", "")
+				synctest.Wait()
+				change(r)
+				time.Sleep(time.Second)
+				if got, want := list.read(), name == "none"; strings.Contains(got, "u__t") != want || !strings.Contains(got, `"tools"`) {
+					t.Errorf("got %.300s, want a list, with the tool: %t", got, want)
 				}
 			})
 		})

@@ -15,16 +15,21 @@ import (
 const (
 	// maxParts is how many upstreams' fetches a node works on at once, for all requests.
 	maxParts = 512
-	// maxPartTime is how long a fetch or a page counts. After that it is waiting for its upstream or client, and not for a processor.
+	// maxPartTime is how long a fetch counts towards maxParts. After that it is waiting for its upstream, and not for a processor.
 	maxPartTime = 2 * time.Second
 	// busyParts replaces maxParts while the processors are busy. More fetches would finish no sooner, and each would take longer.
 	busyParts = 64
-	// largePage is the size from which sending a page takes more CPU than the rest of its request.
-	largePage = 256 << 10
 	// busyPoll is how often the next list checks whether it may begin.
 	busyPoll = 2 * time.Millisecond
 	// maxBusyTimeout replaces listTimeout while lists wait for the processors. Clients give up after a minute, which includes their turn.
 	maxBusyTimeout = 20 * time.Second
+
+	// largeListBytes is the size from which filtering and sending lists takes more CPU than the rest of the request.
+	largeListBytes = 256 << 10
+	// maxPageTime is how long a page counts as being sent. After that it is waiting for its client, and not for a processor.
+	maxPageTime = 200 * time.Millisecond
+	// maxYield is how long the next list lets waiting pages go first.
+	maxYield = 500 * time.Millisecond
 )
 
 // admission makes lists wait their turn when thousands of clients arrive together, as after the loss of another node. If all began at once,
@@ -41,7 +46,7 @@ type admission struct {
 
 	pages   *queue // of the large pages that are ready to be sent
 	sending atomic.Int64
-	// A page waits while the processors are busy and more than busyPages are being sent. Each keeps one processor from other work, so this
+	// A page waits while the processors are busy and busyPages are being sent. Each keeps one processor from other work, so this
 	// leaves half of them for calls and Raft.
 	busyPages int64
 }
@@ -49,20 +54,16 @@ type admission struct {
 func newAdmission(isBusy func() bool) *admission {
 	return &admission{
 		isBusy: isBusy, lists: newQueue(), parts: semaphore.NewWeighted(maxParts),
-		pages: newQueue(), busyPages: int64(runtime.GOMAXPROCS(0)-1) / 2,
+		pages: newQueue(), busyPages: int64(max(runtime.GOMAXPROCS(0)/2, 1)),
 	}
 }
 
 // admit waits until a caller may begin count fetches, which must not exceed maxParts. The caller must then call begin for each.
 func (a *admission) admit(ctx context.Context, caller string, count int) error {
 	return a.lists.inTurn(ctx, caller, func() error {
-		// The waiting pages go first, so that a node completes lists before it begins more. No caller's name is used, because all lists would
-		// then wait for that caller's other pages.
-		if err := a.pages.inTurn(ctx, "", func() error { return nil }); err != nil {
-			return err
-		}
-		if err := a.awaitProcessors(ctx, &a.running, busyParts); err != nil {
-			return err
+		a.yieldToPages(ctx)
+		for a.running.Load() > busyParts && a.pollBusy(ctx) {
+			a.busyPolls.Add(1)
 		}
 		if err := a.parts.Acquire(ctx, int64(count)); err != nil {
 			return err
@@ -72,35 +73,38 @@ func (a *admission) admit(ctx context.Context, caller string, count int) error {
 	})
 }
 
-// admitPage waits until a page of a size in bytes may be sent. The caller must call end after sending it.
-func (a *admission) admitPage(ctx context.Context, caller string, size int64) (end func(), err error) {
-	if size < largePage {
-		return func() {}, nil
+// yieldToPages lets the waiting pages go first, so that a node completes lists before it begins more.
+func (a *admission) yieldToPages(ctx context.Context) {
+	const noCaller = "" // with its caller's name, the list would also wait for all other pages of that caller
+	limited, cancel := context.WithTimeout(ctx, maxYield)
+	defer cancel()
+	if a.pages.inTurn(limited, noCaller, func() error { return nil }) != nil && ctx.Err() == nil {
+		a.busyPolls.Add(1)
 	}
+}
+
+// admitPage waits until a page of large lists may be sent. Unless it fails, the caller must call end after sending the page.
+func (a *admission) admitPage(ctx context.Context, caller string) (end func(), err error) {
 	err = a.pages.inTurn(ctx, caller, func() error {
-		if err := a.awaitProcessors(ctx, &a.sending, a.busyPages); err != nil {
+		for a.sending.Load() >= a.busyPages {
+			if !a.pollBusy(ctx) {
+				break
+			}
+		}
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		a.sending.Add(1)
-		end = releaseInTime(func() { a.sending.Add(-1) })
+		end = releaseWithin(maxPageTime, func() { a.sending.Add(-1) })
 		return nil
 	})
 	return end, err
 }
 
-// awaitProcessors waits while the processors are busy and the work in progress exceeds a limit.
-func (a *admission) awaitProcessors(ctx context.Context, inProgress *atomic.Int64, limit int64) error {
-	for a.isBusy != nil && inProgress.Load() > limit {
-		// The pause comes first, so that the previous list has begun its work.
-		if err := retry.Sleep(ctx, busyPoll); err != nil {
-			return err
-		}
-		if !a.isBusy() {
-			break
-		}
-		a.busyPolls.Add(1)
-	}
-	return nil
+// pollBusy pauses, so that the previous list has begun its work, and then reports whether the processors are busy. It returns false once
+// ctx has ended.
+func (a *admission) pollBusy(ctx context.Context) bool {
+	return a.isBusy != nil && retry.Sleep(ctx, busyPoll) == nil && a.isBusy()
 }
 
 // afterTimeout calls f after a timeout, unless stop is called first. If lists have waited for the processors meanwhile, the delay may be
@@ -124,11 +128,12 @@ func (a *admission) afterTimeout(timeout time.Duration, f func()) (stop func()) 
 }
 
 // isWaiting reports whether one of a caller's lists is waiting for its turn.
-func (a *admission) isWaiting(caller string) bool { return a.lists.has(caller) }
+func (a *admission) isWaiting(caller string) bool { return a.lists.has(caller) || a.pages.has(caller) }
 
 // admitIfIdle admits one fetch for which no client is waiting, unless that would delay a request.
 func (a *admission) admitIfIdle() bool {
-	if !a.lists.isEmpty() && a.running.Load() >= busyParts/2 || !a.parts.TryAcquire(1) {
+	hasWaiters := !a.lists.isEmpty() || !a.pages.isEmpty()
+	if hasWaiters && a.running.Load() >= busyParts/2 || !a.parts.TryAcquire(1) {
 		return false
 	}
 	a.running.Add(1)
@@ -137,15 +142,15 @@ func (a *admission) admitIfIdle() bool {
 
 // begin counts an admitted fetch until end is called, or for maxPartTime.
 func (a *admission) begin() (end func()) {
-	return releaseInTime(func() {
+	return releaseWithin(maxPartTime, func() {
 		a.running.Add(-1)
 		a.parts.Release(1)
 	})
 }
 
-// releaseInTime calls release once: when end is called, or after maxPartTime.
-func releaseInTime(release func()) (end func()) {
-	timer := task.AfterFunc(maxPartTime, release)
+// releaseWithin calls release once: when end is called, or after the limit.
+func releaseWithin(limit time.Duration, release func()) (end func()) {
+	timer := task.AfterFunc(limit, release)
 	return func() {
 		if timer.Stop() {
 			release()

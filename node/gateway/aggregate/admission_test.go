@@ -64,21 +64,22 @@ func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
 	}
 }
 
-func TestListsAreCompletedBeforeMoreBegin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAdmission(func() bool { return true })
-		a.busyPages = 0
-		const pages = 5
-		for i := range pages {
-			go func() { _, _ = a.admitPage(t.Context(), fmt.Sprint(i), largePage) }() // the client never reads it
-		}
-		synctest.Wait()
-		began := time.Now()
-		if err := a.admit(t.Context(), "next", 1); err != nil {
-			t.Fatal(err)
-		}
-		if got, want := time.Since(began).Round(time.Second), (pages-1)*maxPartTime; got != want {
-			t.Errorf("the next list began after %s, want %s, when the last page began", got, want)
-		}
-	})
+func TestWaitingPagesGoBeforeTheNextListForALimitedTime(t *testing.T) {
+	for pages, want := range map[int]time.Duration{1: 0, 3: 2 * maxPageTime, 100: maxYield} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newAdmission(func() bool { return true })
+			a.busyPages = 1
+			for i := range pages {
+				go func() { _, _ = a.admitPage(t.Context(), fmt.Sprint(i)) }() // the client never reads the page
+			}
+			synctest.Wait()
+			began := time.Now()
+			if err := a.admit(t.Context(), "next", 1); err != nil {
+				t.Fatal(err)
+			}
+			if got := time.Since(began).Round(10 * busyPoll); got != want {
+				t.Errorf("behind %d pages, the next list began after %s, want %s", pages, got, want)
+			}
+		})
+	}
 }

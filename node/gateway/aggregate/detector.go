@@ -71,7 +71,7 @@ func (d *detector) check(ctx context.Context) (changed []string) {
 	case <-ctx.Done():
 		return nil
 	}
-	if d.awaitsFirstList() { // the list may have arrived during the wait above
+	if d.awaitsFirstList() { // the client's request may have joined the queue during the wait above
 		d.next = time.Now().Add(d.postponements.Next())
 		return nil
 	}

@@ -69,10 +69,16 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 		}
 		upstreams = slices.DeleteFunc(upstreams, func(u *raftfsm.Upstream) bool { return u.Name < next })
 	}
+	before := a.newReader(req, out.Guard)
 	lists, err := a.loadForClient(ctx, req, out.Guard, upstreams)
 	if err != nil {
 		return err
 	}
+	endTurn, err := before.awaitPageTurn(ctx, lists)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	page, count := a.newMergedPage(req, out.Guard, offered), 0
 	for _, got := range lists {
 		if count >= pageSize {
@@ -87,6 +93,36 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 		count += len(listing.Items)
 	}
 	return page.send(ctx, out)
+}
+
+// awaitPageTurn makes a page of large lists wait for the processors. It comes before the page is filtered and recorded as served, so that
+// the page follows any change during the wait.
+func (r reader) awaitPageTurn(ctx context.Context, lists []loaded) (end func(), err error) {
+	if bytesOf(lists) < largeListBytes {
+		return func() {}, nil
+	}
+	began := time.Now()
+	end, err = r.admission.admitPage(ctx, r.req.Caller.Principal())
+	if err != nil {
+		return nil, context.Cause(ctx)
+	}
+	r.recheck(lists)
+	for i := range lists {
+		lists[i].ttl = max(lists[i].ttl-time.Since(began), 0)
+	}
+	return end, nil
+}
+
+func bytesOf(lists []loaded) (size int64) {
+	for _, got := range lists {
+		if got.list == nil {
+			continue
+		}
+		for _, page := range got.list.Pages {
+			size += page.Bytes
+		}
+	}
+	return size
 }
 
 // mergedPage collects the response to a client's list.
@@ -150,11 +186,6 @@ func (p *mergedPage) addItems(joined []byte) {
 }
 
 func (p *mergedPage) send(ctx context.Context, out *pipeline.Response) error {
-	end, err := p.reader.admission.admitPage(ctx, p.req.Caller.Principal(), p.size)
-	if err != nil {
-		return context.Cause(ctx)
-	}
-	defer end()
 	memory, err := p.req.Payer().Await(ctx, p.size, 1) // the items are not copied, but a slow client keeps them from being freed
 	if err != nil {
 		return err

@@ -46,15 +46,12 @@ func (q *queue) inTurn(ctx context.Context, caller string, f func() error) error
 }
 
 func acquireOrRequeue(ctx context.Context, s *semaphore.Weighted) error {
-	for ctx.Err() == nil {
-		attempt, cancel := context.WithTimeout(ctx, requeueAfter)
-		err := s.Acquire(attempt, 1)
-		cancel()
-		if err == nil {
-			return nil
-		}
+	first, cancel := context.WithTimeout(ctx, requeueAfter)
+	defer cancel()
+	if s.Acquire(first, 1) == nil {
+		return nil
 	}
-	return ctx.Err()
+	return s.Acquire(ctx, 1) // a client that stays is patient, and keeps this place
 }
 
 func (q *queue) join(caller string) *callerQueue {
