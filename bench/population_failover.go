@@ -56,7 +56,7 @@ func (p *population) keepCalling(ctx context.Context, working []*editor.Editor) 
 	}
 	var calling sync.WaitGroup
 	calling.Go(func() {
-		for range retry.Ticks(during, time.Second) {
+		for range retry.Poll(during, time.Second) {
 			for _, e := range working {
 				calling.Go(func() { call(e) })
 			}
