@@ -112,7 +112,7 @@ type population struct {
 // run starts the cluster and its upstreams, and stops them and all editors when use has returned.
 func (p *population) run(ctx context.Context, use func(context.Context) error) (err error) {
 	// Three nodes, their upstreams and all editors share this machine. With the default timeouts, a busy moment would cause elections.
-	options := peer.Options{Flags: []string{"--preset", "many-regions"}, MemoryLimit: p.options.memoryMB * 1e6}
+	options := peer.Options{Flags: []string{"--preset", "many-regions"}, MemoryLimit: p.options.memoryMB * megabyte}
 	first, err := peer.StartEmptyGateway(ctx, options, p.sallyport())
 	if err != nil {
 		return err

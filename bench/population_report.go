@@ -131,7 +131,8 @@ func (p *population) phase(ctx context.Context, name string, do func() error) (p
 	return r, nil
 }
 
-const megabyte = 1 << 20
+// megabyte is also the unit of -memory.
+const megabyte = 1_000_000
 
 func (p *population) addPhaseRow(name string, r phaseResult) {
 	if len(p.Tables) == 0 {
