@@ -12,7 +12,10 @@ import (
 )
 
 // Client is a registered client. One without a secret is public.
-type Client struct{ RedirectURI, Secret string }
+type Client struct {
+	RedirectURI, Secret string
+	Method              string // how the client sends its secret; empty: client_secret_basic
+}
 
 const secretBasic = "client_secret_basic"
 
@@ -23,16 +26,20 @@ func (p *Provider) register(w http.ResponseWriter, r *http.Request) {
 		Method          string   `json:"token_endpoint_auth_method"`
 		GrantTypes      []string `json:"grant_types"`
 	}
-	if err := json.NewDecoder(r.Body).Decode(&in); err != nil || len(in.RedirectURIs) != 1 || in.ApplicationType == "" ||
-		in.Method != secretBasic || !slices.Contains(in.GrantTypes, "refresh_token") {
+	err := json.NewDecoder(r.Body).Decode(&in)
+	p.Lock()
+	defer p.Unlock()
+	isOffered := slices.Contains(p.Methods, in.Method) || p.Methods == nil && in.Method == secretBasic
+	if err != nil || len(in.RedirectURIs) != 1 || in.ApplicationType == "" || !isOffered || !slices.Contains(in.GrantTypes, "refresh_token") {
 		WriteError(w, http.StatusBadRequest, "invalid_client_metadata")
 		return
 	}
-	p.Lock()
-	defer p.Unlock()
-	id, secret := "client-"+rand.Text(), "secret + of / "+rand.Text()
-	p.Clients[id] = Client{in.RedirectURIs[0], secret}
-	p.Issued = append(p.Issued, secret)
+	id, secret := "client-"+rand.Text(), ""
+	if in.Method != "none" {
+		secret = "secret + of / " + rand.Text()
+		p.Issued = append(p.Issued, secret)
+	}
+	p.Clients[id] = Client{RedirectURI: in.RedirectURIs[0], Secret: secret, Method: in.Method}
 	WriteJSON(w, http.StatusCreated, map[string]any{
 		"client_id": id, "client_secret": secret, "client_secret_expires_at": 0, "redirect_uris": in.RedirectURIs,
 		"token_endpoint_auth_method": in.Method,
@@ -60,10 +67,26 @@ func (p *Provider) authenticate(r *http.Request) (id string, ok bool) {
 	} else {
 		id, secret = r.PostFormValue("client_id"), r.PostFormValue("client_secret")
 	}
+	if p.PythonSDK && r.PostFormValue("client_id") != id {
+		return id, false
+	}
 	c, err := p.client(id)
-	method := cmp.Or(p.behaviour.Method, secretBasic)
+	method := cmp.Or(p.behaviour.Method, c.Method, secretBasic)
 	if c.Secret == "" || method == "none" {
 		return id, err == nil && !basic && secret == ""
 	}
 	return id, secret == c.Secret && basic == (method == secretBasic)
+}
+
+// refuseClient answers a request whose client authentication has failed.
+func (p *Provider) refuseClient(w http.ResponseWriter, r *http.Request) {
+	if !p.PythonSDK {
+		WriteError(w, http.StatusUnauthorized, "invalid_client")
+		return
+	}
+	reason := "Invalid client_id"
+	if !r.PostForm.Has("client_id") {
+		reason = "Missing client_id"
+	}
+	WriteJSON(w, http.StatusUnauthorized, map[string]string{"error": "unauthorized_client", "error_description": reason})
 }

@@ -68,6 +68,11 @@ type Config struct {
 	NoRefresh        bool // refresh tokens are neither issued nor accepted
 	// Wants, if set, is a claims challenge with which every refresh is refused (OpenID Connect Core section 5.5).
 	Wants string
+	// Methods are the client authentication methods that the metadata lists. Without any, clients must register with client_secret_basic.
+	Methods []string
+	// PythonSDK makes the server treat clients as the MCP SDK for Python 1.28 does. It finds them only by the form's client_id, refuses them
+	// with the code unauthorized_client, and demands the parameter client_secret in every revocation.
+	PythonSDK bool
 }
 
 // History records the requests that a Provider received and the secrets that it issued.
@@ -199,6 +204,9 @@ func (p *Provider) ServeMetadata(w http.ResponseWriter, _ *http.Request) {
 		} else {
 			m["registration_endpoint"] = p.issuer + "/register"
 		}
+	}
+	if p.Methods != nil {
+		m["token_endpoint_auth_methods_supported"] = p.Methods
 	}
 	if change := p.behaviour.Metadata; change != nil {
 		change(m)

@@ -28,7 +28,7 @@ func (p *Provider) ServeToken(w http.ResponseWriter, r *http.Request) {
 	defer p.Unlock()
 	switch client, ok := p.authenticate(r); {
 	case !ok:
-		WriteError(w, http.StatusUnauthorized, "invalid_client")
+		p.refuseClient(w, r)
 	case p.Resource != "" && r.PostForm.Get("resource") != p.Resource:
 		WriteError(w, http.StatusBadRequest, "invalid_target")
 	case grantType == "authorization_code":
@@ -125,7 +125,9 @@ func (p *Provider) revoke(w http.ResponseWriter, r *http.Request) {
 	p.Lock()
 	defer p.Unlock()
 	if client, ok := p.authenticate(r); !ok {
-		WriteError(w, http.StatusUnauthorized, "invalid_client")
+		p.refuseClient(w, r)
+	} else if p.PythonSDK && !r.PostForm.Has("client_secret") {
+		WriteError(w, http.StatusBadRequest, "invalid_request")
 	} else if f := p.refresh[token]; f != nil && f.Refresh == token && f.Client == client {
 		f.RevokedReason = "revoked"
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
+	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -25,6 +26,8 @@ func advised(u *raftfsm.Upstream, err error) error {
 		if errors.As(err, &failed) && failed.Outcome == tokenclient.Refused {
 			advice = cloud.Advice(u)
 		}
+	case errors.As(err, &failed) && failed.Verdict == provider.InvalidClient: // servers have several codes for it
+		advice = settingFor(u, "invalid_client", failed.Description)
 	case errors.As(err, &failed) && failed.Outcome == tokenclient.Refused:
 		advice = settingFor(u, failed.Code, failed.Description)
 	case errors.As(err, &rejected):

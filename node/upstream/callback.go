@@ -169,8 +169,7 @@ func (m *Manager) redeem(ctx context.Context, view raftfsm.View, u *raftfsm.Upst
 		return tokenclient.Response{}, fmt.Errorf("%w: %w", ErrServer, err)
 	}
 	if failed.Verdict == provider.InvalidClient && m.isForgotten(ctx, u, f.Issuer, f.ClientID) {
-		return tokenclient.Response{}, fmt.Errorf("%w: the authorization server lost the gateway's client: connect again to register one",
-			ErrCode)
+		return tokenclient.Response{}, fmt.Errorf("%w: %w", ErrCode, forgottenClientError(err))
 	}
 	// Only invalid_client counts against the upstream: other refusals may be due to a bad code from the browser.
 	if reasonOf(err) == raftfsm.FailureClient {

@@ -143,7 +143,13 @@ func (f *fixture) beginAs(user string) *raftfsm.Flow {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	at, err := url.Parse(to)
+	return f.takeFlow(to)
+}
+
+// takeFlow takes the flow whose state is in a URL.
+func (f *fixture) takeFlow(address string) *raftfsm.Flow {
+	f.t.Helper()
+	at, err := url.Parse(address)
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -37,12 +37,12 @@ func TestRegistrationPrefersAClientSecret(t *testing.T) {
 		want    string
 	}{
 		{nil, basic},
-		{[]string{none, post, basic}, basic},
+		{[]string{none, basic, post}, post},
 		{[]string{none, post}, post},
 		{[]string{jwt, none}, none},
 		{[]string{jwt}, basic},
 	} {
-		if got := preferredAuth(discovery.ServerMetadata{TokenEndpointAuthMethodsSupported: test.offered}); got != test.want {
+		if got := authMethods(discovery.ServerMetadata{TokenEndpointAuthMethodsSupported: test.offered})[0]; got != test.want {
 			t.Errorf("of %q: %s, want %s", test.offered, got, test.want)
 		}
 	}

@@ -186,7 +186,9 @@ func (e endpoint) failure(ctx context.Context, u *raftfsm.Upstream, c *raftfsm.C
 	f.Reason = err.Error()
 	if f.Verdict == provider.InvalidClient && e.isForgotten(ctx, u, c.Issuer, c.ClientID) {
 		f.Verdict = provider.InvalidToken
-		f.Reason = "the authorization server has forgotten the client that this gateway had registered: connect again"
+		err = forgottenClientError(err)
+		f.Reason = err.Error()
+		e.LastErrors.upstreamFailed(u, err)
 	}
 	if f.Verdict != provider.InvalidToken {
 		e.recordTokenResult(u, err)
@@ -264,11 +266,18 @@ func (e endpoint) revokeAtServer(ctx context.Context, d *raftfsm.PendingTokenRev
 	if d.Access {
 		hint = "access_token"
 	}
-	_, err = o.ask(ctx, d.Issuer, tokenclient.Request{
+	req := tokenclient.Request{
 		Endpoint: d.RevocationURL, Auth: auth, Form: url.Values{"token": {token.ExposeString()}, "token_type_hint": {hint}},
 		BeforeFirstByte: func() error { return e.mayUse(ctx, d.Upstream, d.Credential()) },
-	})
+	}
+	_, err = o.ask(ctx, d.Issuer, req)
 	var failed *tokenclient.Error
+	if errors.As(err, &failed) && failed.Code == "invalid_request" && auth.Secret.Empty() {
+		// The MCP SDK for Python demands the parameter client_secret here even from a public client, and accepts an empty one. Repeating a
+		// revocation is harmless.
+		req.Auth.Method = raftfsm.ClientSecretPost
+		_, err = o.ask(ctx, d.Issuer, req)
+	}
 	// The token client treats a response without tokens as an error, but here any 2xx status is a success (RFC 7009 section 2.2).
 	if err == nil || errors.As(err, &failed) && failed.Status/100 == 2 {
 		return nil

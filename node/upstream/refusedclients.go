@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -66,6 +67,13 @@ func (m *Manager) isForgotten(ctx context.Context, u *raftfsm.Upstream, issuer, 
 	default:
 		return false
 	}
+}
+
+// forgottenClientError explains the refusal for which isForgotten has deleted a registration. It keeps the server's own reason, because a
+// server that refuses every new client looks the same as one that has lost a single client.
+func forgottenClientError(refusal error) error {
+	return fmt.Errorf("%w: the server has forgotten or does not accept the client that this gateway registered: "+
+		"connect again to register another", refusal)
 }
 
 // countConnections counts the refreshable credentials that were issued to a client. It stops counting at two.

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
+	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -111,9 +112,9 @@ func (r registrar) registeredClient(ctx context.Context) (string, error) {
 		r.log.Warn("cannot replace a registered client whose secret expires soon", "issuer", old.Issuer, "error", err)
 	}
 	// A server reports an unknown client to the user, not to the gateway. So the gateway probes the authorization endpoint first, and also
-	// asks the token endpoint if the user did not return from an earlier attempt.
+	// asks the token endpoint if there is a reason to doubt the client.
 	result := r.probe(ctx, old.ClientID, old.RedirectURI)
-	forgotten := result == discovery.ClientRejected || hasAbandonedFlow(view, old.ClientID, r.user) && r.tokenEndpointRejects(ctx, old)
+	forgotten := result == discovery.ClientRejected || r.isDoubtful(view, old) && r.tokenEndpointRejects(ctx, old)
 	// Servers may restrict a client to the scopes that it registered with (RFC 7591 section 2). If it registered without scopes, only the
 	// trial authorization request above shows whether the needed scopes are allowed.
 	tooNarrow := len(missing(old.Scopes, r.target.scopes)) > 0 && (len(old.Scopes) > 0 || result == discovery.ScopeRejected)
@@ -126,7 +127,7 @@ func (r registrar) registeredClient(ctx context.Context) (string, error) {
 		return old.ClientID, nil // a new client does not help, and the old one may still have valid tokens
 	}
 	if !tooNarrow {
-		r.log.Warn("an authorization server has forgotten this gateway's registration", "issuer", old.Issuer, "client", old.ClientID)
+		r.log.Warn("replacing a registered client that its authorization server refuses", "issuer", old.Issuer, "client", old.ClientID)
 	} else if err := r.retire(ctx, old); err != nil {
 		return "", fmt.Errorf("keep the previous registration at %s: %w", old.Issuer, err)
 	}
@@ -160,6 +161,17 @@ func (r registrar) probe(ctx context.Context, clientID, redirectURI string) disc
 	return t.Probe(ctx, address)
 }
 
+// isDoubtful reports whether the token endpoint may refuse a registered client. Either the user did not return from an earlier attempt, or
+// the client uses HTTP Basic where authMethods avoids it, and no account shows that this works.
+func (r registrar) isDoubtful(view raftfsm.View, client *raftfsm.Registration) bool {
+	if hasAbandonedFlow(view, client.ClientID, r.user) {
+		return true
+	}
+	server := r.target.server
+	return client.ClientAuth == raftfsm.ClientSecretBasic && authMethods(server)[0] != discovery.AuthClientSecretBasic &&
+		countConnections(view, server.Issuer, client.ClientID) == 0
+}
+
 // hasAbandonedFlow reports whether the user was sent to an authorization server with this client and has not returned.
 func hasAbandonedFlow(view raftfsm.View, clientID, user string) bool {
 	for f := range view.FlowsOf(user) {
@@ -170,7 +182,7 @@ func hasAbandonedFlow(view raftfsm.View, clientID, user string) bool {
 	return false
 }
 
-// tokenEndpointRejects reports whether the token endpoint returns invalid_client for a registration. It sends a random code, since servers
+// tokenEndpointRejects reports whether the token endpoint fails to authenticate a client. It sends a random code, since servers
 // authenticate the client before they look at the code.
 func (r registrar) tokenEndpointRejects(ctx context.Context, client *raftfsm.Registration) bool {
 	t := r.target
@@ -188,7 +200,7 @@ func (r registrar) tokenEndpointRejects(ctx context.Context, client *raftfsm.Reg
 		},
 	})
 	var failed *tokenclient.Error
-	return errors.As(err, &failed) && failed.Code == "invalid_client"
+	return errors.As(err, &failed) && failed.Verdict == provider.InvalidClient
 }
 
 // newClient is a client that a server has just registered, with the scopes that the request named.
@@ -197,7 +209,7 @@ type newClient struct {
 	scopes []string
 }
 
-// register registers a client (RFC 7591). If the server refuses, it tries again as a public client and, if scopesOptional is set, without
+// register registers a client (RFC 7591). If the server refuses, it tries the other authMethods and, if scopesOptional is set, without
 // scopes: some servers accept only such requests, whatever their metadata says. The error is that of the first attempt.
 func (r registrar) register(ctx context.Context, scopes []string, scopesOptional bool) (newClient, error) {
 	scopeChoices := [][]string{scopes}
@@ -206,7 +218,7 @@ func (r registrar) register(ctx context.Context, scopes []string, scopesOptional
 	}
 	var failures []error
 	for _, scopes := range scopeChoices {
-		for _, method := range slices.Compact([]string{preferredAuth(r.target.server), discovery.AuthNone}) {
+		for _, method := range authMethods(r.target.server) {
 			metadata := r.metadata()
 			metadata.Scope, metadata.TokenEndpointAuthMethod = strings.Join(scopes, " "), method
 			got, err := r.target.Register(ctx, r.target.server.RegistrationEndpoint, metadata)
@@ -237,15 +249,23 @@ func (r registrar) avoidExpiry(ctx context.Context, got discovery.Registration, 
 	return public
 }
 
-// preferredAuth returns the authentication method to register with. It prefers a client secret, which makes a leaked refresh token useless
-// on its own. The default for a server that lists no methods is client_secret_basic (RFC 8414 section 2).
-func preferredAuth(server discovery.ServerMetadata) string {
-	for _, method := range []string{discovery.AuthClientSecretBasic, discovery.AuthClientSecretPost, discovery.AuthNone} {
-		if slices.Contains(server.TokenEndpointAuthMethodsSupported, method) {
-			return method
+// authMethods returns the authentication methods to register with, the preferred one first. A public client comes last, because a client
+// secret makes a leaked refresh token useless on its own.
+//
+// The secret goes into the form where the server offers that. The MCP SDK for Python also offers HTTP Basic, but finds a client only by the
+// form's client_id. Sending both is no way out, since other servers refuse that as two methods in one request (RFC 6749 section 2.3).
+func authMethods(server discovery.ServerMetadata) []string {
+	listed := server.TokenEndpointAuthMethodsSupported
+	var methods []string
+	for _, method := range []string{discovery.AuthClientSecretPost, discovery.AuthClientSecretBasic} {
+		if slices.Contains(listed, method) {
+			methods = append(methods, method)
 		}
 	}
-	return discovery.AuthClientSecretBasic
+	if len(methods) == 0 && !slices.Contains(listed, discovery.AuthNone) {
+		methods = append(methods, discovery.AuthClientSecretBasic) // the default of RFC 8414 section 2
+	}
+	return append(methods, discovery.AuthNone)
 }
 
 // storeRegistration commits a new client as the issuer's registration. It replaces old, which may be nil.

@@ -52,8 +52,8 @@ func TestOAuthThroughThreeNodes(t *testing.T) {
 		w.everywhere(ctx, t, upstream, user)
 	}
 	itself := w.provider.events("registered")
-	if len(itself) != 1 || itself[0].Auth != "client_secret_basic" {
-		t.Fatalf("dynamically registered clients = %+v, want one with client_secret_basic", itself)
+	if len(itself) != 1 || itself[0].Auth != "client_secret_post" {
+		t.Fatalf("dynamically registered clients = %+v, want one with client_secret_post", itself)
 	}
 
 	w.refreshes(ctx, t, map[string]string{"notes": itself[0].Client, "papers": "gateway-at-papers"})

@@ -135,8 +135,6 @@ func identityProviders() []entry {
 			KeepsOldRefreshToken: true,
 			// Keycloak sends this code when the user has withdrawn consent.
 			InvalidToken: []ErrorPattern{{Status: http.StatusBadRequest, Value: "invalid_scope"}},
-			// Keycloak sends this response when the client secret is wrong.
-			InvalidClient: []ErrorPattern{{Status: http.StatusUnauthorized, Value: "unauthorized_client"}},
 		}},
 		{urlPattern{tokenPath: "/as/token.oauth2"}, Profile{
 			Name: "pingfederate",

@@ -4,6 +4,7 @@
 package provider
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -72,7 +73,7 @@ type Limits struct {
 	TokensPerUser int
 }
 
-// Default returns the profile of unknown servers. Refresh tokens are single-use, and only rate limits (see Judge) and failed client
+// Default returns the profile of unknown servers. Refresh tokens are single-use, and only rate limits (see Classify) and failed client
 // authentication, which RFC 6749 section 6 checks first, are assumed to leave a token unspent.
 func Default() Profile {
 	return Profile{
@@ -81,7 +82,12 @@ func Default() Profile {
 		Reuse:                Reuse{Rule: Strict},
 		KeepsOldRefreshToken: true,
 		InvalidToken:         []ErrorPattern{{Value: "invalid_grant"}},
-		InvalidClient:        []ErrorPattern{{Value: "invalid_client"}},
+		InvalidClient: []ErrorPattern{
+			{Value: "invalid_client"},
+			// Keycloak and the MCP SDK for Python use this code for a failed client authentication. The status tells it from the code's
+			// standard meaning, a forbidden grant type, which comes with 400 (RFC 6749 section 5.2).
+			{Status: http.StatusUnauthorized, Value: "unauthorized_client"},
+		},
 	}
 }
 

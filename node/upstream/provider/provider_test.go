@@ -132,6 +132,8 @@ func TestJudgeClassifiesErrorResponses(t *testing.T) {
 		"invalid_grant with 200":         {"", reply(200, text("error", "invalid_grant")), InvalidToken, "invalid_grant"},
 		"invalid_grant with 500":         {"", reply(500, text("error", "invalid_grant")), UnknownEffect, "invalid_grant"},
 		"invalid_client":                 {"", reply(401, text("error", "invalid_client")), InvalidClient, "invalid_client"},
+		"unauthorized_client with 401":   {"", reply(401, text("error", "unauthorized_client")), InvalidClient, "unauthorized_client"},
+		"unauthorized_client with 400":   {"", reply(400, text("error", "unauthorized_client")), UnknownEffect, "unauthorized_client"},
 		"invalid_client with 503":        {"", reply(503, text("error", "invalid_client")), UnknownEffect, "invalid_client"},
 		"invalid_request":                {"", reply(400, text("error", "invalid_request")), UnknownEffect, "invalid_request"},
 		"429 of an unknown server":       {"", reply(429, nil), RefusedEarly, ""},
