@@ -32,7 +32,7 @@ func (bk *backups) Restore(ctx context.Context, from io.Reader, o RestoreOptions
 	if !bk.leadership.Leads() {
 		return Restored{}, ErrNotLeader
 	}
-	if err := bk.Read().RequireLevel(raftfsm.ReleasedLevel); err != nil { // an older node may be unable to read the snapshot
+	if err := bk.Read().RequireLevel(raftfsm.OldestLevel); err != nil { // an older node may be unable to read the snapshot
 		return Restored{}, err
 	}
 	archive, keys, state, err := bk.loadArchive(from, o.Keyrings)

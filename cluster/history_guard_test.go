@@ -29,7 +29,7 @@ func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 		compactEarly, compactOwn, compactLater bool
 	}{
 		"by entries":                     {level: raftfsm.Level},
-		"by entries, during an upgrade":  {level: raftfsm.ReleasedLevel},
+		"by entries, during an upgrade":  {level: raftfsm.OldestLevel},
 		"by a snapshot from before":      {level: raftfsm.Level, compactEarly: true, compactOwn: true},
 		"by a snapshot with a later end": {level: raftfsm.Level, compactLater: true},
 	} {
@@ -114,7 +114,7 @@ func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
 		refused int
 	}{
 		"a leader that cannot answer":           {raftfsm.Level, http.StatusServiceUnavailable, maxQuestions - 1},
-		"an earlier release during the upgrade": {raftfsm.ReleasedLevel, http.StatusNotFound, 0},
+		"an earlier release during the upgrade": {raftfsm.OldestLevel, http.StatusNotFound, 0},
 		"an earlier release after the upgrade":  {raftfsm.Level, http.StatusNotFound, requests},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -14,7 +14,7 @@ func TestLeaderOfAnUncommittedRestoreStops(t *testing.T) {
 		want  error
 	}{
 		"with a mark":       {raftfsm.Level, errRestoreNotCommitted},
-		"during an upgrade": {raftfsm.ReleasedLevel, errLeaderLacksWrites},
+		"during an upgrade": {raftfsm.OldestLevel, errLeaderLacksWrites},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

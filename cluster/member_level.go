@@ -15,7 +15,7 @@ var errUpgradeFinished = errors.New("compatible-with is set, but the cluster has
 // watchHeldLevel stops the node once the cluster uses a higher level than the node reports. The node understands the data, but the operator
 // would rely on a way back that no longer exists. A check at the start would miss what the cluster did while the node was down.
 func (rp *replica) watchHeldLevel() {
-	for rp.self.Load().Level == raftfsm.ReleasedLevel {
+	for rp.self.Load().Level == raftfsm.OldestLevel {
 		view := rp.state.Read()
 		if view.UsesLevel(raftfsm.Level) {
 			rp.fail(errUpgradeFinished)
@@ -36,7 +36,7 @@ func minLevel(v raftfsm.View, role raftfsm.NodeRole) uint16 {
 	case v.UsesLevel(raftfsm.Level):
 		return raftfsm.Level
 	case role == raftfsm.RoleVoter:
-		return raftfsm.ReleasedLevel
+		return raftfsm.OldestLevel
 	}
-	return max(raftfsm.ReleasedLevel, lowestLevel(v))
+	return max(raftfsm.OldestLevel, lowestLevel(v))
 }

@@ -9,7 +9,7 @@ import (
 
 // formHeld makes a cluster of v1, v2, v3 and e1, of which only v1 has the setting compatible-with.
 func (s *sim) formHeld() {
-	s.change = func(c *Config) { c.Self.Level = raftfsm.ReleasedLevel }
+	s.change = func(c *Config) { c.Self.Level = raftfsm.OldestLevel }
 	s.bootstrap("v1")
 	s.change = nil
 	s.joined("v2", raftfsm.RoleVoter, "eu")
@@ -36,8 +36,8 @@ func TestAnyMemberHoldsTheLevel(t *testing.T) {
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.formHeld()
-				s.nodes[id].restartWithLevel(raftfsm.ReleasedLevel)
-				s.until("the member's level is lowered", time.Minute, func() bool { return s.recordedLevel(id) == raftfsm.ReleasedLevel })
+				s.nodes[id].restartWithLevel(raftfsm.OldestLevel)
+				s.until("the member's level is lowered", time.Minute, func() bool { return s.recordedLevel(id) == raftfsm.OldestLevel })
 				s.nodes["v1"].restartWithLevel(raftfsm.Level)
 				s.remains("the level is held", 3*recordUpdateInterval, func() bool { return !s.isUpgraded() })
 				s.nodes[id].restartWithLevel(raftfsm.Level)
@@ -66,7 +66,7 @@ func TestHeldLevelIsRefusedAfterTheUpgrade(t *testing.T) {
 				}
 				s.nodes["v1"].restartWithLevel(raftfsm.Level)
 				s.until("the upgrade is finished", time.Minute, s.isUpgraded)
-				n.restartWithLevel(raftfsm.ReleasedLevel)
+				n.restartWithLevel(raftfsm.OldestLevel)
 				if got := n.ended(); got != errUpgradeFinished.Error() {
 					t.Errorf("the node stopped with %q, want %q", got, errUpgradeFinished)
 				}
@@ -85,9 +85,9 @@ func TestNodeWithAHeldLevelJoinsOnlyAHeldCluster(t *testing.T) {
 		cluster, joiner uint16
 		want            string
 	}{
-		"held":     {raftfsm.ReleasedLevel, raftfsm.ReleasedLevel, ""},
-		"upgraded": {raftfsm.Level, raftfsm.ReleasedLevel, "remove its setting compatible-with"},
-		"too old":  {raftfsm.ReleasedLevel, raftfsm.ReleasedLevel - 1, "upgrade it"},
+		"held":     {raftfsm.OldestLevel, raftfsm.OldestLevel, ""},
+		"upgraded": {raftfsm.Level, raftfsm.OldestLevel, "remove its setting compatible-with"},
+		"too old":  {raftfsm.OldestLevel, raftfsm.OldestLevel - 1, "upgrade it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

@@ -49,7 +49,7 @@ func TestNodeGetsItsVoteInABusyCluster(t *testing.T) {
 // Below raftfsm.RecoveryLevel, a confirmation is the only evidence of a node's history.
 func TestVoteNeedsAConfirmationSinceTheNodeReturned(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		s.level = raftfsm.ReleasedLevel
+		s.level = raftfsm.OldestLevel
 		mb := s.bootstrap("v1").membership
 		healthy := map[string]time.Duration{"v2": mb.bootTime() - stableFor}
 		for age, want := range map[time.Duration]bool{-1: false, stableFor / 2: true, 2 * stableFor: false} {

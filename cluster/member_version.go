@@ -16,7 +16,7 @@ const pathLevel = "/level"
 // the operator can still start the former program on this data directory. known is the lowest level that members had in the last run.
 // Edges are not asked, because a compromised one could otherwise keep every voter from starting.
 func checkMemberVersions(pn *peerNet, known uint16) error {
-	if known >= raftfsm.ReleasedLevel {
+	if known >= raftfsm.OldestLevel {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(pn.ctx, pn.timing.heartbeat)
@@ -24,7 +24,7 @@ func checkMemberVersions(pn *peerNet, known uint16) error {
 	var asking task.ErrGroup
 	for _, id := range pn.dir.OtherVoters() {
 		asking.Go(func() error {
-			if !pn.isBelowReleasedLevel(ctx, id) {
+			if !pn.isBelowOldestLevel(ctx, id) {
 				return nil
 			}
 			defer cancel() // one such node settles the question
@@ -35,13 +35,13 @@ func checkMemberVersions(pn *peerNet, known uint16) error {
 	return asking.Wait()
 }
 
-// isBelowReleasedLevel reports whether a member says that it is older than the previous release. It is false for an unreachable member.
-func (pn *peerNet) isBelowReleasedLevel(ctx context.Context, id string) bool {
+// isBelowOldestLevel reports whether a member says that it is older than the previous release. It is false for an unreachable member.
+func (pn *peerNet) isBelowOldestLevel(ctx context.Context, id string) bool {
 	level, err := ask[uint16](ctx, pn.peer, id, pathLevel, struct{}{})
 	if err != nil {
 		return pn.lacksRoute(ctx, id, pathLevel)
 	}
-	return level < raftfsm.ReleasedLevel
+	return level < raftfsm.OldestLevel
 }
 
 // lacksRoute reports whether a member says that it has no such path. An existing route refuses the method, and so does no work.

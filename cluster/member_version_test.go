@@ -14,7 +14,7 @@ func TestOnlyAVoterOfAnOldReleaseBlocksAStart(t *testing.T) {
 		n.Node.self.Store(&self)
 	}
 	for name, claimOldRelease := range map[string]func(*simNode){
-		"low level": func(n *simNode) { claimLevel(n, raftfsm.ReleasedLevel-1) },
+		"low level": func(n *simNode) { claimLevel(n, raftfsm.OldestLevel-1) },
 		"no route": func(n *simNode) {
 			for _, method := range []string{"GET ", "POST "} { // a pattern with a host takes precedence
 				n.peerNet.members.mux.HandleFunc(method+n.id+pathLevel, http.NotFound)
@@ -24,7 +24,7 @@ func TestOnlyAVoterOfAnOldReleaseBlocksAStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				voters, edges := s.form(2, 1)
-				claimLevel(voters[1], raftfsm.ReleasedLevel)
+				claimLevel(voters[1], raftfsm.OldestLevel)
 				claimOldRelease(edges[0])
 				comesTo(t, checkMemberVersions(voters[0].peerNet, 0), "")
 				claimOldRelease(voters[1])

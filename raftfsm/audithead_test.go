@@ -33,7 +33,7 @@ func TestRestoreKeepsAuditHeadsApartByCluster(t *testing.T) {
 		"newer backup last":  {cluster("new", Level, 9), [][]byte{older, newer}, "[:9 lost:3]"},
 		"second loss":        {cluster("new", Level, 9), [][]byte{rebuilt}, "[:9 lost:3 rebuilt:5]"},
 		"back to the origin": {lost, [][]byte{rebuilt}, "[:3 rebuilt:5]"},
-		"below the level":    {cluster("new", ReleasedLevel, 9), [][]byte{report(cluster("old", ReleasedLevel, 1), 2)}, "[:9]"},
+		"below the level":    {cluster("new", OldestLevel, 9), [][]byte{report(cluster("old", OldestLevel, 1), 2)}, "[:9]"},
 	} {
 		for _, archive := range c.archives {
 			c.into = restore(t, c.into, archive, true)

@@ -23,7 +23,7 @@ func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
 		next.Level = level
 		r.must(&PutNode{Time: 15, Node: next})
 	}
-	setLevel(ReleasedLevel)
+	setLevel(OldestLevel)
 	r.refuses(ErrConflict, &RaiseLevel{Time: 20, Level: RecoveryLevel})
 	if v := r.Read(); v.UsesLevel(RecoveryLevel) || v.Period() != (Period{}) {
 		t.Fatal("the level is in use, or the history is hashed, although a member is old")
@@ -31,10 +31,10 @@ func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
 	setLevel(Level)
 	r.must(&RaiseLevel{Time: 30, Level: RecoveryLevel}, &RaiseLevel{Time: 40, Level: RecoveryLevel})
 	late := member("node-e", RoleEdge, "eu")
-	late.Level = ReleasedLevel
+	late.Level = OldestLevel
 	r.refuses(ErrConflict, &PutNode{Time: 50, Node: late})
 	late = member("node-v", RoleVoter, "eu")
-	late.Level = ReleasedLevel
+	late.Level = OldestLevel
 	r.refuses(ErrInvalid, admit("voter", late))
 	if v := r.Read(); !v.UsesLevel(RecoveryLevel) || v.LevelTime() != 30 {
 		t.Errorf("the level is in use: %v, since %d; want true, since 30", v.UsesLevel(RecoveryLevel), v.LevelTime())

@@ -13,15 +13,15 @@ import (
 //   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"12".
 //   - A type that gains a value, such as a new grant, implements leveled.
 //
-// After a release, record its format (go test ./raftfsm -run Released -record-format), and raise Level, ReleasedLevel and the
+// After a release, record its format (go test ./raftfsm -run Released -record-format), and raise Level, OldestLevel and the
 // levels in the list of commands. Then update config.PreviousRelease, and empty featuresOfLevel in package api.
 const (
 	// Level is the highest command level that this version supports.
 	Level uint16 = 12
-	// ReleasedLevel is the level of the previous release, the only one from which a rolling upgrade is possible.
-	ReleasedLevel uint16 = 11
+	// OldestLevel is the lowest level at which a cluster can be held. It is that of 0.4.0.
+	OldestLevel uint16 = 11
 	// AnyLevel is the level of the first release. Only the commands that a cluster needs to elect a leader, record an upgrade, remove an
-	// old member and revoke access have it. All other released commands have ReleasedLevel, so their fields need no tags.
+	// old member and revoke access have it. All other released commands have OldestLevel, so their fields need no tags.
 	AnyLevel uint16 = 4
 )
 

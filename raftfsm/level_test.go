@@ -27,8 +27,8 @@ func TestLevelOf(t *testing.T) {
 		switch c := newCommand(typ); c.(type) {
 		case *Barrier, *PutNode, *RemoveNode, *Revoke:
 		default:
-			if got := LevelOf(c); got < ReleasedLevel || got > Level {
-				t.Errorf("%T has level %d, want %d to %d", c, got, ReleasedLevel, Level)
+			if got := LevelOf(c); got < OldestLevel || got > Level {
+				t.Errorf("%T has level %d, want %d to %d", c, got, OldestLevel, Level)
 			}
 		}
 	}

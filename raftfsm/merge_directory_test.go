@@ -153,7 +153,7 @@ func TestRestoreBelowTheNewLevelWritesNothingNewer(t *testing.T) {
 	for name, after := range map[string]*replica{"running": restoredOver(r, r), "new": restoredOver(other, r), "rolled back": rolledBack(r)} {
 		for _, table := range tables {
 			for record := range after.Read().db.All(table.Schema) {
-				if level := levelOfValue(reflect.ValueOf(record)); level > ReleasedLevel {
+				if level := levelOfValue(reflect.ValueOf(record)); level > OldestLevel {
 					t.Errorf("the %s cluster has a record of level %d: %+v", name, level, record)
 				}
 			}

@@ -116,8 +116,8 @@ func TestNewCommandsAndFieldsHaveTheNewLevel(t *testing.T) {
 	for path, e := range currentFormat() {
 		since, options := e.field.Tag.Get("since"), strings.Split(e.field.Tag.Get("cbor"), ",")
 		if released[path] != "" {
-			if level, err := strconv.Atoi(since); since != "" && (err != nil || level > int(ReleasedLevel)) {
-				t.Errorf("the released field %s has since:%q, want a level up to %d", e.field.Name, since, ReleasedLevel)
+			if level, err := strconv.Atoi(since); since != "" && (err != nil || level > int(OldestLevel)) {
+				t.Errorf("the released field %s has since:%q, want a level up to %d", e.field.Name, since, OldestLevel)
 			}
 			continue
 		}

@@ -111,7 +111,7 @@ type Node struct {
 	CompatibleWith string
 }
 
-// PreviousRelease is the only release to which a cluster can go back. Its command level is raftfsm.ReleasedLevel.
+// PreviousRelease is the only release to which a cluster can go back. Its command level is raftfsm.OldestLevel.
 const PreviousRelease = "0.4.0"
 
 // The values of AuditFsync.

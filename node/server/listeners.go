@@ -95,7 +95,7 @@ func (n *Node) listenCluster(ctx context.Context) error {
 	}
 	n.self = cluster.Self{Region: n.cfg.Region, URL: n.url, Version: n.version, Level: raftfsm.Level}
 	if n.cfg.CompatibleWith != "" {
-		n.self.Level = raftfsm.ReleasedLevel
+		n.self.Level = raftfsm.OldestLevel
 	}
 	n.finder = addresses.Finder{
 		Cluster: addresses.Listener{Bound: conn.LocalAddr().String(), Advertised: n.cfg.ClusterAdvertise},

@@ -42,7 +42,7 @@ func (l *Log) peersFor(f audit.Filter) (ids []string, missing audit.MissingError
 		case id == l.node || f.Node != "" && f.Node != id:
 		case m.Health == "left":
 			missing[id] = errors.New("the node has stopped")
-		case m.Record.Level < raftfsm.ReleasedLevel: // it would ignore parts of the filter
+		case m.Record.Level < raftfsm.OldestLevel: // it would ignore parts of the filter
 			missing[id] = fmt.Errorf("the node runs version %s: upgrade it", m.Record.Version)
 		default:
 			ids = append(ids, id)
