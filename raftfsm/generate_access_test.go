@@ -73,6 +73,9 @@ func (g *generator) startSignInChecks() Command {
 
 func (g *generator) updateUserClaims() Command {
 	c := &UpdateUserClaims{Time: g.time, User: g.someUser(), Groups: []string{g.pick("group", 2)}, GroupsKnown: true}
+	if g.sets(RecoveryLevel, "contact") {
+		c.Contact = &Contact{Email: g.pick("name", 2), EmailVerified: true}
+	}
 	if u, ok := g.view.User(c.User); ok {
 		if signIn, ok := g.view.SignInOf(u); ok {
 			c.Generation = g.near(signIn.Generation)
@@ -112,7 +115,7 @@ func (g *generator) putAccount() Command {
 	} else if !g.rarely() {
 		a.User = UserID(a.IdP, g.pick("sub", 2))
 	}
-	c := &PutAccount{Time: g.time, Account: a, MatchByName: rapid.Bool().Draw(g.T, "match by name")}
+	c := &PutAccount{Time: g.time, Account: a, MatchByName: rapid.Bool().Draw(g.T, "match by name"), AsideUntil: g.graceDeadline()}
 	if c.MatchByName {
 		c.Account.Emails = []string{g.pick("name", 2)}
 	}
@@ -120,7 +123,10 @@ func (g *generator) putAccount() Command {
 }
 
 func (g *generator) putAccess() Command {
-	return &PutAccess{Time: g.time, User: g.someUser(), Barred: rapid.Bool().Draw(g.T, "barred")}
+	return &PutAccess{
+		Time: g.time, User: g.someUser(), Barred: rapid.Bool().Draw(g.T, "barred"), AsideUntil: g.graceDeadline(),
+		LiftsSuspension: g.sets(RecoveryLevel, "lifts suspension"),
+	}
 }
 
 func (g *generator) admitAgain() Command {
@@ -135,10 +141,14 @@ func (g *generator) deleteAccount() Command {
 }
 
 func (g *generator) putGroup() Command {
-	return &PutGroup{Time: g.time, Group: Group{ID: g.pick("group", 2), IdP: g.someIdP(), Name: g.pick("name", 2)}}
+	id := g.pick("group", 2)
+	return &PutGroup{Time: g.time, Group: Group{ID: id, IdP: g.someIdP(), Name: g.pick("name", 2)}, KeepNames: g.keptGroupNames(id)}
 }
 
-func (g *generator) deleteGroup() Command { return &DeleteGroup{Time: g.time, ID: g.someGroup()} }
+func (g *generator) deleteGroup() Command {
+	id := g.someGroup()
+	return &DeleteGroup{Time: g.time, ID: id, KeepNames: g.keptGroupNames(id)}
+}
 
 func (g *generator) putMembers() Command {
 	return &PutMembers{
@@ -233,7 +243,7 @@ func (h *history) checkAccess(before, after View, c Command) {
 // endsAccess reports whether a command may end the access of users or clients.
 func endsAccess(c Command) bool {
 	switch c.(type) {
-	case *Revoke, *PutAccount, *DeleteAccount, *PutAccess:
+	case *Revoke, *PutAccount, *DeleteAccount, *PutAccess, *DeactivateDormantAccount:
 		return true
 	}
 	return false

@@ -21,7 +21,7 @@ func (g *generator) people() []func() Command {
 		g.keepApprovedTools, g.putLastError, g.barPod, g.startSignInChecks, g.updateUserClaims,
 		g.putClient, g.useOnce, g.putSigningKey, g.rotateGatewayToken, g.useGatewayTokens,
 		g.touchSession, g.endSession, g.putRegistration, g.deleteRegistration, g.putSettings, g.deleteSettings, g.deleteIdentityProvider,
-		g.revoke, g.purge, g.reseal,
+		g.revoke, g.purge, g.reseal, g.tryRefreshTokens, g.deactivateDormantAccount, g.changeIssuer,
 	}
 }
 
@@ -316,6 +316,9 @@ func (g *generator) completeRefresh() Command {
 		c.Renewed = &Renewed{Generation: g.near(cr.Generation + 1), Sealed: g.copies(), RefreshTime: g.dueTime()}
 		c.Renewed.RefreshToken, c.Renewed.RefreshHash = g.refreshToken()
 		c.Renewed.Repeatable = rapid.Bool().Draw(g.T, "repeatable")
+		if g.sets(RecoveryLevel, "renewal window") {
+			c.Renewed.RenewalWindow = 300 * second
+		}
 		c.Renewed.AccessToken = g.revocable(c.Renewed.RefreshToken)
 		if cr.IsIdentity() != g.rarely() {
 			c.Renewed.Sealed, c.Renewed.Identity = nil, g.value(KeyringControl)

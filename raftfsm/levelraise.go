@@ -42,6 +42,14 @@ func (v View) UsesLevel(level uint16) bool {
 	return ok && used.Level >= level
 }
 
+// LevelInUse returns the highest level whose formats may be written.
+func (v View) LevelInUse() uint16 {
+	if used, ok := store.Get(v.db, tableLevel, soleRecord); ok {
+		return used.Level
+	}
+	return OldestLevel
+}
+
 // usesLevelAbove reports whether a member of this level would block the formats in use. The leader checks that before it proposes a node's
 // record, but RaiseLevel can commit in between.
 func (v View) usesLevelAbove(level uint16) bool {

@@ -182,7 +182,8 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 			now, there := after.IdentityProvider(u.IdP)
 			same := known != nil && there && known.Issuer == now.Issuer
 			_, archived := old.User(u.ID)
-			if _, ok := after.User(u.ID); ok != (same || archived) {
+			merged, ok := after.User(u.ID)
+			if hasWoken := ok && there && wasSetAside(before, now, merged); ok != (same || archived || hasWoken) {
 				t.Fatalf("user %s (provider %+v, in the archive %+v) exists after the merge = %v, want the opposite", u.ID, known, now, ok)
 			}
 		}
@@ -353,7 +354,7 @@ func checkIndexes(t *rapid.T, v View) {
 // Access that is refused before a restore is refused after it, whatever has happened since the backup, and also after later commands.
 func TestMergeOfTheSameClusterNeverRestoresRevokedAccess(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		h := newHistory(rt, t, "c1")
+		h := newHistory(rt, t, "c1", Level)
 		h.grow(0, 40)
 		archive := restored(t, snapshotOf(t, h.state.State))
 		h.grow(0, 40)
@@ -395,9 +396,10 @@ func TestMergeOfTheSameClusterNeverRestoresRevokedAccess(t *testing.T) {
 
 func TestMergeOfAnotherClusterHonoursRevocationsOfBoth(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		there, here := newHistory(rt, t, "c0"), newHistory(rt, t, "c1")
+		there, here := newHistory(rt, t, "c0", Level), newHistory(rt, t, "c1", Level)
 		there.grow(0, 40)
 		here.grow(0, 20)
+		here.raiseTo(there.state.Read().LevelInUse()) // a cluster refuses the archive of a higher level
 		keep := rapid.Bool().Draw(rt, "keep tokens")
 		before, old := here.state.Read(), there.state.Read()
 		here.state = mergedBy(rt, t, here.state, there.state, keep)

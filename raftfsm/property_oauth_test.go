@@ -118,7 +118,7 @@ func (h *history) checkRefresh(before, after View, c Command, res Result) {
 				h.t.Fatalf("%+v replaced the refresh attempt of %+v without Again", c, old)
 			}
 		case *Revoke, *PutUpstream, *DeleteUpstream, *ConnectCredential, *PutIdentityProvider, *DeleteIdentityProvider, *PutAccount,
-			*DeleteAccount, *PutAccess:
+			*DeleteAccount, *PutAccess, *DeactivateDormantAccount:
 		default:
 			h.t.Fatalf("%T must not end the refresh attempt of %+v", c, old)
 		}
@@ -251,7 +251,7 @@ func (h *history) checkPeople(before, after View, c Command) {
 	for u := range after.Users() {
 		was, _ := before.IdentityProvider(u.IdP)
 		now, ok := after.IdentityProvider(u.IdP)
-		if !ok || was != nil && was.Issuer != now.Issuer {
+		if !ok || was != nil && was.Issuer != now.Issuer && !wasSetAside(before, now, u) {
 			h.t.Fatalf("user %+v of the provider %+v survived its change to %+v", u, was, now)
 		}
 	}
@@ -271,6 +271,16 @@ func (h *history) checkPeople(before, after View, c Command) {
 			h.t.Fatalf("credential %+v belongs to an unknown user", cr)
 		}
 	}
+}
+
+// wasSetAside reports whether a user was dormant at the provider's issuer. Below RecoveryLevel, only blocks and revocations return.
+func wasSetAside(before View, p *IdentityProvider, u *User) bool {
+	for _, d := range before.DirectoriesWokenBy(p) {
+		if _, ok := before.DormantPeople(d).User(u.ID); ok {
+			return true
+		}
+	}
+	return u.CreateIndex > before.index && (u.Disabled || u.RevokedIndex != 0)
 }
 
 // changesUsersOf reports whether a command may end the records of an identity provider or a user.

@@ -26,7 +26,18 @@ type history struct {
 	presented map[string][]*presentation
 }
 
-func newHistory(t *rapid.T, tb testing.TB, cluster string) *history {
+// raiseTo ends an upgrade, unless the history already uses the level.
+func (h *history) raiseTo(level uint16) {
+	if level < RecoveryLevel || h.state.Read().UsesLevel(level) {
+		return
+	}
+	if res := h.apply(&RaiseLevel{Time: timeAt(h.state.Applied()), Level: level}, RequestID{}); res.Err != nil {
+		h.t.Fatalf("raise the level to %d: %v", level, res.Err)
+	}
+}
+
+// newHistory mostly starts at the level highest, as clusters do. Other histories start lower, and may be raised at a random step.
+func newHistory(t *rapid.T, tb testing.TB, cluster string, highest uint16) *history {
 	h := &history{t: t, state: newReplica(tb), dead: map[string]bool{}, admitted: map[string]string{}, presented: map[string][]*presentation{}}
 	c := founding()
 	c.Time, c.Cluster.ID = timeAt(0), cluster
@@ -42,6 +53,7 @@ func newHistory(t *rapid.T, tb testing.TB, cluster string) *history {
 			}
 		}
 	}
+	h.raiseTo(rapid.SampledFrom([]uint16{highest, highest, highest, RecoveryLevel, OldestLevel}).Draw(t, "level"))
 	return h
 }
 
@@ -87,7 +99,7 @@ func (h *history) check(before, after View, c Command, res Result) {
 	h.checkDue(after)
 }
 
-// recordsOf encodes a view without its index and its record of requests.
+// recordsOf encodes a view without the parts that a refused command changes too: its index, its record of requests and its history.
 func recordsOf(t *rapid.T, v View) []byte {
 	m, err := newCodec()
 	if err != nil {
@@ -95,6 +107,7 @@ func recordsOf(t *rapid.T, v View) []byte {
 	}
 	tx := &txn{db: v.db.Fork()}
 	removeEach(tx, tableRequests, store.All(v.db, tableRequests))
+	removeEach(tx, tableHistory, store.All(v.db, tableHistory))
 	var out bytes.Buffer
 	if err := (&Snapshot{codec: m, view: tx.view()}).Write(&out); err != nil {
 		t.Fatal(err)
@@ -232,6 +245,9 @@ func (h *history) checkCredentials(before, after View, c Command, res Result) {
 			continue
 		}
 		u, ok := after.Upstream(now.Upstream)
+		if !ok && now.State == CredentialRevoked && len(now.Sealed) == 0 {
+			continue // a revocation outlasts the prune of its upstream
+		}
 		if !ok || holds(now) != (len(now.Sealed) > 0) {
 			h.t.Fatalf("credential %+v of upstream %+v has no upstream, or copies that do not match its state, after %T %+v", now, u, c, res)
 		}
@@ -302,7 +318,7 @@ func (h *history) checkCluster(before, after View) {
 
 func TestReplicasAgree(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		h := newHistory(rt, t, "c1")
+		h := newHistory(rt, t, "c1", Level)
 		h.grow(0, 40)
 		middle := snapshotOf(t, h.state.State)
 		taken := len(h.entries)

@@ -22,7 +22,7 @@ func TestUpgradeReachesTheSameStateAsTheReleasedVersion(t *testing.T) {
 	}
 	level := releasedLevel(t, program)
 	rapid.Check(t, func(rt *rapid.T) {
-		h := newHistory(rt, t, "c1")
+		h := newHistory(rt, t, "c1", level)
 		h.growWithin(level)
 		middle, taken := snapshotOf(t, h.state.State), len(h.entries)
 		h.growWithin(level)
