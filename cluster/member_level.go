@@ -6,18 +6,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A node with --compatible-with reports the level of the previous release. To the other members it is a node of that release, so the
+// A node with --compatible-with reports the level of an earlier release. To the other members it is a node of that release, so the
 // cluster writes no newer format, and the operator can go back.
 
 var errUpgradeFinished = errors.New("compatible-with is set, but the cluster has finished its upgrade, " +
-	"so the previous release can no longer read its data: remove the setting")
+	"so that release can no longer read its data: remove the setting")
 
 // watchHeldLevel stops the node once the cluster uses a higher level than the node reports. The node understands the data, but the operator
 // would rely on a way back that no longer exists. A check at the start would miss what the cluster did while the node was down.
 func (rp *replica) watchHeldLevel() {
-	for rp.self.Load().Level == raftfsm.OldestLevel {
+	for rp.self.Load().Level < raftfsm.Level {
 		view := rp.state.Read()
-		if view.UsesLevel(raftfsm.Level) {
+		if view.UsesLevel(rp.self.Load().Level + 1) {
 			rp.fail(errUpgradeFinished)
 			return
 		}
@@ -32,11 +32,8 @@ func (rp *replica) watchHeldLevel() {
 // An edge may have a low level only while another member holds newer commands back anyway. Otherwise a compromised edge could keep the
 // protections that need them switched off.
 func minLevel(v raftfsm.View, role raftfsm.NodeRole) uint16 {
-	switch {
-	case v.UsesLevel(raftfsm.Level):
-		return raftfsm.Level
-	case role == raftfsm.RoleVoter:
-		return raftfsm.OldestLevel
+	if role == raftfsm.RoleVoter {
+		return v.LevelInUse()
 	}
-	return max(raftfsm.OldestLevel, lowestLevel(v))
+	return max(v.LevelInUse(), min(raftfsm.Level, lowestLevel(v)))
 }

@@ -29,13 +29,13 @@ func checkMemberVersions(pn *peerNet, known uint16) error {
 			}
 			defer cancel() // one such node settles the question
 			return fmt.Errorf("node %s runs a release older than 0.4.0, which cannot share a cluster with this one: "+
-				"upgrade all nodes through each release up to 0.4.0 first, or stop all nodes and then start them with this version", id)
+				"upgrade all nodes through each release in turn, or stop all nodes and then start them with this version", id)
 		})
 	}
 	return asking.Wait()
 }
 
-// isBelowOldestLevel reports whether a member says that it is older than the previous release. It is false for an unreachable member.
+// isBelowOldestLevel reports whether a member says that it is older than 0.4.0. It is false for an unreachable member.
 func (pn *peerNet) isBelowOldestLevel(ctx context.Context, id string) bool {
 	level, err := ask[uint16](ctx, pn.peer, id, pathLevel, struct{}{})
 	if err != nil {

@@ -108,7 +108,7 @@ func newMerge(current, archive View, opts MergeOptions) (*merge, error) {
 			"the archive is corrupt: its log index %d or its incarnation %d is impossibly high", archive.index, there.Incarnation,
 		)
 	}
-	if archive.UsesLevel(RecoveryLevel) && !current.UsesLevel(RecoveryLevel) {
+	if archive.LevelInUse() > current.LevelInUse() {
 		return nil, ErrNewerArchive
 	}
 	m := &merge{opts: opts, current: current, archive: archive, revoked: map[subject]bool{}}
