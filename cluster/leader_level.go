@@ -20,7 +20,7 @@ func (w *writer) raiseLevel(ctx context.Context) error {
 	if level <= view.LevelInUse() {
 		return nil
 	}
-	_, err := w.commit(ctx, &raftfsm.RaiseLevel{Time: time.Now().UnixMilli(), Level: level}, raftfsm.RequestID{}, "")
+	_, err := w.commit(ctx, raftfsm.NewRaiseLevel(time.Now().UnixMilli(), level), raftfsm.RequestID{}, "")
 	if errors.Is(err, raftfsm.ErrConflict) {
 		return nil // an older node has joined meanwhile
 	}

@@ -47,6 +47,25 @@ func TestAnyMemberHoldsTheLevel(t *testing.T) {
 	}
 }
 
+func TestNewClusterUsesTheLevelAtWhichItIsHeld(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.change = func(c *Config) { c.Self.Level = raftfsm.ReleasedLevel }
+		if got := s.bootstrap("v1").Read().LevelInUse(); got != raftfsm.ReleasedLevel {
+			t.Errorf("the cluster uses level %d, want %d", got, raftfsm.ReleasedLevel)
+		}
+	})
+}
+
+func TestLevelRisesToTheLowestAmongTheMembers(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.formHeld()
+		s.nodes["v1"].restartWithLevel(raftfsm.ReleasedLevel)
+		isAtRelease := func() bool { return s.leader().Read().LevelInUse() == raftfsm.ReleasedLevel }
+		s.until("the level is the previous release's", time.Minute, isAtRelease)
+		s.remains("the level is held", 3*recordUpdateInterval, isAtRelease)
+	})
+}
+
 func TestHeldLevelIsRefusedAfterTheUpgrade(t *testing.T) {
 	for name, test := range map[string]struct {
 		id      string
@@ -85,9 +104,11 @@ func TestNodeWithAHeldLevelJoinsOnlyAHeldCluster(t *testing.T) {
 		cluster, joiner uint16
 		want            string
 	}{
-		"held":     {raftfsm.OldestLevel, raftfsm.OldestLevel, ""},
-		"upgraded": {raftfsm.Level, raftfsm.OldestLevel, "remove its setting compatible-with"},
-		"too old":  {raftfsm.OldestLevel, raftfsm.OldestLevel - 1, "upgrade it"},
+		"held":                         {raftfsm.OldestLevel, raftfsm.OldestLevel, ""},
+		"upgraded":                     {raftfsm.Level, raftfsm.OldestLevel, "remove its setting compatible-with"},
+		"held higher":                  {raftfsm.ReleasedLevel, raftfsm.OldestLevel, "remove its setting compatible-with"},
+		"both at the previous release": {raftfsm.ReleasedLevel, raftfsm.ReleasedLevel, ""},
+		"too old":                      {raftfsm.OldestLevel, raftfsm.OldestLevel - 1, "upgrade it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

@@ -3,7 +3,7 @@ package raftfsm
 import "pgregory.net/rapid"
 
 func (g *generator) raiseLevel() Command {
-	return &RaiseLevel{Time: g.time, Level: rapid.Uint16Range(RecoveryLevel, Level).Draw(g.T, "level")}
+	return NewRaiseLevel(g.time, rapid.Uint16Range(RecoveryLevel, Level).Draw(g.T, "level"))
 }
 
 // sets draws whether a command has an optional field of a level. Nodes write such a field only once the cluster uses that level.

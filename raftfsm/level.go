@@ -10,18 +10,20 @@ import (
 // A node stops at a command or field that it does not know, so the leader commits a command only when every member has its level.
 //
 //   - A new command gets Level in the list of commands.
-//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"12".
+//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"13".
 //   - A type that gains a value, such as a new grant, implements leveled.
 //
-// After a release, record its format (go test ./raftfsm -run Released -record-format), and raise Level, OldestLevel and the
-// levels in the list of commands. Then update config.PreviousRelease, and empty featuresOfLevel in package api.
+// After a release, record its format (go test ./raftfsm -run Released -record-format), raise Level and ReleasedLevel, and give
+// RaiseLevel a mark for the new level. Then add the release to config.Releases, and the new level to featuresOfLevel in package api.
 const (
 	// Level is the highest command level that this version supports.
-	Level uint16 = 12
+	Level uint16 = 13
+	// ReleasedLevel is the level of the previous release, the only one from which a rolling upgrade is promised.
+	ReleasedLevel uint16 = 12
 	// OldestLevel is the lowest level at which a cluster can be held. It is that of 0.4.0.
 	OldestLevel uint16 = 11
 	// AnyLevel is the level of the first release. Only the commands that a cluster needs to elect a leader, record an upgrade, remove an
-	// old member and revoke access have it. All other released commands have OldestLevel, so their fields need no tags.
+	// old member and revoke access have it. All other commands have at least OldestLevel, so older fields need no tags.
 	AnyLevel uint16 = 4
 )
 

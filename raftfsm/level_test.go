@@ -1,8 +1,11 @@
 package raftfsm
 
 import (
+	"errors"
 	"reflect"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 func TestLevelOf(t *testing.T) {
@@ -93,5 +96,27 @@ func TestDecode(t *testing.T) {
 	}
 	if _, err := Decode([]byte("no command")); err == nil {
 		t.Error("Decode accepted data that is not a command")
+	}
+}
+
+// The previous release stops only at commands and fields that it does not know.
+func TestPreviousReleaseCannotReadAFinishedUpgrade(t *testing.T) {
+	for _, level := range []uint16{ReleasedLevel, Level} {
+		r, raise := clustered(t), NewRaiseLevel(1, level)
+		r.must(raise)
+		record, _ := store.Get(r.Read().db, tableLevel, soleRecord)
+		ofRecord := max(ReleasedLevel, levelOfValue(reflect.ValueOf(record)))
+		if LevelOf(raise) != level || ofRecord != level {
+			t.Errorf("the command needs level %d and its record %d, want %d for both", LevelOf(raise), ofRecord, level)
+		}
+	}
+}
+
+func TestHeldClusterRefusesTheArchiveOfAHigherLevel(t *testing.T) {
+	held, upgraded := clustered(t), clustered(t)
+	held.must(NewRaiseLevel(1, ReleasedLevel))
+	upgraded.must(NewRaiseLevel(1, Level))
+	if _, err := Merge(held.State, upgraded.State, MergeOptions{Reseal: sameValue}); !errors.Is(err, ErrNewerArchive) {
+		t.Errorf("restoring a newer archive = %v, want ErrNewerArchive", err)
 	}
 }

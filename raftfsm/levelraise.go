@@ -5,10 +5,15 @@ import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 // RecoveryLevel is the level from which nodes compare their histories, and backups and restores use the records of that level.
 const RecoveryLevel uint16 = 12
 
+// LeaverLevel is the level from which the state records that an identity provider has refused a sign-in.
+const LeaverLevel uint16 = 13
+
 // levelInUse is the command level that the cluster has begun to write. The record does not exist below RecoveryLevel.
 type levelInUse struct {
 	Meta  `cbor:"1,keyasint"`
 	Level uint16 `cbor:"2,keyasint"`
+	// Mark13 is as in RaiseLevel, for snapshots and backups.
+	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
 }
 
 // soleRecord is the key in a table that has at most one record.
@@ -19,6 +24,14 @@ const soleRecord = "cluster"
 type RaiseLevel struct {
 	Time  int64  `cbor:"1,keyasint"`
 	Level uint16 `cbor:"2,keyasint"`
+	// Mark13 is set from level 13 on. Version 0.5.0 accepts any number in Level, and would go on to apply later entries by its own rules.
+	// A field that it does not know makes it stop here instead.
+	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
+}
+
+// NewRaiseLevel returns the command that raises the cluster to a level, and at which versions below that level stop.
+func NewRaiseLevel(now int64, level uint16) *RaiseLevel {
+	return &RaiseLevel{Time: now, Level: level, Mark13: level >= LeaverLevel}
 }
 
 func (c *RaiseLevel) apply(tx *txn) (any, error) {
@@ -32,7 +45,8 @@ func (c *RaiseLevel) apply(tx *txn) (any, error) {
 	if view.RequireLevel(c.Level) != nil {
 		return nil, ErrConflict
 	}
-	return nil, replace(tx, tableLevel, soleRecord, &levelInUse{Level: c.Level}, (*levelInUse).RecordMeta, c.Time, nil)
+	used := &levelInUse{Level: c.Level, Mark13: c.Mark13}
+	return nil, replace(tx, tableLevel, soleRecord, used, (*levelInUse).RecordMeta, c.Time, nil)
 }
 
 // UsesLevel reports whether the formats of a level may be written, in the log or anywhere else. Unlike RequireLevel, its answer never

@@ -31,7 +31,7 @@ func (h *history) raiseTo(level uint16) {
 	if level < RecoveryLevel || h.state.Read().UsesLevel(level) {
 		return
 	}
-	if res := h.apply(&RaiseLevel{Time: timeAt(h.state.Applied()), Level: level}, RequestID{}); res.Err != nil {
+	if res := h.apply(NewRaiseLevel(timeAt(h.state.Applied()), level), RequestID{}); res.Err != nil {
 		h.t.Fatalf("raise the level to %d: %v", level, res.Err)
 	}
 }

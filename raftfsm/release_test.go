@@ -13,7 +13,7 @@ import (
 )
 
 // releasedFormat lists the commands, records and fields of the previous release. It changes only after a release, with -record-format.
-const releasedFormat = "testdata/format-0.4.0.txt"
+const releasedFormat = "testdata/format-0.5.0.txt"
 
 var recordFormat = flag.Bool("record-format", false, "write the current format to "+releasedFormat)
 
@@ -116,8 +116,8 @@ func TestNewCommandsAndFieldsHaveTheNewLevel(t *testing.T) {
 	for path, e := range currentFormat() {
 		since, options := e.field.Tag.Get("since"), strings.Split(e.field.Tag.Get("cbor"), ",")
 		if released[path] != "" {
-			if level, err := strconv.Atoi(since); since != "" && (err != nil || level > int(OldestLevel)) {
-				t.Errorf("the released field %s has since:%q, want a level up to %d", e.field.Name, since, OldestLevel)
+			if level, err := strconv.Atoi(since); since != "" && (err != nil || level > int(ReleasedLevel)) {
+				t.Errorf("the released field %s has since:%q, want a level up to %d", e.field.Name, since, ReleasedLevel)
 			}
 			continue
 		}

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,7 +13,7 @@ func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, feature := range featuresOfLevel {
+	for _, feature := range slices.Concat(slices.Collect(maps.Values(featuresOfLevel))...) {
 		if !strings.Contains(strings.ToLower(string(page)), "| "+feature+" |") {
 			t.Errorf("docs/upgrade.md has no row for %q", feature)
 		}

@@ -107,12 +107,15 @@ type Node struct {
 	IdleTimeout time.Duration
 	// MemoryBudget is the memory that MCP calls may take together. Zero derives it from the memory limit.
 	MemoryBudget Size
-	// CompatibleWith is empty or PreviousRelease. While it is set, the cluster writes only what that release can read.
+	// CompatibleWith is empty or one of Releases. While it is set, the cluster writes only what that release can read.
 	CompatibleWith string
 }
 
-// PreviousRelease is the only release to which a cluster can go back. Its command level is raftfsm.OldestLevel.
-const PreviousRelease = "0.4.0"
+// PreviousRelease is the release from which a rolling upgrade starts. Its command level is raftfsm.ReleasedLevel.
+const PreviousRelease = "0.5.0"
+
+// Releases returns the command level of each release at which a cluster can be held.
+func Releases() map[string]uint16 { return map[string]uint16{"0.4.0": 11, PreviousRelease: 12} }
 
 // The values of AuditFsync.
 const (

@@ -221,7 +221,7 @@ func (n Node) validateLimits() error {
 	if n.AuditRetention < 0 || n.AuditRetention > 0 && n.AuditRetention < 24*time.Hour {
 		found = append(found, fmt.Errorf("audit-retention %s: must be at least 24h, or 0 for never", n.AuditRetention))
 	}
-	if n.CompatibleWith != "" && n.CompatibleWith != PreviousRelease {
+	if _, ok := Releases()[n.CompatibleWith]; n.CompatibleWith != "" && !ok {
 		found = append(found, fmt.Errorf("compatible-with %q: is not the previous release, %s", n.CompatibleWith, PreviousRelease))
 	}
 	if n.Preset != "one-region" && n.Preset != "many-regions" {
