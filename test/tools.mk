@@ -48,13 +48,16 @@ bin/_lemonldap bin/_services bin/_prometheus: # LemonLDAP::NG, an identity serve
 		apt-get download -qq $$(echo "$$plan" | awk '/^Inst/ { print $$2 }'); \
 		for package in *.deb; do dpkg -x $$package .; done; rm *.deb; mv $(CURDIR)/$@.part $(CURDIR)/$@
 
-bin/_vault/bin/vault: # Vault, from conda-forge
-	@if ! command -v micromamba >/dev/null; then echo 'NOT TESTED: Vault, because there is no micromamba' >&2; exit; fi; \
-		rm -rf bin/_vault; micromamba create -y -q -p $(CURDIR)/bin/_vault -c conda-forge vault
+bin/_vault/bin/vault: CONDA := vault
+bin/_moto/bin/moto_server: CONDA := moto=5
+bin/_fastmcp/bin/python: CONDA := python=3.12 fastmcp=3.1.0 mcp=1.28.1
+bin/_gitea/bin/gitea: CONDA := gitea=1.25.5
+bin/_caddy/bin/caddy: CONDA := caddy=2.11.2
 
-bin/_moto/bin/moto_server: # moto, an emulator of AWS, from conda-forge
-	@if ! command -v micromamba >/dev/null; then echo 'NOT TESTED: moto, because there is no micromamba' >&2; exit; fi; \
-		rm -rf bin/_moto; micromamba create -y -q -p $(CURDIR)/bin/_moto -c conda-forge moto=5
+# Each program gets its own environment from conda-forge. Without micromamba, the tests that need it are skipped. moto emulates AWS.
+bin/_vault/bin/vault bin/_moto/bin/moto_server bin/_fastmcp/bin/python bin/_gitea/bin/gitea bin/_caddy/bin/caddy:
+	@if ! command -v micromamba >/dev/null; then echo 'NOT TESTED: $(CONDA), because there is no micromamba' >&2; exit; fi; \
+		rm -rf $(@D:/bin=); micromamba create -y -q -p $(CURDIR)/$(@D:/bin=) -c conda-forge $(CONDA)
 
 bin/caddy: # an optional baseline for the benchmarks
 	-GOBIN=$(CURDIR)/bin go install github.com/caddyserver/caddy/v2/cmd/caddy@v2.11.9

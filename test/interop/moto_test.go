@@ -36,10 +36,7 @@ func useStaticAWSCredentials(t *testing.T) {
 
 func startMoto(t *testing.T) moto {
 	t.Helper()
-	const program = "../../bin/_moto/bin/moto_server"
-	if _, err := os.Stat(program); err != nil {
-		t.Skip("moto is not in bin/_moto: make test-interop installs it with micromamba")
-	}
+	program := condaProgram(t, "moto", "moto_server")
 	addr := testnode.FreeAddr()
 	_, port, _ := strings.Cut(addr, ":")
 	p := background(t, nil, program, "-H", "127.0.0.1", "-p", port)

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,6 +80,18 @@ func (p *process) end(t *testing.T, signal syscall.Signal) {
 func (p *process) await(t *testing.T, what string, ready func() error) {
 	t.Helper()
 	await(t, what, ready, p.Process)
+}
+
+// awaitListener waits until the program accepts connections at address.
+func (p *process) awaitListener(t *testing.T, address string) {
+	t.Helper()
+	p.await(t, p.Name()+" to listen", func() error {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 }
 
 // await polls until ready succeeds. It gives up if one of the programs in needs exits.

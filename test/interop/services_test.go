@@ -36,14 +36,18 @@ func startService(t *testing.T, program, address string, args ...string) *proces
 		"LD_LIBRARY_PATH=" + strings.Join(append(append(libraries, more...), root+"/usr/lib"), ":"), "RSYSLOG_MODDIR=" + modules[0] + "/",
 	}
 	p := background(t, env, filepath.Join(root, "usr/sbin", program), args...)
-	p.await(t, program, func() error {
-		conn, err := net.Dial("tcp", address)
-		if err == nil {
-			err = conn.Close()
-		}
-		return err
-	})
+	p.awaitListener(t, address)
 	return p
+}
+
+// condaProgram returns the path of a program that make has installed from conda-forge, or skips the test.
+func condaProgram(t *testing.T, environment, program string) string {
+	t.Helper()
+	path, err := filepath.Abs(filepath.Join("../../bin", "_"+environment, "bin", program))
+	if _, missing := os.Stat(path); err != nil || missing != nil {
+		t.Skipf("%s is not in bin/_%s: make test-interop installs it with micromamba", program, environment)
+	}
+	return path
 }
 
 // printedConfiguration returns the manual's block in a language, with each old text replaced by the new one that follows it.

@@ -5,7 +5,6 @@ package interop
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -39,10 +38,7 @@ spec:
 
 // startRealVault starts Vault in development mode, and returns a function that runs its commands as root.
 func startRealVault(t *testing.T) (vault func(args ...string) string) {
-	program, err := filepath.Abs("../../bin/_vault/bin/vault")
-	if _, missing := os.Stat(program); err != nil || missing != nil {
-		t.Skip("Vault is not in bin/_vault: make test-interop installs it with micromamba")
-	}
+	program := condaProgram(t, "vault", "vault")
 	address := testnode.FreeAddr()
 	for _, name := range []string{"VAULT_TOKEN_FILE", "VAULT_KUBERNETES_ROLE", "VAULT_NAMESPACE", "VAULT_CACERT"} {
 		t.Setenv(name, "")
