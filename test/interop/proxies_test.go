@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+	"github.com/modelcontextprotocol/go-sdk/oauthex"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
@@ -201,6 +202,44 @@ func TestNginx(t *testing.T) {
 	file := writeTemp(t, "nginx.conf", fmt.Sprintf(nginxFrame, t.TempDir(), configuration))
 	p.checkCalls(t, startService(t, "nginx", p.address, "-e", "stderr", "-c", file))
 	p.checkSignIn(t)
+}
+
+// caddyOptions keep Caddy on its one loopback port, and keep it from ordering certificates.
+const caddyOptions = `{
+    admin off
+    auto_https off
+    default_bind 127.0.0.1
+    grace_period 1s
+}
+`
+
+func TestCaddy(t *testing.T) {
+	t.Parallel()
+	program := condaProgram(t, "caddy", "caddy")
+	p := startProxied(t)
+	own := newCertificate(t, "localhost", nil)
+	p.voter.roots.AddCert(own.Certificate)
+	site := fmt.Sprintf("%s {\n    tls %s %s", p.url, own.certFile, own.keyFile)
+	configuration := printedConfiguration(t, "caddyfile", "gateway.example {", site, "gateway.example", "localhost",
+		"/etc/sallyport/ca.pem", p.voter.CAFile(), "10.0.0.11:8443", p.voter.Public, "10.0.0.12:8443", p.edge.Public)
+	file := writeTemp(t, "Caddyfile", caddyOptions+configuration)
+	p.checkCalls(t, background(t, []string{"XDG_DATA_HOME=" + t.TempDir()}, program, "run", "--config", file))
+	p.checkSignIn(t)
+	p.checkHostIsPreserved(t)
+}
+
+// checkHostIsPreserved has the voter advertise its own address, as it does for sallyport connect. If the proxy sent that address as the
+// Host, the resource metadata would name it, and the proxy's clients would refuse to sign in (RFC 9728, section 3.3).
+func (p *proxied) checkHostIsPreserved(t *testing.T) {
+	p.voter.end(t, syscall.SIGTERM)
+	p.voter.restart(t, "--advertise", p.voter.url)
+	client := &http.Client{Transport: p.transport()}
+	for _, base := range []string{p.voter.url, p.url} {
+		await(t, "the resource metadata of "+base, func() error {
+			_, err := oauthex.GetProtectedResourceMetadata(t.Context(), base+"/.well-known/oauth-protected-resource/mcp", base+"/mcp", client)
+			return err
+		})
+	}
 }
 
 // withIdentityProvider takes the public URL, and the provider's issuer, client id and secret.
