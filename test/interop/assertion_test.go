@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/sallyport-gateway/sallyport/internal/testnode"
 )
 
 const assertingResources = `
@@ -52,5 +54,33 @@ func TestJoseVerifiesAnAssertionOnlyForItsUpstream(t *testing.T) {
 		if got, err := run(t, env, "node", "assertion.mjs", issuer, upstream.URL+c.path); err != nil || strings.TrimSpace(got) != c.want {
 			t.Errorf("%s: jose printed %q (err %v), want %q", c.name, got, err, c.want)
 		}
+	}
+}
+
+// fastMCPLedger completes the manual's lines to a server whose tool names the caller.
+const fastMCPLedger = `
+from fastmcp.server.dependencies import get_access_token
+
+@mcp.tool
+def whoami() -> str:
+    return get_access_token().claims["sub"]
+
+mcp.run(transport="http")
+`
+
+func TestFastMCPVerifiesAssertions(t *testing.T) {
+	t.Parallel()
+	address := testnode.FreeAddr()
+	endpoint := "http://" + address + "/mcp"
+	n := startNode(t, endpoint)
+	lines := printedConfiguration(t, "python", "https://gateway.example", n.url, "https://ledger.example/mcp", endpoint)
+	startFastMCP(t, address, writeTemp(t, "ledger.py", lines+fastMCPLedger), "SSL_CERT_FILE="+n.CAFile())
+	n.apply(t, fmt.Sprintf(assertingResources, n.url, endpoint))
+	n.wantUser(t, "everything", n.token, "ConformanceAgent")
+
+	// Under another name, the same server gets assertions for another audience.
+	n.apply(t, fmt.Sprintf(assertingResources, n.url, strings.Replace(endpoint, "127.0.0.1", "localhost", 1)))
+	if said, err := n.ask(t.Context(), modern, "everything", n.token, "whoami"); err == nil || !strings.Contains(err.Error(), "refuse") {
+		t.Errorf("a call with another audience got %q, %v; want FastMCP's refusal", said, err)
 	}
 }

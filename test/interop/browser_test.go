@@ -98,6 +98,15 @@ func (b *browser) send(ctx context.Context, p *page, f form, filled url.Values) 
 	return b.load(req)
 }
 
+// submit sends the page's form whose address contains a text.
+func (b *browser) submit(ctx context.Context, p *page, to string, filled url.Values) (*page, error) {
+	f, err := p.form(to)
+	if err != nil {
+		return nil, err
+	}
+	return b.send(ctx, p, f, filled)
+}
+
 var refresh = regexp.MustCompile(`^0; ?url=(.*)$`)
 
 func (b *browser) load(req *http.Request) (*page, error) {

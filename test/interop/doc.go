@@ -7,6 +7,7 @@
 //   - agent frameworks, with a stub model, and
 //   - coding agents through which a user signs in.
 //
-// Some tests kill one of three nodes while they run. In others, a real OpenID provider (oidc-provider or LemonLDAP::NG) signs users in and
-// issues the tokens for upstreams. The tests need Node.js 24 and the build tag interop; run them with make test-interop.
+// Some tests kill one of three nodes while they run. In others, a real OpenID provider (oidc-provider, LemonLDAP::NG or Gitea) signs users
+// in, and they connect accounts there, at FastMCP or at better-auth.
+// The tests need Node.js 24 and the build tag interop; run them with make test-interop.
 package interop

@@ -17,6 +17,7 @@ import (
 // person is a user with a browser and an account at one of the identity providers.
 type person struct {
 	idp, subject string
+	login        string // the name with which they sign in, where that is not the subject
 	browser      *browser
 }
 
@@ -49,6 +50,9 @@ func (p *person) open(ctx context.Context, address string) (*page, error) {
 			return nil, err
 		}
 		break
+	}
+	if at.at.Path == giteaLoginPath {
+		return p.agreeAtGitea(ctx, at)
 	}
 	if f, err := at.form("/oauth/choose"); err == nil { // of the embedded provider
 		return p.browser.send(ctx, at, f, url.Values{"person": {p.subject}})

@@ -242,14 +242,20 @@ func (n *node) askWith(ctx context.Context, e era, upstream, token, tool string,
 	if err != nil {
 		return "", err
 	}
+	said := textOf(result)
+	if result.IsError {
+		return "", errors.New(said)
+	}
+	return said, nil
+}
+
+// textOf joins the texts of a result.
+func textOf(result *mcp.CallToolResult) string {
 	said := ""
 	for _, content := range result.Content {
 		if text, ok := content.(*mcp.TextContent); ok {
 			said += text.Text
 		}
 	}
-	if result.IsError {
-		return "", errors.New(said)
-	}
-	return said, nil
+	return said
 }

@@ -174,18 +174,28 @@ func (r *renewable) Token() (*oauth2.Token, error) {
 	return r.first, nil
 }
 
-// signInGo opens a session with the go-sdk client, which a person lets in.
+// errSignInAgain ends a call at which the go-sdk client would open the browser for a second time.
+var errSignInAgain = errors.New("the person has to let the client in again")
+
+// signInGo opens a session at the upstream vault with the go-sdk client, which a person lets in.
 func signInGo(ctx context.Context, t *testing.T, gateway *node, p *person, document string, tokens *renewable) (*mcp.ClientSession, error) {
 	t.Helper()
+	return signInGoAt(ctx, t, gateway.url+"/mcp/vault", p, document, tokens)
+}
+
+// signInGoAt is signInGo for any endpoint. The client reaches the gateway as the person's browser does, with a connection for each request.
+func signInGoAt(
+	ctx context.Context, t *testing.T, endpoint string, p *person, document string, tokens *renewable,
+) (*mcp.ClientSession, error) {
+	t.Helper()
 	const callback = "http://127.0.0.1:1/callback" // that nobody opens: the test reads the answer
-	over := gateway.client()
-	over.Transport.(*http.Transport).DisableKeepAlives = true // so that each request is at another node than the one before
+	over := &http.Client{Transport: p.browser.http.Transport}
 	asked := 0
 	conf := &auth.AuthorizationCodeHandlerConfig{
 		RedirectURL: callback, Client: over,
 		AuthorizationCodeFetcher: func(ctx context.Context, args *auth.AuthorizationArgs) (*auth.AuthorizationResult, error) {
 			if asked++; asked > 1 {
-				return nil, errors.New("the person has to let the client in again")
+				return nil, errSignInAgain
 			}
 			back, err := p.letIn(ctx, args.URL)
 			if err != nil {
@@ -218,7 +228,7 @@ func signInGo(ctx context.Context, t *testing.T, gateway *node, p *person, docum
 	client := mcp.NewClient(&mcp.Implementation{Name: "sallyport-interop", Version: "1"}, nil)
 	return client.Connect(
 		ctx,
-		&mcp.StreamableClientTransport{Endpoint: gateway.url + "/mcp/vault", HTTPClient: over, OAuthHandler: handler, DisableStandaloneSSE: true},
+		&mcp.StreamableClientTransport{Endpoint: endpoint, HTTPClient: over, OAuthHandler: handler, DisableStandaloneSSE: true},
 		nil,
 	)
 }

@@ -1,0 +1,39 @@
+//go:build interop
+
+package interop
+
+import (
+	"context"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/testnode"
+)
+
+// startFastMCP runs a Python script that serves FastMCP at address.
+func startFastMCP(t *testing.T, address, script string, env ...string) {
+	t.Helper()
+	host, port, _ := strings.Cut(address, ":")
+	env = append(env, "FASTMCP_HOST="+host, "FASTMCP_PORT="+port, "FASTMCP_HOME="+t.TempDir(), "FASTMCP_CHECK_FOR_UPDATES=off")
+	background(t, env, condaProgram(t, "fastmcp", "python"), script).awaitListener(t, address)
+}
+
+// startFastMCPProxy starts fastmcp_proxy.py, which Gitea knows as the application FastMCP.
+func startFastMCPProxy(t *testing.T, g *gitea) (endpoint string) {
+	t.Helper()
+	address := testnode.FreeAddr()
+	id, secret := g.addApplication(t, "FastMCP", "http://"+address+"/auth/callback")
+	startFastMCP(t, address, "fastmcp_proxy.py", "GITEA_URL="+g.url, "CLIENT_ID="+id, "CLIENT_SECRET="+secret)
+	return "http://" + address + "/mcp"
+}
+
+// agreeAtFastMCP consents at FastMCP, unless FastMCP remembers an earlier consent, and then at Gitea.
+func (p *person) agreeAtFastMCP(ctx context.Context, at *page) (_ *page, err error) {
+	if at.at.Path == "/consent" {
+		if at, err = p.browser.submit(ctx, at, "", url.Values{"action": {"approve"}}); err != nil {
+			return nil, err
+		}
+	}
+	return p.agreeAtGitea(ctx, at)
+}

@@ -1,0 +1,227 @@
+//go:build interop
+
+package interop
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/modelcontextprotocol/go-sdk/mcp"
+)
+
+const (
+	// tokenSeconds is the lifetime of the access tokens of Gitea, FastMCP and better-auth.
+	tokenSeconds = 8
+	// password is that of every user of those programs.
+	password = "correct-horse-battery"
+	// callInterval paces the editors, which would otherwise take the processors from the other tests.
+	callInterval = 250 * time.Millisecond
+
+	// namedGateway is the public URL, because better-auth refuses a redirect URI with https at 127.0.0.1 or localhost.
+	// The browsers connect to the node without resolving the name.
+	namedGateway = "https://gateway.localhost:8443"
+
+	atFastMCP    = "fastmcp"
+	atBetterAuth = "better-auth"
+)
+
+// realAccounts takes the public URL, Gitea's URL, client id and secret, and the URLs of the two upstreams.
+const realAccounts = `
+apiVersion: sallyport/v1
+kind: Cluster
+metadata: {name: default}
+spec: {publicURL: %q, registration: true}
+---
+apiVersion: sallyport/v1
+kind: IdentityProvider
+metadata: {name: corp}
+spec: {issuer: %q, clientID: %q, clientSecret: %q, scopes: [profile, email, offline_access]}
+---
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: fastmcp}
+spec: {url: %q, userData: true, credential: {grant: authorization_code}}
+---
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: better-auth}
+spec: {url: %q, userData: true, credential: {grant: authorization_code}}
+---
+apiVersion: sallyport/v1
+kind: Policy
+metadata: {name: people}
+spec: {cedar: "permit (principal is User, action, resource);"}
+`
+
+// This is the gateway's main job without a mock. Two people sign in through Gitea, and connect accounts at FastMCP and at better-auth.
+// Whatever happens to one of them, every call of the other must succeed.
+func TestPeopleUseAccountsAtRealServers(t *testing.T) {
+	t.Parallel()
+	provider := startGitea(t)
+	gateway := launchNode(t, "start", "--bootstrap", "--advertise", namedGateway)
+	gateway.readAdmin(t)
+	id, secret := provider.addApplication(t, "Sallyport", namedGateway+"/callback")
+	gateway.apply(t, fmt.Sprintf(realAccounts, namedGateway, provider.url, id, secret, startFastMCPProxy(t, provider), startBetterAuth(t)))
+
+	alice, bob := newColleague(t, gateway, provider, "alice"), newColleague(t, gateway, provider, "bob")
+	for _, c := range []*colleague{alice, bob} {
+		c.connect(atFastMCP, c.agreeAtFastMCP)
+		c.connect(atBetterAuth, c.agreeAtBetterAuth)
+	}
+
+	t.Log("both call past three expiries")
+	await(t, "three tokens of each account to expire", func() error {
+		time.Sleep(callInterval)
+		if err := errors.Join(alice.callBoth(), bob.callBoth()); err != nil {
+			t.Fatal(err)
+		}
+		return errors.Join(alice.checkExpired(3), bob.checkExpired(3))
+	})
+
+	t.Log("alice revokes FastMCP's access at Gitea")
+	bob.keepCallingDuring(func() {
+		provider.revoke(t, alice.browser, "FastMCP")
+		alice.awaitLink(atFastMCP)
+		alice.wantServed(atBetterAuth)
+		alice.connect(atFastMCP, alice.agreeAtFastMCP)
+	})
+
+	t.Log("bob is deleted at Gitea")
+	alice.keepCallingDuring(func() {
+		// A sign-in is not due for many minutes, so the operator asks for each refresh.
+		gateway.sallyport(t, "credential", "refresh", bob.signInID())
+		provider.deleteUser(t, bob.login)
+		bob.wantServed(atBetterAuth) // better-auth has its own users, so only the gateway can stop him there
+		if _, err := gateway.try(t, "credential", "refresh", bob.signInID()); err == nil {
+			t.Fatal("the refresh of the deleted user's sign-in succeeded, want Gitea's refusal")
+		}
+
+		gateway.sallyport(t, "credential", "refresh", alice.signInID())
+		alice.tokens.gone.Store(true) // her editor must still get new tokens
+	})
+}
+
+// colleague is a user of Gitea whose editor is signed in at /mcp.
+type colleague struct {
+	*person
+	t        *testing.T
+	editor   *mcp.ClientSession
+	tokens   renewable          // of the editor
+	expiries map[string][]int64 // of the tokens that each upstream has accepted, in Unix seconds
+}
+
+func newColleague(t *testing.T, gateway *node, provider *gitea, login string) *colleague {
+	t.Helper()
+	p := &person{idp: "corp", subject: provider.addUser(t, login), login: login, browser: newBrowser(t, gateway, namedGateway)}
+	c := &colleague{person: p, t: t, expiries: map[string][]int64{}}
+	editor, err := signInGoAt(t.Context(), t, namedGateway+"/mcp", p, "", &c.tokens)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { editor.Close() })
+	c.editor = editor
+	return c
+}
+
+func (c *colleague) signInID() string { return "@corp:user/" + c.user() }
+
+// call returns nil if an upstream takes the caller for this person.
+func (c *colleague) call(upstream string) error {
+	ctx, cancel := context.WithTimeout(c.t.Context(), deadline)
+	defer cancel()
+	result, err := c.editor.CallTool(ctx, &mcp.CallToolParams{Name: upstream + "__whoami"})
+	if err != nil {
+		return fmt.Errorf("%s calls %s: %w", c.login, upstream, err)
+	}
+	said := textOf(result)
+	var expiry int64
+	if _, err := fmt.Sscanf(said, c.login+" %d", &expiry); err != nil {
+		return fmt.Errorf("%s calls %s, and gets: %s", c.login, upstream, said)
+	}
+	c.expiries[upstream] = slices.Compact(append(c.expiries[upstream], expiry))
+	return nil
+}
+
+func (c *colleague) callBoth() error {
+	return errors.Join(c.call(atFastMCP), c.call(atBetterAuth))
+}
+
+func (c *colleague) wantServed(upstream string) {
+	c.t.Helper()
+	if err := c.call(upstream); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// checkExpired returns nil once each upstream has accepted n tokens that have since expired, and a later one.
+func (c *colleague) checkExpired(n int) error {
+	for upstream, expiries := range c.expiries {
+		if len(expiries) <= n || expiries[n-1] > time.Now().Unix() {
+			return fmt.Errorf("the tokens of %s at %s expire at %v", c.login, upstream, expiries)
+		}
+	}
+	return nil
+}
+
+// awaitLink calls an upstream until the gateway asks for an account. No call may succeed meanwhile.
+func (c *colleague) awaitLink(upstream string) (link string) {
+	c.t.Helper()
+	await(c.t, "a link to connect "+upstream, func() error {
+		err := c.call(upstream)
+		if err == nil {
+			c.t.Fatalf("%s is served at %s, want a link to connect an account", c.login, upstream)
+		}
+		if link = userLink.FindString(err.Error()); link == "" {
+			return err
+		}
+		return nil
+	})
+	return link
+}
+
+// connect follows the link that a call returns. agree passes the pages of the upstream's authorization server.
+func (c *colleague) connect(upstream string, agree func(context.Context, *page) (*page, error)) {
+	t := c.t
+	t.Helper()
+	at, err := c.open(t.Context(), c.awaitLink(upstream))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if at, err = c.browser.consent(t.Context(), at); err != nil {
+		t.Fatal(err)
+	}
+	if at, err = agree(t.Context(), at); err != nil {
+		t.Fatal(err)
+	}
+	if err := at.connected(); err != nil {
+		t.Fatal(err)
+	}
+	c.wantServed(upstream)
+}
+
+// keepCallingDuring calls both upstreams during an event, and once after it. Every call must succeed.
+func (c *colleague) keepCallingDuring(event func()) {
+	var caller sync.WaitGroup
+	defer caller.Wait()
+	over := make(chan struct{})
+	defer close(over)
+	caller.Go(func() {
+		for last := false; !last; {
+			select {
+			case <-over:
+				last = true
+			case <-time.After(callInterval):
+			}
+			if err := c.callBoth(); err != nil {
+				c.t.Errorf("a call failed for the person who should notice nothing: %v", err)
+				return
+			}
+		}
+	})
+	event()
+}
