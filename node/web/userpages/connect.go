@@ -100,11 +100,27 @@ func (c *Handler) authorizeLink(l link, v *viewer) (authorizedLink, error) {
 				l.upstream, v.user.ID),
 		}
 	}
+	if err := checkLinkInvitation(l, invitation, v); err != nil {
+		return authorizedLink{}, err
+	}
 	name, err := c.checkLinkToken(view, l, v)
 	if agent := c.invitingAgent(invitation); agent != nil && invitation.admits() && agent.Name != raftfsm.AgentInteractive {
 		name = agent.Name
 	}
 	return authorizedLink{link: l, upstream: u, agent: name}, err
+}
+
+// checkLinkInvitation verifies that an app's link is for the signed-in user. Such a link names no token, so only its invitation says whose
+// it is. An invitation that no longer opens, as after a key rotation, could be anybody's.
+func checkLinkInvitation(l link, invitation Invitation, v *viewer) error {
+	if l.token != "" || l.invitation == "" || invitation.IsForUser {
+		return nil
+	}
+	kind := otherUser
+	if invitation == (Invitation{}) {
+		kind = expiredLink
+	}
+	return &Error{Kind: kind, Err: fmt.Errorf("connect upstream %s: the link's invitation is not valid for user %q", l.upstream, v.user.ID)}
 }
 
 // checkLinkToken verifies the token that a link names, if any, and returns the name of its agent or app.

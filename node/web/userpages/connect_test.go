@@ -128,6 +128,23 @@ func TestAnInvitationLastsThroughSignInAndTheFormForAKey(t *testing.T) {
 	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).wants(t, http.StatusOK, "forbidden is connected")
 }
 
+func TestAppsLinkConnectsNoAccountForAnotherUser(t *testing.T) {
+	f := newFixture(t)
+	f.withChat()
+	own := f.browser.get(f.gateway.URL + chatLink)
+	for _, c := range []struct {
+		invitation, text string
+		status           int
+	}{
+		{"bob-Chat", "This link is for somebody else", http.StatusForbidden},
+		{"bob-Chat-old", "This link is for somebody else", http.StatusForbidden},
+		{"unreadable", "This link has expired", http.StatusGone},
+	} {
+		f.browser.get(f.gateway.URL+"/connect/crm?invitation="+c.invitation).wants(t, c.status, c.text)
+		f.browser.submit(own, "/connect/crm", url.Values{"do": {"connect"}, "invitation": {c.invitation}}).wants(t, c.status, c.text)
+	}
+}
+
 func TestExpiredInvitationNeitherAdmitsNorNamesItsAgent(t *testing.T) {
 	f := newFixture(t)
 	back := f.withChat()

@@ -107,7 +107,7 @@ func TestOnlyTheUsersOwnInvitationOfALiveAgentLeadsAway(t *testing.T) {
 		&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r1", Kind: raftfsm.RevokeAgent, Subject: "Ended"}},
 	)
 	for _, query := range []string{
-		"invitation=bob-Chat", "invitation=alice-Ended", "invitation=alice-Deleted", "invitation=alice-SupportAgent", "invitation=valid",
+		"invitation=alice-Ended", "invitation=alice-Deleted", "invitation=alice-SupportAgent", "invitation=valid",
 		"agent=Chat&return=" + escape(back) + "&returnURL=" + escape(back),
 	} {
 		f.state.Must( // the fake can connect an account only once
@@ -117,6 +117,7 @@ func TestOnlyTheUsersOwnInvitationOfALiveAgentLeadsAway(t *testing.T) {
 		f.agree("/connect/crm?"+query).wants(t, http.StatusOK, "You can close this page")
 		f.browser.get(f.gateway.URL+"/connect/crm/return?"+query).wants(t, http.StatusOK, "Who acts for you")
 	}
+	f.browser.get(f.gateway.URL+"/connect/crm/return?invitation=bob-Chat").wants(t, http.StatusOK, "Who acts for you")
 	if got := f.newBrowser().get(f.gateway.URL + "/connect/crm/return?invitation=bob-Chat").Header.Get("Refresh"); got != "" {
 		t.Errorf("a browser that is not signed in gets Refresh %q, want none", got)
 	}
