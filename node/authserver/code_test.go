@@ -156,6 +156,24 @@ func TestStaleWorkerOfAnAuthenticatedClientLeavesTheOthersSignedIn(t *testing.T)
 	}
 }
 
+func TestReuseEndsTheAuthorizationOfAnEditorWithASecret(t *testing.T) {
+	for _, address := range []string{"http://127.0.0.1/callback", "https://localhost/callback", "com.example.editor:/callback"} {
+		t.Run(address, func(t *testing.T) {
+			f := withRegistration(t)
+			f.state.RaiseLevel()
+			client := f.registered(strings.NewReplacer(`"none"`, `"client_secret_post"`, callback, address).Replace(publicClient))
+			client["redirect_uri"] = address
+			code := f.approve(map[string]string{"client_id": client["client_id"], "redirect_uri": address})
+			own := f.redeem(code, client).wants(t, "").RefreshToken
+			copied := f.renew(own, client).wants(t, "").RefreshToken
+			copied = f.renew(copied, client).wants(t, "").RefreshToken
+			f.wait(time.Minute)
+			f.renew(own, client).wants(t, invalidGrant)
+			f.renew(copied, client).wants(t, invalidGrant)
+		})
+	}
+}
+
 func TestRefreshIsRepeatedAfterALostResponse(t *testing.T) {
 	f := newFixture(t)
 	held := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken

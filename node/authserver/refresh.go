@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
+	"slices"
 
+	"github.com/sallyport-gateway/sallyport/internal/loopback"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -32,13 +35,13 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	rotate := &raftfsm.RotateRefreshToken{
 		Time: now.UnixMilli(), Authorization: id, Old: hashOf(old), New: hashOf(next), Family: hashOf(family),
 		ExpireTime: now.Add(authorizationIdleTimeout).UnixMilli(), AllowsRetry: true,
-		KeepsSuccessors: r.client.authenticated && r.view.UsesLevel(raftfsm.RecoveryLevel),
+		KeepsSuccessors: r.client.isHosted() && r.view.UsesLevel(raftfsm.RecoveryLevel),
 	}
 	_, err = s.store.Apply(ctx, rotate)
 	switch {
 	// The token is most likely from a worker that has missed a rotation, because a thief would also need the client's secret or key.
-	case errors.Is(err, raftfsm.ErrUsed) && r.client.authenticated:
-		s.log.Warn("a client that authenticates presented a replaced refresh token: revoke the authorization if its secret may have leaked",
+	case errors.Is(err, raftfsm.ErrUsed) && r.client.isHosted():
+		s.log.Warn("a hosted client presented a replaced refresh token: revoke the authorization if its secret may have leaked",
 			"authorization", id, "user", a.User)
 		return nil, refuse(invalidGrant, "The refresh token has been replaced: use the newest one, or have the user sign in again").withCause(err)
 	case errors.Is(err, raftfsm.ErrUsed):
@@ -52,4 +55,13 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 		return nil, fmt.Errorf("rotate the refresh token of authorization %s: %w", id, err)
 	}
 	return s.issueWithRefreshToken(ctx, token, a.CreateIndex, next)
+}
+
+// isHosted reports whether a client has authenticated and runs on a web server. An editor may have a secret too, but keeps it in the same
+// file as its tokens, so the secret does not tell the editor from a thief (RFC 8252 section 8.5).
+func (c *client) isHosted() bool {
+	return c.authenticated && slices.ContainsFunc(c.redirects, func(uri string) bool {
+		address, err := url.Parse(uri)
+		return err == nil && address.Scheme == "https" && !loopback.IsHost(address.Hostname())
+	})
 }
