@@ -7,6 +7,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // PathRevocationProgress reports which nodes have confirmed a revocation. It is served by the node that accepted the revocation (the
@@ -24,6 +25,7 @@ const maxFollowed = 256
 // followed is a revocation that this node accepted, kept so that clients can poll its progress.
 type followed struct {
 	Ended
+	kind        raftfsm.SubjectKind
 	description string
 }
 
@@ -39,7 +41,7 @@ func (a *api) registerRevocationProgress(routes huma.API) {
 	)
 	huma.Register(routes, progress, func(ctx context.Context, in *progressInput) (*progressOutput, error) {
 		r, ok := a.followed.Get(in.ID)
-		if !ok || r.Again == nil {
+		if !ok || r.Again == nil || !caller(ctx).maySeeRevocation(r.kind) {
 			return nil, huma.Error404NotFound(
 				"the progress of this revocation is not known: only its origin keeps it, briefly. Revoke again to have every node confirm",
 			)

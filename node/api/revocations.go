@@ -125,9 +125,12 @@ func (a *api) registerRevocations(routes huma.API) {
 	type listRevocations struct{ Body List[Revocation] }
 	huma.Register(routes, operation(authz{roles: everyone, teams: true}, http.MethodGet, "/v1/revocations", "listRevocations",
 		"List revocations, oldest first"),
-		func(_ context.Context, in *listInput) (*listRevocations, error) {
+		func(ctx context.Context, in *listInput) (*listRevocations, error) {
 			out := &listRevocations{Body: List[Revocation]{Items: []*Revocation{}}}
 			for r := range a.Store.Read().RevocationsAfter(in.After) {
+				if !caller(ctx).maySeeRevocation(r.Kind) {
+					continue
+				}
 				// One change can revoke several agents at the same index. Keep them on one page, since the next page starts after an index.
 				if n := len(out.Body.Items); n >= in.Limit && out.Body.Items[n-1].Index != r.CreateIndex {
 					break
@@ -258,7 +261,7 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 func (a *api) followRevocation(ctx context.Context, r RevokeRequest, p Ended, ended string) *RevocationAnswer {
 	a.Log.InfoContext(ctx, "admin change",
 		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", caller(ctx).short(), "state", p.State, "index", p.Index)
-	a.followed.Put(p.ID, followed{p, ended})
+	a.followed.Put(p.ID, followed{p, r.Kind, ended})
 	return a.revocationAnswer(p, ended)
 }
 

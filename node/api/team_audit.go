@@ -38,3 +38,8 @@ func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 	r.Chain = "" // the chain hash covers the arguments too
 	return r, isAboutCall(r.Kind)
 }
+
+// maySeeRevocation keeps the revocations of people from teams, because they say who has left or was suspended, and why.
+func (p principal) maySeeRevocation(kind raftfsm.SubjectKind) bool {
+	return p.role != RoleTeam || kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession
+}

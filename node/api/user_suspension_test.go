@@ -33,6 +33,19 @@ func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
 	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"active"`)
 }
 
+func TestTeamsDoNotSeeSuspensions(t *testing.T) {
+	b := company(t, "sales")
+	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+	for _, body := range []string{`{"kind":"user","id":"corp#ada","suspend":true,"reason":"fraud"}`, `{"kind":"agent","id":"sales-a"}`} {
+		b.wants(b.do(RoleOwner, "POST", PathRevocations, body), http.StatusCreated, "")
+	}
+	b.wants(b.do(RoleOwner, "GET", PathRevocations, ""), http.StatusOK, "fraud")
+	got := b.do("sales", "GET", PathRevocations+"?limit=1", "").body
+	if strings.Contains(got, "corp#ada") || strings.Contains(got, "fraud") || !strings.Contains(got, "sales-a") {
+		t.Errorf("the team reads %s, want only the revocation of its agent", got)
+	}
+}
+
 func TestGraceIsStoredAndBounded(t *testing.T) {
 	const path = "/v1/identityproviders/corp"
 	withGrace := func(grace string) string {
