@@ -11,11 +11,15 @@ LDFLAGS  := -w -X main.version=$(VERSION) $(COMMIT)
 FUZZTIME ?= 60s
 DURATION ?= 5m
 ARGS     ?=
-RELEASE  := becfa175
+RELEASE  := 2521c43a
 RELEASED := bin/_$(RELEASE)
 # EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
 EARLIER  := bin/_d9c4b41 bin/_396e3517 bin/_08ce1e20
 NODEJS   := 24
+
+# OLDEST_HELD is the oldest release that the setting compatible-with accepts.
+OLDEST_HELD := bin/_becfa175
+SUPERSEDED  := $(EARLIER) $(OLDEST_HELD)
 
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.
 MODULES := $(dir $(wildcard deploy/go.mod deploy/*/go.mod))
@@ -115,10 +119,10 @@ test-faults: build ## Run clusters of processes under faults for DURATION (5m) a
 	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -parallel 3 -timeout 60m -v ./test/faults
 
 # The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.
-$(EARLIER:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
+$(SUPERSEDED:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 
-test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(EARLIER:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
-	RELEASED=$(CURDIR)/$(RELEASED) EARLIER='$(abspath $(EARLIER))' \
+test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(SUPERSEDED:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
+	RELEASED=$(CURDIR)/$(RELEASED) OLDEST_HELD=$(CURDIR)/$(OLDEST_HELD) EARLIER='$(abspath $(EARLIER))' \
 		$(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
 
 test-dist: dist build ## Install what dist built, run the chart and the Compose file, and make a first call with each
@@ -147,14 +151,14 @@ test-windows: build-windows $(WINE_ROOT) ## Run the client commands for Windows 
 	go test -c -tags wine -o $(WINE_ROOT)/cli.test ./cmd/sallyport/cli
 	$(WITH_WINE) sh -c '$(WINE) /durable.exe -test.v -test.run Busy && /cli.test -test.v -test.run ^TestWindows'
 
-$(RELEASED)/go.mod $(EARLIER:=/go.mod): bin/_%/go.mod:
+$(RELEASED)/go.mod $(SUPERSEDED:=/go.mod): bin/_%/go.mod:
 	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
 		echo 'the history lacks $*, a release to upgrade from: run git fetch --unshallow' >&2; exit 1; }
 	rm -rf $(@D) && mkdir -p $(@D).part
 	git archive $* -- . ':!*_test.go' | tar -x -C $(@D).part
 	mv $(@D).part $(@D)
 
-$(RELEASED)/sallyport $(EARLIER:=/sallyport): bin/_%/sallyport: bin/_%/go.mod
+$(RELEASED)/sallyport $(SUPERSEDED:=/sallyport): bin/_%/sallyport: bin/_%/go.mod
 	cd $(@D) && go build -ldflags '-X main.version=$*' -o sallyport ./cmd/sallyport
 
 $(RELEASED)/replay: raftfsm/testdata/replay.go.txt $(RELEASED)/go.mod

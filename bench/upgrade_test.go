@@ -74,7 +74,7 @@ func TestUpgradeTakenBackKeepsNewEditorsSignedIn(t *testing.T) {
 		if err := p.callEverything(ctx, editors); err != nil {
 			return fmt.Errorf("after the upgrade: %w", err)
 		}
-		if err := p.replaceAll(ctx, p.program); err != nil {
+		if err := p.replaceAll(ctx, p.program, "SALLYPORT_COMPATIBLE_WITH="); err != nil {
 			return err
 		}
 		if err := p.callEverything(ctx, editors); err != nil {

@@ -52,6 +52,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 		{"396e3517", time.Date(2026, 12, 26, 17, 15, 0, 0, time.UTC), "at-OqO-5U4ynZqUZYTq9D3ZzhR7"},
 		{"08ce1e20", time.Date(2026, 12, 27, 9, 50, 0, 0, time.UTC), "at-d2pnlj3m5L3BvILHwbdNqEs5"},
 		{"becfa175", time.Date(2026, 12, 29, 3, 50, 0, 0, time.UTC), "at-bAweH5VHeqPg_x1mrEA9ZuyM"},
+		{"2521c43a", time.Date(2026, 12, 31, 11, 55, 0, 0, time.UTC), "at-4l38wIe531EyZOwaDd1MROpt"},
 	} {
 		t.Run(r.commit, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

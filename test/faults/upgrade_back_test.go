@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// holdSetting can stay set for the released program, which ignores variables that it does not know.
+// holdSetting must be removed for the released program, which refuses its own version there.
 const holdSetting = "SALLYPORT_COMPATIBLE_WITH=" + config.PreviousRelease
 
 // The cluster runs the current version with compatible-with, writes each kind of file, and returns to the released version, which must read
@@ -23,9 +23,6 @@ const holdSetting = "SALLYPORT_COMPATIBLE_WITH=" + config.PreviousRelease
 func TestUpgradeCanBeTakenBack(t *testing.T) {
 	u := newUpgrade(t)
 	released := u.Program
-	for _, n := range u.Nodes {
-		n.env = []string{holdSetting}
-	}
 	var busy sync.WaitGroup
 	defer busy.Wait()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
@@ -36,7 +33,7 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 	u.work(working, &busy)
 
 	for node := range u.Nodes {
-		u.replace(ctx, node, u.today)
+		u.replaceHeld(ctx, node, u.today)
 	}
 	u.signInAgain(ctx, u.people.names[0])
 	u.forceSnapshots(ctx)
@@ -48,7 +45,7 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 	u.command(ctx, released, "voter0", "node", "status")
 
 	for node := range u.Nodes {
-		u.replace(ctx, node, released)
+		u.replaceHeld(ctx, node, released)
 	}
 	u.signInAgain(ctx, u.people.names[2])
 	u.serves(ctx, "all nodes are old again")
@@ -57,10 +54,10 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 
 	// A kill fails the calls in flight, so it comes after the load. Each version starts once after an unclean stop of the current one.
 	follower := others([]int{u.leader(ctx)}, u.Voters)[0]
-	u.replace(ctx, follower, u.today)
+	u.replaceHeld(ctx, follower, u.today)
 	for _, program := range []string{u.today, released} {
 		u.must(u.Nodes[follower].kill())
-		u.replace(ctx, follower, program)
+		u.replaceHeld(ctx, follower, program)
 	}
 	u.verifyAll(ctx)
 	for _, n := range u.Nodes {
@@ -68,6 +65,16 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 	}
 	u.command(ctx, released, "authentic", "backup", "inspect", archive, "--key", filepath.Join(u.Nodes[0].Dir, "node.key"))
 	u.command(ctx, released, "restored", "backup", "restore", archive, "--keep-tokens", "--yes")
+}
+
+// replaceHeld restarts a node with a program, and keeps the way back open if that is the current version.
+func (u *upgrade) replaceHeld(ctx context.Context, node int, program string) {
+	u.t.Helper()
+	u.Nodes[node].env = nil
+	if program == u.today {
+		u.Nodes[node].env = []string{holdSetting}
+	}
+	u.replace(ctx, node, program)
 }
 
 // command runs an operator's command at the first node. It must succeed and print want.

@@ -5,6 +5,7 @@ package faults
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"io/fs"
 	"maps"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
 // There is no rolling upgrade from a release before the previous one. The cluster is stopped, and then started with the current version.
@@ -30,7 +32,8 @@ func TestUpgradeOfAStoppedClusterSkipsARelease(t *testing.T) {
 	}
 }
 
-func upgradeStoppedCluster(t *testing.T, earlier string) {
+// formEarlier starts three voters of an earlier release.
+func formEarlier(t *testing.T, earlier string) (context.Context, *upgrade) {
 	s := settings(t)
 	current := s.Program
 	s.Program = earlier
@@ -42,8 +45,62 @@ func upgradeStoppedCluster(t *testing.T, earlier string) {
 	u := &upgrade{scenario: &scenario{Run: r, t: t}, today: current}
 	t.Cleanup(func() { u.must(r.Close()) })
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
+	t.Cleanup(cancel)
 	u.must(u.Form(ctx))
+	return ctx, u
+}
+
+// A stopped cluster of 0.4.0 that starts with compatible-with gains the features of the previous release, and can go on with that release
+// until the upgrade is finished.
+func TestUpgradeOfAStoppedClusterCanBeHeldAtThePreviousRelease(t *testing.T) {
+	ctx, u := formEarlier(t, filepath.Join(os.Getenv("OLDEST_HELD"), "sallyport"))
+	released, before := filepath.Join(os.Getenv("RELEASED"), "sallyport"), u.freshToken(ctx)
+	u.Cluster.program = u.today
+	restartAll := func(program, wantWayBack string, env ...string) {
+		for _, n := range u.Nodes {
+			u.must(n.end(syscall.SIGTERM))
+		}
+		for _, n := range u.Nodes {
+			n.env = env
+			u.must(n.replace(program))
+		}
+		u.must(u.recovered(ctx))
+		u.awaitWayBack(ctx, wantWayBack)
+		if got := u.agents.call(0, before); got != "done" {
+			t.Errorf("a call at %s with a token of 0.4.0: %s, want done", program, got)
+		}
+	}
+	restartAll(u.today, config.PreviousRelease, holdSetting)
+	restartAll(released, "")
+	restartAll(u.today, "")
+
+	u.must(u.Nodes[0].end(syscall.SIGTERM))
+	if out, err := u.runUntilExit(ctx, u.Nodes[0], released); err == nil || !strings.Contains(out, "written by a later version") {
+		t.Errorf("after the upgrade, the previous release ended with %v and %q, want a refusal of the data", err, out)
+	}
+}
+
+// awaitWayBack waits until the first node names a release to which the cluster can go back, or none if release is empty.
+func (u *upgrade) awaitWayBack(ctx context.Context, release string) {
+	u.t.Helper()
+	u.must(u.await(ctx, "the cluster's level to rise", func(ctx context.Context) error {
+		var status struct {
+			PendingUpgrade struct{ CompatibleWith string }
+		}
+		answer, err := u.Ask(ctx, 0, http.MethodGet, "/v1/status", nil, nil)
+		if err == nil {
+			err = answer.decode(&status)
+		}
+		if got := status.PendingUpgrade.CompatibleWith; err == nil && got != release {
+			return fmt.Errorf("the cluster can go back to %q, want %q", got, release)
+		}
+		return err
+	}))
+}
+
+func upgradeStoppedCluster(t *testing.T, earlier string) {
+	ctx, u := formEarlier(t, earlier)
+	current := u.today
 	before := u.freshToken(ctx)
 
 	u.must(u.Nodes[2].end(syscall.SIGTERM))
@@ -77,7 +134,7 @@ func upgradeStoppedCluster(t *testing.T, earlier string) {
 		}
 	}
 	u.freshToken(ctx) // waits until every node accepts a new token
-	for _, line := range r.Findings.Lines() {
+	for _, line := range u.Findings.Lines() {
 		t.Error(line)
 	}
 }
@@ -85,23 +142,30 @@ func upgradeStoppedCluster(t *testing.T, earlier string) {
 // refusesToStart runs the current version on a stopped node whose peers still run the earlier release.
 func (u *upgrade) refusesToStart(ctx context.Context, n *Node) {
 	u.t.Helper()
+	before := u.digests(n.place().Dir)
+	out, err := u.runUntilExit(ctx, n, u.today)
+	if err == nil || !strings.Contains(out, "older than 0.4.0") || !strings.Contains(out, "stop all nodes") {
+		u.t.Errorf("the start ended with %v and %q, want a refusal that names the way out", err, out)
+	}
+	if after := u.digests(n.place().Dir); !maps.Equal(before, after) {
+		maps.DeleteFunc(after, func(path string, digest [32]byte) bool { return before[path] == digest })
+		u.t.Errorf("the refused start changed the data directory: %x", after)
+	}
+}
+
+// runUntilExit starts a program on a stopped node, and returns its output once it has ended.
+func (u *upgrade) runUntilExit(ctx context.Context, n *Node, program string) (string, error) {
+	u.t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	before := u.digests(n.place().Dir)
-	cmd := exec.CommandContext(ctx, u.today, n.args("start")...)
+	cmd := exec.CommandContext(ctx, program, n.args("start")...)
 	var out testnode.Output
 	cmd.Stdout = &out
 	cmd.Stderr = &out
 	cmd.Env = testnode.Environ()
 	u.must(u.Network.Start(n.node, cmd))
 	err := cmd.Wait()
-	if err == nil || !strings.Contains(out.String(), "older than 0.4.0") || !strings.Contains(out.String(), "stop all nodes") {
-		u.t.Errorf("the start ended with %v and %q, want a refusal that names the way out", err, &out)
-	}
-	if after := u.digests(n.place().Dir); !maps.Equal(before, after) {
-		maps.DeleteFunc(after, func(path string, digest [32]byte) bool { return before[path] == digest })
-		u.t.Errorf("the refused start changed the data directory: %x", after)
-	}
+	return out.String(), err
 }
 
 // digests returns the SHA-256 of each regular file below dir.
