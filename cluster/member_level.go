@@ -15,9 +15,11 @@ var errUpgradeFinished = errors.New("compatible-with is set, but the cluster has
 // watchHeldLevel stops the node once the cluster uses a higher level than the node reports. The node understands the data, but the operator
 // would rely on a way back that no longer exists. A check at the start would miss what the cluster did while the node was down.
 func (rp *replica) watchHeldLevel() {
-	for rp.self.Load().Level < raftfsm.Level {
+	level := rp.self.Load().Level
+	isHeld := raftfsm.OldestLevel <= level && level < raftfsm.Level
+	for isHeld {
 		view := rp.state.Read()
-		if view.UsesLevel(rp.self.Load().Level + 1) {
+		if view.LevelInUse() > level {
 			rp.fail(errUpgradeFinished)
 			return
 		}
