@@ -161,13 +161,17 @@ func (t *CallTransport) connect(ctx context.Context, url string) (*directConn, e
 }
 
 func (t *CallTransport) handshake(ctx context.Context, conn net.Conn, name string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.limits.HandshakeTimeout)
+	bounded, cancel := context.WithTimeout(ctx, t.limits.HandshakeTimeout)
 	defer cancel()
 	config := upstreamTLS(t.limits)
 	config.ServerName, config.NextProtos = name, []string{"http/1.1"}
 	secured := tls.Client(conn, config)
-	if err := secured.HandshakeContext(ctx); err != nil {
-		return nil, fmt.Errorf("TLS handshake: %w", err)
+	if err := secured.HandshakeContext(bounded); err != nil {
+		err = fmt.Errorf("TLS handshake: %w", err)
+		if ctx.Err() == nil {
+			err = explainHandshake(err)
+		}
+		return nil, err
 	}
 	return secured, nil
 }

@@ -67,12 +67,15 @@ type UpstreamTransport struct {
 	dialer  net.Dialer
 	batches *sync.Pool
 	now     func() time.Time
+	// connectTimeout limits the whole wait for a connection. net/http would wait a minute for a proxy that does not answer CONNECT.
+	connectTimeout time.Duration
 }
 
 // NewUpstreamTransport returns an empty pool.
 func NewUpstreamTransport(limits UpstreamLimits) *UpstreamTransport {
 	limits.setDefaults()
 	t := &UpstreamTransport{dialer: net.Dialer{Timeout: limits.DialTimeout}, batches: newBatchPool(), now: limits.now}
+	t.connectTimeout = limits.DialTimeout + limits.HandshakeTimeout
 	t.pool = &http.Transport{
 		Proxy:                  ProxyOf,
 		OnProxyConnectResponse: CheckProxyResponse,

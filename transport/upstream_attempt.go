@@ -6,11 +6,13 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // RoundTrip implements http.RoundTripper.
@@ -64,6 +66,9 @@ type upstreamAttempt struct {
 	body      withdrawableBody
 	cancel    context.CancelCauseFunc
 
+	connectTimer *time.Timer
+	hasConnected bool
+
 	conn     *pooledConn // nil unless the attempt has an HTTP/1.1 connection
 	isReused bool        // conn was idle
 	withheld error       // why the request was kept from its connection
@@ -81,10 +86,15 @@ func (a *upstreamAttempt) send(r *http.Request) (*http.Response, error) {
 	if !isMarkedRepeatable(r) {
 		a.request.GetBody = nil
 	}
+	a.connectTimer = task.AfterFunc(a.transport.connectTimeout, func() { cancel(os.ErrDeadlineExceeded) })
+	defer a.connectTimer.Stop()
 	resp, err := a.transport.pool.RoundTrip(a.request)
 	if err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)
+		}
+		if !a.hasConnected && r.Context().Err() == nil {
+			err = explainHandshake(err)
 		}
 		cancel(nil)
 		return nil, err
@@ -109,7 +119,10 @@ func isMarkedRepeatable(r *http.Request) bool {
 // gotConn runs just before net/http writes. To keep it from writing over HTTP/2, it is enough to cancel the context. Over HTTP/1.1 it is
 // not, so the connection is closed.
 func (a *upstreamAttempt) gotConn(got httptrace.GotConnInfo) {
+	a.connectTimer.Stop()
+	a.hasConnected = true
 	conn, isHTTP2 := pooledConnOf(got.Conn)
+	conn.isEstablished.Store(true)
 	a.conn = conn
 	if isHTTP2 {
 		a.conn = nil

@@ -13,7 +13,9 @@ import (
 type pooledConn struct {
 	batchingConn  // enabled for HTTP/2, whose client writes a request's header, its body and each window update separately
 	roundTripTime time.Duration
+	now           func() time.Time
 	idle          atomic.Pointer[idleTimer] // nil while a request uses the connection
+	isEstablished atomic.Bool               // a request has got the connection, so its handshakes are over
 }
 
 func (t *UpstreamTransport) dialPooled(ctx context.Context, network, address string) (net.Conn, error) {
@@ -23,10 +25,24 @@ func (t *UpstreamTransport) dialPooled(ctx context.Context, network, address str
 	}
 	c := &pooledConn{
 		batchingConn: batchingConn{Conn: conn, buffers: t.batches, aborted: context.Background()}, roundTripTime: tcpRoundTrip(conn),
+		now: t.now,
 	}
-	now := t.now()
-	c.idle.Store(&idleTimer{earliest: now, latest: now}) // net/http keeps a new connection whose request has found another
+	c.startIdleTimer() // net/http keeps a new connection whose request has found another
 	return c, nil
+}
+
+func (c *pooledConn) startIdleTimer() {
+	now := c.now()
+	c.idle.Store(&idleTimer{earliest: now, latest: now})
+}
+
+// Write implements io.Writer. A new connection is idle only from the end of its TLS handshake. net/http does not say on which connection
+// a handshake has ended, so each write before the first request starts the timer again.
+func (c *pooledConn) Write(p []byte) (int, error) {
+	if !c.isEstablished.Load() {
+		c.startIdleTimer()
+	}
+	return c.batchingConn.Write(p)
 }
 
 // takeIdleTimer marks the connection as in use.

@@ -31,3 +31,33 @@ func TestFirstCallReachesAModernServerThatStartsSlowly(t *testing.T) {
 		call.wants(`"result"`)
 	})
 }
+
+func TestFirstClientIsServedAfterADelay(t *testing.T) {
+	const delay = 6 * time.Second
+	for name, slowDown := range map[string]func(r *rig, awake *gate) *gate{
+		"slow connection": func(r *rig, _ *gate) *gate { return &r.connectionGate },
+		"sleeping server": func(_ *rig, awake *gate) *gate { return awake },
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				var awake gate
+				s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+					awake.pass()
+					isUnknown := s.modern && m.Method == "initialize"
+					if isUnknown {
+						w.WriteHeader(http.StatusNotFound)
+					}
+					return isUnknown
+				}
+				c.edit(func(*raftfsm.Upstream) {}) // makes the gateway probe again
+				obstacle := slowDown(c.rig, &awake)
+				obstacle.lock()
+				call := c.call("t")
+				time.Sleep(delay)
+				obstacle.unlock()
+				call.wants(`"result"`)
+				wantCalls(t, s, 1)
+			})
+		})
+	}
+}

@@ -105,6 +105,8 @@ type Request struct {
 
 	wantsLogs bool // the gateway has put a log level into a stateless request
 	isInquiry bool // the request looks into an earlier refusal, which stays the reason on record
+
+	replyTimer *replyTimer // see withReplyTimeout
 }
 
 // Header values that many requests share. They are never modified.
@@ -135,6 +137,7 @@ func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.R
 			return nil, err
 		}
 		if errorType, shouldRenew := attempt.AWSRefusal(resp); errorType != "" {
+			out.replyTimer.stop()
 			Discard(resp)
 			if renewed || !shouldRenew || p.Renew(ctx, attempt) != nil {
 				return nil, fmt.Errorf("%w (AWS reports %s)", ErrForbidden, errorType)
@@ -148,6 +151,7 @@ func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.R
 			}
 			return resp, nil
 		}
+		out.replyTimer.stop()
 		claims = cmp.Or(attempt.ClaimsChallenge(resp), claims)
 		Discard(resp)
 		if u := p.Request().Upstream; u.Grant == raftfsm.GrantNone && u.Query == "" {
@@ -178,7 +182,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	if err := attempt.AddAssertion(ctx); err != nil {
 		return nil, err
 	}
-	t := &roundTrip{permit: p, attempt: *attempt, isCall: out.IsCall}
+	t := &roundTrip{permit: p, attempt: *attempt, isCall: out.IsCall, timer: out.replyTimer}
 	ctx, t.span = c.startSpan(ctx, req, &out)
 	t.ctx = ctx
 	out.Header["User-Agent"], out.Header["Accept-Encoding"] = c.userAgent, noEncoding
@@ -289,6 +293,7 @@ type roundTrip struct {
 	isCall  bool
 	call    transport.Call
 	span    *telemetry.Span
+	timer   *replyTimer
 
 	connected bool
 	refusal   error // why Authorize refused to send the request, for example a revocation
@@ -300,6 +305,7 @@ type roundTrip struct {
 // Authorize implements transport.Authorizer.
 func (t *roundTrip) Authorize() (authorization transport.Authorization, err error) {
 	t.connected = true
+	t.timer.start()
 	if t.isCall {
 		t.refusal = t.permit.SpendApproval(t.ctx)
 		if t.refusal != nil {

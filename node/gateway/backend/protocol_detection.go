@@ -49,9 +49,8 @@ func (c *Client) Eras(ctx context.Context, p *permit.Permit) (Eras, error) {
 		return eras, nil
 	}
 	found, err := c.probe(ctx, p)
-	// `sallyport host` is silent while a server starts. It responds to initialize once the server runs, which may turn out to be modern.
-	if found.ttl == silentTTL && p.Request().Upstream.Assertion.Enabled && !c.acceptsInitialize(ctx, p) {
-		found, err = c.probe(ctx, p)
+	if found.isSilent {
+		found, err = c.confirmSilence(ctx, p, found)
 	}
 	if err != nil {
 		return Eras{}, err
@@ -85,9 +84,22 @@ func (c *Client) ForgetEras(req *pipeline.Request) {
 
 // probed is the result of a probe.
 type probed struct {
-	eras    Eras
-	ttl     time.Duration
-	isGuess bool
+	eras     Eras
+	ttl      time.Duration
+	isGuess  bool
+	isSilent bool // the upstream has not responded within probeTimeout
+}
+
+// confirmSilence tells a legacy server that ignores the probe from a server that is still starting, because it scales to zero or runs
+// under `sallyport host`. Both respond to initialize in the end. A server that refuses it is awake by then, and is probed again.
+func (c *Client) confirmSilence(ctx context.Context, p *permit.Permit, guess probed) (probed, error) {
+	switch err := c.tryInitialize(ctx, p); {
+	case err == nil:
+		return guess, nil
+	case errors.Is(err, pipeline.ErrTimeout): // the client must not wait for spec.timeout twice
+		return probed{}, err
+	}
+	return c.probe(ctx, p)
 }
 
 // probe finds out which kinds of MCP an upstream speaks, and for how long to cache that. It sends server/discover (MCP 2026-07-28, Fallback
@@ -95,22 +107,23 @@ type probed struct {
 // initialize fails later and the probe is repeated.
 func (c *Client) probe(ctx context.Context, p *permit.Permit) (probed, error) {
 	id := jsontext.Value(`"probe"`)
-	bounded, cancel := context.WithTimeout(ctx, probeTimeout)
+	out := ModernRequest(p.Request().Envelope(), id, "server/discover", nil)
+	bounded, cancel := withReplyTimeout(ctx, &out, probeTimeout)
 	defer cancel()
-	m, _, err := c.Ask(bounded, p, id, ModernRequest(p.Request().Envelope(), id, "server/discover", nil))
+	m, _, err := c.Ask(bounded, p, id, out)
 	switch _, wasReceived := errors.AsType[*noResponseError](err); {
 	case err == nil:
-		return probed{erasOf(m), eraTTL, pipeline.ParseReplyError(m.Error).Code == mcp.CodeInternal}, nil
-	case isUnauthorized(err) && c.acceptsInitialize(ctx, p): // some upstreams answer every unknown method with 401
-		return probed{Eras{Legacy: true}, silentTTL, false}, nil
+		return probed{eras: erasOf(m), ttl: eraTTL, isGuess: pipeline.ParseReplyError(m.Error).Code == mcp.CodeInternal}, nil
+	case isUnauthorized(err) && c.tryInitialize(ctx, p) == nil: // some upstreams answer every unknown method with 401
+		return probed{eras: Eras{Legacy: true}, ttl: silentTTL}, nil
 	case ctx.Err() != nil, !wasReceived:
 		return probed{}, err
 	case bounded.Err() != nil, errors.Is(err, pipeline.ErrTimeout):
-		return probed{Eras{Legacy: true}, silentTTL, true}, nil
+		return probed{eras: Eras{Legacy: true}, ttl: silentTTL, isGuess: true, isSilent: true}, nil
 	}
 	status, _ := errors.AsType[StatusError](err)
 	isAnswer := status == http.StatusBadRequest || status == http.StatusNotFound || status == http.StatusMethodNotAllowed
-	return probed{Eras{Legacy: true}, eraTTL, !isAnswer}, nil
+	return probed{eras: Eras{Legacy: true}, ttl: eraTTL, isGuess: !isAnswer}, nil
 }
 
 func isUnauthorized(err error) bool {
@@ -119,23 +132,31 @@ func isUnauthorized(err error) bool {
 		errors.Is(err, pipeline.ErrCredentialWanted)
 }
 
-// acceptsInitialize reports whether the upstream opens a session with the permit's credential as it is. It ends that session again.
-func (c *Client) acceptsInitialize(ctx context.Context, p *permit.Permit) bool {
+// tryInitialize returns nil if the upstream opens a session with the permit's credential as it is. It ends that session again.
+func (c *Client) tryInitialize(ctx context.Context, p *permit.Permit) error {
 	s := &Session{client: c, key: p.Identity(), version: mcp.LatestLegacy}
 	id := s.newID()
 	out := s.initializeRequest(id, p, s.version)
 	out.isInquiry = true
 	resp, err := c.send(ctx, p, new(p.Attempt()), out)
 	if err != nil {
-		return false
+		return err
 	}
 	defer Discard(resp)
 	m, err := readReply(resp, id)
-	s.id = resp.Header.Get(mcp.HeaderSession)
-	if s.id != "" && err == nil {
-		s.delete(ctx, p)
+	if err != nil {
+		return err
 	}
-	return err == nil && m.Error == nil
+	s.id = resp.Header.Get(mcp.HeaderSession)
+	if s.id != "" {
+		ending, cancel := context.WithTimeout(ctx, cleanupTimeout) // a server that ignores the probe may ignore DELETE too
+		defer cancel()
+		s.delete(ending, p)
+	}
+	if m.Error != nil {
+		return initializeError(pipeline.ParseReplyError(m.Error))
+	}
+	return nil
 }
 
 // ExplainRefusal returns pipeline.ErrOldTransport if initialize has failed with err because the upstream speaks only HTTP+SSE. Such an
@@ -145,9 +166,9 @@ func (c *Client) ExplainRefusal(ctx context.Context, p *permit.Permit, err error
 	if status != http.StatusBadRequest && status != http.StatusNotFound && status != http.StatusMethodNotAllowed {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	out := Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}, isInquiry: true}
+	ctx, cancel := withReplyTimeout(ctx, &out, probeTimeout)
+	defer cancel()
 	resp, failure := c.send(ctx, p, new(p.Attempt()), out)
 	if failure != nil {
 		return err
