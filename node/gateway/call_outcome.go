@@ -3,6 +3,7 @@ package gateway
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"strconv"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
@@ -15,37 +16,82 @@ import (
 )
 
 // CallObserver learns what the end of a request shows about the health of its upstream. It must not block.
-type CallObserver func(u *raftfsm.Upstream, user string, outcome upstream.CallOutcome, err error)
+type CallObserver func(*raftfsm.Upstream, upstream.Call)
 
 // observe ignores the requests that got no permit, and the failures for which a caller, a credential or the gateway is responsible.
 func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, failure *pipeline.Error) {
 	if o == nil || !out.IsUse || !req.WantsResponse() || req.IsAggregate() || isAnsweredBySession(req) {
 		return
 	}
-	u, user := req.Upstream, req.Caller.UserID()
-	if presented.Applies(u, req.Caller) {
-		user = "" // the call says nothing about the user's stored credential
+	u := req.Upstream
+	report := func(outcome upstream.CallOutcome, err error) {
+		o(u, upstream.Call{
+			Agent: req.Caller.Agent.Name, User: req.Caller.UserID(), UsesPresentedToken: presented.Applies(u, req.Caller),
+			Outcome: outcome, Err: err,
+		})
 	}
 	isForbidden := failure != nil && errors.Is(failure, pipeline.ErrRequestForbidden)
 	switch {
 	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
 	case isForbidden, failure != nil && errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
-		o(u, user, upstream.CallFailed, fmt.Errorf("upstream %s refuses the gateway with status 403", u.Name))
+		report(upstream.CallFailed, fmt.Errorf("upstream %s refuses the gateway with status 403", u.Name))
 	case failure != nil && errors.Is(failure, pipeline.ErrCredentialRefused):
-		o(u, user, upstream.CallRejected, nil)
+		report(upstream.CallRejected, nil)
 	case failure != nil:
 		if failure.Status == pipeline.UpstreamError && failure.Advice != pipeline.AdviceAskOperator &&
 			!errors.Is(failure, access.ErrUpstreamChanged) {
-			o(u, user, upstream.CallFailed, failure)
+			report(answerBehind(req, out, failure).classify(u), failure)
 		}
+	case out.UpstreamStatus == http.StatusTooManyRequests:
+		report(failedAnswer{status: out.UpstreamStatus}.classify(u), fmt.Errorf("upstream %s responds with status 429", u.Name))
 	case out.Status == pipeline.RPCError && out.Code == strconv.Itoa(mcp.CodeInternal):
-		o(u, user, upstream.CallFailed, fmt.Errorf("upstream %s responds with an internal error (%s)", u.Name, out.Code))
+		answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus, code: mcp.CodeInternal}
+		report(answer.classify(u), fmt.Errorf("upstream %s responds with an internal error (%s)", u.Name, out.Code))
 	case out.Status != "" && out.Status != pipeline.OK && out.Status != pipeline.ToolError:
 	case req.Is("tools/call"), req.Is("prompts/get"), req.Is("resources/read"), req.Admin:
-		o(u, user, upstream.CallAnswered, nil)
+		report(upstream.CallAnswered, nil)
 	default:
-		o(u, user, upstream.CallMayBeCached, nil)
+		report(upstream.CallMayBeCached, nil)
 	}
+}
+
+// failedAnswer is the HTTP status and the JSON-RPC code with which an upstream has answered a method. Either may be zero.
+type failedAnswer struct {
+	method       string
+	status, code int
+}
+
+// answerBehind returns the answer that has caused a failure. It may belong to a handshake for which the request has only waited.
+func answerBehind(req *pipeline.Request, out *pipeline.Outcome, failure error) failedAnswer {
+	answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus}
+	if status, ok := errors.AsType[backend.StatusError](failure); ok {
+		answer.status = int(status)
+	}
+	if reply, ok := errors.AsType[*pipeline.ReplyError](failure); ok {
+		answer.code = reply.Code
+	}
+	if code, ok := errors.AsType[backend.InitializeError](failure); ok {
+		answer.method, answer.code = "initialize", int(code)
+	}
+	return answer
+}
+
+// classify decides whether the answer may concern only its caller.
+func (a failedAnswer) classify(u *raftfsm.Upstream) upstream.CallOutcome {
+	hasOwnAccount := u.PerUser() || u.Grant == raftfsm.GrantAssertion
+	// Every client needs these methods, and they have no arguments that a caller could get wrong.
+	isBasic := a.method == "initialize" || a.method == "server/discover" || a.method == "tools/list"
+	switch {
+	case a.status == http.StatusTooManyRequests:
+		if hasOwnAccount {
+			return upstream.CallFailedForCaller
+		}
+	case a.code == mcp.CodeInternal && a.status <= http.StatusInternalServerError: // many servers answer so for a tool that throws
+		if !isBasic || u.DistinguishesCallers() {
+			return upstream.CallFailedForCaller
+		}
+	}
+	return upstream.CallFailed
 }
 
 // isAnsweredBySession reports whether the session that the gateway keeps answers a request, which then shows nothing about the upstream.

@@ -1,14 +1,17 @@
 package gateway
 
 import (
+	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -22,11 +25,14 @@ func TestRefusalsCountTowardsAConditionUnlessTheyMayConcernOneUser(t *testing.T)
 		{http.StatusUnauthorized, false, []upstream.CallOutcome{upstream.CallRejected}},
 		{http.StatusForbidden, false, []upstream.CallOutcome{upstream.CallFailed}},
 		{http.StatusForbidden, true, nil},
+		{http.StatusTooManyRequests, false, []upstream.CallOutcome{upstream.CallFailed}},
+		{http.StatusTooManyRequests, true, []upstream.CallOutcome{upstream.CallFailedForCaller}},
 		{http.StatusBadGateway, true, []upstream.CallOutcome{upstream.CallFailed}},
 	} {
 		var got []upstream.CallOutcome
-		observer := CallObserver(func(_ *raftfsm.Upstream, _ string, outcome upstream.CallOutcome, _ error) { got = append(got, outcome) })
+		observer := CallObserver(func(_ *raftfsm.Upstream, call upstream.Call) { got = append(got, call.Outcome) })
 		req := &pipeline.Request{
+			Caller:   identity.Caller{Agent: &raftfsm.Agent{Name: "A"}},
 			Upstream: &raftfsm.Upstream{Name: "crm", Grant: raftfsm.GrantStatic, EachUser: c.eachUser},
 			Message:  &mcp.Message{Kind: mcp.Request, Method: "tools/call"},
 		}
@@ -42,7 +48,7 @@ func TestRefusalsCountTowardsAConditionUnlessTheyMayConcernOneUser(t *testing.T)
 func TestRequestsThatTheGatewayAnswersDoNotShowThatAnUpstreamWorks(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var observed atomic.Int32
-		r.gateway.cfg.Calls = func(*raftfsm.Upstream, string, upstream.CallOutcome, error) { observed.Add(1) }
+		r.gateway.cfg.Calls = func(*raftfsm.Upstream, upstream.Call) { observed.Add(1) }
 		s := r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u").initialize()
 		s.down.Store(true)
@@ -53,5 +59,85 @@ func TestRequestsThatTheGatewayAnswersDoNotShowThatAnUpstreamWorks(t *testing.T)
 		if c.call("t").wants(`"code":1003`); observed.Load() != 1 {
 			t.Errorf("%d requests count towards the upstream's health, want only the call", observed.Load())
 		}
+	})
+}
+
+const (
+	internalErrorReply = `{"jsonrpc":"2.0","id":$ID,"error":{"code":-32603,"message":"its own words"}}`
+	failedResultReply  = `{"jsonrpc":"2.0","id":$ID,"result":{"isError":true,"content":[{"type":"text","text":"its own words"}]}}`
+)
+
+// failMethod makes s answer a method with Retry-After and a body, in which $ID stands for the request's id.
+func failMethod(s *server, method string, status int, body string) {
+	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+		if m.Method == method {
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Retry-After", "37")
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, strings.ReplaceAll(body, "$ID", string(m.ID)))
+		}
+		return m.Method == method
+	}
+}
+
+func TestOnlyErrorsThatConcernEveryCallerCountAtOnce(t *testing.T) {
+	for name, test := range map[string]struct {
+		method string
+		status int
+		body   string
+		want   upstream.CallOutcome
+	}{
+		"a tool throws":             {"tools/call", 200, internalErrorReply, upstream.CallFailedForCaller},
+		"with status 500":           {"tools/call", 500, internalErrorReply, upstream.CallFailedForCaller},
+		"with status 503":           {"tools/call", 503, internalErrorReply, upstream.CallFailed},
+		"the shared list fails":     {"tools/list", 200, internalErrorReply, upstream.CallFailed},
+		"shared quota, as an error": {"tools/call", 429, internalErrorReply, upstream.CallFailed},
+		"shared quota, as a result": {"tools/call", 429, failedResultReply, upstream.CallFailed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				var last atomic.Pointer[upstream.Call]
+				c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { last.Store(&call) }
+				failMethod(s, test.method, test.status, test.body)
+				if test.method == "tools/call" {
+					c.call("t").read()
+				} else {
+					c.ask(test.method, "").read()
+				}
+				if got := last.Load(); got == nil || got.Outcome != test.want || got.Agent != "A" {
+					t.Errorf("observed %+v, want the outcome %d for agent A", got, test.want)
+				}
+			})
+		})
+	}
+}
+
+func TestModelHearsHowLongToWait(t *testing.T) {
+	for name, test := range map[string]struct {
+		status     int
+		body, want string
+	}{
+		"no message":    {429, `{}`, "!may have run"},
+		"unavailable":   {503, `{}`, "may have run"},
+		"error":         {429, internalErrorReply, "its own words"},
+		"failed result": {429, failedResultReply, "its own words"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				failMethod(s, "tools/call", test.status, test.body)
+				call := c.call("t")
+				call.wantsStatus(http.StatusOK).wants("wait 37s", test.want)
+				if got := call.header.Get("Retry-After"); got != "" {
+					t.Errorf("the client got Retry-After: %s, want no header that invites a repeat", got)
+				}
+				wantCalls(t, s, 1)
+			})
+		})
+	}
+	t.Run("handshake", func(t *testing.T) {
+		withRig(t, func(_ *testing.T, r *rig) {
+			failMethod(r.upstream("u", &server{}), "initialize", http.StatusTooManyRequests, internalErrorReply)
+			r.agent("A", "").call("t").wants("wait 37s")
+		})
 	})
 }

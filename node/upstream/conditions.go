@@ -37,19 +37,45 @@ const (
 	CallAnswered    CallOutcome = iota
 	CallMayBeCached             // the call succeeded, but the gateway may have answered it by itself
 	CallFailed
-	CallRejected // the upstream responded with 401 even after the credential was renewed
+	CallFailedForCaller // the failure may be due to the caller's arguments or account
+	CallRejected        // the upstream responded with 401 even after the credential was renewed
 )
 
-// ObserveCall records the outcome of a call. user is empty if the agent acts for no user, and err is the reason for CallFailed.
-func (h *Health) ObserveCall(u *raftfsm.Upstream, user string, outcome CallOutcome, err error) {
-	switch outcome {
+// Call describes a call that has ended.
+type Call struct {
+	// User is empty if the agent acts for no user.
+	Agent, User string
+	// UsesPresentedToken is set if the caller's own token was exchanged, so that the call says nothing about the user's stored credential.
+	UsesPresentedToken bool
+	Outcome            CallOutcome
+	// Err is the reason for CallFailed and CallFailedForCaller.
+	Err error
+}
+
+// caller names who has made the call. A person is one caller through all their agents.
+func (c Call) caller() string {
+	if c.User != "" {
+		return "user " + c.User
+	}
+	return "agent " + c.Agent
+}
+
+// ObserveCall records the outcome of a call.
+func (h *Health) ObserveCall(u *raftfsm.Upstream, call Call) {
+	user := call.User
+	if call.UsesPresentedToken {
+		user = ""
+	}
+	switch call.Outcome {
 	case CallAnswered:
 		h.calls.Succeeded(u, false, h.m.now())
 		h.m.rejections.note(u, user, false)
 	case CallMayBeCached:
 		h.calls.Succeeded(u, true, h.m.now())
 	case CallFailed:
-		h.calls.Failed(u, err, h.m.now())
+		h.calls.Failed(u, call.Err, h.m.now())
+	case CallFailedForCaller:
+		h.calls.FailedFor(u, call.caller(), call.Err, h.m.now())
 	case CallRejected:
 		h.m.rejections.note(u, user, true)
 	}

@@ -154,7 +154,7 @@ func (c *Client) tryInitialize(ctx context.Context, p *permit.Permit) error {
 		s.delete(ending, p)
 	}
 	if m.Error != nil {
-		return initializeError(pipeline.ParseReplyError(m.Error))
+		return explainInitialize(pipeline.ParseReplyError(m.Error))
 	}
 	return nil
 }

@@ -86,14 +86,14 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	}
 	refusal, err := o.initialize(s, version)
 	if refusal != nil {
-		if other, named := mcp.FallbackVersion(refusal); named {
+		if other, named := mcp.FallbackVersion(refusal.reply); named {
 			refusal, err = o.initialize(s, other)
 		}
 	}
 	if refusal != nil {
-		failure := pipeline.ParseReplyError(refusal)
+		failure := pipeline.ParseReplyError(refusal.reply)
 		o.permit.NoteRefusedHandshake(failure)
-		return nil, initializeError(failure)
+		return nil, throttled(explainInitialize(failure), refusal.header)
 	}
 	if err != nil {
 		return nil, o.client.ExplainRefusal(o.ctx, o.permit, err)
@@ -112,25 +112,38 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	return s, nil
 }
 
-// initializeError explains a refused initialize. With these two codes, `sallyport host` says why a stdio server cannot be used.
-func initializeError(refusal *pipeline.ReplyError) error {
+// explainInitialize explains a refused initialize. With these two codes, `sallyport host` says why a stdio server cannot be used.
+func explainInitialize(refusal *pipeline.ReplyError) error {
 	if refusal.Code == mcp.CodeUpstream || refusal.Code == mcp.CodeLimited {
 		message := fmt.Sprintf("the upstream refuses to initialize a session: %.300s", refusal.Message)
 		return pipeline.Failure(pipeline.UpstreamError, refusal.Code, message, pipeline.AdviceAskOperator)
 	}
-	return fmt.Errorf("the upstream refuses to initialize a session (code %d)", refusal.Code)
+	return InitializeError(refusal.Code)
+}
+
+// InitializeError is the code of the JSON-RPC error with which an upstream has answered the gateway's initialize.
+type InitializeError int
+
+func (e InitializeError) Error() string {
+	return fmt.Sprintf("the upstream refuses to initialize a session (code %d)", int(e))
+}
+
+// errorResponse is a JSON-RPC error with the header of its HTTP response.
+type errorResponse struct {
+	reply  jsontext.Value
+	header http.Header
 }
 
 // initialize sends initialize with the given protocol version. If the upstream responds with a JSON-RPC error, that error is returned as
 // refusal.
-func (o opener) initialize(s *Session, version string) (refusal jsontext.Value, err error) {
+func (o opener) initialize(s *Session, version string) (refusal *errorResponse, err error) {
 	id := s.newID()
 	m, header, err := o.client.Ask(o.ctx, o.permit, id, s.initializeRequest(id, o.permit, version))
 	if err != nil {
 		return nil, err
 	}
 	if m.Error != nil {
-		return m.Error, nil
+		return &errorResponse{m.Error, header}, nil
 	}
 	s.init, err = copyInitializeResult(m.Result)
 	if err != nil {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -95,15 +94,11 @@ func Unreadable(resp *http.Response, err error) error {
 	case http.StatusOK:
 		return err
 	case http.StatusForbidden:
-		return pipeline.ErrRequestForbidden
+		return throttled(pipeline.ErrRequestForbidden, resp.Header)
 	case http.StatusNotFound:
 		return fmt.Errorf("%w: check spec.url", StatusError(status))
-	case http.StatusTooManyRequests:
-		if wait, ok := retry.After(resp.Header, time.Now()); ok {
-			return pipeline.Throttled{Err: StatusError(status), Wait: wait}
-		}
 	}
-	return StatusError(status)
+	return throttled(StatusError(status), resp.Header)
 }
 
 // clientStatus returns the HTTP status with which to send an upstream's JSON response to the client. Statuses that MCP does not define
@@ -174,6 +169,7 @@ func (s *responseStream) Next() (Event, error) {
 	default:
 		return e, s.noReply()
 	}
+	e.Data = withWaitNotice(e.Data, s.resp.Header)
 	return e, nil
 }
 

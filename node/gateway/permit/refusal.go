@@ -179,6 +179,7 @@ func challengeError(header http.Header, secrets *conceal.Secrets) string {
 func (p *Permit) ExplainFailure(outcome *pipeline.Outcome, failure error) {
 	if failure != nil || audit.IsFailure(string(outcome.Status)) {
 		outcome.Refusal = p.describeRefusal()
+		outcome.UpstreamStatus = p.LastStatus()
 	}
 }
 

@@ -2,7 +2,9 @@ package pipeline
 
 import (
 	"errors"
+	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"time"
 
@@ -28,10 +30,15 @@ type Throttled struct {
 	Wait time.Duration
 }
 
-func (t Throttled) Error() string { return t.Err.Error() }
+func (t Throttled) Error() string { return t.Err.Error() + "; " + WaitNotice(t.Wait) }
 
 // Unwrap returns the marked error.
 func (t Throttled) Unwrap() error { return t.Err }
+
+// WaitNotice words an upstream's Retry-After. It does not advise a repeat, because the call may have run.
+func WaitNotice(wait time.Duration) string {
+	return fmt.Sprintf("the upstream asks you to wait %.0fs before the next request", math.Ceil(wait.Seconds()))
+}
 
 // IsOutageStatus reports whether an HTTP status says that the upstream is overloaded or broken.
 func IsOutageStatus(status int) bool {

@@ -47,6 +47,8 @@ type Outcome struct {
 	StalenessMillis int64
 	// Stale is set if the request was served under an onStale allowance.
 	Stale bool
+	// UpstreamStatus is the HTTP status of the upstream's last response, if the request has failed.
+	UpstreamStatus int
 }
 
 // AddRedactions records the names of redactions that removed data, without duplicates.

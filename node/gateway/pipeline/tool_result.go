@@ -11,7 +11,12 @@ import (
 
 // TextContent returns the content of a tool result that consists of one text.
 func TextContent(text string) jsontext.Value {
-	return mcp.Array([]jsontext.Value{mcp.Object{{Name: "type", Value: mcp.Quote("text")}, {Name: "text", Value: mcp.Quote(text)}}.JSON()})
+	return mcp.Array([]jsontext.Value{TextBlock(text)})
+}
+
+// TextBlock returns a text as one item of a tool result's content.
+func TextBlock(text string) jsontext.Value {
+	return mcp.Object{{Name: "type", Value: mcp.Quote("text")}, {Name: "text", Value: mcp.Quote(text)}}.JSON()
 }
 
 // ToolResult returns a tool result with a text for the model, and with the failure in _meta for programs. requestID is the id of the audit

@@ -48,6 +48,7 @@ type record struct {
 	probeFailed bool   // a probe has seen the current failure, or would have
 	hasOutage   bool   // the last failed call was an Outage
 	clearedIdle bool   // the last failure was cleared without a successful call
+	doubtful    doubtfulFailures
 }
 
 func (t *Tracker) find(u *raftfsm.Upstream) (*record, bool) {
@@ -78,6 +79,11 @@ func (r *record) add(failed uint32) {
 	r.failed, r.calls = (r.failed<<1|failed)&(1<<window-1), min(r.calls+1, window)
 }
 
+func (r *record) forgetCalls() {
+	r.failed, r.calls = 0, 0
+	r.doubtful = doubtfulFailures{}
+}
+
 func (r *record) isFailing() bool {
 	streak := bits.TrailingZeros32(^r.failed)
 	return streak >= failingStreak || (r.clearedIdle || r.hasOutage) && streak > 0
@@ -90,7 +96,10 @@ func (t *Tracker) Succeeded(u *raftfsm.Upstream, mayBeCached bool, now time.Time
 			return
 		}
 		if r.isFailing() { // an outage has ended, which is different from calls that fail now and then
-			r.failed, r.calls = 0, 0
+			r.forgetCalls()
+		}
+		if !mayBeCached {
+			r.doubtful = doubtfulFailures{}
 		}
 		r.add(0)
 		r.lastSuccess = now
@@ -107,6 +116,10 @@ type Outage interface{ IsOutage() bool }
 
 // Failed records a failed call. The text of err must contain no secret.
 func (t *Tracker) Failed(u *raftfsm.Upstream, err error, now time.Time) {
+	t.update(u, func(r *record) { r.addFailure(err, now) })
+}
+
+func (r *record) addFailure(err error, now time.Time) {
 	op, isNetwork := errors.AsType[*net.OpError](err)
 	var status int
 	if response := StatusError(nil); errors.As(err, &response) {
@@ -114,14 +127,12 @@ func (t *Tracker) Failed(u *raftfsm.Upstream, err error, now time.Time) {
 	}
 	var outage Outage
 	isOutage := errors.As(err, &outage) && outage.IsOutage()
-	t.update(u, func(r *record) {
-		r.add(1)
-		r.hasOutage, r.probeFailed = isOutage, r.probeFailed || isOutage
-		r.status = status
-		r.lastFailure = now
-		r.reason = err.Error()
-		r.probeFailed = r.probeFailed || isNetwork && op.Op == "dial"
-	})
+	r.add(1)
+	r.hasOutage, r.probeFailed = isOutage, r.probeFailed || isOutage
+	r.status = status
+	r.lastFailure = now
+	r.reason = err.Error()
+	r.probeFailed = r.probeFailed || isNetwork && op.Op == "dial"
 }
 
 // state returns what the recent calls show, with a message unless that is OK. The caller holds r.mu.
@@ -206,17 +217,15 @@ func (r *record) recordProbe(passed bool, began time.Time) {
 	case !passed:
 		r.probeFailed = true
 	case r.probeFailed && r.lastFailure.Before(began):
-		r.failed = 0
-		r.calls = 0
+		r.forgetCalls()
 		r.probeFailed = false
 		r.clearedIdle = true
 		r.lastSuccess = began
 	case began.Sub(r.lastFailure) < hold:
 	case r.lastSuccess.After(r.lastFailure):
-		r.failed, r.calls = 0, 0
+		r.forgetCalls()
 	default:
-		r.failed = 0
-		r.calls = 0
+		r.forgetCalls()
 		r.clearedIdle = true
 		r.lastSuccess = time.Time{}
 	}

@@ -22,7 +22,7 @@ func (outage) IsOutage() bool { return true }
 
 func TestConditionFollowsCallsAndProbes(t *testing.T) {
 	// Calls: s succeeds, c may be cached, f fails with 404, d cannot dial, o reports an outage. Probes: p gets 401, n 404, x 502.
-	// Others: m waits a minute, h an hour, e edits the upstream, ! stops it.
+	// Others: m waits a minute, h an hour, e edits the upstream, ! stops it. A and B are failures that may concern only that caller.
 	for name, c := range map[string]struct {
 		events string
 		want   health.State
@@ -48,6 +48,13 @@ func TestConditionFollowsCallsAndProbes(t *testing.T) {
 		"no probe under a stop":                {"ddddd!p", health.Failing},
 		"probes always passed":                 {"fffffp", health.Failing},
 		"and no call has failed for a minute":  {"fffffmp", health.Unknown},
+		"one caller's errors":                  {"sAAAAAAAAAA", health.OK},
+		"two callers' errors":                  {"sAAABA", health.Failing},
+		"with a success between them":          {"AAAAAsBBBBB", health.OK},
+		"with a cached list between them":      {"AAAcBB", health.Failing},
+		"one caller's errors are no relapse":   {"ABABAmpAAAAA", health.Unknown},
+		"nor do they end an outage":            {"fffffA", health.Failing},
+		"nor prolong it":                       {"fffffmAp", health.Unknown},
 		"a relapse counts at once, and longer": {"fffffmpfmp", health.Failing},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -68,6 +75,8 @@ func TestConditionFollowsCallsAndProbes(t *testing.T) {
 					tracker.Succeeded(u, event == 'c', now)
 				case 'f':
 					tracker.Failed(u, notFound{errors.New("no such path")}, now)
+				case 'A', 'B':
+					tracker.FailedFor(u, string(event), errors.New("no such issue"), now)
 				case 'd':
 					tracker.Failed(u, &net.OpError{Op: "dial", Err: errors.New("port 4040 is closed")}, now)
 				case 'o':
