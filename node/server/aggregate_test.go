@@ -143,7 +143,7 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 				{"tools/call", `"name":"sell","arguments":{}`, "there is no"},
 				{"tools/call", `"name":"none__sell","arguments":{}`, "there is no upstream"},
 				{"tools/call", `"name":"gone__sell","arguments":{}`, "upstream gone"},
-				{"resources/read", `"uri":"shop://stock"`, "resources have addresses such as"},
+				{"resources/read", `"uri":"shop://none"`, "resources have addresses such as"},
 			} {
 				_, body := f.do(rt, ask(c.method, c.params))
 				hold(t, c.want+" in the response to "+c.method+" from a "+era+" client", strings.Contains(body, c.want), c.params, body)

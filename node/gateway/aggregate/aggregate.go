@@ -54,6 +54,8 @@ type Aggregate struct {
 	remoteGaps *lru.Cache[callersKey, catalog.Moment] // when a stream to another region last opened
 	uses       *lru.Cache[useKey, use]
 	oversized  *lru.Cache[pipeline.UpstreamVersion, oversizedList]
+
+	lastResources *lastResources
 }
 
 // New returns an Aggregate. isBusy reports whether work is waiting for a processor, and may be nil.
@@ -63,7 +65,7 @@ func New(authority *permit.Authority, filters *filter.Config, sessions *downstre
 	a := &Aggregate{
 		state: filters.State, authority: authority, filters: filters, sessions: sessions, upstreams: upstreams, catalog: filters.Catalog,
 		retries: retries, admission: newAdmission(isBusy), checking: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
-		seed: maphash.MakeSeed(), noItems: content.NewListing(nil, nil),
+		seed: maphash.MakeSeed(), noItems: content.NewListing(nil, nil), lastResources: newLastResources(),
 		remoteGaps: lru.New[callersKey, catalog.Moment](lru.Limits{Entries: maxUses, TTL: catalog.MaxListTTL}),
 		uses:       lru.New[useKey, use](lru.Limits{Entries: maxUses}),
 		slow:       lru.New[callersKey, struct{}](lru.Limits{Entries: maxSlowUpstreams, TTL: slowTTL}),
@@ -80,6 +82,7 @@ func (a *Aggregate) Sweep() {
 		_, exists := view.Upstream(upstream)
 		return !exists
 	}
+	a.lastResources.sweep(isDeleted)
 	a.uses.DeleteFunc(func(key useKey, _ use) bool { return isDeleted(key.upstream) })
 	a.oversized.DeleteFunc(func(key pipeline.UpstreamVersion, _ oversizedList) bool { return isDeleted(key.Name) })
 	a.remoteGaps.DeleteFunc(func(key callersKey, _ catalog.Moment) bool { return isDeleted(key.upstream.Name) })

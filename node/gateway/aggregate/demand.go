@@ -41,6 +41,14 @@ func (r reader) recentTools(t target, maxAge time.Duration) *demand {
 	return d
 }
 
+// recentResources returns the demand for looking up a bare address.
+func (r reader) recentResources(u *raftfsm.Upstream) *demand {
+	d := r.demand(u, listResources)
+	d.query.MaxAge = minRefetch
+	d.acceptsFailure = true
+	return d
+}
+
 // toolsForCall is recentTools for checking a call. A session that has not been listed yet uses the shared list, to spare the call a fetch.
 func (r reader) toolsForCall(u *raftfsm.Upstream, maxAge time.Duration) *demand {
 	d := r.recentTools(r.target(u), maxAge)

@@ -82,6 +82,9 @@ func (a *Aggregate) fetch(ctx context.Context, req *pipeline.Request, t target, 
 	if err != nil && errors.Is(context.Cause(ctx), pipeline.ErrTimeout) {
 		err = pipeline.ErrTimeout // to the subrequest, this looks as if its client had left
 	}
+	if err == nil && method == listResources {
+		a.lastResources.record(req, t, list)
+	}
 	a.noteSize(req, t.Upstream, method, err)
 	a.retries.Record(req, t.Upstream, method, err)
 	return list, ttl, err

@@ -17,7 +17,13 @@ import (
 // asksToConnect reports whether a list has only the tool that tells the user where to connect an account.
 func asksToConnect(u *raftfsm.Upstream, list *content.List) bool {
 	item, ok := list.OnlyItem()
-	return ok && list.Filtered != nil && list.Filtered.IsHiddenUnknown && item.Tool != nil && item.Name == pipeline.ConnectTool(u)
+	return ok && mayOmitItems(list) && item.Tool != nil && item.Name == pipeline.ConnectTool(u)
+}
+
+// mayOmitItems reports whether the upstream may have items of which a list shows no trace: the user has to connect an account, or another
+// region has hidden them.
+func mayOmitItems(list *content.List) bool {
+	return list.Filtered != nil && list.Filtered.IsHiddenUnknown
 }
 
 func (r reader) sortFiltered(u *raftfsm.Upstream, method string, list *content.List) (sorted filter.SortedItems) {

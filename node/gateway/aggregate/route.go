@@ -20,6 +20,9 @@ func (a *Aggregate) Route(guard *access.Guard, req *pipeline.Request) (*pipeline
 	if !req.WantsResponse() || isSearchTool(req, findToolsName) {
 		return req, nil
 	}
+	if a.isBareRead(req) {
+		return a.routeBareRead(guard, req)
+	}
 	if !isSearchTool(req, callToolName) {
 		return a.route(guard, req)
 	}
@@ -126,7 +129,7 @@ func (a *Aggregate) resolve(guard *access.Guard, req *pipeline.Request) (upstrea
 func resolveURI(prefixed string) (upstream, uri string, err error) {
 	upstream, uri, ok := prefix.SplitURI(prefixed)
 	if !ok {
-		err = invalidParams("resources have addresses such as crm+file:///x here, as resources/list shows them")
+		err = invalidParams(addressAdvice)
 	}
 	return upstream, uri, err
 }

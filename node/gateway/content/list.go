@@ -68,6 +68,16 @@ func (l *List) Items() iter.Seq[Item] {
 	}
 }
 
+// Has reports whether the list has an item with a name or URI.
+func (l *List) Has(name string) bool {
+	for item := range l.Items() {
+		if item.IsNamed && item.Name == name {
+			return true
+		}
+	}
+	return false
+}
+
 // OnlyItem returns the item of a list that has exactly one.
 func (l *List) OnlyItem() (Item, bool) {
 	if len(l.Pages) != 1 || len(l.Pages[0].Items) != 1 {

@@ -161,6 +161,9 @@ func (d *Authorized) checkScope() error {
 	return e
 }
 
+// LacksScope reports whether Authorize will ask the client for a token with more scopes.
+func LacksScope(req *pipeline.Request) bool { return missingScope(&req.Caller, req.Message) != "" }
+
 // missingScope returns the scope that a message needs and the caller's token lacks, or "".
 func missingScope(caller *identity.Caller, m *mcp.Message) string {
 	if !caller.Scoped || m == nil {

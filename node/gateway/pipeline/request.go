@@ -312,6 +312,26 @@ func (r *Request) WithParams(params mcp.Object) (*Request, error) {
 	return &changed, nil
 }
 
+// WithURI returns a copy of the request, as if the client had named another resource. Unlike WithParams, it also changes what is forwarded
+// to another node.
+func (r *Request) WithURI(uri string) (*Request, error) {
+	changed, err := r.WithParams(r.Message.ParamMembers().Set("uri", mcp.Quote(uri)))
+	if err != nil {
+		return nil, err
+	}
+	envelope, params, err := mcp.SplitRequest(buffer.Whole(r.Client.Body))
+	if err != nil {
+		return nil, Invalid(mcp.CodeInvalidParams, err.Error())
+	}
+	changed.Client.Body = mcp.JoinRequest(envelope, params.Set("uri", mcp.Quote(uri))).Bytes()
+	changed.copiedBytes += cap(r.Client.Body)
+	if r.Header.Get(mcp.HeaderName) != "" {
+		changed.Header = r.Header.Clone()
+		changed.Header.Set(mcp.HeaderName, mcp.EncodeHeaderValue(uri))
+	}
+	return changed, nil
+}
+
 // WithoutMessage returns a copy of the request for work that outlives it, which must not keep the body in memory.
 func (r *Request) WithoutMessage() *Request {
 	light := *r

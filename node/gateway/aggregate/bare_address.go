@@ -1,0 +1,140 @@
+package aggregate
+
+import (
+	"bytes"
+	"errors"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
+	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// A tool's description may tell the model to read a resource, by the address that the upstream knows. This file finds the upstream of such
+// a bare address. The model will follow what it reads there, so one upstream must never get the reads that are meant for another.
+
+const (
+	listResources = "resources/list"
+	addressAdvice = "resources have addresses such as crm+file:///x here, as resources/list shows them"
+)
+
+// isBareRead reports whether a request reads a resource whose address names no upstream. An upstream that the caller may not use still
+// counts as named, or another one could list addresses with its prefix.
+func (a *Aggregate) isBareRead(req *pipeline.Request) bool {
+	if !req.Is("resources/read") {
+		return false
+	}
+	name, _, isPrefixed := prefix.SplitURI(req.Message.URI)
+	_, exists := a.state.Read().Upstream(name)
+	return !isPrefixed || !exists
+}
+
+// routeBareRead routes a read as if the client had sent the prefix of the one upstream that lists the address.
+func (a *Aggregate) routeBareRead(guard *access.Guard, req *pipeline.Request) (*pipeline.Request, error) {
+	if permit.LacksScope(req) {
+		return req, nil // Handle answers with the challenge
+	}
+	admission, err := req.AdmitLookup("")
+	if err != nil {
+		return req, err
+	}
+	defer admission.Release()
+	r, uri := a.newReader(req, guard), req.Message.URI
+	r.req.CallerCharged = true // the read counts once, however many upstreams are asked
+	lists, err := r.fanOut(guard.Context(), a.Usable(req), r.recentResources)
+	if err != nil {
+		return req, err
+	}
+	owner, err := r.findOwner(lists, uri)
+	if err != nil {
+		return req, err
+	}
+	prefixed, err := req.WithURI(prefix.URI(owner.Name, uri))
+	if err != nil {
+		return req, err
+	}
+	return a.route(guard, prefixed)
+}
+
+// findOwner returns the only upstream that lists an address. The policies play no part in that, because a rule against one upstream's
+// resource must not hand its address to another.
+//
+// An upstream whose present list is unknown counts with its last one. This node may never have seen that, so the upstream also contests
+// the addresses that its tools mention. It contests no others, or one dead server would fail the reads at all the rest.
+func (r reader) findOwner(lists []loaded, uri string) (*raftfsm.Upstream, error) {
+	var owners, contenders []*raftfsm.Upstream
+	for _, got := range lists {
+		switch {
+		case got.list != nil && got.list.Has(uri):
+			owners = append(owners, got.Upstream)
+		case got.err == nil && !mayOmitItems(got.list):
+		case r.lastResources.has(r.req, got.target, uri):
+			owners = append(owners, got.Upstream)
+		case r.hasToolMentioning(got.Upstream, uri):
+			contenders = append(contenders, got.Upstream)
+		}
+	}
+	switch {
+	case len(owners) == 0:
+		return nil, unlistedAddress(lists, uri)
+	case len(owners)+len(contenders) > 1:
+		return nil, r.ambiguousAddress(append(owners, contenders...), uri)
+	}
+	return owners[0], nil
+}
+
+// hasToolMentioning reports whether the replicated state has a tool that the caller may see, and whose definition contains an address.
+func (r reader) hasToolMentioning(u *raftfsm.Upstream, uri string) bool {
+	for tool := range r.view.Tools(u.Name) {
+		if !strings.Contains(tool.Description, uri) && !bytes.Contains(tool.InputSchema, []byte(uri)) {
+			continue
+		}
+		hints := &content.Tool{ReadOnly: tool.ReadOnly, Destructive: tool.Destructive}
+		if r.mayList(u, "tools/list", content.Item{Name: tool.Name, IsNamed: true, Tool: hints}) {
+			return true
+		}
+	}
+	return false
+}
+
+// ambiguousAddress returns the failure for an address of several upstreams. It names only the resources that the caller may see.
+func (r reader) ambiguousAddress(upstreams []*raftfsm.Upstream, uri string) error {
+	var choices []string
+	for _, u := range upstreams {
+		_, isIncluded := scopeOf(r.view, r.req).find(toolset.Resource, u, uri)
+		if isIncluded && r.mayList(u, listResources, content.Item{Name: uri, IsNamed: true}) {
+			choices = append(choices, prefix.URI(u.Name, pipeline.Truncate(uri, maxReasonBytes)))
+		}
+	}
+	if len(choices) == 0 {
+		return invalidParams(addressAdvice)
+	}
+	return invalidParams("several upstreams use this address, so it needs the prefix of the one that you mean. You may read " +
+		strings.Join(choices, " or "))
+}
+
+// unlistedAddress returns the failure for an address that none of the lists has.
+func unlistedAddress(lists []loaded, uri string) error {
+	if name, _, isPrefixed := prefix.SplitURI(uri); isPrefixed && !strings.ContainsAny(name, ":/") {
+		return pipeline.NoUpstream(name) // as for an upstream that is hidden from the caller
+	}
+	var failed []string
+	for _, got := range lists {
+		if errors.Is(got.err, cluster.ErrStale) {
+			return cluster.ErrStale
+		}
+		if got.err != nil {
+			failed = append(failed, got.Name)
+		}
+	}
+	problem := "no upstream lists this address"
+	if len(failed) > 0 {
+		problem += ", but " + strings.Join(failed, ", ") + " could not be asked"
+	}
+	return invalidParams(problem + ": " + addressAdvice)
+}
