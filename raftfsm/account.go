@@ -20,9 +20,9 @@ type Account struct {
 	Active bool   `cbor:"7,keyasint,omitempty"`
 	// Attributes is a JSON object with the remaining SCIM attributes.
 	Attributes []byte `cbor:"8,keyasint,omitempty"`
-	// Groups holds the sorted ids of the account's groups. PutAccount leaves them unchanged: use PutMembers.
+	// Groups holds the sorted ids of the account's groups. PutAccount cannot set them: use PutMembers.
 	Groups []string `cbor:"9,keyasint,omitempty"`
-	// DeletedGroups holds the sorted names of groups that were deleted while the account was a member. PutAccount leaves them unchanged.
+	// DeletedGroups holds the sorted names of groups that were deleted while the account was a member. PutAccount cannot set them.
 	DeletedGroups []string `cbor:"110,keyasint,omitempty" since:"12"`
 	// Emails holds the first MaxEmails email addresses in Attributes.
 	Emails []string `cbor:"10,keyasint,omitempty"`
@@ -30,6 +30,8 @@ type Account struct {
 	EndIndex uint64 `cbor:"11,keyasint,omitempty"`
 	// FormerNames holds earlier values of UserName, ExternalID and Emails in lower case, oldest first. PutAccount computes them.
 	FormerNames []string `cbor:"122,keyasint,omitempty" since:"12"`
+	// ReactivateTime is when the account last became active again for the same holder, in Unix milliseconds. PutAccount computes it.
+	ReactivateTime int64 `cbor:"140,keyasint,omitempty" since:"13"`
 }
 
 // MaxEmails limits Account.Emails.
@@ -44,6 +46,7 @@ func accountName(idp, userName string) string { return idp + "\x00" + strings.To
 
 // PutAccount creates or replaces an account and keeps its groups. It fails with ErrExists if another account has the same UserName or User.
 // The linked user has access while the account is active. Deactivating the account has the effects of RevokeUser.
+// accountholder.go has the exceptions for an account that passes to another person, and for a person who returns.
 type PutAccount struct {
 	Time    int64   `cbor:"1,keyasint"`
 	Account Account `cbor:"2,keyasint"`
@@ -83,36 +86,28 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 	if other, ok := store.First(tx.db, accountsByName, accountName(a.IdP, a.UserName)); ok && other.ID != a.ID {
 		return nil, ErrExists
 	}
-	if other, ok := store.First(tx.db, accountsByUser, a.User); ok && a.User != "" && other.ID != a.ID {
-		return nil, ErrExists
+	if err := c.removeEarlierAccount(tx); err != nil {
+		return nil, err
 	}
 	var before *Meta
 	var previousUser *User
-	a.DeletedGroups, a.FormerNames = nil, nil
+	a.Groups, a.DeletedGroups, a.FormerNames = nil, nil, nil
+	a.EndIndex, a.ReactivateTime = 0, 0
 	old, exists := store.Get(tx.db, tableAccounts, a.ID)
-	a.Groups, a.EndIndex = nil, 0
 	if exists {
 		if old.IdP != a.IdP {
 			return nil, ErrExists
 		}
-		a.DeletedGroups = old.DeletedGroups
-		a.FormerNames = tx.view().formerNames(a, old)
+		before = &old.Meta
 		previousUser, _ = tx.view().User(old.User)
-		before, a.Groups = &old.Meta, old.Groups
-		if !a.Active {
-			a.EndIndex = old.EndIndex
-		}
 	}
 	if err := stamp(tx, c.Time, &a.Meta, before, c.Expect); err != nil {
 		return nil, err
 	}
-	for _, user := range tx.view().usersEscapingSuspension(old, a) {
-		if err := revokeAndSuspend(tx, c.Time, user, c.Time+AsidePeriod.Milliseconds()); err != nil {
-			return nil, err
-		}
-	}
-	if exists && old.User != a.User && !tx.view().AreAliases(old.User, a.User) {
-		if err := setAccess(tx, c.Time, old.User, false, 0); err != nil {
+	if exists {
+		isHandover := tx.view().isHandover(old, a, c.Time)
+		a.carryOver(tx.view(), old, isHandover, c.Time)
+		if err := c.releasePreviousUser(tx, old, isHandover); err != nil {
 			return nil, err
 		}
 	}

@@ -30,11 +30,8 @@ func (u *User) inheritsSuspensionOf(linked *User) bool {
 }
 
 // usersEscapingSuspension returns the ids under which a suspended person would have access once an account replaces old: that of a newly
-// linked user, and those that inherit the suspension by a name or a link that goes away. old may be nil.
+// linked user, and those that inherit the suspension by a name or a link that goes away.
 func (v View) usersEscapingSuspension(old, next *Account) (ids []string) {
-	if old == nil {
-		return nil
-	}
 	linked, ok := v.User(old.User)
 	if !ok || !linked.Suspended {
 		return nil

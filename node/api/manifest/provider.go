@@ -85,7 +85,7 @@ type Provisioning struct {
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
 	// Grace is how long a deactivated user's connected accounts are kept, in case the deactivation is a mistake: at most 7d. Access ends at
-	// once. By default, the accounts are destroyed at once too.
+	// once. By default, the accounts are destroyed at once too. The same holds for a user whose SCIM account gets another subject.
 	Grace Duration `json:"grace,omitzero"`
 }
 

@@ -60,7 +60,7 @@ func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.Account, matc
 	defer cancel()
 	var errs []error
 	if old.User != "" && old.User != next.User && !s.store.Read().AreAliases(old.User, next.User) {
-		errs = append(errs, s.end(ctx, old.User, "the identity provider gave the account to another user", 0))
+		errs = append(errs, s.end(ctx, old.User, "the identity provider gave the account to another user", s.graceDeadline(next)))
 	}
 	for _, user := range matched {
 		if next.Active {
@@ -79,10 +79,10 @@ func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.Account, matc
 	return nil
 }
 
-// graceDeadline returns until when the users of an inactive account keep their connected accounts, or 0 if they lose them at once.
+// graceDeadline returns until when the users who lose access through an account keep their connected accounts, or 0 without a grace.
 func (s *Server) graceDeadline(a *raftfsm.Account) int64 {
 	p, ok := s.store.Read().IdentityProvider(a.IdP)
-	if !ok || a.Active {
+	if !ok {
 		return 0
 	}
 	return p.GraceDeadline(s.now().UnixMilli())

@@ -1,0 +1,88 @@
+package raftfsm
+
+import "time"
+
+// Okta never deletes an account, and finds accounts only by login. A newcomer with a leaver's login therefore gets the leaver's account,
+// and a person who returns under a new login gets a second one. In both cases the provider assumes that the account is in no group, and
+// would never remove the earlier memberships.
+
+// handoverPeriod is how long an account can still pass to another person after its reactivation, because a provider may reactivate it in
+// one request and name the newcomer in the next.
+const handoverPeriod = time.Hour
+
+// isHandover reports whether next gives a leaver's account to another person. Any other new subject corrects the id of the same person.
+func (v View) isHandover(old, next *Account, now int64) bool {
+	if !v.UsesLevel(LeaverLevel) || !v.isVacant(old, now) || v.AreAliases(old.User, next.User) {
+		return false
+	}
+	if old.ExternalID != "" && next.ExternalID != "" { // unlike User, this does not depend on IdentityProvider.ProvisionedSubject
+		return old.ExternalID != next.ExternalID
+	}
+	return old.User != next.User
+}
+
+// isVacant reports whether an account's holder has left, and is not known to have returned.
+func (v View) isVacant(a *Account, now int64) bool {
+	if !a.Active {
+		return true
+	}
+	if a.ReactivateTime == 0 || now-a.ReactivateTime > handoverPeriod.Milliseconds() {
+		return false
+	}
+	holder, ok := v.User(a.User)
+	return !ok || holder.LoginTime < a.ReactivateTime
+}
+
+// carryOver copies from the stored version of an account the fields that PutAccount does not take from its sender.
+func (a *Account) carryOver(v View, old *Account, isHandover bool, now int64) {
+	a.FormerNames = v.formerNames(a, old)
+	if !a.Active {
+		a.EndIndex = old.EndIndex
+	}
+	if isHandover {
+		return
+	}
+	a.Groups = old.Groups
+	a.DeletedGroups = old.DeletedGroups
+	a.ReactivateTime = old.ReactivateTime
+	if a.Active && !old.Active && v.UsesLevel(LeaverLevel) {
+		a.ReactivateTime = now
+	}
+}
+
+// removeEarlierAccount deletes the inactive account that a returning user has left behind. It fails with ErrExists if the user has
+// another account that must stay.
+func (c *PutAccount) removeEarlierAccount(tx *txn) error {
+	a := &c.Account
+	earlier, ok := tx.view().AccountOf(a.User)
+	if !ok || a.User == "" || earlier.ID == a.ID {
+		return nil
+	}
+	if earlier.Active || !a.Active || !tx.view().UsesLevel(LeaverLevel) {
+		return ErrExists
+	}
+	earlier.replaceWithDigests(tx, c.Time)
+	return nil
+}
+
+// releasePreviousUser disables the user who loses the account old. A suspension follows a person to their new id, but not to a newcomer.
+func (c *PutAccount) releasePreviousUser(tx *txn, old *Account, isHandover bool) error {
+	a := &c.Account
+	for _, user := range tx.view().usersEscapingSuspension(old, a) {
+		if isHandover && user == a.User {
+			continue
+		}
+		if err := revokeAndSuspend(tx, c.Time, user, c.Time+AsidePeriod.Milliseconds()); err != nil {
+			return err
+		}
+	}
+	switch {
+	case old.User == a.User && isHandover: // logins are the subjects, so the newcomer's sign-in would bring back the leaver's accounts
+		return destroyAccountsAside(tx, c.Time, old.User)
+	case old.User == a.User, tx.view().AreAliases(old.User, a.User):
+		return nil
+	case !tx.view().UsesLevel(LeaverLevel):
+		return setAccess(tx, c.Time, old.User, false, 0)
+	}
+	return setAccess(tx, c.Time, old.User, false, c.AsideUntil)
+}

@@ -1,0 +1,102 @@
+package raftfsm
+
+import (
+	"slices"
+	"testing"
+)
+
+// directoryWrite returns a write of the account "ac" under a grace.
+func directoryWrite(user, externalID string, active bool) *PutAccount {
+	c := annsAccount(user, active)
+	c.Account.ExternalID, c.AsideUntil = externalID, asideUntil
+	return c
+}
+
+// annInGroups has ann in the group hr, and in a deleted group that rules name.
+func annInGroups(t *testing.T, level uint16) *replica {
+	r := connected(t)
+	r.must(&RaiseLevel{Time: 1, Level: level}, directoryWrite(ann, "1", true))
+	for _, name := range []string{"hr", "temps"} {
+		r.must(&PutGroup{Group: Group{ID: name, IdP: "corp", Name: name}}, &PutMembers{Group: name, Add: []string{"ac"}})
+	}
+	r.must(&DeleteGroup{ID: "temps", KeepNames: []string{"temps"}})
+	return r
+}
+
+func TestGroupsAndSuspensionStayWithThePerson(t *testing.T) {
+	type steps = []Command
+	left, back, toDora := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true), directoryWrite(dora, "2", true)
+	muchLater := *toDora
+	muchLater.Time += 2 * handoverPeriod.Milliseconds()
+	signedIn := annWithEmail()
+	signedIn.LoginTime = back.Time + 1
+	for name, c := range map[string]struct {
+		level        uint16
+		do           steps
+		isSamePerson bool
+	}{
+		"a newcomer":                    {LeaverLevel, steps{left, toDora}, false},
+		"named before the reactivation": {LeaverLevel, steps{left, directoryWrite(dora, "2", false), toDora}, false},
+		"named after the reactivation":  {LeaverLevel, steps{left, back, back, toDora}, false},
+		"no subject in between":         {LeaverLevel, steps{left, directoryWrite("", "", true), toDora}, false},
+		"a reactivation":                {LeaverLevel, steps{left, back}, true},
+		"a correction":                  {LeaverLevel, steps{toDora}, true},
+		"a correction after a sign-in":  {LeaverLevel, steps{left, back, &PutUser{User: signedIn}, toDora}, true},
+		"a correction much later":       {LeaverLevel, steps{left, back, &muchLater}, true},
+		"another provisioning.subject":  {LeaverLevel, steps{left, directoryWrite(dora, "1", true)}, true},
+		"an alias":                      {LeaverLevel, steps{&PutUser{User: annUnderNewID()}, left, directoryWrite(annsNewID, "2", true)}, true},
+		"during the upgrade":            {RecoveryLevel, steps{left, toDora}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := annInGroups(t, c.level)
+			r.must(suspensionOf(ann))
+			r.must(c.do...)
+			a, _ := r.Read().Account("ac")
+			got := []bool{len(r.Read().Members("hr")) > 0, len(a.DeletedGroups) > 0, r.Read().StandingOf(newUser(a.User)).IsBlocked}
+			if slices.Contains(got, !c.isSamePerson) {
+				t.Errorf("the holder has the group, the deleted group and the suspension: %v, want all %t", got, c.isSamePerson)
+			}
+			r.wantsAnnsSignIn(true)
+		})
+	}
+}
+
+func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
+	type steps = []Command
+	wrong, right := directoryWrite(dora, "1", true), directoryWrite(ann, "1", true)
+	for name, c := range map[string]struct {
+		level uint16
+		do    steps
+		want  CredentialState
+	}{
+		"a wrong subject":        {LeaverLevel, steps{wrong, right}, CredentialActive},
+		"a missing subject":      {LeaverLevel, steps{directoryWrite("", "", true), right}, CredentialActive},
+		"without a grace":        {LeaverLevel, steps{annsAccount(dora, true), right}, CredentialRevoked},
+		"during the upgrade":     {RecoveryLevel, steps{wrong, right}, CredentialRevoked},
+		"a newcomer with her id": {LeaverLevel, steps{directoryWrite(ann, "1", false), directoryWrite(ann, "2", true)}, CredentialRevoked},
+	} {
+		r := annInGroups(t, c.level)
+		r.must(c.do...)
+		r.wantsAnnsSignIn(false)
+		if got := r.Read().state(annLedger); got != c.want {
+			t.Errorf("%s: the connected account is %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestReturningPersonsAccountReplacesTheirInactiveOne(t *testing.T) {
+	left, married := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true)
+	married.Account.ID, married.Account.UserName = "new", "married@corp.example"
+	r := annInGroups(t, RecoveryLevel)
+	r.must(left)
+	r.refuses(ErrExists, married)
+
+	r = annInGroups(t, LeaverLevel)
+	r.refuses(ErrExists, married)
+	r.must(left, married)
+	r.refuses(ErrNotFound, &DeleteAccount{ID: "ac"})
+	r.wantsAnnsSignIn(false)
+	if members, state := r.Read().Members("hr"), r.Read().state(annLedger); len(members) > 0 || state != CredentialActive {
+		t.Errorf("her old group has %d members and her connected account is %s, want none and active", len(members), state)
+	}
+}
