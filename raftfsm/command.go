@@ -106,6 +106,7 @@ var commands = []struct {
 	89: {"PutBackupKey", empty[PutBackupKey], 12},
 	90: {"RecordBackup", empty[RecordBackup], 12},
 	91: {"DeactivateDormantAccount", empty[DeactivateDormantAccount], 12},
+	92: {"NoteProvisioningRefusal", empty[NoteProvisioningRefusal], 13},
 }
 
 type commandType uint16

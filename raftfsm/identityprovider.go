@@ -27,6 +27,10 @@ type IdentityProvider struct {
 	AgentClaim string `cbor:"13,keyasint,omitempty"`
 	// ProvisioningHash is the SHA-256 of the provider's SCIM token, or empty if the provider does not provision users.
 	ProvisioningHash []byte `cbor:"14,keyasint,omitempty"`
+	// FormerProvisioningHashes holds the last values of ProvisioningHash, newest first. A command cannot choose them.
+	FormerProvisioningHashes [][]byte `cbor:"141,keyasint,omitempty" since:"13"`
+	// ProvisioningRefusedTime is when a request came with one of those tokens, in Unix milliseconds. See NoteProvisioningRefusal.
+	ProvisioningRefusedTime int64 `cbor:"142,keyasint,omitempty" since:"13"`
 	// ProvisionedSubject is the SCIM attribute that holds the user's subject: externalId (the default) or userName.
 	ProvisionedSubject string `cbor:"15,keyasint,omitempty"`
 	// ProvisioningGrace is how long a deactivated user's connected accounts stay aside, in milliseconds.
@@ -131,6 +135,7 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 	if exists {
 		before, p.ChecksSince = &old.Meta, old.ChecksSince
 	}
+	p.rememberProvisioningTokens(tx.view())
 	p.HadGroups = exists && old.HadGroups && old.Issuer == p.Issuer && p.Provisions()
 	if err := stamp(tx, c.Time, &p.Meta, before, c.Expect); err != nil {
 		return nil, err
@@ -263,6 +268,7 @@ func (m *merge) identityProviders() error {
 		next := *p
 		next.Meta = m.restored(p.Meta)
 		m.setTokenIndexes(&next)
+		next.rememberProvisioningTokens(m.current)
 		if m.samePeople(p.Name) && m.current.UsesLevel(RecoveryLevel) {
 			next.continueFrom(m.directories[p.Name])
 		}

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"net/http"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
@@ -40,10 +42,12 @@ func pagePaths() []string {
 
 func newPages(
 	c *cluster.Node, peers *forward.Peers, users *userpages.Handler, authServer *authserver.Server, providers *issuers.Introspector,
-	revoke *revoker.Revoker, records *clusterlog.Log, namesGroup func(string) bool, log *slog.Logger,
+	revoke *revoker.Revoker, records *clusterlog.Log, namesGroup func(string) bool, metrics prometheus.Registerer, log *slog.Logger,
 ) pages {
 	publicURL := func() string { return addresses.ClusterURL(c.Read()) }
-	provisioning := scim.New(scim.Config{Store: c, End: revoke.User, NamesGroup: namesGroup, PublicURL: publicURL, Logger: log})
+	provisioning := scim.New(scim.Config{
+		Store: c, End: revoke.User, NamesGroup: namesGroup, PublicURL: publicURL, Metrics: metrics, Logger: log,
+	})
 	receiver := idpevents.New(idpevents.Config{
 		Store: c, Verifier: providers, End: revoke.User, EndSession: revoke.Session, PublicURL: publicURL, Logger: log,
 		EndAdminToken: revoke.SignOut,

@@ -34,6 +34,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
+	"github.com/sallyport-gateway/sallyport/node/identity/scim"
 	"github.com/sallyport-gateway/sallyport/node/identity/tokenuse"
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -180,7 +181,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	users.AddConsentPage(authServer)
 	users.AddApprovalPages(approvals)
 	users.AddAdminConfirmationPage(confirmations)
-	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, log)
+	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log)
+	n.health.Watch(func() []health.Condition { return scim.Conditions(c.Read(), time.Now()) })
 	secrets := vault.New(os.Getenv)
 	admin := api.Config{
 		Store: c, Control: keys.Named(raftfsm.KeyringControl), Data: keys, Session: sessionKeys, Policies: policies,

@@ -9,13 +9,13 @@ package scim
 
 import (
 	"context"
-	"crypto/sha256"
-	"crypto/subtle"
 	"log/slog"
 	"net/http"
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -36,6 +36,7 @@ type Config struct {
 	NamesGroup func(group string) bool
 	// PublicURL returns the base of the URLs in responses.
 	PublicURL func() string
+	Metrics   prometheus.Registerer // may be nil
 	Logger    *slog.Logger
 }
 
@@ -44,6 +45,7 @@ type Server struct {
 	store     Store
 	end       func(ctx context.Context, user, reason string, asideUntil int64) error
 	publicURL func() string
+	responses *prometheus.CounterVec
 	log       *slog.Logger
 	now       func() time.Time
 
@@ -52,7 +54,10 @@ type Server struct {
 
 // New returns a Server.
 func New(c Config) *Server {
-	return &Server{store: c.Store, end: c.End, publicURL: c.PublicURL, log: c.Logger, now: time.Now, namesGroup: c.NamesGroup}
+	return &Server{
+		store: c.Store, end: c.End, publicURL: c.PublicURL, log: c.Logger, now: time.Now, namesGroup: c.NamesGroup,
+		responses: newResponseCounter(c.Metrics),
+	}
 }
 
 // request is an authenticated request from the identity provider idp.
@@ -72,6 +77,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		a = s.errorResponse(r, name, err)
 	}
+	s.noteToken(r, name)
+	s.countResponse(name, a.status)
 	a.write(w)
 }
 
@@ -143,21 +150,4 @@ func (s *Server) BodyLimit(r *http.Request) int64 {
 		return maxBodyBytes
 	}
 	return 1 << 20
-}
-
-// authenticate checks the bearer token against the named identity provider. An unknown name takes as long as a wrong token, so timing does
-// not reveal which providers exist.
-func (s *Server) authenticate(r *http.Request, name string) (*raftfsm.IdentityProvider, bool) {
-	token := r.Header.Get("Authorization") // Okta's header authentication can send the token without a scheme
-	if scheme, rest, _ := strings.Cut(token, " "); strings.EqualFold(scheme, "Bearer") {
-		token = rest
-	}
-	sum := sha256.Sum256([]byte(strings.TrimSpace(token)))
-	want := make([]byte, len(sum))
-	idp, known := s.store.Read().IdentityProvider(name)
-	if known = known && idp.Provisions(); known {
-		want = idp.ProvisioningHash
-	}
-	same := subtle.ConstantTimeCompare(sum[:], want) == 1
-	return idp, same && known
 }
