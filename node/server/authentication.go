@@ -117,10 +117,11 @@ func verifyOwnToken(authServer *authserver.Server, raw string) (*identity.Issued
 
 func newSignIn(
 	node string, c *cluster.Node, creds *upstream.Manager, onError func(*raftfsm.IdentityProvider, error),
-	providers *issuers.Health, log *slog.Logger,
+	onRefusal func(ctx context.Context, user, reason string), providers *issuers.Health, log *slog.Logger,
 ) *login.Login {
 	return login.New(login.Config{
-		Store: c, Control: c.Keys().Named(raftfsm.KeyringControl), Node: node, OnError: onError, Health: providers, Logger: log,
+		Store: c, Control: c.Keys().Named(raftfsm.KeyringControl), Node: node, Health: providers, Logger: log,
+		OnError: onError, OnRefusal: onRefusal,
 		Keep:    func(g login.Granted) (*login.SealedTokens, error) { return sealSignIn(creds, g) },
 		Profile: func(issuerURL, tokenURL string) login.Profile { return provider.For(issuerURL, tokenURL) },
 	})

@@ -133,7 +133,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	policies, uses := policy.New(c), tokenuse.New(c)
 	var authServer *authserver.Server
 	n.auth, authServer = newAuthentication(c, providers, policies, uses, n.revoker, log)
-	signIn = newSignIn(id, c, n.creds, onProviderError, n.providerHealth, log)
+	signIn = newSignIn(id, c, n.creds, onProviderError, auditRefusedSignIn(n.audit, denials), n.providerHealth, log)
 	userAccess := useraccess.Access{Cluster: c, Audit: n.audit, Records: records, Revoker: n.revoker, Policies: policies, Logger: log}
 	approvals := approval.New(approval.Config{
 		Store: c, Control: keys.Named(raftfsm.KeyringControl), Authenticate: n.auth.Authenticate, Audit: n.audit.Append, Logger: log,

@@ -227,36 +227,38 @@ func (l *Login) storeSession(
 	}
 	_, err = l.store.Apply(ctx, command)
 	if errors.Is(err, raftfsm.ErrRevoked) {
-		return nil, failed(OutcomeDisabled, "store the session: %w%s", err, l.explainBlock(user))
+		reason := l.explainBlock(user)
+		l.onRefusal(ctx, user.ID, reason)
+		return nil, failed(OutcomeDisabled, "store the session: %w: %s", err, reason)
 	} else if err != nil {
 		return nil, fmt.Errorf("store the session: %w", err)
 	}
 	return newCookie(sessionCookie, text, 0), nil
 }
 
-// explainBlock returns advice for the log, unless the user is simply deactivated.
+// explainBlock tells administrators why a user's sign-in was refused.
 func (l *Login) explainBlock(user raftfsm.User) string {
 	const advice = "; if that is someone else's, unblock the user with `sallyport admit user '%[1]s'`"
 	view := l.store.Read()
 	block := view.BlockOf(&user)
 	if known, ok := view.User(user.ID); ok && known.BarredBy != "" {
 		if _, exists := view.Account(known.BarredBy); !exists {
-			return fmt.Sprintf(": user %s was disabled by an account that is now deleted; "+
+			return fmt.Sprintf("user %s was disabled by an account that is now deleted; "+
 				"if they have returned, unblock them with `sallyport admit user '%[1]s'`", user.ID)
 		}
 		block.Account = known.BarredBy
 	}
 	switch {
 	case block.Account != "":
-		return fmt.Sprintf(": user %s shares a name with the inactive account %s"+advice, user.ID, block.Account)
+		return fmt.Sprintf("user %s shares a name with the inactive account %s"+advice, user.ID, block.Account)
 	case block.HasDeletedName:
-		return fmt.Sprintf(": user %s shares a name with a deleted account"+advice, user.ID)
+		return fmt.Sprintf("user %s shares a name with a deleted account"+advice, user.ID)
 	case block.Suspended != "":
-		return fmt.Sprintf(": user %s is suspended until `sallyport admit user '%s'`", user.ID, block.Suspended)
+		return fmt.Sprintf("user %s is suspended until `sallyport admit user '%s'`", user.ID, block.Suspended)
 	case block.Disabled != "" && block.Disabled != user.ID:
-		return fmt.Sprintf(": user %s has the same sub claim as the disabled user %s", user.ID, block.Disabled)
+		return fmt.Sprintf("user %s has the same sub claim as the disabled user %s", user.ID, block.Disabled)
 	}
-	return ""
+	return fmt.Sprintf("user %s is deactivated", user.ID)
 }
 
 // markCallbackUsed stores the sign-in as a flow record in the replicated state and consumes that record at once. Storing a session requires

@@ -45,7 +45,9 @@ type Config struct {
 	Profile func(issuer, tokenURL string) Profile
 	// OnError, if set, is called when a provider refuses or fails a sign-in. It must not block.
 	OnError func(*raftfsm.IdentityProvider, error)
-	Health  *issuer.Health // may be nil
+	// OnRefusal, if set, is called when the gateway refuses a user whom their provider has authenticated. reason names users only by id.
+	OnRefusal func(ctx context.Context, user, reason string)
+	Health    *issuer.Health // may be nil
 	// Node is the name of this node.
 	Node   string
 	Logger *slog.Logger
@@ -85,6 +87,7 @@ type Login struct {
 	sealTokens func(Granted) (*SealedTokens, error)
 	profile    func(issuer, tokenURL string) Profile
 	onError    func(*raftfsm.IdentityProvider, error)
+	onRefusal  func(ctx context.Context, user, reason string)
 	health     *issuer.Health
 	node       string
 	log        *slog.Logger
@@ -105,10 +108,13 @@ func New(c Config) *Login {
 	if c.OnError == nil {
 		c.OnError = func(*raftfsm.IdentityProvider, error) {}
 	}
+	if c.OnRefusal == nil {
+		c.OnRefusal = func(context.Context, string, string) {}
+	}
 	return &Login{
 		store: c.Store, control: c.Control, sealTokens: c.Keep, profile: c.Profile, onError: c.OnError, health: c.Health, node: c.Node,
 		log: c.Logger, now: time.Now, exchangeSlots: make(chan struct{}, maxConcurrentExchanges), inFlight: map[string]struct{}{},
-		discovered: lru.New[string, discoveryResult](lru.Limits{Entries: maxProviders}),
+		discovered: lru.New[string, discoveryResult](lru.Limits{Entries: maxProviders}), onRefusal: c.OnRefusal,
 	}
 }
 
