@@ -29,6 +29,8 @@ type Health struct {
 	Risks      []Risk             `json:"risks" nullable:"false"`
 
 	PendingUpgrade *PendingUpgrade `json:"pendingUpgrade,omitempty" doc:"Set while the cluster can go back to the previous release."`
+
+	Grace []AccountsInGrace `json:"grace,omitempty" doc:"The connected accounts that provisioning.grace keeps, by identity provider."`
 }
 
 // ClusterCondition is a condition that one or more nodes report in the same state. It has the message of the node that has done so longest.
@@ -62,6 +64,7 @@ func examine(ctx context.Context, c *Config) Health {
 	view := c.Store.Read()
 	return Health{
 		Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: PendingUpgradeOf(view),
+		Grace: countAccountsInGrace(view),
 	}
 }
 
@@ -151,6 +154,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 			Kind: "guard", Subject: subject, Message: w.Text(), Remedy: "Correct or remove the reference, and apply " + subject + " again.",
 		})
 	}
+	risks = append(risks, groupRisks(v)...)
 	risks = append(risks, pinRisks(v, time.Now())...)
 	risks = append(risks, expiryRisks(v, time.Now())...)
 	slices.SortStableFunc(risks, func(a, b Risk) int { return cmp.Compare(a.Kind, b.Kind) })

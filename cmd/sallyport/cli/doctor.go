@@ -96,6 +96,7 @@ func healthReport(t *table, found api.Health, listUnknown, listOK bool) {
 	for _, r := range found.Risks {
 		finding("risk", strings.TrimSuffix(r.Kind+": "+r.Subject, ": "), r.Message, r.Remedy)
 	}
+	graceNotes(t, found.Grace)
 	pendingUpgradeNote(t, found.PendingUpgrade)
 	if listUnknown {
 		conditions(health.Unknown)
@@ -109,6 +110,16 @@ func healthReport(t *table, found api.Health, listUnknown, listOK bool) {
 	}
 	t.line(fmt.Sprintf("failing: %d, warnings: %d, risks: %d, unknown: %d, ok: %d", len(byState[health.Failing]), len(byState[health.Warning]),
 		len(found.Risks), len(byState[health.Unknown]), len(byState[health.OK])))
+}
+
+func graceNotes(t *table, counts []api.AccountsInGrace) {
+	for _, n := range counts {
+		t.line("NOTE     identityprovider/" + n.Provider)
+		t.line(fmt.Sprintf("         provisioning.grace keeps %s, to be destroyed from %s",
+			counted(n.Accounts, "connected account"), formatTime(n.FirstDeadline)))
+		t.line("         If their users have not left, correct the directory, and have them sign in before then.")
+		t.line("")
+	}
 }
 
 // sumUp names the conditions of each kind, or only counts them if there are more than a few.

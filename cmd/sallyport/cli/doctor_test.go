@@ -39,3 +39,16 @@ func TestDoctorLeadsWithWhatNeedsAttentionAndSumsUpTheRest(t *testing.T) {
 		t.Errorf("doctor --all printed:\n%s\nwant every condition", all)
 	}
 }
+
+func TestDoctorNotesAccountsInTheGraceWithoutFailing(t *testing.T) {
+	found := api.Health{Grace: []api.AccountsInGrace{{Provider: "corp", Accounts: 12}}}
+	var out strings.Builder
+	lines := newTable(&out, screen{})
+	healthReport(lines, found, false, false)
+	if err := lines.end(); err != nil {
+		t.Fatal(err)
+	}
+	if severity := worstSeverity(found); severity != 0 || !strings.Contains(out.String(), "keeps 12 connected accounts") {
+		t.Errorf("doctor found the severity %d and printed:\n%s\nwant 0 and the count", severity, &out)
+	}
+}

@@ -1,10 +1,14 @@
 package references
 
-import "github.com/sallyport-gateway/sallyport/raftfsm"
+import (
+	"sync"
 
-// directory holds what one pass over the people of an identity provider finds. If SCIM supplies groups, indexes make the pass unnecessary.
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// directory holds what one pass over the people of an identity provider finds. Under SCIM, only a missing group needs the pass.
 type directory struct {
-	hasSignIns, hasAccounts bool
+	hasSignIns, hasUnblockedSignIns, hasAccounts bool
 	// claimed has the groups of users' last sign-ins. The value is true if a member is not blocked.
 	claimed map[string]bool
 }
@@ -20,6 +24,7 @@ func (x *index) directoryOf(p *raftfsm.IdentityProvider) *directory {
 			continue
 		}
 		d.hasSignIns = d.hasSignIns || u.LoginTime != 0 || len(u.Groups) > 0
+		d.hasUnblockedSignIns = d.hasUnblockedSignIns || u.LoginTime != 0 && !u.IsBlocked()
 		if p.GroupsClaim == "" {
 			continue
 		}
@@ -51,4 +56,27 @@ func (x *index) knowsGroup(p *raftfsm.IdentityProvider, name string) bool {
 	}
 	_, ok := x.directoryOf(p).claimed[name]
 	return ok
+}
+
+// ProvidersWithoutGroups returns the identity providers whose groups rules name, although users have signed in and none has a group. It
+// omits providers whose groups come from SCIM, where Check knows each group that is missing.
+func ProvidersWithoutGroups(v raftfsm.View) (providers []*raftfsm.IdentityProvider) {
+	x := newIndex(v)
+	rules := sync.OnceValue(func() *GroupRules { return FindGroupRules(v) })
+	for p := range v.IdentityProviders() {
+		if !v.ProvisionsGroups(p) && x.directoryOf(p).lacksGroups() && rules().namesGroupAt(p.Name) {
+			providers = append(providers, p)
+		}
+	}
+	return providers
+}
+
+// lacksGroups ignores the groups of blocked users, which no sign-in renews.
+func (d *directory) lacksGroups() bool {
+	for _, hasUnblockedMember := range d.claimed {
+		if hasUnblockedMember {
+			return false
+		}
+	}
+	return d.hasUnblockedSignIns
 }

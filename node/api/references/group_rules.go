@@ -121,6 +121,18 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 	}
 }
 
+// namesGroupAt reports whether any rule names a group of an identity provider.
+func (x *GroupRules) namesGroupAt(idp string) bool {
+	for _, rules := range []map[string][]GroupRule{x.access, x.admin} {
+		for id := range rules {
+			if strings.HasPrefix(id, raftfsm.UserID(idp, "")) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // FormerGroup says what has become of a group, if id is only a former name. A permit for such a name gives nobody access.
 func FormerGroup(v raftfsm.View, id string) (fate, remedy string) {
 	c := checker{index: newIndex(v)}

@@ -18,9 +18,19 @@ func (c *checker) checkGuardedGroup(pointer, prefix, id string) {
 func (c *checker) checkPermittedGroup(pointer, prefix, id string) {
 	if fate, remedy := c.formerGroup(id); fate != "" {
 		c.addWarning(Warning{Pointer: pointer, Message: prefix + fate + ", so this gives nobody access: " + remedy, IsNote: true})
+	} else if c.isOnlyClaimed(id) {
+		problem := "the group " + id + " is only in users' claims, which give no access since SCIM supplied its first group: provision it too"
+		c.addWarning(Warning{Pointer: pointer, Message: prefix + problem, IsNote: true})
 	} else if problem, _ := c.unknownGroup(id, false); problem != "" {
 		c.noteForAuthor(pointer, prefix+problem)
 	}
+}
+
+// isOnlyClaimed reports whether a group would give a user access if SCIM had not replaced the claim as the source of groups.
+func (x *index) isOnlyClaimed(id string) bool {
+	idp, name, _ := strings.Cut(id, "#")
+	p, ok := x.view.IdentityProvider(idp)
+	return ok && p.GroupsClaim != "" && x.view.ProvisionsGroups(p) && !x.knowsGroup(p, name) && x.directoryOf(p).claimed[name]
 }
 
 func (c *checker) checkPermittedGroups(pointer string, groups []string) {

@@ -29,7 +29,7 @@ func TestAGuardForAnUnknownGroupIsReported(t *testing.T) {
 		"a member has":             {commands: commands{claim, signIn("temps")}},
 		"only others have":         {commands: commands{claim, signIn("staff")}, notes: 4},
 		"SCIM has no groups yet":   {commands: commands{both, signIn("temps"), account}},
-		"SCIM has other groups":    {commands: commands{both, signIn("temps"), group("staff", "1")}, warnings: 4},
+		"SCIM has other groups":    {commands: commands{both, signIn("temps"), group("staff", "1")}, warnings: 4, notes: 2},
 		"SCIM has the name":        {commands: commands{both, group("temps", "1")}},
 		"SCIM has the id":          {commands: commands{both, group("Temporary staff", "temps")}},
 		"SCIM has users, no claim": {commands: commands{scim, account}, warnings: 4},

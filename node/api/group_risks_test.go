@@ -1,0 +1,43 @@
+package api
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestDoctorWarnsIfRulesNameGroupsAndNoUserHasAny(t *testing.T) {
+	type commands = []raftfsm.Command
+	signIn := func(name string, groups ...string) raftfsm.Command {
+		return &raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name, LoginTime: 1, Groups: groups}}
+	}
+	forbid := func(group string) raftfsm.Command {
+		return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal in Group::"` + group + `", action, resource);`}}
+	}
+	rule, ann, bob, bobLeft := forbid("corp#temps"), signIn("ann"), signIn("bob", "staff"), &raftfsm.PutAccess{User: "corp#bob", Barred: true}
+	for name, c := range map[string]struct {
+		do   commands
+		want bool
+	}{
+		"a forgotten mapper":       {commands{rule, ann}, true},
+		"only a leaver has groups": {commands{rule, ann, bob, bobLeft}, true},
+		"one user has a group":     {commands{rule, ann, bob}, false},
+		"nobody has signed in":     {commands{rule}, false},
+		"everybody has left":       {commands{rule, bob, bobLeft}, false},
+		"another provider's group": {commands{forbid("corp2#temps"), ann}, false},
+	} {
+		b := newBench(t)
+		b.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
+		p := raftfsm.IdentityProvider{Name: "corp", GroupsClaim: "groups", MissingGroupsAreEmpty: true}
+		b.apply(&raftfsm.PutIdentityProvider{Provider: p})
+		for _, command := range c.do {
+			b.apply(command)
+		}
+		risks := findRisks(t.Context(), b.store.Read(), nil, nil)
+		if slices.ContainsFunc(risks, func(r Risk) bool { return strings.Contains(r.Message, "none of its users has any") }) != c.want {
+			t.Errorf("%s: got the risks %+v, want the warning: %t", name, risks, c.want)
+		}
+	}
+}

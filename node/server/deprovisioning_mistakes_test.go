@@ -1,0 +1,76 @@
+package server
+
+import (
+	"maps"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// The requests go to a follower, which forwards them.
+func TestMistakesOfTheDirectoryAreNoticed(t *testing.T) {
+	t.Parallel()
+	c := newStaff(t)
+	follower := c.nodes[1]
+	c.provider("corp", c.company, `,"provisioning":{"token":"`+provisioningToken+`","grace":"1h"}`)
+	ada := c.hire(follower)
+	path := "/Users/" + ada.account
+	c.company.signsIn(ada.name, ada.sid)
+	c.browse().connect("/connect/crm")
+
+	// A wrong subject shuts her out, but keeps her account.
+	c.scim(follower, http.MethodPatch, path, `{"Operations":[{"op":"replace","path":"externalId","value":"wrong"}]}`)
+	c.known()
+	follower.wants(follower.admin(http.MethodGet, "/v1/health", ""), http.StatusOK, `"provider":"corp","accounts":1`)
+	browser := c.browse()
+	browser.shows(browser.open("/login"), http.StatusForbidden, "You have no access")
+	var refusals []audit.Record
+	follower.reached("a record of the refused sign-in", func() bool {
+		for _, n := range c.nodes {
+			refusals = append(refusals, n.records(audit.Filter{Kind: string(audit.KindLogin), Decision: audit.Denied, User: ada.user()})...)
+		}
+		return len(refusals) > 0
+	})
+	hold(t, "the cause and the address", strings.Contains(refusals[0].Reason, "deactivated") && refusals[0].Address != "", refusals)
+	c.scim(follower, http.MethodPut, path, ada.resource(true))
+	browser.shows(browser.open("/login"), http.StatusOK, "")
+	c.known()
+	hold(t, "her account to be back", c.credential(ada.user()).State == raftfsm.CredentialActive)
+
+	// The token is replaced only at the gateway.
+	c.provider("corp", c.company, `,"provisioning":{"token":"new-`+provisioningToken+`"}`)
+	for _, provider := range []string{"corp", "invented"} {
+		c.send(follower, http.MethodDelete, "/idp/"+provider+"/scim/v2"+path, "", "Authorization", "Bearer "+provisioningToken)
+	}
+	for _, n := range c.nodes {
+		follower.reached("the condition on each node", func() bool { return n.shows("identity_provider/corp/scim", health.Failing) })
+	}
+	want := map[string]float64{"corp 201": 1, "corp 200": 2, "corp 401": 1, " 401": 1}
+	if got := c.scimResponses(); !maps.Equal(got, want) {
+		t.Errorf("the metric counts %v, want %v", got, want)
+	}
+}
+
+// scimResponses adds up the nodes' counts, by provider and status.
+func (c *callers) scimResponses() map[string]float64 {
+	counts := map[string]float64{}
+	for _, n := range c.nodes {
+		families, err := n.metrics.Gather()
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		for _, family := range families {
+			if family.GetName() != "sallyport_scim_responses_total" {
+				continue
+			}
+			for _, m := range family.GetMetric() {
+				counts[m.GetLabel()[0].GetValue()+" "+m.GetLabel()[1].GetValue()] += m.GetCounter().GetValue()
+			}
+		}
+	}
+	return counts
+}
