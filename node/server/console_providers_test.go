@@ -63,6 +63,9 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	o.shows(o.post("providers/test", form.Encode()), http.StatusOK, "/no-keys")
 	p.idp.Behave(oauthtest.Behaviour{Claims: func(claims map[string]any) { claims["groups"] = []string{"<i>staff"} }})
 	o.shows(o.post("providers/test", form.Encode()), http.StatusOK, "The issuer works")
+	withSCIM := o.post("providers/edit", "recipe=keycloak&scim="+provisioningToken+"&"+form.Encode())
+	o.shows(withSCIM, http.StatusOK, "missingGroups: empty")
+	o.shows(withSCIM, http.StatusOK, "grace: 72h")
 	o.shows(o.previewAndApply("providers/edit", form, "People sign in at"), http.StatusOK, "Nobody has signed in yet")
 	o.shows(o.post("providers/edit", form.Encode()), http.StatusPreconditionFailed, "exists already")
 

@@ -18,7 +18,7 @@ func (x *tenant) applyEntraRecipe(changes ...string) {
 	x.t.Helper()
 	x.applyRecipe("docs/providers.md", "Entra ID", append(changes,
 		"https://login.microsoftonline.com/TENANT/v2.0", x.company.Issuer(), "CLIENT-ID", oauthtest.ClientID,
-		"https://files.example/mcp", x.files.URL, "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}}\n", "",
+		"https://files.example/mcp", x.files.URL, "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}, grace: 72h}\n", "",
 		"spec:\n", "spec:\n  caCert: {valueFrom: {env: CA}}\n")...)
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 // withoutSCIM is the optional last line of a recipe.
-const withoutSCIM = "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}}\n"
+const withoutSCIM = "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}, grace: 72h}\n"
 
 // usersOnly takes the public URL, and the Cedar principal that is permitted besides the agent.
 const usersOnly = `

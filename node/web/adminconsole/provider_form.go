@@ -82,6 +82,9 @@ func saveProvider(q *request) error {
 		s.CACert = manifest.NewText(entered.CACert)
 	}
 	if q.Value("scim") != "" {
+		if !s.Provisioning.Token.Given() {
+			s.Provisioning.Grace = recipeGrace
+		}
 		s.Provisioning.Token = q.secret("scim")
 	}
 	// A form that is shown again has lost its secrets, so an empty field alone must not make a public client.

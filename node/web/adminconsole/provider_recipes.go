@@ -1,6 +1,13 @@
 package adminconsole
 
-import "github.com/sallyport-gateway/sallyport/node/api/manifest"
+import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// recipeGrace is the provisioning.grace with which SCIM starts. It lets a Friday's mistake in the directory be corrected on Monday.
+const recipeGrace = manifest.Duration(72 * time.Hour)
 
 // recipe is how to set up sign-in with one product. docs/providers.md has the longer versions, with SCIM and token exchange.
 type recipe struct {
@@ -48,10 +55,11 @@ func recipes() []recipe {
 		},
 	}, {
 		ID: "keycloak", Title: "Keycloak", IssuerExample: "https://HOST/realms/REALM",
-		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: groups},
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: manifest.ClaimNames{Groups: "groups", MissingGroups: "empty"}},
 		Steps: []string{
 			"Create an OpenID Connect client with client authentication and the addresses below.",
-			"Add a group membership mapper for the claim `groups`. It sends full paths, such as `/support`.",
+			"Add a group membership mapper for the claim `groups` to ID and access tokens. It sends full paths, such as `/support`.",
+			"Check that groups arrive when you try a sign-in. Without the mapper, nobody is in a group, and no forbid for a group applies.",
 		},
 	}, {
 		ID: "auth0", Title: "Auth0", IssuerExample: "https://TENANT.auth0.com/",
