@@ -16,9 +16,9 @@ const maxServers = 16 // limit on the authorization servers that one upstream ma
 // ErrNoResourceMetadata means that an upstream publishes no protected resource metadata, as before MCP 2025-06-18. Try OwnServer next.
 var ErrNoResourceMetadata = errors.New("the upstream publishes no protected resource metadata")
 
-// ResourceMetadata is an upstream's validated protected resource metadata. Resource is the upstream's URL, or its origin if the document
-// was at the root. AuthorizationServers has at least one fetchable issuer, in the upstream's order. ScopesSupported has no malformed
-// entries or duplicates.
+// ResourceMetadata is an upstream's validated protected resource metadata. Resource is the upstream's URL, or may be its origin in a
+// document at the root. AuthorizationServers has at least one fetchable issuer, in the upstream's order. ScopesSupported has no
+// malformed entries or duplicates.
 type ResourceMetadata oauthmeta.Resource
 
 // resourceLocation is a URL to try for protected resource metadata, with the resource values that a document there may have.
@@ -72,7 +72,8 @@ func resourceLocations(u *url.URL, fromChallenge string) []resourceLocation {
 		places = append(places, resourceLocation{wellKnown, own})
 	}
 	if path != "" || query != "" {
-		places = append(places, resourceLocation{origin + oauthmeta.ResourcePath, []string{origin}})
+		// RFC 9728 expects the origin in this document, but some servers, such as MCP-Nest, describe their one MCP endpoint there.
+		places = append(places, resourceLocation{origin + oauthmeta.ResourcePath, append([]string{origin}, own...)})
 	}
 	return places
 }

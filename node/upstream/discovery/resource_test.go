@@ -88,7 +88,8 @@ func TestResourceMetadataURLsAreTriedInOrder(t *testing.T) {
 			"/a/mcp", "", map[string]string{pathPlace: document("https://evil.example/a/mcp")}, "", []string{pathPlace, rootPlace},
 		},
 		"path of the root":         {"/a/mcp", "", map[string]string{pathPlace: document(s.URL)}, "", []string{pathPlace, rootPlace}},
-		"root of another":          {"/a/mcp", "", map[string]string{rootPlace: document(mcp)}, "", []string{pathPlace, rootPlace}},
+		"root of another":          {"/a/mcp", "", map[string]string{rootPlace: document(mcp + "2")}, "", []string{pathPlace, rootPlace}},
+		"root of ours (MCP-Nest)":  {"/a/mcp", "", map[string]string{rootPlace: document(mcp)}, mcp, []string{pathPlace, rootPlace}},
 		"no resource":              {"/a/mcp", "", map[string]string{pathPlace: document("")}, "", []string{pathPlace, rootPlace}},
 		"nowhere":                  {"/a/mcp", "", nil, "", []string{pathPlace, rootPlace}},
 		"nowhere, not even ours":   {"", "", nil, "", []string{rootPlace}},
@@ -181,7 +182,7 @@ func TestHostIsCaseInsensitive(t *testing.T) {
 	}
 	want := []resourceLocation{
 		{"https://mcp.example/.well-known/oauth-protected-resource/Mcp", []string{"https://mcp.example/Mcp"}},
-		{"https://mcp.example/.well-known/oauth-protected-resource", []string{"https://mcp.example"}},
+		{"https://mcp.example/.well-known/oauth-protected-resource", []string{"https://mcp.example", "https://mcp.example/Mcp"}},
 	}
 	if got := resourceLocations(u, ""); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
