@@ -73,6 +73,8 @@ type Config struct {
 	// PythonSDK makes the server treat clients as the MCP SDK for Python 1.28 does. It finds them only by the form's client_id, refuses them
 	// with the code unauthorized_client, and demands the parameter client_secret in every revocation.
 	PythonSDK bool
+	// JSONRevocation makes the revocation endpoint read JSON and fail on a form, as that of @hono/mcp 0.3 does.
+	JSONRevocation bool
 }
 
 // History records the requests that a Provider received and the secrets that it issued.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"encoding/json"
 	"net/http"
 	"net/url"
 	"slices"
@@ -121,9 +122,19 @@ func (p *Provider) issue(f *Family) map[string]any {
 }
 
 func (p *Provider) revoke(w http.ResponseWriter, r *http.Request) {
-	token := r.PostFormValue("token")
+	_ = r.ParseForm() // a malformed form names no token
+	var object map[string]string
+	isJSON := json.NewDecoder(r.Body).Decode(&object) == nil
+	for name, value := range object {
+		r.PostForm.Set(name, value)
+	}
+	token := r.PostForm.Get("token")
 	p.Lock()
 	defer p.Unlock()
+	if isJSON != p.JSONRevocation {
+		WriteError(w, http.StatusInternalServerError, "server_error")
+		return
+	}
 	if client, ok := p.authenticate(r); !ok {
 		p.refuseClient(w, r)
 	} else if p.PythonSDK && !r.PostForm.Has("client_secret") {

@@ -148,3 +148,9 @@ func TestPythonServerThatLostItsClientsGetsANewOne(t *testing.T) {
 		t.Errorf("connecting again: %v", err)
 	}
 }
+
+func TestTokenIsRevokedAtAServerThatWantsJSON(t *testing.T) {
+	f, s := newRegisteringFixture(t, secretPost)
+	s.JSONRevocation = true
+	f.usesAccountAt(s)
+}

@@ -270,17 +270,8 @@ func (e endpoint) revokeAtServer(ctx context.Context, d *raftfsm.PendingTokenRev
 		Endpoint: d.RevocationURL, Auth: auth, Form: url.Values{"token": {token.ExposeString()}, "token_type_hint": {hint}},
 		BeforeFirstByte: func() error { return e.mayUse(ctx, d.Upstream, d.Credential()) },
 	}
-	_, err = o.ask(ctx, d.Issuer, req)
-	var failed *tokenclient.Error
-	if errors.As(err, &failed) && failed.Code == "invalid_request" && auth.Secret.Empty() {
-		// The MCP SDK for Python demands the parameter client_secret here even from a public client, and accepts an empty one. Repeating a
-		// revocation is harmless.
-		req.Auth.Method = raftfsm.ClientSecretPost
-		_, err = o.ask(ctx, d.Issuer, req)
+	if err := o.revoke(ctx, d.Issuer, req); err != nil {
+		return fmt.Errorf("revoke a token: %w", err)
 	}
-	// The token client treats a response without tokens as an error, but here any 2xx status is a success (RFC 7009 section 2.2).
-	if err == nil || errors.As(err, &failed) && failed.Status/100 == 2 {
-		return nil
-	}
-	return fmt.Errorf("revoke a token: %w", err)
+	return nil
 }
