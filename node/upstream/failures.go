@@ -82,6 +82,8 @@ func reasonOf(err error) raftfsm.FailureReason {
 		return raftfsm.FailureScope
 	case !errors.As(err, &failed):
 		return raftfsm.FailureConfiguration
+	case failed.Code == "invalid_grant" && failed.Status == http.StatusUnauthorized: // FastMCP sends this although it accepts the client
+		return raftfsm.FailureRefused
 	case failed.Verdict == provider.InvalidClient, failed.Status == http.StatusUnauthorized, failed.Code == "unauthorized_client":
 		return raftfsm.FailureClient
 	case failed.Status == 0:

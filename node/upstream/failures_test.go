@@ -62,6 +62,7 @@ func TestFailuresAreRecordedInTheState(t *testing.T) {
 	}{
 		"client":          {401, `{"error":"invalid_client"}`, raftfsm.FailureClient},
 		"client, no code": {401, `no`, raftfsm.FailureClient},
+		"grant, 401":      {401, `{"error":"invalid_grant"}`, raftfsm.FailureRefused},
 		"client, 400":     {400, `{"error":"unauthorized_client"}`, raftfsm.FailureClient},
 		"scope":           {400, `{"error":"invalid_scope"}`, raftfsm.FailureScope},
 		"rate":            {429, `{"error":"slow_down"}`, raftfsm.FailureRefused},
