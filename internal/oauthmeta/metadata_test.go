@@ -37,6 +37,8 @@ func TestServerAcceptsOnlyWellFormedMetadataOfTheIssuer(t *testing.T) {
 		"duplicate field":       {response{200, jsonType, `{"issuer":"x",` + valid[1:]}, false, ErrMalformed.Error()},
 		"too large":             {response{200, jsonType, valid + strings.Repeat(" ", MaxBytes)}, false, "more than 524288 bytes"},
 		"created, but for GET":  {response{201, jsonType, valid}, false, "status 201"},
+		"error with a message":  {response{400, jsonType, `{"error":"Bad Request","message":"no URI"}`}, false, `Bad Request: "no URI"`},
+		"message of any type":   {response{400, jsonType, `{"message":["a"],"error":"blocked"}`}, false, "400, blocked"},
 		"error page":            {response{404, "text/html", "<html>"}, false, "status 404"},
 		"error with its reason": {response{403, jsonType, `{"error":"blocked","error_description":"by\nIP"}`}, false, `403, blocked: "by IP"`},
 	} {

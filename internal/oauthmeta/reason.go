@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	jsonv2 "github.com/go-json-experiment/json"
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 const (
@@ -38,9 +39,14 @@ func parseReason(body []byte, secrets []string) Reason {
 	var fields struct {
 		Code        string `json:"error"`
 		Description string `json:"error_description"`
+		// Message takes the place of the description in the errors of web frameworks such as NestJS. It is not always a string.
+		Message jsontext.Value `json:"message"`
 	}
 	if jsonv2.Unmarshal(body, &fields) != nil {
 		return Reason{}
+	}
+	if fields.Description == "" {
+		_ = jsonv2.Unmarshal(fields.Message, &fields.Description) // anything but a string leaves the description empty
 	}
 	return NewReason(fields.Code, fields.Description, secrets...)
 }

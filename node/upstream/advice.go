@@ -20,6 +20,9 @@ func advised(u *raftfsm.Upstream, err error) error {
 	var rejected *authorizationError
 	advice := ""
 	switch {
+	case errors.As(err, &registration) && registration.Reason.Code == "invalid_redirect_uri":
+		advice = "have that server allow redirect URIs below " + PathCallback + "/ at the gateway's public URL, " +
+			"or register a client there and set spec.credential.clientID"
 	case errors.As(err, &registration):
 		advice = "register a client there and set spec.credential.clientID, and clientSecret if it has one"
 	case u.Grant.IsCloud():

@@ -44,6 +44,11 @@ func TestRefusalsNameTheSettingToChange(t *testing.T) {
 			raftfsm.GrantAuthorizationCode,
 			fmt.Errorf("register: %w", &discovery.RegistrationError{StatusError: oauthmeta.StatusError{Status: 403}}), "spec.credential.clientID",
 		},
+		"redirect URI (FastMCP for TypeScript)": {
+			raftfsm.GrantAuthorizationCode,
+			&discovery.RegistrationError{StatusError: oauthmeta.StatusError{Status: 400, Reason: oauthmeta.Reason{Code: "invalid_redirect_uri"}}},
+			"allow redirect URIs",
+		},
 		"what no setting can mend":   {raftfsm.GrantClientCredentials, refused("invalid_grant", "gone"), ""},
 		"a server that is not there": {raftfsm.GrantClientCredentials, &tokenclient.Error{Outcome: tokenclient.NotSent}, ""},
 	} {

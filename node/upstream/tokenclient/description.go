@@ -3,6 +3,7 @@ package tokenclient
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -38,7 +39,7 @@ func (m members) description(message []byte, knownCode string) string {
 	if err != nil {
 		return "" // the secrets are unknown, so no text is safe
 	}
-	text := m.scalars()["error_description"]
+	text := cmp.Or(m.scalars()["error_description"], m.scalars()["message"]) // web frameworks such as NestJS use the latter
 	if code := m.scalars()["error"]; knownCode == "" && code != "" {
 		text = strings.TrimSuffix(code+": "+text, ": ")
 	}

@@ -20,6 +20,9 @@ func TestErrorDescriptionIsMaskedAndShortened(t *testing.T) {
 			`{"error":"invalid_scope","error_description":"AADSTS70011: the scope 'mail' is not valid for client gw."}`,
 			"AADSTS70011: the scope 'mail' is not valid for client gw.",
 		},
+		"message (MCP-Nest)": {
+			`{"message":"Invalid cl13nt-s3cret","error":"Bad Request","statusCode":400}`, "Bad Request: Invalid *************",
+		},
 		"vendor's code":      {`{"error":"invalid_token","error_description":"Invalid token"}`, "invalid_token: Invalid token"},
 		"secret as the code": {`{"error":"cl13nt-s3cret"}`, "*************"},
 		"known code alone":   {`{"error":"invalid_grant"}`, ""},
