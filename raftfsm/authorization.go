@@ -45,7 +45,7 @@ type Used struct {
 }
 
 // PutCode records an authorization code. It fails with ErrNotFound if the user no longer exists, and with ErrRevoked if the user is
-// disabled or has signed out.
+// disabled, has signed out, or was refused by their identity provider.
 type PutCode struct {
 	Time int64 `cbor:"1,keyasint"`
 	Code Code  `cbor:"2,keyasint"`
@@ -84,7 +84,7 @@ func (c *PutCode) apply(tx *txn) (any, error) {
 	switch {
 	case !ok:
 		return nil, ErrNotFound
-	case tx.view().refusesGrantTo(u):
+	case tx.view().refusesGrantTo(u), tx.view().RefusedTime(u) != 0:
 		return nil, ErrRevoked
 	}
 	if _, ok := store.First(tx.db, sessionsBySignIn, a.Session); !ok && a.Session != "" {

@@ -23,7 +23,7 @@ func (m *merge) samePeople(idp string) bool { return m.directories[idp] != nil }
 // directory merges everything about people except their user records. It must follow the steps for users and everything that they hold.
 // Commands run it and merge.users too, through unitePeople, so a change of their results needs a new level.
 func (m *merge) directory() error {
-	for _, step := range []func() error{m.accounts, m.deletedNames, m.leavers, m.suspensions} {
+	for _, step := range []func() error{m.accounts, m.deletedNames, m.leavers, m.suspensions, m.refusals} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -83,6 +83,7 @@ func (m *merge) unitedUser(now, then *User) *User {
 	}
 	next.Sub = cmp.Or(next.Sub, then.Sub) // a block by id creates a record without it
 	next.RevokedTime = max(now.RevokedTime, then.RevokedTime)
+	next.RefusedTime = max(now.refusalAfterSignInOf(then), then.refusalAfterSignInOf(now))
 	next.AdmitIndex = max(now.AdmitIndex, m.mapIndex(then.AdmitIndex))
 	return &next
 }

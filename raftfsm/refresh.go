@@ -92,6 +92,8 @@ type CompleteRefresh struct {
 	Overdue bool `cbor:"20,keyasint,omitempty"`
 	// Reusable marks a RefreshKept that holds even after a second presentation, because the server accepts the token any number of times.
 	Reusable bool `cbor:"21,keyasint,omitempty"`
+	// Refused marks a RefreshExpired of a sign-in whose user may have left. See User.RefusedTime.
+	Refused bool `cbor:"140,keyasint,omitempty" since:"13"`
 }
 
 // RequestRefresh makes a credential due immediately, because the upstream rejected that generation's token or an operator asked for it.
@@ -185,10 +187,13 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	next.save(tx, c.Time)
-	if c.Outcome != RefreshEnded || !next.IsIdentity() {
-		return nil, nil
+	switch {
+	case next.IsIdentity() && c.Outcome == RefreshEnded:
+		return nil, revokeRejectedUser(tx, c.Time, &next)
+	case next.IsIdentity() && c.Outcome == RefreshExpired && c.Refused:
+		return nil, refuseUser(tx, c.Time, next.User(), old.Attempt)
 	}
-	return nil, revokeRejectedUser(tx, c.Time, &next)
+	return nil, nil
 }
 
 // revokeRejectedUser revokes a user whose identity provider rejected their refresh token. With a provider that sends no events, this is the

@@ -89,6 +89,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	signedIn := c.User
 	signedIn.GrantIndex = tx.index
 	put(tx, tableUsers, &signedIn)
+	liftRefusal(tx, c.Time, &signedIn)
 	reactivateFor(tx, s.User, c.Time)
 	if len(c.IDToken) > 0 {
 		if err := putSecret(tx, SessionSecret(s.ID), 1, c.IDToken); err != nil {
@@ -144,7 +145,7 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 		n.State != CredentialActive || len(n.Sealed) > 0 {
 		return ErrInvalid
 	}
-	if n.Generation != nextGeneration(tx.db, n.ID) {
+	if !tx.view().isFreeGeneration(n.ID, n.Generation) {
 		return nil
 	}
 	var before *Meta
@@ -171,6 +172,17 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 	}
 	put(tx, tableCredentials, n)
 	return nil
+}
+
+// isFreeGeneration reports whether a new sign-in may store its tokens under the generation for which they were sealed. If the previous
+// sign-in has ended since then, it has taken that generation, but holds no tokens. Dropping the new ones would end the checks of the user.
+func (v View) isFreeGeneration(signIn string, generation uint64) bool {
+	next := v.NextGeneration(signIn)
+	if generation == next {
+		return true
+	}
+	old, ok := v.Credential(signIn)
+	return ok && old.State == CredentialEnded && old.Generation == generation && next == generation+1 && v.UsesLevel(LeaverLevel)
 }
 
 // SessionByHash finds a session by the SHA-256 of its cookie.

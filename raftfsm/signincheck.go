@@ -110,6 +110,12 @@ func (p *IdentityProvider) RequestsOfflineAccess() bool {
 	return slices.Contains(p.Scopes, ScopeOffline) || p.AuthorizeParams["access_type"] == "offline"
 }
 
+// IsOffline reports whether a sign-in outlives the user's session at the provider. Any other sign-in also ends at a logout, so its end
+// does not suggest that the user has left.
+func (p *IdentityProvider) IsOffline(signIn *Credential) bool {
+	return signIn.Scope == ScopeOffline || p.RequestsOfflineAccess()
+}
+
 // SignInOf returns the credential that holds the tokens of a user's sign-in.
 func (v View) SignInOf(u *User) (*Credential, bool) {
 	return v.Credential(CredentialID(IdentityUpstream(u.IdP), UserSubject(u.ID)))

@@ -52,6 +52,9 @@ type User struct {
 	// RestoreTime is when the user came back from a backup or a disk snapshot, in Unix milliseconds. A sign-in, SCIM and an admission clear
 	// it. See View.IsUnconfirmed.
 	RestoreTime int64 `cbor:"26,keyasint,omitempty" since:"12"`
+	// RefusedTime is when the identity provider refused to refresh the user's sign-in, in Unix milliseconds. Only a sign-in clears it. Use
+	// View.RefusedTime to decide about access.
+	RefusedTime int64 `cbor:"140,keyasint,omitempty" since:"13"`
 }
 
 // IsUnconfirmed reports whether a user was restored, and the identity provider has not vouched for them since. They may have left after the
@@ -88,6 +91,7 @@ func (u *User) copyMarks(from *User) {
 	u.GrantIndex, u.AdmitIndex = from.GrantIndex, from.AdmitIndex
 	u.Disabled, u.BarredBy = from.Disabled, from.BarredBy
 	u.Suspended, u.LiftIndex = from.Suspended, from.LiftIndex
+	u.RefusedTime = from.RefusedTime
 }
 
 func (c *PutUser) apply(tx *txn) (any, error) { return nil, putUser(tx, c.Time, &c.User) }
@@ -133,14 +137,10 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 			return ErrNotFound
 		}
 	}
-	for s := range store.Lookup(tx.db, sessionsByUser, id) {
-		s.delete(tx)
-	}
+	deleteSessionsAndGrants(tx, id)
 	for f := range store.Lookup(tx.db, flowsByUser, id) {
 		f.delete(tx)
 	}
-	removeEach(tx, tableCodes, store.Lookup(tx.db, codesByUser, id))
-	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsByUser, id))
 	for c := range tx.view().CredentialsOf(UserSubject(id)) {
 		if c.State == CredentialRevoked || c.Aside != nil || c.IsIdentity() && c.State == CredentialEnded {
 			continue
@@ -165,6 +165,15 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 	next.GroupsProblem = ""
 	next.save(tx, now)
 	return nil
+}
+
+// deleteSessionsAndGrants deletes a user's browser sessions, and the codes and authorizations of their clients.
+func deleteSessionsAndGrants(tx *txn, id string) {
+	for s := range store.Lookup(tx.db, sessionsByUser, id) {
+		s.delete(tx)
+	}
+	removeEach(tx, tableCodes, store.Lookup(tx.db, codesByUser, id))
+	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsByUser, id))
 }
 
 func revokeUsers(tx *txn, now int64, ids []string, asideUntil int64) error {

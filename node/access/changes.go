@@ -75,6 +75,13 @@ func (t *Tracker) Next(view raftfsm.View) (c Changes) {
 		}
 		c.revoked = append(c.revoked, revoking(view, r).revoked...)
 	}
+	for user := range view.RefusedAfter(t.index) { // a refusal ends no work that a revocation of the user would not
+		if c.isAnything || len(c.revoked) >= maxSubjects {
+			c = Changes{isAnything: true}
+			break
+		}
+		c.revoked = append(c.revoked, raftfsm.Subject{Kind: raftfsm.RevokeUser, ID: user})
+	}
 	t.index = view.Index()
 	if c.isAnything {
 		t.lastFull = time.Now()

@@ -33,6 +33,24 @@ func (n *freshNode) Added(f func(raftfsm.Revocation)) (stop func()) {
 	return func() {}
 }
 
+// refuseLeaver signs the leaver in, and has the identity provider refuse the refresh of that sign-in.
+func refuseLeaver(apply func(raftfsm.Command)) {
+	const user, signIn = "corp#leaver", "@corp:user/corp#leaver"
+	flow := raftfsm.Flow{ID: "f", Kind: raftfsm.FlowLogin, IdP: "corp", Issuer: "https://idp.example", ClientID: "c", ExpireTime: 9}
+	apply(&raftfsm.PutFlow{Flow: flow, Sealed: []byte("verifier")})
+	apply(&raftfsm.TakeFlow{ID: "f", Attempt: raftfsm.Attempt{ID: "code", Node: "n"}})
+	apply(&raftfsm.PutSession{
+		Flow: "f", Attempt: "code", User: raftfsm.User{ID: user, IdP: "corp", Subject: "leaver"},
+		Session: raftfsm.Session{ID: "s", Hash: [32]byte{1}, User: user, IdleTime: 9, ExpireTime: 9},
+		Identity: &raftfsm.Credential{
+			ID: signIn, Upstream: "@corp", Subject: "user/" + user, State: raftfsm.CredentialActive, Generation: 1, RefreshHash: make([]byte, 32),
+		},
+		IdentityTokens: []byte("tokens"), RefreshToken: []byte("refresh token"),
+	})
+	apply(&raftfsm.BeginRefresh{Credential: signIn, Generation: 1, Attempt: "check", Node: "n", Deadline: 9})
+	apply(&raftfsm.CompleteRefresh{Time: 1, Credential: signIn, Attempt: "check", Outcome: raftfsm.RefreshExpired, Refused: true})
+}
+
 func TestRevocationEvaluatesOnlyTheWorkThatItMayConcern(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, err := raftfsm.New()
@@ -68,6 +86,7 @@ func TestRevocationEvaluatesOnlyTheWorkThatItMayConcern(t *testing.T) {
 			{"committed revocation", func() { apply(&raftfsm.Revoke{Revocation: revocation}) }, [3]int32{1, 0, 1}},
 			{"alias", func() { node.push(raftfsm.Revocation{Kind: raftfsm.RevokeUser, Subject: "corp#alias"}) }, [3]int32{1, 0, 1}},
 			{"credential", func() { node.push(raftfsm.Revocation{Kind: raftfsm.RevokeCredential, Subject: "crm:gateway"}) }, [3]int32{0, 1, 1}},
+			{"refusal", func() { refuseLeaver(apply) }, [3]int32{1, 0, 1}},
 			{"new agent", func() { apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}) }, [3]int32{1, 1, 1}},
 			{"time", func() { time.Sleep(fullSweepInterval) }, [3]int32{1, 1, 1}},
 		} {

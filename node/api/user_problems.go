@@ -106,6 +106,8 @@ func (p *UserProblems) addAccess(v raftfsm.View, u *raftfsm.User, now time.Time)
 		p.add("access", "", "The user's access was revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC, with their apps and accounts.",
 			"The user signs in again from their app, and connects their accounts again.")
 		return
+	case v.RefusedTime(u) != 0:
+		p.addRefusal(v, u, status)
 	case status == UserPaused:
 		p.add("access", "", "The user's calls are paused, because the identity provider has not confirmed the user for a day.",
 			"The user signs in again at "+signInURL(v, u)+" to resume them.")
@@ -115,6 +117,18 @@ func (p *UserProblems) addAccess(v raftfsm.View, u *raftfsm.User, now time.Time)
 	if unknown := identity.FactsOf(v, u.ID, now).GroupsUnknown; unknown != "" && hasGroups {
 		p.add("groups", "", "The user's groups are not known: "+unknown+".", "Until they are, no policy for a group permits the user anything.")
 	}
+}
+
+func (p *UserProblems) addRefusal(v raftfsm.View, u *raftfsm.User, status UserStatus) {
+	refusal := "The identity provider refused the user's sign-in on " + at(v.RefusedTime(u)).Format(time.DateTime) +
+		" UTC, so their apps and browsers were signed out."
+	remedy := "The user signs in again from their app, or at " + signInURL(v, u) + " in a browser."
+	if status == UserPaused {
+		p.add("access", "", refusal+" Agents that act for them are paused.", remedy)
+		return
+	}
+	p.add("access", "", refusal+" Agents that act for them continue, because SCIM lists the user as active.",
+		remedy+" If they have left, check the provisioning and run `sallyport revoke user`.")
 }
 
 func publicURL(v raftfsm.View) string {

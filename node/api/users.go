@@ -31,6 +31,7 @@ type User struct {
 	// LastLogin is omitted if the user has never signed in.
 	LastLogin time.Time `json:"lastLogin,omitzero"`
 	PausesAt  time.Time `json:"pausesAt,omitzero" doc:"When the user's agents pause, unless the identity provider confirms the user first."`
+	RefusedAt time.Time `json:"refusedAt,omitzero" doc:"When the identity provider refused the user's sign-in. A new sign-in clears it."`
 	// Disabled is true if the identity provider has deactivated the user.
 	Disabled bool       `json:"disabled,omitempty"`
 	Status   UserStatus `json:"status,omitempty" enum:"active,paused,revoked,suspended,disabled" doc:"A sign-in ends paused and revoked."`
@@ -60,7 +61,6 @@ const (
 )
 
 func statusOf(v raftfsm.View, u *raftfsm.User, now time.Time) UserStatus {
-	pause := identity.PauseTime(v, u)
 	switch block := v.BlockOf(u); {
 	case block.Suspended != "":
 		return UserSuspended
@@ -68,7 +68,7 @@ func statusOf(v raftfsm.View, u *raftfsm.User, now time.Time) UserStatus {
 		return UserDisabled
 	case u.RevokedIndex > u.GrantIndex:
 		return UserRevoked
-	case !pause.IsZero() && !now.Before(pause):
+	case identity.IsPaused(v, u, now):
 		return UserPaused
 	}
 	return UserActive
@@ -156,7 +156,7 @@ func newUser(v raftfsm.View, r *raftfsm.User, now time.Time) *User {
 		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: l.name, Email: l.email, Created: at(r.CreateTime), LastLogin: at(r.LoginTime),
 		Disabled: r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: identity.PauseTime(v, r),
 		Today: dailyUse(v, raftfsm.CapUser, r.ID), Login: l.login, EmailVerified: r.EmailVerified, Status: status,
-		Suspended: r.Suspended || status == UserSuspended,
+		Suspended: r.Suspended || status == UserSuspended, RefusedAt: at(v.RefusedTime(r)),
 	}
 }
 

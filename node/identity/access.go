@@ -255,8 +255,7 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	c.User, c.UserLimits = user, provider.UserLimits
 	c.Facts = s.resolve(now)
 	if t.provider == "" {
-		pause := PauseTime(view, user)
-		c.Paused = !pause.IsZero() && !now.Before(pause)
+		c.Paused = IsPaused(view, &named, now)
 		c.SignInRenewsGroups = GroupsExpired(view, provider, user, now) && isOfMCPClient(view, t)
 	}
 	return nil

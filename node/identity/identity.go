@@ -96,7 +96,7 @@ type Caller struct {
 	SignInRenewsGroups bool
 	// UserLimits are the user's rate limits across all agents.
 	UserLimits raftfsm.Limits
-	// Paused is set if the identity provider has not confirmed the user for a day. No call may reach an upstream then.
+	// Paused is set if the identity provider has refused the user, or has not confirmed them for a day. No call may reach an upstream then.
 	Paused bool
 	// Token is the id of the presented token.
 	Token string

@@ -11,11 +11,30 @@ import (
 // pauseAfter is how long agents keep working for a user after the identity provider last confirmed that user.
 const pauseAfter = 24 * time.Hour
 
-// PauseTime returns when a user's agents pause, or zero if they never do. Only a sign-in or a successful refresh postpones it. The kind of
-// failure does not matter: for a deleted user, providers respond with invalid_grant, with invalid_request, or with HTTP 500.
+// IsPaused reports whether the agents that act for a user must wait for a sign-in. A refusal counts even if this node's clock is behind.
+func IsPaused(view raftfsm.View, u *raftfsm.User, now time.Time) bool {
+	deadline := confirmationDeadline(view, u)
+	return isPausedByRefusal(view, u) || !deadline.IsZero() && !now.Before(deadline)
+}
+
+// PauseTime returns when a user's agents pause, or zero if they never do.
+func PauseTime(view raftfsm.View, u *raftfsm.User) time.Time {
+	if isPausedByRefusal(view, u) {
+		return time.UnixMilli(view.RefusedTime(u)).UTC()
+	}
+	return confirmationDeadline(view, u)
+}
+
+// isPausedByRefusal spares the users whose departure SCIM would report, because providers also refuse sign-ins that have merely expired.
+func isPausedByRefusal(view raftfsm.View, u *raftfsm.User) bool {
+	return view.RefusedTime(u) != 0 && !view.IsProvisioned(u)
+}
+
+// confirmationDeadline returns by when a sign-in or a successful refresh must confirm a user, or zero if none has to. The kind of failure
+// does not matter: for a deleted user, some providers respond with invalid_request, or with HTTP 500.
 //
 // Users whom SCIM manages pause only after a restore, because SCIM does not repeat the deactivations that the backup lacks.
-func PauseTime(view raftfsm.View, u *raftfsm.User) time.Time {
+func confirmationDeadline(view raftfsm.View, u *raftfsm.User) time.Time {
 	p, ok := view.IdentityProvider(u.IdP)
 	if !ok || view.IsProvisioned(u) && !view.IsUnconfirmed(u) {
 		return time.Time{}
@@ -43,7 +62,7 @@ func PauseTime(view raftfsm.View, u *raftfsm.User) time.Time {
 func checkedSignIn(view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User) (*raftfsm.Credential, bool) {
 	c, ok := view.SignInOf(u)
 	switch {
-	case !ok || c.Scope != raftfsm.ScopeOffline && !p.RequestsOfflineAccess():
+	case !ok || !p.IsOffline(c):
 		return nil, false
 	case c.State == raftfsm.CredentialActive:
 		return c, len(c.RefreshHash) > 0

@@ -106,7 +106,7 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 		steps    []step // after a sign-in with a refresh token at hour 0
 		pausedAt int64  // the first hour of the pause, 0 for never
 	}{
-		"invalid_grant":          {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, rejected)}, pausedAt: 25},
+		"the sign-in expires":    {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, rejected)}, pausedAt: 25},
 		"HTTP 500":               {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, unknown)}, pausedAt: 25},
 		"repeated failures":      {steps: []step{upgrade(0), refresh(1, failed), refresh(22, failed)}, pausedAt: 24},
 		"no check was attempted": {steps: []step{upgrade(0)}, pausedAt: 24},

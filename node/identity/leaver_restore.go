@@ -18,17 +18,13 @@ type UnconfirmedUsers struct {
 func CountUnconfirmed(view raftfsm.View, now time.Time, isUnconfirmed func(*raftfsm.User) bool) []UnconfirmedUsers {
 	list := []UnconfirmedUsers{}
 	for u := range view.Users() { // sorted by id, and so by provider
-		if u.IsBlocked() || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) {
-			continue
-		}
-		pause := PauseTime(view, u)
-		if !pause.IsZero() && !now.Before(pause) {
+		if u.IsBlocked() || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) || IsPaused(view, u, now) {
 			continue
 		}
 		if len(list) == 0 || list[len(list)-1].Provider != u.IdP {
 			list = append(list, UnconfirmedUsers{Provider: u.IdP})
 		}
-		if count := &list[len(list)-1]; pause.IsZero() {
+		if count := &list[len(list)-1]; PauseTime(view, u).IsZero() {
 			count.Staying++
 		} else {
 			count.Pausing++

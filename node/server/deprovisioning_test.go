@@ -110,9 +110,12 @@ func signsOut(c *callers) {
 	c.provider("corp", c.company, spec)
 }
 
-// renewedNoMore checks that a refused refresh of a sign-in does not revoke the user. Calls that need the sign-in ask for a new one, and
-// others continue.
+// renewedNoMore checks that a sign-in without offline access, which any logout ends, takes nothing else with it. Calls that need the
+// sign-in ask for a new one, and others continue.
 func renewedNoMore(c *callers) {
+	c.company.Lock()
+	c.company.Scope = "openid"
+	c.company.Unlock()
 	c.apply("Upstream", "upstreams/hr", `{"url":"`+c.notes.URL+`/hr","userData":true,"credential":{"grant":"token_exchange","tokenURL":"`+
 		c.notes.URL+`","clientID":"gateway","clientSecret":"secret"}}`)
 	l := c.hire(c.nodes[0])

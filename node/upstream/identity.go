@@ -221,6 +221,7 @@ func (e endpoint) refreshIdentity(
 	if err != nil {
 		f := failureOf(err)
 		f.Expired = f.Verdict == provider.InvalidToken // providers also reject tokens to force a periodic sign-in, so the user is not revoked
+		f.RefusesUser = p.IsOffline(c) && refusesUser(err)
 		return refresh.Tokens{}, f
 	}
 	tokens := IdentityTokens{Access: got.AccessToken, ID: got.IDToken}

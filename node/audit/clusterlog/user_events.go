@@ -56,6 +56,7 @@ func accessChange(r audit.Record, before, after raftfsm.View) (records []audit.R
 	add("reactivate", !current.Disabled && wasDisabled)
 	add("suspend", current.Suspended && !wasSuspended)
 	add("admit", !current.Suspended && wasSuspended)
+	add("sign out", existed && current.RefusedTime > old.RefusedTime)
 	return records
 }
 
@@ -95,6 +96,10 @@ func affectedUsers(c raftfsm.Command, before, after raftfsm.View) (users iter.Se
 		return one(c.User.ID), "at a sign-in"
 	case *raftfsm.UpdateUserClaims:
 		return one(c.User), "at a refresh of the sign-in"
+	case *raftfsm.CompleteRefresh:
+		if signIn, ok := after.Credential(c.Credential); ok && c.Refused {
+			return one(signIn.User()), "by the identity provider's refusal to refresh the sign-in"
+		}
 	case *raftfsm.PutAccess:
 		return distinct(after.RevokedWith(c.User)), "by an administrator"
 	case *raftfsm.Revoke:

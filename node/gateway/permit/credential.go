@@ -26,7 +26,7 @@ import (
 // clients give up.
 const connectTimeout = 25 * time.Second
 
-var errPaused = errors.New("the user's sign-in has not been confirmed by their identity provider for 24 hours")
+var errPaused = errors.New("the user's identity provider has refused their sign-in, or has not confirmed it for 24 hours")
 
 // CheckAccount returns an error if no credential is available for the request, for example because the user must connect an account. Unlike
 // Permit, it records no use of the credential.
@@ -134,7 +134,7 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 	prompt := &pipeline.ConnectPrompt{Reason: "the account at " + name + " has to be connected", URL: a.cfg.ConnectURL(name, req.Caller, ask)}
 	switch {
 	case req.Caller.Paused:
-		prompt.Reason = "the user has to sign in again, since their identity provider has not confirmed them for a day"
+		prompt.Reason = "the user has to sign in again, since their identity provider no longer confirms them"
 	case req.Upstream.Grant.OnBehalf():
 		prompt.Reason = "the user has to sign in before " + name + " can be used"
 		if !req.Upstream.PresentedToken && (req.Caller.Presented != nil || len(req.Caller.Act) > 0) {

@@ -1,0 +1,99 @@
+package raftfsm
+
+import (
+	"iter"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
+
+// An identity provider's refusal to refresh a sign-in is often the only news of a leaver. But providers give the same answer when a
+// sign-in has merely grown old. A refusal therefore ends only what the next sign-in replaces, and unlike a revocation it keeps the
+// person's connected accounts and their agents' tokens.
+
+// RefusedTime returns when the identity provider refused a person under any of their ids, in Unix milliseconds. It returns 0 if it has
+// not, or if they have signed in since. The user need not be stored.
+func (v View) RefusedTime(u *User) int64 {
+	latest := u.RefusedTime
+	for _, alias := range v.AliasesOf(u) {
+		latest = max(latest, alias.RefusedTime)
+	}
+	return latest
+}
+
+// RefusedAfter lists all ids of the refused people whose sign-in was written after a log index.
+func (v View) RefusedAfter(index uint64) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for signIn := range v.SignInsChangedAfter(index) {
+			if u, ok := v.User(signIn.User()); !ok || u.RefusedTime == 0 {
+				continue
+			}
+			for _, id := range v.withAliases(signIn.User()) {
+				if !yield(id) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// refuseUser records the refusal of an attempt to refresh a user's sign-in, unless the person has signed in since the attempt began.
+func refuseUser(tx *txn, now int64, id string, attempt *Attempt) error {
+	u, ok := tx.view().User(id)
+	if !ok {
+		return nil
+	}
+	for _, record := range append(tx.view().AliasesOf(u), u) {
+		if record.GrantIndex > attempt.BeginIndex {
+			return nil
+		}
+	}
+	next := *u
+	next.RefusedTime = now
+	next.save(tx, now)
+	return signOutEverywhere(tx, now, id)
+}
+
+// signOutEverywhere ends a person's browser sessions, the authorizations of their clients, and the admin tokens of their sign-ins.
+func signOutEverywhere(tx *txn, now int64, user string) error {
+	for _, id := range tx.view().withAliases(user) {
+		deleteSessionsAndGrants(tx, id)
+		for t := range store.Lookup(tx.db, adminTokensByUser, id) {
+			if !t.EndsAtLogout() {
+				continue
+			}
+			if err := signOut(tx, now, t.ID); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// liftRefusal clears the refusals of a person who has signed in. u must be their stored record.
+func liftRefusal(tx *txn, now int64, u *User) {
+	for _, record := range append(tx.view().AliasesOf(u), u) {
+		if record.RefusedTime != 0 {
+			next := *record
+			next.RefusedTime = 0
+			next.save(tx, now)
+		}
+	}
+}
+
+// refusalAfterSignInOf returns u.RefusedTime, or 0 if another state's record of the user has a later sign-in.
+func (u *User) refusalAfterSignInOf(other *User) int64 {
+	if other.LoginTime > max(u.RefusedTime, u.LoginTime) {
+		return 0
+	}
+	return u.RefusedTime
+}
+
+// refusals applies each state's refusals to what people hold in the other.
+func (m *merge) refusals() error {
+	for _, u := range matching(m.tx, tableUsers, func(u *User) bool { return u.RefusedTime != 0 }) {
+		if err := signOutEverywhere(m.tx, m.opts.Time, u.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
