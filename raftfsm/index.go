@@ -43,6 +43,7 @@ var (
 
 	usersByBlockingAccount = store.NewIndex(tableUsers, func(u *User) string { return u.BarredBy })
 	usersBySub             = store.NewIndex(tableUsers, func(u *User) string { return u.Sub })
+	usersByRepeatedClaim   = store.NewMultiIndex(tableUsers, (*User).repeatedClaimKeys)
 
 	sessionsByHash = store.NewIndex(tableSessions, func(s *Session) string { return string(s.Hash[:]) })
 	sessionsByUser = store.NewIndex(tableSessions, func(s *Session) string { return s.User })

@@ -33,6 +33,8 @@ type UpdateUserClaims struct {
 	Claims map[string]string `cbor:"7,keyasint,omitempty"`
 	// Contact replaces the user's name, login and address, unless it is nil.
 	Contact *Contact `cbor:"110,keyasint,omitzero" since:"12"`
+	// Repeated is added to User.RepeatedClaims.
+	Repeated []string `cbor:"141,keyasint,omitempty" since:"13"`
 }
 
 // Contact holds the fields of a User by which people know them.
@@ -87,6 +89,7 @@ func (c *UpdateUserClaims) apply(tx *txn) (any, error) {
 	}
 	next := *old
 	next.Claims, next.ClaimsTime = c.Claims, signIn.ObtainTime
+	next.RepeatedClaims = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.RepeatedClaims, c.Repeated))))
 	if c.Contact != nil {
 		next.SetContact(*c.Contact)
 	}

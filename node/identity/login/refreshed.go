@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -203,7 +202,8 @@ func hasSignIns(view raftfsm.View, p *raftfsm.IdentityProvider) bool {
 // update stores the claims from a refreshed sign-in. If some could not be read, it stores the others and returns false.
 func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead bool, _ error) {
 	token := &issuer.Token{Subject: cmp.Or(s.user.Sub, s.user.Subject), Claims: map[string]jsontext.Value{}}
-	complete, err := f.readClaims(ctx, s, token)
+	view := f.Login.store.Read()
+	complete, err := f.readClaims(ctx, s, token, requiredAtRefresh(view, s.provider, s.user))
 	if ctx.Err() != nil || err != nil && s.failures > 0 {
 		return false, nil
 	}
@@ -211,24 +211,17 @@ func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead
 		f.Login.log.Warn("cannot read the claims of a refreshed sign-in", "user", s.user.ID, "error", err)
 		f.Login.onError(s.provider, err)
 	}
+	claims := refreshedClaims{view: view, provider: s.provider, user: s.user, token: token, isComplete: complete}
+	groups := claims.groups()
 	command := &raftfsm.UpdateUserClaims{
-		Time: f.Login.now().UnixMilli(), User: s.user.ID, Generation: s.credential.Generation, Claims: map[string]string{},
+		Time: f.Login.now().UnixMilli(), User: s.user.ID, Generation: s.credential.Generation,
+		Claims: claims.attributes(), Repeated: claims.newlyRepeated(),
+		Groups: groups.Names, GroupsKnown: groups.Known, GroupsProblem: groups.Problem,
 	}
-	view := f.Login.store.Read()
-	maps.Copy(command.Claims, s.user.Claims)
-	maps.Copy(command.Claims, identity.AttributesToStore(view, s.provider, token))
 	if contact := readContact(token, s.user.Contact()); contact != s.user.Contact() && view.UsesLevel(raftfsm.RecoveryLevel) {
 		command.Contact = &contact
 	}
-	// Some providers never repeat the groups in a refresh. A missing claim therefore counts only if the operator has said what it means, or
-	// if an earlier refresh had the claim. It never counts under SCIM, where the userinfo endpoint is not asked for it.
-	groups := identity.ReadGroups(s.provider, token)
-	if !groups.Missing || complete && !view.ProvisionsGroups(s.provider) && (groups.Known || s.user.GroupsTime > s.user.LoginTime) {
-		command.Groups = groups.Names
-		command.GroupsKnown = groups.Known
-		command.GroupsProblem = groups.Problem
-	}
-	if s.isUnmarked && command.Contact == nil && !changesGroups(command, s.user) {
+	if s.isUnmarked && command.Contact == nil && len(command.Repeated) == 0 && !changesGroups(command, s.user) {
 		return err == nil, nil
 	}
 	return err == nil, f.apply(ctx, command)
@@ -244,7 +237,9 @@ func changesGroups(c *raftfsm.UpdateUserClaims, u *raftfsm.User) bool {
 
 // readClaims fills token from the refreshed ID token and the userinfo endpoint. complete is false if one of them failed or neither exists,
 // so that the absence of a claim means nothing.
-func (f RefreshFollower) readClaims(ctx context.Context, s refreshedSignIn, token *issuer.Token) (complete bool, err error) {
+func (f RefreshFollower) readClaims(
+	ctx context.Context, s refreshedSignIn, token *issuer.Token, required []string,
+) (complete bool, err error) {
 	p, err := f.Login.provider(ctx, s.provider)
 	if err != nil {
 		return false, err
@@ -264,7 +259,7 @@ func (f RefreshFollower) readClaims(ctx context.Context, s refreshedSignIn, toke
 		}
 		*token = *verified
 	}
-	missing := p.claimsToFetch(token, requiredClaims(f.Login.store.Read(), s.provider))
+	missing := p.claimsToFetch(token, required)
 	if len(missing) == 0 {
 		return !id.Empty(), nil
 	}

@@ -1,0 +1,61 @@
+package login
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
+	type refresh struct{ id, userinfo claims } // a nil userinfo fails
+	none := claims{"sub": "alice"}
+	both := claims{"sub": "alice", "project": "old", "access": roles("old")["access"]}
+	empty := claims{"sub": "alice", "project": "", "access": claims{"roles": []string{}}}
+	for name, c := range map[string]struct {
+		refreshes   []refresh
+		isUpgrading bool
+		want        string // the attribute, and the claimed group
+	}{
+		"never repeated":             {refreshes: []refresh{{none, none}, {none, none}}, want: "old"},
+		"repeated, then missing":     {refreshes: []refresh{{both, none}, {none, none}}},
+		"sent empty":                 {refreshes: []refresh{{empty, none}}},
+		"only userinfo still has it": {refreshes: []refresh{{both, none}, {claims{"project": "old"}, both}}, want: "old"},
+		"userinfo no longer has it":  {refreshes: []refresh{{none, both}, {none, none}}},
+		"userinfo fails":             {refreshes: []refresh{{both, none}, {none, nil}}, want: "old"},
+		"userinfo recovers":          {refreshes: []refresh{{both, none}, {none, nil}, {none, none}}},
+		"given again":                {refreshes: []refresh{{both, none}, {none, none}, {both, none}}, want: "old"},
+		"during the upgrade":         {refreshes: []refresh{{both, none}, {none, none}}, isUpgrading: true, want: "old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			if !c.isUpgrading {
+				f.state.RaiseLevel()
+			}
+			f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) {
+				p.GroupsClaim, p.Attributes, p.ProvisioningHash = "access.roles", []string{"project"}, []byte("hash")
+			})
+			f.state.Must(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "staff"}})
+			f.signInWithRefreshToken()
+			f.serveClaims(both, none)
+			f.signIn(f.browser)
+			for _, r := range c.refreshes {
+				id := claims{"iss": f.provider.Issuer(), "aud": oauthtest.ClientID, "exp": 1, "sub": "alice"}
+				maps.Copy(id, r.id)
+				f.serveClaims(nil, r.userinfo)
+				f.commitRefresh()
+				_, refreshed := scanSignIns(f.state.Read(), scanRange{})
+				follower := RefreshFollower{f.Login, &fakeSignIns{id: f.provider.Key.Sign(nil, id)}}
+				if _, err := follower.updateAll(t.Context(), refreshed); err != nil {
+					t.Fatal(err)
+				}
+			}
+			u, _ := f.state.Read().User("corp#alice")
+			if project, ok := u.Claims["project"]; project != c.want || ok != (c.want != "") || strings.Join(u.Groups, " ") != c.want {
+				t.Errorf("got the attributes %q and the groups %q, want %q for both", u.Claims, u.Groups, c.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,21 @@
+package raftfsm
+
+import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+
+// RepeatsClaim reports whether an identity provider is known to send a claim with refreshes, because it has done so for a sign-in that is
+// still active. Anybody's sign-in counts: a user can lose a claim before their own first refresh.
+func (v View) RepeatsClaim(idp, claim string) bool {
+	for u := range store.Lookup(v.db, usersByRepeatedClaim, UserID(idp, claim)) {
+		if signIn, ok := v.SignInOf(u); ok && signIn.State == CredentialActive {
+			return true
+		}
+	}
+	return false
+}
+
+func (u *User) repeatedClaimKeys() (keys []string) {
+	for _, claim := range u.RepeatedClaims {
+		keys = append(keys, UserID(u.IdP, claim))
+	}
+	return keys
+}
