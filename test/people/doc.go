@@ -1,8 +1,8 @@
 // Package people tests who may call with which account, by comparing a node with a small model of the manual.
 //
-// A history is a random sequence of sign-ins, trades, SCIM changes, security events, revocations, edits and their undoing, erasures, key
-// rotations, restarts and the passing of time. After each step the test calls with every token that the history has issued. If the node
-// and the model differ, it removes steps for as long as they still do, and prints the rest.
+// A history is a random sequence of sign-ins, their refreshes and refusals, trades, SCIM changes, security events, revocations, edits and
+// their undoing, erasures, key rotations, restarts and the passing of time. After each step the test calls with every token that the
+// history has issued. If the node and the model differ, it removes steps for as long as they still do, and prints the rest.
 //
 // The node is a single voter that runs in virtual time, and the test uses only its HTTP routes. Days pass while the node is stopped.
 // The files model*_test.go have the rules, and steps*_test.go the steps. Change a rule only together with the manual.

@@ -21,6 +21,11 @@ func (m *model) caller(t *token) *user {
 	return u
 }
 
+// isPaused reports whether a valid token waits for its user's sign-in. SCIM keeps agents going, because providers also expire sign-ins.
+func isPaused(t *token, u *user) bool {
+	return u.isRefused && t.kind != presentedToken && !u.isProvisioned()
+}
+
 // fact is one fact about a caller. A permit needs the first reading, and a forbid applies by either reading or if the fact is unknown.
 type fact struct {
 	first, second []string

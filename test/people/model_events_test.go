@@ -6,6 +6,48 @@ func (u *user) signIn(c claims) {
 	u.signedIn, u.stored = time.Now(), c
 	u.isKnown = true
 	u.account.needsSignIn = false
+	u.isRefused = false
+	u.repeated = repeatedClaims{}
+}
+
+// followRefresh stores the claims of a refreshed sign-in. A missing claim counts only if the provider is known to repeat it in refreshes.
+func (at *tenant) followRefresh(u *user, c claims) {
+	u.repeated.groups = u.repeated.groups || c.groups != nil
+	u.repeated.employeeType = u.repeated.employeeType || c.employeeType != ""
+	u.stored.domain = c.domain
+	for _, p := range at.people {
+		for _, witness := range p.users {
+			if witness.canRefresh && witness.repeated.groups {
+				u.stored.groups = c.groups
+			}
+			if witness.canRefresh && witness.repeated.employeeType {
+				u.stored.employeeType = c.employeeType
+			}
+		}
+	}
+}
+
+// refuse ends the authorizations of a person's editors. Their other tokens and their accounts stay.
+func (m *model) refuse(p *person) {
+	p.isRefused = true
+	for _, t := range m.tokens {
+		if t.user.person == p && t.kind == editorToken {
+			t.revoked = true
+		}
+	}
+}
+
+// passRecord gives a leaver's login and SCIM record to a newcomer, who gets none of the groups. The leaver stays shut out.
+func (m *model) passRecord(leaver *person) (newcomer *person) {
+	m.newcomers[leaver.firstName()]++
+	newcomer = m.user(rightPath, m.holderOf(leaver.firstName())).person
+	newcomer.record, leaver.record = record{id: leaver.record.id}, record{}
+	newcomer.revoked = leaver.revoked // the provider's tokens from before the departure are refused for both
+	for _, g := range m.tenant(rightPath).groups {
+		delete(g.members, newcomer.record.id)
+	}
+	m.user(wrongPath, leaver.name).isUnspecified = true // this namesake now matches the newcomer's record by login
+	return newcomer
 }
 
 // holders returns a person and their namesakes at other issuers, whom the end of their access reaches too. The manual promises that only

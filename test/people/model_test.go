@@ -1,6 +1,9 @@
 package people
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 const (
 	day  = 24 * time.Hour
@@ -24,6 +27,7 @@ type claims struct {
 type model struct {
 	settings
 	tenants   map[string]*tenant // by issuer
+	newcomers map[string]int     // how often each first name's login has passed to another person
 	tokens    []*token
 	destroyed []string // the accounts that must be revoked at their authorization server
 }
@@ -66,6 +70,7 @@ type person struct {
 	hasLeft       bool // the SCIM record is inactive or deleted
 	blocked       bool // by a security event or an erasure
 	suspended     bool
+	isRefused     bool // the provider has refused a refresh, and the person has not signed in since
 	isUnspecified bool // the manual does not say what has become of the person, so the history leaves them alone
 	revoked       time.Time
 	users         map[string]*user // by claims.user, each value of which gives the person another id
@@ -85,8 +90,12 @@ type user struct {
 	signedIn   time.Time
 	stored     claims // of the last sign-in
 	canRefresh bool   // the gateway holds a refresh token of that sign-in
+	repeated   repeatedClaims
 	account    account
 }
+
+// repeatedClaims says which claims the refreshes of a sign-in have carried.
+type repeatedClaims struct{ groups, employeeType bool }
 
 // account is a connected account. Its name is empty if the user has none.
 type account struct {
@@ -135,6 +144,16 @@ func (m *model) user(issuer, name string) *user {
 	}
 	return people[name].users[m.userClaim]
 }
+
+// newcomerSuffix distinguishes the people who hold one login after each other.
+const newcomerSuffix = "-next"
+
+// holderOf returns the name of the person who now has the login of a first name.
+func (m *model) holderOf(firstName string) string {
+	return firstName + strings.Repeat(newcomerSuffix, m.newcomers[firstName])
+}
+
+func (p *person) firstName() string { return strings.ReplaceAll(p.name, newcomerSuffix, "") }
 
 // externalID is the person's sub, except for cy, whose SCIM record matches only by login.
 func (p *person) externalID() string {

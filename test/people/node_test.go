@@ -51,6 +51,7 @@ type world struct {
 func (w *world) setUp() {
 	w.settings = settings{issuer: rightPath, mailPath: rightPath, userClaim: "sub"}
 	w.tenants = map[string]*tenant{}
+	w.newcomers = map[string]int{}
 	w.outside.revoked.Clear()
 	w.start()
 	w.owner = strings.TrimSpace(string(must(os.ReadFile(filepath.Join(w.dir, "admin.token")))))

@@ -32,11 +32,11 @@ func startOutside(t *testing.T) *outside {
 	o := &outside{key: oauthtest.Key{ID: "k1", Algorithm: jose.ES256, Private: oauthtest.NewKey()}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /mcp/", o.serveMCP)
+	mux.HandleFunc("POST /idp/{issuer}/token", o.redeemSignIn)
 	for pattern, answer := range map[string]func(*http.Request) object{
 		"GET /idp/{issuer}" + oauthtest.OpenID: func(r *http.Request) object { return o.metadata(o.issuer("/" + r.PathValue("issuer"))) },
 		"GET " + oauthtest.OAuth:               func(*http.Request) object { return o.metadata(o.url) },
 		"GET /keys":                            func(*http.Request) object { return object{"keys": []any{o.key.Public()}} },
-		"POST /idp/{issuer}/token":             o.redeemSignIn,
 		"POST /token":                          redeemAccount,
 		"POST /revoke":                         o.revoke,
 	} {
@@ -64,8 +64,12 @@ func (o *outside) metadata(issuer string) object {
 	}
 }
 
-func (o *outside) redeemSignIn(*http.Request) object {
-	return *o.signIn.Load()
+func (o *outside) redeemSignIn(w http.ResponseWriter, _ *http.Request) {
+	answer, status := *o.signIn.Load(), http.StatusOK
+	if answer["error"] != nil {
+		status = http.StatusBadRequest
+	}
+	oauthtest.WriteJSON(w, status, answer)
 }
 
 func redeemAccount(r *http.Request) object {

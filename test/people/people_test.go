@@ -59,6 +59,11 @@ func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
 		"provision who=cy; edit-issuer to=/wrong; trade who=cy; deactivate who=cy",
 		"provision who=cy; edit-issuer to=/wrong; redeem-id-jag who=cy; deprovision who=cy",
 		"edit-user-claim; sign-in who=ada type=staff domain=staff; edit-user-claim; issue who=ada",
+		"edit-scopes; connect who=ada; approve-editor who=ada; issue who=ada; trade who=ada; refuse-sign-in who=ada; sign-in who=ada",
+		"edit-scopes; provision who=ada; approve-editor who=ada; issue who=ada; refuse-sign-in who=ada; refresh-editor who=ada",
+		"edit-scopes; approve-editor who=ada; issue who=ada; expire-sign-in who=ada",
+		"edit-scopes; approve-editor who=ada type=staff; refresh-sign-in who=ada; refresh-sign-in who=ada type=staff; refresh-sign-in who=ada",
+		"provision who=ada; name-group name=staff; join-or-leave who=ada; deactivate who=ada; pass-login who=ada; approve-editor who=ada",
 	} {
 		r.replay(text)
 	}

@@ -101,8 +101,8 @@ func (w *world) requestToken(t *token, success bool, form url.Values) {
 	w.tokens = append(w.tokens, t)
 }
 
-func (p *person) login() string                { return p.name + "@login.example" }
-func (p *person) address(domain string) string { return p.name + "@" + domain + ".example" }
+func (p *person) login() string                { return p.firstName() + "@login.example" }
+func (p *person) address(domain string) string { return p.firstName() + "@" + domain + ".example" }
 
 // sign returns a JWT of the identity provider's current issuer.
 func (w *world) sign(typ string, payload object) string {

@@ -84,6 +84,10 @@ func (r runner) compare(w *world) {
 			check("wiki", "search", refused)
 			continue
 		}
+		if isPaused(t, u) {
+			check("wiki", "search", denied)
+			continue
+		}
 		if account := w.accountOf(u); account != "" {
 			check("mail", "search", allowedAs(account))
 		} else if w.mailPath != pruned {

@@ -9,7 +9,9 @@ import (
 )
 
 // employee returns the person whom the directory means. The directory knows nothing of a mistyped issuer, and goes on with its ids.
-func (w *world) employee(s step) *person { return w.user(rightPath, s.arguments["who"]).person }
+func (w *world) employee(s step) *person {
+	return w.user(rightPath, w.holderOf(s.arguments["who"])).person
+}
 
 // provision creates, reactivates or updates a record.
 func (w *world) provision(s step) bool {
@@ -36,6 +38,16 @@ func (w *world) provision(s step) bool {
 	p.blocked = p.blocked && p.matchesOnlyByName()
 	p.record = record{id: r.field("id"), domain: domain, active: true, wasContractor: p.record.wasContractor}
 	return true
+}
+
+// passLogin hires somebody under a leaver's login. As Okta does, the directory finds the inactive record by that login, and updates it.
+func (w *world) passLogin(s step) bool {
+	leaver := w.employee(s)
+	if w.issuer != rightPath || !leaver.hasLeft || leaver.record.id == "" || leaver.matchesOnlyByName() {
+		return false
+	}
+	w.passRecord(leaver)
+	return w.provision(s)
 }
 
 // canLeave is false for a person who was admitted despite an inactive record, which then counts as a namesake's.

@@ -29,6 +29,8 @@ const withClaims = "who groups type domain"
 var actions = []action{
 	{"sign-in", 6, withClaims, (*world).signInOnly},
 	{"refresh-sign-in", 10, withClaims, (*world).refreshSignIn},
+	{"refuse-sign-in", 5, "who", (*world).refuseSignIn},
+	{"expire-sign-in", 1, "who", (*world).expireSignIn},
 	{"connect", 8, withClaims, (*world).connect},
 	{"approve-editor", 4, withClaims, (*world).approveEditor},
 	{"refresh-editor", 4, "who", (*world).refreshEditor},
@@ -40,6 +42,7 @@ var actions = []action{
 
 	{"provision", 10, "who domain", (*world).provision},
 	{"deactivate", 5, "who", (*world).deactivate},
+	{"pass-login", 6, "who domain", (*world).passLogin},
 	{"deprovision", 2, "who", (*world).deprovision},
 	{"name-group", 5, "group name", (*world).putGroup},
 	{"join-or-leave", 16, "who group", (*world).toggleMember},
@@ -65,7 +68,7 @@ var actions = []action{
 	{"edit-upstream", 1, "to", (*world).editUpstream},
 	{"undo-upstream", 10, "", (*world).undoUpstream},
 	{"edit-secret", 1, "", (*world).editSecret},
-	{"edit-scopes", 2, "", (*world).editScopes},
+	{"edit-scopes", 3, "", (*world).editScopes},
 	{"edit-claims", 1, "", (*world).editClaims},
 	{"edit-user-claim", 1, "", (*world).editUserClaim},
 	{"edit-grace", 3, "grace", (*world).editGrace},
@@ -84,4 +87,4 @@ func (s step) claims() claims {
 	return c
 }
 
-func (w *world) who(s step) *user { return w.user(w.issuer, s.arguments["who"]) }
+func (w *world) who(s step) *user { return w.user(w.issuer, w.holderOf(s.arguments["who"])) }

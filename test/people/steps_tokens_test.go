@@ -45,18 +45,6 @@ func (w *world) signInOnly(s step) bool {
 	return true
 }
 
-// refreshSignIn brings the hourly refresh forward.
-func (w *world) refreshSignIn(s step) bool {
-	u := w.who(s)
-	if c := s.claims(); !u.canRefresh || c.groups == nil || c.employeeType == "" {
-		return false
-	}
-	u.stored = w.prepareIDToken(s, object{"aud": "sallyport"})
-	w.admin("credentials/"+url.PathEscape("@corp:user/"+u.id())+"/refresh", object{}).expect(true)
-	time.Sleep(2 * time.Second) // the leader stores the claims in the background
-	return true
-}
-
 func (w *world) connect(s step) bool {
 	if w.mailPath == pruned {
 		return false
@@ -82,7 +70,7 @@ func (w *world) newToken(kind tokenKind, u *user, c claims, parent *token) *toke
 // latest returns the person's newest token of some kinds, or nil.
 func (w *world) latest(s step, kinds ...tokenKind) *token {
 	for _, t := range slices.Backward(w.tokens) {
-		if t.user.name == s.arguments["who"] && slices.Contains(kinds, t.kind) {
+		if t.user.name == w.who(s).name && slices.Contains(kinds, t.kind) {
 			return t
 		}
 	}
