@@ -73,6 +73,9 @@ func (g *generator) startSignInChecks() Command {
 
 func (g *generator) updateUserClaims() Command {
 	c := &UpdateUserClaims{Time: g.time, User: g.someUser(), Groups: []string{g.pick("group", 2)}, GroupsKnown: true}
+	if g.sets(LeaverLevel, "repeated") {
+		c.Repeated = []string{g.pick("claim", 2)}
+	}
 	if g.sets(RecoveryLevel, "contact") {
 		c.Contact = &Contact{Email: g.pick("name", 2), EmailVerified: true}
 	}
@@ -242,7 +245,9 @@ func (h *history) checkAccess(before, after View, c Command) {
 
 // endsAccess reports whether a command may end the access of users or clients.
 func endsAccess(c Command) bool {
-	switch c.(type) {
+	switch c := c.(type) {
+	case *CompleteRefresh:
+		return c.Refused
 	case *Revoke, *PutAccount, *DeleteAccount, *PutAccess, *DeactivateDormantAccount:
 		return true
 	}

@@ -51,3 +51,10 @@ func (g *generator) changeIssuer() Command {
 	p := IdentityProvider{Name: g.someIdP(), Issuer: rapid.SampledFrom([]string{"issuer1", "https://idp.example"}).Draw(g.T, "issuer")}
 	return &PutIdentityProvider{Time: g.time, Provider: p, AsideUntil: g.asideUntil()}
 }
+
+func (g *generator) noteProvisioningRefusal() Command {
+	if !g.view.UsesLevel(LeaverLevel) {
+		return g.raiseLevel()
+	}
+	return &NoteProvisioningRefusal{Provider: g.someIdP(), Time: g.time}
+}

@@ -21,7 +21,7 @@ func (g *generator) people() []func() Command {
 		g.keepApprovedTools, g.putLastError, g.barPod, g.startSignInChecks, g.updateUserClaims,
 		g.putClient, g.useOnce, g.putSigningKey, g.rotateGatewayToken, g.useGatewayTokens,
 		g.touchSession, g.endSession, g.putRegistration, g.deleteRegistration, g.putSettings, g.deleteSettings, g.deleteIdentityProvider,
-		g.revoke, g.purge, g.reseal, g.tryRefreshTokens, g.deactivateDormantAccount, g.changeIssuer,
+		g.revoke, g.purge, g.reseal, g.tryRefreshTokens, g.deactivateDormantAccount, g.changeIssuer, g.noteProvisioningRefusal,
 	}
 }
 
@@ -108,6 +108,9 @@ func (g *generator) secretOf(stored uint64) (generation uint64, secret []byte) {
 
 func (g *generator) putIdentityProvider() Command {
 	p := IdentityProvider{Name: g.pick("idp", 2), Issuer: g.pick("issuer", 2)}
+	if rapid.Bool().Draw(g.T, "provisions") {
+		p.ProvisioningHash = []byte(g.pick("scim token", 3))
+	}
 	var found uint64
 	if old, ok := g.view.IdentityProvider(p.Name); ok {
 		found, p.SecretGeneration = old.ModifyIndex, old.SecretGeneration
@@ -312,6 +315,7 @@ func (g *generator) completeRefresh() Command {
 	c.Outcome = rapid.SampledFrom([]RefreshOutcome{
 		RefreshRenewed, RefreshRenewed, RefreshUncertain, RefreshUncertain, RefreshKept, RefreshEnded, RefreshExpired,
 	}).Draw(g.T, "outcome")
+	c.Refused = g.sets(LeaverLevel, "refused")
 	if c.Outcome == RefreshRenewed || g.rarely() {
 		c.Renewed = &Renewed{Generation: g.near(cr.Generation + 1), Sealed: g.copies(), RefreshTime: g.dueTime()}
 		c.Renewed.RefreshToken, c.Renewed.RefreshHash = g.refreshToken()
