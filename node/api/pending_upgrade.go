@@ -37,6 +37,14 @@ var featuresOfLevel = map[uint16][]string{
 		"pins that hold new tools",
 		"the end dates of rules",
 	},
+	raftfsm.LeaverLevel: {
+		"the sign-out of people whom the provider refuses",
+		"the end of withdrawn claims",
+		"reused logins without the leaver's groups",
+		"the return under a new login",
+		"the grace after a change of subject",
+		"the condition for a replaced provisioning token",
+	},
 }
 
 // PendingUpgradeOf returns nil unless a member holds the cluster at an earlier release's formats.
