@@ -29,6 +29,12 @@ type State struct {
 // New returns the state of a single-node cluster with the given public URL.
 func New(t testing.TB, publicURL string) *State {
 	t.Helper()
+	return NewAt(t, raftfsm.Level, publicURL)
+}
+
+// NewAt is New for a cluster that is held at a level.
+func NewAt(t testing.TB, level uint16, publicURL string) *State {
+	t.Helper()
 	replica, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)
@@ -43,12 +49,27 @@ func New(t testing.TB, publicURL string) *State {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n1 := raftfsm.Node{ID: "n1", Role: raftfsm.RoleVoter, Region: "eu", ClusterAddr: "127.0.0.1:7443", WrapKey: key.Public()}
+	n1 := raftfsm.Node{ID: "n1", Role: raftfsm.RoleVoter, Region: "eu", ClusterAddr: "127.0.0.1:7443", WrapKey: key.Public(), Level: level}
 	s.Must(
 		&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c1"}, Node: n1, Keyrings: records},
 		&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: publicURL}},
 	)
+	s.Must(Raising(level)...)
 	return s
+}
+
+// Raising returns the commands that take a new cluster to a level.
+func Raising(level uint16) []raftfsm.Command {
+	if level < raftfsm.RecoveryLevel {
+		return nil
+	}
+	return []raftfsm.Command{raftfsm.NewRaiseLevel(1, level)}
+}
+
+// Founding returns the commands that make an empty state a cluster at a level, for fixtures that need no keys.
+func Founding(level uint16) []raftfsm.Command {
+	voter := raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: level}
+	return append([]raftfsm.Command{&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: voter}}, Raising(level)...)
 }
 
 // Apply applies a command at the next index.
@@ -83,7 +104,7 @@ func (s *State) RaiseLevel() {
 	old, _ := s.Read().Node("n1")
 	upgraded := *old
 	upgraded.Level = raftfsm.Level
-	s.Must(&raftfsm.PutNode{Node: upgraded}, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level})
+	s.Must(&raftfsm.PutNode{Node: upgraded}, raftfsm.NewRaiseLevel(1, raftfsm.Level))
 }
 
 // PutProvider creates or replaces the named identity provider record for p. change, if not nil, can edit the record first.

@@ -65,7 +65,7 @@ func TestRevocationEvaluatesOnlyTheWorkThatItMayConcern(t *testing.T) {
 		}
 		apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}})
 		apply(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}})
-		apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+		apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 		apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alias", IdP: "corp", Subject: "alias", Sub: "leaver"}})
 		node := new(freshNode)
 		monitor := NewMonitor(state, node)

@@ -68,6 +68,7 @@ func (w *world) join(id string, role raftfsm.NodeRole, host string) *Manager {
 		&raftfsm.PutJoinToken{Token: raftfsm.JoinToken{ID: id, PublicKey: hash[:], Role: role, ExpireTime: 1}},
 		&raftfsm.AdmitNode{TokenID: id, Node: raftfsm.Node{
 			ID: id, Role: role, Region: "eu", ClusterAddr: id + ":1", URL: "https://" + host, KeyHash: hash, WrapKey: hash[:],
+			Level: raftfsm.Level,
 		}},
 	)
 	dir := w.TempDir()

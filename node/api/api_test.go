@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
@@ -217,6 +218,12 @@ func (c *fixedCluster) ask(format string, a ...any) error {
 
 func newBench(t *testing.T) *bench {
 	t.Helper()
+	return newBenchAt(t, raftfsm.Level)
+}
+
+// newBenchAt is newBench for a cluster that uses a given level.
+func newBenchAt(t *testing.T, level uint16) *bench {
+	t.Helper()
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)
@@ -224,6 +231,9 @@ func newBench(t *testing.T) *bench {
 	b := &bench{t: t, store: &store{state: state}, log: &bytes.Buffer{}, now: time.Unix(1_800_000_000, 0).UTC(), tokens: map[Role]string{}}
 	b.cluster = &fixedCluster{store: b.store}
 	b.form()
+	for _, c := range statetest.Raising(level) {
+		b.apply(c)
+	}
 	log, err := audit.Open(audit.Config{Dir: t.TempDir(), Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

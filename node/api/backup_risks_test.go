@@ -29,7 +29,7 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 		"not upgraded":    {level: never, saved: never, now: 30 * day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := newBenchAt(t, raftfsm.OldestLevel)
 			if !c.noAccount {
 				b.connect("rt")
 			}
@@ -49,7 +49,7 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 }
 
 func TestDoctorSaysThatTrialsWaitForTheUpgrade(t *testing.T) {
-	b := newBench(t)
+	b := newBenchAt(t, raftfsm.OldestLevel)
 	b.connect("rt")
 	b.apply(&raftfsm.Barrier{Recovered: b.store.Read().Index()})
 	for _, want := range []string{"or finish the upgrade", "or have an owner try"} {

@@ -66,7 +66,7 @@ func TestStrictChangeSetsAccountsAsideAndRollbackBringsThemBack(t *testing.T) {
 
 func TestPruneSaysThatAClientSecretStaysForRevocations(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
-		b := newBench(t)
+		b := newBenchAt(t, raftfsm.OldestLevel)
 		b.put("/v1/identityproviders/corp", providerSpec)
 		b.put("/v1/clusters/default", `{"publicURL":"https://gateway.example"}`)
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
@@ -125,7 +125,7 @@ func TestBlockOutlastsAnEditOrPruneOfTheProviderAndItsUndo(t *testing.T) {
 }
 
 func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
-	b := newBench(t)
+	b := newBenchAt(t, raftfsm.OldestLevel)
 	b.connect("rt")
 	for name, isActive := range map[string]bool{"bob": true, "carol": false, "dave": false} {
 		b.apply(&raftfsm.PutAccount{Account: raftfsm.Account{ID: name, IdP: "corp", UserName: name, Active: isActive}})

@@ -13,7 +13,6 @@ import (
 func withProvisionedAlice(t *testing.T) *bench {
 	b := newBench(t)
 	b.connect("rt")
-	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
 	account := raftfsm.Account{ID: "ac", IdP: "corp", UserName: "alice@corp.example", User: "corp#alice", Active: true}
 	b.apply(&raftfsm.PutAccount{Account: account})
 	return b

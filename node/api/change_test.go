@@ -108,7 +108,7 @@ func TestChangeMovesUniqueValues(t *testing.T) {
 }
 
 func TestChangeIsRefusedWhileAnOldNodeIsAMember(t *testing.T) {
-	b := newBench(t)
+	b := newBenchAt(t, raftfsm.OldestLevel)
 	n, _ := b.store.Read().Node("n1")
 	old := *n
 	old.Level = 8

@@ -29,7 +29,6 @@ func TestDoctorWarnsIfRulesNameGroupsAndNoUserHasAny(t *testing.T) {
 		"another provider's group": {commands{forbid("corp2#temps"), ann}, false},
 	} {
 		b := newBench(t)
-		b.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 		p := raftfsm.IdentityProvider{Name: "corp", GroupsClaim: "groups", MissingGroupsAreEmpty: true}
 		b.apply(&raftfsm.PutIdentityProvider{Provider: p})
 		for _, command := range c.do {

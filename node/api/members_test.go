@@ -129,6 +129,7 @@ func (b *bench) join(id string, role raftfsm.NodeRole, region string) {
 		b.t.Fatal(err)
 	}
 	n := raftfsm.Node{ID: id, Role: role, Region: region, ClusterAddr: id + ":7443", KeyHash: sha256.Sum256([]byte(id)), WrapKey: key.Public()}
+	n.Level = raftfsm.Level
 	wrapped, fresh, err := b.keys.WrapFor(b.store.Read(), &n)
 	if err != nil {
 		b.t.Fatal(err)

@@ -38,7 +38,7 @@ func TestPinClosesByItselfOrIsARisk(t *testing.T) {
 		"during the upgrade":        {do: commands{shared, list(0)}, after: day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := guarded(t, false)
+			b := newBenchAt(t, raftfsm.OldestLevel)
 			for _, command := range c.do {
 				b.apply(command)
 			}
@@ -57,7 +57,7 @@ func TestPinClosesByItselfOrIsARisk(t *testing.T) {
 }
 
 func TestApprovalClosesThePin(t *testing.T) {
-	b := guarded(t, false)
+	b := newBenchAt(t, raftfsm.OldestLevel)
 	see := func(name string, digest byte) {
 		b.apply(&raftfsm.PutTools{Upstream: "wiki", Tools: []raftfsm.Tool{{Name: name, Digest: []byte{digest}}}})
 	}

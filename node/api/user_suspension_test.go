@@ -10,9 +10,9 @@ import (
 
 func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
 	const suspension, admission = `{"kind":"user","id":"ada.e","suspend":true}`, `{"kind":"user","id":"corp#00u7"}`
+	held := newBenchAt(t, raftfsm.OldestLevel)
+	held.wants(held.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
 	b := newOffice(t, ada())
-	b.wants(b.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
-	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
 	b.wants(b.do(RoleOperator, "POST", PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity, "users")
 	b.wants(b.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusCreated, "until `sallyport admit user")
 	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"suspended"`)
@@ -35,7 +35,6 @@ func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
 
 func TestTeamsDoNotSeeSuspensions(t *testing.T) {
 	b := company(t, "sales")
-	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
 	for _, body := range []string{`{"kind":"user","id":"corp#ada","suspend":true,"reason":"fraud"}`, `{"kind":"agent","id":"sales-a"}`} {
 		b.wants(b.do(RoleOwner, "POST", PathRevocations, body), http.StatusCreated, "")
 	}
@@ -59,7 +58,6 @@ func TestGraceIsStoredAndBounded(t *testing.T) {
 
 func TestNewUserClaimCountsBlocksWithoutASub(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "known", Sub: "s"})
-	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
 	b.apply(&raftfsm.PutAccess{User: "corp#known", Barred: true})
 	b.apply(&raftfsm.PutAccess{User: "corp#unknown", Barred: true})
 	withClaim := func(claim string) raftfsm.View {

@@ -137,7 +137,6 @@ func TestRefreshReplayRevokesTheAuthorization(t *testing.T) {
 
 func TestStaleWorkerOfAnAuthenticatedClientLeavesTheOthersSignedIn(t *testing.T) {
 	f := withRegistration(t)
-	f.state.RaiseLevel()
 	client := f.registered(strings.Replace(publicClient, `"none"`, `"client_secret_post"`, 1))
 	stale := f.redeem(f.approve(map[string]string{"client_id": client["client_id"]}), client).wants(t, "").RefreshToken
 	newest := f.renew(stale, client).wants(t, "").RefreshToken
@@ -160,7 +159,6 @@ func TestReuseEndsTheAuthorizationOfAnEditorWithASecret(t *testing.T) {
 	for _, address := range []string{"http://127.0.0.1/callback", "https://localhost/callback", "com.example.editor:/callback"} {
 		t.Run(address, func(t *testing.T) {
 			f := withRegistration(t)
-			f.state.RaiseLevel()
 			client := f.registered(strings.NewReplacer(`"none"`, `"client_secret_post"`, callback, address).Replace(publicClient))
 			client["redirect_uri"] = address
 			code := f.approve(map[string]string{"client_id": client["client_id"], "redirect_uri": address})

@@ -29,7 +29,6 @@ func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 		session = "corp#5b21f0f2-0000-4000-8000-000000000008"
 	)
 	f := newFixture(t)
-	f.state.RaiseLevel()
 	f.settings(func(s *raftfsm.Settings) { s.PublicURL, s.Registration = address, true })
 	f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: user, IdP: "corp", Subject: subject}})
 	f.state.Must(statetest.SignIn("https://login.test", user, session, f.millis())...)
@@ -59,7 +58,8 @@ func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 
 func TestTokensAreCompactOnlyOnceEveryNodeReadsThem(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
-		f := withRegistration(t)
+		f := newFixtureAt(t, raftfsm.OldestLevel)
+		f.settings(func(s *raftfsm.Settings) { s.Registration = true })
 		if isUpgraded {
 			f.state.RaiseLevel()
 		}

@@ -57,8 +57,14 @@ type fixture struct {
 
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
+	return newFixtureAt(t, raftfsm.Level)
+}
+
+// newFixtureAt is newFixture for a cluster that uses a given level.
+func newFixtureAt(t testing.TB, level uint16) *fixture {
+	t.Helper()
 	f := &fixture{
-		t: t, state: statetest.New(t, base), log: new(bytes.Buffer), key: oauthtest.NewKey(),
+		t: t, state: statetest.NewAt(t, level, base), log: new(bytes.Buffer), key: oauthtest.NewKey(),
 		clock: time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC),
 		pages: map[string]http.HandlerFunc{}, tokens: map[string]Subject{},
 	}

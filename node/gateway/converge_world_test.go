@@ -34,9 +34,6 @@ func newWorld(r *rig, s scene) *world {
 	w := &world{rig: r, scene: s, began: time.Now(), editors: make([]*modelEditor, len(s.profiles))}
 	r.config.ConnectURL = func(string, identity.Caller, upstream.Question) string { return "https://gw.example/connect/u" }
 	r.useCredentials(storedAccounts{r})
-	voter := raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}
-	r.apply(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: voter})
-	r.apply(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
 	r.allowAssertions()
 	w.server = newModelServer(w)
 	r.upstream("u", w.server.server)

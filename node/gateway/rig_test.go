@@ -22,6 +22,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -108,6 +109,9 @@ func newRig(t *testing.T) *rig {
 	r.monitor = access.NewMonitor(r, r)
 	r.config = testConfig(t, r)
 	r.gateway = New(r.config)
+	for _, c := range statetest.Founding(raftfsm.Level) {
+		r.apply(c)
+	}
 	r.policy("all", `permit (principal in Role::"r", action, resource);`)
 	return r
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -91,6 +92,9 @@ func newStore(t testing.TB) *store {
 		t.Fatal(err)
 	}
 	s := &store{State: state, t: t}
+	for _, c := range statetest.Founding(raftfsm.Level) {
+		s.do(c)
+	}
 	s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}})
 	return s
 }

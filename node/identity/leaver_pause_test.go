@@ -62,10 +62,6 @@ func (s *store) refreshSignIn(now int64, outcome raftfsm.RefreshOutcome) {
 
 // rollBack treats the state as one that has come back from a disk snapshot.
 func (s *store) rollBack(now int64) {
-	if _, ok := s.Read().Cluster(); !ok {
-		s.do(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}})
-	}
-	s.do(&raftfsm.RaiseLevel{Time: now, Level: raftfsm.RecoveryLevel})
 	merged, err := raftfsm.MergeRolledBack(s.State, true, now)
 	if err != nil {
 		s.t.Fatal(err)

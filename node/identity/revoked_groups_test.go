@@ -11,7 +11,6 @@ import (
 
 func TestGroupsClaimedBeforeARevocationOnlyTakeAccessAway(t *testing.T) {
 	s, now := statetest.New(t, gateway), time.Now()
-	s.RaiseLevel()
 	corp := raftfsm.IdentityProvider{Name: "corp", Issuer: login, GroupsClaim: "groups"}
 	s.Must(
 		&raftfsm.PutIdentityProvider{Provider: corp},

@@ -110,6 +110,7 @@ func newFixture(t *testing.T) *fixture {
 	if _, err := f.store.Apply(t.Context(), &raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c1"}, Node: n1, Keyrings: records}); err != nil {
 		t.Fatal(err)
 	}
+	f.apply(raftfsm.NewRaiseLevel(1, raftfsm.Level))
 	f.Manager = f.manager(relation{f})
 	return f
 }

@@ -12,7 +12,6 @@ import (
 func TestLifetimeOfARefreshTokenReachesTheSchedule(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.people(a)
-	f.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 	a.answers(sends(http.StatusOK, `{"access_token":"at","expires_in":86400,"refresh_token":"rt","refresh_token_expires_in":1000}`))
 	account := f.connect()
 	refreshed, failure := endpoint{f.Manager}.Refresh(t.Context(), account, crypto.SecretString("rt"))

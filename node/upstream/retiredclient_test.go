@@ -12,7 +12,6 @@ import (
 
 func TestRetiredClientOfAnUpstreamRevokesOnlyAtItsOwnEndpoint(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 	u := *f.people(a)
 	secret, err := f.held.Named(raftfsm.KeyringControl).Seal(crypto.SecretString("old"), crypto.ClientSecretBinding(u.Name, 1))
 	if err != nil {
@@ -46,7 +45,6 @@ func TestRetiredClientOfAProviderRevokesSignIns(t *testing.T) {
 		"another client": {put(s.URL, "other"), &raftfsm.Purge{}, revokeAnn},
 	} {
 		f := newFixture(t)
-		f.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 		f.behalf(s, raftfsm.GrantTokenExchange, nil) // makes the gateway keep sign-ins
 		f.signIn(s, "first", IdentityTokens{Access: crypto.SecretString("access")}, "refresh", time.Now().Add(time.Hour))
 		s.answers(func(url.Values) (int, string) { return 200, "{}" })

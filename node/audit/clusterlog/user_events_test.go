@@ -91,7 +91,6 @@ func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
 
 func TestDormantUsersAreRecordedWhenTheyReturn(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)})
-	d.state.RaiseLevel()
 	corp, _ := d.state.Read().IdentityProvider("corp")
 	d.commit(account("ada", true), group("staff"), &raftfsm.PutMembers{Group: "g", Add: []string{"ada"}})
 	records := d.commit(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1}, &raftfsm.PutIdentityProvider{Provider: *corp})

@@ -53,7 +53,6 @@ func TestRoleOf(t *testing.T) {
 			if role, _ := RoleOf(pushed, "corp#ada", now); role != "" {
 				t.Errorf("role = %s with a pending revocation, want none", role)
 			}
-			s.RaiseLevel()
 			s.Must(
 				&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#alias", Suspends: true}},
 				&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alias", IdP: "corp", Subject: "alias", Sub: "ada"}},

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -59,6 +60,7 @@ func newFixture(t *testing.T) *fixture {
 		t.Fatal(err)
 	}
 	f := &fixture{t: t, store: &store{State: state}, provider: oauthtest.NewProvider(t, "")}
+	f.must(statetest.Founding(raftfsm.Level)...)
 	f.clock.Store(time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC).Unix())
 	f.record = raftfsm.IdentityProvider{Name: "corp", Issuer: f.provider.Issuer(), ClientID: oauthtest.ClientID, CACert: f.provider.CA()}
 	f.configure(func(*raftfsm.IdentityProvider) {})

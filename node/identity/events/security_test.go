@@ -373,8 +373,6 @@ func FuzzEvent(f *testing.F) {
 
 func TestOnlyRoutineEventsKeepAccounts(t *testing.T) {
 	f := newFixture(t)
-	f.must(&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: raftfsm.Level}})
-	f.must(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
 	for _, c := range []struct {
 		kind           string
 		payload        map[string]any

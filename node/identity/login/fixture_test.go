@@ -33,12 +33,18 @@ const outcomeHeader = "Outcome"
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
+	return newFixtureAt(t, raftfsm.Level)
+}
+
+// newFixtureAt is newFixture for a cluster that uses a given level.
+func newFixtureAt(t *testing.T, level uint16) *fixture {
+	t.Helper()
 	f := &fixture{t: t}
 	mux := http.NewServeMux()
 	f.gateway = httptest.NewTLSServer(mux)
 	t.Cleanup(f.gateway.Close)
 	f.provider = oauthtest.NewProvider(t, f.gateway.URL+"/callback")
-	f.state = statetest.New(t, f.gateway.URL)
+	f.state = statetest.NewAt(t, level, f.gateway.URL)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, nil)
 	f.Login = New(Config{
 		Store: f.state, Control: f.state.Control, Node: "n1", Logger: slog.New(slog.DiscardHandler),

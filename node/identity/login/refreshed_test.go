@@ -24,7 +24,7 @@ func (f *fixture) followRefresh(extra claims) (u *raftfsm.User, hasWritten bool)
 }
 
 func TestNameAndAddressFollowRefreshes(t *testing.T) {
-	f := newFixture(t)
+	f := newFixtureAt(t, raftfsm.OldestLevel)
 	f.signInWithRefreshToken()
 	if _, hasWritten := f.followRefresh(claims{"email": "a@corp"}); hasWritten {
 		t.Error("the follower wrote an address before the upgrade was finished")
@@ -51,8 +51,9 @@ func TestNameAndAddressFollowRefreshes(t *testing.T) {
 	}
 }
 
+// From raftfsm.LeaverLevel on, a missing claim can end the groups: see TestWithdrawnClaimsEndAtARefresh.
 func TestClaimedGroupsStayCurrentUnderSCIM(t *testing.T) {
-	f := newFixture(t)
+	f := newFixtureAt(t, raftfsm.RecoveryLevel)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) {
 		p.GroupsClaim, p.ProvisioningHash = "access.roles", []byte("hash")
 	})

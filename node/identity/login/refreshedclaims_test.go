@@ -30,7 +30,7 @@ func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
 		"during the upgrade":         {refreshes: []refresh{{both, none}, {none, none}}, isUpgrading: true, want: "old"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixture(t)
+			f := newFixtureAt(t, raftfsm.ReleasedLevel)
 			if !c.isUpgrading {
 				f.state.RaiseLevel()
 			}

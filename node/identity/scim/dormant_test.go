@@ -4,17 +4,11 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestDormantIDsAcceptOnlyDepartures(t *testing.T) {
-	f, state := newFixture(t), statetest.New(t, "https://gateway.example")
-	state.RaiseLevel()
-	for p := range f.Read().IdentityProviders() {
-		state.Must(&raftfsm.PutIdentityProvider{Provider: *p})
-	}
-	f.State, f.next = state.State, state.Applied()
+	f := newFixture(t)
 	ann, bob, eve, kim := f.user("ann"), f.user("bob"), f.user("eve"), f.user("kim")
 	newGroup := func() string {
 		return "/Groups/" + f.want(http.StatusCreated, "POST", "/Groups", `{"displayName": "staff"}`)["id"].(string)

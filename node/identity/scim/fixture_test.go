@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -65,11 +66,18 @@ type fixture struct {
 
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
+	return newFixtureAt(t, raftfsm.Level)
+}
+
+// newFixtureAt is newFixture for a cluster that uses a given level.
+func newFixtureAt(t testing.TB, level uint16) *fixture {
+	t.Helper()
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := &fixture{store: &store{State: state}, t: t}
+	f.must(statetest.Founding(level)...)
 	f.server = New(Config{
 		NamesGroup: func(group string) bool { return group == "corp#temps" },
 		Store:      f.store, Logger: slog.New(slog.NewTextHandler(&f.log, nil)),

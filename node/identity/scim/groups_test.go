@@ -5,19 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestGroupsKeepOnlyTheNamesThatRulesUse(t *testing.T) {
-	for isUpgraded, want := range map[bool]string{true: "temps", false: ""} {
-		f, state := newFixture(t), statetest.New(t, "https://gateway.example")
-		corp, _ := f.Read().IdentityProvider("corp")
-		state.Must(&raftfsm.PutIdentityProvider{Provider: *corp})
-		if isUpgraded {
-			state.RaiseLevel()
-		}
-		f.State, f.next = state.State, state.Applied()
+	for level, want := range map[uint16]string{raftfsm.Level: "temps", raftfsm.OldestLevel: ""} {
+		f := newFixtureAt(t, level)
 		ann := f.user("ann")
 		named := func(name string) string { return `{"displayName":"` + name + `","members":[{"value":"` + ann + `"}]}` }
 		id, _ := f.want(http.StatusCreated, "POST", "/Groups", named("temps"))["id"].(string)
@@ -25,7 +18,7 @@ func TestGroupsKeepOnlyTheNamesThatRulesUse(t *testing.T) {
 		f.want(http.StatusOK, "PUT", "/Groups/"+id, named("external"))
 		f.want(http.StatusNoContent, "DELETE", "/Groups/"+id, "")
 		if got := strings.Join(f.Read().FormerGroupNames(f.account(ann)), " "); got != want {
-			t.Errorf("upgraded: %t: the former names are %q, want %q", isUpgraded, got, want)
+			t.Errorf("level %d: the former names are %q, want %q", level, got, want)
 		}
 	}
 }

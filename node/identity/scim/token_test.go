@@ -31,7 +31,6 @@ func TestOnlyAFormerTokenRaisesTheCondition(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, state := newFixture(t), statetest.New(t, "https://gateway.example")
-			state.RaiseLevel()
 			f.State, f.next = state.State, state.Applied()
 			now, present, writes := time.Now(), "", 0
 			f.server.now = func() time.Time { return now }

@@ -287,7 +287,7 @@ func TestRestartRecoversFromACrashAtEachStep(t *testing.T) {
 func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
+			w := newWorldAt(t, raftfsm.OldestLevel)
 			if isUpgraded {
 				w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
 			}

@@ -38,8 +38,7 @@ func TestRefusalCountsOnlyForAnUnspentToken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
-				w.must(&raftfsm.RaiseLevel{Time: 1, Level: c.level})
+				w := newWorldAt(t, c.level)
 				fails(refusal)(w)
 				c.set(w)
 				var last raftfsm.CompleteRefresh

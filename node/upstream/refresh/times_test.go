@@ -59,7 +59,7 @@ func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w, start := newWorld(t), time.Now()
+				w, start := newWorldAt(t, raftfsm.OldestLevel), time.Now()
 				if !c.isUpgrading {
 					w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
 				}

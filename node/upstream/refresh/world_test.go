@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/statetest"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -44,6 +45,12 @@ type world struct {
 
 func newWorld(t testing.TB) *world {
 	t.Helper()
+	return newWorldAt(t, raftfsm.Level)
+}
+
+// newWorldAt is newWorld for a cluster that uses a given level.
+func newWorldAt(t testing.TB, level uint16) *world {
+	t.Helper()
 	w := &world{
 		t: t, dir: filepath.Join(t.TempDir(), "outbox"), replica: newReplica(t), server: newServer(), sealer: &sealer{key: euKey, region: "eu"},
 	}
@@ -62,6 +69,7 @@ func newWorld(t testing.TB) *world {
 			ring(raftfsm.KeyringControl, controlKey), ring(raftfsm.KeyringData("eu"), euKey), ring(raftfsm.KeyringData("us"), usKey),
 		},
 	}, upstreamIn())
+	w.replica.must(statetest.Raising(level)...)
 	w.connect("rt-1")
 	return w
 }
