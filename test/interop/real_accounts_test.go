@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+	"golang.org/x/oauth2"
 )
 
 const (
@@ -100,6 +101,7 @@ func TestPeopleUseAccountsAtRealServers(t *testing.T) {
 		if _, err := gateway.try(t, "credential", "refresh", bob.signInID()); err == nil {
 			t.Fatal("the refresh of the deleted user's sign-in succeeded, want Gitea's refusal")
 		}
+		bob.wantSignedOut()
 
 		gateway.sallyport(t, "credential", "refresh", alice.signInID())
 		alice.tokens.gone.Store(true) // her editor must still get new tokens
@@ -224,4 +226,22 @@ func (c *colleague) keepCallingDuring(event func()) {
 		}
 	})
 	event()
+}
+
+// wantSignedOut checks that the editor offers a sign-in and cannot refresh its token, and that the browser's session has ended.
+func (c *colleague) wantSignedOut() {
+	t := c.t
+	t.Helper()
+	for _, upstream := range []string{atBetterAuth, atFastMCP} {
+		if err := c.call(upstream); !errors.Is(err, errSignInAgain) {
+			t.Errorf("a call of %s at %s got the error %v, want the editor to offer a sign-in", c.login, upstream, err)
+		}
+	}
+	_, err := c.tokens.others.Token()
+	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); !ok || refusal.ErrorCode != "invalid_grant" {
+		t.Errorf("the refresh by the editor of %s got the error %v, want invalid_grant", c.login, err)
+	}
+	if at, err := c.browser.open(t.Context(), namedGateway+"/connect"); err != nil || at.at.Path != giteaLoginPath {
+		t.Errorf("the browser of %s shows %v (err %v), want Gitea's sign-in", c.login, at, err)
+	}
 }
