@@ -248,16 +248,18 @@ func (l *lifecycle) surviveOutage(o outage) {
 	l.wantServed()
 }
 
-// deleteUser checks that the account stops working, and that the failed check does not postpone the pause of alice's agents.
+// deleteUser checks that the server's refusal pauses alice's agents at once, and signs her client out.
 func (l *lifecycle) deleteUser() {
-	pausesAt := l.describeUser().PausesAt
+	if got := l.describeUser().PausesAt; (24*time.Hour - time.Until(got)).Abs() > 10*time.Minute {
+		l.t.Errorf("the user's agents pause at %s, want a day after the last successful check", got)
+	}
 	l.server.setAccounts(l.t, map[string]directoryEntry{})
 	l.awaitRefresh(l.startRefresh(aliceSignIn), "ended")
+	if got := l.describeUser().PausesAt; got.IsZero() || got.After(time.Now()) {
+		l.t.Errorf("the deleted user's agents pause at %s, want them paused already", got)
+	}
+	if err := l.call(); !errors.Is(err, errSignInAgain) {
+		l.t.Errorf("a call for the deleted user got the error %v, want the client to offer a sign-in", err)
+	}
 	l.awaitRefresh(l.startRefresh(aliceAccount), "ended")
-	if got := l.describeUser().PausesAt; !got.Equal(pausesAt) || (24*time.Hour-time.Until(got)).Abs() > 10*time.Minute {
-		l.t.Errorf("the user's agents pause at %s, want %s, a day after the last successful check", got, pausesAt)
-	}
-	if err := l.call(); err == nil {
-		l.t.Error("a call for the deleted user succeeded, want a refusal")
-	}
 }
