@@ -11,13 +11,15 @@ import (
 
 const rulesURI = "wiki://docs/rules"
 
-// resourceUpstream declares an upstream that lists one resource, and answers every read with its own name.
+// resourceUpstream declares an upstream that lists one resource and a template, and answers every read with its own name.
 func (r *rig) resourceUpstream(name string, modern bool, uri string) *server {
 	s := &server{modern: modern}
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 		switch m.Method {
 		case "resources/list":
 			s.reply(w, m, fmt.Sprintf(`"resources":[{"uri":%q,"name":"r"}]`, uri))
+		case "resources/templates/list":
+			s.reply(w, m, fmt.Sprintf(`"resourceTemplates":[{"uriTemplate":"%s://{+path}","name":"t"}]`, name))
 		case "resources/read":
 			s.reply(w, m, fmt.Sprintf(`"contents":[{"uri":%q,"text":"read at %s"}]`, uri, name))
 		default:
@@ -91,6 +93,15 @@ func TestBareAddressGoesToTheOnlyUpstreamThatListsIt(t *testing.T) {
 			s.down.Store(true)
 			c.resourceUpstream("rival", true, rulesURI)
 			c.readResource(rulesURI).wants(ambiguous...)
+		},
+		"a mention contests an address only with a template for it": func(_ *server, c caller) {
+			for _, step := range [][2]string{{"other", "read at u"}, {"wiki", "wiki+" + rulesURI}} {
+				name, want := step[0], step[1]
+				c.resourceUpstream(name, true, "x://y")
+				tool := raftfsm.Tool{Upstream: name, Name: "t", Digest: make([]byte, 32), Description: "Read " + rulesURI + " first."}
+				c.apply(&raftfsm.PutTools{Upstream: name, Tools: []raftfsm.Tool{tool}})
+				c.readResource(rulesURI).wants(want)
+			}
 		},
 		"the read counts once towards a limit": func(_ *server, c caller) {
 			c.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, Limits: raftfsm.Limits{PerMinute: 1}}})

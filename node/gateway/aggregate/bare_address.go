@@ -2,6 +2,7 @@ package aggregate
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"strings"
 
@@ -20,6 +21,7 @@ import (
 
 const (
 	listResources = "resources/list"
+	listTemplates = "resources/templates/list"
 	addressAdvice = "resources have addresses such as crm+file:///x here, as resources/list shows them"
 )
 
@@ -46,11 +48,11 @@ func (a *Aggregate) routeBareRead(guard *access.Guard, req *pipeline.Request) (*
 	defer admission.Release()
 	r, uri := a.newReader(req, guard), req.Message.URI
 	r.req.CallerCharged = true // the read counts once, however many upstreams are asked
-	lists, err := r.fanOut(guard.Context(), a.Usable(req), r.recentResources)
+	lists, err := r.fanOut(guard.Context(), a.Usable(req), r.recentList(listResources))
 	if err != nil {
 		return req, err
 	}
-	owner, err := r.findOwner(lists, uri)
+	owner, err := r.findOwner(guard.Context(), lists, uri)
 	if err != nil {
 		return req, err
 	}
@@ -65,14 +67,18 @@ func (a *Aggregate) routeBareRead(guard *access.Guard, req *pipeline.Request) (*
 // resource must not hand its address to another.
 //
 // An upstream whose present list is unknown counts with its last one. This node may never have seen that, so the upstream also contests
-// the addresses that its tools mention. It contests no others, or one dead server would fail the reads at all the rest.
-func (r reader) findOwner(lists []loaded, uri string) (*raftfsm.Upstream, error) {
+// the addresses that its tools mention. It contests no others, or one dead server would fail the reads at all the rest. Any other
+// upstream contests an address that its tools mention only if it may serve that address by a template.
+func (r reader) findOwner(ctx context.Context, lists []loaded, uri string) (*raftfsm.Upstream, error) {
 	var owners, contenders []*raftfsm.Upstream
 	for _, got := range lists {
 		switch {
 		case got.list != nil && got.list.Has(uri):
 			owners = append(owners, got.Upstream)
 		case got.err == nil && !mayOmitItems(got.list):
+			if r.hasToolMentioning(got.Upstream, uri) && r.mayHaveTemplateFor(ctx, got.Upstream, uri) {
+				contenders = append(contenders, got.Upstream)
+			}
 		case r.lastResources.has(r.req, got.target, uri):
 			owners = append(owners, got.Upstream)
 		case r.hasToolMentioning(got.Upstream, uri):
@@ -96,6 +102,20 @@ func (r reader) hasToolMentioning(u *raftfsm.Upstream, uri string) bool {
 		}
 		hints := &content.Tool{ReadOnly: tool.ReadOnly, Destructive: tool.Destructive}
 		if r.mayList(u, "tools/list", content.Item{Name: tool.Name, IsNamed: true, Tool: hints}) {
+			return true
+		}
+	}
+	return false
+}
+
+// mayHaveTemplateFor reports whether an address begins like one of an upstream's templates, or whether those are unknown.
+func (r reader) mayHaveTemplateFor(ctx context.Context, u *raftfsm.Upstream, uri string) bool {
+	lists, err := r.fanOut(ctx, []*raftfsm.Upstream{u}, r.recentList(listTemplates))
+	if err != nil || lists[0].err != nil {
+		return true
+	}
+	for template := range lists[0].list.Items() {
+		if literal, _, _ := strings.Cut(template.Name, "{"); strings.HasPrefix(uri, literal) {
 			return true
 		}
 	}
@@ -136,5 +156,5 @@ func unlistedAddress(lists []loaded, uri string) error {
 	if len(failed) > 0 {
 		problem += ", but " + strings.Join(failed, ", ") + " could not be asked"
 	}
-	return invalidParams(problem + ": " + addressAdvice)
+	return invalidParams(problem + ". Put the name of its upstream and a plus sign before it: " + addressAdvice)
 }

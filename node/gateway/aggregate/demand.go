@@ -41,12 +41,14 @@ func (r reader) recentTools(t target, maxAge time.Duration) *demand {
 	return d
 }
 
-// recentResources returns the demand for looking up a bare address.
-func (r reader) recentResources(u *raftfsm.Upstream) *demand {
-	d := r.demand(u, listResources)
-	d.query.MaxAge = minRefetch
-	d.acceptsFailure = true
-	return d
+// recentList returns the demands for a list in which a bare address is looked up.
+func (r reader) recentList(method string) func(*raftfsm.Upstream) *demand {
+	return func(u *raftfsm.Upstream) *demand {
+		d := r.demand(u, method)
+		d.query.MaxAge = minRefetch
+		d.acceptsFailure = true
+		return d
+	}
 }
 
 // toolsForCall is recentTools for checking a call. A session that has not been listed yet uses the shared list, to spare the call a fetch.
