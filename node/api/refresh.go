@@ -184,6 +184,8 @@ func notRefreshable(v raftfsm.View, c *raftfsm.Credential) string {
 // replacementAdvice returns advice on how to replace a credential that is no longer usable.
 func replacementAdvice(v raftfsm.View, c *raftfsm.Credential) string {
 	switch {
+	case c.IsIdentity():
+		return "the user has to sign in again"
 	case c.Subject != raftfsm.SubjectGateway:
 		base := ""
 		if s, ok := v.Settings(); ok {
