@@ -10,7 +10,7 @@ import (
 // cluster writes no newer format, and the operator can go back.
 
 var errUpgradeFinished = errors.New("compatible-with is set, but the cluster has finished its upgrade, " +
-	"so that release can no longer read its data: remove the setting")
+	"so that release can no longer read its data: remove the setting, or name the later release at which the cluster is held")
 
 // watchHeldLevel stops the node once the cluster uses a higher level than the node reports. The node understands the data, but the operator
 // would rely on a way back that no longer exists. A check at the start would miss what the cluster did while the node was down.
