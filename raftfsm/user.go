@@ -55,7 +55,7 @@ type User struct {
 	// RefusedTime is when the identity provider refused to refresh the user's sign-in, in Unix milliseconds. Only a sign-in clears it. Use
 	// View.RefusedTime to decide about access.
 	RefusedTime int64 `cbor:"140,keyasint,omitempty" since:"13"`
-	// RepeatedClaims names the attributes, and the groups claim, that refreshes have carried since the last sign-in. See View.RepeatsClaim.
+	// RepeatedClaims names the claims that refreshes have carried since the last sign-in. See View.RepeatsClaim.
 	RepeatedClaims []string `cbor:"141,keyasint,omitempty" since:"13"`
 }
 

@@ -211,6 +211,7 @@ func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead
 		f.Login.log.Warn("cannot read the claims of a refreshed sign-in", "user", s.user.ID, "error", err)
 		f.Login.onError(s.provider, err)
 	}
+	complete = complete && !lacksUsualIDToken(view, s.provider, token)
 	claims := refreshedClaims{view: view, provider: s.provider, user: s.user, token: token, isComplete: complete}
 	groups := claims.groups()
 	command := &raftfsm.UpdateUserClaims{

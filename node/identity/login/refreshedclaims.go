@@ -20,6 +20,16 @@ type refreshedClaims struct {
 	isComplete bool
 }
 
+// idTokenClaim is in every ID token, and is not taken from the userinfo endpoint. That a provider repeats it means that its refreshes come
+// with ID tokens.
+const idTokenClaim = "iss"
+
+// lacksUsualIDToken reports whether a refresh has no ID token although others had one. Its claims may be only in ID tokens, so taking them
+// for withdrawn would lift forbids.
+func lacksUsualIDToken(view raftfsm.View, p *raftfsm.IdentityProvider, token *issuer.Token) bool {
+	return token.Claim(idTokenClaim) == nil && view.RepeatsClaim(p.Name, idTokenClaim)
+}
+
 // attributes returns the user's new attributes.
 func (r refreshedClaims) attributes() map[string]string {
 	attributes := map[string]string{}
@@ -55,9 +65,13 @@ func (r refreshedClaims) newlyRepeated() []string {
 	if !r.view.UsesLevel(raftfsm.LeaverLevel) {
 		return nil
 	}
-	return slices.DeleteFunc(append(slices.Clone(r.provider.Attributes), r.provider.GroupsClaim), func(name string) bool {
-		return name == "" || r.token.Claim(name) == nil || slices.Contains(r.user.RepeatedClaims, name)
+	carried := slices.DeleteFunc(append(slices.Clone(r.provider.Attributes), r.provider.GroupsClaim), func(name string) bool {
+		return name == "" || r.token.Claim(name) == nil
 	})
+	if len(carried) > 0 && r.token.Claim(idTokenClaim) != nil {
+		carried = append(carried, idTokenClaim)
+	}
+	return slices.DeleteFunc(carried, func(name string) bool { return slices.Contains(r.user.RepeatedClaims, name) })
 }
 
 // requiredAtRefresh is requiredClaims for a refresh. Under SCIM, claimed groups must not end while the userinfo endpoint still lists them.

@@ -10,7 +10,7 @@ import (
 )
 
 func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
-	type refresh struct{ id, userinfo claims } // a nil userinfo fails
+	type refresh struct{ id, userinfo claims } // a nil id is a refresh without an ID token, and a nil userinfo fails
 	none := claims{"sub": "alice"}
 	both := claims{"sub": "alice", "project": "old", "access": roles("old")["access"]}
 	empty := claims{"sub": "alice", "project": "", "access": claims{"roles": []string{}}}
@@ -19,15 +19,17 @@ func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
 		isUpgrading bool
 		want        string // the attribute, and the claimed group
 	}{
-		"never repeated":             {refreshes: []refresh{{none, none}, {none, none}}, want: "old"},
-		"repeated, then missing":     {refreshes: []refresh{{both, none}, {none, none}}},
-		"sent empty":                 {refreshes: []refresh{{empty, none}}},
-		"only userinfo still has it": {refreshes: []refresh{{both, none}, {claims{"project": "old"}, both}}, want: "old"},
-		"userinfo no longer has it":  {refreshes: []refresh{{none, both}, {none, none}}},
-		"userinfo fails":             {refreshes: []refresh{{both, none}, {none, nil}}, want: "old"},
-		"userinfo recovers":          {refreshes: []refresh{{both, none}, {none, nil}, {none, none}}},
-		"given again":                {refreshes: []refresh{{both, none}, {none, none}, {both, none}}, want: "old"},
-		"during the upgrade":         {refreshes: []refresh{{both, none}, {none, none}}, isUpgrading: true, want: "old"},
+		"never repeated":                {refreshes: []refresh{{none, none}, {none, none}}, want: "old"},
+		"repeated, then missing":        {refreshes: []refresh{{both, none}, {none, none}}},
+		"sent empty":                    {refreshes: []refresh{{empty, none}}},
+		"only userinfo still has it":    {refreshes: []refresh{{both, none}, {claims{"project": "old"}, both}}, want: "old"},
+		"userinfo no longer has it":     {refreshes: []refresh{{none, both}, {none, none}}},
+		"userinfo fails":                {refreshes: []refresh{{both, none}, {none, nil}}, want: "old"},
+		"userinfo recovers":             {refreshes: []refresh{{both, none}, {none, nil}, {none, none}}},
+		"the usual ID token is missing": {refreshes: []refresh{{both, none}, {nil, none}}, want: "old"},
+		"there is never an ID token":    {refreshes: []refresh{{nil, both}, {nil, none}}},
+		"given again":                   {refreshes: []refresh{{both, none}, {none, none}, {both, none}}, want: "old"},
+		"during the upgrade":            {refreshes: []refresh{{both, none}, {none, none}}, isUpgrading: true, want: "old"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixtureAt(t, raftfsm.ReleasedLevel)
@@ -47,7 +49,11 @@ func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
 				f.serveClaims(nil, r.userinfo)
 				f.commitRefresh()
 				_, refreshed := scanSignIns(f.state.Read(), scanRange{})
-				follower := RefreshFollower{f.Login, &fakeSignIns{id: f.provider.Key.Sign(nil, id)}}
+				signIns := &fakeSignIns{}
+				if r.id != nil {
+					signIns.id = f.provider.Key.Sign(nil, id)
+				}
+				follower := RefreshFollower{f.Login, signIns}
 				if _, err := follower.updateAll(t.Context(), refreshed); err != nil {
 					t.Fatal(err)
 				}
