@@ -16,7 +16,8 @@ var mereExpiry = regexp.MustCompile(strings.Join([]string{
 	`\bAADSTS(70043|700084)\b`,     // Entra ID: the sign-in frequency, or a fixed lifetime
 	`\bAADSTS50078\b`,              // Entra ID: the age of the second factor
 	`\binvalid_rapt\b`,             // Google: the session length
-	`^Offline session not active$`, // Keycloak
+	`^Offline session not active$`, // Keycloak: inactivity
+	`^Token is not active$`,        // Keycloak: a fixed lifetime
 	`(?i:^(the )?refresh token (has |is )?expired\.?$)`,
 }, "|"))
 

@@ -21,6 +21,7 @@ func TestInvalidGrantRefusesTheUserUnlessItNamesMereExpiry(t *testing.T) {
 		"AADSTS700082: The refresh token has expired due to inactivity.":                           false,
 		"reauth related error (invalid_rapt)":                                                      false,
 		"Offline session not active":                                                               false,
+		"Token is not active":                                                                      false,
 		"Refresh token expired":                                                                    false,
 	} {
 		if got := refusesUser(&tokenclient.Error{Verdict: provider.InvalidToken, Code: "invalid_grant", Description: description}); got != want {
