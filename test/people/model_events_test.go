@@ -46,7 +46,13 @@ func (m *model) passRecord(leaver *person) (newcomer *person) {
 	for _, g := range m.tenant(rightPath).groups {
 		delete(g.members, newcomer.record.id)
 	}
-	m.user(wrongPath, leaver.name).isUnspecified = true // this namesake now matches the newcomer's record by login
+	// The leaver and their namesake now match the newcomer's record by login, so the newcomer's revocations may reach them.
+	if m.tenants[wrongPath] != nil {
+		m.user(wrongPath, leaver.name).isUnspecified = true
+	}
+	for _, u := range leaver.users {
+		u.account = account{}
+	}
 	return newcomer
 }
 
