@@ -162,13 +162,13 @@ func (r registrar) probe(ctx context.Context, clientID, redirectURI string) disc
 }
 
 // isDoubtful reports whether the token endpoint may refuse a registered client. Either the user did not return from an earlier attempt, or
-// the client uses HTTP Basic where authMethods avoids it, and no account shows that this works.
+// the client uses HTTP Basic although the server offers client_secret_post, and no account shows that Basic works.
 func (r registrar) isDoubtful(view raftfsm.View, client *raftfsm.Registration) bool {
 	if hasAbandonedFlow(view, client.ClientID, r.user) {
 		return true
 	}
 	server := r.target.server
-	return client.ClientAuth == raftfsm.ClientSecretBasic && authMethods(server)[0] != discovery.AuthClientSecretBasic &&
+	return client.ClientAuth == raftfsm.ClientSecretBasic && authMethods(server)[0] == discovery.AuthClientSecretPost &&
 		countConnections(view, server.Issuer, client.ClientID) == 0
 }
 
