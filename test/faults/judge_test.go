@@ -51,6 +51,17 @@ func judge(l lost, w way, faults []happened) string {
 		c.ID, l.at.Seconds(), c.Attempt.ID, c.Attempt.Node, w.times(), c.Problem)
 }
 
+// attributeDrops names the attempt that each dropped connection has hit. The server drops a user's next request, which belongs to a later
+// attempt if the gateway has held back the one at which the fault was armed. losses must be in the order of time.
+func attributeDrops(faults []happened, losses []lost) {
+	for i, h := range faults {
+		first := slices.IndexFunc(losses, func(l lost) bool { return l.credential.ID == h.credential && l.at >= h.from })
+		if h.Kind == Dropped && first >= 0 {
+			faults[i].attempt = losses[first].credential.attempt()
+		}
+	}
+}
+
 // times are the steps that were seen.
 func (w way) times() string {
 	var out []string

@@ -63,6 +63,21 @@ func TestOnlyLossesExplainedByAFaultAreAccepted(t *testing.T) {
 	}
 }
 
+func TestDroppedConnectionExplainsOnlyItsUsersNextLoss(t *testing.T) {
+	loss := func(at time.Duration, id, attempt string) lost {
+		return lost{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
+	}
+	losses := []lost{loss(1, "ann", "earlier"), loss(3, "bob", "another's"), loss(4, "ann", "next"), loss(5, "ann", "later")}
+	faults := []happened{{Placed: Placed{Kind: Dropped}, credential: "ann", attempt: "held back", from: 2}}
+	attributeDrops(faults, losses)
+	for _, l := range losses {
+		attempt := l.credential.attempt()
+		if got, want := judge(l, way{}, faults) == "", attempt == "next"; got != want {
+			t.Errorf("the loss at the attempt %q is explained: %t, want %t", attempt, got, want)
+		}
+	}
+}
+
 func TestUndeliveredResultsAreFound(t *testing.T) {
 	faults := []happened{
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "stored", next: "t1"},

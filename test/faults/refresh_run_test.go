@@ -156,6 +156,7 @@ func (r *RefreshRun) Verify() {
 		r.Findings.Add("presented twice", "a %s: %+v", times[0].Kind, times)
 	}
 	faults := r.placer.faults()
+	attributeDrops(faults, r.watcher.losses())
 	for _, l := range r.watcher.losses() {
 		w, _ := r.steps.way(l.credential.attempt())
 		if problem := judge(l, w, faults); problem != "" {
