@@ -3,6 +3,7 @@
 package faults
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -52,8 +53,9 @@ func judge(l lost, w way, faults []happened) string {
 }
 
 // attributeDrops names the attempt that each dropped connection has hit. The server drops a user's next request, which belongs to a later
-// attempt if the gateway has held back the one at which the fault was armed. losses must be in the order of time.
+// attempt if the gateway has held back the one at which the fault was armed.
 func attributeDrops(faults []happened, losses []lost) {
+	losses = slices.SortedFunc(slices.Values(losses), func(a, b lost) int { return cmp.Compare(a.at, b.at) })
 	for i, h := range faults {
 		first := slices.IndexFunc(losses, func(l lost) bool { return l.credential.ID == h.credential && l.at >= h.from })
 		if h.Kind == Dropped && first >= 0 {

@@ -67,7 +67,7 @@ func TestDroppedConnectionExplainsOnlyItsUsersNextLoss(t *testing.T) {
 	loss := func(at time.Duration, id, attempt string) lost {
 		return lost{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
 	}
-	losses := []lost{loss(1, "ann", "earlier"), loss(3, "bob", "another's"), loss(4, "ann", "next"), loss(5, "ann", "later")}
+	losses := []lost{loss(1, "ann", "earlier"), loss(3, "bob", "another's"), loss(5, "ann", "later"), loss(4, "ann", "next")}
 	faults := []happened{{Placed: Placed{Kind: Dropped}, credential: "ann", attempt: "held back", from: 2}}
 	attributeDrops(faults, losses)
 	for _, l := range losses {
