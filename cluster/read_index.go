@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -228,21 +229,31 @@ func (ri *readIndexer) confirmedIndex(ctx context.Context) (indexResponse, error
 	}
 }
 
-// AwaitReadIndex is ReadIndex for an operator's request. As a forwarded write does, it waits for an election that can succeed.
+// AwaitReadIndex is ReadIndex for a client's request. As a forwarded write does, it waits for an election that can succeed.
+//
+// A leader that stops hands over first, but may close its connections before this node has heard of the successor. So a request that got no
+// response is repeated too, for as long as a handover may take.
 func (ri *readIndexer) AwaitReadIndex(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, ForwardTimeout)
 	defer cancel()
+	began := time.Now()
 	for {
 		index, err := ri.ReadIndex(ctx)
-		if !errors.Is(err, ErrNoLeader) || ri.leadership.isLeaderless() || !pause(ctx, readIndexRetry) {
-			return index, err
+		if err == nil {
+			return index, nil
+		}
+		_, isRefusal := errors.AsType[*rpc.Error](err)
+		mayBeHandover := !isRefusal && time.Since(began) < ri.timing.election
+		expectsLeader := errors.Is(err, ErrNoLeader) || mayBeHandover
+		if !expectsLeader || ri.leadership.isLeaderless() || !pause(ctx, readIndexRetry) {
+			return 0, err
 		}
 	}
 }
 
 // CatchUp blocks until the local state includes every write acknowledged before the call.
 func (ri *readIndexer) CatchUp(ctx context.Context) error {
-	index, err := ri.ReadIndex(ctx)
+	index, err := ri.AwaitReadIndex(ctx)
 	if err != nil {
 		return err
 	}
@@ -271,7 +282,7 @@ const maxApplyWait = 5 * time.Second
 func (ri *readIndexer) readIndexBriefly(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, ri.catchUpTimeout())
 	defer cancel()
-	return ri.ReadIndex(ctx)
+	return ri.AwaitReadIndex(ctx)
 }
 
 // catchUpTimeout allows for the distance to the leader: a caller waits for the running round, and for its own.

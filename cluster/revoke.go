@@ -35,9 +35,7 @@ func (rv *revoker) Revoke(ctx context.Context, r raftfsm.Revocation, now int64, 
 	// granted access again after that point. On a lagging node, an older decision could thus cancel this revocation. Wait only briefly,
 	// because reachable nodes must enforce a revocation within a second even without a leader.
 	catching, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	if index, err := rv.readIndexer.ReadIndex(catching); err == nil {
-		_ = rv.state.WaitApplied(catching, index)
-	}
+	_ = rv.readIndexer.CatchUp(catching)
 	cancel()
 	r.Origin, r.OriginIndex = rv.id, rv.state.Applied()
 	e, err := revocation.Sign(r, now, rv.identity.Key, rv.identity.Chain())
