@@ -23,7 +23,7 @@ import (
 
 // agents hold gateway tokens and call tools with them through all nodes, before and after their tokens are revoked.
 type agents struct {
-	lastLoss atomic.Value // describes the latest lost connection
+	lastFailure atomic.Value // describes the latest failed call, of which the tally shows only the kind
 
 	cluster *Cluster
 	oracle  *Oracle
@@ -33,6 +33,8 @@ type agents struct {
 	watchTime time.Duration
 	// usedAfterwards is how long calls continue with a revoked token. It exceeds the longest pause and max_staleness.
 	usedAfterwards time.Duration
+	// programWithHandoverGap is a released program that answers a moments-old token with 503 while the leader hands over.
+	programWithHandoverGap string
 
 	calls       *Tally // by what the caller was told
 	served      *Tally // calls that were done, by node
@@ -228,6 +230,7 @@ func (a *agents) callOnce(node int, t token) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
 	id, body, header := a.begin(Call{Token: t.id, Node: node}, "note")
+	hasHandoverGap := a.cluster.Nodes[node].runs(a.programWithHandoverGap)
 	// A connection that is still being set up when its node closes the listener is reset. No request was sent, as with a refused dial.
 	var sent atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
@@ -236,24 +239,32 @@ func (a *agents) callOnce(node int, t token) string {
 		return "unreachable"
 	}
 	if err != nil {
-		return a.noteFailure(node, err)
+		return a.noteOutcome(node, reason(err), err.Error())
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
-		return a.noteFailure(node, err)
+		return a.noteOutcome(node, reason(err), err.Error())
 	}
 	a.oracle.Answered(id, resp.StatusCode, text)
-	return a.told(resp.StatusCode, text)
+	told := a.told(resp.StatusCode, text)
+	if hasHandoverGap && told == "unavailable" && bytes.Contains(text, []byte("this node does not know the token")) {
+		return handoverGap
+	}
+	return a.noteOutcome(node, told, string(text))
 }
 
-// noteFailure classifies a call that got no response. It keeps the error of a lost connection, which the tally does not show.
-func (a *agents) noteFailure(node int, err error) string {
-	why := reason(err)
-	if why == connectionLost {
-		a.lastLoss.Store(fmt.Sprintf("%.1fs at %s: %v", a.clock.now().Seconds(), a.cluster.Nodes[node].ID, err))
+const handoverGap = "too new for the released program"
+
+// expectedOutcomes are those that a call to a chosen node can have while nodes restart and tokens are revoked.
+var expectedOutcomes = []string{"done", "refused", "unreachable", handoverGap}
+
+// noteOutcome keeps the detail of an unexpected outcome, and returns the outcome.
+func (a *agents) noteOutcome(node int, outcome, detail string) string {
+	if !slices.Contains(expectedOutcomes, outcome) {
+		a.lastFailure.Store(fmt.Sprintf("%.1fs at %s: %.300s", a.clock.now().Seconds(), a.cluster.Nodes[node].ID, detail))
 	}
-	return why
+	return outcome
 }
 
 // told classifies a response in one word, for the tally.

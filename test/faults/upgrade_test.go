@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
 // upgrade is a cluster of the released version whose nodes are replaced by the current version while clients keep working.
@@ -98,6 +100,9 @@ func newUpgrade(t *testing.T) *upgrade {
 		}
 	})
 	r.agents.watchTime, r.agents.usedAfterwards = 3*time.Second, time.Hour // nodes that stop wait for streams
+	if config.PreviousRelease == "0.5.0" {
+		r.agents.programWithHandoverGap = s.Program
+	}
 	t.Cleanup(func() { u.must(r.Close()) })
 	u.hub, err = startHub(r.Network.Host(), upgradeLifetime, r.clock)
 	u.must(err)
@@ -284,8 +289,12 @@ func (u *upgrade) useAllTokens() {
 func (u *upgrade) verify(ctx context.Context) {
 	u.t.Helper()
 	told := u.agents.calls
-	if failed := told.total() - told.Of("done") - told.Of("refused") - told.Of("unreachable"); failed > 0 {
-		u.Findings.Add("call failed", "%d of those to chosen nodes: %s; last lost connection: %v", failed, told, u.agents.lastLoss.Load())
+	failed := told.total()
+	for _, outcome := range expectedOutcomes {
+		failed -= told.Of(outcome)
+	}
+	if failed > 0 {
+		u.Findings.Add("call failed", "%d of those to chosen nodes: %s; the last: %v", failed, told, u.agents.lastFailure.Load())
 	}
 	for _, odd := range append(u.agents.odd.Lines(), u.load.odd.Lines()...) {
 		u.Findings.Add("odd answer", "%s", odd)
