@@ -44,7 +44,7 @@ export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: demo-chat check-format nodejs test-frameworks test-kubernetes build-windows test-windows
+.PHONY: demo-chat check-format nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -121,7 +121,9 @@ test-faults: build ## Run clusters of processes under faults for DURATION (5m) a
 # The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.
 $(SUPERSEDED:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 
-test-upgrade: build $(RELEASED)/sallyport $(RELEASED)/replay $(SUPERSEDED:=/sallyport) ## Test upgrades: a rolling one under load, and others with a stop
+released-programs: $(RELEASED)/sallyport $(RELEASED)/replay $(SUPERSEDED:=/sallyport)
+
+test-upgrade: build released-programs ## Test upgrades: a rolling one under load, and others with a stop
 	RELEASED=$(CURDIR)/$(RELEASED) OLDEST_HELD=$(CURDIR)/$(OLDEST_HELD) EARLIER='$(abspath $(EARLIER))' \
 		$(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
 
@@ -159,7 +161,7 @@ $(RELEASED)/go.mod $(SUPERSEDED:=/go.mod): bin/_%/go.mod:
 	mv $(@D).part $(@D)
 
 $(RELEASED)/sallyport $(SUPERSEDED:=/sallyport): bin/_%/sallyport: bin/_%/go.mod
-	cd $(@D) && go build -ldflags '-X main.version=$*' -o sallyport ./cmd/sallyport
+	cd $(@D) && $(LESS_GC) go build -ldflags '-w -X main.version=$*' -o sallyport ./cmd/sallyport
 
 $(RELEASED)/replay: raftfsm/testdata/replay.go.txt $(RELEASED)/go.mod
 	mkdir -p $(RELEASED)/cmd/replay

@@ -39,12 +39,14 @@ func TestGoInstall(t *testing.T) {
 
 	cache := strings.TrimSpace(run(nil, "go", "env", "GOMODCACHE"))
 	proxy := strings.TrimSpace(run(nil, "go", "env", "GOPROXY"))
+	// The module's own packages miss the build cache, because they have a version here. They compile faster without optimization.
+	const unoptimized = "-gcflags=github.com/sallyport-gateway/...=-N -l -dwarf=false"
 	run([]string{
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository + ".insteadOf",
 		"GIT_CONFIG_VALUE_0=https://github.com/sallyport-gateway/sallyport",
 		"GOPRIVATE=github.com/sallyport-gateway", "GOPROXY=file://" + cache + "/cache/download," + proxy, "GOSUMDB=off",
-		"GOMODCACHE=" + filepath.Join(dir, "cache"), "GOFLAGS=-modcacherw -trimpath", "GOBIN=" + dir, "CGO_ENABLED=0",
-	}, "go", "install", "github.com/sallyport-gateway/sallyport/cmd/sallyport@v0.0.1")
+		"GOMODCACHE=" + filepath.Join(dir, "cache"), "GOFLAGS=-modcacherw -trimpath", "GOBIN=" + dir, "CGO_ENABLED=0", "GOGC=300",
+	}, "go", "install", unoptimized, "-ldflags=-w", "github.com/sallyport-gateway/sallyport/cmd/sallyport@v0.0.1")
 	if got := run(nil, filepath.Join(dir, "sallyport"), "version"); got != "sallyport v0.0.1\n" {
 		t.Errorf("sallyport version printed %q, want \"sallyport v0.0.1\"", got)
 	}
