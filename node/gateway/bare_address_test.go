@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -94,6 +96,20 @@ func TestBareAddressGoesToTheOnlyUpstreamThatListsIt(t *testing.T) {
 			c.resourceUpstream("rival", true, rulesURI)
 			c.readResource(rulesURI).wants(ambiguous...)
 		},
+		"an emergency stop hands nothing over": func(s *server, c caller) {
+			c.ask("resources/list", "").wants(rulesURI)
+			c.revoke(raftfsm.RevokeUpstream, "u")
+			c.readResource(rulesURI).wants(`"error"`, "!read at")
+			c.resourceUpstream("rival", true, rulesURI)
+			c.readResource(rulesURI).wants(ambiguous...)
+			c.resourceUpstream("other", true, "x://y")
+			c.readResource("x://y").wants("read at other")
+			if got := s.count("resources/list") + s.count("resources/read"); got != 1 {
+				c.t.Errorf("the upstream got %d lists and reads, want only the list before the stop", got)
+			}
+			c.policy("no", `forbid (principal, action, resource in Upstream::"u");`)
+			c.readResource(rulesURI).wants("read at rival")
+		},
 		"a mention contests an address only with a template for it": func(_ *server, c caller) {
 			for _, step := range [][2]string{{"other", "read at u"}, {"wiki", "wiki+" + rulesURI}} {
 				name, want := step[0], step[1]
@@ -125,4 +141,21 @@ func TestBareAddressGoesToTheOnlyUpstreamThatListsIt(t *testing.T) {
 			})
 		}
 	}
+}
+
+// toolsScopeOnly makes every token one that has only the scope mcp:tools.
+type toolsScopeOnly struct{ Authenticator }
+
+func (a toolsScopeOnly) Authenticate(ctx context.Context, h http.Header, path string) (identity.Caller, error) {
+	found, err := a.Authenticator.Authenticate(ctx, h, path)
+	found.Scoped, found.Scopes = true, []string{"mcp:tools"}
+	return found, err
+}
+
+func TestBareReadAsksForTheMissingScope(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.gateway.cfg.Authenticator = toolsScopeOnly{r.config.Authenticator}
+		r.resourceUpstream("u", true, rulesURI)
+		r.agent("A", "").readResource(rulesURI).wantsStatus(http.StatusForbidden).wants("insufficient_scope", "mcp:resources")
+	})
 }

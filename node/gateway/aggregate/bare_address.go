@@ -25,6 +25,8 @@ const (
 	addressAdvice = "resources have addresses such as crm+file:///x here, as resources/list shows them"
 )
 
+var errStopped = errors.New("the upstream is under an emergency stop")
+
 // isBareRead reports whether a request reads a resource whose address names no upstream. An upstream that the caller may not use still
 // counts as named, or another one could list addresses with its prefix.
 func (a *Aggregate) isBareRead(req *pipeline.Request) bool {
@@ -48,7 +50,7 @@ func (a *Aggregate) routeBareRead(guard *access.Guard, req *pipeline.Request) (*
 	defer admission.Release()
 	r, uri := a.newReader(req, guard), req.Message.URI
 	r.req.CallerCharged = true // the read counts once, however many upstreams are asked
-	lists, err := r.fanOut(guard.Context(), a.Usable(req), r.recentList(listResources))
+	lists, err := r.loadResourceLists(guard.Context())
 	if err != nil {
 		return req, err
 	}
@@ -61,6 +63,26 @@ func (a *Aggregate) routeBareRead(guard *access.Guard, req *pipeline.Request) (*
 		return req, err
 	}
 	return a.route(guard, prefixed)
+}
+
+// loadResourceLists returns the resources of the caller's upstreams at this endpoint. An upstream under an emergency stop is not asked.
+// It counts as failing, so that the stop does not hand its addresses to another upstream.
+func (r reader) loadResourceLists(ctx context.Context) ([]loaded, error) {
+	var running []*raftfsm.Upstream
+	var stopped []loaded
+	selected := scopeOf(r.view, r.req)
+	for u := range r.view.Upstreams() {
+		if !selected.covers(u) || !r.filters.Policies.MayUseUnlessStopped(r.req, u) {
+			continue
+		}
+		if _, isStopped := r.view.Stopped(u.Name); isStopped {
+			stopped = append(stopped, loaded{target: r.target(u), err: errStopped})
+		} else {
+			running = append(running, u)
+		}
+	}
+	lists, err := r.fanOut(ctx, running, r.recentList(listResources))
+	return append(lists, stopped...), err
 }
 
 // findOwner returns the only upstream that lists an address. The policies play no part in that, because a rule against one upstream's

@@ -45,7 +45,12 @@ type Policies struct {
 
 // MayUse reports whether the caller may use at least one item of an upstream. Only then may the caller learn that the upstream exists.
 func (p *Policies) MayUse(req *pipeline.Request, u *raftfsm.Upstream) bool {
-	return tokenRestriction(req, u) == "" && stopReason(p.State.Read(), u) == "" && p.permitsAnything(req, u)
+	return stopReason(p.State.Read(), u) == "" && p.MayUseUnlessStopped(req, u)
+}
+
+// MayUseUnlessStopped is MayUse without regard to emergency stops.
+func (p *Policies) MayUseUnlessStopped(req *pipeline.Request, u *raftfsm.Upstream) bool {
+	return tokenRestriction(req, u) == "" && p.permitsAnything(req, u)
 }
 
 func (p *Policies) permitsAnything(req *pipeline.Request, u *raftfsm.Upstream) bool {
