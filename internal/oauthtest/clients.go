@@ -40,10 +40,11 @@ func (p *Provider) register(w http.ResponseWriter, r *http.Request) {
 		p.Issued = append(p.Issued, secret)
 	}
 	p.Clients[id] = Client{RedirectURI: in.RedirectURIs[0], Secret: secret, Method: in.Method}
-	WriteJSON(w, http.StatusCreated, map[string]any{
-		"client_id": id, "client_secret": secret, "client_secret_expires_at": 0, "redirect_uris": in.RedirectURIs,
-		"token_endpoint_auth_method": in.Method,
-	})
+	out := map[string]any{"client_id": id, "client_secret": secret, "client_secret_expires_at": 0, "redirect_uris": in.RedirectURIs}
+	if !p.OmitsMethod {
+		out["token_endpoint_auth_method"] = in.Method
+	}
+	WriteJSON(w, http.StatusCreated, out)
 }
 
 func (p *Provider) client(id string) (Client, error) {

@@ -70,6 +70,8 @@ type Config struct {
 	Wants string
 	// Methods are the client authentication methods that the metadata lists. Without any, clients must register with client_secret_basic.
 	Methods []string
+	// OmitsMethod leaves the client's authentication method out of registration responses.
+	OmitsMethod bool
 	// PythonSDK makes the server treat clients as the MCP SDK for Python 1.28 does. It finds them only by the form's client_id, refuses them
 	// with the code unauthorized_client, and demands the parameter client_secret in every revocation.
 	PythonSDK bool

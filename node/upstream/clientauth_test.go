@@ -92,6 +92,37 @@ func TestClientRegistersWithAMethodThatWorks(t *testing.T) {
 	}
 }
 
+func TestUnconfirmedMethodIsTestedBeforeTheCodeIsSent(t *testing.T) {
+	for name, test := range map[string]struct {
+		offered    []string
+		accepted   string
+		wantTrials int
+	}{
+		"the server has registered Basic": {[]string{secretBasic, secretPost}, secretBasic, 2},
+		"the server has done as asked":    {[]string{secretBasic, secretPost}, secretPost, 1},
+		"there is no other method":        {[]string{secretPost}, secretPost, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f, s := newRegisteringFixture(t, test.offered...)
+			s.OmitsMethod = true
+			s.Behave(oauthtest.Behaviour{Method: test.accepted})
+			f.usesAccountAt(s)
+			if got := s.Requests(oauthtest.Token) - 2; got != test.wantTrials {
+				t.Errorf("the server got %d token requests besides the code and the refresh token, want %d", got, test.wantTrials)
+			}
+		})
+	}
+}
+
+func TestWronglyConfirmedMethodCostsOneAttempt(t *testing.T) {
+	f, s := newRegisteringFixture(t, secretBasic, secretPost)
+	s.Behave(oauthtest.Behaviour{Method: secretBasic})
+	if err := f.connectAt(s); err == nil || !strings.Contains(err.Error(), "connect again") {
+		t.Fatalf("the first attempt returned %v, want the advice to connect again", err)
+	}
+	f.usesAccountAt(s)
+}
+
 func TestStoredBasicClientIsReplacedOnlyIfItFails(t *testing.T) {
 	for name, test := range map[string]struct {
 		pythonSDK bool

@@ -53,6 +53,18 @@ func (s *refusedClients) refused(c clientKey, now time.Time) refusals {
 	return r
 }
 
+// hasAnyAt reports whether an issuer has refused a client, and has not accepted that client since.
+func (s *refusedClients) hasAnyAt(issuer string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.refusals {
+		if c.issuer == issuer {
+			return true
+		}
+	}
+	return false
+}
+
 // isForgotten records that a server refused a client, and reports whether the server has forgotten it. If so, it deletes the registration,
 // which ends the connections made with it. This applies only to dynamically registered clients: an operator must fix any other.
 func (m *Manager) isForgotten(ctx context.Context, u *raftfsm.Upstream, issuer, clientID string) bool {

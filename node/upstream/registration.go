@@ -114,7 +114,7 @@ func (r registrar) registeredClient(ctx context.Context) (string, error) {
 	// A server reports an unknown client to the user, not to the gateway. So the gateway probes the authorization endpoint first, and also
 	// asks the token endpoint if there is a reason to doubt the client.
 	result := r.probe(ctx, old.ClientID, old.RedirectURI)
-	forgotten := result == discovery.ClientRejected || r.isDoubtful(view, old) && r.tokenEndpointRejects(ctx, old)
+	forgotten := result == discovery.ClientRejected || r.isDoubtful(view, old) && r.tokenEndpointRejectsStored(ctx, old)
 	// Servers may restrict a client to the scopes that it registered with (RFC 7591 section 2). If it registered without scopes, only the
 	// trial authorization request above shows whether the needed scopes are allowed.
 	tooNarrow := len(missing(old.Scopes, r.target.scopes)) > 0 && (len(old.Scopes) > 0 || result == discovery.ScopeRejected)
@@ -182,17 +182,18 @@ func hasAbandonedFlow(view raftfsm.View, clientID, user string) bool {
 	return false
 }
 
+func (r registrar) tokenEndpointRejectsStored(ctx context.Context, client *raftfsm.Registration) bool {
+	auth, err := r.clientAuth(r.store.Read(), r.target.upstream, r.target.server.Issuer, client.ClientID)
+	return err == nil && r.tokenEndpointRejects(ctx, auth, client.RedirectURI)
+}
+
 // tokenEndpointRejects reports whether the token endpoint fails to authenticate a client. It sends a random code, since servers
 // authenticate the client before they look at the code.
-func (r registrar) tokenEndpointRejects(ctx context.Context, client *raftfsm.Registration) bool {
+func (r registrar) tokenEndpointRejects(ctx context.Context, auth tokenclient.ClientAuth, redirectURI string) bool {
 	t := r.target
-	auth, err := r.clientAuth(r.store.Read(), t.upstream, t.server.Issuer, client.ClientID)
-	if err != nil {
-		return false
-	}
-	_, err = t.ask(ctx, t.server.Issuer, tokenclient.Request{
+	_, err := t.ask(ctx, t.server.Issuer, tokenclient.Request{
 		Endpoint: t.server.TokenEndpoint, Profile: profileOf(t.upstream, t.server.Issuer, t.server.TokenEndpoint), Auth: auth, Form: url.Values{
-			"grant_type": {"authorization_code"}, "code": {rand.Text()}, "redirect_uri": {client.RedirectURI},
+			"grant_type": {"authorization_code"}, "code": {rand.Text()}, "redirect_uri": {redirectURI},
 			"code_verifier": {rand.Text() + rand.Text()},
 		},
 		BeforeFirstByte: func() error {
@@ -223,7 +224,11 @@ func (r registrar) register(ctx context.Context, scopes []string, scopesOptional
 			metadata.Scope, metadata.TokenEndpointAuthMethod = strings.Join(scopes, " "), method
 			got, err := r.target.Register(ctx, r.target.server.RegistrationEndpoint, metadata)
 			if err == nil {
-				return newClient{r.avoidExpiry(ctx, got, metadata), scopes}, nil
+				got = r.avoidExpiry(ctx, got, metadata)
+				if r.worksOnlyWithBasic(ctx, got) {
+					got.AuthMethod = discovery.AuthClientSecretBasic
+				}
+				return newClient{got, scopes}, nil
 			}
 			failures = append(failures, err)
 			var refused *discovery.RegistrationError
@@ -247,6 +252,24 @@ func (r registrar) avoidExpiry(ctx context.Context, got discovery.Registration, 
 		return got
 	}
 	return public
+}
+
+// worksOnlyWithBasic reports whether a server has ignored the request for client_secret_post, and expects HTTP Basic from a new client.
+// A user's code cannot be tried both ways, so the token endpoint is tested beforehand. That takes a reason for doubt: the server has not
+// confirmed the method, or it has refused an earlier client.
+func (r registrar) worksOnlyWithBasic(ctx context.Context, client discovery.Registration) bool {
+	server := r.target.server
+	if client.AuthMethod != discovery.AuthClientSecretPost || !slices.Contains(authMethods(server), discovery.AuthClientSecretBasic) {
+		return false
+	}
+	if !client.IsAuthMethodAssumed && !r.refusedClients.hasAnyAt(server.Issuer) {
+		return false
+	}
+	rejects := func(method raftfsm.ClientAuth) bool {
+		auth := tokenclient.ClientAuth{Method: method, ClientID: client.ClientID, Secret: client.ClientSecret}
+		return r.tokenEndpointRejects(ctx, auth, r.metadata().RedirectURIs[0])
+	}
+	return rejects(raftfsm.ClientSecretPost) && !rejects(raftfsm.ClientSecretBasic)
 }
 
 // authMethods returns the authentication methods to register with, the preferred one first. A public client comes last, because a client

@@ -100,6 +100,8 @@ type Registration struct {
 	SecretExpires time.Time
 	// AuthMethod is one of the Auth constants, and is consistent with ClientSecret. It may differ from the requested method.
 	AuthMethod string
+	// IsAuthMethodAssumed is set if the server has not said which method it registered.
+	IsAuthMethodAssumed bool
 }
 
 // RegistrationError means that the server refused a registration (RFC 7591 section 3.2.2).
@@ -170,7 +172,7 @@ func (r registrationResponse) check(asked ClientMetadata, now time.Time) (Regist
 			return Registration{}, fmt.Errorf("the redirect URI %s was not registered", uri)
 		}
 	}
-	out := Registration{ClientID: r.ClientID, AuthMethod: method}
+	out := Registration{ClientID: r.ClientID, AuthMethod: method, IsAuthMethodAssumed: r.AuthMethod == ""}
 	if r.ClientSecret == "" {
 		return out, nil
 	}
