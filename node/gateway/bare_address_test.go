@@ -79,6 +79,13 @@ func TestBareAddressGoesToTheOnlyUpstreamThatListsIt(t *testing.T) {
 			c.resourceUpstream("rival", true, rulesURI)
 			c.readResource(rulesURI).wants("rival+"+rulesURI, "!u+", "!read at")
 		},
+		"nor does a forbid that another region applies to the list": func(_ *server, c caller) {
+			c.inAnotherRegion()
+			c.readResource(rulesURI).wants("read at u")
+			c.policy("no", forbidRules)
+			c.resourceUpstream("rival", true, rulesURI)
+			c.readResource(rulesURI).wants("rival+"+rulesURI, "!read at")
+		},
 		"a failing upstream keeps its last list": func(s *server, c caller) {
 			c.ask("resources/list", "").wants(rulesURI)
 			s.down.Store(true)
