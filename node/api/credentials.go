@@ -191,6 +191,9 @@ func (a *api) registerCredentials(routes huma.API) {
 				return nil, err
 			}
 			chosen := func(upstream, subject string) bool {
+				if c, ok := v.Credential(raftfsm.CredentialID(upstream, subject)); ok && !caller(ctx).maySeeCredential(c) {
+					return false
+				}
 				return (in.Upstream == "" || in.Upstream == upstream) && (user == "" || raftfsm.UserSubject(user) == subject)
 			}
 			credentials := withWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))

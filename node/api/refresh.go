@@ -142,7 +142,7 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 		if !ok && attempt == 1 && a.Cluster.CatchUp(ctx) == nil {
 			continue // the user may have just connected it through another node
 		}
-		if !ok {
+		if !ok || !caller(ctx).maySeeCredential(c) {
 			return 0, huma.Error404NotFound(fmt.Sprintf("there is no credential %q: list the credentials to find its id", id))
 		}
 		if problem := notRefreshable(v, c); problem != "" {

@@ -43,3 +43,8 @@ func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 func (p principal) maySeeRevocation(kind raftfsm.SubjectKind) bool {
 	return p.role != RoleTeam || kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession
 }
+
+// maySeeCredential keeps sign-ins, and accounts that wait for their user, from teams, because they say whose access has ended.
+func (p principal) maySeeCredential(c *raftfsm.Credential) bool {
+	return p.role != RoleTeam || !c.IsIdentity() && !c.AwaitsUser()
+}

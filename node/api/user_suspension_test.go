@@ -1,10 +1,13 @@
 package api
 
 import (
+	"context"
 	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -42,6 +45,35 @@ func TestTeamsDoNotSeeSuspensions(t *testing.T) {
 	got := b.do("sales", "GET", PathRevocations+"?limit=1", "").body
 	if strings.Contains(got, "corp#ada") || strings.Contains(got, "fraud") || !strings.Contains(got, "sales-a") {
 		t.Errorf("the team reads %s, want only the revocation of its agent", got)
+	}
+}
+
+func TestTeamsFollowNoRevocationOfAPerson(t *testing.T) {
+	const progress = PathRevocations + "/rv-1/progress"
+	b := company(t, "sales")
+	b.cluster.progress.Again = func(context.Context) revocation.Progress {
+		return revocation.Progress{State: revocation.StateCommitted}
+	}
+	b.wants(b.do(RoleOwner, "POST", PathRevocations, `{"kind":"user","id":"corp#ada","suspend":true}`), http.StatusCreated, "")
+	b.wants(b.do(RoleViewer, "GET", progress, ""), http.StatusOK, "corp#ada")
+	b.wants(b.do("sales", "GET", progress, ""), http.StatusNotFound, "not known")
+	b.wants(b.do("sales", "POST", PathRevocations, `{"kind":"agent","id":"sales-a"}`), http.StatusCreated, "")
+	b.wants(b.do("sales", "GET", progress, ""), http.StatusOK, "sales-a")
+}
+
+func TestCredentialsDoNotTellTeamsWhoIsSuspended(t *testing.T) {
+	b := newBench(t)
+	b.connect("rt")
+	b.wants(b.put("/v1/teams/sales", teamSpec("sales", `,"u"`)), http.StatusCreated, "")
+	b.tokens["sales"] = b.issued(RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"sales"}`).Text
+	b.wants(b.do("sales", "GET", "/v1/credentials", ""), http.StatusOK, alices)
+
+	b.wants(b.do(RoleOwner, "POST", PathRevocations, `{"kind":"user","id":"corp#alice","suspend":true}`), http.StatusCreated, "")
+	b.wants(b.do(RoleViewer, "GET", "/v1/credentials", ""), http.StatusOK, "the user's access ended")
+	b.wants(b.do("sales", "GET", "/v1/credentials", ""), http.StatusOK, `"items":[]`)
+	b.wants(b.do("sales", "POST", "/v1/credentials/"+url.PathEscape(alices)+"/refresh", ""), http.StatusNotFound, "no credential")
+	if (principal{role: RoleTeam}).maySeeCredential(&raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp")}) {
+		t.Error("a team sees sign-ins, whose state and problem say whose access has ended")
 	}
 }
 
