@@ -1,8 +1,8 @@
 package server
 
 import (
-	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,15 +43,16 @@ func TestMistakesOfTheDirectoryAreNoticed(t *testing.T) {
 
 	// The token is replaced only at the gateway.
 	c.provider("corp", c.company, `,"provisioning":{"token":"new-`+provisioningToken+`"}`)
-	for _, provider := range []string{"corp", "invented"} {
-		c.send(follower, http.MethodDelete, "/idp/"+provider+"/scim/v2"+path, "", "Authorization", "Bearer "+provisioningToken)
-	}
-	for _, n := range c.nodes {
-		follower.reached("the condition on each node", func() bool { return n.shows("identity_provider/corp/scim", health.Failing) })
-	}
-	want := map[string]float64{"corp 201": 1, "corp 200": 2, "corp 401": 1, " 401": 1}
-	if got := c.scimResponses(); !maps.Equal(got, want) {
-		t.Errorf("the metric counts %v, want %v", got, want)
+	follower.reached("the condition on each node, and the counts", func() bool { // a request can meet a change of leader, so repeat them
+		for _, provider := range []string{"corp", "invented"} {
+			c.send(follower, http.MethodDelete, "/idp/"+provider+"/scim/v2"+path, "", "Authorization", "Bearer "+provisioningToken)
+		}
+		isSilent := func(n *fixture) bool { return !n.shows("identity_provider/corp/scim", health.Failing) }
+		counts := c.scimResponses()
+		return !slices.ContainsFunc(c.nodes, isSilent) && counts["corp 401"] > 0 && counts[" 401"] > 0
+	})
+	if got := c.scimResponses(); got["corp 200"] < 2 || got["invented 401"] > 0 {
+		t.Errorf("the metric counts %v, want both updates, and no series for an invented provider", got)
 	}
 }
 

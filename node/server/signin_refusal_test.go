@@ -62,6 +62,9 @@ func (c *callers) refusedByProvider(l *leaver, wantFinding string) *means {
 	hold(c.t, "the connected account to stay", c.credential(l.user()).State == raftfsm.CredentialActive)
 	c.opens("notes", a.tokens[providersToken])
 	lead.wants(lead.admin(http.MethodGet, "/v1/users/"+url.PathEscape(l.user())+"/problems", ""), http.StatusOK, wantFinding)
-	lead.wants(lead.admin(http.MethodGet, "/v1/audit?kind=user&user="+url.QueryEscape(l.user()), ""), http.StatusOK, "refusal to refresh")
+	lead.reached("the audit record of the refusal", func() bool {
+		found := lead.admin(http.MethodGet, "/v1/audit?kind=user&user="+url.QueryEscape(l.user()), "")
+		return strings.Contains(found.body, "refusal to refresh")
+	})
 	return a
 }
