@@ -93,10 +93,34 @@ func TestReturningPersonsAccountReplacesTheirInactiveOne(t *testing.T) {
 
 	r = annInGroups(t, LeaverLevel)
 	r.refuses(ErrExists, married)
-	r.must(left, married)
+	r.must(left)
+	inactive := *married
+	inactive.Account.Active = false
+	r.refuses(ErrExists, &inactive)
+	r.must(married)
 	r.refuses(ErrNotFound, &DeleteAccount{ID: "ac"})
 	r.wantsAnnsSignIn(false)
 	if members, state := r.Read().Members("hr"), r.Read().state(annLedger); len(members) > 0 || state != CredentialActive {
 		t.Errorf("her old group has %d members and her connected account is %s, want none and active", len(members), state)
+	}
+}
+
+// No command carries these fields, so the leader's check of a command's level does not keep them out of a held cluster's snapshots.
+func TestComputedDirectoryFieldsWaitForTheirLevel(t *testing.T) {
+	for level, want := range map[uint16]bool{RecoveryLevel: false, LeaverLevel: true} {
+		r := annInGroups(t, level)
+		r.must(directoryWrite(ann, "1", false), directoryWrite(ann, "1", true))
+		if a, _ := r.Read().Account("ac"); (a.ReactivateTime != 0) != want {
+			t.Errorf("level %d: ReactivateTime is %d, want it set: %t", level, a.ReactivateTime, want)
+		}
+		for _, hash := range []string{"old", "new"} {
+			stored, _ := r.Read().IdentityProvider("corp")
+			edit := &PutIdentityProvider{Provider: *stored}
+			edit.Provider.ProvisioningHash = []byte(hash)
+			r.must(edit)
+		}
+		if p, _ := r.Read().IdentityProvider("corp"); p.HadProvisioningToken([]byte("old")) != want {
+			t.Errorf("level %d: the former tokens are %q, want the old one among them: %t", level, p.FormerProvisioningHashes, want)
+		}
 	}
 }
