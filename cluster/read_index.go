@@ -231,8 +231,8 @@ func (ri *readIndexer) confirmedIndex(ctx context.Context) (indexResponse, error
 
 // AwaitReadIndex is ReadIndex for a client's request. As a forwarded write does, it waits for an election that can succeed.
 //
-// A leader that stops hands over first, but may close its connections before this node has heard of the successor. So a request that got no
-// response is repeated too, for as long as a handover may take.
+// Before a leader shuts down, it transfers its leadership. It may close its connections before this node has heard of the new leader.
+// So a request that got no response is also repeated, for one election timeout, which is Raft's limit for a transfer.
 func (ri *readIndexer) AwaitReadIndex(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, ForwardTimeout)
 	defer cancel()

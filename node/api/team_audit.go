@@ -44,7 +44,8 @@ func (p principal) maySeeRevocation(kind raftfsm.SubjectKind) bool {
 	return p.role != RoleTeam || kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession
 }
 
-// maySeeCredential keeps sign-ins, and accounts that wait for their user, from teams, because they say whose access has ended.
+// maySeeCredential reports whether the caller may see a credential. Teams see no sign-ins, and no accounts that are set aside until their
+// user returns, because both would reveal whose access has ended.
 func (p principal) maySeeCredential(c *raftfsm.Credential) bool {
 	return p.role != RoleTeam || !c.IsIdentity() && !c.AwaitsUser()
 }

@@ -255,8 +255,8 @@ func (r registrar) avoidExpiry(ctx context.Context, got discovery.Registration, 
 }
 
 // worksOnlyWithBasic reports whether a server has ignored the request for client_secret_post, and expects HTTP Basic from a new client.
-// A user's code cannot be tried both ways, so the token endpoint is tested beforehand. That takes a reason for doubt: the server has not
-// confirmed the method, or it has refused an earlier client.
+// A user's code cannot be tried both ways, so the token endpoint is tested beforehand. The test runs only if the server has not
+// confirmed the method, or has refused an earlier client.
 func (r registrar) worksOnlyWithBasic(ctx context.Context, client discovery.Registration) bool {
 	server := r.target.server
 	if client.AuthMethod != discovery.AuthClientSecretPost || !slices.Contains(authMethods(server), discovery.AuthClientSecretBasic) {

@@ -254,6 +254,7 @@ func (a *agents) callOnce(node int, t token) string {
 	return a.noteOutcome(node, told, string(text))
 }
 
+// handoverGap is the outcome of a call that met the known fault of agents.programWithHandoverGap.
 const handoverGap = "too new for the released program"
 
 // expectedOutcomes are those that a call to a chosen node can have while nodes restart and tokens are revoked.
