@@ -37,7 +37,7 @@ export GOFLAGS     += -trimpath
 LESS_GC := GOGC=300
 
 # GO_TEST is go test with progress reports and a list of the skipped tests. It leaves vet to make check.
-GO_TEST := go run ./internal/testreport
+GO_TEST := go run ./internal/testing/testreport
 
 # Property tests use a fixed seed. Set RAPID_SEED=0 to try new random cases.
 export RAPID_SEED ?= 1
@@ -93,7 +93,7 @@ test: ## Run the tests of PACKAGES (all), with the flags of go test in ARGS
 # Linking dominates test-short, so it skips the packages that are tested mostly with running nodes or outside services.
 # transport and node/upstream start first, because they wait on real timers.
 NOT_SHORT := cmd/sallyport/(cli|demo)|node/(server|acme|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
-NOT_SHORT := $(NOT_SHORT)|internal/(manual|testnode|[a-z]+test)
+NOT_SHORT := $(NOT_SHORT)|internal/testing
 SHORT      = $(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')
 
 test-short: export RAPID_CHECKS ?= 50

@@ -127,19 +127,19 @@ var allowed = map[string][]string{
 		"transport", "crypto", "internal/mcp", "node/server", "node/api", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
 		"internal",
 	},
-	"internal/acmetest":   nil,
-	"internal/manual":     nil,
-	"internal/oauthtest":  nil,
-	"internal/seedtest":   nil,
-	"internal/statetest":  {"internal/oauthtest", "cluster/keyrings", "crypto", "raftfsm"},
-	"internal/testnode":   {"internal/freeport"},
-	"internal/testreport": nil,
-	"internal/vaulttest":  nil,
-	"internal/wiretest":   nil,
-	"test/faults":         nil,
-	"test/interop":        nil,
-	"test/kubernetes":     nil,
-	"test/people":         nil,
+	"internal/testing/acmetest":   nil,
+	"internal/testing/manual":     nil,
+	"internal/testing/oauthtest":  nil,
+	"internal/testing/seedtest":   nil,
+	"internal/testing/statetest":  {"internal/testing/oauthtest", "cluster/keyrings", "crypto", "raftfsm"},
+	"internal/testing/testnode":   {"internal/freeport"},
+	"internal/testing/testreport": nil,
+	"internal/testing/vaulttest":  nil,
+	"internal/testing/wiretest":   nil,
+	"test/faults":                 nil,
+	"test/interop":                nil,
+	"test/kubernetes":             nil,
+	"test/people":                 nil,
 }
 
 // with returns the folders of a group and some more.
@@ -290,7 +290,7 @@ func mayImport(folder, imported string, isTest bool) bool {
 		if !slices.Contains(base, folder) {
 			return true
 		}
-		list = append([]string{"internal/wiretest"}, base...)
+		list = append([]string{"internal/testing/wiretest"}, base...)
 	}
 	return slices.ContainsFunc(slices.Concat([]string{folder}, mechanisms, list), func(f string) bool { return within(imported, f) })
 }

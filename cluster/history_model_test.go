@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/seedtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
-	"github.com/sallyport-gateway/sallyport/internal/seedtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/sallyport-gateway/sallyport/internal/seedtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -3,7 +3,7 @@ package raftfsm
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/wiretest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/wiretest"
 )
 
 // Nodes report these records to the leader as JSON.

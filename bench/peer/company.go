@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/staff"
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
 // The size of a Company. Each rule names two tools and limits an argument.

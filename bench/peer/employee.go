@@ -8,7 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/editor"
 	"github.com/sallyport-gateway/sallyport/bench/staff"
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )

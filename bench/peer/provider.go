@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/staff"
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
 // provider is an authorization server in this process whose tokens have the chosen sizes. It accepts any refresh token once, and so

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // Caddy starts Caddy as a reverse proxy for HTTP/3, HTTP/2 and HTTP/1.1. The binary must be beside this program or in PATH.

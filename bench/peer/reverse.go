@@ -17,7 +17,7 @@ import (
 
 	"github.com/quic-go/quic-go/http3"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // Reverse starts the baseline: httputil.ReverseProxy with pooled buffers and connections, behind the stock servers of net/http and quic-go.

@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 func TestStartTakesOverTheSocketsOfAListener(t *testing.T) {

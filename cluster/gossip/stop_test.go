@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 func TestLeaveMarksTheNodeAsLeftOnAllMembers(t *testing.T) {

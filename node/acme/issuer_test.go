@@ -15,7 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/acmetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/acmetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/acmetest"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/internal/testing/acmetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

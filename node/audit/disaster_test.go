@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/seedtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 )
 
 // machine runs a log through stops and power cuts, and models what the log must then contain.

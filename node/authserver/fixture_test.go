@@ -24,8 +24,8 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
-	"github.com/sallyport-gateway/sallyport/internal/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/acmetest"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/acmetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"

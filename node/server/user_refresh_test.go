@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/upstream/refresh"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )

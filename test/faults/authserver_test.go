@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
 // authServer puts faults in front of an authorization server that rotates refresh tokens strictly.

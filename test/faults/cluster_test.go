@@ -17,7 +17,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // Node is one node of the cluster.

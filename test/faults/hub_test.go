@@ -18,7 +18,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
 // hub serves the gateway's outside world over TLS: an OpenID provider, and an authorization server behind a recorder.

@@ -18,7 +18,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
 // people simulates users with scripted browsers, who connect their accounts and reconnect when a credential is lost.

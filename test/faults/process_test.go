@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // process is a node's process, which is started again and again on the same data.

@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // TestEveryUpstreamCallHasAnAuditRecordDespiteKills kills nodes at random moments, 200 times unless FAULTS_KILLS says otherwise, while

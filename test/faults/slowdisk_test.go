@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // slowSync is how long each sync takes on a slow disk.

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 

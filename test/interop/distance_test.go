@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // edgeRoundTrip is far above what a busy machine adds, so that a duration divided by it counts round trips.

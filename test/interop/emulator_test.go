@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/manual"
+	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 )
 
 // withoutSCIM is the optional last line of a recipe.

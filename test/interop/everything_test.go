@@ -15,7 +15,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // era is one of the two ways to speak MCP, by the revision that stands for it.

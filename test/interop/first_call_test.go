@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // TestNewNodeToFirstCallInBrowser has an administrator set up sign-in with oidc-provider, add a server and give it to a group, all in the

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // framework is an agent framework, with the file in frameworks/ that connects it to the gateway.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // giteaSettings takes whether the tests run as root, as they do in a container, the port, and the lifetime of access tokens.

@@ -17,7 +17,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // sharedHostClientConfig lets the filesystem server serve the root directory too, so that only the host's confinement limits it.

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 func startHost(t *testing.T, n *node, file string, env ...string) *process {

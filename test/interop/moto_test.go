@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // moto is the URL of moto, an emulator of AWS.

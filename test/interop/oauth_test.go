@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // oidc-provider, with refresh tokens that rotate, is the authorization server of

@@ -14,7 +14,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // TestRsyslog runs the manual's configuration. Every line of the audit log must arrive unchanged, although rsyslog first refuses the node

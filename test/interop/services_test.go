@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/internal/manual"
+	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 )
 
 // startService starts a program of the Debian packages in bin/_services, and waits until it accepts connections at address.

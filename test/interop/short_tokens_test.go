@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // shortLifetime is the expires_in that a shortTokens proxy announces, in seconds.

@@ -17,7 +17,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // nginxMutualTLS takes the address, the certificate and key, the clients' CA, and the MCP server, which gets the client's name as its key.

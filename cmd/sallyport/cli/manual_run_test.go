@@ -23,9 +23,9 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/mcpserver"
-	"github.com/sallyport-gateway/sallyport/internal/manual"
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
-	"github.com/sallyport-gateway/sallyport/internal/testnode"
+	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/manual"
+	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/sallyport-gateway/sallyport/internal/vaulttest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
 )
 
 // startVault runs a fake Vault and sets the variables for it. kv/data/echo holds the key that startUpstream wants.

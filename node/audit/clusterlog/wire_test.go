@@ -3,7 +3,7 @@ package clusterlog
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/wiretest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/wiretest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
 func newECKey(t testing.TB, id string, curve elliptic.Curve, alg jose.SignatureAlgorithm) oauthtest.Key {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/oauthtest"
-	"github.com/sallyport-gateway/sallyport/internal/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	known "github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
-	"github.com/sallyport-gateway/sallyport/internal/vaulttest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
 )
 
 const service, other, own = "hashivault://one", "hashivault://two", "data/node.key"

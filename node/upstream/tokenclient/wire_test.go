@@ -3,7 +3,7 @@ package tokenclient
 import (
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/internal/wiretest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/wiretest"
 )
 
 // The leader sends an Error to the node that asked it for a token.

@@ -20,7 +20,7 @@ var (
 )
 
 func TestDocumentationHasNoBrokenLinks(t *testing.T) {
-	for _, problem := range brokenLinks(t, os.DirFS("../..")) {
+	for _, problem := range brokenLinks(t, os.DirFS("../../..")) {
 		t.Error(problem)
 	}
 }
