@@ -23,7 +23,7 @@ func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
 		t.Errorf("two snapshots have the sums %s and %s, want the same", first, second)
 	}
 	view, user := state.Read(), staff.Number(people-1).UserID()
-	account, _ := view.AccountOf(user)
+	account, _ := view.SCIMUserOf(user)
 	credential, _ := view.Credential(raftfsm.CredentialID("u0", raftfsm.UserSubject(user)))
 	for name, count := range map[string]struct{ got, want int }{
 		"groups":                       {len(account.Groups), 51},
@@ -106,7 +106,7 @@ func (s *stateBenchmark) lookUp(b *testing.B) {
 		})
 		b.Run(fmt.Sprint("by-index-of-", among), func(b *testing.B) {
 			reportCPU(b, lookups, func(i int) {
-				if _, ok := view.AccountOf(users[i%among]); !ok {
+				if _, ok := view.SCIMUserOf(users[i%among]); !ok {
 					b.Fatal("an account is missing")
 				}
 			})
@@ -156,11 +156,11 @@ func (s *stateBenchmark) leave(b *testing.B) {
 		if s.leavers == s.people {
 			b.Skip("all people have left: use -benchtime 3x")
 		}
-		account := staff.Number(s.leavers).Account()
+		account := staff.Number(s.leavers).SCIMUser()
 		account.Active = false
 		s.leavers++
 		revocation := raftfsm.Revocation{ID: "rv-" + account.ID, Kind: raftfsm.RevokeUser, Subject: account.User}
-		check(b, staff.Apply(s.state, &raftfsm.PutAccount{Time: user.LoginTime, Account: account, MatchByName: true}))
+		check(b, staff.Apply(s.state, &raftfsm.PutSCIMUser{Time: user.LoginTime, SCIMUser: account, MatchByName: true}))
 		check(b, staff.Apply(s.state, &raftfsm.Revoke{Time: user.LoginTime, Revocation: revocation}))
 	})
 }

@@ -170,7 +170,7 @@ func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
 	n.disk = &storage.Disk{Stat: func(string) (uint64, uint64, error) { return free, 1 << 40, nil }}
 	put := &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}}
 	for _, c := range []raftfsm.Command{
-		put, &raftfsm.PutAccount{Account: raftfsm.Account{ID: "ann", Active: true}}, &raftfsm.PutMembers{Group: "staff", Add: []string{"ann"}},
+		put, &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ann", Active: true}}, &raftfsm.PutMembers{Group: "staff", Add: []string{"ann"}},
 	} {
 		if _, err := n.Apply(ctx, c); !errors.Is(err, ErrDiskFull) {
 			t.Errorf("applying %T on a full disk = %v, want ErrDiskFull", c, err)
@@ -178,7 +178,7 @@ func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
 	}
 	for _, c := range []raftfsm.Command{
 		&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeAgent, Subject: "A"}}, &raftfsm.DeleteAgent{Name: "A"},
-		&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ann"}}, &raftfsm.DeleteAccount{ID: "ann"},
+		&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ann"}}, &raftfsm.DeleteSCIMUser{ID: "ann"},
 		&raftfsm.PutMembers{Group: "staff", Remove: []string{"ann"}},
 		&raftfsm.EndSession{ID: "s"}, &raftfsm.UseOnce{Used: raftfsm.Used{ID: "logout"}}, &raftfsm.DeleteIdentityProvider{Name: "corp"},
 		&raftfsm.DeleteUpstream{Name: "crm"},

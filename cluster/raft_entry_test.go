@@ -44,7 +44,7 @@ func TestEntryThatPanicsIsNamedWithoutItsContent(t *testing.T) {
 func TestLeaderRefusesAnyCommandThatPanicsOnADraft(t *testing.T) {
 	w := &writer{replica: &replica{state: new(raftfsm.State)}}
 	w.transfers.Add(1) // a command that passes the draft gets ErrNotLeader, because this writer has no Raft
-	for _, c := range []raftfsm.Command{&raftfsm.CommitChange{}, &raftfsm.PutAccount{}, &raftfsm.Purge{}, &raftfsm.Revoke{}} {
+	for _, c := range []raftfsm.Command{&raftfsm.CommitChange{}, &raftfsm.PutSCIMUser{}, &raftfsm.Purge{}, &raftfsm.Revoke{}} {
 		if _, err := w.commit(t.Context(), c, raftfsm.RequestID{}, ""); !errors.Is(err, raftfsm.ErrPanicked) {
 			t.Errorf("commit(%T) = %v, want ErrPanicked", c, err)
 		}

@@ -125,7 +125,7 @@ func (w *writer) announce(ctx context.Context, commit Commit, author string, res
 func isAllowedOnFullDisk(c raftfsm.Command) bool {
 	switch c := c.(type) {
 	case *raftfsm.Revoke, *raftfsm.Purge, *raftfsm.DeleteAgent, *raftfsm.DeleteUpstream, *raftfsm.DeleteIdentityProvider,
-		*raftfsm.DeleteAccount, *raftfsm.EndSession,
+		*raftfsm.DeleteSCIMUser, *raftfsm.EndSession,
 		*raftfsm.RemoveNode, *raftfsm.DeleteJoinToken, *raftfsm.BarPod, *raftfsm.Barrier,
 		*raftfsm.PutNode,                                     // needed to renew certificates
 		*raftfsm.UseOnce,                                     // records a logout by the identity provider
@@ -134,8 +134,8 @@ func isAllowedOnFullDisk(c raftfsm.Command) bool {
 	case *raftfsm.CommitChange:
 		steps, err := c.Part.Commands()
 		return err == nil && c.StagedParts == 0 && !slices.ContainsFunc(steps, func(s raftfsm.Command) bool { return !isAllowedOnFullDisk(s) })
-	case *raftfsm.PutAccount:
-		return !c.Account.Active
+	case *raftfsm.PutSCIMUser:
+		return !c.SCIMUser.Active
 	case *raftfsm.PutMembers:
 		return len(c.Add) == 0
 	default:

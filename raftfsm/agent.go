@@ -136,7 +136,7 @@ func (v View) WatchAgents() Watch { return watchTable(v, tableAgents) }
 
 // OwnerLeft returns when the agent's owner lost access, in Unix milliseconds. It returns 0 if there is no owner or the owner has access.
 func (v View) OwnerLeft(a *Agent) int64 {
-	if u, ok := v.User(a.Owner); ok && (u.IsBlocked() || u.RevokedIndex > u.GrantIndex) {
+	if u, ok := v.User(a.Owner); ok && (u.HasOwnBlock() || u.RevokedIndex > u.GrantIndex) {
 		return u.RevokedTime
 	}
 	return 0

@@ -10,7 +10,7 @@ import (
 )
 
 // BlockAside keeps a person out after an edit or prune of their identity provider has been undone. It has no effect meanwhile, because the
-// same subject at another issuer is another person. Exactly one of User and Account is set.
+// same subject at another issuer is another person. Exactly one of User and SCIMUser is set.
 //
 // From level 12 on, edits write a DormantDirectory instead, but existing records still return.
 type BlockAside struct {
@@ -22,14 +22,14 @@ type BlockAside struct {
 	Until int64 `cbor:"4,keyasint,omitempty"`
 	// User is a user who was disabled, revoked or admitted, without personal data. Its log indexes are only compared with each other.
 	User *User `cbor:"5,keyasint,omitempty"`
-	// Account is an inactive account, which also blocks users by their email address or login.
-	Account *Account `cbor:"6,keyasint,omitempty"`
+	// SCIMUser is an inactive SCIM user, which also blocks users by their email address or login.
+	SCIMUser *SCIMUser `cbor:"6,keyasint,omitempty"`
 }
 
 // IsOfDisabledUser reports whether the record will disable a user.
 func (b *BlockAside) IsOfDisabledUser() bool { return b.User != nil && b.User.Disabled }
 
-// setBlocksAside records the blocks among a provider's users and accounts, unless until is 0. before must still have those records.
+// setBlocksAside records the blocks among a provider's users and SCIM users, unless until is 0. before must still have those records.
 func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) error {
 	if until == 0 {
 		return nil
@@ -47,21 +47,21 @@ func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) erro
 		b := newBlock("user", u.Subject)
 		b.User = u.withoutPersonalData()
 		b.User.BarredBy = u.BarredBy
-		if _, isMatched := before.BlockingAccount(u); isMatched || u.Disabled {
-			b.User.AdmitIndex = 0 // an account was deactivated after the admission
+		if _, isMatched := before.BlockingSCIMUser(u); isMatched || u.Disabled {
+			b.User.AdmitIndex = 0 // a SCIM user was deactivated after the admission
 		}
 		if u.Disabled {
 			b.Until = 0
 		}
 		blocks = append(blocks, b)
 	}
-	for a := range before.Accounts() {
+	for a := range before.SCIMUsers() {
 		if a.IdP != p.Name || a.Active {
 			continue
 		}
-		b, account := newBlock("account", a.ID), *a
-		account.Groups = nil // the groups are deleted
-		b.Account = &account
+		b, scimUser := newBlock("account", a.ID), *a
+		scimUser.Groups = nil // the groups are deleted
+		b.SCIMUser = &scimUser
 		blocks = append(blocks, b)
 	}
 	putAll(tx, tableBlocksAside, slices.Values(blocks))
@@ -76,8 +76,8 @@ func returnBlocks(tx *txn, p *IdentityProvider, now int64) error {
 		}
 		var err error
 		switch {
-		case b.Account != nil:
-			returnAccount(tx, *b.Account, now)
+		case b.SCIMUser != nil:
+			returnSCIMUser(tx, *b.SCIMUser, now)
 		case b.IsOfDisabledUser():
 			err = returnDisabledUser(tx, *b.User, now)
 		case b.User != nil:
@@ -91,18 +91,19 @@ func returnBlocks(tx *txn, p *IdentityProvider, now int64) error {
 	return nil
 }
 
-// returnAccount stores an inactive account. It replaces the accounts that conflict with it, which a restore or KeepAccounts can have left.
-func returnAccount(tx *txn, a Account, now int64) {
-	remove(tx, tableAccounts, &a)
-	if other, ok := tx.view().AccountNamed(a.IdP, a.UserName); ok {
-		remove(tx, tableAccounts, other)
+// returnSCIMUser stores an inactive SCIM user. It replaces the SCIM users that conflict with it, which a restore or KeepAccounts can have
+// left.
+func returnSCIMUser(tx *txn, a SCIMUser, now int64) {
+	remove(tx, tableSCIMUsers, &a)
+	if other, ok := tx.view().SCIMUserNamed(a.IdP, a.UserName); ok {
+		remove(tx, tableSCIMUsers, other)
 	}
-	if other, ok := tx.view().AccountOf(a.User); ok {
-		remove(tx, tableAccounts, other)
+	if other, ok := tx.view().SCIMUserOf(a.User); ok {
+		remove(tx, tableSCIMUsers, other)
 	}
 	a.EndIndex = returnedIndex(tx, cmp.Or(a.EndIndex, a.ModifyIndex))
 	a.Meta = Meta{CreateIndex: tx.index, CreateTime: a.CreateTime, ModifyIndex: tx.index, ModifyTime: now}
-	put(tx, tableAccounts, &a)
+	put(tx, tableSCIMUsers, &a)
 }
 
 // returnedIndex returns the log index that an admission or a deactivation has once it is in force again. The previous release forgets
@@ -126,8 +127,8 @@ func returnDisabledUser(tx *txn, u User, now int64) error {
 	} else if ok && tx.view().UsesLevel(RecoveryLevel) {
 		u.RevokedTime = max(u.RevokedTime, current.RevokedTime)
 	}
-	if own, ok := store.First(tx.db, accountsByUser, u.ID); ok && own.Active {
-		remove(tx, tableAccounts, own)
+	if own, ok := store.First(tx.db, scimUsersByUser, u.ID); ok && own.Active {
+		remove(tx, tableSCIMUsers, own)
 	}
 	u.Meta = Meta{}
 	u.RevokedIndex, u.GrantIndex = tx.index, 0
@@ -136,7 +137,7 @@ func returnDisabledUser(tx *txn, u User, now int64) error {
 }
 
 // returnEnabledUser restores the time before which the provider's tokens for a user are revoked, and the user's exemption from the
-// accounts that return.
+// SCIM users that return.
 func returnEnabledUser(tx *txn, old User, now int64) {
 	// Without a record, the gateway's earlier tokens for the user are refused. RevokedIndex keeps it that way.
 	next := User{ID: old.ID, IdP: old.IdP, Subject: old.Subject, Sub: old.Sub, RevokedIndex: tx.index}
@@ -153,7 +154,7 @@ func returnEnabledUser(tx *txn, old User, now int64) {
 	next.save(tx, now)
 }
 
-// purgeBlocksAside deletes the records whose deadline has passed, because accounts hold personal data that EraseUser cannot reach.
+// purgeBlocksAside deletes the records whose deadline has passed, because SCIM users hold personal data that EraseUser cannot reach.
 func purgeBlocksAside(tx *txn, now int64) int {
 	return removeAll(tx, tableBlocksAside, func(b *BlockAside) bool { return b.Until != 0 && b.Until <= now })
 }

@@ -14,9 +14,10 @@ func annWithEmail() User {
 	return u
 }
 
-// annsAccount returns the put of a provisioned account that matches ann by her email address, and is linked to user.
-func annsAccount(user string, active bool) *PutAccount {
-	return &PutAccount{Time: 25, Account: Account{ID: "ac", IdP: "corp", UserName: annsEmail, User: user, Active: active}, MatchByName: true}
+// annsSCIMUser returns the put of a provisioned account that matches ann by her email address, and is linked to user.
+func annsSCIMUser(user string, active bool) *PutSCIMUser {
+	record := SCIMUser{ID: "ac", IdP: "corp", UserName: annsEmail, User: user, Active: active}
+	return &PutSCIMUser{Time: 25, SCIMUser: record, MatchByName: true}
 }
 
 // wantsAnnsSignIn signs ann in at the current issuer, and checks whether she is refused.
@@ -48,9 +49,9 @@ func TestBlocksReturnWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 	for cause, blocking := range map[string]steps{
 		"an operator":            {block},
 		"erasure":                {block, &EraseUser{User: ann}},
-		"her account":            {annsAccount(ann, false)},
-		"her deleted account":    {annsAccount(ann, true), &DeleteAccount{Time: 25, ID: "ac"}},
-		"an account of her name": {named, annsAccount("", false)},
+		"her account":            {annsSCIMUser(ann, false)},
+		"her deleted account":    {annsSCIMUser(ann, true), &DeleteSCIMUser{Time: 25, ID: "ac"}},
+		"an account of her name": {named, annsSCIMUser("", false)},
 	} {
 		for name, c := range map[string]struct {
 			do        steps
@@ -60,11 +61,11 @@ func TestBlocksReturnWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 			"two edits, undone":           {steps{typo, corpAt("https://third.example"), undo}, true},
 			"undone twice":                {steps{typo, undo, typo, undo}, true},
 			"undone after the deadline":   {steps{typo, &Purge{Time: asideUntil}, undo}, true},
-			"undone with kept accounts":   {steps{typo, named, annsAccount(ann, true), keptAt("https://corp.example")}, true},
+			"undone with kept accounts":   {steps{typo, named, annsSCIMUser(ann, true), keptAt("https://corp.example")}, true},
 			"back to a former issuer":     {steps{keptAt("https://new.example"), typo, undo}, true},
 			"a namesake is admitted":      {steps{typo, &PutAccess{User: ann}, undo}, true},
 			"a prune, undone":             {steps{prune, undo}, true},
-			"admitted after the undo":     {steps{typo, undo, annsAccount(ann, true), typo, undo}, false},
+			"admitted after the undo":     {steps{typo, undo, annsSCIMUser(ann, true), typo, undo}, false},
 			"a namesake":                  {steps{typo}, false},
 			"a namesake after a prune":    {steps{prune, typo}, false},
 			"delete of a pruned provider": {steps{prune, &DeleteIdentityProvider{Name: "corp"}, undo}, false},
@@ -86,7 +87,7 @@ func TestBlocksReturnWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 func TestInactiveAccountBlocksByNameAgainAfterAnUndo(t *testing.T) {
 	for _, isAdmitted := range []bool{false, true} {
 		r := connected(t)
-		r.must(annsAccount("", false)) // the gateway does not know ann's address yet, so she is not disabled
+		r.must(annsSCIMUser("", false)) // the gateway does not know ann's address yet, so she is not disabled
 		if isAdmitted {
 			r.must(&PutAccess{User: ann})
 		}
@@ -97,8 +98,8 @@ func TestInactiveAccountBlocksByNameAgainAfterAnUndo(t *testing.T) {
 
 func TestReactivationLiftsABlockThatHasReturned(t *testing.T) {
 	r := connected(t)
-	r.must(&PutUser{User: annWithEmail()}, annsAccount("", false), corpAt("https://corp.example/"), corpAt("https://corp.example"))
-	r.must(annsAccount("", true))
+	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser("", false), corpAt("https://corp.example/"), corpAt("https://corp.example"))
+	r.must(annsSCIMUser("", true))
 	r.wantsAnnsSignIn(false)
 }
 
@@ -115,7 +116,7 @@ func TestRevocationOfAUserOutlastsAnUndoneEdit(t *testing.T) {
 
 func TestBlocksThatAreSetAsideHoldNoNamesAfterTheDeadline(t *testing.T) {
 	r := connected(t)
-	r.must(&PutUser{User: annWithEmail()}, annsAccount(ann, false), corpAt("https://new.example"), &Purge{Time: asideUntil})
+	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(ann, false), corpAt("https://new.example"), &Purge{Time: asideUntil})
 	if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) {
 		t.Error("the state holds the leaver's address after the deadline, want only her id")
 	}
@@ -123,12 +124,12 @@ func TestBlocksThatAreSetAsideHoldNoNamesAfterTheDeadline(t *testing.T) {
 
 func TestRestoreKeepsTheBlocksThatAreSetAside(t *testing.T) {
 	r := connected(t)
-	r.must(annsAccount(ann, true))
+	r.must(annsSCIMUser(ann, true))
 	before := restored(t, snapshotOf(t, r.State))
-	r.must(annsAccount(ann, false), corpAt("https://corp.example/"))
+	r.must(annsSCIMUser(ann, false), corpAt("https://corp.example/"))
 
 	undone := restoredOver(r, before)
-	if a, ok := undone.Read().AccountOf(ann); !ok || a.Active {
+	if a, ok := undone.Read().SCIMUserOf(ann); !ok || a.Active {
 		t.Errorf("after the restore of an earlier backup, the leaver's account is %+v, want it inactive", a)
 	}
 	undone.wantsAnnsSignIn(true)

@@ -56,8 +56,8 @@ var commands = []struct {
 	39: {"EndPendingTokenRevocation", empty[EndPendingTokenRevocation], 11},
 	40: {"PutRole", empty[PutRole], 11},
 	41: {"DeleteRole", empty[DeleteRole], 11},
-	42: {"PutAccount", empty[PutAccount], 11},
-	43: {"DeleteAccount", empty[DeleteAccount], 11},
+	42: {"PutAccount", empty[PutSCIMUser], 11},
+	43: {"DeleteAccount", empty[DeleteSCIMUser], 11},
 	44: {"PutGroup", empty[PutGroup], 11},
 	45: {"DeleteGroup", empty[DeleteGroup], 11},
 	46: {"PutMembers", empty[PutMembers], 11},
@@ -105,7 +105,7 @@ var commands = []struct {
 	88: {"TryRefreshTokens", empty[TryRefreshTokens], 12},
 	89: {"PutBackupKey", empty[PutBackupKey], 12},
 	90: {"RecordBackup", empty[RecordBackup], 12},
-	91: {"DeactivateDormantAccount", empty[DeactivateDormantAccount], 12},
+	91: {"DeactivateDormantAccount", empty[DeactivateDormantSCIMUser], 12},
 	92: {"NoteProvisioningRefusal", empty[NoteProvisioningRefusal], 13},
 }
 

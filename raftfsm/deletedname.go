@@ -9,12 +9,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// DeletedName is the digest of one match key of a deleted account. It blocks users as the inactive account did. Without it, a deletion
-// would let a leaver back in whose tokens match the account only by name.
+// DeletedName is the digest of one match key of a deleted SCIM user. It blocks users as the inactive SCIM user did. Without it, a deletion
+// would let a leaver back in whose tokens match the SCIM user only by name.
 type DeletedName struct {
 	ID  string `cbor:"1,keyasint"` // digestMatchKey, which covers IdP
 	IdP string `cbor:"2,keyasint"`
-	// EndIndex is the log index of the account's deactivation. Users with a later AdmitIndex are exempt.
+	// EndIndex is the log index of the SCIM user's deactivation. Users with a later AdmitIndex are exempt.
 	EndIndex uint64 `cbor:"3,keyasint"`
 	// DeleteTime, in Unix milliseconds, identifies the deletion across restores.
 	DeleteTime int64 `cbor:"4,keyasint,omitempty"`
@@ -26,8 +26,8 @@ func digestMatchKey(key string) string {
 	return base64.RawURLEncoding.EncodeToString(digest[:])
 }
 
-// deletedNames returns the records that the deletion of an account leaves.
-func (a *Account) deletedNames(tx *txn, now int64) (names []*DeletedName) {
+// deletedNames returns the records that the deletion of a SCIM user leaves.
+func (a *SCIMUser) deletedNames(tx *txn, now int64) (names []*DeletedName) {
 	ended := cmp.Or(a.EndIndex, a.ModifyIndex)
 	if a.Active {
 		ended = tx.index
@@ -38,9 +38,9 @@ func (a *Account) deletedNames(tx *txn, now int64) (names []*DeletedName) {
 	return names
 }
 
-// replaceWithDigests deletes an account, and keeps blocking its names.
-func (a *Account) replaceWithDigests(tx *txn, now int64) {
-	remove(tx, tableAccounts, a)
+// replaceWithDigests deletes a SCIM user, and keeps blocking its names.
+func (a *SCIMUser) replaceWithDigests(tx *txn, now int64) {
+	remove(tx, tableSCIMUsers, a)
 	if !tx.view().UsesLevel(RecoveryLevel) {
 		return
 	}
@@ -57,7 +57,7 @@ func putDeletedName(tx *txn, name DeletedName) {
 	put(tx, tableDeletedNames, &name)
 }
 
-// hasDeletedName reports whether one of the match keys was that of a deleted account whose deactivation followed a log index.
+// hasDeletedName reports whether one of the match keys was that of a deleted SCIM user whose deactivation followed a log index.
 func (v View) hasDeletedName(keys []string, after uint64) bool {
 	return store.Len(v.db, tableDeletedNames) > 0 && slices.ContainsFunc(keys, func(key string) bool {
 		name, ok := store.Get(v.db, tableDeletedNames, digestMatchKey(key))
@@ -70,8 +70,8 @@ func (v View) knowsDeletion(name *DeletedName) bool {
 	return ok && known.DeleteTime == name.DeleteTime
 }
 
-// deletedNames keeps the digests of both states, and applies each state's deletions to the other's accounts. It must follow
-// merge.accounts.
+// deletedNames keeps the digests of both states, and applies each state's deletions to the other's SCIM users. It must follow
+// merge.scimUsers.
 func (m *merge) deletedNames() error {
 	for name := range store.All(m.current.db, tableDeletedNames) {
 		if m.samePeople(name.IdP) {
@@ -85,22 +85,22 @@ func (m *merge) deletedNames() error {
 			putDeletedName(m.tx, next)
 		}
 	}
-	for _, a := range matching(m.tx, tableAccounts, m.missedDeletion) {
+	for _, a := range matching(m.tx, tableSCIMUsers, m.missedDeletion) {
 		next := *a
 		next.Active, next.EndIndex, next.ModifyIndex = false, m.tx.index, m.tx.index
-		put(m.tx, tableAccounts, &next)
+		put(m.tx, tableSCIMUsers, &next)
 	}
 	return nil
 }
 
-// missedDeletion reports whether one state has deleted an account that is active in the other. merge.leavers handles linked accounts.
-func (m *merge) missedDeletion(a *Account) bool {
+// missedDeletion reports whether one state has deleted a SCIM user that is active in the other. merge.leavers handles linked SCIM users.
+func (m *merge) missedDeletion(a *SCIMUser) bool {
 	if !a.Active || a.User != "" || !m.samePeople(a.IdP) || m.hasCurrentDirectory(a.IdP) {
 		return false
 	}
 	isOnlyDeletedIn := func(v, other View) bool {
-		name, wasDeleted := store.Get(v.db, tableDeletedNames, digestMatchKey(accountName(a.IdP, a.UserName)))
-		_, wasCreatedAgain := v.AccountNamed(a.IdP, a.UserName)
+		name, wasDeleted := store.Get(v.db, tableDeletedNames, digestMatchKey(scimUserName(a.IdP, a.UserName)))
+		_, wasCreatedAgain := v.SCIMUserNamed(a.IdP, a.UserName)
 		return wasDeleted && !wasCreatedAgain && !other.knowsDeletion(name)
 	}
 	return isOnlyDeletedIn(m.current, m.archive) || isOnlyDeletedIn(m.archive, m.current)

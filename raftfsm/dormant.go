@@ -9,8 +9,8 @@ import (
 )
 
 // A user id does not include the issuer, so the same id at another issuer is another person. When an identity provider gets a new issuer or
-// is pruned, its directory therefore goes dormant: its users, accounts, deleted names and groups move unchanged into one table, where they
-// neither give nor deny access. They wake when the provider has that issuer again.
+// is pruned, its directory therefore goes dormant: its users, SCIM users, deleted names and groups move unchanged into one table, where
+// they neither give nor deny access. They wake when the provider has that issuer again.
 
 // DormantDirectory describes the dormant people of one identity provider at one issuer.
 type DormantDirectory struct {
@@ -25,7 +25,7 @@ type dormantRecord struct {
 	DirectoryKey string            `cbor:"1,keyasint"`
 	Directory    *DormantDirectory `cbor:"2,keyasint,omitempty"`
 	User         *User             `cbor:"3,keyasint,omitempty"`
-	Account      *Account          `cbor:"4,keyasint,omitempty"`
+	SCIMUser     *SCIMUser         `cbor:"4,keyasint,omitempty"`
 	DeletedName  *DeletedName      `cbor:"5,keyasint,omitempty"`
 	Group        *Group            `cbor:"6,keyasint,omitempty"`
 }
@@ -39,8 +39,8 @@ func (r *dormantRecord) id() string {
 	switch {
 	case r.User != nil:
 		return r.DirectoryKey + "user " + r.User.ID
-	case r.Account != nil:
-		return r.DirectoryKey + "account " + r.Account.ID
+	case r.SCIMUser != nil:
+		return r.DirectoryKey + "account " + r.SCIMUser.ID
 	case r.DeletedName != nil:
 		return r.DirectoryKey + "name " + r.DeletedName.ID
 	case r.Group != nil:
@@ -54,8 +54,8 @@ func (r *dormantRecord) shareStrings(p *stringPool) {
 	switch {
 	case r.User != nil:
 		r.User.shareStrings(p)
-	case r.Account != nil:
-		r.Account.shareStrings(p)
+	case r.SCIMUser != nil:
+		r.SCIMUser.shareStrings(p)
 	}
 }
 
@@ -64,8 +64,8 @@ func (r *dormantRecord) putLive(tx *txn) {
 	switch {
 	case r.User != nil:
 		put(tx, tableUsers, r.User)
-	case r.Account != nil:
-		put(tx, tableAccounts, r.Account)
+	case r.SCIMUser != nil:
+		put(tx, tableSCIMUsers, r.SCIMUser)
 	case r.DeletedName != nil:
 		put(tx, tableDeletedNames, r.DeletedName)
 	case r.Group != nil:
@@ -80,8 +80,8 @@ func (d *DormantDirectory) save(tx *txn, from View) {
 	for u := range store.WithPrefix(from.db, tableUsers, UserID(idp, "")) {
 		put(tx, tableDormant, &dormantRecord{DirectoryKey: key, User: u})
 	}
-	for a := range store.Lookup(from.db, accountsByProvider, idp) {
-		put(tx, tableDormant, &dormantRecord{DirectoryKey: key, Account: a})
+	for a := range store.Lookup(from.db, scimUsersByProvider, idp) {
+		put(tx, tableDormant, &dormantRecord{DirectoryKey: key, SCIMUser: a})
 	}
 	for name := range store.All(from.db, tableDeletedNames) {
 		if name.IdP == idp {
@@ -178,7 +178,7 @@ func purgeDormant(tx *txn, now int64) int {
 				continue
 			}
 			kept := u.withoutPersonalData() // a block by name becomes the user's own, because the names go away
-			kept.Disabled = u.Disabled || block.Account != "" || block.HasDeletedName
+			kept.Disabled = u.Disabled || block.SCIMUser != "" || block.HasDeletedName
 			kept.Suspended = u.Suspended || block.Suspended != ""
 			put(blocked, tableUsers, kept)
 		}
@@ -212,7 +212,7 @@ func (v View) DirectoriesWokenBy(p *IdentityProvider) []*DormantDirectory {
 func (v View) DormantPeople(d *DormantDirectory) View { return d.open(v.index, d.records(v)).view() }
 
 // PeopleCount is the size of a directory.
-type PeopleCount struct{ Users, BlockedUsers, Accounts, Groups int }
+type PeopleCount struct{ Users, BlockedUsers, SCIMUsers, Groups int }
 
 // CountDormant adds up the sizes of directories.
 func (v View) CountDormant(directories []*DormantDirectory) (n PeopleCount) {
@@ -221,11 +221,11 @@ func (v View) CountDormant(directories []*DormantDirectory) (n PeopleCount) {
 			switch {
 			case r.User != nil:
 				n.Users++
-				if r.User.IsBlocked() {
+				if r.User.HasOwnBlock() {
 					n.BlockedUsers++
 				}
-			case r.Account != nil:
-				n.Accounts++
+			case r.SCIMUser != nil:
+				n.SCIMUsers++
 			case r.Group != nil:
 				n.Groups++
 			}
@@ -245,10 +245,10 @@ func (v View) findDormant(idp string, wanted dormantRecord) (*dormantRecord, boo
 	return nil, false
 }
 
-// DormantAccount finds a dormant account of an identity provider by id.
-func (v View) DormantAccount(idp, id string) (*Account, bool) {
-	if r, ok := v.findDormant(idp, dormantRecord{Account: &Account{ID: id}}); ok {
-		return r.Account, true
+// DormantSCIMUser finds a dormant SCIM user of an identity provider by id.
+func (v View) DormantSCIMUser(idp, id string) (*SCIMUser, bool) {
+	if r, ok := v.findDormant(idp, dormantRecord{SCIMUser: &SCIMUser{ID: id}}); ok {
+		return r.SCIMUser, true
 	}
 	return nil, false
 }

@@ -22,21 +22,22 @@ func mistakes() map[string]Command {
 }
 
 func peopleIn(v View) []any {
-	return []any{slices.Collect(v.Users()), slices.Collect(v.Accounts()), slices.Collect(v.Groups()), slices.Collect(All[DeletedName](v))}
+	return []any{slices.Collect(v.Users()), slices.Collect(v.SCIMUsers()), slices.Collect(v.Groups()), slices.Collect(All[DeletedName](v))}
 }
 
 func TestUndoingAnEditBringsPeopleBackUnchanged(t *testing.T) {
 	for name, mistake := range mistakes() {
 		r := upgraded(connected(t))
 		archive := restored(t, snapshotOf(t, r.State))
-		r.must(annsAccount(ann, true), &PutGroup{Group: Group{ID: "g", IdP: "corp", Name: "staff"}}, &PutMembers{Group: "g", Add: []string{"ac"}},
-			&PutAccount{Account: Account{ID: "gone", IdP: "corp", UserName: "bob", User: bob}}, &DeleteAccount{ID: "gone"})
+		r.must(annsSCIMUser(ann, true), &PutGroup{Group: Group{ID: "g", IdP: "corp", Name: "staff"}},
+			&PutMembers{Group: "g", Add: []string{"ac"}},
+			&PutSCIMUser{SCIMUser: SCIMUser{ID: "gone", IdP: "corp", UserName: "bob", User: bob}}, &DeleteSCIMUser{ID: "gone"})
 		want := peopleIn(r.Read())
 		r.must(mistake)
 		if got := peopleIn(r.Read()); !reflect.DeepEqual(got, peopleIn(newReplica(t).Read())) {
 			t.Errorf("after %s the live people are %v, want none", name, got)
 		}
-		_ = r.do(&PutAccount{Account: Account{ID: "namesake", IdP: "corp", UserName: "bob", User: bob, Active: true}})
+		_ = r.do(&PutSCIMUser{SCIMUser: SCIMUser{ID: "namesake", IdP: "corp", UserName: "bob", User: bob, Active: true}})
 		for how, r := range map[string]*replica{
 			"a restart": restored(t, snapshotOf(t, r.State)), "an earlier backup": restoredOver(r, archive), "a later one": restoredOver(r, r),
 		} {
@@ -65,37 +66,37 @@ func TestDeparturesReachLiveAndDormantHolders(t *testing.T) {
 	typo, prune, undo := mistakes()["a typo"], mistakes()["a prune"], corpAt(modelIssuers[0])
 	revoke := &Revoke{Time: 40, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann}}
 	suspend := &Revoke{Time: 40, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann, Suspends: true, AsideUntil: asideUntil}}
-	grace := &DeactivateDormantAccount{IdP: "corp", ID: "ac", AsideUntil: asideUntil}
+	grace := &DeactivateDormantSCIMUser{IdP: "corp", ID: "ac", AsideUntil: asideUntil}
 	for _, link := range []string{ann, ""} {
-		anew, leaves := annsAccount(link, true), annsAccount(link, false)
-		anew.Account.ID, leaves.Account.ID = "new", "new"
+		anew, leaves := annsSCIMUser(link, true), annsSCIMUser(link, false)
+		anew.SCIMUser.ID, leaves.SCIMUser.ID = "new", "new"
 		for name, c := range map[string]struct {
 			do        steps
 			isBlocked bool
-			account   CredentialState
+			scimUser  CredentialState
 		}{
 			"nothing":                   {steps{typo, anew}, false, CredentialActive},
-			"the dormant id":            {steps{typo, &DeactivateDormantAccount{IdP: "corp", ID: "ac"}}, true, CredentialRevoked},
+			"the dormant id":            {steps{typo, &DeactivateDormantSCIMUser{IdP: "corp", ID: "ac"}}, true, CredentialRevoked},
 			"the dormant id with grace": {steps{typo, grace}, true, CredentialAside},
 			"a deletion during grace": {
-				steps{typo, grace, &DeactivateDormantAccount{IdP: "corp", ID: "ac", Deletes: true}}, true, CredentialRevoked,
+				steps{typo, grace, &DeactivateDormantSCIMUser{IdP: "corp", ID: "ac", Deletes: true}}, true, CredentialRevoked,
 			},
 			"the new id":                {steps{typo, anew, leaves}, true, CredentialRevoked},
 			"the new id, reactivated":   {steps{typo, anew, leaves, anew}, true, CredentialRevoked},
-			"the new id, deleted":       {steps{typo, anew, &DeleteAccount{ID: "new"}}, true, CredentialRevoked},
-			"the new id after the undo": {steps{typo, anew, undo, &DeactivateDormantAccount{IdP: "corp", ID: "new"}}, true, CredentialRevoked},
+			"the new id, deleted":       {steps{typo, anew, &DeleteSCIMUser{ID: "new"}}, true, CredentialRevoked},
+			"the new id after the undo": {steps{typo, anew, undo, &DeactivateDormantSCIMUser{IdP: "corp", ID: "new"}}, true, CredentialRevoked},
 			"a block after a prune":     {steps{prune, &PutAccess{User: ann, Barred: true}}, true, CredentialRevoked},
 			"a revocation":              {steps{typo, revoke}, false, CredentialRevoked},
 			"a suspension":              {steps{prune, suspend}, true, CredentialAside},
 		} {
 			t.Run(name+"/"+link, func(t *testing.T) {
 				r := upgraded(connected(t))
-				r.must(&PutUser{User: annWithEmail()}, annsAccount(link, true))
+				r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(link, true))
 				r.must(append(c.do, undo)...)
 				r.wantsAnnsSignIn(c.isBlocked)
 				u, _ := r.Read().User(ann)
-				if got := r.Read().state(annLedger); got != c.account || (u.RevokedIndex == 0) != (got == CredentialActive) {
-					t.Errorf("her account is %q and RevokedIndex %d, want %q, and a revocation unless it is active", got, u.RevokedIndex, c.account)
+				if got := r.Read().state(annLedger); got != c.scimUser || (u.RevokedIndex == 0) != (got == CredentialActive) {
+					t.Errorf("her account is %q and RevokedIndex %d, want %q, and a revocation unless it is active", got, u.RevokedIndex, c.scimUser)
 				}
 			})
 		}
@@ -104,7 +105,7 @@ func TestDeparturesReachLiveAndDormantHolders(t *testing.T) {
 
 func TestUndoKeepsTheOrderOfAnAdmissionAndADeactivation(t *testing.T) {
 	for _, mistake := range mistakes() {
-		admission, deactivation := &PutAccess{User: ann}, annsAccount("", false) // her record has no address
+		admission, deactivation := &PutAccess{User: ann}, annsSCIMUser("", false) // her record has no address
 		for isBlocked, steps := range map[bool][]Command{true: {admission, deactivation}, false: {deactivation, admission}} {
 			for _, r := range []*replica{connected(t), upgraded(connected(t))} {
 				r.must(append(steps, mistake)...)
@@ -119,11 +120,11 @@ func TestEveryKindOfBlockOutlastsDormancy(t *testing.T) {
 	named, alias := &PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}
 	for cause, blocking := range map[string][]Command{
 		"a suspension":         {suspensionOf(ann)},
-		"a suspension by name": {named, annsAccount(annsNick, true), suspensionOf(annsNick)},
+		"a suspension by name": {named, annsSCIMUser(annsNick, true), suspensionOf(annsNick)},
 		"a suspension by sub":  {alias, suspensionOf(annsNewID)},
-		"a block by sub":       {alias, annsAccount(annsNewID, false)},
-		"an inactive account":  {annsAccount("", false), named},
-		"a deleted account":    {annsAccount("", false), &DeleteAccount{ID: "ac"}, named},
+		"a block by sub":       {alias, annsSCIMUser(annsNewID, false)},
+		"an inactive account":  {annsSCIMUser("", false), named},
+		"a deleted account":    {annsSCIMUser("", false), &DeleteSCIMUser{ID: "ac"}, named},
 	} {
 		for name, mistake := range mistakes() {
 			for when, now := range map[string]int64{"before the purge": asideUntil - 1, "after the purge": asideUntil} {
@@ -161,7 +162,7 @@ func TestDormantPersonalDataIsErasedAndPurged(t *testing.T) {
 			"a deletion":            {[]Command{block, &DeleteIdentityProvider{Name: "corp"}}, false},
 		} {
 			r := upgraded(connected(t))
-			r.must(&PutUser{User: annWithEmail()}, annsAccount(ann, true), mistake, &Purge{Time: asideUntil - 1})
+			r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(ann, true), mistake, &Purge{Time: asideUntil - 1})
 			r.refuses(ErrConflict, &EraseUser{User: ann})
 			r.must(c.do...)
 			if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) || (Count[dormantRecord](r.Read()) > 0) != c.isBlocked {
@@ -187,7 +188,7 @@ func TestWorkForOneDormantPersonReadsNoRecordsOfColleagues(t *testing.T) {
 		r.must(corpAt(modelIssuers[1]))
 		reads := r.Read().CountReads()
 		r.must(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: "corp#p0"}},
-			&DeactivateDormantAccount{IdP: "corp", ID: "p0", Deletes: true}, &EraseUser{User: "corp#p0"})
+			&DeactivateDormantSCIMUser{IdP: "corp", ID: "p0", Deletes: true}, &EraseUser{User: "corp#p0"})
 		return reads()
 	}
 	if few, many := readsAmong(2), readsAmong(50); !maps.Equal(few, many) {

@@ -10,23 +10,23 @@ import (
 // After a mistyped issuer, the live and the dormant holder of an id are probably one person. Whatever ends access therefore reaches both.
 // Nothing that gives access reaches a dormant record.
 
-// DeactivateDormantAccount deactivates a dormant account, and ends the access of the same person in the provider's other directories.
-type DeactivateDormantAccount struct {
+// DeactivateDormantSCIMUser deactivates a dormant SCIM user, and ends the access of the same person in the provider's other directories.
+type DeactivateDormantSCIMUser struct {
 	Time int64  `cbor:"1,keyasint"`
 	IdP  string `cbor:"2,keyasint"`
 	ID   string `cbor:"3,keyasint"`
-	// AsideUntil is as in PutAccount.
+	// AsideUntil is as in PutSCIMUser.
 	AsideUntil int64 `cbor:"4,keyasint,omitempty"`
-	// Deletes adds the effects of DeleteAccount.
+	// Deletes adds the effects of DeleteSCIMUser.
 	Deletes bool `cbor:"5,keyasint,omitempty"`
 }
 
-func (c *DeactivateDormantAccount) apply(tx *txn) (any, error) {
-	a, ok := tx.view().DormantAccount(c.IdP, c.ID)
+func (c *DeactivateDormantSCIMUser) apply(tx *txn) (any, error) {
+	a, ok := tx.view().DormantSCIMUser(c.IdP, c.ID)
 	if _, hasProvider := tx.view().IdentityProvider(c.IdP); !ok || !hasProvider {
 		return nil, ErrNotFound
 	}
-	d := departure{account: a, time: c.Time, isDeletion: c.Deletes}
+	d := departure{scimUser: a, time: c.Time, isDeletion: c.Deletes}
 	if !c.Deletes {
 		d.asideUntil = c.AsideUntil
 	}
@@ -48,24 +48,24 @@ func applyToAllHolders(tx *txn, command Command) (any, error) {
 	switch c := command.(type) {
 	case *EraseUser:
 		return nil, c.applyToAllHolders(tx)
-	case *PutAccount:
-		if old, ok := tx.view().Account(c.Account.ID); !c.Account.Active && (!ok || old.Active) {
-			d = departure{account: &c.Account, time: c.Time, asideUntil: c.AsideUntil}
+	case *PutSCIMUser:
+		if old, ok := tx.view().SCIMUser(c.SCIMUser.ID); !c.SCIMUser.Active && (!ok || old.Active) {
+			d = departure{scimUser: &c.SCIMUser, time: c.Time, asideUntil: c.AsideUntil}
 		}
-	case *DeleteAccount:
-		if old, ok := tx.view().Account(c.ID); ok {
-			d = departure{account: old, time: c.Time, isDeletion: true}
+	case *DeleteSCIMUser:
+		if old, ok := tx.view().SCIMUser(c.ID); ok {
+			d = departure{scimUser: old, time: c.Time, isDeletion: true}
 		}
 	case *PutAccess:
 		if c.Barred {
 			d = departureOfUser(c.User, c.Time, c.AsideUntil)
-			if _, hasProvider := tx.view().IdentityProvider(d.account.IdP); !hasProvider && tx.view().HasDormantUser(c.User) {
+			if _, hasProvider := tx.view().IdentityProvider(d.scimUser.IdP); !hasProvider && tx.view().HasDormantUser(c.User) {
 				return nil, d.applyToDormant(tx)
 			}
 		}
 	}
 	value, err := command.apply(tx)
-	if err != nil || d.account == nil {
+	if err != nil || d.scimUser == nil {
 		return value, err
 	}
 	return value, d.applyToDormant(tx)
@@ -94,7 +94,7 @@ func (c *EraseUser) applyToAllHolders(tx *txn) error {
 	}
 	d := departureOfUser(c.User, c.Time, 0)
 	d.isDeletion = true
-	erased, err := endDormantAccess(tx, d.account.IdP, d.account.personKeys(), c.Time, 0, func(private *txn) error {
+	erased, err := endDormantAccess(tx, d.scimUser.IdP, d.scimUser.personKeys(), c.Time, 0, func(private *txn) error {
 		switch u, ok := private.view().User(c.User); {
 		case !ok:
 			return nil
@@ -117,26 +117,26 @@ func (c *EraseUser) applyToAllHolders(tx *txn) error {
 
 // departure carries the end of a person's access from one directory of a provider to another.
 type departure struct {
-	account          *Account // names the person
+	scimUser         *SCIMUser // names the person
 	time, asideUntil int64
 	isDeletion       bool // it destroys connected accounts even if the person has left before
 }
 
 func departureOfUser(user string, now, asideUntil int64) departure {
-	return departure{account: &Account{IdP: providerName(user), User: user}, time: now, asideUntil: asideUntil}
+	return departure{scimUser: &SCIMUser{IdP: providerName(user), User: user}, time: now, asideUntil: asideUntil}
 }
 
 func (d departure) applyToDormant(tx *txn) error {
-	_, err := endDormantAccess(tx, d.account.IdP, d.account.personKeys(), d.time, d.asideUntil, d.applyToLive)
+	_, err := endDormantAccess(tx, d.scimUser.IdP, d.scimUser.personKeys(), d.time, d.asideUntil, d.applyToLive)
 	return err
 }
 
 func (d departure) applyToLive(tx *txn) error {
-	users := tx.view().UsersOfPerson(d.account)
-	own, hasAccount := tx.view().accountOfPerson(d.account)
-	if hasAccount && own.Active {
-		deactivate := &PutAccount{Time: d.time, Account: *own, MatchByName: true, AsideUntil: d.asideUntil}
-		deactivate.Account.Active = false
+	users := tx.view().UsersOfPerson(d.scimUser)
+	own, hasSCIMUser := tx.view().scimUserOfPerson(d.scimUser)
+	if hasSCIMUser && own.Active {
+		deactivate := &PutSCIMUser{Time: d.time, SCIMUser: *own, MatchByName: true, AsideUntil: d.asideUntil}
+		deactivate.SCIMUser.Active = false
 		if _, err := deactivate.apply(tx); err != nil {
 			return err
 		}
@@ -152,27 +152,27 @@ func (d departure) applyToLive(tx *txn) error {
 			return err
 		}
 	}
-	if d.isDeletion && hasAccount && own.ID == d.account.ID {
-		_, err := (&DeleteAccount{Time: d.time, ID: own.ID}).apply(tx)
+	if d.isDeletion && hasSCIMUser && own.ID == d.scimUser.ID {
+		_, err := (&DeleteSCIMUser{Time: d.time, ID: own.ID}).apply(tx)
 		return err
 	}
 	return nil
 }
 
-// accountOfPerson finds the live account of the person whom an account of any directory describes. Accounts of two subjects belong to two
-// people, even if they have the same name.
-func (v View) accountOfPerson(a *Account) (*Account, bool) {
-	if own, ok := v.AccountOf(a.User); ok && a.User != "" {
+// scimUserOfPerson finds the live SCIM user of the person whom a SCIM user of any directory describes. SCIM users of two subjects belong
+// to two people, even if they have the same name.
+func (v View) scimUserOfPerson(a *SCIMUser) (*SCIMUser, bool) {
+	if own, ok := v.SCIMUserOf(a.User); ok && a.User != "" {
 		return own, true
 	}
-	named, ok := v.AccountNamed(a.IdP, a.UserName)
+	named, ok := v.SCIMUserNamed(a.IdP, a.UserName)
 	return named, ok && (a.User == "" || named.User == "")
 }
 
-// UsersOfPerson is AffectedUsers for an account that may be dormant.
-func (v View) UsersOfPerson(a *Account) []string {
+// UsersOfPerson is AffectedUsers for a SCIM user that may be dormant.
+func (v View) UsersOfPerson(a *SCIMUser) []string {
 	users := v.AffectedUsers(a)
-	if own, ok := v.accountOfPerson(a); ok {
+	if own, ok := v.scimUserOfPerson(a); ok {
 		users = append(users, v.AffectedUsers(own)...)
 	}
 	slices.Sort(users)

@@ -6,18 +6,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// personKeys returns the index keys through which a user or an account can affect another: its match keys, and the ids that it refers to.
+// personKeys returns the index keys through which a user or a SCIM user can affect another: its match keys, and the ids that it refers to.
 func (r *dormantRecord) personKeys() []string {
 	switch {
 	case r.User != nil:
 		return append(r.User.matchKeys(), buildMatchKeys(r.User.IdP, []string{r.User.BarredBy})...)
-	case r.Account != nil:
-		return r.Account.personKeys()
+	case r.SCIMUser != nil:
+		return r.SCIMUser.personKeys()
 	}
 	return nil
 }
 
-func (a *Account) personKeys() []string {
+func (a *SCIMUser) personKeys() []string {
 	return append(a.blockingKeys(), buildMatchKeys(a.IdP, []string{a.ID, newUser(a.User).Subject})...)
 }
 

@@ -17,7 +17,7 @@ func TestTryRejectsNoOrdinaryResultAndHasNoEffect(t *testing.T) {
 	watches := []Watch{view.WatchAll(), view.WatchChecks(), view.WatchRevocations()}
 	for _, c := range []Command{
 		&PutCheck{Check: Check{Name: "new"}},
-		&PutAccount{Account: Account{ID: "p0", IdP: "corp", UserName: "p0", User: "corp#p0", Groups: []string{"new"}}, MatchByName: true},
+		&PutSCIMUser{SCIMUser: SCIMUser{ID: "p0", IdP: "corp", UserName: "p0", User: "corp#p0", Groups: []string{"new"}}, MatchByName: true},
 		&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: "corp#p1"}},
 		&DeleteIdentityProvider{Name: "corp"},
 		&DeleteCheck{Name: "created by an entry in flight"},

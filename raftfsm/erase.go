@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// EraseUser removes the personal data of a disabled user and their aliases, with the inactive accounts that their identity provider has
+// EraseUser removes the personal data of a disabled user and their aliases, with the inactive SCIM users that their identity provider has
 // provisioned. The id, Sub, the marks of revocations and each DeletedName stay, so that the user remains blocked. It fails with ErrConflict
 // if the user is not disabled.
 type EraseUser struct {
@@ -27,7 +27,7 @@ func (c *EraseUser) apply(tx *txn) (any, error) {
 	}
 	for _, alias := range tx.view().aliasesToUpdate(c.User) {
 		if tx.view().BlockOf(alias).Disabled == "" {
-			continue // the person has an active account under this id
+			continue // the person has an active SCIM user under this id
 		}
 		if err := alias.erase(tx, c.Time); err != nil {
 			return nil, err
@@ -40,7 +40,7 @@ func (u *User) erase(tx *txn, now int64) error {
 	if err := destroyAccountsAside(tx, now, u.ID); err != nil {
 		return err
 	}
-	removeInactiveAccounts(tx, now, u)
+	removeInactiveSCIMUsers(tx, now, u)
 	eraseFromCredentials(tx, u.ID)
 	next := u.withoutPersonalData()
 	if tx.view().UsesLevel(RecoveryLevel) {
@@ -67,20 +67,20 @@ func (u *User) withoutPersonalData() *User {
 	}
 }
 
-// removeInactiveAccounts deletes the inactive accounts that are linked to a user, block them or have their name.
-func removeInactiveAccounts(tx *txn, now int64, u *User) {
-	accounts := findByMatchKeys(tx.db, accountsByMatchKey, u.matchKeys())
-	own, hasAccount := store.First(tx.db, accountsByUser, u.ID)
-	if !hasAccount && len(accounts) == 0 { // otherwise an account that once had the name is another person's
-		accounts = findByMatchKeys(tx.db, accountsByFormerKey, u.matchKeys())
+// removeInactiveSCIMUsers deletes the inactive SCIM users that are linked to a user, block them or have their name.
+func removeInactiveSCIMUsers(tx *txn, now int64, u *User) {
+	scimUsers := findByMatchKeys(tx.db, scimUsersByMatchKey, u.matchKeys())
+	own, hasSCIMUser := store.First(tx.db, scimUsersByUser, u.ID)
+	if !hasSCIMUser && len(scimUsers) == 0 { // otherwise a SCIM user that once had the name is another person's
+		scimUsers = findByMatchKeys(tx.db, scimUsersByFormerKey, u.matchKeys())
 	}
-	barring, _ := store.Get(tx.db, tableAccounts, u.BarredBy)
-	for _, a := range []*Account{own, barring} {
-		if a != nil && !slices.Contains(accounts, a) {
-			accounts = append(accounts, a)
+	barring, _ := store.Get(tx.db, tableSCIMUsers, u.BarredBy)
+	for _, a := range []*SCIMUser{own, barring} {
+		if a != nil && !slices.Contains(scimUsers, a) {
+			scimUsers = append(scimUsers, a)
 		}
 	}
-	for _, a := range accounts {
+	for _, a := range scimUsers {
 		if a.Active {
 			continue
 		}

@@ -101,7 +101,7 @@ func everyPeopleCommand() []Command {
 		&PutBackupKey{Key: BackupKey{Node: "node-a", KEK: "1f", PublicKey: []byte("public"), Proof: sealed(controlKey, "proof")}},
 		&RecordBackup{Time: 100},
 		&NoteProvisioningRefusal{Provider: "corp", Time: 100},
-		&DeactivateDormantAccount{Time: 100, IdP: "corp", ID: "ac"},
+		&DeactivateDormantSCIMUser{Time: 100, IdP: "corp", ID: "ac"},
 		&PutRevokedValues{Credential: "crm:gateway", Generation: 1, Sealed: sealed(controlKey, "digests")},
 		&PutStalenessBounds{Bounds: []StalenessBound{{Node: "node-a", Millis: 30_000}}},
 		&RaiseLevel{Time: 1, Level: RecoveryLevel},
@@ -158,8 +158,8 @@ func TestSeedCommandsApply(t *testing.T) {
 			r.must(&PutACMEOrder{Order: ACMEOrder{Node: x.Node}})
 		case *UpdateUserClaims:
 			r.must(signIn("again", 9, 1, "sign-in")...)
-		case *DeactivateDormantAccount:
-			upgraded(r).must(annsAccount("", true), corpAt(modelIssuers[1]))
+		case *DeactivateDormantSCIMUser:
+			upgraded(r).must(annsSCIMUser("", true), corpAt(modelIssuers[1]))
 		case *KeepApprovedTools:
 			r.must(&ApproveTools{Upstream: x.Upstream, Names: []string{"query"}})
 		case *BeginRefresh:

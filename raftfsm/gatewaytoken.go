@@ -68,7 +68,7 @@ func (v View) CheckGatewayToken(t *GatewayToken, now int64) error {
 		return ErrRevoked
 	}
 	if t.User != "" {
-		if user, ok := v.User(t.User); !ok || user.IsBlocked() || v.Revoked(RevokeUser, t.User, t.CreateIndex) {
+		if user, ok := v.User(t.User); !ok || user.HasOwnBlock() || v.Revoked(RevokeUser, t.User, t.CreateIndex) {
 			return ErrRevoked
 		}
 	}
@@ -243,7 +243,7 @@ func (m *merge) keepsGatewayToken(t *GatewayToken) bool {
 		m.revoked[subject{RevokeToken, t.ID}] {
 		return false
 	}
-	if u, ok := m.archive.User(t.User); t.User != "" && (!ok || u.IsBlocked() || t.CreateIndex <= u.RevokedIndex) {
+	if u, ok := m.archive.User(t.User); t.User != "" && (!ok || u.HasOwnBlock() || t.CreateIndex <= u.RevokedIndex) {
 		return false // its user was revoked before the backup, which the current state may not show
 	}
 	now, known := m.current.GatewayTokenByHash(t.Hash)

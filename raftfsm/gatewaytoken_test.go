@@ -72,13 +72,13 @@ func TestTokensAreMarkedWhenTheOwnerLeaves(t *testing.T) {
 		"signs out":               {[]Command{&EndSession{ID: "s1"}}, 0, ""},
 		"another user is revoked": {[]Command{&Revoke{Time: 70, Revocation: Revocation{ID: "r2", Kind: RevokeUser, Subject: bob}}}, 0, ""},
 		"is revoked":              {[]Command{&Revoke{Time: 70, Revocation: Revocation{ID: "r2", Kind: RevokeUser, Subject: ann}}}, 70, ann},
-		"is deactivated":          {[]Command{account("ac", ann, true), account("ac", ann, false)}, 60, ann},
-		"is deactivated and back": {[]Command{account("ac", ann, true), account("ac", ann, false), account("ac", ann, true)}, 0, ann},
+		"is deactivated":          {[]Command{scimUser("ac", ann, true), scimUser("ac", ann, false)}, 60, ann},
+		"is deactivated and back": {[]Command{scimUser("ac", ann, true), scimUser("ac", ann, false), scimUser("ac", ann, true)}, 0, ann},
 		"has left before the token": {
-			[]Command{account("ac", ann, true), account("ac", ann, false), rotateToken("t2", "t3", 3), revokeToken("t2")}, 60, "",
+			[]Command{scimUser("ac", ann, true), scimUser("ac", ann, false), rotateToken("t2", "t3", 3), revokeToken("t2")}, 60, "",
 		},
 		"is followed by another": {
-			[]Command{account("ac", ann, true), account("ac", ann, false), &PutAgent{Time: 80, Agent: Agent{Name: "FinanceAgent", Owner: bob}}},
+			[]Command{scimUser("ac", ann, true), scimUser("ac", ann, false), &PutAgent{Time: 80, Agent: Agent{Name: "FinanceAgent", Owner: bob}}},
 			0,
 			ann,
 		},

@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-func (g *generator) someAccount() string {
-	return one(g, "account", 4, g.view.Accounts(), func(a *Account) string { return a.ID })
+func (g *generator) someSCIMUser() string {
+	return one(g, "account", 4, g.view.SCIMUsers(), func(a *SCIMUser) string { return a.ID })
 }
 
 func (g *generator) someGroup() string {
@@ -109,18 +109,18 @@ func (g *generator) noteFailures() Command {
 	return c
 }
 
-func (g *generator) putAccount() Command {
-	a := Account{ID: g.pick("account", 4), IdP: g.someIdP(), UserName: g.pick("login", 4), Active: rapid.Bool().Draw(g.T, "active")}
-	if old, ok := g.view.Account(a.ID); ok && !g.rarely() {
+func (g *generator) putSCIMUser() Command {
+	a := SCIMUser{ID: g.pick("account", 4), IdP: g.someIdP(), UserName: g.pick("login", 4), Active: rapid.Bool().Draw(g.T, "active")}
+	if old, ok := g.view.SCIMUser(a.ID); ok && !g.rarely() {
 		a.IdP = old.IdP
 		a.UserName = old.UserName
 		a.User = old.User
 	} else if !g.rarely() {
 		a.User = UserID(a.IdP, g.pick("sub", 2))
 	}
-	c := &PutAccount{Time: g.time, Account: a, MatchByName: rapid.Bool().Draw(g.T, "match by name"), AsideUntil: g.graceDeadline()}
+	c := &PutSCIMUser{Time: g.time, SCIMUser: a, MatchByName: rapid.Bool().Draw(g.T, "match by name"), AsideUntil: g.graceDeadline()}
 	if c.MatchByName {
-		c.Account.Emails = []string{g.pick("name", 2)}
+		c.SCIMUser.Emails = []string{g.pick("name", 2)}
 	}
 	return c
 }
@@ -139,8 +139,8 @@ func (g *generator) admitAgain() Command {
 	return &Admit{Time: g.time, Kind: RevokeUpstream, Subject: g.someUpstream()}
 }
 
-func (g *generator) deleteAccount() Command {
-	return &DeleteAccount{Time: g.time, ID: g.someAccount()}
+func (g *generator) deleteSCIMUser() Command {
+	return &DeleteSCIMUser{Time: g.time, ID: g.someSCIMUser()}
 }
 
 func (g *generator) putGroup() Command {
@@ -155,7 +155,7 @@ func (g *generator) deleteGroup() Command {
 
 func (g *generator) putMembers() Command {
 	return &PutMembers{
-		Time: g.time, Group: g.someGroup(), Add: []string{g.someAccount()}, Remove: []string{g.someAccount()},
+		Time: g.time, Group: g.someGroup(), Add: []string{g.someSCIMUser()}, Remove: []string{g.someSCIMUser()},
 		Replace: rapid.Bool().Draw(g.T, "replace"),
 	}
 }
@@ -224,7 +224,7 @@ func (h *history) checkAccess(before, after View, c Command) {
 			}
 		}
 	}
-	for a := range after.Accounts() {
+	for a := range after.SCIMUsers() {
 		u, ok := after.User(a.User)
 		if a.User != "" && (!ok || u.Disabled == a.Active) {
 			h.t.Fatalf("account %+v and its user %+v disagree about being active after %T", a, u, c)
@@ -248,7 +248,7 @@ func endsAccess(c Command) bool {
 	switch c := c.(type) {
 	case *CompleteRefresh:
 		return c.Refused
-	case *Revoke, *PutAccount, *DeleteAccount, *PutAccess, *DeactivateDormantAccount:
+	case *Revoke, *PutSCIMUser, *DeleteSCIMUser, *PutAccess, *DeactivateDormantSCIMUser:
 		return true
 	}
 	return false

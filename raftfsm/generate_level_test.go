@@ -38,10 +38,10 @@ func (g *generator) tryRefreshTokens() Command {
 	return &TryRefreshTokens{Time: g.time, Incarnation: g.near(c.Incarnation), RecoveredIndex: c.RecoveredIndex}
 }
 
-func (g *generator) deactivateDormantAccount() Command {
-	c := &DeactivateDormantAccount{Time: g.time, IdP: g.someIdP(), ID: "none", AsideUntil: g.graceDeadline(), Deletes: g.rarely()}
+func (g *generator) deactivateDormantSCIMUser() Command {
+	c := &DeactivateDormantSCIMUser{Time: g.time, IdP: g.someIdP(), ID: "none", AsideUntil: g.graceDeadline(), Deletes: g.rarely()}
 	for _, d := range g.view.DormantAt(c.IdP) {
-		c.ID = one(g, "account", 4, g.view.DormantPeople(d).Accounts(), func(a *Account) string { return a.ID })
+		c.ID = one(g, "account", 4, g.view.DormantPeople(d).SCIMUsers(), func(a *SCIMUser) string { return a.ID })
 	}
 	return c
 }

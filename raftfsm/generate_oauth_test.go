@@ -14,14 +14,15 @@ func (g *generator) people() []func() Command {
 		g.beginRefresh, g.completeRefresh,
 		g.beginRefresh, g.completeRefresh, g.requestRefresh, g.putFlow, g.takeFlow, g.connectCredential, g.bindingUpstream,
 		g.putPendingTokenRevocation, g.endPendingTokenRevocation, g.addPendingTokenRevocation,
-		g.putAccount, g.putMembers, g.putCode, g.takeCode, g.rotateRefreshToken, g.putAccount, g.putCode, g.takeCode, g.deleteAccount, g.putGroup,
+		g.putSCIMUser, g.putMembers, g.putCode, g.takeCode, g.rotateRefreshToken, g.putSCIMUser, g.putCode, g.takeCode,
+		g.deleteSCIMUser, g.putGroup,
 		g.deleteGroup,
 		g.putAccess, g.admitAgain,
 		g.putRole, g.deleteRole, g.putRedaction, g.deleteRedaction, g.putAuditHead, g.putTools, g.approveTools, g.sealQuery, g.noteFailures,
 		g.keepApprovedTools, g.putLastError, g.barPod, g.startSignInChecks, g.updateUserClaims,
 		g.putClient, g.useOnce, g.putSigningKey, g.rotateGatewayToken, g.useGatewayTokens,
 		g.touchSession, g.endSession, g.putRegistration, g.deleteRegistration, g.putSettings, g.deleteSettings, g.deleteIdentityProvider,
-		g.revoke, g.purge, g.reseal, g.tryRefreshTokens, g.deactivateDormantAccount, g.changeIssuer, g.noteProvisioningRefusal,
+		g.revoke, g.purge, g.reseal, g.tryRefreshTokens, g.deactivateDormantSCIMUser, g.changeIssuer, g.noteProvisioningRefusal,
 	}
 }
 

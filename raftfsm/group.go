@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// Group is a group that an identity provider provisions by SCIM (RFC 7643 section 4.2). Membership is stored in Account.Groups.
+// Group is a group that an identity provider provisions by SCIM (RFC 7643 section 4.2). Membership is stored in SCIMUser.Groups.
 type Group struct {
 	Meta       `cbor:"1,keyasint"`
 	ID         string `cbor:"2,keyasint"` // unique across all identity providers
@@ -34,18 +34,18 @@ type PutGroup struct {
 	KeepNames []string `cbor:"110,keyasint,omitempty" since:"12"`
 }
 
-// DeleteGroup removes a group, but not the accounts of its members.
+// DeleteGroup removes a group, but not the SCIM users of its members.
 type DeleteGroup struct {
 	Time int64  `cbor:"1,keyasint"`
 	ID   string `cbor:"2,keyasint"`
 	// Remember sets IdentityProvider.HadGroups if no group of the provider remains.
 	Remember bool `cbor:"3,keyasint,omitempty" since:"11"`
-	// KeepNames selects the group's present and former names that its members remember in Account.DeletedGroups.
+	// KeepNames selects the group's present and former names that its members remember in SCIMUser.DeletedGroups.
 	KeepNames []string `cbor:"110,keyasint,omitempty" since:"12"`
 }
 
-// PutMembers changes a group's members. It first removes the accounts in Remove, or all members if Replace is set, and then adds those in
-// Add. Unknown accounts are skipped.
+// PutMembers changes a group's members. It first removes the SCIM users in Remove, or all members if Replace is set, and then adds those in
+// Add. Unknown SCIM users are skipped.
 type PutMembers struct {
 	Time    int64    `cbor:"1,keyasint"`
 	Group   string   `cbor:"2,keyasint"`
@@ -123,11 +123,11 @@ func (c *PutMembers) apply(tx *txn) (any, error) {
 		}
 	}
 	for _, change := range []struct {
-		accounts []string
-		in       bool
+		scimUsers []string
+		in        bool
 	}{{leaving, false}, {c.Add, true}} {
-		for _, id := range change.accounts {
-			a, ok := store.Get(tx.db, tableAccounts, id)
+		for _, id := range change.scimUsers {
+			a, ok := store.Get(tx.db, tableSCIMUsers, id)
 			if !ok || a.IdP != old.IdP {
 				continue
 			}
@@ -140,8 +140,8 @@ func (c *PutMembers) apply(tx *txn) (any, error) {
 	return nil, nil
 }
 
-// setMembership adds the account to a group if in is true, and removes it otherwise.
-func (a *Account) setMembership(tx *txn, now int64, group string, in bool) {
+// setMembership adds the SCIM user to a group if in is true, and removes it otherwise.
+func (a *SCIMUser) setMembership(tx *txn, now int64, group string, in bool) {
 	at, is := slices.BinarySearch(a.Groups, group)
 	if is == in {
 		return
@@ -153,19 +153,19 @@ func (a *Account) setMembership(tx *txn, now int64, group string, in bool) {
 		next.Groups = slices.Delete(slices.Clone(a.Groups), at, at+1)
 	}
 	next.ModifyIndex, next.ModifyTime = tx.index, now
-	put(tx, tableAccounts, &next)
+	put(tx, tableSCIMUsers, &next)
 }
 
-func membersOf(db *store.DB, group string) []*Account {
-	return slices.Collect(store.Lookup(db, accountsByGroup, group))
+func membersOf(db *store.DB, group string) []*SCIMUser {
+	return slices.Collect(store.Lookup(db, scimUsersByGroup, group))
 }
 
-// Members lists the accounts in a group.
-func (v View) Members(group string) []*Account { return membersOf(v.db, group) }
+// Members lists the SCIM users in a group.
+func (v View) Members(group string) []*SCIMUser { return membersOf(v.db, group) }
 
-// CountMembers returns the number of accounts in a group, without reading them.
+// CountMembers returns the number of SCIM users in a group, without reading them.
 func (v View) CountMembers(group string) int {
-	_, total := store.Page(v.db, accountsByGroup, group, 0, 0)
+	_, total := store.Page(v.db, scimUsersByGroup, group, 0, 0)
 	return total
 }
 

@@ -41,15 +41,15 @@ func (v View) GroupFormerlyNamed(idp, name string) (*Group, bool) {
 	return store.First(v.db, groupsByFormerName, UserID(idp, name))
 }
 
-// RemembersDeletedGroup reports whether an account remembers a deleted group of this name.
+// RemembersDeletedGroup reports whether a SCIM user remembers a deleted group of this name.
 func (v View) RemembersDeletedGroup(idp, name string) bool {
-	_, ok := store.First(v.db, accountsByDeletedGroup, UserID(idp, name))
+	_, ok := store.First(v.db, scimUsersByDeletedGroup, UserID(idp, name))
 	return ok
 }
 
-// FormerGroupNames returns the former names of an account's groups and the names of its deleted groups, sorted and unqualified. They may
-// take access away, but must never give it. The result changes only together with the account or the GroupNamesVersion.
-func (v View) FormerGroupNames(a *Account) []string {
+// FormerGroupNames returns the former names of a SCIM user's groups and the names of its deleted groups, sorted and unqualified. They may
+// take access away, but must never give it. The result changes only together with the SCIM user or the GroupNamesVersion.
+func (v View) FormerGroupNames(a *SCIMUser) []string {
 	names := slices.Clone(a.DeletedGroups)
 	for _, id := range a.Groups {
 		if g, ok := v.Group(id); ok {
@@ -77,7 +77,7 @@ func (g *Group) namesAmong(v View, wanted []string) []string {
 	return filter(uniteNames(v.GroupNames(g), g.FormerNames), func(name string) bool { return slices.Contains(wanted, name) })
 }
 
-// takeNames makes all groups and accounts forget the names that a stored group has now. Their versions stay, because SCIM shows neither
+// takeNames makes all groups and SCIM users forget the names that a stored group has now. Their versions stay, because SCIM shows neither
 // field.
 func (g *Group) takeNames(tx *txn) {
 	for _, name := range tx.view().GroupNames(g) {
@@ -87,15 +87,15 @@ func (g *Group) takeNames(tx *txn) {
 			next.FormerNames = filter(renamed.FormerNames, isOther)
 			put(tx, tableGroups, &next)
 		}
-		for _, a := range slices.Collect(store.Lookup(tx.db, accountsByDeletedGroup, UserID(g.IdP, name))) {
+		for _, a := range slices.Collect(store.Lookup(tx.db, scimUsersByDeletedGroup, UserID(g.IdP, name))) {
 			next := *a
 			next.DeletedGroups = filter(a.DeletedGroups, isOther)
-			put(tx, tableAccounts, &next)
+			put(tx, tableSCIMUsers, &next)
 		}
 	}
 }
 
-// formerGroupNames gives the groups and accounts that both states have the names that only the archive remembers.
+// formerGroupNames gives the groups and SCIM users that both states have the names that only the archive remembers.
 func (m *merge) formerGroupNames(groupIDs map[string]string) {
 	for then := range m.archive.Groups() {
 		if now, ok := store.Get(m.tx.db, tableGroups, groupIDs[then.ID]); ok && len(then.FormerNames) > 0 && !m.hasCurrentDirectory(then.IdP) {
@@ -104,14 +104,14 @@ func (m *merge) formerGroupNames(groupIDs map[string]string) {
 			put(m.tx, tableGroups, &next)
 		}
 	}
-	for then := range m.archive.Accounts() {
+	for then := range m.archive.SCIMUsers() {
 		if len(then.DeletedGroups) == 0 || m.hasCurrentDirectory(then.IdP) {
 			continue
 		}
-		if now, ok := m.sameAccount(then); ok && now.User == then.User {
+		if now, ok := m.sameSCIMUser(then); ok && now.User == then.User {
 			next := *now
 			next.DeletedGroups = uniteNames(now.DeletedGroups, then.DeletedGroups)
-			put(m.tx, tableAccounts, &next)
+			put(m.tx, tableSCIMUsers, &next)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func withAnnInTemps(t *testing.T) *replica {
 }
 
 func formerGroupsOfAnn(v View) string {
-	a, _ := v.AccountOf(ann)
+	a, _ := v.SCIMUserOf(ann)
 	return strings.Join(v.FormerGroupNames(a), " ")
 }
 
@@ -46,8 +46,8 @@ func TestFormerGroupNamesLastUntilAnotherGroupTakesThem(t *testing.T) {
 		for _, command := range c.commands {
 			before := r.Read()
 			r.must(command)
-			old, _ := before.AccountOf(ann)
-			a, _ := r.Read().AccountOf(ann)
+			old, _ := before.SCIMUserOf(ann)
+			a, _ := r.Read().SCIMUserOf(ann)
 			if a == old && before.GroupNamesVersion() == r.Read().GroupNamesVersion() && formerGroupsOfAnn(before) != formerGroupsOfAnn(r.Read()) {
 				t.Errorf("%s: %+v changed the former names, but neither the account nor the version", name, command)
 			}

@@ -41,9 +41,9 @@ var (
 
 	requestsBySeq = store.NewIndex(tableRequests, func(r *request) string { return numberKey(r.Seq) })
 
-	usersByBlockingAccount = store.NewIndex(tableUsers, func(u *User) string { return u.BarredBy })
-	usersBySub             = store.NewIndex(tableUsers, func(u *User) string { return u.Sub })
-	usersByRepeatedClaim   = store.NewMultiIndex(tableUsers, (*User).repeatedClaimKeys)
+	usersByBlockingSCIMUser = store.NewIndex(tableUsers, func(u *User) string { return u.BarredBy })
+	usersBySub              = store.NewIndex(tableUsers, func(u *User) string { return u.Sub })
+	usersByRepeatedClaim    = store.NewMultiIndex(tableUsers, (*User).repeatedClaimKeys)
 
 	sessionsByHash = store.NewIndex(tableSessions, func(s *Session) string { return string(s.Hash[:]) })
 	sessionsByUser = store.NewIndex(tableSessions, func(s *Session) string { return s.User })
@@ -53,10 +53,10 @@ var (
 	codesByUser   = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.User })
 	codesBySignIn = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.Session })
 
-	accountsByName             = store.NewIndex(tableAccounts, func(a *Account) string { return accountName(a.IdP, a.UserName) })
-	accountsByProvider         = store.NewIndex(tableAccounts, func(a *Account) string { return a.IdP })
-	accountsByGroup            = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return a.Groups })
-	accountsWithUnlistedEmails = store.NewIndex(tableAccounts, func(a *Account) string {
+	scimUsersByName             = store.NewIndex(tableSCIMUsers, func(a *SCIMUser) string { return scimUserName(a.IdP, a.UserName) })
+	scimUsersByProvider         = store.NewIndex(tableSCIMUsers, func(a *SCIMUser) string { return a.IdP })
+	scimUsersByGroup            = store.NewMultiIndex(tableSCIMUsers, func(a *SCIMUser) []string { return a.Groups })
+	scimUsersWithUnlistedEmails = store.NewIndex(tableSCIMUsers, func(a *SCIMUser) string {
 		if a.mayHaveUnlistedEmails() {
 			return a.IdP
 		}
@@ -67,8 +67,8 @@ var (
 	groupsByProvider   = store.NewIndex(tableGroups, func(g *Group) string { return g.IdP })
 	groupsByExternalID = store.NewIndex(tableGroups, (*Group).externalKey)
 
-	groupsByFormerName     = store.NewMultiIndex(tableGroups, func(g *Group) []string { return groupNameKeys(g.IdP, g.FormerNames) })
-	accountsByDeletedGroup = store.NewMultiIndex(tableAccounts, func(a *Account) []string { return groupNameKeys(a.IdP, a.DeletedGroups) })
+	groupsByFormerName      = store.NewMultiIndex(tableGroups, func(g *Group) []string { return groupNameKeys(g.IdP, g.FormerNames) })
+	scimUsersByDeletedGroup = store.NewMultiIndex(tableSCIMUsers, func(a *SCIMUser) []string { return groupNameKeys(a.IdP, a.DeletedGroups) })
 
 	authorizationsByUser   = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.User })
 	authorizationsByClient = store.NewIndex(tableAuthorized, func(a *Authorization) string { return a.Client })
@@ -96,11 +96,11 @@ var (
 // Commands accept a NUL byte in these keys. They have always matched such a key up to that byte, and must go on doing
 // so, or replicas of different versions would diverge.
 var (
-	usersByMatchKey     = store.StopAtNUL(store.NewMultiIndex(tableUsers, (*User).matchKeys))
-	accountsByMatchKey  = store.StopAtNUL(store.NewMultiIndex(tableAccounts, (*Account).matchKeys))
-	accountsByFormerKey = store.StopAtNUL(store.NewMultiIndex(tableAccounts, (*Account).formerKeys))
-	accountsByUser      = store.StopAtNUL(store.NewIndex(tableAccounts, func(a *Account) string { return a.User }))
-	sessionsBySignIn    = store.StopAtNUL(store.NewIndex(tableSessions, func(s *Session) string { return s.Provider }))
+	usersByMatchKey      = store.StopAtNUL(store.NewMultiIndex(tableUsers, (*User).matchKeys))
+	scimUsersByMatchKey  = store.StopAtNUL(store.NewMultiIndex(tableSCIMUsers, (*SCIMUser).matchKeys))
+	scimUsersByFormerKey = store.StopAtNUL(store.NewMultiIndex(tableSCIMUsers, (*SCIMUser).formerKeys))
+	scimUsersByUser      = store.StopAtNUL(store.NewIndex(tableSCIMUsers, func(a *SCIMUser) string { return a.User }))
+	sessionsBySignIn     = store.StopAtNUL(store.NewIndex(tableSessions, func(s *Session) string { return s.Provider }))
 )
 
 // numberKey returns a key that sorts as the number does.

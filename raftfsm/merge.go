@@ -34,7 +34,7 @@ const maxCounter = 1 << 56
 //
 // Agents, upstreams, policies, shared credentials, tokens, settings and identity providers come from archive. The cluster record (with the
 // next incarnation), nodes, keyrings, join tokens, request ids, admin tokens and pending token revocations come from current. Revisions and
-// registrations come from both. So do users and provisioned accounts, which are dormant unless the archive has their issuer.
+// registrations come from both. So do users and SCIM users, which are dormant unless the archive has their issuer.
 //
 // People keep the accounts, sign-ins, sessions and grants that they hold in current. The archive adds the other accounts and sign-ins,
 // whose refresh tokens may be spent: see View.MayBeSpent. Its sessions, flows, grants and codes never return, because they may have

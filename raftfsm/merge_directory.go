@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// These steps merge users, and SCIM's accounts and groups. If the current state continues the archive's, it alone shows who has left since
+// These steps merge users, and SCIM's users and groups. If the current state continues the archive's, it alone shows who has left since
 // the backup. Otherwise each state may know of departures that the other lacks, so the result is their union, in which a deactivation wins.
 
 // hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people.
@@ -23,7 +23,7 @@ func (m *merge) samePeople(idp string) bool { return m.directories[idp] != nil }
 // directory merges everything about people except their user records. It must follow the steps for users and everything that they hold.
 // Commands run it and merge.users too, through unitePeople, so a change of their results needs a new level.
 func (m *merge) directory() error {
-	for _, step := range []func() error{m.accounts, m.deletedNames, m.leavers, m.suspensions, m.refusals} {
+	for _, step := range []func() error{m.scimUsers, m.deletedNames, m.leavers, m.suspensions, m.refusals} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -66,7 +66,7 @@ func (m *merge) restoredUser(u *User) *User {
 
 // wasConfirmed reports whether nothing in the archive suggests that a user has left. A restore must not postpone the pause of the others.
 func (m *merge) wasConfirmed(u *User) bool {
-	if u.IsBlocked() || m.archive.IsUnconfirmed(u) {
+	if u.HasOwnBlock() || m.archive.IsUnconfirmed(u) {
 		return false
 	}
 	signIn, ok := m.archive.SignInOf(u)
@@ -88,15 +88,15 @@ func (m *merge) unitedUser(now, then *User) *User {
 	return &next
 }
 
-// accounts merges SCIM's accounts and groups. A record that both states have keeps its current id, which the provider learned last.
-func (m *merge) accounts() error {
+// scimUsers merges SCIM's users and groups. A record that both states have keeps its current id, which the provider learned last.
+func (m *merge) scimUsers() error {
 	groupIDs := m.groups()
-	for a := range m.current.Accounts() {
+	for a := range m.current.SCIMUsers() {
 		if m.samePeople(a.IdP) {
-			put(m.tx, tableAccounts, a)
+			put(m.tx, tableSCIMUsers, a)
 		}
 	}
-	for a := range m.archive.Accounts() {
+	for a := range m.archive.SCIMUsers() {
 		if m.hasCurrentDirectory(a.IdP) {
 			continue
 		}
@@ -107,13 +107,13 @@ func (m *merge) accounts() error {
 		for _, id := range a.Groups {
 			next.Groups = append(next.Groups, groupIDs[id])
 		}
-		if now, ok := m.sameAccount(a); ok {
-			next = m.unitedAccount(now, a, next.Groups)
+		if now, ok := m.sameSCIMUser(a); ok {
+			next = m.unitedSCIMUser(now, a, next.Groups)
 		} else if m.wasDeleted(a) {
 			continue
 		}
 		next.Groups = slices.Compact(slices.Sorted(slices.Values(next.Groups)))
-		put(m.tx, tableAccounts, &next)
+		put(m.tx, tableSCIMUsers, &next)
 	}
 	m.formerGroupNames(groupIDs)
 	return nil
@@ -143,20 +143,20 @@ func (m *merge) groups() map[string]string {
 	return ids
 }
 
-// sameAccount finds the merged account that has the id, the user or the name of an archived one.
-func (m *merge) sameAccount(a *Account) (*Account, bool) {
+// sameSCIMUser finds the merged SCIM user that has the id, the user or the name of an archived one.
+func (m *merge) sameSCIMUser(a *SCIMUser) (*SCIMUser, bool) {
 	view := m.tx.view()
-	if now, ok := view.Account(a.ID); ok {
+	if now, ok := view.SCIMUser(a.ID); ok {
 		return now, true
 	}
-	if now, ok := view.AccountOf(a.User); ok && a.User != "" {
+	if now, ok := view.SCIMUserOf(a.User); ok && a.User != "" {
 		return now, true
 	}
-	return view.AccountNamed(a.IdP, a.UserName)
+	return view.SCIMUserNamed(a.IdP, a.UserName)
 }
 
-// unitedAccount adds to a current account what only the archive knows. groups are the archived account's, under their merged ids.
-func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
+// unitedSCIMUser adds to a current SCIM user what only the archive knows. groups are the archived SCIM user's, under their merged ids.
+func (m *merge) unitedSCIMUser(now, then *SCIMUser, groups []string) SCIMUser {
 	next := *now
 	if now.IdP == then.IdP && (now.ID == then.ID || now.User == then.User) {
 		next.FormerNames = m.current.formerNames(now, then, now)
@@ -168,21 +168,21 @@ func (m *merge) unitedAccount(now, then *Account, groups []string) Account {
 	case then.ModifyTime > now.ModifyTime:
 		next.Groups, next.ModifyTime = groups, then.ModifyTime
 	case now.ID != then.ID:
-		// The provider has created the account again, and has reported the members of the groups that it has created again.
+		// The provider has created the SCIM user again, and has reported the members of the groups that it has created again.
 		next.Groups = slices.Concat(now.Groups, filter(groups, func(id string) bool {
 			_, isCurrent := m.current.Group(id)
 			return !isCurrent
 		}))
 	}
-	if _, isLinked := m.archive.User(then.User); now.Active && !then.Active && !isLinked { // merge.leavers handles linked accounts
+	if _, isLinked := m.archive.User(then.User); now.Active && !then.Active && !isLinked { // merge.leavers handles linked SCIM users
 		next.Active, next.EndIndex = false, m.mapIndex(then.EndIndex)
 	}
 	next.ModifyIndex = m.tx.index
 	return next
 }
 
-// wasDeleted reports whether an archived account, which the current state lacks, was in this cluster and was deleted or erased here.
-func (m *merge) wasDeleted(a *Account) bool {
+// wasDeleted reports whether an archived SCIM user, which the current state lacks, was in this cluster and was deleted or erased here.
+func (m *merge) wasDeleted(a *SCIMUser) bool {
 	now, ok := m.current.User(a.User)
 	then, known := m.archive.User(a.User)
 	return ok && known && m.samePeople(a.IdP) && now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
@@ -197,15 +197,15 @@ func (m *merge) leavers() error {
 			return err
 		}
 		u, _ = view.User(u.ID)
-		if own, ok := view.AccountOf(u.ID); ok && own.Active && u.Disabled {
+		if own, ok := view.SCIMUserOf(u.ID); ok && own.Active && u.Disabled {
 			next := *own
 			next.Active, next.EndIndex, next.ModifyIndex = false, m.tx.index, m.tx.index
-			put(m.tx, tableAccounts, &next)
+			put(m.tx, tableSCIMUsers, &next)
 		}
 	}
 	for _, u := range shared {
 		u, _ = view.User(u.ID)
-		a, isBlocked := m.blockingAccount(u)
+		a, isBlocked := m.blockingSCIMUser(u)
 		if !isBlocked || u.Disabled {
 			continue
 		}
@@ -216,14 +216,14 @@ func (m *merge) leavers() error {
 	return nil
 }
 
-// blockingAccount finds an inactive account that matches a merged user by name, and from which neither state has exempted them.
-func (m *merge) blockingAccount(u *User) (*Account, bool) {
+// blockingSCIMUser finds an inactive SCIM user that matches a merged user by name, and from which neither state has exempted them.
+func (m *merge) blockingSCIMUser(u *User) (*SCIMUser, bool) {
 	view, unadmitted := m.tx.view(), *u
 	unadmitted.AdmitIndex = 0 // an admission in one state does not override a deactivation in the other
-	if _, isMatched := view.BlockingAccount(&unadmitted); !isMatched {
+	if _, isMatched := view.BlockingSCIMUser(&unadmitted); !isMatched {
 		return nil, false
 	}
-	for _, a := range view.MatchingAccounts(u) {
+	for _, a := range view.MatchingSCIMUsers(u) {
 		if !a.Active && !m.current.spares(u, a) && !m.archive.spares(u, a) {
 			return a, true
 		}
@@ -240,8 +240,8 @@ func (m *merge) applyArchivedDeparture(user string) error {
 		return nil
 	case then.Disabled:
 		cause := then.BarredBy
-		if a, ok := m.archive.Account(cause); ok {
-			if merged, ok := m.sameAccount(a); ok {
+		if a, ok := m.archive.SCIMUser(cause); ok {
+			if merged, ok := m.sameSCIMUser(a); ok {
 				cause = merged.ID
 			}
 		}
@@ -257,10 +257,10 @@ func (u *User) knowsDepartureOf(then *User) bool {
 	return u.Disabled || u.RevokedIndex != 0 && u.RevokedTime == then.RevokedTime
 }
 
-// spares reports whether v has both a user and an inactive account, and so has already decided that they are different people.
+// spares reports whether v has both a user and an inactive SCIM user, and so has already decided that they are different people.
 // It has not if its record of the user lacks the name that matches, unless an operator has admitted them.
-func (v View) spares(u *User, a *Account) bool {
+func (v View) spares(u *User, a *SCIMUser) bool {
 	known, hasUser := v.User(u.ID)
-	account, hasAccount := v.Account(a.ID)
-	return hasUser && hasAccount && !account.Active && (known.AdmitIndex != 0 || slices.Contains(v.MatchingAccounts(known), account))
+	scimUser, hasSCIMUser := v.SCIMUser(a.ID)
+	return hasUser && hasSCIMUser && !scimUser.Active && (known.AdmitIndex != 0 || slices.Contains(v.MatchingSCIMUsers(known), scimUser))
 }

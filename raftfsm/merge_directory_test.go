@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-func scimAccount(id, user string, active bool) *PutAccount {
-	return &PutAccount{Time: 150, MatchByName: true, Account: Account{ID: id, IdP: "corp", UserName: "ann", User: user, Active: active}}
+func scimAccount(id, user string, active bool) *PutSCIMUser {
+	return &PutSCIMUser{Time: 150, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: "ann", User: user, Active: active}}
 }
 
 func TestRestoreIntoAnotherClusterLetsADeactivationWin(t *testing.T) {
@@ -37,9 +37,9 @@ func TestRestoreIntoAnotherClusterLetsADeactivationWin(t *testing.T) {
 				if u, _ := v.User(ann); u.Disabled != c.hasLeft || (v.state(annLedger) == CredentialRevoked) != c.hasLeft {
 					t.Errorf("disabled: %v, with an account that is %s; want disabled and revoked: %v", u.Disabled, v.state(annLedger), c.hasLeft)
 				}
-				a, ok := v.AccountNamed("corp", "ann")
-				if !ok || count(v.Accounts()) != 1 || a.Active == c.hasLeft || !slices.Equal(a.Groups, []string{"g"}) || count(v.Groups()) != 1 {
-					t.Errorf("%d SCIM accounts, with %+v; want one, in its group, and active: %v", count(v.Accounts()), a, !c.hasLeft)
+				a, ok := v.SCIMUserNamed("corp", "ann")
+				if !ok || count(v.SCIMUsers()) != 1 || a.Active == c.hasLeft || !slices.Equal(a.Groups, []string{"g"}) || count(v.Groups()) != 1 {
+					t.Errorf("%d SCIM accounts, with %+v; want one, in its group, and active: %v", count(v.SCIMUsers()), a, !c.hasLeft)
 				}
 			}
 		})
@@ -47,16 +47,16 @@ func TestRestoreIntoAnotherClusterLetsADeactivationWin(t *testing.T) {
 }
 
 func TestSecondRestoreKeepsWhatSCIMHasReportedSinceTheFirst(t *testing.T) {
-	for _, since := range []Command{scimAccount("old", ann, true), &DeleteAccount{Time: 300, ID: "old"}} {
-		_, hasLeft := since.(*DeleteAccount)
+	for _, since := range []Command{scimAccount("old", ann, true), &DeleteSCIMUser{Time: 300, ID: "old"}} {
+		_, hasLeft := since.(*DeleteSCIMUser)
 		archive := connected(t)
 		archive.must(scimAccount("old", ann, hasLeft))
 		r := restoredOver(newCluster(t), archive)
 		r.must(since)
 		v := restoredOver(r, archive).Read()
-		_, hasAccount := v.AccountOf(ann)
-		if u, _ := v.User(ann); u.Disabled != hasLeft || hasAccount == hasLeft {
-			t.Errorf("after %T, disabled: %v, has an account: %v; want %v and %v", since, u.Disabled, hasAccount, hasLeft, !hasLeft)
+		_, hasSCIMUser := v.SCIMUserOf(ann)
+		if u, _ := v.User(ann); u.Disabled != hasLeft || hasSCIMUser == hasLeft {
+			t.Errorf("after %T, disabled: %v, has an account: %v; want %v and %v", since, u.Disabled, hasSCIMUser, hasLeft, !hasLeft)
 		}
 	}
 }
@@ -66,9 +66,9 @@ func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t
 	raised := &RaiseLevel{Time: 1, Level: RecoveryLevel}
 	applied, leaves := provider("corp", 1), scimAccount("old", ann, false)
 	for name, c := range map[string]struct {
-		wasActive           bool
-		since               []Command
-		hasLeft, hasAccount bool
+		wasActive            bool
+		since                []Command
+		hasLeft, hasSCIMUser bool
 	}{
 		"stays":                     {true, []Command{pruned, applied}, false, true},
 		"left before, and signs in": {false, []Command{deleted, applied, &PutUser{Time: 180, User: userOf("corp", "ann")}}, true, true},
@@ -85,8 +85,8 @@ func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t
 			if u, _ := v.User(ann); u.Disabled != c.hasLeft || count(v.Groups()) != 1 {
 				t.Errorf("disabled: %v, with %d groups; want %v and 1", u.Disabled, count(v.Groups()), c.hasLeft)
 			}
-			if a, ok := v.AccountOf(ann); ok != c.hasAccount || ok && a.Active == c.hasLeft {
-				t.Errorf("the SCIM account is %+v; want one: %v, active: %v", a, c.hasAccount, !c.hasLeft)
+			if a, ok := v.SCIMUserOf(ann); ok != c.hasSCIMUser || ok && a.Active == c.hasLeft {
+				t.Errorf("the SCIM account is %+v; want one: %v, active: %v", a, c.hasSCIMUser, !c.hasLeft)
 			}
 		})
 	}
@@ -167,8 +167,8 @@ func TestRestoreBelowTheNewLevelWritesNothingNewer(t *testing.T) {
 
 func TestAdmissionPastOneAccountDoesNotHideTheArchivesOther(t *testing.T) {
 	user := annWithEmail()
-	inactive := func(id string) *PutAccount {
-		return &PutAccount{Time: 90, MatchByName: true, Account: Account{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}
+	inactive := func(id string) *PutSCIMUser {
+		return &PutSCIMUser{Time: 90, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}
 	}
 	for _, archived := range []string{"a", "z"} { // before and after the cluster's own
 		archive, r := populated(t), newCluster(t)

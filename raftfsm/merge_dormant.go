@@ -82,7 +82,7 @@ func (m *merge) dropAccountsOfDormantLeavers(d *DormantDirectory, part *merge) e
 			if now, ok := m.current.Credential(c.ID); ok && !m.prefersArchived(now) {
 				source = part.current
 			}
-			if known, ok := source.User(u.ID); (!ok || known.RevokedTime < u.RevokedTime) && (u.IsBlocked() || c.ObtainTime < u.RevokedTime) {
+			if known, ok := source.User(u.ID); (!ok || known.RevokedTime < u.RevokedTime) && (u.HasOwnBlock() || c.ObtainTime < u.RevokedTime) {
 				revoked = append(revoked, c)
 			}
 		}

@@ -120,7 +120,7 @@ func (m *directoryModel) swapDirectory() { m.facts.since = m.now() }
 // runForAnn takes the effect of a command on her access from the state, because other tests cover the commands themselves.
 func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	now, wasOut, accountID := m.now(), m.isOut(), m.newID()
-	account, hasAccount := m.r.Read().AccountNamed("corp", annsEmail)
+	account, hasAccount := m.r.Read().SCIMUserNamed("corp", annsEmail)
 	if hasAccount {
 		accountID = account.ID
 	}
@@ -128,12 +128,12 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	case "sign-in":
 		m.signIn()
 	case "activate", "deactivate", "delete":
-		c := annsAccount(m.link, step == "activate")
-		c.Time, c.Account.ID = now, accountID
+		c := annsSCIMUser(m.link, step == "activate")
+		c.Time, c.SCIMUser.ID = now, accountID
 		m.r.must(c)
 		p.joinedGroup = now // a restore takes the groups of the record that changed last
 		if step == "delete" {
-			m.r.must(&DeleteAccount{Time: now, ID: accountID})
+			m.r.must(&DeleteSCIMUser{Time: now, ID: accountID})
 		}
 	case "block", "admit":
 		_ = m.r.do(&PutAccess{Time: now, User: ann, Barred: step == "block", LiftsSuspension: step == "admit"})
@@ -158,7 +158,7 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	default:
 		m.r.t.Fatalf("unknown step %q", step)
 	}
-	if _, ok := m.r.Read().AccountNamed("corp", annsEmail); !ok {
+	if _, ok := m.r.Read().SCIMUserNamed("corp", annsEmail); !ok {
 		p.joinedGroup, p.leftGroup = 0, 0
 	}
 	for i := range m.facts.ann { // a departure also reaches the dormant ann, if there is one
@@ -231,7 +231,7 @@ func (p *personFacts) add(other personFacts) {
 func (m *directoryModel) check() error {
 	v, p := m.r.Read(), m.person()
 	u, hasUser := v.User(ann)
-	account, hasAccount := v.AccountNamed("corp", annsEmail)
+	account, hasAccount := v.SCIMUserNamed("corp", annsEmail)
 	switch {
 	case p == nil:
 	case p.departures&^p.lifted != 0 && !m.isOut():

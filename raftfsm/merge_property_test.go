@@ -415,7 +415,7 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth(t *testing.T) {
 				refused = true
 			}
 			if u, ok := after.User(x.User); ok {
-				a, isBarred := before.Account(u.BarredBy) // this cluster has deactivated an account with the user's name
+				a, isBarred := before.SCIMUser(u.BarredBy) // this cluster has deactivated an account with the user's name
 				// A revocation without a later sign-in is repeated for a user whom both states have.
 				then, isArchived := old.User(x.User)
 				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index

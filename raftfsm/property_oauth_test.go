@@ -117,8 +117,8 @@ func (h *history) checkRefresh(before, after View, c Command, res Result) {
 			if c.Credential != old.ID || !c.Again {
 				h.t.Fatalf("%+v replaced the refresh attempt of %+v without Again", c, old)
 			}
-		case *Revoke, *PutUpstream, *DeleteUpstream, *ConnectCredential, *PutIdentityProvider, *DeleteIdentityProvider, *PutAccount,
-			*DeleteAccount, *PutAccess, *DeactivateDormantAccount:
+		case *Revoke, *PutUpstream, *DeleteUpstream, *ConnectCredential, *PutIdentityProvider, *DeleteIdentityProvider, *PutSCIMUser,
+			*DeleteSCIMUser, *PutAccess, *DeactivateDormantSCIMUser:
 		default:
 			h.t.Fatalf("%T must not end the refresh attempt of %+v", c, old)
 		}

@@ -37,7 +37,7 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 // removePeople deletes the records that DormantDirectory.save copies.
 func removePeople(tx *txn, idp string) {
 	removeAll(tx, tableUsers, func(u *User) bool { return u.IdP == idp })
-	removeAll(tx, tableAccounts, func(a *Account) bool { return a.IdP == idp })
+	removeAll(tx, tableSCIMUsers, func(a *SCIMUser) bool { return a.IdP == idp })
 	removeAll(tx, tableDeletedNames, func(n *DeletedName) bool { return n.IdP == idp })
 	removeAll(tx, tableGroups, func(g *Group) bool { return g.IdP == idp })
 }

@@ -20,7 +20,7 @@ func withColleagues(t testing.TB, n int) *replica {
 		put(tx, tableUsers, newUser(user))
 		put(tx, tableUsers, &User{ID: user + "-alias", IdP: "corp", Subject: name + "-alias", Sub: name})
 		put(tx, tableDeletedNames, &DeletedName{ID: name, IdP: "corp"})
-		put(tx, tableAccounts, &Account{ID: name, IdP: "corp", UserName: name, User: user, Active: true, Groups: []string{"all"}})
+		put(tx, tableSCIMUsers, &SCIMUser{ID: name, IdP: "corp", UserName: name, User: user, Active: true, Groups: []string{"all"}})
 		put(tx, tableSessions, &Session{ID: name, User: user, Provider: signIn})
 		put(tx, tableFlows, &Flow{ID: name, User: user})
 		put(tx, tableCodes, &Code{ID: name, Authorization: granted})
@@ -41,8 +41,8 @@ func TestWorkForOnePersonReadsNoRecordsOfColleagues(t *testing.T) {
 	for name, work := range map[string]func(*replica){
 		"a revocation":   applying(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: user}}),
 		"a sign-out":     applying(&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeSession, Subject: signIn}}),
-		"a deactivation": applying(&PutAccount{Account: Account{ID: "p0", IdP: "corp", UserName: "p0", User: user}, MatchByName: true}),
-		"an erasure":     applying(&DeleteAccount{ID: "p0"}, &EraseUser{User: user}),
+		"a deactivation": applying(&PutSCIMUser{SCIMUser: SCIMUser{ID: "p0", IdP: "corp", UserName: "p0", User: user}, MatchByName: true}),
+		"an erasure":     applying(&DeleteSCIMUser{ID: "p0"}, &EraseUser{User: user}),
 		"a suspension":   applying(suspensionOf(user), admissionOf(user)),
 		"a draft of a revocation": func(r *replica) {
 			if err := r.Try(encode(t, &Revoke{Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: user}}, RequestID{})); err != nil {

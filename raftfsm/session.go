@@ -32,7 +32,7 @@ type PutSession struct {
 	Identity       *Credential `cbor:"7,keyasint,omitempty"`
 	IdentityTokens []byte      `cbor:"8,keyasint,omitempty"`
 	RefreshToken   []byte      `cbor:"9,keyasint,omitempty"`
-	// MatchByName rejects a user who has no account of their own and whose email or login matches an inactive account.
+	// MatchByName rejects a user who has no SCIM user of their own and whose email or login matches an inactive SCIM user.
 	MatchByName bool `cbor:"10,keyasint,omitempty"`
 }
 
@@ -83,7 +83,7 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 		return nil, ErrRevoked
 	}
 	// The previous release judges only this id. StandingOf also counts the admissions of its aliases.
-	if _, barred := tx.view().BlockingAccount(&c.User); c.MatchByName && barred && !tx.view().UsesLevel(RecoveryLevel) {
+	if _, barred := tx.view().BlockingSCIMUser(&c.User); c.MatchByName && barred && !tx.view().UsesLevel(RecoveryLevel) {
 		return nil, ErrRevoked
 	}
 	signedIn := c.User

@@ -10,10 +10,11 @@ import (
 // One person can have several user ids, and a block or revocation of one must hold for the others:
 //
 //   - Aliases are a provider's users with the same sub claim. A change of IdentityProvider.UserClaim gives everybody one.
-//   - A user without an account inherits from the users of the accounts that match by name: see accountmatch.go.
+//   - A user without a SCIM user inherits from the users who are linked to the SCIM users that match by name: see scimusermatch.go.
 
-// IsBlocked reports whether the user's own record denies all access. View.StandingOf adds the blocks that the user inherits.
-func (u *User) IsBlocked() bool { return u.Disabled || u.Suspended }
+// HasOwnBlock reports whether the user's own record denies all access. To decide about access, use View.StandingOf, which adds the blocks
+// that the user inherits.
+func (u *User) HasOwnBlock() bool { return u.Disabled || u.Suspended }
 
 // Standing combines a user's own blocks and revocations with those that they inherit.
 type Standing struct {
@@ -28,9 +29,9 @@ type Standing struct {
 type Block struct {
 	// Suspended and Disabled are the id of the user who has that mark, which may be another id of the same person.
 	Suspended, Disabled string
-	// Account is the id of an inactive account that matches by name.
-	Account string
-	// HasDeletedName is true if a deleted account matches by name.
+	// SCIMUser is the id of an inactive SCIM user that matches by name.
+	SCIMUser string
+	// HasDeletedName is true if a deleted SCIM user matches by name.
 	HasDeletedName bool
 }
 
@@ -42,7 +43,7 @@ func (v View) StandingOf(u *User) Standing {
 
 // refusesGrantTo reports whether commands give a user no new token or session. The previous release heeds only the user's own record.
 func (v View) refusesGrantTo(u *User) bool {
-	return u.IsBlocked() || v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked
+	return u.HasOwnBlock() || v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked
 }
 
 // BlockOf explains StandingOf. It returns the zero value unless the user has a committed block.
@@ -69,23 +70,23 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 		}
 	}
 	inherit(&u, true, true)
-	_, hasAccount := v.AccountOf(u.ID)
+	_, hasSCIMUser := v.SCIMUserOf(u.ID)
 	for _, alias := range v.AliasesOf(&u) {
-		inherit(alias, !hasAccount, true) // moving an account to the person's new id disables the old id
+		inherit(alias, !hasSCIMUser, true) // moving a SCIM user to the person's new id disables the old id
 		if v.UsesLevel(RecoveryLevel) {
 			u.AdmitIndex = max(u.AdmitIndex, alias.AdmitIndex) // the person may have been admitted before they had this id
 			u.LiftIndex = max(u.LiftIndex, alias.LiftIndex)
 		}
 	}
-	if !hasAccount && store.Len(v.db, tableAccounts)+store.Len(v.db, tableDeletedNames) > 0 {
+	if !hasSCIMUser && store.Len(v.db, tableSCIMUsers)+store.Len(v.db, tableDeletedNames) > 0 {
 		active, byName := v.matchByName(&u)
 		for _, a := range active {
 			if linked, ok := v.User(a.User); ok {
 				inherit(linked, false, u.inheritsSuspensionOf(linked))
 			}
 		}
-		if u.AdmitIndex > u.LiftIndex && !hasActiveMatch(v.db, &u, "") { // a provider's event has exempted the user from inactive accounts
-			for _, a := range v.MatchingAccounts(&u) {
+		if u.AdmitIndex > u.LiftIndex && !hasActiveMatch(v.db, &u, "") { // a provider's event has exempted the user from inactive SCIM users
+			for _, a := range v.MatchingSCIMUsers(&u) {
 				if linked, ok := v.User(a.User); ok && u.inheritsSuspensionOf(linked) {
 					inherit(linked, false, true)
 				}
@@ -146,7 +147,7 @@ func (v View) withAliases(id string) []string {
 // RevokedWith returns a user's id, followed by those of the stored users who inherit that user's revocations.
 func (v View) RevokedWith(id string) []string {
 	ids := v.withAliases(id)
-	own, ok := v.AccountOf(id)
+	own, ok := v.SCIMUserOf(id)
 	if !ok || !v.UsesLevel(RecoveryLevel) {
 		return ids
 	}
@@ -154,7 +155,7 @@ func (v View) RevokedWith(id string) []string {
 		return append(ids, filter(v.leaversNamedBy(own), func(leaver string) bool { return !slices.Contains(ids, leaver) })...)
 	}
 	for _, u := range append(findByMatchKeys(v.db, usersByMatchKey, own.matchKeys()), matchingUsers(v.db, own)...) {
-		if _, hasAccount := v.AccountOf(u.ID); !hasAccount && !slices.Contains(ids, u.ID) {
+		if _, hasSCIMUser := v.SCIMUserOf(u.ID); !hasSCIMUser && !slices.Contains(ids, u.ID) {
 			ids = append(ids, u.ID)
 		}
 	}

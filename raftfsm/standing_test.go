@@ -38,7 +38,7 @@ func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
 	otherCase, sameSubject := annUnderNewID(), userOf("corp", "object-1")
 	otherCase.Sub = "Ann"
 	sameSubject.ID, sameSubject.Subject, sameSubject.Sub = "corp#object-2", "object-2", "object-1"
-	hired, left, deleted := nicknamed("dora", true), nicknamed("dora", false), &DeleteAccount{Time: 70, ID: "dora"}
+	hired, left, deleted := nicknamed("dora", true), nicknamed("dora", false), &DeleteSCIMUser{Time: 70, ID: "dora"}
 	barAnn, stored := &PutAccess{Time: 70, User: ann, Barred: true}, &PutUser{User: bySub}
 	for name, c := range map[string]struct {
 		user User
@@ -50,7 +50,7 @@ func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
 		"its user is suspended":           {byName, steps{hired, suspensionOf(nick)}, blocked},
 		"its user is admitted":            {byName, steps{hired, suspensionOf(nick), admissionOf(nick)}, revoked},
 		"the namesake is admitted":        {byName, steps{hired, suspensionOf(nick), admissionOf(dora)}, revoked},
-		"an account of her own":           {byName, steps{hired, annsAccount(dora, true), suspensionOf(nick)}, free},
+		"an account of her own":           {byName, steps{hired, annsSCIMUser(dora, true), suspensionOf(nick)}, free},
 		"reactivated":                     {byName, steps{left, hired}, revoked},
 		"deleted":                         {byName, steps{left, deleted}, blocked},
 		"erased":                          {byName, steps{left, &EraseUser{User: nick}}, blocked},
@@ -62,14 +62,14 @@ func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
 		"the old id is blocked":           {bySub, steps{barAnn}, blocked},
 		"the old id is erased":            {bySub, steps{barAnn, &EraseUser{User: ann}}, blocked},
 		"the old id is revoked":           {bySub, steps{userRevocation(ann, 0)}, revoked},
-		"the old id is suspended":         {bySub, steps{suspensionOf(ann), annsAccount(annsNewID, true)}, blocked},
-		"the new id is blocked":           {userOf("corp", "ann"), steps{stored, annsAccount(annsNewID, false)}, blocked},
+		"the old id is suspended":         {bySub, steps{suspensionOf(ann), annsSCIMUser(annsNewID, true)}, blocked},
+		"the new id is blocked":           {userOf("corp", "ann"), steps{stored, annsSCIMUser(annsNewID, false)}, blocked},
 		"the new id is admitted":          {bySub, steps{stored, barAnn, suspensionOf(ann), admissionOf(annsNewID)}, revoked},
-		"the account moves first":         {bySub, steps{annsAccount(ann, true), annsAccount(annsNewID, true)}, revoked},
-		"the account moves later":         {bySub, steps{annsAccount(ann, true), stored, annsAccount(annsNewID, true)}, free},
+		"the account moves first":         {bySub, steps{annsSCIMUser(ann, true), annsSCIMUser(annsNewID, true)}, revoked},
+		"the account moves later":         {bySub, steps{annsSCIMUser(ann, true), stored, annsSCIMUser(annsNewID, true)}, free},
 		"a sub in another case":           {otherCase, steps{barAnn}, free},
 		"a sub that is another's subject": {sameSubject, steps{stored, suspensionOf(annsNewID)}, free},
-		"the provider enables her":        {bySub, steps{suspensionOf(ann), stored, &PutAccess{User: ann}, annsAccount(ann, true)}, blocked},
+		"the provider enables her":        {bySub, steps{suspensionOf(ann), stored, &PutAccess{User: ann}, annsSCIMUser(ann, true)}, blocked},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := connectedAtLevel(t)
@@ -98,7 +98,7 @@ func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
 
 func TestPendingRevocationsAreInherited(t *testing.T) {
 	r := connectedAtLevel(t)
-	r.must(annsAccount(annsNick, true))
+	r.must(annsSCIMUser(annsNick, true))
 	for pending, user := range map[string]User{annsNick: annWithEmail(), ann: annUnderNewID(), annsNewID: annUnderNewID()} {
 		if !r.Read().With(&PendingSubjects{{RevokeUser, pending}: {}}).StandingOf(&user).IsBlocked {
 			t.Errorf("%s has access while the revocation of %s is pending", user.ID, pending)
@@ -110,12 +110,12 @@ func TestEndOfAccessSetsAccountsAsideOrDestroysThem(t *testing.T) {
 	type steps = []Command
 	const active, aside, revoked = CredentialActive, CredentialAside, CredentialRevoked
 	deactivation := func(link string) Command {
-		c := annsAccount(link, false)
+		c := annsSCIMUser(link, false)
 		c.AsideUntil = asideUntil
 		return c
 	}
 	event := &PutAccess{User: ann, Barred: true, AsideUntil: asideUntil}
-	deletion := &DeleteAccount{Time: 140, ID: annsAccount(ann, false).Account.ID}
+	deletion := &DeleteSCIMUser{Time: 140, ID: annsSCIMUser(ann, false).SCIMUser.ID}
 	password, back := userRevocation(ann, asideUntil), annSignsIn(corpAt("https://corp.example"))
 	kept := edited(func(c *PutUpstream) { c.Upstream.URL, c.KeepAccounts = "https://new.example", true })
 	for name, c := range map[string]struct {
@@ -131,16 +131,16 @@ func TestEndOfAccessSetsAccountsAsideOrDestroysThem(t *testing.T) {
 		"during a refresh":              {steps{begin("a1"), password}, revoked},
 		"a lifted suspension":           {steps{suspensionOf(ann), admissionOf(ann)}, aside},
 		"a sign-in after it":            {append(steps{suspensionOf(ann), admissionOf(ann)}, back...), active},
-		"a suspended user leaves":       {steps{suspensionOf(ann), annsAccount(ann, false)}, revoked},
-		"a mistake within the grace":    {append(steps{deactivation(ann), annsAccount(ann, true)}, back...), active},
-		"the same by name":              {append(steps{deactivation(""), annsAccount("", true)}, back...), active},
+		"a suspended user leaves":       {steps{suspensionOf(ann), annsSCIMUser(ann, false)}, revoked},
+		"a mistake within the grace":    {append(steps{deactivation(ann), annsSCIMUser(ann, true)}, back...), active},
+		"the same by name":              {append(steps{deactivation(""), annsSCIMUser("", true)}, back...), active},
 		"a deletion within the grace":   {steps{deactivation(ann), deletion}, revoked},
 		"a deletion by name":            {steps{deactivation(""), deletion}, revoked},
 		"a deletion after an event":     {steps{event, deactivation(""), deletion}, revoked},
 		"a revocation within the grace": {steps{deactivation(annsNick), userRevocation(annsNick, 0)}, revoked},
 		"an erasure within the grace":   {steps{deactivation(ann), &EraseUser{User: ann}}, revoked},
-		"a departure under a new id":    {steps{&PutUser{User: annUnderNewID()}, annsAccount(annsNewID, false)}, revoked},
-		"a revocation through a match":  {steps{annsAccount(annsNick, true), userRevocation(annsNick, 0)}, revoked},
+		"a departure under a new id":    {steps{&PutUser{User: annUnderNewID()}, annsSCIMUser(annsNewID, false)}, revoked},
+		"a revocation through a match":  {steps{annsSCIMUser(annsNick, true), userRevocation(annsNick, 0)}, revoked},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := connectedAtLevel(t)
@@ -167,15 +167,15 @@ func TestOnlyAnAdmissionSupersedesADelayedSuspension(t *testing.T) {
 
 func TestErasureCoversAliases(t *testing.T) {
 	r := connectedAtLevel(t)
-	r.must(&PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}, annsAccount(annsNewID, false), &EraseUser{User: annsNewID})
+	r.must(&PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}, annsSCIMUser(annsNewID, false), &EraseUser{User: annsNewID})
 	if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) {
 		t.Error("the state holds the erased user's address")
 	}
 }
 
 func TestCommandsReachNoAliasesAndLeaveNoDigestsBeforeTheLevel(t *testing.T) {
-	r, left := connected(t), annsAccount(annsNewID, false)
-	r.must(&PutUser{User: annUnderNewID()}, left, userRevocation(annsNewID, 0), &DeleteAccount{ID: left.Account.ID})
+	r, left := connected(t), annsSCIMUser(annsNewID, false)
+	r.must(&PutUser{User: annUnderNewID()}, left, userRevocation(annsNewID, 0), &DeleteSCIMUser{ID: left.SCIMUser.ID})
 	r.must(annSignsIn(corpAt("https://corp.example"))...)
 	if got, digests := r.Read().state(annLedger), Count[DeletedName](r.Read()); got != CredentialActive || digests != 0 {
 		t.Errorf("the old id's account is %s and there are %d digests, want it active and none", got, digests)

@@ -59,7 +59,7 @@ func (u *User) shareStrings(p *stringPool) {
 	shareSuffix(&u.Subject, u.ID)
 }
 
-func (a *Account) shareStrings(p *stringPool) {
+func (a *SCIMUser) shareStrings(p *stringPool) {
 	p.share(&a.IdP)
 	p.shareList(a.Groups)
 	p.shareList(a.DeletedGroups)
@@ -90,7 +90,7 @@ func (c *CompleteRefresh) shareStrings(p *stringPool) {
 
 func (c *PutUser) shareStrings(p *stringPool)           { c.User.shareStrings(p) }
 func (c *UpdateUserClaims) shareStrings(p *stringPool)  { p.shareList(c.Groups) }
-func (c *PutAccount) shareStrings(p *stringPool)        { c.Account.shareStrings(p) }
+func (c *PutSCIMUser) shareStrings(p *stringPool)       { c.SCIMUser.shareStrings(p) }
 func (c *PutCredential) shareStrings(p *stringPool)     { c.Credential.shareStrings(p) }
 func (c *ConnectCredential) shareStrings(p *stringPool) { c.Credential.shareStrings(p) }
 func (c *PutCode) shareStrings(p *stringPool)           { c.Code.Authorization.shareStrings(p) }

@@ -24,14 +24,14 @@ func liftSuspension(tx *txn, now int64, id string) {
 	}
 }
 
-// inheritsSuspensionOf reports whether u shares the suspension of a user whose account has u's name.
+// inheritsSuspensionOf reports whether u shares the suspension of a user whose SCIM user has u's name.
 func (u *User) inheritsSuspensionOf(linked *User) bool {
 	return linked.Suspended && u.LiftIndex < linked.RevokedIndex
 }
 
-// usersEscapingSuspension returns the ids under which a suspended person would have access once an account replaces old: that of a newly
+// usersEscapingSuspension returns the ids under which a suspended person would have access once a SCIM user replaces old: that of a newly
 // linked user, and those that inherit the suspension by a name or a link that goes away.
-func (v View) usersEscapingSuspension(old, next *Account) (ids []string) {
+func (v View) usersEscapingSuspension(old, next *SCIMUser) (ids []string) {
 	linked, ok := v.User(old.User)
 	if !ok || !linked.Suspended {
 		return nil

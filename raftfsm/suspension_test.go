@@ -4,19 +4,19 @@ import "testing"
 
 func TestProviderCannotLiftASuspensionThatIsInheritedByName(t *testing.T) {
 	disabled, enabled := &PutAccess{User: ann, Barred: true}, &PutAccess{User: ann}
-	renamed := annsAccount(annsNick, true)
-	renamed.Account.UserName = "married@corp.example"
+	renamed := annsSCIMUser(annsNick, true)
+	renamed.SCIMUser.UserName = "married@corp.example"
 	for name, steps := range map[string][]Command{
 		"an event":                      {disabled, enabled},
-		"an event after a deactivation": {annsAccount(annsNick, false), enabled},
-		"a reactivation":                {annsAccount(annsNick, false), annsAccount(annsNick, true)},
+		"an event after a deactivation": {annsSCIMUser(annsNick, false), enabled},
+		"a reactivation":                {annsSCIMUser(annsNick, false), annsSCIMUser(annsNick, true)},
 		"a new name":                    {renamed},
-		"her real subject":              {annsAccount(ann, true)},
-		"no subject":                    {annsAccount("", true)},
+		"her real subject":              {annsSCIMUser(ann, true)},
+		"no subject":                    {annsSCIMUser("", true)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := connectedAtLevel(t)
-			r.must(&PutUser{User: annWithEmail()}, annsAccount(annsNick, true), suspensionOf(annsNick))
+			r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true), suspensionOf(annsNick))
 			r.must(steps...)
 			if !r.Read().StandingOf(new(annWithEmail())).IsBlocked {
 				t.Error("ann has access, want her suspended")
@@ -29,7 +29,7 @@ func TestProviderCannotLiftASuspensionThatIsInheritedByName(t *testing.T) {
 
 func TestSuspensionMovesWithItsAccountToAUserWhoIsNotStored(t *testing.T) {
 	r := connectedAtLevel(t)
-	r.must(annsAccount(annsNick, true), suspensionOf(annsNick), annsAccount(dora, true))
+	r.must(annsSCIMUser(annsNick, true), suspensionOf(annsNick), annsSCIMUser(dora, true))
 	if block := r.Read().BlockOf(newUser(dora)); block.Suspended != dora {
 		t.Errorf("the new user's block is %+v, want a suspension", block)
 	}
@@ -37,8 +37,8 @@ func TestSuspensionMovesWithItsAccountToAUserWhoIsNotStored(t *testing.T) {
 
 func TestSuspensionOutlastsTheReturnOfABlockFromThePreviousRelease(t *testing.T) {
 	r := connected(t)
-	r.must(annsAccount(ann, false), corpAt(modelIssuers[1]))
-	upgraded(r).must(suspensionOf(ann), keptAt(modelIssuers[0]), annsAccount(ann, true))
+	r.must(annsSCIMUser(ann, false), corpAt(modelIssuers[1]))
+	upgraded(r).must(suspensionOf(ann), keptAt(modelIssuers[0]), annsSCIMUser(ann, true))
 	r.wantsAnnsSignIn(true)
 }
 

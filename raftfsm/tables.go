@@ -30,7 +30,7 @@ var (
 	tableSecrets                 = store.NewTable(19, "secrets", func(s *Secret) string { return s.ID })
 	tablePendingTokenRevocations = store.NewTable(20, "disposals", func(d *PendingTokenRevocation) string { return d.ID })
 	tableRoles                   = store.NewTable(21, "roles", func(r *Role) string { return r.Name })
-	tableAccounts                = store.NewTable(22, "accounts", func(a *Account) string { return a.ID })
+	tableSCIMUsers               = store.NewTable(22, "accounts", func(a *SCIMUser) string { return a.ID })
 	tableGroups                  = store.NewTable(23, "groups", func(g *Group) string { return g.ID })
 	tableClients                 = store.NewTable(24, "clients", func(c *Client) string { return c.ID })
 	tableCodes                   = store.NewTable(25, "codes", func(c *Code) string { return c.ID })
@@ -92,7 +92,7 @@ var tables = []table{
 	{Schema: tablePendingTokenRevocations.Schema},
 	resource(tableRoles.Schema,
 		func(c *PutRole) string { return c.Role.Name }, func(c *DeleteRole) string { return c.Name }),
-	{Schema: tableAccounts.Schema},
+	{Schema: tableSCIMUsers.Schema},
 	{Schema: tableGroups.Schema},
 	{Schema: tableClients.Schema},
 	{Schema: tableCodes.Schema},

@@ -23,7 +23,7 @@ type User struct {
 	RevokedTime  int64  `cbor:"9,keyasint,omitempty"`
 	// Disabled is true while the user is blocked, by their identity provider or by an operator.
 	Disabled bool `cbor:"10,keyasint,omitempty"`
-	// Suspended is an operator's block, which the identity provider cannot lift. Use IsBlocked to decide about access.
+	// Suspended is an operator's block, which the identity provider cannot lift. Use View.StandingOf to decide about access.
 	Suspended bool `cbor:"115,keyasint,omitempty" since:"12"`
 	// LiftIndex is the log index at which an operator last admitted the user. Unlike AdmitIndex, a provider's event does not raise it.
 	LiftIndex uint64 `cbor:"121,keyasint,omitempty" since:"12"`
@@ -38,11 +38,11 @@ type User struct {
 	Claims map[string]string `cbor:"15,keyasint,omitempty"`
 	// Sub is the sub claim, if UserClaim takes Subject from another claim. Logouts and security events identify users by sub.
 	Sub string `cbor:"16,keyasint,omitempty"`
-	// Login is the user's login name at the identity provider. It is used to match provisioned accounts.
+	// Login is the user's login name at the identity provider. It is used to match SCIM users.
 	Login string `cbor:"17,keyasint,omitempty"`
-	// BarredBy is the id of the inactive account that disabled the user by matching their email or login, if that is the cause.
+	// BarredBy is the id of the inactive SCIM user that disabled the user by matching their email or login, if that is the cause.
 	BarredBy string `cbor:"18,keyasint,omitempty"`
-	// AdmitIndex is the log index at which an operator unblocked the user. Matching accounts that were deactivated earlier no longer block
+	// AdmitIndex is the log index at which an operator unblocked the user. Matching SCIM users that were deactivated earlier no longer block
 	// them.
 	AdmitIndex uint64 `cbor:"19,keyasint,omitempty"`
 	// ClaimsTime is the ObtainTime of the last refresh of the sign-in whose claims were read, see UpdateUserClaims.
@@ -221,8 +221,8 @@ func (m *merge) userRevoked(id string) bool {
 	case !ok:
 		return false
 	case m.sameLog && then != nil:
-		return now.IsBlocked() || now.RevokedIndex != then.RevokedIndex
+		return now.HasOwnBlock() || now.RevokedIndex != then.RevokedIndex
 	default:
-		return now.IsBlocked() || now.RevokedIndex != 0
+		return now.HasOwnBlock() || now.RevokedIndex != 0
 	}
 }

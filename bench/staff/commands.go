@@ -17,12 +17,12 @@ const (
 )
 
 func (g *generator) provision(p Person) {
-	g.emit(&raftfsm.PutAccount{Time: g.now, Account: p.Account(), MatchByName: true})
+	g.emit(&raftfsm.PutSCIMUser{Time: g.now, SCIMUser: p.SCIMUser(), MatchByName: true})
 }
 
-// Account returns the person's active SCIM account, without its groups.
-func (p Person) Account() raftfsm.Account {
-	return raftfsm.Account{
+// SCIMUser returns the person's active SCIM account, without its groups.
+func (p Person) SCIMUser() raftfsm.SCIMUser {
+	return raftfsm.SCIMUser{
 		ID: p.AccountID(), IdP: Provider, UserName: p.Email(), ExternalID: p.Subject(), User: p.UserID(), Active: true,
 		Attributes: []byte("{" + p.Attributes() + "}"), Emails: []string{p.Email()},
 	}

@@ -270,7 +270,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 		u.ID = raftfsm.UserID(u.IdP, u.Subject)
 		b.apply(&raftfsm.PutUser{User: u})
 	}
-	b.apply(&raftfsm.PutAccount{Account: raftfsm.Account{
+	b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{
 		ID: "ac", IdP: "corp", UserName: "ann.l@corp.example", User: "corp#ann", Active: true,
 	}})
 	laptop, server := b.issue(`{"agent":"A","name":"laptop"}`), b.issue(`{"agent":"A","name":"server"}`)

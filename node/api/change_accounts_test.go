@@ -128,14 +128,14 @@ func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
 	b := newBenchAt(t, raftfsm.OldestLevel)
 	b.connect("rt")
 	for name, isActive := range map[string]bool{"bob": true, "carol": false, "dave": false} {
-		b.apply(&raftfsm.PutAccount{Account: raftfsm.Account{ID: name, IdP: "corp", UserName: name, Active: isActive}})
+		b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: name, IdP: "corp", UserName: name, Active: isActive}})
 	}
 	corp := b.change(RoleOwner, PathChanges, changeBody("", movedProvider())).Items[0]
 	if !slices.Contains(corp.Destroys, "1 provisioned account") || !strings.Contains(fmt.Sprint(corp.Notes), "sets aside 2 inactive") {
 		t.Errorf("the change destroys %q with the notes %q, want the two inactive accounts only in a note", corp.Destroys, corp.Notes)
 	}
 	b.change(RoleOwner, PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
-	if got := len(slices.Collect(b.store.Read().Accounts())); got != 2 {
+	if got := len(slices.Collect(b.store.Read().SCIMUsers())); got != 2 {
 		t.Errorf("the undo brings back %d provisioned accounts, want 2", got)
 	}
 }

@@ -114,14 +114,14 @@ func countUsers(v raftfsm.View, idp string) int {
 
 // countBlocks counts the disabled users of an identity provider, with those whose blocks are set aside.
 func countBlocks(v raftfsm.View, idp string) int {
-	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.IsBlocked() }) +
+	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.HasOwnBlock() }) +
 		countIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser) + v.CountDormant(v.DormantAt(idp)).BlockedUsers
 }
 
 // countProvisioned counts the SCIM records of an identity provider, with those that are set aside.
 func countProvisioned(v raftfsm.View, idp string) int {
-	return countIf(v.Accounts(), func(a *raftfsm.Account) bool { return a.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).Accounts +
-		countIf(v.BlocksAsideAt(idp), func(b *raftfsm.BlockAside) bool { return b.Account != nil })
+	return countIf(v.SCIMUsers(), func(a *raftfsm.SCIMUser) bool { return a.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).SCIMUsers +
+		countIf(v.BlocksAsideAt(idp), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil })
 }
 
 // noteBlocksEnd says that blocks stop applying, because the new issuer or name may let the same people sign in.
@@ -141,7 +141,7 @@ func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 		known[b.ID] = true
 	}
 	e.noteBlocksEnd(countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }))
-	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.Account != nil && !known[b.ID] }); n > 0 {
+	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil && !known[b.ID] }); n > 0 {
 		e.addNotes("the change sets aside " + count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
 	}
 }

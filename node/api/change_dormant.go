@@ -14,7 +14,7 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 		return
 	}
 	asleep := after.CountDormant(dormantOnlyIn(after, before, e.Name))
-	for _, lost := range (Losses{{LostUser, asleep.Users, true}, {LostProvisionedAccount, asleep.Accounts, true}}) {
+	for _, lost := range (Losses{{LostUser, asleep.Users, true}, {LostProvisionedAccount, asleep.SCIMUsers, true}}) {
 		if lost.Count > 0 {
 			e.Losses = append(e.Losses, lost)
 		}
@@ -22,7 +22,7 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 	woken := dormantOnlyIn(before, after, e.Name)
 	if e.Outcome == Deleted || len(woken) == 0 {
 		e.noteBlocksEnd(asleep.BlockedUsers)
-		if asleep.Accounts > 0 && e.Outcome != Deleted {
+		if asleep.SCIMUsers > 0 && e.Outcome != Deleted {
 			e.addNotes("for 7 days, SCIM can only deactivate or delete the provisioned accounts that are set aside: " +
 				"if the new issuer is right, provision them anew")
 		}
@@ -31,7 +31,7 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 	e.woken = before.CountDormant(woken)
 	if e.woken != (raftfsm.PeopleCount{}) {
 		e.addNotes(fmt.Sprintf("the change brings back %s (%d blocked), %s and %s, but no token or session",
-			count(e.woken.Users, "user"), e.woken.BlockedUsers, count(e.woken.Accounts, "provisioned account"), count(e.woken.Groups, "group")))
+			count(e.woken.Users, "user"), e.woken.BlockedUsers, count(e.woken.SCIMUsers, "provisioned account"), count(e.woken.Groups, "group")))
 	}
 	if p, _ := after.IdentityProvider(e.Name); p.Provisions() && !keepsAccounts(e.command) {
 		e.addNotes("run a full synchronization at the identity provider: " +
@@ -51,7 +51,7 @@ func (e *edit) returning(kind LossKind) int {
 	case LostUser:
 		return e.woken.Users
 	case LostProvisionedAccount:
-		return e.woken.Accounts
+		return e.woken.SCIMUsers
 	}
 	return e.Accounts.Restored + e.Accounts.AfterSignIn
 }

@@ -13,8 +13,8 @@ import (
 func withProvisionedAlice(t *testing.T) *bench {
 	b := newBench(t)
 	b.connect("rt")
-	account := raftfsm.Account{ID: "ac", IdP: "corp", UserName: "alice@corp.example", User: "corp#alice", Active: true}
-	b.apply(&raftfsm.PutAccount{Account: account})
+	account := raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "alice@corp.example", User: "corp#alice", Active: true}
+	b.apply(&raftfsm.PutSCIMUser{SCIMUser: account})
 	return b
 }
 

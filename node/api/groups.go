@@ -194,8 +194,8 @@ func membersOf(v raftfsm.View, g *Group) (users []*raftfsm.User) {
 		}
 		return users
 	}
-	for _, account := range v.Members(g.record.ID) {
-		if u, ok := v.User(account.User); ok {
+	for _, scimUser := range v.Members(g.record.ID) {
+		if u, ok := v.User(scimUser.User); ok {
 			users = append(users, u)
 		}
 	}

@@ -17,14 +17,14 @@ func (b *bench) provision() {
 		Name: "dir", Issuer: "https://dir.example", ProvisioningHash: []byte("hash"), GroupsClaim: "groups",
 		Admins: &raftfsm.Admins{Auditor: []string{"group:x1"}, Viewer: []string{"group:R&D / ops"}},
 	}})
-	for _, a := range []raftfsm.Account{
+	for _, a := range []raftfsm.SCIMUser{
 		{ID: "1", User: "dir#1", UserName: "z@dir.example", Attributes: []byte(`{"displayName":"Zoe"}`)},
 		{ID: "2", User: "dir#2", UserName: "y@dir.example", Attributes: []byte(`{"name":{"familyName":"Roy","GivenName":"Émile"}}`)},
 		{ID: "3", UserName: "x@dir.example"},
 		{ID: "4", User: "dir#4", UserName: "kim@dir.example"},
 	} {
 		a.IdP, a.Active = "dir", true
-		b.apply(&raftfsm.PutAccount{Account: a})
+		b.apply(&raftfsm.PutSCIMUser{SCIMUser: a})
 	}
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "research", ExternalID: "x1"}})
 	renamed := raftfsm.Group{ID: "g1", IdP: "dir", Name: "R&D / ops", ExternalID: "x1"}

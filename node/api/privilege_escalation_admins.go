@@ -73,8 +73,8 @@ func checkProvisionedAdmins(v raftfsm.View, old, next *raftfsm.IdentityProvider)
 			continue
 		}
 		var members []string
-		for _, account := range v.Members(g.ID) {
-			members = append(members, cmp.Or(account.User, account.UserName))
+		for _, scimUser := range v.Members(g.ID) {
+			members = append(members, cmp.Or(scimUser.User, scimUser.UserName))
 		}
 		warnings = append(warnings, fmt.Sprintf("the members of group %q become administrators: check that %q should", g.Name, members))
 	}

@@ -21,15 +21,15 @@ func labelsOfUser(v raftfsm.View, u *raftfsm.User) userLabels {
 	if u.Name != "" {
 		return l
 	}
-	account, ok := v.AccountOf(u.ID)
+	scimUser, ok := v.SCIMUserOf(u.ID)
 	if !ok {
 		return l
 	}
-	l.name = nameInAccount(account)
+	l.name = nameInSCIMUser(scimUser)
 	if u.LoginTime == 0 { // afterwards, a missing address is a fact that policies see
-		l.login = cmp.Or(l.login, account.UserName)
-		if len(account.Emails) > 0 {
-			l.email = cmp.Or(l.email, account.Emails[0])
+		l.login = cmp.Or(l.login, scimUser.UserName)
+		if len(scimUser.Emails) > 0 {
+			l.email = cmp.Or(l.email, scimUser.Emails[0])
 		}
 	}
 	return l
@@ -44,8 +44,8 @@ func displayName(v raftfsm.View, id string) string {
 	return cmp.Or(labelsOfUser(v, u).name, identity.UserName(v, id))
 }
 
-// nameInAccount reads the attributes of RFC 7643, section 4.1.1, whose names ignore case.
-func nameInAccount(a *raftfsm.Account) string {
+// nameInSCIMUser reads the attributes of RFC 7643, section 4.1.1, whose names ignore case.
+func nameInSCIMUser(a *raftfsm.SCIMUser) string {
 	var attributes struct {
 		Display string `json:"displayName"`
 		Name    struct {

@@ -52,7 +52,7 @@ func (m userMatches) add(v raftfsm.View, idp, name string) {
 		return subject == name || strings.Contains(name, "@") && strings.EqualFold(subject, name)
 	}
 	isName := func(other string) bool { return strings.EqualFold(other, name) }
-	users, accounts := v.Named(idp, name)
+	users, scimUsers := v.Named(idp, name)
 	for _, u := range users {
 		switch {
 		case u.Subject == name, u.Sub == name, isName(u.Email) && u.EmailVerified:
@@ -61,7 +61,7 @@ func (m userMatches) add(v raftfsm.View, idp, name string) {
 			m[u.ID] = false
 		}
 	}
-	for _, a := range accounts {
+	for _, a := range scimUsers {
 		switch {
 		case a.User == "":
 		case isName(a.UserName): // the directory's administrators assign it, whereas users may add email addresses to their profile
@@ -170,7 +170,7 @@ func describeUser(v raftfsm.View, id string) string {
 	if name := identity.UserName(v, id); name != "" {
 		details = append(details, name)
 	}
-	if u, ok := v.User(id); ok && u.IsBlocked() {
+	if u, ok := v.User(id); ok && u.HasOwnBlock() {
 		details = append(details, "blocked")
 	}
 	if len(details) == 0 {
@@ -186,13 +186,13 @@ func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 	if isStored && u.LoginTime != 0 || !isStored && v.HasDormantUser(id) {
 		return ended, ""
 	}
-	_, hasAccount := v.AccountOf(id)
+	_, hasSCIMUser := v.SCIMUserOf(id)
 	revoked := v.RevokedWith(id)
-	if hasAccount && len(revoked) == 1 {
+	if hasSCIMUser && len(revoked) == 1 {
 		warning = "nobody has signed in with the id " + id + ", so the gateway recognizes this person's tokens only if they carry that " +
 			"subject, or the email address or login that SCIM reports"
 	}
-	if !hasAccount && !v.HasGatewayTokenFor(id) && len(revoked) == 1 {
+	if !hasSCIMUser && !v.HasGatewayTokenFor(id) && len(revoked) == 1 {
 		ended = "the tokens that the identity provider has issued so far for the id " + id
 		warning = "nobody has signed in with the id " + id + ", so no known user's access has ended"
 	}

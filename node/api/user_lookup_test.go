@@ -36,7 +36,7 @@ func TestUserIsFoundByIDEmailAddressOrLogin(t *testing.T) {
 		raftfsm.User{Subject: "current", Name: "Kim Two", Email: "kim@corp.example"},
 		raftfsm.User{Subject: "mallory", Login: "former"},
 	)
-	b.apply(&raftfsm.PutAccount{Account: raftfsm.Account{
+	b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{
 		ID: "ac", IdP: "corp", UserName: "lee@corp.example", Emails: []string{"l@corp.example"}, User: "corp#lee", Active: true,
 	}})
 	for text, want := range map[string]string{
@@ -105,7 +105,7 @@ func TestRevokingAUserSaysWhoseAccessHasEnded(t *testing.T) {
 
 func TestUnverifiedNameGainsNoAccess(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "mallory", Email: "boss@corp.example", Login: "cfo@corp.example"})
-	b.apply(&raftfsm.PutAccount{Account: raftfsm.Account{
+	b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{
 		ID: "ac", IdP: "corp", UserName: "lee@corp.example", Emails: []string{"ceo@corp.example"}, User: "corp#lee", Active: true,
 	}})
 	issue := func(user string) answer {

@@ -145,7 +145,7 @@ func signInURL(v raftfsm.View, u *raftfsm.User) string {
 func (p *UserProblems) addAccounts(v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for c := range v.CredentialsOf(raftfsm.UserSubject(u.ID)) {
 		isLostByEdit := c.State == raftfsm.CredentialEmpty || c.State == raftfsm.CredentialAside
-		if repairedBy(c, now.UnixMilli()) != NeedsUser && !isLostByEdit || u.IsBlocked() {
+		if repairedBy(c, now.UnixMilli()) != NeedsUser && !isLostByEdit || u.HasOwnBlock() {
 			continue
 		}
 		cause := cmp.Or(newCredential(c).Problem, "it is "+string(c.State))

@@ -119,10 +119,10 @@ func accountOf(v raftfsm.View, u *raftfsm.User) AccountState {
 	if p, ok := v.IdentityProvider(u.IdP); !ok || !p.Provisions() {
 		return ""
 	}
-	if _, ok := v.AccountOf(u.ID); ok {
+	if _, ok := v.SCIMUserOf(u.ID); ok {
 		return AccountProvisioned
 	}
-	if len(v.MatchingAccounts(u)) > 0 {
+	if len(v.MatchingSCIMUsers(u)) > 0 {
 		return AccountAlike
 	}
 	return AccountNone

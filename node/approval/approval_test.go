@@ -102,7 +102,7 @@ func TestUserWhoIsBlockedByNameCannotApprove(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		d.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "inactive", IdP: "corp", UserName: "lee"}})
+		d.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "inactive", IdP: "corp", UserName: "lee"}})
 		if d.Decide(t.Context(), id, "corp#lee", true, "") == nil {
 			t.Error("lee's approval was accepted, want it refused")
 		}

@@ -28,7 +28,7 @@ func TestAccessTokenLifetimeFollowsTheSettings(t *testing.T) {
 	provider, _ := f.state.Read().IdentityProvider("corp")
 	told, untold := *provider, *provider
 	told.ProvisioningHash = []byte("h")
-	f.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "alice", User: "corp#alice", Active: true}})
+	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "alice", User: "corp#alice", Active: true}})
 	f.put("brief", Subject{User: "corp#alice", Expires: f.time().Add(5 * time.Minute)})
 	for name, test := range map[string]struct {
 		life                time.Duration

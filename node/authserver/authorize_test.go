@@ -170,7 +170,7 @@ func TestRedirectURIsAreValidatedAndMatched(t *testing.T) {
 
 func TestApproveDeniesInactiveAndUnknownUsers(t *testing.T) {
 	f := newFixture(t)
-	f.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "a1", IdP: "corp", UserName: "alice", User: "corp#alice", Active: false}})
+	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "alice", User: "corp#alice", Active: false}})
 	r, err := f.Authorize(t.Context(), question(nil))
 	if err != nil {
 		t.Fatal(err)

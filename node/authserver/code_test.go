@@ -69,7 +69,7 @@ func TestCodeReplayRevokesTheAuthorization(t *testing.T) {
 func TestRevokingTheUserOrAgentRevokesAccess(t *testing.T) {
 	for name, end := range map[string]raftfsm.Command{
 		"user revoked":    &raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#alice"}},
-		"user disabled":   &raftfsm.PutAccount{Account: raftfsm.Account{ID: "a1", IdP: "corp", UserName: "alice", User: "corp#alice"}},
+		"user disabled":   &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "alice", User: "corp#alice"}},
 		"session ended":   &raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeSession, Subject: "corp#session"}},
 		"agent revoked":   &raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeAgent, Subject: raftfsm.AgentInteractive}},
 		"another agent's": &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "AppAgent", Clients: []string{appID}}},

@@ -52,7 +52,7 @@ func TestInvalidTokenExchangesAreRefused(t *testing.T) {
 	f.put("robot's", Subject{User: "corp#alice", Expires: soon, Agent: "RobotAgent"})
 	f.put("expired", Subject{User: "corp#alice", Expires: f.time()})
 	f.put("disabled", Subject{User: "corp#bob", Expires: soon})
-	f.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "a1", IdP: "corp", UserName: "bob", User: "corp#bob"}})
+	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "bob", User: "corp#bob"}})
 	for name, test := range map[string]struct {
 		subject string
 		change  map[string]string

@@ -33,7 +33,7 @@ func TestAgentCannotActAsAnotherAgent(t *testing.T) {
 
 func TestAssertionIsRefusedForAUserForWhomTheAgentMayNotAct(t *testing.T) {
 	f := newFixture(t)
-	f.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "a1", IdP: "corp", UserName: "bob", User: "corp#bob"}})
+	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "bob", User: "corp#bob"}})
 	ofAlice := f.gatewayToken("FinanceAgent", "corp#alice")
 	for name, test := range map[string]struct {
 		secret, user string

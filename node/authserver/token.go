@@ -116,8 +116,8 @@ func (s *Server) issue(ctx context.Context, view raftfsm.View, t AccessToken) (*
 // accessLifetime returns the lifetime of an access token for a user. user is empty for an agent's own token.
 func accessLifetime(view raftfsm.View, user string) time.Duration {
 	idp, _, _ := strings.Cut(user, "#")
-	_, hasAccount := view.AccountOf(user)
-	if p, ok := view.IdentityProvider(idp); ok && p.Provisions() && hasAccount {
+	_, hasSCIMUser := view.SCIMUserOf(user)
+	if p, ok := view.IdentityProvider(idp); ok && p.Provisions() && hasSCIMUser {
 		return signing.AccessLifetime(view)
 	}
 	return min(signing.AccessLifetime(view), maxLifetimeWithoutSCIM)
@@ -126,5 +126,5 @@ func accessLifetime(view raftfsm.View, user string) time.Duration {
 // mayAct reports false for a deactivated user. For a user who has never signed in, the policies decide.
 func mayAct(view raftfsm.View, user string) bool {
 	u, ok := view.User(user)
-	return !ok || !u.IsBlocked()
+	return !ok || !u.HasOwnBlock()
 }

@@ -81,7 +81,7 @@ func TestExchangedTokenHasOnlyTheUpstreamsThatAllItsOriginsHave(t *testing.T) {
 
 func TestDeactivatedAccountBlocksAUserWhoHasNeverSignedIn(t *testing.T) {
 	s, a, _ := company(t)
-	s.do(&raftfsm.PutAccount{MatchByName: true, Account: raftfsm.Account{ID: "a1", IdP: "corp", UserName: "bob@corp.example"}})
+	s.do(&raftfsm.PutSCIMUser{MatchByName: true, SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "bob@corp.example"}})
 	for email, want := range map[string]error{"bob@corp.example": ErrRevoked, "eve@corp.example": nil} {
 		if _, err := a.Authenticate(t.Context(), token(t, map[string]string{"sub": "7", "email": email}), "/mcp/x"); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", email, err, want)

@@ -24,8 +24,8 @@ func UserName(view raftfsm.View, id string) string {
 	if name := cmp.Or(u.Name, u.Email, u.Login); name != "" {
 		return name
 	}
-	if account, ok := view.AccountOf(id); ok {
-		return account.UserName
+	if scimUser, ok := view.SCIMUserOf(id); ok {
+		return scimUser.UserName
 	}
 	return ""
 }

@@ -45,9 +45,9 @@ type sources struct {
 
 // resolve is the only place where the sources of a user's facts are weighed against each other.
 func (s *sources) resolve(now time.Time) person.Facts {
-	var record *raftfsm.Account
+	var record *raftfsm.SCIMUser
 	if s.provider.Provisions() {
-		record, _ = s.view.AccountOf(s.user.ID)
+		record, _ = s.view.SCIMUserOf(s.user.ID)
 	}
 	groups, groupsUnknown := s.groups(record, now)
 	facts := person.Facts{Email: s.user.Email, Groups: groups.names, GroupsUnknown: groupsUnknown}
@@ -74,7 +74,7 @@ func (s *sources) hasSignedIn() bool { return s.user.LoginTime != 0 }
 
 // groups returns the user's groups or the reason why they are unknown, which is never the same as having none. Once SCIM supplies groups,
 // it takes precedence over the token's claim, and that claim over the groups of the sign-in. record may be nil.
-func (s *sources) groups(record *raftfsm.Account, now time.Time) (groups groupNames, unknown string) {
+func (s *sources) groups(record *raftfsm.SCIMUser, now time.Time) (groups groupNames, unknown string) {
 	p, u, claim := s.provider, s.user, s.token.groups
 	switch {
 	case takesGroupsFromSCIM(s.view, p):
@@ -150,7 +150,7 @@ func withEntry(m map[string]string, key, value string) map[string]string {
 }
 
 // otherEmail returns the address in the token, or else that in SCIM, if it differs from the last sign-in's. record may be nil.
-func (s *sources) otherEmail(record *raftfsm.Account) (email, source string) {
+func (s *sources) otherEmail(record *raftfsm.SCIMUser) (email, source string) {
 	isStored := func(address string) bool { return strings.EqualFold(address, s.user.Email) }
 	switch {
 	case s.token.Email != "" && !s.token.EmailUnverified && s.token.Email != s.user.Email:

@@ -15,11 +15,11 @@ const AdminGroupsLifetime = time.Hour
 func AdminGroupsOf(v raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User, now time.Time) (ids []string, unknown string) {
 	switch {
 	case p.Provisions():
-		account, ok := v.AccountOf(u.ID)
+		scimUser, ok := v.SCIMUserOf(u.ID)
 		if !ok {
 			return nil, "the identity provider has not provisioned this user"
 		}
-		for _, id := range account.Groups {
+		for _, id := range scimUser.Groups {
 			if g, ok := v.Group(id); ok {
 				ids = append(ids, g.ID, cmp.Or(g.ExternalID, g.ID))
 			}

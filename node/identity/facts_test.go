@@ -22,7 +22,7 @@ func provisionedCompany(t *testing.T, emails ...string) (*store, *Authenticator)
 	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "corp", Issuer: login, GroupsClaim: "groups", Attributes: []string{"kind"}, ProvisioningHash: make([]byte, 32),
 	}})
-	s.do(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true, Emails: emails}})
+	s.do(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true, Emails: emails}})
 	s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "inner"}})
 	s.do(&raftfsm.PutMembers{Group: "g", Add: []string{"ac"}})
 	return s, a

@@ -22,12 +22,12 @@ type cachedGroups struct {
 
 // directoryVersion identifies what SCIM says about one user's groups. It is zero if they come from a claim.
 type directoryVersion struct {
-	record *raftfsm.Account
+	record *raftfsm.SCIMUser
 	names  raftfsm.GroupNamesVersion
 }
 
 // provisioned returns the names of a SCIM record's groups, and of the claimed groups that it omits.
-func (c *groupsCache) provisioned(view raftfsm.View, record *raftfsm.Account, claimed []string) groupNames {
+func (c *groupsCache) provisioned(view raftfsm.View, record *raftfsm.SCIMUser, claimed []string) groupNames {
 	return c.get(directoryVersion{record, view.GroupNamesVersion()}, claimed, func() groupNames {
 		var names []string
 		for _, id := range record.Groups {

@@ -18,7 +18,7 @@ func TestAColleaguesWritesLeaveTheResolvedGroupsAlone(t *testing.T) {
 		"SCIM": func(s *store, name string) {
 			s.do(signIn(name))
 			s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "staff"}})
-			s.do(&raftfsm.PutAccount{Account: raftfsm.Account{ID: name, IdP: "corp", UserName: name, User: "corp#" + name, Active: true}})
+			s.do(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: name, IdP: "corp", UserName: name, User: "corp#" + name, Active: true}})
 			s.do(&raftfsm.PutMembers{Group: "g", Add: []string{name}})
 		},
 	} {

@@ -25,7 +25,7 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 	}{
 		{"nothing is provisioned", commands{&raftfsm.PutIdentityProvider{Provider: provider}}, []string{id}},
 		{"only users are", commands{
-			&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}},
+			&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}},
 		}, []string{id}},
 		{"the group is", commands{group("g", "Contractors", id), join("g")}, []string{"Contractors", id}},
 		{"the group is renamed", commands{group("g", "Externals", id)}, []string{"Externals", id}},

@@ -77,7 +77,7 @@ func LeaverWarnings(view raftfsm.View, p *raftfsm.IdentityProvider) []string {
 	}
 	var users, unchecked int
 	for u := range view.Users() {
-		if u.IdP != p.Name || u.IsBlocked() || u.RevokedIndex > u.GrantIndex || view.IsProvisioned(u) {
+		if u.IdP != p.Name || u.HasOwnBlock() || u.RevokedIndex > u.GrantIndex || view.IsProvisioned(u) {
 			continue
 		}
 		users++

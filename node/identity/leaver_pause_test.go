@@ -94,7 +94,7 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	withAudience := raftfsm.IdentityProvider{EventAudiences: []string{gateway}}
 	withIssuer := raftfsm.IdentityProvider{EventIssuer: "https://events"}
 	provision := func(s *store) {
-		s.do(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}})
+		s.do(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}})
 	}
 	const rejected, unknown, failed, renewed = raftfsm.RefreshExpired, raftfsm.RefreshUncertain, raftfsm.RefreshKept, raftfsm.RefreshRenewed
 	for name, c := range map[string]struct {

@@ -18,7 +18,7 @@ type UnconfirmedUsers struct {
 func CountUnconfirmed(view raftfsm.View, now time.Time, isUnconfirmed func(*raftfsm.User) bool) []UnconfirmedUsers {
 	list := []UnconfirmedUsers{}
 	for u := range view.Users() { // sorted by id, and so by provider
-		if u.IsBlocked() || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) || IsPaused(view, u, now) {
+		if u.HasOwnBlock() || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) || IsPaused(view, u, now) {
 			continue
 		}
 		if len(list) == 0 || list[len(list)-1].Provider != u.IdP {

@@ -23,7 +23,7 @@ func TestGroupsClaimedBeforeARevocationOnlyTakeAccessAway(t *testing.T) {
 	corp.ProvisioningHash = make([]byte, 32)
 	s.Must(
 		&raftfsm.PutIdentityProvider{Provider: corp},
-		&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}},
+		&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "ann", User: ann, Active: true}},
 		&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "inner"}},
 	)
 	if facts := FactsOf(s.Read(), ann, now); len(facts.Groups) > 0 || !strings.Contains(summarize(facts), "corp#outer") {

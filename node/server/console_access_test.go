@@ -134,7 +134,7 @@ func provisionResearch(f *fixture, p *people) {
 		Name: "dir", Issuer: p.crm.URL, ClientID: "gateway", ProvisioningHash: []byte("hash"),
 		Admins: &raftfsm.Admins{Auditor: []string{"group:x1"}},
 	}})
-	f.apply(&raftfsm.PutAccount{Account: raftfsm.Account{
+	f.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{
 		ID: "1", IdP: "dir", User: "dir#1", Active: true, UserName: "z@dir.example", Emails: []string{"z@dir.example"},
 		Attributes: []byte(`{"displayName":"Zoe"}`),
 	}})

@@ -310,8 +310,8 @@ func (s *scene) signIn() {
 }
 
 func (s *scene) provision(isActive bool) {
-	account := raftfsm.Account{ID: s.name, IdP: s.provider, UserName: s.name, User: s.user.ID, Active: isActive}
-	s.write(&raftfsm.PutAccount{Time: time.Now().UnixMilli(), Account: account})
+	account := raftfsm.SCIMUser{ID: s.name, IdP: s.provider, UserName: s.name, User: s.user.ID, Active: isActive}
+	s.write(&raftfsm.PutSCIMUser{Time: time.Now().UnixMilli(), SCIMUser: account})
 }
 
 // leave has SCIM deactivate the user if it manages them. Otherwise the provider has not confirmed them for a day.

@@ -54,14 +54,14 @@ func (x *index) mayHaveUnblockedMember(group string) bool {
 		return x.isUnused(p) || x.directoryOf(p).claimed[name]
 	}
 	g, ok := x.view.GroupNamed(idp, name)
-	return ok && x.hasUnblockedAccount(g)
+	return ok && x.hasUnblockedSCIMUser(g)
 }
 
-// hasUnblockedAccount reads each SCIM group once, because many roles can name a group that holds everybody.
-func (x *index) hasUnblockedAccount(g *raftfsm.Group) bool {
+// hasUnblockedSCIMUser reads each SCIM group once, because many roles can name a group that holds everybody.
+func (x *index) hasUnblockedSCIMUser(g *raftfsm.Group) bool {
 	has, isCached := x.usableGroups[g.ID]
 	if !isCached {
-		has = slices.ContainsFunc(x.view.Members(g.ID), func(a *raftfsm.Account) bool {
+		has = slices.ContainsFunc(x.view.Members(g.ID), func(a *raftfsm.SCIMUser) bool {
 			return a.Active && a.User != "" && x.mayBeUnblocked(a.User)
 		})
 		x.usableGroups[g.ID] = has

@@ -8,7 +8,7 @@ import (
 
 // directory holds what one pass over the people of an identity provider finds. Under SCIM, only a missing group needs the pass.
 type directory struct {
-	hasSignIns, hasUnblockedSignIns, hasAccounts bool
+	hasSignIns, hasUnblockedSignIns, hasSCIMUsers bool
 	// claimed has the groups of users' last sign-ins. The value is true if a member is not blocked.
 	claimed map[string]bool
 }
@@ -24,19 +24,19 @@ func (x *index) directoryOf(p *raftfsm.IdentityProvider) *directory {
 			continue
 		}
 		d.hasSignIns = d.hasSignIns || u.LoginTime != 0 || len(u.Groups) > 0
-		d.hasUnblockedSignIns = d.hasUnblockedSignIns || u.LoginTime != 0 && !u.IsBlocked()
+		d.hasUnblockedSignIns = d.hasUnblockedSignIns || u.LoginTime != 0 && !u.HasOwnBlock()
 		if p.GroupsClaim == "" {
 			continue
 		}
 		for _, name := range u.Groups {
 			if !d.claimed[name] {
-				d.claimed[name] = !u.IsBlocked() && !x.view.StandingOf(u).IsBlocked
+				d.claimed[name] = !u.HasOwnBlock() && !x.view.StandingOf(u).IsBlocked
 			}
 		}
 	}
-	for a := range x.view.Accounts() {
+	for a := range x.view.SCIMUsers() {
 		if a.IdP == p.Name {
-			d.hasAccounts = true
+			d.hasSCIMUsers = true
 			break
 		}
 	}
@@ -45,7 +45,7 @@ func (x *index) directoryOf(p *raftfsm.IdentityProvider) *directory {
 
 // isUnused reports whether nothing is known about a provider's people, because it is new or files are being checked without a cluster.
 func (x *index) isUnused(p *raftfsm.IdentityProvider) bool {
-	return !x.view.ProvisionsGroups(p) && !x.directoryOf(p).hasSignIns && !x.directoryOf(p).hasAccounts
+	return !x.view.ProvisionsGroups(p) && !x.directoryOf(p).hasSignIns && !x.directoryOf(p).hasSCIMUsers
 }
 
 // knowsGroup reports whether a group is among those of SCIM, or else those of users' last sign-ins.

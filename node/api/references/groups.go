@@ -73,7 +73,7 @@ func (x *index) unknownGroup(id string, isGuard bool) (problem string, isCertain
 		return "SCIM has supplied no group " + id + ", so this applies " + reach + ": provision the group, or give its name or externalId", true
 	case len(x.directoryOf(p).claimed) > 0:
 		return "no user who has signed in is in the group " + id + ": check that the provider's claim spells it so", false
-	case p.Provisions() && p.GroupsClaim == "" && x.directoryOf(p).hasAccounts:
+	case p.Provisions() && p.GroupsClaim == "" && x.directoryOf(p).hasSCIMUsers:
 		return "SCIM has supplied no groups, so " + id + " matches nobody: provision groups, or set spec.claims.groups of the provider", true
 	}
 	return "", false

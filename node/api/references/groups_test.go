@@ -18,7 +18,7 @@ func TestAGuardForAnUnknownGroupIsReported(t *testing.T) {
 	group := func(name, id string) raftfsm.Command {
 		return &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: name, ExternalID: id}}
 	}
-	account := &raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "ann", Active: true}}
+	account := &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "ann", Active: true}}
 	claim, both, scim := provider("groups", nil), provider("groups", []byte("hash")), provider("", []byte("hash"))
 	type commands = []raftfsm.Command
 	for name, c := range map[string]struct {

@@ -32,7 +32,7 @@ type index struct {
 	representatives map[string][]*raftfsm.Upstream // by ServerOf
 	directories     map[string]*directory          // by identity provider
 	emptyRoles      map[string]bool                // the results of lacksMembers
-	usableGroups    map[string]bool                // the results of hasUnblockedAccount
+	usableGroups    map[string]bool                // the results of hasUnblockedSCIMUser
 }
 
 func newIndex(v raftfsm.View) *index {

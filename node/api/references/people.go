@@ -85,7 +85,7 @@ func (x *index) usersMeantBy(id string, isForTeam bool) (ids []string, isCertain
 	}
 	var certain []string
 	idp, name, _ := strings.Cut(id, "#")
-	users, accounts := x.view.Named(idp, name)
+	users, scimUsers := x.view.Named(idp, name)
 	add := func(user string, isVerified bool) {
 		switch {
 		case user == "" || user == id:
@@ -98,7 +98,7 @@ func (x *index) usersMeantBy(id string, isForTeam bool) (ids []string, isCertain
 	for _, u := range users {
 		add(u.ID, u.EmailVerified && strings.EqualFold(u.Email, name))
 	}
-	for _, a := range accounts {
+	for _, a := range scimUsers {
 		add(a.User, strings.EqualFold(a.UserName, name))
 	}
 	if len(certain) > 0 {
@@ -111,9 +111,9 @@ func (x *index) usersMeantBy(id string, isForTeam bool) (ids []string, isCertain
 
 // isKnownUser asks for more than a record, because revoking a mistyped id also leaves one.
 func (x *index) isKnownUser(id string) bool {
-	_, hasAccount := x.view.AccountOf(id)
+	_, hasSCIMUser := x.view.SCIMUserOf(id)
 	u, ok := x.view.User(id)
-	return hasAccount || ok && u.LoginTime != 0
+	return hasSCIMUser || ok && u.LoginTime != 0
 }
 
 // looksLikeAddress does not depend on who has the address. With a spec.claims.user, addresses may well be ids.

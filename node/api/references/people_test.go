@@ -28,7 +28,7 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 		}}
 	}
 	account := func(isActive bool) raftfsm.Command {
-		return &raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "cy@corp", User: "corp#cy", Active: isActive}}
+		return &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "cy@corp", User: "corp#cy", Active: isActive}}
 	}
 	group := func(name string) raftfsm.Command {
 		return &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: name, ExternalID: "7"}, KeepNames: []string{"temps"}}
@@ -125,7 +125,7 @@ func TestGroupOfManyApproverRolesIsReadOnce(t *testing.T) {
 	readsWith := func(roles int) int {
 		state := newState(t)
 		view := apply(t, state, corpWithSCIM(), &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "all"}},
-			&raftfsm.PutAccount{Account: raftfsm.Account{ID: "a", IdP: "corp", UserName: "ann", User: "corp#ann", Active: true}},
+			&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a", IdP: "corp", UserName: "ann", User: "corp#ann", Active: true}},
 			&raftfsm.PutMembers{Group: "g", Add: []string{"a"}})
 		for i := range roles {
 			name := fmt.Sprint("r", i)

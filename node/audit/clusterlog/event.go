@@ -38,7 +38,7 @@ func (e *Events) Committed(commit cluster.Commit, client string) {
 		records = append(records, r)
 	}
 	switch commit.Command.(type) {
-	case *raftfsm.Revoke, *raftfsm.PutAccount, *raftfsm.DeleteAccount, *raftfsm.PutAccess, *raftfsm.DeactivateDormantAccount:
+	case *raftfsm.Revoke, *raftfsm.PutSCIMUser, *raftfsm.DeleteSCIMUser, *raftfsm.PutAccess, *raftfsm.DeactivateDormantSCIMUser:
 		records = append(records, orphaned(commit)...)
 	}
 	if ofUsers := e.userEvents(commit, address); len(records) > 0 || ofUsers != nil {

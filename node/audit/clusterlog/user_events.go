@@ -106,13 +106,13 @@ func affectedUsers(c raftfsm.Command, before, after raftfsm.View) (users iter.Se
 		if c.Revocation.Kind == raftfsm.RevokeUser {
 			return distinct(after.RevokedWith(c.Revocation.Subject)), "by a revocation"
 		}
-	case *raftfsm.PutAccount:
-		return usersOfAccount(c.Account.ID, before, after), bySCIM
-	case *raftfsm.DeleteAccount:
-		return usersOfAccount(c.ID, before, after), bySCIM
-	case *raftfsm.DeactivateDormantAccount:
-		if account, ok := before.DormantAccount(c.IdP, c.ID); ok {
-			return slices.Values(before.UsersOfPerson(account)), bySCIM
+	case *raftfsm.PutSCIMUser:
+		return usersOfSCIMUser(c.SCIMUser.ID, before, after), bySCIM
+	case *raftfsm.DeleteSCIMUser:
+		return usersOfSCIMUser(c.ID, before, after), bySCIM
+	case *raftfsm.DeactivateDormantSCIMUser:
+		if scimUser, ok := before.DormantSCIMUser(c.IdP, c.ID); ok {
+			return slices.Values(before.UsersOfPerson(scimUser)), bySCIM
 		}
 	case *raftfsm.PutMembers:
 		return usersOfMembers(c, before, after), bySCIM
@@ -129,11 +129,11 @@ func affectedUsers(c raftfsm.Command, before, after raftfsm.View) (users iter.Se
 	return nil, ""
 }
 
-func usersOfAccount(id string, before, after raftfsm.View) iter.Seq[string] {
+func usersOfSCIMUser(id string, before, after raftfsm.View) iter.Seq[string] {
 	var users []string
 	for _, view := range []raftfsm.View{before, after} {
-		if account, ok := view.Account(id); ok {
-			users = append(users, view.AffectedUsers(account)...)
+		if scimUser, ok := view.SCIMUser(id); ok {
+			users = append(users, view.AffectedUsers(scimUser)...)
 		}
 	}
 	return distinct(users)
@@ -145,8 +145,8 @@ func usersOfMembers(c *raftfsm.PutMembers, before, after raftfsm.View) iter.Seq[
 	}
 	var users []string
 	for _, id := range slices.Concat(c.Add, c.Remove) {
-		if account, ok := after.Account(id); ok {
-			users = append(users, account.User)
+		if scimUser, ok := after.SCIMUser(id); ok {
+			users = append(users, scimUser.User)
 		}
 	}
 	return distinct(users)
@@ -176,8 +176,8 @@ func usersOfChangedGroup(id string, before, after raftfsm.View) iter.Seq[string]
 func usersOfGroups(before, after raftfsm.View, groups ...string) iter.Seq[string] {
 	var users []string
 	for _, id := range groups {
-		for _, account := range slices.Concat(before.Members(id), after.Members(id)) {
-			users = append(users, account.User)
+		for _, scimUser := range slices.Concat(before.Members(id), after.Members(id)) {
+			users = append(users, scimUser.User)
 		}
 	}
 	return distinct(users)

@@ -48,8 +48,8 @@ func (d directory) commit(commands ...raftfsm.Command) (records []string) {
 	return records
 }
 
-func account(name string, isActive bool) *raftfsm.PutAccount {
-	return &raftfsm.PutAccount{Account: raftfsm.Account{ID: name, IdP: "corp", UserName: name, User: "corp#" + name, Active: isActive}}
+func account(name string, isActive bool) *raftfsm.PutSCIMUser {
+	return &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: name, IdP: "corp", UserName: name, User: "corp#" + name, Active: isActive}}
 }
 
 func group(name string) *raftfsm.PutGroup {
@@ -79,7 +79,7 @@ func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
 			"corp#ada revoke; corp#ada suspend",
 		},
 		{"admit", &raftfsm.PutAccess{User: "corp#ada", LiftsSuspension: true}, "corp#ada admit"},
-		{"delete the account", &raftfsm.DeleteAccount{ID: "ada"}, "corp#ada deactivate"},
+		{"delete the account", &raftfsm.DeleteSCIMUser{ID: "ada"}, "corp#ada deactivate"},
 		{"delete the group", &raftfsm.DeleteGroup{ID: "g"}, "corp#bob leave corp#finance"},
 		{"delete the provider", &raftfsm.DeleteIdentityProvider{Name: "corp"}, "corp#ada remove; corp#bob remove"},
 	} {

@@ -41,7 +41,7 @@ func TestRoleOf(t *testing.T) {
 				&raftfsm.PutUser{User: raftfsm.User{
 					ID: "corp#ada", IdP: "corp", Subject: "ada", Groups: []string{"claimed"}, GroupsTime: c.groupsTime, GroupsProblem: "left out",
 				}},
-				&raftfsm.PutAccount{Account: raftfsm.Account{ID: "a1", IdP: "corp", UserName: "ada", User: "corp#ada", Active: true}},
+				&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "ada", User: "corp#ada", Active: true}},
 				&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "corp", Name: "Admins", ExternalID: "ext"}},
 				&raftfsm.PutMembers{Group: "g1", Add: []string{"a1"}},
 			)

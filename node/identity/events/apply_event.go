@@ -182,15 +182,15 @@ func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reas
 // activate sets whether a user's account is active, or blocks or unblocks a user who has no account. It restores access only if the record
 // has not changed since the event's time, because events can arrive late, out of order or replayed.
 func (s *Server) activate(ctx context.Context, who match, active bool, at time.Time, asideUntil int64) error {
-	for who.account != "" {
-		account, ok := s.config.Store.Read().Account(who.account)
-		if !ok || account.Active == active || active && !at.After(time.UnixMilli(account.ModifyTime)) {
+	for who.scimUser != "" {
+		scimUser, ok := s.config.Store.Read().SCIMUser(who.scimUser)
+		if !ok || scimUser.Active == active || active && !at.After(time.UnixMilli(scimUser.ModifyTime)) {
 			return nil
 		}
-		next := *account
+		next := *scimUser
 		next.Active = active
-		err := s.apply(ctx, &raftfsm.PutAccount{
-			Time: s.config.Now().UnixMilli(), Account: next, Expect: &account.ModifyIndex, MatchByName: true, AsideUntil: asideUntil,
+		err := s.apply(ctx, &raftfsm.PutSCIMUser{
+			Time: s.config.Now().UnixMilli(), SCIMUser: next, Expect: &scimUser.ModifyIndex, MatchByName: true, AsideUntil: asideUntil,
 		})
 		if err == nil || !errors.Is(err, raftfsm.ErrConflict) {
 			return err

@@ -68,7 +68,7 @@ func newFixture(t *testing.T) *fixture {
 		&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "other", Issuer: "https://other.example"}},
 		&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice", Email: "Alice@corp.example", LoginTime: 1}},
 		&raftfsm.PutUser{User: raftfsm.User{ID: "other#x", IdP: "other", Subject: "x", Email: "alice@corp.example"}},
-		&raftfsm.PutAccount{Time: f.now().UnixMilli(), Account: raftfsm.Account{
+		&raftfsm.PutSCIMUser{Time: f.now().UnixMilli(), SCIMUser: raftfsm.SCIMUser{
 			ID: "ac-bob", IdP: "corp", UserName: "bob@corp.example", User: "corp#bob", Active: true,
 		}},
 	)

@@ -240,7 +240,7 @@ func TestEventsDisableAndEnableAccounts(t *testing.T) {
 	active := func(want bool) {
 		t.Helper()
 		bob, _ := f.store.Read().User("corp#bob")
-		if a, ok := f.store.Read().Account("ac-bob"); !ok || a.Active != want || bob.Disabled == want {
+		if a, ok := f.store.Read().SCIMUser("ac-bob"); !ok || a.Active != want || bob.Disabled == want {
 			t.Fatalf("account %+v, user %+v, want active %t", a, bob, want)
 		}
 	}

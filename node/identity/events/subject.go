@@ -36,7 +36,7 @@ type subject struct {
 }
 
 // match is what an event's subject identifier resolves to: a user, a SCIM account, or both. If nothing matched, only sub is set.
-type match struct{ user, account, sub string }
+type match struct{ user, scimUser, sub string }
 
 func (p match) known() bool { return p.sub == "" }
 
@@ -178,8 +178,8 @@ func findByToken(view raftfsm.View, p *raftfsm.IdentityProvider, t *issuer.Token
 // findBySub returns the users with the given sub claim at a provider. One user can have several records if the claim that identifies users
 // (spec.claims.user) was changed.
 func findBySub(view raftfsm.View, p *raftfsm.IdentityProvider, sub string) (matches []match) {
-	if a, ok := view.Account(sub); ok && a.IdP == p.Name { // Okta may send the SCIM id that this gateway assigned
-		return matchesOfAccount(view, a)
+	if a, ok := view.SCIMUser(sub); ok && a.IdP == p.Name { // Okta may send the SCIM id that this gateway assigned
+		return matchesOfSCIMUser(view, a)
 	}
 	if p.UserClaim == "" { // also matches a user never seen here, whose provider tokens must be refused too
 		return []match{matchOfUser(view, raftfsm.UserID(p.Name, sub))}
@@ -201,19 +201,19 @@ func findBySub(view raftfsm.View, p *raftfsm.IdentityProvider, sub string) (matc
 
 func matchOfUser(view raftfsm.View, user string) match {
 	who := match{user: user}
-	if a, ok := view.AccountOf(user); ok {
-		who.account = a.ID
+	if a, ok := view.SCIMUserOf(user); ok {
+		who.scimUser = a.ID
 	}
 	return who
 }
 
-// matchesOfAccount returns the users that an account matches, or only the account if there are none.
-func matchesOfAccount(view raftfsm.View, a *raftfsm.Account) (matches []match) {
+// matchesOfSCIMUser returns the users that a SCIM user matches, or only the SCIM user if there are none.
+func matchesOfSCIMUser(view raftfsm.View, a *raftfsm.SCIMUser) (matches []match) {
 	for _, user := range view.AffectedUsers(a) {
-		matches = append(matches, match{user: user, account: a.ID})
+		matches = append(matches, match{user: user, scimUser: a.ID})
 	}
 	if len(matches) == 0 {
-		return []match{{account: a.ID}}
+		return []match{{scimUser: a.ID}}
 	}
 	return matches
 }
@@ -221,9 +221,9 @@ func matchesOfAccount(view raftfsm.View, a *raftfsm.Account) (matches []match) {
 // findByName returns the users with an email address or login name. It searches only the users of p, because an identity provider has no
 // authority over those of another.
 func findByName(view raftfsm.View, p *raftfsm.IdentityProvider, address string) (matches []match) {
-	users, accounts := view.Named(p.Name, address)
-	for _, a := range accounts {
-		matches = append(matches, matchesOfAccount(view, a)...)
+	users, scimUsers := view.Named(p.Name, address)
+	for _, a := range scimUsers {
+		matches = append(matches, matchesOfSCIMUser(view, a)...)
 	}
 	for _, u := range users {
 		if !slices.ContainsFunc(matches, func(who match) bool { return who.user == u.ID }) {

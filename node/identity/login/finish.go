@@ -242,15 +242,15 @@ func (l *Login) explainBlock(user raftfsm.User) string {
 	view := l.store.Read()
 	block := view.BlockOf(&user)
 	if known, ok := view.User(user.ID); ok && known.BarredBy != "" {
-		if _, exists := view.Account(known.BarredBy); !exists {
+		if _, exists := view.SCIMUser(known.BarredBy); !exists {
 			return fmt.Sprintf("user %s was disabled by an account that is now deleted; "+
 				"if they have returned, unblock them with `sallyport admit user '%[1]s'`", user.ID)
 		}
-		block.Account = known.BarredBy
+		block.SCIMUser = known.BarredBy
 	}
 	switch {
-	case block.Account != "":
-		return fmt.Sprintf("user %s shares a name with the inactive account %s"+advice, user.ID, block.Account)
+	case block.SCIMUser != "":
+		return fmt.Sprintf("user %s shares a name with the inactive account %s"+advice, user.ID, block.SCIMUser)
 	case block.HasDeletedName:
 		return fmt.Sprintf("user %s shares a name with a deleted account"+advice, user.ID)
 	case block.Suspended != "":

@@ -204,7 +204,7 @@ func TestConcurrentTabsShareTheFlowCookie(t *testing.T) {
 func TestSessionEndsWithAnInheritedBlock(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
-	f.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac", IdP: "corp", UserName: "left@corp"}})
+	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "left@corp"}})
 	f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice", Email: "left@corp"}})
 	if _, _, err := f.who(f.browser); !errors.Is(err, ErrNoSession) {
 		t.Errorf("a user whose new address is that of an inactive account got %v, want ErrNoSession", err)

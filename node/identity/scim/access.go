@@ -33,12 +33,12 @@ func (s *Server) apply(ctx context.Context, action string, c raftfsm.Command) er
 	return err
 }
 
-// put stores an account, and then revokes the users who lose access through the change. It revokes even if the account was already
-// inactive, because the request may retry one that failed between the two steps. It returns raftfsm.ErrConflict if the stored account has
+// put stores a SCIM user, and then revokes the users who lose access through the change. It revokes even if the SCIM user was already
+// inactive, because the request may retry one that failed between the two steps. It returns raftfsm.ErrConflict if the stored SCIM user has
 // changed since old was read.
-func (s *Server) put(ctx context.Context, old, next *raftfsm.Account) error {
+func (s *Server) put(ctx context.Context, old, next *raftfsm.SCIMUser) error {
 	matched := s.store.Read().AffectedUsers(next)
-	command := &raftfsm.PutAccount{Time: s.now().UnixMilli(), Account: *next, Expect: &old.ModifyIndex, MatchByName: true}
+	command := &raftfsm.PutSCIMUser{Time: s.now().UnixMilli(), SCIMUser: *next, Expect: &old.ModifyIndex, MatchByName: true}
 	command.AsideUntil = s.graceDeadline(next)
 	err := s.apply(ctx, "put account "+next.ID, command)
 	if errors.Is(err, raftfsm.ErrExists) {
@@ -54,8 +54,8 @@ func (s *Server) put(ctx context.Context, old, next *raftfsm.Account) error {
 	return err
 }
 
-// endAccess revokes the account's previous user if it was reassigned, and all matched users if the account is inactive.
-func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.Account, matched []string) error {
+// endAccess revokes the SCIM user's previous user if it was reassigned, and all matched users if the SCIM user is inactive.
+func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.SCIMUser, matched []string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	var errs []error
@@ -79,8 +79,8 @@ func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.Account, matc
 	return nil
 }
 
-// graceDeadline returns until when the users who lose access through an account keep their connected accounts, or 0 without a grace.
-func (s *Server) graceDeadline(a *raftfsm.Account) int64 {
+// graceDeadline returns until when the users who lose access through a SCIM user keep their connected accounts, or 0 without a grace.
+func (s *Server) graceDeadline(a *raftfsm.SCIMUser) int64 {
 	p, ok := s.store.Read().IdentityProvider(a.IdP)
 	if !ok {
 		return 0
@@ -88,9 +88,9 @@ func (s *Server) graceDeadline(a *raftfsm.Account) int64 {
 	return p.GraceDeadline(s.now().UnixMilli())
 }
 
-// conflictError returns the conflict error for the attribute that another account already uses.
-func (s *Server) conflictError(a *raftfsm.Account) error {
-	if other, ok := s.store.Read().AccountNamed(a.IdP, a.UserName); ok && other.ID != a.ID {
+// conflictError returns the conflict error for the attribute that another SCIM user already uses.
+func (s *Server) conflictError(a *raftfsm.SCIMUser) error {
+	if other, ok := s.store.Read().SCIMUserNamed(a.IdP, a.UserName); ok && other.ID != a.ID {
 		return errTaken("user", "userName")
 	}
 	return errTaken("user", "externalId")

@@ -80,7 +80,7 @@ func TestAccessEndsWithoutQuorum(t *testing.T) {
 	f.want(http.StatusServiceUnavailable, "PATCH", "/Users/"+id, `{"Operations": [{"op": "add", "path": "title", "value": "x"}]}`)
 	f.want(http.StatusServiceUnavailable, "POST", "/Users", `{"userName": "eve", "externalId": "x-eve"}`)
 	f.wantEnded()
-	if !f.account(id).Active {
+	if !f.scimUser(id).Active {
 		t.Error("the account changed without a quorum")
 	}
 }
@@ -94,7 +94,7 @@ func TestAccessEndsIfTheClientDisconnects(t *testing.T) {
 	r.Header.Set("Authorization", "Bearer "+token)
 	f.server.ServeHTTP(httptest.NewRecorder(), r)
 	f.wantEnded("corp#x-bob")
-	if f.account(id).Active {
+	if f.scimUser(id).Active {
 		t.Error("the account is still active after the client disconnected")
 	}
 }
@@ -117,7 +117,7 @@ func TestInvalidRequestStillDeactivates(t *testing.T) {
 				f.want(http.StatusOK, request[0], "/Users/"+id, request[1])
 				f.wantEnded("corp#x-bob")
 			}
-			if a := f.account(id); a.Active || a.UserName != "bob" || a.User != "corp#x-bob" {
+			if a := f.scimUser(id); a.Active || a.UserName != "bob" || a.User != "corp#x-bob" {
 				t.Errorf("account = %+v, want it inactive and otherwise unchanged", a)
 			}
 			// A user who is meant to stay active gets an error instead.
@@ -139,14 +139,14 @@ func TestRemappingAnAccountRevokesItsPreviousUser(t *testing.T) {
 	}
 	f.want(http.StatusOK, "PUT", "/Users/"+id, `{"userName": "bob", "externalId": null}`)
 	f.wantEnded("corp#y")
-	if a := f.account(id); a.User != "" || a.ExternalID != "" || !a.Active {
+	if a := f.scimUser(id); a.User != "" || a.ExternalID != "" || !a.Active {
 		t.Errorf("account = %+v, want it active, without a user or externalId", a)
 	}
 	f.want(http.StatusCreated, "POST", "/Users", `{"userName": "eve", "externalId": "e", "active": false}`)
 	f.wantEnded("corp#e")
 
 	other := f.want(http.StatusCreated, "POST", "/idp/other/scim/v2/Users", `{"userName": "bob"}`)
-	if a := f.account(other["id"].(string)); a.User != "other#bob" {
+	if a := f.scimUser(other["id"].(string)); a.User != "other#bob" {
 		t.Errorf("account = %+v, want the user other#bob", a)
 	}
 }
@@ -179,10 +179,10 @@ func TestBothStepsOfADeactivationCarryTheGrace(t *testing.T) {
 	p := *stored
 	p.ProvisioningGrace = 500
 	f.must(&raftfsm.PutIdentityProvider{Provider: p})
-	var inAccount, inRevocation int64
+	var inSCIMUser, inRevocation int64
 	f.server.now = func() time.Time { return time.UnixMilli(1000) }
 	f.intercept = func(c raftfsm.Command) error {
-		inAccount = c.(*raftfsm.PutAccount).AsideUntil
+		inSCIMUser = c.(*raftfsm.PutSCIMUser).AsideUntil
 		return nil
 	}
 	f.server.end = func(_ context.Context, _, _ string, asideUntil int64) error {
@@ -190,7 +190,7 @@ func TestBothStepsOfADeactivationCarryTheGrace(t *testing.T) {
 		return nil
 	}
 	f.want(http.StatusOK, "PATCH", "/Users/"+id, deactivation)
-	if inAccount != 1500 || inRevocation != 1500 {
-		t.Errorf("the deadline is %d in the account's write and %d in the revocation, want 1500 in both", inAccount, inRevocation)
+	if inSCIMUser != 1500 || inRevocation != 1500 {
+		t.Errorf("the deadline is %d in the account's write and %d in the revocation, want 1500 in both", inSCIMUser, inRevocation)
 	}
 }

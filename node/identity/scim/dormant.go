@@ -17,18 +17,18 @@ func errDormant(kind string) error {
 	}
 }
 
-// dormantAccount finds an account of the request's provider that is dormant and not also live.
-func (r *request) dormantAccount(view raftfsm.View, id string) (*raftfsm.Account, bool) {
-	if _, isLive := view.Account(id); isLive {
+// dormantSCIMUser finds a SCIM user of the request's provider that is dormant and not also live.
+func (r *request) dormantSCIMUser(view raftfsm.View, id string) (*raftfsm.SCIMUser, bool) {
+	if _, isLive := view.SCIMUser(id); isLive {
 		return nil, false
 	}
-	return view.DormantAccount(r.idp.Name, id)
+	return view.DormantSCIMUser(r.idp.Name, id)
 }
 
 // checkMembersAreLive tells the provider that a change of a group has skipped dormant members.
 func (r *request) checkMembersAreLive(view raftfsm.View, members *membership) error {
 	for id := range members.in {
-		if _, ok := r.dormantAccount(view, id); ok {
+		if _, ok := r.dormantSCIMUser(view, id); ok {
 			return errDormant("member " + id)
 		}
 	}
@@ -36,7 +36,7 @@ func (r *request) checkMembersAreLive(view raftfsm.View, members *membership) er
 }
 
 // updateDormant accepts only a deactivation, and ignores the rest of the change.
-func (u users) updateDormant(r *request, old *raftfsm.Account, change func(attributes object) error) (*response, error) {
+func (u users) updateDormant(r *request, old *raftfsm.SCIMUser, change func(attributes object) error) (*response, error) {
 	attributes := attributesOf(old)
 	_ = change(attributes) // a deactivation holds even if the rest of the request is invalid
 	if active, said := boolean(attributes["active"]); !said || active {
@@ -46,7 +46,7 @@ func (u users) updateDormant(r *request, old *raftfsm.Account, change func(attri
 		return nil, err
 	}
 	view := u.store.Read()
-	a, ok := r.dormantAccount(view, r.id)
+	a, ok := r.dormantSCIMUser(view, r.id)
 	if !ok {
 		return u.answer(r, http.StatusOK)
 	}
@@ -54,22 +54,22 @@ func (u users) updateDormant(r *request, old *raftfsm.Account, change func(attri
 }
 
 // removeDormant has the two steps of users.remove.
-func (u users) removeDormant(r *request, a *raftfsm.Account) (*response, error) {
+func (u users) removeDormant(r *request, a *raftfsm.SCIMUser) (*response, error) {
 	if err := u.deactivateDormant(r, a); err != nil {
 		return nil, err
 	}
-	command := &raftfsm.DeactivateDormantAccount{Time: u.now().UnixMilli(), IdP: a.IdP, ID: a.ID, Deletes: true}
+	command := &raftfsm.DeactivateDormantSCIMUser{Time: u.now().UnixMilli(), IdP: a.IdP, ID: a.ID, Deletes: true}
 	if err := u.apply(r.Context(), "delete dormant account "+a.ID, command); err != nil {
 		return nil, unavailable(err)
 	}
 	return &response{status: http.StatusNoContent}, nil
 }
 
-// deactivateDormant has the two steps of Server.put. Every failure asks for a retry, because the account may just have woken.
-func (u users) deactivateDormant(r *request, old *raftfsm.Account) error {
+// deactivateDormant has the two steps of Server.put. Every failure asks for a retry, because the SCIM user may just have woken.
+func (u users) deactivateDormant(r *request, old *raftfsm.SCIMUser) error {
 	matched, next := u.store.Read().UsersOfPerson(old), *old
 	next.Active = false
-	command := &raftfsm.DeactivateDormantAccount{Time: u.now().UnixMilli(), IdP: old.IdP, ID: old.ID, AsideUntil: u.graceDeadline(&next)}
+	command := &raftfsm.DeactivateDormantSCIMUser{Time: u.now().UnixMilli(), IdP: old.IdP, ID: old.ID, AsideUntil: u.graceDeadline(&next)}
 	err := u.apply(r.Context(), "deactivate dormant account "+old.ID, command)
 	if err := errors.Join(err, u.endAccess(r.Context(), old, &next, matched)); err != nil {
 		return unavailable(err)

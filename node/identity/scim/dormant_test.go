@@ -39,7 +39,7 @@ func TestDormantIDsAcceptOnlyDepartures(t *testing.T) {
 	f.want(http.StatusOK, "GET", group, "")
 	f.want(http.StatusNotFound, "GET", "/Users/"+kim, "")
 	for id, want := range map[string]bool{ann: true, bob: false, eve: false} {
-		if a := f.account(id); a.Active != want {
+		if a := f.scimUser(id); a.Active != want {
 			t.Errorf("after the undo, %s is active: %v, want %v", a.UserName, a.Active, want)
 		}
 	}

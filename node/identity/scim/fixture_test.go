@@ -155,9 +155,9 @@ func (f *fixture) user(name string) string {
 	return id
 }
 
-func (f *fixture) account(id string) *raftfsm.Account {
+func (f *fixture) scimUser(id string) *raftfsm.SCIMUser {
 	f.t.Helper()
-	a, ok := f.Read().Account(id)
+	a, ok := f.Read().SCIMUser(id)
 	if !ok {
 		f.t.Fatalf("account %s does not exist", id)
 	}

@@ -26,9 +26,9 @@ func (r *request) group(view raftfsm.View, g *raftfsm.Group, wanted selection) o
 	return o
 }
 
-func (r *request) members(accounts []*raftfsm.Account) []any {
+func (r *request) members(scimUsers []*raftfsm.SCIMUser) []any {
 	members := []any{}
-	for _, a := range accounts {
+	for _, a := range scimUsers {
 		members = append(members, object{"value": a.ID, "display": a.UserName, "$ref": r.location("User", a.ID), "type": "User"})
 	}
 	return members

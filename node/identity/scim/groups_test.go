@@ -17,7 +17,7 @@ func TestGroupsKeepOnlyTheNamesThatRulesUse(t *testing.T) {
 		f.want(http.StatusOK, "PUT", "/Groups/"+id, named("agency"))
 		f.want(http.StatusOK, "PUT", "/Groups/"+id, named("external"))
 		f.want(http.StatusNoContent, "DELETE", "/Groups/"+id, "")
-		if got := strings.Join(f.Read().FormerGroupNames(f.account(ann)), " "); got != want {
+		if got := strings.Join(f.Read().FormerGroupNames(f.scimUser(ann)), " "); got != want {
 			t.Errorf("level %d: the former names are %q, want %q", level, got, want)
 		}
 	}

@@ -22,7 +22,7 @@ func TestGroupLargerThanOneCommandCanBeReplaced(t *testing.T) {
 	var people []raftfsm.Command
 	for i := range all {
 		id := fmt.Sprintf("ac-%05d", i)
-		people = append(people, &raftfsm.PutAccount{Account: raftfsm.Account{ID: id, IdP: "corp", UserName: id, Active: true}})
+		people = append(people, &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: id, IdP: "corp", UserName: id, Active: true}})
 	}
 	f.must(people...)
 	body := func(from, to int) string {

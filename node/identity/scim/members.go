@@ -24,21 +24,21 @@ type groupChange struct {
 // membership accumulates changes to a group's members. The last operation on a member wins.
 type membership struct {
 	replace bool            // remove every member that is not in the map
-	in      map[string]bool // by account id: true to add, false to remove
+	in      map[string]bool // by SCIM user id: true to add, false to remove
 }
 
 // current returns those of a group's members that the change can affect.
-func (m *membership) current(view raftfsm.View, group string) []*raftfsm.Account {
+func (m *membership) current(view raftfsm.View, group string) []*raftfsm.SCIMUser {
 	if m.replace {
 		return view.Members(group)
 	}
 	return membersAmong(view, group, maps.Keys(m.in))
 }
 
-// membersAmong returns the accounts that have one of the ids and are in the group. It reads no other member.
-func membersAmong(view raftfsm.View, group string, ids iter.Seq[string]) (members []*raftfsm.Account) {
+// membersAmong returns the SCIM users that have one of the ids and are in the group. It reads no other member.
+func membersAmong(view raftfsm.View, group string, ids iter.Seq[string]) (members []*raftfsm.SCIMUser) {
 	for id := range ids {
-		if a, ok := view.Account(id); ok && slices.Contains(a.Groups, group) {
+		if a, ok := view.SCIMUser(id); ok && slices.Contains(a.Groups, group) {
 			members = append(members, a)
 		}
 	}
@@ -47,7 +47,7 @@ func membersAmong(view raftfsm.View, group string, ids iter.Seq[string]) (member
 
 // commands returns the Raft commands for the change, or nil if there is none. A replacement that is too large for one command becomes a
 // difference against the current members.
-func (m *membership) commands(group string, current []*raftfsm.Account) (all []*raftfsm.PutMembers) {
+func (m *membership) commands(group string, current []*raftfsm.SCIMUser) (all []*raftfsm.PutMembers) {
 	if !m.replace && len(m.in) == 0 {
 		return nil
 	}

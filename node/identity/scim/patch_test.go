@@ -216,7 +216,7 @@ func FuzzPatch(f *testing.F) {
 			t.Fatal(err)
 		}
 		if patch(user, operations) == nil {
-			var a raftfsm.Account
+			var a raftfsm.SCIMUser
 			if fill(&a, idp, user) == nil {
 				wantStorable(t, &a)
 			}
@@ -234,7 +234,7 @@ func FuzzPatch(f *testing.F) {
 	})
 }
 
-func wantStorable(t *testing.T, a *raftfsm.Account) {
+func wantStorable(t *testing.T, a *raftfsm.SCIMUser) {
 	t.Helper()
 	if len(a.Attributes) > maxUserBytes || a.Attributes != nil && !jsontext.Value(a.Attributes).IsValid() {
 		t.Errorf("the attributes are too large or not JSON (%d bytes): %.200s", len(a.Attributes), a.Attributes)
@@ -242,7 +242,7 @@ func wantStorable(t *testing.T, a *raftfsm.Account) {
 	if a.UserName == "" || !isValidName(a.UserName) || !isValidName(a.ExternalID) || (a.User == "") != (a.ExternalID == "") {
 		t.Errorf("the account %+v has an invalid name, externalId or user", a)
 	}
-	again := raftfsm.Account{}
+	again := raftfsm.SCIMUser{}
 	if err := fill(&again, &raftfsm.IdentityProvider{Name: "corp"}, attributesOf(a)); err != nil ||
 		string(again.Attributes) != string(a.Attributes) {
 		t.Errorf("the attributes change when they are stored again (err %v):\n%s\n%s", err, a.Attributes, again.Attributes)

@@ -28,7 +28,7 @@ func candidateGroups(view raftfsm.View, idp string, filter expression) (found []
 	if !ok {
 		return slices.Collect(view.GroupsAt(idp))
 	}
-	if a, ok := view.Account(member); ok {
+	if a, ok := view.SCIMUser(member); ok {
 		for _, id := range a.Groups {
 			found = append(found, oneOrNone(view.Group(id))...)
 		}
@@ -55,7 +55,7 @@ func (r *request) groupForFilter(view raftfsm.View, g *raftfsm.Group, filter exp
 	return o
 }
 
-// pinnedMember returns the id of an account that is in every group that matches a filter. Filters ignore the case of a member's value, and
+// pinnedMember returns the id of a SCIM user that is in every group that matches a filter. Filters ignore the case of a member's value, and
 // newID makes ids in lower case.
 func pinnedMember(filter expression) (id string, ok bool) {
 	id, ok = pinnedValue(filter, "members")

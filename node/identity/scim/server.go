@@ -1,7 +1,7 @@
 // Package scim is a SCIM 2.0 service provider (RFC 7643, RFC 7644), through which identity providers provision users and groups.
 //
-// Each identity provider has its own endpoint, /idp/{name}/scim/v2, and cannot see another's resources. Users are stored as raftfsm.Account
-// and groups as raftfsm.Group. The server must run on the leader, because it reads its own writes.
+// Each identity provider has its own endpoint, /idp/{name}/scim/v2, and cannot see another's resources. Users are stored as
+// raftfsm.SCIMUser and groups as raftfsm.Group. The server must run on the leader, because it reads its own writes.
 //
 // It accepts requests as Okta and Microsoft Entra send them, including their deviations from the RFCs. Deactivation has priority: a request
 // that deactivates a user does so even if the rest of the request is invalid.

@@ -297,7 +297,7 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 		t.Errorf("%d members, want %d", got, len(ids))
 	}
 	for i := range ids {
-		if attributesOf(f.account(bob))[fmt.Sprint("x", i)] != true {
+		if attributesOf(f.scimUser(bob))[fmt.Sprint("x", i)] != true {
 			t.Errorf("change %d is lost", i)
 		}
 	}

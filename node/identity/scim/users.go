@@ -15,13 +15,13 @@ const maxAttempts = 10
 // users holds the handlers of the SCIM endpoint /Users.
 type users struct{ *Server }
 
-// account returns the account in the request path. Accounts of other identity providers are reported as not found.
-func (u users) account(r *request) (raftfsm.View, *raftfsm.Account, error) {
+// scimUser returns the SCIM user in the request path. Those of other identity providers are reported as not found.
+func (u users) scimUser(r *request) (raftfsm.View, *raftfsm.SCIMUser, error) {
 	view := u.store.Read()
-	if _, ok := r.dormantAccount(view, r.id); ok {
+	if _, ok := r.dormantSCIMUser(view, r.id); ok {
 		return view, nil, errDormant("user")
 	}
-	a, ok := view.Account(r.id)
+	a, ok := view.SCIMUser(r.id)
 	if !ok || a.IdP != r.idp.Name {
 		return view, nil, notFound("user")
 	}
@@ -31,7 +31,7 @@ func (u users) account(r *request) (raftfsm.View, *raftfsm.Account, error) {
 func (u users) get(r *request) (*response, error) { return u.answer(r, http.StatusOK) }
 
 func (u users) answer(r *request, status int) (*response, error) {
-	view, a, err := u.account(r)
+	view, a, err := u.scimUser(r)
 	if err != nil {
 		return nil, err
 	}
@@ -47,11 +47,11 @@ func (u users) create(r *request) (*response, error) {
 	if err := (operation{name: opAdd, value: body}).apply(attributes); err != nil {
 		return nil, err
 	}
-	next := raftfsm.Account{ID: newID("ac-"), Active: true}
+	next := raftfsm.SCIMUser{ID: newID("ac-"), Active: true}
 	if err := fill(&next, r.idp, attributes); err != nil {
 		return nil, err
 	}
-	if err := u.put(r.Context(), &raftfsm.Account{}, &next); err != nil {
+	if err := u.put(r.Context(), &raftfsm.SCIMUser{}, &next); err != nil {
 		return nil, err
 	}
 	r.id = next.ID
@@ -88,7 +88,7 @@ func (u users) modify(r *request) (*response, error) {
 }
 
 func (u users) answerUpdate(r *request, change func(attributes object) error) (*response, error) {
-	if a, ok := r.dormantAccount(u.store.Read(), r.id); ok {
+	if a, ok := r.dormantSCIMUser(u.store.Read(), r.id); ok {
 		return u.updateDormant(r, a, change)
 	}
 	if err := u.update(r, change); err != nil {
@@ -97,9 +97,9 @@ func (u users) answerUpdate(r *request, change func(attributes object) error) (*
 	return u.answer(r, http.StatusOK)
 }
 
-// remove deactivates an account before deleting it, so that the account still exists for the provider's retry if the revocation fails.
+// remove deactivates a SCIM user before deleting it, so that the SCIM user still exists for the provider's retry if the revocation fails.
 func (u users) remove(r *request) (*response, error) {
-	if a, ok := r.dormantAccount(u.store.Read(), r.id); ok {
+	if a, ok := r.dormantSCIMUser(u.store.Read(), r.id); ok {
 		return u.removeDormant(r, a)
 	}
 	deactivate := func(attributes object) error {
@@ -109,21 +109,21 @@ func (u users) remove(r *request) (*response, error) {
 	if err := u.update(r, deactivate); err != nil {
 		return nil, err
 	}
-	err := u.apply(r.Context(), "delete account "+r.id, &raftfsm.DeleteAccount{Time: u.now().UnixMilli(), ID: r.id})
+	err := u.apply(r.Context(), "delete account "+r.id, &raftfsm.DeleteSCIMUser{Time: u.now().UnixMilli(), ID: r.id})
 	if err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 		return nil, err
 	}
 	return &response{status: http.StatusNoContent}, nil
 }
 
-// update applies change to an account's attributes, and retries on concurrent updates. The attributes contain "active" only if change sets
+// update applies change to a SCIM user's attributes, and retries on concurrent updates. The attributes contain "active" only if change sets
 // it.
 func (u users) update(r *request, change func(attributes object) error) error {
-	var old *raftfsm.Account
-	var next raftfsm.Account
+	var old *raftfsm.SCIMUser
+	var next raftfsm.SCIMUser
 	var err error
 	for range maxAttempts {
-		if _, old, err = u.account(r); err != nil {
+		if _, old, err = u.scimUser(r); err != nil {
 			return err
 		}
 		if err = r.checkIfMatch(&old.Meta); err != nil {
@@ -138,7 +138,7 @@ func (u users) update(r *request, change func(attributes object) error) error {
 			err = u.put(r.Context(), old, &next)
 		}
 		if active, said := boolean(attributes["active"]); said && !active && isClientError(err) {
-			// Deactivate the account even though the rest of the request is invalid.
+			// Deactivate the SCIM user even though the rest of the request is invalid.
 			next = *old
 			next.Active = false
 			err = u.put(r.Context(), old, &next)

@@ -128,7 +128,7 @@ func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 
 func TestDeactivatedUsersDoNotSignIn(t *testing.T) {
 	f := newFixture(t)
-	f.state.Must(&raftfsm.PutAccount{Account: raftfsm.Account{ID: "ac-1", IdP: "corp", UserName: "alice", User: "corp#alice"}})
+	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac-1", IdP: "corp", UserName: "alice", User: "corp#alice"}})
 	f.provider.Behave(oauthtest.Behaviour{Subject: "alice"})
 	f.browser.get(f.gateway.URL+"/login?return=%2Fconnect").wants(t, http.StatusForbidden, "You have no access")
 }

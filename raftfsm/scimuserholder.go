@@ -2,16 +2,16 @@ package raftfsm
 
 import "time"
 
-// Okta never deletes an account, and finds accounts only by login. A newcomer with a leaver's login therefore gets the leaver's account,
-// and a person who returns under a new login gets a second one. In both cases the provider assumes that the account is in no group, and
-// would never remove the earlier memberships.
+// Okta never deletes a SCIM user, and finds SCIM users only by login. A newcomer with a leaver's login therefore gets the leaver's SCIM
+// user, and a person who returns under a new login gets a second one. In both cases the provider assumes that the SCIM user is in no
+// group, and would never remove the earlier memberships.
 
-// handoverPeriod is how long an account can still pass to another person after its reactivation, because a provider may reactivate it in
+// handoverPeriod is how long a SCIM user can still pass to another person after its reactivation, because a provider may reactivate it in
 // one request and name the newcomer in the next.
 const handoverPeriod = time.Hour
 
-// isHandover reports whether next gives a leaver's account to another person. Any other new subject corrects the id of the same person.
-func (v View) isHandover(old, next *Account, now int64) bool {
+// isHandover reports whether next gives a leaver's SCIM user to another person. Any other new subject corrects the id of the same person.
+func (v View) isHandover(old, next *SCIMUser, now int64) bool {
 	if !v.UsesLevel(LeaverLevel) || !v.isVacant(old, now) || v.AreAliases(old.User, next.User) {
 		return false
 	}
@@ -21,8 +21,8 @@ func (v View) isHandover(old, next *Account, now int64) bool {
 	return old.User != next.User
 }
 
-// isVacant reports whether an account's holder has left, and is not known to have returned.
-func (v View) isVacant(a *Account, now int64) bool {
+// isVacant reports whether a SCIM user's holder has left, and is not known to have returned.
+func (v View) isVacant(a *SCIMUser, now int64) bool {
 	if !a.Active {
 		return true
 	}
@@ -33,8 +33,8 @@ func (v View) isVacant(a *Account, now int64) bool {
 	return !ok || holder.LoginTime < a.ReactivateTime
 }
 
-// carryOver copies from the stored version of an account the fields that PutAccount does not take from its sender.
-func (a *Account) carryOver(v View, old *Account, isHandover bool, now int64) {
+// carryOver copies from the stored version of a SCIM user the fields that PutSCIMUser does not take from its sender.
+func (a *SCIMUser) carryOver(v View, old *SCIMUser, isHandover bool, now int64) {
 	a.FormerNames = v.formerNames(a, old)
 	if !a.Active {
 		a.EndIndex = old.EndIndex
@@ -50,11 +50,11 @@ func (a *Account) carryOver(v View, old *Account, isHandover bool, now int64) {
 	}
 }
 
-// removeEarlierAccount deletes the inactive account that a returning user has left behind. It fails with ErrExists if the user has
-// another account that must stay.
-func (c *PutAccount) removeEarlierAccount(tx *txn) error {
-	a := &c.Account
-	earlier, ok := tx.view().AccountOf(a.User)
+// removeEarlierSCIMUser deletes the inactive SCIM user that a returning user has left behind. It fails with ErrExists if the user has
+// another SCIM user that must stay.
+func (c *PutSCIMUser) removeEarlierSCIMUser(tx *txn) error {
+	a := &c.SCIMUser
+	earlier, ok := tx.view().SCIMUserOf(a.User)
 	if !ok || a.User == "" || earlier.ID == a.ID {
 		return nil
 	}
@@ -65,9 +65,9 @@ func (c *PutAccount) removeEarlierAccount(tx *txn) error {
 	return nil
 }
 
-// releasePreviousUser disables the user who loses the account old. A suspension follows a person to their new id, but not to a newcomer.
-func (c *PutAccount) releasePreviousUser(tx *txn, old *Account, isHandover bool) error {
-	a := &c.Account
+// releasePreviousUser disables the user who loses the SCIM user old. A suspension follows a person to their new id, but not to a newcomer.
+func (c *PutSCIMUser) releasePreviousUser(tx *txn, old *SCIMUser, isHandover bool) error {
+	a := &c.SCIMUser
 	for _, user := range tx.view().usersEscapingSuspension(old, a) {
 		if isHandover && user == a.User {
 			continue

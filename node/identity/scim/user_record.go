@@ -15,8 +15,8 @@ func multiValued() []string {
 	return []string{"emails", "phoneNumbers", "ims", "photos", "addresses", "entitlements", "roles", "x509Certificates"}
 }
 
-// attributesOf returns the SCIM attributes that the provider has set on an account, except "active".
-func attributesOf(a *raftfsm.Account) object {
+// attributesOf returns the SCIM attributes that the provider has set on a SCIM user, except "active".
+func attributesOf(a *raftfsm.SCIMUser) object {
 	o := object{}
 	if len(a.Attributes) > 0 {
 		_ = jsonv2.Unmarshal(a.Attributes, &o) // the stored attributes are always valid JSON
@@ -28,8 +28,8 @@ func attributesOf(a *raftfsm.Account) object {
 	return o
 }
 
-// fill validates SCIM attributes and stores them in an account.
-func fill(a *raftfsm.Account, idp *raftfsm.IdentityProvider, attributes object) error {
+// fill validates SCIM attributes and stores them in a SCIM user.
+func fill(a *raftfsm.SCIMUser, idp *raftfsm.IdentityProvider, attributes object) error {
 	rest, _ := assigned(attributes).(object)
 	userName, ok := take(rest, "userName").(string)
 	if !ok || !isValidName(userName) {
@@ -88,7 +88,7 @@ func externalIDOf(v any) (string, error) {
 	return id, nil
 }
 
-// userOf returns the id of the user that an account belongs to, or "" if the attribute that holds the subject is not set.
+// userOf returns the id of the user that a SCIM user belongs to, or "" if the attribute that holds the subject is not set.
 func userOf(idp *raftfsm.IdentityProvider, userName, externalID string) string {
 	subject := externalID
 	if idp.ProvisionedSubject == "userName" {
@@ -100,8 +100,8 @@ func userOf(idp *raftfsm.IdentityProvider, userName, externalID string) string {
 	return raftfsm.UserID(idp.Name, subject)
 }
 
-// user renders an account as a SCIM User, with at least the wanted attributes.
-func (r *request) user(view raftfsm.View, a *raftfsm.Account, wanted selection) object {
+// user renders a stored SCIM user as a User resource, with at least the wanted attributes.
+func (r *request) user(view raftfsm.View, a *raftfsm.SCIMUser, wanted selection) object {
 	o := object{"userName": a.UserName, "externalId": a.ExternalID}
 	if !wanted.within("id", "userName", "externalId", "active", "meta", "groups") {
 		o = attributesOf(a)

@@ -6,9 +6,9 @@ import (
 )
 
 // directoryWrite returns a write of the account "ac" under a grace.
-func directoryWrite(user, externalID string, active bool) *PutAccount {
-	c := annsAccount(user, active)
-	c.Account.ExternalID, c.AsideUntil = externalID, asideUntil
+func directoryWrite(user, externalID string, active bool) *PutSCIMUser {
+	c := annsSCIMUser(user, active)
+	c.SCIMUser.ExternalID, c.AsideUntil = externalID, asideUntil
 	return c
 }
 
@@ -51,7 +51,7 @@ func TestGroupsAndSuspensionStayWithThePerson(t *testing.T) {
 			r := annInGroups(t, c.level)
 			r.must(suspensionOf(ann))
 			r.must(c.do...)
-			a, _ := r.Read().Account("ac")
+			a, _ := r.Read().SCIMUser("ac")
 			got := []bool{len(r.Read().Members("hr")) > 0, len(a.DeletedGroups) > 0, r.Read().StandingOf(newUser(a.User)).IsBlocked}
 			if slices.Contains(got, !c.isSamePerson) {
 				t.Errorf("the holder has the group, the deleted group and the suspension: %v, want all %t", got, c.isSamePerson)
@@ -71,7 +71,7 @@ func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
 	}{
 		"a wrong subject":        {LeaverLevel, steps{wrong, right}, CredentialActive},
 		"a missing subject":      {LeaverLevel, steps{directoryWrite("", "", true), right}, CredentialActive},
-		"without a grace":        {LeaverLevel, steps{annsAccount(dora, true), right}, CredentialRevoked},
+		"without a grace":        {LeaverLevel, steps{annsSCIMUser(dora, true), right}, CredentialRevoked},
 		"during the upgrade":     {RecoveryLevel, steps{wrong, right}, CredentialRevoked},
 		"a newcomer with her id": {LeaverLevel, steps{directoryWrite(ann, "1", false), directoryWrite(ann, "2", true)}, CredentialRevoked},
 	} {
@@ -86,7 +86,7 @@ func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
 
 func TestReturningPersonsAccountReplacesTheirInactiveOne(t *testing.T) {
 	left, married := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true)
-	married.Account.ID, married.Account.UserName = "new", "married@corp.example"
+	married.SCIMUser.ID, married.SCIMUser.UserName = "new", "married@corp.example"
 	r := annInGroups(t, RecoveryLevel)
 	r.must(left)
 	r.refuses(ErrExists, married)
@@ -95,10 +95,10 @@ func TestReturningPersonsAccountReplacesTheirInactiveOne(t *testing.T) {
 	r.refuses(ErrExists, married)
 	r.must(left)
 	inactive := *married
-	inactive.Account.Active = false
+	inactive.SCIMUser.Active = false
 	r.refuses(ErrExists, &inactive)
 	r.must(married)
-	r.refuses(ErrNotFound, &DeleteAccount{ID: "ac"})
+	r.refuses(ErrNotFound, &DeleteSCIMUser{ID: "ac"})
 	r.wantsAnnsSignIn(false)
 	if members, state := r.Read().Members("hr"), r.Read().state(annLedger); len(members) > 0 || state != CredentialActive {
 		t.Errorf("her old group has %d members and her connected account is %s, want none and active", len(members), state)
@@ -110,7 +110,7 @@ func TestComputedDirectoryFieldsWaitForTheirLevel(t *testing.T) {
 	for level, want := range map[uint16]bool{RecoveryLevel: false, LeaverLevel: true} {
 		r := annInGroups(t, level)
 		r.must(directoryWrite(ann, "1", false), directoryWrite(ann, "1", true))
-		if a, _ := r.Read().Account("ac"); (a.ReactivateTime != 0) != want {
+		if a, _ := r.Read().SCIMUser("ac"); (a.ReactivateTime != 0) != want {
 			t.Errorf("level %d: ReactivateTime is %d, want it set: %t", level, a.ReactivateTime, want)
 		}
 		for _, hash := range []string{"old", "new"} {

@@ -8,8 +8,8 @@ import (
 const dora = "corp#0a21f0f2" // whom her provider provisions under another name
 
 // nicknamed is an account as Microsoft Entra provisions it by default: by the mail nickname.
-func nicknamed(id string, active bool) *PutAccount {
-	return &PutAccount{Time: 60, MatchByName: true, Account: Account{
+func nicknamed(id string, active bool) *PutSCIMUser {
+	return &PutSCIMUser{Time: 60, MatchByName: true, SCIMUser: SCIMUser{
 		ID: id, IdP: "corp", UserName: id + "@corp.example", ExternalID: "nick-" + id, User: "corp#nick-" + id,
 		Emails: []string{"Dora@corp.example"}, Active: active,
 	}}
@@ -26,12 +26,12 @@ func signInDora(n byte) []Command {
 // An account without a subject can end access, but never grant it.
 func TestAccountsMatchUsersByEmailOrLogin(t *testing.T) {
 	own := func(active bool) Command {
-		return &PutAccount{Time: 60, MatchByName: true, Account: Account{
+		return &PutSCIMUser{Time: 60, MatchByName: true, SCIMUser: SCIMUser{
 			ID: "own", IdP: "corp", UserName: "d@corp.example", User: dora, Active: active,
 		}}
 	}
 	elsewhere := nicknamed("dora", false)
-	elsewhere.Account.IdP, elsewhere.Account.User = "other", "other#dora"
+	elsewhere.SCIMUser.IdP, elsewhere.SCIMUser.User = "other", "other#dora"
 	asBefore := nicknamed("dora", false)
 	asBefore.MatchByName = false
 	in := signInDora(1)
@@ -50,7 +50,7 @@ func TestAccountsMatchUsersByEmailOrLogin(t *testing.T) {
 		"her own becomes so later":  {[]Command{nicknamed("dora", false), own(true), own(false), nicknamed("dora", true)}, true},
 		"another one is active":     {[]Command{nicknamed("newcomer", true), nicknamed("dora", true), nicknamed("dora", false)}, false},
 		"barred, account deleted": {
-			[]Command{nicknamed("dora", false), &DeleteAccount{Time: 70, ID: "dora"}, nicknamed("again", true)}, true,
+			[]Command{nicknamed("dora", false), &DeleteSCIMUser{Time: 70, ID: "dora"}, nicknamed("again", true)}, true,
 		},
 		"barred and let in by an operator": {[]Command{nicknamed("dora", false), &PutAccess{Time: 70, User: dora}}, false},
 		"barred without any account":       {[]Command{&PutAccess{Time: 70, User: dora, Barred: true}, nicknamed("dora", true)}, true},
@@ -84,14 +84,14 @@ func TestInactiveAccountBlocksUserWhoNeverSignedIn(t *testing.T) {
 	first := signInDora(1)
 	r.must(first[:2]...)
 	r.refuses(ErrRevoked, first[2])
-	if a, barred := r.Read().BlockingAccount(&first[2].(*PutSession).User); !barred || a.ID != "dora" {
+	if a, barred := r.Read().BlockingSCIMUser(&first[2].(*PutSession).User); !barred || a.ID != "dora" {
 		t.Errorf("BlockingAccount = %+v, want the account dora", a)
 	}
 	r.must(nicknamed("newcomer", true), first[2])
-	if got := r.Read().AffectedUsers(&nicknamed("dora", false).Account); slices.Contains(got, dora) {
+	if got := r.Read().AffectedUsers(&nicknamed("dora", false).SCIMUser); slices.Contains(got, dora) {
 		t.Errorf("the old account affects %q, want the new user excluded", got)
 	}
-	r.must(nicknamed("dora", false), &DeleteAccount{Time: 70, ID: "dora"})
+	r.must(nicknamed("dora", false), &DeleteSCIMUser{Time: 70, ID: "dora"})
 	if u, _ := r.Read().User(dora); u.Disabled || u.RevokedIndex != 0 {
 		t.Errorf("the new user was disabled or revoked: %+v", u)
 	}

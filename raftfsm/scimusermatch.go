@@ -8,11 +8,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// A user is identified by the subject of their tokens, but some identity providers provision accounts without that subject. Microsoft Entra
-// does so by default. Such an account is matched to users by email address or login name. A match is enough to block a user, but never
-// grants access.
+// A user is identified by the subject of their tokens, but some identity providers provision SCIM users without that subject. Microsoft
+// Entra does so by default. Such a SCIM user is matched to users by email address or login name. A match is enough to block a user, but
+// never grants access.
 
-// matchKeys returns the index keys under which the user is matched with accounts.
+// matchKeys returns the index keys under which the user is matched with SCIM users.
 func (u *User) matchKeys() []string {
 	return buildMatchKeys(u.IdP, []string{u.Subject, u.Sub, u.Email, u.Login})
 }
@@ -40,39 +40,39 @@ func findByMatchKeys[T any](db *store.DB, index store.Index[T], names []string) 
 	return found
 }
 
-// matchingUsers returns the users who match an account by email or login. It omits users who have their own account or match another active
-// one, because a new employee may have been given the address of a former one.
-func matchingUsers(db *store.DB, a *Account) []*User {
+// matchingUsers returns the users who match a SCIM user by email or login. It omits users who have their own SCIM user or match another
+// active one, because a new employee may have been given the address of a former one.
+func matchingUsers(db *store.DB, a *SCIMUser) []*User {
 	return slices.DeleteFunc(findByMatchKeys(db, usersByMatchKey, a.blockingKeys()), func(u *User) bool {
-		_, hasAccount := store.First(db, accountsByUser, u.ID)
-		return hasAccount || hasActiveMatch(db, u, a.ID)
+		_, hasSCIMUser := store.First(db, scimUsersByUser, u.ID)
+		return hasSCIMUser || hasActiveMatch(db, u, a.ID)
 	})
 }
 
-// matchByName returns the active accounts that have a name of a user who has no account of their own. Only if there are none do former
-// names count, and can an inactive or deleted account block the user.
-func (v View) matchByName(u *User) (active []*Account, block Block) {
+// matchByName returns the active SCIM users that have a name of a user who has no SCIM user of their own. Only if there are none do former
+// names count, and can an inactive or deleted SCIM user block the user.
+func (v View) matchByName(u *User) (active []*SCIMUser, block Block) {
 	keys := u.matchKeys()
-	search := func(index store.Index[Account]) {
+	search := func(index store.Index[SCIMUser]) {
 		for _, a := range findByMatchKeys(v.db, index, keys) {
 			if a.Active {
 				active = append(active, a)
 			} else if cmp.Or(a.EndIndex, a.ModifyIndex) > u.AdmitIndex {
-				block.Account = a.ID
+				block.SCIMUser = a.ID
 			}
 		}
 	}
-	search(accountsByMatchKey)
+	search(scimUsersByMatchKey)
 	if len(active) > 0 {
 		return active, Block{}
 	}
-	search(accountsByFormerKey)
-	block.HasDeletedName = block.Account == "" && v.hasDeletedName(keys, u.AdmitIndex)
+	search(scimUsersByFormerKey)
+	block.HasDeletedName = block.SCIMUser == "" && v.hasDeletedName(keys, u.AdmitIndex)
 	return active, block
 }
 
-// updateMatchingUsers blocks the matching users when an account is deactivated, and unblocks them when it is reactivated.
-func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account, asideUntil int64) error {
+// updateMatchingUsers blocks the matching users when a SCIM user is deactivated, and unblocks them when it is reactivated.
+func (a *SCIMUser) updateMatchingUsers(tx *txn, now int64, old *SCIMUser, asideUntil int64) error {
 	if a.Active {
 		for _, u := range usersBlockedBy(tx.db, a.ID) {
 			u.enable(tx, now)
@@ -94,13 +94,13 @@ func (a *Account) updateMatchingUsers(tx *txn, now int64, old *Account, asideUnt
 	return nil
 }
 
-func usersBlockedBy(db *store.DB, account string) []*User {
-	return slices.Collect(store.Lookup(db, usersByBlockingAccount, account))
+func usersBlockedBy(db *store.DB, scimUser string) []*User {
+	return slices.Collect(store.Lookup(db, usersByBlockingSCIMUser, scimUser))
 }
 
-// leaversNamedBy returns the ids of the disabled users whom an inactive account blocks by name. A security event may have disabled one
+// leaversNamedBy returns the ids of the disabled users whom an inactive SCIM user blocks by name. A security event may have disabled one
 // first, whose BarredBy is then empty.
-func (v View) leaversNamedBy(a *Account) (ids []string) {
+func (v View) leaversNamedBy(a *SCIMUser) (ids []string) {
 	for _, u := range usersBlockedBy(v.db, a.ID) {
 		ids = append(ids, u.ID)
 	}
@@ -112,14 +112,14 @@ func (v View) leaversNamedBy(a *Account) (ids []string) {
 	return ids
 }
 
-// blockUser revokes and disables a user. account is the matching account that causes the block, or empty if an operator does.
-func blockUser(tx *txn, now int64, id, account string, asideUntil int64) error {
+// blockUser revokes and disables a user. scimUser is the matching SCIM user that causes the block, or empty if an operator does.
+func blockUser(tx *txn, now int64, id, scimUser string, asideUntil int64) error {
 	if err := revokeUsers(tx, now, tx.view().withAliases(id), asideUntil); err != nil {
 		return err
 	}
 	u, _ := store.Get(tx.db, tableUsers, id)
 	next := *u
-	next.Disabled, next.BarredBy = true, account
+	next.Disabled, next.BarredBy = true, scimUser
 	next.save(tx, now)
 	return nil
 }
@@ -134,7 +134,7 @@ func (u *User) enable(tx *txn, now int64) {
 }
 
 func (c *PutAccess) apply(tx *txn) (any, error) {
-	if own, ok := store.First(tx.db, accountsByUser, c.User); ok && own.Active == c.Barred {
+	if own, ok := store.First(tx.db, scimUsersByUser, c.User); ok && own.Active == c.Barred {
 		return nil, ErrConflict
 	}
 	u, ok := store.Get(tx.db, tableUsers, c.User)
@@ -166,37 +166,39 @@ func (u *User) admit(tx *txn, now int64) {
 	next.enable(tx, now)
 }
 
-// admitAliases lifts the blocks that a user would inherit from their aliases. It fails with ErrConflict if an inactive account causes one.
+// admitAliases lifts the blocks that a user would inherit from their aliases. It fails with ErrConflict if an inactive SCIM user causes
+// one.
 func admitAliases(tx *txn, now int64, id string) error {
-	_, hasAccount := tx.view().AccountOf(id)
+	_, hasSCIMUser := tx.view().SCIMUserOf(id)
 	for _, alias := range tx.view().aliasesToUpdate(id) {
-		switch linked, ok := tx.view().AccountOf(alias.ID); {
+		switch linked, ok := tx.view().SCIMUserOf(alias.ID); {
 		case !ok || linked.Active:
 			alias.admit(tx, now)
-		case !hasAccount:
+		case !hasSCIMUser:
 			return ErrConflict
 		}
 	}
 	return nil
 }
 
-// BlockingAccount finds an inactive account that blocks a user by matching their email or login. The user does not need to have a record.
-func (v View) BlockingAccount(u *User) (*Account, bool) {
-	if _, hasAccount := v.AccountOf(u.ID); hasAccount {
+// BlockingSCIMUser finds an inactive SCIM user that blocks a user by matching their email or login. The user does not need to have a
+// record.
+func (v View) BlockingSCIMUser(u *User) (*SCIMUser, bool) {
+	if _, hasSCIMUser := v.SCIMUserOf(u.ID); hasSCIMUser {
 		return nil, false
 	}
 	_, block := v.matchByName(u)
-	return v.Account(block.Account)
+	return v.SCIMUser(block.SCIMUser)
 }
 
-// AffectedUsers lists the ids of the users whom an account affects: the linked user, and matching users whom it blocks or would block if
+// AffectedUsers lists the ids of the users whom a SCIM user affects: the linked user, and matching users whom it blocks or would block if
 // it were deactivated. Users who began to match after the deactivation are different people and are not listed.
-func (v View) AffectedUsers(a *Account) (users []string) {
+func (v View) AffectedUsers(a *SCIMUser) (users []string) {
 	if a.User != "" {
 		users = append(users, a.User)
 	}
 	others := usersBlockedBy(v.db, a.ID)
-	if old, ok := v.Account(a.ID); !ok {
+	if old, ok := v.SCIMUser(a.ID); !ok {
 		others = append(others, matchingUsers(v.db, a)...)
 	} else if old.Active {
 		next := *a
@@ -211,20 +213,20 @@ func (v View) AffectedUsers(a *Account) (users []string) {
 	return users
 }
 
-// MatchingAccounts returns the accounts at the user's identity provider that have or had the user's subject, email or login.
-func (v View) MatchingAccounts(u *User) []*Account {
+// MatchingSCIMUsers returns the SCIM users at the user's identity provider that have or had the user's subject, email or login.
+func (v View) MatchingSCIMUsers(u *User) []*SCIMUser {
 	keys := u.matchKeys()
-	accounts := findByMatchKeys(v.db, accountsByMatchKey, keys)
-	for _, a := range findByMatchKeys(v.db, accountsByFormerKey, keys) {
-		if !slices.Contains(accounts, a) {
-			accounts = append(accounts, a)
+	scimUsers := findByMatchKeys(v.db, scimUsersByMatchKey, keys)
+	for _, a := range findByMatchKeys(v.db, scimUsersByFormerKey, keys) {
+		if !slices.Contains(scimUsers, a) {
+			scimUsers = append(scimUsers, a)
 		}
 	}
-	return accounts
+	return scimUsers
 }
 
-// Named returns the users and accounts of an identity provider with the given subject, email or login, ignoring case.
-func (v View) Named(idp, name string) ([]*User, []*Account) {
+// Named returns the users and SCIM users of an identity provider with the given subject, email or login, ignoring case.
+func (v View) Named(idp, name string) ([]*User, []*SCIMUser) {
 	names := buildMatchKeys(idp, []string{name})
-	return findByMatchKeys(v.db, usersByMatchKey, names), findByMatchKeys(v.db, accountsByMatchKey, names)
+	return findByMatchKeys(v.db, usersByMatchKey, names), findByMatchKeys(v.db, scimUsersByMatchKey, names)
 }

@@ -7,8 +7,8 @@ import (
 
 const carol = "corp#carol"
 
-func account(id, user string, active bool) *PutAccount {
-	return &PutAccount{Time: 60, Account: Account{ID: id, IdP: "corp", UserName: id + "@corp.example", User: user, Active: active}}
+func scimUser(id, user string, active bool) *PutSCIMUser {
+	return &PutSCIMUser{Time: 60, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: id + "@corp.example", User: user, Active: active}}
 }
 
 func group(id string) *PutGroup {
@@ -30,7 +30,7 @@ func provisioned() []Command {
 		&PutRedaction{Redaction: Redaction{
 			Name: "pii", Agents: []string{"FinanceAgent"}, Classes: []string{"email"}, Action: RedactionHash, HashKey: sealed(sessionKey, "pii"),
 		}},
-		account("ac-ann", ann, true), account("ac-bob", bob, true), group("staff"), group("guests"),
+		scimUser("ac-ann", ann, true), scimUser("ac-bob", bob, true), group("staff"), group("guests"),
 		&PutMembers{Time: 61, Group: "staff", Add: []string{"ac-ann"}},
 		token("t2", "FinanceAgent", 2),
 		&PutTools{Time: 62, Upstream: "ledger", Tools: []Tool{{Name: "query", Digest: make([]byte, 32)}}},
@@ -60,8 +60,8 @@ func everyAccessCommand() []Command {
 		&ApproveTools{Time: 70, Upstream: "ledger", Names: []string{"query"}},
 		&KeepApprovedTools{Upstream: "ledger"},
 		&Reseal{Place: SealedHashKey, ID: "pii", Old: sum(sealed(sessionKey, "pii")), New: sealed(sessionKey, "again")},
-		account("ac-ann", ann, false),
-		&DeleteAccount{Time: 70, ID: "ac-ann"},
+		scimUser("ac-ann", ann, false),
+		&DeleteSCIMUser{Time: 70, ID: "ac-ann"},
 		group("others"),
 		&PutMembers{Time: 70, Group: "guests", Add: []string{"ac-ann", "ac-bob"}, Replace: true},
 		&DeleteGroup{Time: 70, ID: "staff"},
@@ -114,9 +114,9 @@ func shut(t *testing.T, v View, user string) {
 func TestRevokedUserLosesAllAccess(t *testing.T) {
 	for name, c := range map[string]Command{
 		"revoked":         &Revoke{Time: 90, Revocation: Revocation{ID: "ru", Kind: RevokeUser, Subject: ann}},
-		"deactivated":     account("ac-ann", ann, false),
-		"account deleted": &DeleteAccount{Time: 90, ID: "ac-ann"},
-		"account renamed": account("ac-ann", carol, true),
+		"deactivated":     scimUser("ac-ann", ann, false),
+		"account deleted": &DeleteSCIMUser{Time: 90, ID: "ac-ann"},
+		"account renamed": scimUser("ac-ann", carol, true),
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := fuzzed(t)
@@ -142,13 +142,13 @@ func TestRevokedUserLosesAllAccess(t *testing.T) {
 
 func TestDisabledUserGetsNoTokensCodesOrSessions(t *testing.T) {
 	r := fuzzed(t)
-	r.must(account("ac-ann", ann, false))
+	r.must(scimUser("ac-ann", ann, false))
 	forAnn := token("t9", "FinanceAgent", 99)
 	forAnn.Token.User = ann
 	r.refuses(ErrRevoked, forAnn)
 	r.refuses(ErrRevoked, code("late", ann, "au-late"))
 	r.refuses(ErrRevoked, session("s9", 9, "signing", "c2"))
-	r.must(account("ac-ann", ann, true), forAnn)
+	r.must(scimUser("ac-ann", ann, true), forAnn)
 	u, _ := r.Read().User(ann)
 	if u.Disabled || u.GrantIndex <= u.RevokedIndex {
 		t.Errorf("re-enabled user = %+v, want enabled with GrantIndex after RevokedIndex", u)
@@ -175,7 +175,7 @@ func TestRevokingAnUnknownUserCreatesARevokedRecord(t *testing.T) {
 func TestRevocationOfAUserIsSuperseded(t *testing.T) {
 	r := fuzzed(t)
 	seen := r.Applied()
-	r.must(account("ac-ann", ann, false), account("ac-ann", ann, true))
+	r.must(scimUser("ac-ann", ann, false), scimUser("ac-ann", ann, true))
 	r.must(&Revoke{Time: 95, Revocation: Revocation{ID: "late", Kind: RevokeUser, Subject: ann, Origin: "node-a", OriginIndex: seen}})
 	if e, _ := r.Read().Revocation("late"); !e.Superseded {
 		t.Error("a late revocation ended access that was granted after it, want it superseded")
@@ -210,25 +210,25 @@ func TestRevokingASignInSparesOtherSessions(t *testing.T) {
 
 func TestAccountCommands(t *testing.T) {
 	zero := uint64(0)
-	named := func(name string) *PutAccount {
-		c := account("ac-new", carol, true)
-		c.Account.UserName = name
+	named := func(name string) *PutSCIMUser {
+		c := scimUser("ac-new", carol, true)
+		c.SCIMUser.UserName = name
 		return c
 	}
-	elsewhere := account("ac-ann", "", true)
-	elsewhere.Account.IdP = "other"
-	stale := account("ac-ann", ann, true)
+	elsewhere := scimUser("ac-ann", "", true)
+	elsewhere.SCIMUser.IdP = "other"
+	stale := scimUser("ac-ann", ann, true)
 	stale.Expect = &zero
-	foreign := account("ac-new", "other#carol", true)
+	foreign := scimUser("ac-new", "other#carol", true)
 	runAttempts(t, fuzzedT, []attempt{
 		{"new", nil, named("carol"), nil},
 		{"name taken, in another case", nil, named("AC-Ann@corp.example"), ErrExists},
-		{"user taken", nil, account("ac-new", ann, true), ErrExists},
+		{"user taken", nil, scimUser("ac-new", ann, true), ErrExists},
 		{"id of another provider", nil, elsewhere, ErrExists},
 		{"user of another provider", nil, foreign, ErrInvalid},
 		{"changed meanwhile", nil, stale, ErrConflict},
-		{"of no provider", nil, &PutAccount{Account: Account{ID: "x", IdP: "none", UserName: "x"}}, ErrNotFound},
-		{"deleted twice", []Command{&DeleteAccount{ID: "ac-ann"}}, &DeleteAccount{ID: "ac-ann"}, ErrNotFound},
+		{"of no provider", nil, &PutSCIMUser{SCIMUser: SCIMUser{ID: "x", IdP: "none", UserName: "x"}}, ErrNotFound},
+		{"deleted twice", []Command{&DeleteSCIMUser{ID: "ac-ann"}}, &DeleteSCIMUser{ID: "ac-ann"}, ErrNotFound},
 		{"group of a name that is taken", nil, &PutGroup{Group: Group{ID: "x", IdP: "corp", Name: "the staff"}}, ErrExists},
 		{"group of no provider", nil, &PutGroup{Group: Group{ID: "x", IdP: "none", Name: "x"}}, ErrNotFound},
 		{"members of no group", nil, &PutMembers{Group: "none", Add: []string{"ac-ann"}}, ErrNotFound},
@@ -249,20 +249,20 @@ func fuzzedT(t testing.TB) *replica { return fuzzed(t) }
 
 func TestPutMembersChangesGroupMembership(t *testing.T) {
 	r := fuzzed(t)
-	want := func(group string, accounts ...string) {
+	want := func(group string, scimUsers ...string) {
 		t.Helper()
 		var got []string
 		for _, a := range r.Read().Members(group) {
 			got = append(got, a.ID)
 		}
-		if !slices.Equal(got, accounts) {
-			t.Errorf("%s has %v, want %v", group, got, accounts)
+		if !slices.Equal(got, scimUsers) {
+			t.Errorf("%s has %v, want %v", group, got, scimUsers)
 		}
 	}
 	want("staff", "ac-ann")
 	r.must(&PutMembers{Group: "staff", Add: []string{"ac-bob", "nobody", "ac-bob"}})
 	want("staff", "ac-ann", "ac-bob")
-	r.must(&PutMembers{Group: "staff", Remove: []string{"ac-ann"}}, account("ac-bob", bob, true))
+	r.must(&PutMembers{Group: "staff", Remove: []string{"ac-ann"}}, scimUser("ac-bob", bob, true))
 	want("staff", "ac-bob")
 	r.must(&PutMembers{Group: "staff", Add: []string{"ac-ann"}, Replace: true})
 	want("staff", "ac-ann")

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// Account is a user record that an identity provider provisions by SCIM (RFC 7643 section 4.1). It decides whether a User has access.
-type Account struct {
+// SCIMUser is a user record that an identity provider provisions by SCIM (RFC 7643 section 4.1). It decides whether a User has access.
+type SCIMUser struct {
 	Meta       `cbor:"1,keyasint"`
 	ID         string `cbor:"2,keyasint"` // unique across all identity providers
 	IdP        string `cbor:"3,keyasint"`
@@ -20,45 +20,45 @@ type Account struct {
 	Active bool   `cbor:"7,keyasint,omitempty"`
 	// Attributes is a JSON object with the remaining SCIM attributes.
 	Attributes []byte `cbor:"8,keyasint,omitempty"`
-	// Groups holds the sorted ids of the account's groups. PutAccount cannot set them: use PutMembers.
+	// Groups holds the sorted ids of the SCIM user's groups. PutSCIMUser cannot set them: use PutMembers.
 	Groups []string `cbor:"9,keyasint,omitempty"`
-	// DeletedGroups holds the sorted names of groups that were deleted while the account was a member. PutAccount cannot set them.
+	// DeletedGroups holds the sorted names of groups that were deleted while the SCIM user was a member. PutSCIMUser cannot set them.
 	DeletedGroups []string `cbor:"110,keyasint,omitempty" since:"12"`
 	// Emails holds the first MaxEmails email addresses in Attributes.
 	Emails []string `cbor:"10,keyasint,omitempty"`
-	// EndIndex is the log index at which the account was deactivated, if that also blocked users with a matching email or login.
+	// EndIndex is the log index at which the SCIM user was deactivated, if that also blocked users with a matching email or login.
 	EndIndex uint64 `cbor:"11,keyasint,omitempty"`
-	// FormerNames holds earlier values of UserName, ExternalID and Emails in lower case, oldest first. PutAccount computes them.
+	// FormerNames holds earlier values of UserName, ExternalID and Emails in lower case, oldest first. PutSCIMUser computes them.
 	FormerNames []string `cbor:"122,keyasint,omitempty" since:"12"`
-	// ReactivateTime is when the account last became active again for the same holder, in Unix milliseconds. PutAccount computes it.
+	// ReactivateTime is when the SCIM user last became active again for the same holder, in Unix milliseconds. PutSCIMUser computes it.
 	ReactivateTime int64 `cbor:"140,keyasint,omitempty" since:"13"`
 }
 
-// MaxEmails limits Account.Emails.
+// MaxEmails limits SCIMUser.Emails.
 const MaxEmails = 16
 
 // mayHaveUnlistedEmails reports whether Attributes can have addresses that Emails lacks. The first release did not fill Emails.
-func (a *Account) mayHaveUnlistedEmails() bool {
+func (a *SCIMUser) mayHaveUnlistedEmails() bool {
 	return len(a.Emails) >= MaxEmails || len(a.Emails) == 0 && bytes.Contains(bytes.ToLower(a.Attributes), []byte(`"emails"`))
 }
 
-func accountName(idp, userName string) string { return idp + "\x00" + strings.ToLower(userName) }
+func scimUserName(idp, userName string) string { return idp + "\x00" + strings.ToLower(userName) }
 
-// PutAccount creates or replaces an account and keeps its groups. It fails with ErrExists if another account has the same UserName or User.
-// The linked user has access while the account is active. Deactivating the account has the effects of RevokeUser.
-// accountholder.go has the exceptions for an account that passes to another person, and for a person who returns.
-type PutAccount struct {
-	Time    int64   `cbor:"1,keyasint"`
-	Account Account `cbor:"2,keyasint"`
-	Expect  Expect  `cbor:"3,keyasint,omitempty"`
-	// MatchByName makes a deactivation also block users who have no account of their own and whose email or login matches this account.
+// PutSCIMUser creates or replaces a SCIM user and keeps its groups. It fails with ErrExists if another SCIM user has the same UserName or
+// User. The linked user has access while the SCIM user is active. Deactivating the SCIM user has the effects of RevokeUser.
+// scimuserholder.go has the exceptions for a SCIM user that passes to another person, and for a person who returns.
+type PutSCIMUser struct {
+	Time     int64    `cbor:"1,keyasint"`
+	SCIMUser SCIMUser `cbor:"2,keyasint"`
+	Expect   Expect   `cbor:"3,keyasint,omitempty"`
+	// MatchByName makes a deactivation also block users who have no SCIM user of their own and whose email or login matches this SCIM user.
 	MatchByName bool `cbor:"4,keyasint,omitempty"`
 	// AsideUntil is as in Revocation, for the users who become disabled.
 	AsideUntil int64 `cbor:"116,keyasint,omitempty" since:"12"`
 }
 
-// PutAccess blocks or unblocks a user, overriding any account that matches only by email or login. It fails with ErrConflict if it
-// contradicts the user's own account.
+// PutAccess blocks or unblocks a user, overriding any SCIM user that matches only by email or login. It fails with ErrConflict if it
+// contradicts the user's own SCIM user.
 type PutAccess struct {
 	Time   int64  `cbor:"1,keyasint"`
 	User   string `cbor:"2,keyasint"`
@@ -69,31 +69,31 @@ type PutAccess struct {
 	LiftsSuspension bool `cbor:"117,keyasint,omitempty" since:"12"`
 }
 
-// DeleteAccount removes an account and disables the linked user. It ends the grace period of an earlier deactivation.
-type DeleteAccount struct {
+// DeleteSCIMUser removes a SCIM user and disables the linked user. It ends the grace period of an earlier deactivation.
+type DeleteSCIMUser struct {
 	Time int64  `cbor:"1,keyasint"`
 	ID   string `cbor:"2,keyasint"`
 }
 
-func (c *PutAccount) apply(tx *txn) (any, error) {
-	a := &c.Account
+func (c *PutSCIMUser) apply(tx *txn) (any, error) {
+	a := &c.SCIMUser
 	if !isValidName(a.ID) || !isValidName(a.IdP) || !isValidName(a.UserName) || a.User != "" && !strings.HasPrefix(a.User, UserID(a.IdP, "")) {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableProviders, a.IdP); !ok {
 		return nil, ErrNotFound
 	}
-	if other, ok := store.First(tx.db, accountsByName, accountName(a.IdP, a.UserName)); ok && other.ID != a.ID {
+	if other, ok := store.First(tx.db, scimUsersByName, scimUserName(a.IdP, a.UserName)); ok && other.ID != a.ID {
 		return nil, ErrExists
 	}
-	if err := c.removeEarlierAccount(tx); err != nil {
+	if err := c.removeEarlierSCIMUser(tx); err != nil {
 		return nil, err
 	}
 	var before *Meta
 	var previousUser *User
 	a.Groups, a.DeletedGroups, a.FormerNames = nil, nil, nil
 	a.EndIndex, a.ReactivateTime = 0, 0
-	old, exists := store.Get(tx.db, tableAccounts, a.ID)
+	old, exists := store.Get(tx.db, tableSCIMUsers, a.ID)
 	if exists {
 		if old.IdP != a.IdP {
 			return nil, ErrExists
@@ -120,12 +120,12 @@ func (c *PutAccount) apply(tx *txn) (any, error) {
 			return nil, err
 		}
 	}
-	put(tx, tableAccounts, a)
+	put(tx, tableSCIMUsers, a)
 	return nil, nil
 }
 
-func (c *DeleteAccount) apply(tx *txn) (any, error) {
-	a, ok := store.Get(tx.db, tableAccounts, c.ID)
+func (c *DeleteSCIMUser) apply(tx *txn) (any, error) {
+	a, ok := store.Get(tx.db, tableSCIMUsers, c.ID)
 	if !ok {
 		return nil, ErrNotFound
 	}
@@ -148,7 +148,7 @@ func setAccess(tx *txn, now int64, id string, enabled bool, asideUntil int64) er
 	}
 	u, ok := store.Get(tx.db, tableUsers, id)
 	switch {
-	case ok && u.Disabled && !enabled && u.BarredBy != "": // the user's own account is now the reason for the block
+	case ok && u.Disabled && !enabled && u.BarredBy != "": // the user's own SCIM user is now the reason for the block
 		next := *u
 		next.BarredBy = ""
 		next.save(tx, now)
@@ -183,32 +183,33 @@ func newUser(id string) *User {
 	return &User{ID: id, IdP: idp, Subject: subject}
 }
 
-// Account finds an account by id.
-func (v View) Account(id string) (*Account, bool) {
-	return store.Get(v.db, tableAccounts, id)
+// SCIMUser finds a SCIM user by id.
+func (v View) SCIMUser(id string) (*SCIMUser, bool) {
+	return store.Get(v.db, tableSCIMUsers, id)
 }
 
-// AccountOf finds the account that is linked to a user.
-func (v View) AccountOf(user string) (*Account, bool) {
-	return store.First(v.db, accountsByUser, user)
+// SCIMUserOf finds the SCIM user that is linked to a user.
+func (v View) SCIMUserOf(user string) (*SCIMUser, bool) {
+	return store.First(v.db, scimUsersByUser, user)
 }
 
-// AccountNamed finds an account by its UserName, ignoring case.
-func (v View) AccountNamed(idp, userName string) (*Account, bool) {
-	return store.First(v.db, accountsByName, accountName(idp, userName))
+// SCIMUserNamed finds a SCIM user by its UserName, ignoring case.
+func (v View) SCIMUserNamed(idp, userName string) (*SCIMUser, bool) {
+	return store.First(v.db, scimUsersByName, scimUserName(idp, userName))
 }
 
-// Accounts lists all accounts by id.
-func (v View) Accounts() iter.Seq[*Account] { return store.All(v.db, tableAccounts) }
+// SCIMUsers lists all SCIM users by id.
+func (v View) SCIMUsers() iter.Seq[*SCIMUser] { return store.All(v.db, tableSCIMUsers) }
 
-// AccountsWithUnlistedEmails lists a provider's accounts that Named may not find by each of their email addresses.
-func (v View) AccountsWithUnlistedEmails(idp string) iter.Seq[*Account] {
-	return store.Lookup(v.db, accountsWithUnlistedEmails, idp)
+// SCIMUsersWithUnlistedEmails lists a provider's SCIM users that Named may not find by each of their email addresses.
+func (v View) SCIMUsersWithUnlistedEmails(idp string) iter.Seq[*SCIMUser] {
+	return store.Lookup(v.db, scimUsersWithUnlistedEmails, idp)
 }
 
-// PageOfAccounts returns up to limit accounts of an identity provider by id, without the first skip, and the number of all its accounts.
-func (v View) PageOfAccounts(idp string, skip, limit int) (page []*Account, total int) {
-	return store.Page(v.db, accountsByProvider, idp, skip, limit)
+// PageOfSCIMUsers returns up to limit SCIM users of an identity provider by id, without the first skip, and the number of all its SCIM
+// users.
+func (v View) PageOfSCIMUsers(idp string, skip, limit int) (page []*SCIMUser, total int) {
+	return store.Page(v.db, scimUsersByProvider, idp, skip, limit)
 }
 
 // IsProvisioned reports whether SCIM manages a user, and so will report when they leave. Security events are no such promise: Okta sends
@@ -217,6 +218,6 @@ func (v View) IsProvisioned(u *User) bool {
 	if p, ok := v.IdentityProvider(u.IdP); !ok || !p.Provisions() {
 		return false
 	}
-	_, hasAccount := v.AccountOf(u.ID)
-	return hasAccount
+	_, hasSCIMUser := v.SCIMUserOf(u.ID)
+	return hasSCIMUser
 }
