@@ -1,10 +1,3 @@
-// Package raftfsm is the replicated state of a cluster: the records, the commands that change them, snapshots, and watches.
-//
-// The package is deterministic, so that replicas which apply the same log reach the same state. It does no I/O, reads no clock and uses no
-// randomness: commands carry all such values. Secrets arrive sealed and are never decrypted here.
-//
-// Texts that commands store in records, such as Credential.Problem and Revocation.Reason, are part of the state. Rewording one makes
-// replicas of different versions diverge.
 package raftfsm
 
 import (
