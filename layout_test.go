@@ -187,6 +187,7 @@ func violations(root fs.FS) ([]string, error) {
 		found = slices.Concat(found, fileViolations(name, file), longLines(name, string(source)), hiddenAssignments(positions, file))
 		found = append(found, uncontainedPanics(positions, name, file)...)
 		if isTest := strings.HasSuffix(name, "_test.go"); !isTest || path.Dir(name) == "." {
+			found = append(found, handmadeRequests(positions, file)...)
 			dir := path.Dir(name)
 			documented[dir] = documented[dir] || strings.TrimSpace(file.Doc.Text()) != ""
 		}
@@ -245,6 +246,16 @@ func headerTargets(node ast.Node) []ast.Expr {
 		return []ast.Expr{statement.X}
 	}
 	return nil
+}
+
+// handmadeRequests finds the policy requests that bypass their constructor, and so may lack a time.
+func handmadeRequests(positions *token.FileSet, file *ast.File) (found []string) {
+	for node := range ast.Preorder(file) {
+		if literal, ok := node.(*ast.CompositeLit); ok && len(literal.Elts) > 0 && types.ExprString(literal.Type) == "policy.Request" {
+			found = append(found, fmt.Sprintf("%s: a policy.Request is filled by hand: use policy.NewRequest", positions.Position(node.Pos())))
+		}
+	}
+	return found
 }
 
 func ignoredByGo(dir string) bool {
@@ -364,6 +375,7 @@ func TestLayoutFindsViolations(t *testing.T) {
 		"element in a switch":               {"crypto/a.go", function("switch m[k]++; {}"), "assigns to m[k]"},
 		"pointer in a type switch":          {"crypto/a.go", function("switch *p += 1; v.(type) {}"), "assigns to *p"},
 		"variables in a header":             {"crypto/a.go", function("if _, err = f(a.b); err != nil { a.b = nil }"), ""},
+		"request without a time":            {"crypto/a.go", function("_ = policy.Request{Agent: a}"), "use policy.NewRequest"},
 		"ignored by go":                     {"interop/node_modules/x/a.go", imports("sallyport/cmd/sallyport/cli"), ""},
 	}
 	for name, test := range tests {

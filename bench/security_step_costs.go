@@ -36,10 +36,10 @@ func measureSteps() (s steps, err error) {
 	if err := fillSteps(state); err != nil {
 		return s, err
 	}
-	ask := policy.Request{
-		Agent: "A", AgentIndex: 1, Roles: []string{"role7"}, Action: "tools/call", Upstream: "u7", Item: "echo",
-		Arguments: jsontext.Value(`{"text":"` + strings.Repeat("y", 80) + `"}`), Era: "modern",
-	}
+	ask := policy.NewRequest(&raftfsm.Agent{Name: "A", Roles: []string{"role7"}}, time.Now())
+	ask.AgentIndex, ask.Era = 1, "modern"
+	ask.Action, ask.Upstream, ask.Item = "tools/call", "u7", "echo"
+	ask.Arguments = jsontext.Value(`{"text":"` + strings.Repeat("y", 80) + `"}`)
 	engine := policy.New(state)
 	if !engine.Check(ask).Allowed {
 		return s, errors.New("the policies of the benchmark do not permit its call")

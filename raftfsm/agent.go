@@ -123,6 +123,14 @@ func (c *DeleteAgent) apply(tx *txn) (any, error) {
 // Agent finds an agent by name.
 func (v View) Agent(name string) (*Agent, bool) { return store.Get(v.db, tableAgents, name) }
 
+// AgentOrEmpty returns the stored agent, or else a record that has only the name. The built-in agent, for example, need not be stored.
+func (v View) AgentOrEmpty(name string) *Agent {
+	if agent, ok := v.Agent(name); ok {
+		return agent
+	}
+	return &Agent{Name: name}
+}
+
 // Agents lists all agents by name.
 func (v View) Agents() iter.Seq[*Agent] { return store.All(v.db, tableAgents) }
 

@@ -98,7 +98,7 @@ func countIf[T any](all iter.Seq[*T], wanted func(*T) bool) (n int) {
 func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 	switch e.Kind {
 	case manifest.KindAgent:
-		return e.Outcome == Deleted && agentNamed(before, e.Name).IsBlocked()
+		return e.Outcome == Deleted && before.AgentOrEmpty(e.Name).IsBlocked()
 	case manifest.KindUpstream:
 		return e.Outcome == Deleted && credentialRevoked(before, e.Name)
 	case manifest.KindIdentityProvider:

@@ -138,15 +138,8 @@ func (a *api) explainUser(d *PolicyDecision, question policy.Request, assumesGro
 }
 
 func (a *api) policyRequest(ctx context.Context, in PolicyRequest) (_ policy.Request, err error) {
-	roles := in.Roles
-	var labels map[string]string
 	view := a.Store.Read()
-	if agent, ok := view.Agent(in.Agent); ok {
-		labels = agent.Labels
-		if roles == nil {
-			roles = agent.Roles
-		}
-	} else if roles == nil && in.Agent != raftfsm.AgentInteractive {
+	if _, ok := view.Agent(in.Agent); !ok && in.Roles == nil && in.Agent != raftfsm.AgentInteractive {
 		return policy.Request{}, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply it, or give the roles to assume", in.Agent))
 	}
 	arguments := jsontext.Value(in.Arguments)
@@ -161,11 +154,14 @@ func (a *api) policyRequest(ctx context.Context, in PolicyRequest) (_ policy.Req
 	if in.assumesGroups() {
 		facts = facts.WithGroups(in.Groups)
 	}
-	out := policy.Request{
-		Agent: in.Agent, Roles: roles, Labels: labels, User: in.User, Facts: facts,
-		Action: in.Action, Upstream: in.Upstream, Item: in.Item, Arguments: arguments, Era: in.Era, Network: in.Network, Headers: in.Headers,
-		Time: a.Clock(),
+	out := policy.NewRequest(view.AgentOrEmpty(in.Agent), a.Clock())
+	if in.Roles != nil {
+		out.Roles = in.Roles
 	}
+	out.User, out.Facts = in.User, facts
+	out.Action, out.Upstream, out.Item = in.Action, in.Upstream, in.Item
+	out.Arguments, out.Headers = arguments, in.Headers
+	out.Era, out.Network = in.Era, in.Network
 	if in.Action == "tools/call" {
 		out.Item = policy.FullToolName(view, in.Upstream, in.Item)
 	}

@@ -253,13 +253,12 @@ func redactsArguments(v raftfsm.View, upstream string) bool {
 
 // replayRequest rebuilds the policy request of an audited call, with the attributes that its agent and user have in a state.
 func (a *api) replayRequest(view raftfsm.View, c callKey) policy.Request {
-	r := policy.Request{Agent: c.agent, User: c.user, Action: c.method, Upstream: c.upstream, Item: c.item, Era: c.era, Time: a.Clock()}
+	r := policy.NewRequest(view.AgentOrEmpty(c.agent), a.Clock())
+	r.User, r.Facts = c.user, identity.FactsOf(view, c.user, r.Time)
+	r.Action, r.Upstream, r.Item = c.method, c.upstream, c.item
+	r.Era = c.era
 	if c.arguments != "" {
 		r.Arguments = []byte(c.arguments)
 	}
-	if agent, ok := view.Agent(c.agent); ok {
-		r.Roles, r.Labels = agent.Roles, agent.Labels
-	}
-	r.Facts = identity.FactsOf(view, c.user, a.Clock())
 	return r
 }

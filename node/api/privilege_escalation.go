@@ -94,14 +94,14 @@ func ownerOnlyField(v raftfsm.View, c raftfsm.Command) string {
 func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 	switch c := c.(type) {
 	case *raftfsm.PutAgent:
-		return cmp.Or(protectedAgent(v, &c.Agent), protectedAgent(v, agentNamed(v, c.Agent.Name)))
+		return cmp.Or(protectedAgent(v, &c.Agent), protectedAgent(v, v.AgentOrEmpty(c.Agent.Name)))
 	case *raftfsm.DeleteAgent:
-		return protectedAgent(v, agentNamed(v, c.Name))
+		return protectedAgent(v, v.AgentOrEmpty(c.Name))
 	case *raftfsm.PutGatewayToken:
-		return cmp.Or(protectedAgent(v, agentNamed(v, c.Token.Agent)), protectedUser(v, c.Token.User))
+		return cmp.Or(protectedAgent(v, v.AgentOrEmpty(c.Token.Agent)), protectedUser(v, c.Token.User))
 	case *raftfsm.RotateGatewayToken:
 		if old, ok := v.GatewayToken(c.Old); ok {
-			return cmp.Or(protectedAgent(v, agentNamed(v, old.Agent)), protectedUser(v, old.User))
+			return cmp.Or(protectedAgent(v, v.AgentOrEmpty(old.Agent)), protectedUser(v, old.User))
 		}
 	case *raftfsm.PutCredential: // the key decides in whose account the user's agents work
 		return protectedUser(v, strings.TrimPrefix(c.Credential.Subject, raftfsm.UserSubject("")))
@@ -116,20 +116,13 @@ func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 // earlierAccessWarnings warns if an agent that is about to become protected already has tokens or clients. Their holder, possibly an
 // operator, would then act as a protected agent.
 func (a *api) earlierAccessWarnings(v raftfsm.View, name string) []string {
-	agent := agentNamed(v, name)
+	agent := v.AgentOrEmpty(name)
 	tokens, clients := a.activeTokens(v, name), len(agent.Clients)
 	if tokens+clients == 0 || protectedAgent(v, agent) != "" {
 		return nil
 	}
 	kept := count(tokens, "active token") + " and " + count(clients, "client")
 	return []string{fmt.Sprintf("agent %s keeps %s from before it was protected: `sallyport revoke agent %[1]s` revokes them", name, kept)}
-}
-
-func agentNamed(v raftfsm.View, name string) *raftfsm.Agent {
-	if agent, ok := v.Agent(name); ok {
-		return agent
-	}
-	return &raftfsm.Agent{Name: name}
 }
 
 // protectedAgent describes the agent's protected role or label, or returns "". Policies can grant access by either.

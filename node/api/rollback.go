@@ -115,7 +115,7 @@ func limitRollback(v raftfsm.View, e *edit, planErr error) error {
 		return leaveOut("it needs a secret that is no longer stored; apply it with that secret")
 	}
 	const lifts = "that would lift a revocation"
-	agent := agentNamed(v, e.Name)
+	agent := v.AgentOrEmpty(e.Name)
 	switch c := e.command.(type) {
 	case *raftfsm.DeleteAgent:
 		if agent.IsBlocked() {

@@ -140,7 +140,7 @@ func readOnlyReason(v raftfsm.View, t *raftfsm.Team, name ResourceName) string {
 		return "its stored " + stored[0].Field() + " " + stored[0].Fault
 	}
 	if name.Kind == manifest.KindAgent {
-		if role := protectedRoleOf(v, agentNamed(v, name.Name)); role != "" {
+		if role := protectedRoleOf(v, v.AgentOrEmpty(name.Name)); role != "" {
 			return "it has the protected role " + role
 		}
 	}

@@ -123,7 +123,7 @@ func borrowsClient(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) bool {
 // heldRevocation says which revocation a team would lift by deleting a resource and applying it again, or returns "".
 func heldRevocation(v raftfsm.View, name ResourceName) string {
 	switch {
-	case name.Kind == manifest.KindAgent && agentNamed(v, name.Name).IsBlocked():
+	case name.Kind == manifest.KindAgent && v.AgentOrEmpty(name.Name).IsBlocked():
 		return "it has been revoked, and stays blocked until an operator runs `sallyport admit agent " + name.Name + "`"
 	case name.Kind == manifest.KindUpstream && len(revokedWithoutValues(v, name.Name)) > 0:
 		return "it has a revoked credential that only an operator can replace"

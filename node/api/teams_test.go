@@ -228,7 +228,7 @@ func TestRandomChangesOfATeamLeaveOtherUpstreamsAlone(t *testing.T) {
 	policies, redactions := policy.New(b.store), redaction.New(b.store, nil)
 	observe := func() (seen []string) {
 		for _, agent := range []string{"fin-a", "fin-b", "hr-a", "shared-bot"} {
-			stored := agentNamed(b.store.Read(), agent)
+			stored := b.store.Read().AgentOrEmpty(agent)
 			for _, arguments := range []string{`{"id":1}`, `{"ID":99}`} {
 				d := policies.Check(policy.Request{
 					Agent: agent, Roles: stored.Roles, Labels: stored.Labels, Action: "tools/call", Upstream: "hr-a", Item: "get",

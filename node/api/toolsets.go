@@ -24,7 +24,8 @@ func (a *api) adviseSearch(v raftfsm.View, agent *raftfsm.Agent) []string {
 	if agent.SearchTools {
 		return nil
 	}
-	q := policy.Request{Agent: agent.Name, Roles: agent.Roles, Labels: agent.Labels, Action: "tools/call", Era: "modern", Time: a.Clock()}
+	q := policy.NewRequest(agent, a.Clock())
+	q.Action, q.Era = "tools/call", "modern"
 	count := 0
 	for u := range v.Upstreams() {
 		q.Upstream, q.Item = u.Name, ""

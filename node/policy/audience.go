@@ -142,7 +142,7 @@ func isCallerType(t types.EntityType) bool { return t == typeAgent || t == typeU
 // ListClass names the requests to which MayList gives the same answers at r.Upstream. ok is false if those may depend on the caller's own
 // attributes, on headers or on the time.
 func (e *Engine) ListClass(r Request) (class string, ok bool) {
-	c := e.load(&r)
+	c := e.load(r.Version)
 	name := fmt.Appendf(nil, "%d %d %s", c.index, c.periodOf(r.Time), r.Era)
 	ok = c.passesEachReading(r, func(r Request) bool {
 		key := c.audienceKey(&r)

@@ -111,10 +111,10 @@ func (q *query) context(arguments argumentValues, onBehalfOf types.Value) types.
 // Hints holds a tool's readOnlyHint and destructiveHint annotations, if IsSet is true.
 type Hints struct{ IsSet, ReadOnly, Destructive bool }
 
-// ReadsHints reports whether any policy of the request's version reads the annotations of a tool of r.Upstream.
-func (e *Engine) ReadsHints(r Request) bool {
-	c := e.load(&r)
-	return c.hintReaders != nil && slices.ContainsFunc(c.placesOf(r.Upstream), func(p place) bool { return c.hintReaders[p] != nil })
+// ReadsHints reports whether any policy of a version reads the annotations of an upstream's tools.
+func (e *Engine) ReadsHints(version Version, upstream string) bool {
+	c := e.load(version)
+	return c.hintReaders != nil && slices.ContainsFunc(c.placesOf(upstream), func(p place) bool { return c.hintReaders[p] != nil })
 }
 
 // hint holds a tool's readOnlyHint and destructiveHint annotations.

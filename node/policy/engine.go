@@ -63,6 +63,11 @@ type Request struct {
 	reading uint8 // numbers the readings of the user, so that their cached results do not displace each other
 }
 
+// NewRequest begins an agent's request. Other packages must use it, because rules that have ended would apply to a request without a time.
+func NewRequest(agent *raftfsm.Agent, at time.Time) Request {
+	return Request{Agent: agent.Name, Roles: agent.Roles, Labels: agent.Labels, Time: at}
+}
+
 // parsed returns the already parsed statements of the current policies, or nil if none have been compiled yet.
 func (e *Engine) parsed() parsed {
 	if c := e.current.Load(); c != nil {
@@ -78,7 +83,7 @@ func (e *Engine) Check(r Request) Decision {
 			return Decision{Errors: []string{err.Error()}}
 		}
 	}
-	return e.load(&r).check(&r)
+	return e.load(r.Version).check(&r)
 }
 
 // CheckAllForms decides a request with check. It decides a resource's URI both as sent and in normalized form, and returns the request
@@ -304,7 +309,7 @@ func (e *Engine) MayList(r Request) bool {
 	if r.Action == "resources/read" && resourceuri.CheckSize(r.Item) != nil {
 		return false
 	}
-	return e.load(&r).mayList(r)
+	return e.load(r.Version).mayList(r)
 }
 
 func (c *compiled) mayList(r Request) bool { return c.passesEachReading(r, c.mayListReading) }

@@ -12,7 +12,7 @@ import (
 // It ignores the request's action, item and context. The gateway and the token endpoint therefore agree on whether a client must sign in
 // again, although only the gateway sees the call.
 func (e *Engine) UnknownFacts(r Request) string {
-	c := e.load(&r)
+	c := e.load(r.Version)
 	if c.broken != nil {
 		return ""
 	}

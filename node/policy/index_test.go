@@ -211,7 +211,7 @@ func TestForbidOfAGroupAtOneUpstreamSparesOthersWhileGroupsAreUnknown(t *testing
 
 func TestHintsAreNeededOnlyWhereAPolicyReadsThem(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal, action, resource in Upstream::"eng") when { context.readOnly };`}))
-	if eng, crm := e.ReadsHints(Request{Upstream: "eng"}), e.ReadsHints(Request{Upstream: "crm"}); !eng || crm {
+	if eng, crm := e.ReadsHints(Version{}, "eng"), e.ReadsHints(Version{}, "crm"); !eng || crm {
 		t.Errorf("ReadsHints is %v at eng and %v at crm, want true and false", eng, crm)
 	}
 }

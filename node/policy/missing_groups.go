@@ -14,7 +14,7 @@ const maxMissingGroups = 10
 // MissingGroups returns groups of which each one would have the request allowed or sent for approval, if its user were a member. The answer
 // reveals policies, so it is for administrators only.
 func (e *Engine) MissingGroups(r Request) (missing []string) {
-	c := e.load(&r)
+	c := e.load(r.Version)
 	if r.User == "" || c.broken != nil {
 		return nil
 	}

@@ -13,7 +13,7 @@ import (
 // MayUse reports whether the policies could permit anything on r.Upstream to the agent and, if there is one, the user. If not, the caller
 // must not reach the upstream at all.
 func (e *Engine) MayUse(r Request) bool {
-	c := e.load(&r)
+	c := e.load(r.Version)
 	return c.passesEachReading(r, c.mayUseReading)
 }
 
@@ -43,7 +43,7 @@ func (e *Engine) MayUseSoon(r Request) bool { return e.reachSoon(r, principals(r
 func (e *Engine) UserMayUseSoon(r Request) bool { return e.reachSoon(r, principals(r)[1:]) }
 
 func (e *Engine) reachSoon(r Request, all []principal) bool {
-	c := e.load(&r)
+	c := e.load(r.Version)
 	return c.passesEachReading(r, func(r Request) bool { return c.reachSoonReading(r, all) })
 }
 

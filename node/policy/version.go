@@ -28,9 +28,8 @@ func (v Version) At(view raftfsm.View) Version { return Version{compile(view, v.
 // isOf reports whether c holds the policies of a view that has already been read. c may be nil.
 func (c *compiled) isOf(v raftfsm.View) bool { return c != nil && c.index <= v.Index() && !c.changed() }
 
-// load returns the compiled policies that decide r.
-func (e *Engine) load(r *Request) *compiled {
-	version := r.Version
+// load returns the compiled policies of a version. The zero version is the current one.
+func (e *Engine) load(version Version) *compiled {
 	if version.compiled == nil {
 		version, _ = e.Current()
 	}

@@ -21,10 +21,8 @@ func needsFreshGroups(view raftfsm.View, rules *policy.Engine, a *raftfsm.Author
 	if p, ok := view.IdentityProvider(user.IdP); !ok || !identity.GroupsExpired(view, p, user, now) {
 		return false
 	}
-	r := policy.Request{Agent: a.Agent, User: user.ID, Facts: identity.FactsOf(view, user.ID, now), Time: now}
-	if agent, ok := view.Agent(a.Agent); ok {
-		r.Roles, r.Labels = agent.Roles, agent.Labels
-	}
+	r := policy.NewRequest(view.AgentOrEmpty(a.Agent), now)
+	r.User, r.Facts = user.ID, identity.FactsOf(view, user.ID, now)
 	name := "" // of the upstream or tool set, empty if the resource is /mcp or the whole gateway
 	if resource, err := url.Parse(a.Resource); err == nil {
 		_, name, _ = strings.Cut(resource.Path, "/mcp/")

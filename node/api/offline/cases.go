@@ -92,17 +92,15 @@ func (c *Configuration) try(test *manifest.TestCase, now time.Time) (failure str
 // request converts a case to a policy request. A name that matches nothing is an error, or else a typo would pass as a denial.
 func (c *Configuration) request(test *manifest.TestCase, now time.Time) (r policy.Request, u *raftfsm.Upstream, err error) {
 	view := c.state.Read()
-	r = policy.Request{
-		Agent: test.Agent, User: test.User, Facts: person.Facts{Groups: test.Groups, Email: test.Email, Claims: test.Claims},
-		Arguments: test.Arguments, Era: cmp.Or(test.Era, "modern"), Time: cmp.Or(test.Time, now), Headers: map[string]string{},
-	}
+	r = policy.NewRequest(view.AgentOrEmpty(test.Agent), cmp.Or(test.Time, now))
+	r.User, r.Facts = test.User, person.Facts{Groups: test.Groups, Email: test.Email, Claims: test.Claims}
+	r.Arguments, r.Headers = test.Arguments, map[string]string{}
+	r.Era = cmp.Or(test.Era, "modern")
 	r.Network, _ = netip.ParseAddr(test.Network) // an empty address is unknown
 	method, id := test.Item()
 	r.Action = method
 	r.Upstream, r.Item, _ = strings.Cut(id, "/")
-	if agent, ok := view.Agent(r.Agent); ok {
-		r.Roles, r.Labels = agent.Roles, agent.Labels
-	} else if r.Agent != raftfsm.AgentInteractive {
+	if _, ok := view.Agent(r.Agent); !ok && r.Agent != raftfsm.AgentInteractive {
 		return r, nil, fmt.Errorf("the files have no agent %s", r.Agent)
 	}
 	for _, id := range append([]string{r.User}, r.Groups...) {

@@ -113,10 +113,9 @@ type subject struct {
 
 // subject evaluates a user as the built-in agent does, which needs no permit of its own.
 func (in Inspector) subject(g Grantee) *subject {
-	s := &subject{Grantee: g, request: policy.Request{Agent: cmp.Or(g.Agent, raftfsm.AgentInteractive), User: g.User, Time: in.Now}}
-	if agent, ok := in.View.Agent(s.request.Agent); ok {
-		s.request.Roles, s.request.Labels = agent.Roles, agent.Labels
-	}
+	agent := in.View.AgentOrEmpty(cmp.Or(g.Agent, raftfsm.AgentInteractive))
+	s := &subject{Grantee: g, request: policy.NewRequest(agent, in.Now)}
+	s.request.User = g.User
 	if user, ok := in.View.User(g.User); ok {
 		s.isBarred = in.View.StandingOf(user).IsBlocked
 		s.request.Facts = identity.FactsOf(in.View, g.User, in.Now)

@@ -10,7 +10,7 @@ import (
 // hints returns the annotations that policies see for the tool of a query, and whether this node has seen the tool listed with the
 // request's credential. If it has not, and the upstream may list other tools for each caller, the tool counts as destructive.
 func (p *Policies) hints(req *pipeline.Request, query policy.Request) (_ policy.Hints, isListed bool) {
-	if !p.Decider.ReadsHints(query) {
+	if !p.Decider.ReadsHints(query.Version, query.Upstream) {
 		return policy.Hints{}, false
 	}
 	if tool, ok := p.Tools.Get(req, req.Upstream, query.Item); ok && tool.IsListed {
@@ -30,7 +30,7 @@ func (p *Policies) mayUseTask(req *pipeline.Request, task pipeline.Task) bool {
 // says whether this node has them.
 func (p *Policies) NeedsHints(req *pipeline.Request) (isNeeded, isListed bool) {
 	if !req.Is("tools/call") && !req.IsTaskRequest() || req.IsConnectTool() ||
-		!p.Decider.ReadsHints(policy.Request{Upstream: req.Upstream.Name}) {
+		!p.Decider.ReadsHints(req.Policies, req.Upstream.Name) {
 		return false, false
 	}
 	type verdict struct {

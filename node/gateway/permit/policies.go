@@ -25,7 +25,7 @@ type Decider interface {
 	MayUse(policy.Request) bool
 	ListClass(policy.Request) (class string, ok bool)
 	UnknownFacts(policy.Request) string
-	ReadsHints(policy.Request) bool
+	ReadsHints(version policy.Version, upstream string) bool
 }
 
 // Callers looks up the current roles, groups and validity of a caller that was authenticated earlier.
@@ -194,12 +194,11 @@ func (p *Policies) queries(req *pipeline.Request) iter.Seq[policy.Request] {
 
 func queryFor(req *pipeline.Request, u *raftfsm.Upstream, action, item string) policy.Request {
 	caller := &req.Caller
-	query := policy.Request{
-		Agent: caller.Agent.Name, AgentIndex: max(caller.Agent.ModifyIndex, 1), Roles: caller.Agent.Roles, Labels: caller.Agent.Labels,
-		User: caller.UserID(), Facts: caller.Facts,
-		Action: action, Upstream: u.Name, Item: item, Era: req.Client.Era, Time: req.Began, Headers: req.ForwardedHeaders(u),
-		Version: req.Policies,
-	}
+	query := policy.NewRequest(caller.Agent, req.Began)
+	query.AgentIndex, query.Version = max(caller.Agent.ModifyIndex, 1), req.Policies
+	query.User, query.Facts = caller.UserID(), caller.Facts
+	query.Action, query.Upstream, query.Item = action, u.Name, item
+	query.Era, query.Headers = req.Client.Era, req.ForwardedHeaders(u)
 	if address, err := netip.ParseAddrPort(req.Client.RemoteAddr); err == nil {
 		query.Network = address.Addr()
 	}

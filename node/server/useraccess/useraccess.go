@@ -136,11 +136,9 @@ func (a Access) IsUsableByAnyAgent(user, upstream string) bool {
 // requestOf describes to the policies an agent that acts for a user.
 func (a Access) requestOf(user, agent string) policy.Request {
 	view, now := a.Cluster.Read(), time.Now()
-	// The built-in agent may not be stored, but needs an index for its results to be cached.
-	r := policy.Request{Agent: agent, AgentIndex: 1, User: user, Time: now}
-	if stored, ok := view.Agent(agent); ok {
-		r.AgentIndex, r.Roles, r.Labels = stored.ModifyIndex, stored.Roles, stored.Labels
-	}
-	r.Facts = identity.FactsOf(view, user, now)
+	record := view.AgentOrEmpty(agent)
+	r := policy.NewRequest(record, now)
+	r.AgentIndex = max(record.ModifyIndex, 1) // the built-in agent may not be stored, but needs an index for its results to be cached
+	r.User, r.Facts = user, identity.FactsOf(view, user, now)
 	return r
 }
