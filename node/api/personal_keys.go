@@ -45,7 +45,7 @@ func (a *api) setPersonalKeys(ctx context.Context, id string, keys PersonalKeys)
 	if !ok || !u.EachUser {
 		return nil, huma.Error404NotFound(id + " is not UPSTREAM:user/IDP#SUB for an upstream with credential.eachUser")
 	}
-	if known, ok := v.User(user); !ok || known.HasOwnBlock() {
+	if known, ok := v.User(user); !ok || v.StandingOf(known).IsBlocked {
 		return nil, huma.Error404NotFound("user " + user + " is unknown or blocked: `sallyport get users` lists the users")
 	}
 	given := http.Header{}

@@ -162,6 +162,11 @@ func TestOperatorStoresAUsersKeys(t *testing.T) {
 	b.wants(set(RoleViewer, id, both), 403, "")
 	b.wants(set(RoleOperator, "u:gateway", both), 404, "eachUser")
 	b.wants(set(RoleOperator, "u:user/corp#bob", both), 404, "unknown")
+	for _, name := range []string{"dan", "daniel"} { // two ids of one person
+		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name, Sub: "00u4"}})
+	}
+	b.apply(&raftfsm.PutAccess{User: "corp#dan", Barred: true})
+	b.wants(set(RoleOperator, "u:user/corp#daniel", both), 404, "blocked")
 	b.wants(set(RoleOperator, id, `"X-Key":"canary1"`), 422, "X-Key, X-App")
 	b.wants(set(RoleOperator, id, both+`,"X-Gate":"canary3"`), 422, "X-Key, X-App")
 	b.wants(set(RoleOperator, id, both), 200, `"state":"active"`)

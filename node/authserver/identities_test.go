@@ -34,6 +34,10 @@ func TestAgentCannotActAsAnotherAgent(t *testing.T) {
 func TestAssertionIsRefusedForAUserForWhomTheAgentMayNotAct(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "bob", User: "corp#bob"}})
+	for _, id := range []string{"dan", "daniel"} {
+		f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + id, IdP: "corp", Subject: id, Sub: "00u4"}})
+	}
+	f.state.Must(&raftfsm.PutAccess{User: "corp#dan", Barred: true})
 	ofAlice := f.gatewayToken("FinanceAgent", "corp#alice")
 	for name, test := range map[string]struct {
 		secret, user string
@@ -43,6 +47,7 @@ func TestAssertionIsRefusedForAUserForWhomTheAgentMayNotAct(t *testing.T) {
 		"the token's own user": {ofAlice, "corp#alice", 0, ""},
 		"another user":         {ofAlice, "corp#carol", 0, invalidGrant},
 		"a deactivated user":   {f.agent, "corp#bob", 0, invalidGrant},
+		"an inherited block":   {f.agent, "corp#daniel", 0, invalidGrant},
 		"too many agents":      {f.agent, "corp#alice", maxActors, invalidGrant},
 	} {
 		f.put("assertion", Subject{

@@ -123,8 +123,8 @@ func accessLifetime(view raftfsm.View, user string) time.Duration {
 	return min(signing.AccessLifetime(view), maxLifetimeWithoutSCIM)
 }
 
-// mayAct reports false for a deactivated user. For a user who has never signed in, the policies decide.
+// mayAct reports false for a blocked user. For a user who has never signed in, the policies decide.
 func mayAct(view raftfsm.View, user string) bool {
 	u, ok := view.User(user)
-	return !ok || !u.HasOwnBlock()
+	return !ok || !view.StandingOf(u).IsBlocked
 }
