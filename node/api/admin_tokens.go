@@ -95,7 +95,7 @@ func (a *api) issueAdminToken(ctx context.Context, in AdminTokenRequest) (*Issue
 	record.SignIn = who.signIn
 	record.IssuedBy = who.tokenID
 	command := &raftfsm.PutAdminToken{Time: a.now(), Token: record, CheckedIndex: who.checked}
-	what := change{method: "issue", kind: "admin token", name: record.ID + " (" + roleText(in.Role, in.Team) + ")"}
+	what := action{method: "issue", kind: "admin token", name: record.ID + " (" + roleText(in.Role, in.Team) + ")"}
 	if _, err := a.commit(ctx, what, command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
 			return nil, huma.Error403Forbidden("the access of " + who.user + " has just been revoked or signed out: sign in again")

@@ -40,7 +40,7 @@ func (a *api) registerAdmissions(routes huma.API) {
 }
 
 func (a *api) admitAgain(ctx context.Context, in AdmissionRequest) (admitted string, err error) {
-	c := change{method: "admit", kind: in.Kind, name: in.ID}
+	c := action{method: "admit", kind: in.Kind, name: in.ID}
 	switch in.Kind {
 	case string(raftfsm.RevokeAgent):
 		_, err := a.admitAgent(ctx, in.ID)
@@ -75,7 +75,7 @@ func (in AdmissionRequest) description() string {
 }
 
 // admitUser unblocks a user who was suspended, or disabled because their email or login matched someone else's inactive SCIM account.
-func (a *api) admitUser(ctx context.Context, c change) (admitted string, err error) {
+func (a *api) admitUser(ctx context.Context, c action) (admitted string, err error) {
 	command := &raftfsm.PutAccess{Time: a.now(), User: c.user, LiftsSuspension: a.Store.Read().UsesLevel(raftfsm.RecoveryLevel)}
 	_, err = a.commit(ctx, c, command)
 	switch {

@@ -61,7 +61,7 @@ func (a *api) admitAgent(ctx context.Context, name string) (*raftfsm.Agent, erro
 			return nil, huma.Error409Conflict(fmt.Sprintf("the agent %q has just been revoked again: find out why, then repeat the request", name))
 		}
 		command := &raftfsm.PutAgent{Time: a.now(), Agent: *agent, Expect: &agent.ModifyIndex, Admit: true}
-		_, err := a.commit(ctx, change{method: "admit", kind: "agent", name: name, agent: name}, command)
+		_, err := a.commit(ctx, action{method: "admit", kind: "agent", name: name, agent: name}, command)
 		if errors.Is(err, raftfsm.ErrConflict) && attempt < maxAttempts {
 			continue
 		}

@@ -84,7 +84,7 @@ func (a *api) registerWithdrawal(routes huma.API) {
 			return nil, huma.Error409Conflict(fmt.Sprintf("request %s is %s: only pending and approved requests can be withdrawn", in.ID, status))
 		}
 		if err == nil {
-			c := change{method: "withdraw", kind: "approval", name: in.ID, agent: next.Agent, user: next.User, approval: in.ID}
+			c := action{method: "withdraw", kind: "approval", name: in.ID, agent: next.Agent, user: next.User, approval: in.ID}
 			if _, err := a.commit(ctx, c, &raftfsm.PutApproval{Time: now.UnixMilli(), Approval: next, Expect: stored.ModifyIndex}); err != nil {
 				return nil, a.problem(ctx, err)
 			}

@@ -144,7 +144,7 @@ func describeRestore(restore *huma.Operation) {
 	}
 }
 
-func (a *api) recordFailure(ctx context.Context, c change, failed error) {
+func (a *api) recordFailure(ctx context.Context, c action, failed error) {
 	if err := a.audit(context.WithoutCancel(ctx), c, failed); err != nil {
 		a.Log.WarnContext(ctx, "cannot audit a failed backup or restore", "error", err)
 	}
@@ -156,7 +156,7 @@ func (a *api) restore(ctx context.Context, in *restoreInput) (out Restored, err 
 		return out, err
 	}
 	var got cluster.Restored
-	c := change{method: "restore", kind: "backup", name: "state", reason: map[bool]string{true: "tokens are kept"}[in.KeepTokens]}
+	c := action{method: "restore", kind: "backup", name: "state", reason: map[bool]string{true: "tokens are kept"}[in.KeepTokens]}
 	options := cluster.RestoreOptions{Keyrings: sent, KeepTokens: in.KeepTokens, DryRun: in.DryRun}
 	options.Inspect = func(before, archive, after raftfsm.View) {
 		out.Accounts, out.Unconfirmed = countPeople(before, archive, after, a.Clock())

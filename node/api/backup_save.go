@@ -33,14 +33,14 @@ func (a *api) registerBackupSave(routes huma.API) {
 	confirm := operation(access, http.MethodPost, PathBackupConfirm, "confirmBackup", "Record that a downloaded backup has been stored")
 	confirm.DefaultStatus = http.StatusNoContent
 	huma.Register(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
-		c := change{method: "confirm", kind: "backup", name: "state"}
+		c := action{method: "confirm", kind: "backup", name: "state"}
 		return nil, a.problem(ctx, a.auditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) }))
 	})
 }
 
 func (a *api) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamResponse, error) {
 	var archive *backup.Writer
-	c := change{method: "save", kind: "backup", name: "state"}
+	c := action{method: "save", kind: "backup", name: "state"}
 	err := a.auditAndRun(ctx, c, func() (err error) {
 		archive, err = a.Cluster.Backups().Backup(ctx)
 		return err

@@ -29,7 +29,7 @@ func (a *api) registerCARotation(routes huma.API) {
 		"Take the next step of replacing the cluster's certificate authority",
 	)
 	huma.Register(routes, rotate, func(ctx context.Context, in *rotateInput) (*rotation, error) {
-		out, what := &rotation{}, change{method: "rotate", kind: "ca"}
+		out, what := &rotation{}, action{method: "rotate", kind: "ca"}
 		if in.Force {
 			what.reason = "forced"
 		}

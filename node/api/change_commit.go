@@ -30,9 +30,9 @@ func (a *api) newRevision(ctx context.Context, message, undoes string) raftfsm.R
 	return raftfsm.Revision{ID: id, Author: who.by(), Token: who.tokenID, Message: message, Undoes: undoes}
 }
 
-// change describes the edit for the audit log.
-func (e *edit) change(r raftfsm.Revision) change {
-	c := change{method: "put", kind: strings.ToLower(string(e.Kind)), name: e.Name, reason: r.Message, revision: r.ID}
+// action describes the edit for the audit log.
+func (e *edit) action(r raftfsm.Revision) action {
+	c := action{method: "put", kind: strings.ToLower(string(e.Kind)), name: e.Name, reason: r.Message, revision: r.ID}
 	if e.Outcome == Deleted {
 		c.method = "delete"
 	}
@@ -46,7 +46,7 @@ func (a *api) commitEdit(ctx context.Context, v raftfsm.View, e *edit) (index ui
 	}
 	p := &changePlan{api: a, draft: v.Draft()}
 	if err := p.try(e); err != nil {
-		return 0, a.auditFailure(ctx, e.change(raftfsm.Revision{}), err)
+		return 0, a.auditFailure(ctx, e.action(raftfsm.Revision{}), err)
 	}
 	result, err := a.commitRevision(ctx, a.newRevision(ctx, "", ""), p.steps, nil)
 	return result.Index, err
@@ -71,7 +71,7 @@ func (a *api) commitRevision(
 	if err := eachStep(steps, func(e *edit) error { return a.protect(ctx, e.command) }); err != nil {
 		return result, err
 	}
-	if err := eachStep(steps, func(e *edit) error { return a.auditIntent(ctx, e.change(r)) }); err != nil {
+	if err := eachStep(steps, func(e *edit) error { return a.auditIntent(ctx, e.action(r)) }); err != nil {
 		return result, err
 	}
 	if err := eachStep(steps, func(e *edit) error { return a.auditKeeping(ctx, e, r) }); err != nil {
@@ -79,13 +79,13 @@ func (a *api) commitRevision(
 	}
 	command.Revision.Time = a.now()
 	if result, err = a.Store.Apply(ctx, command); err != nil {
-		failed := eachStep(steps, func(e *edit) error { return a.auditFailure(ctx, e.change(r), err) })
+		failed := eachStep(steps, func(e *edit) error { return a.auditFailure(ctx, e.action(r), err) })
 		if errors.Is(err, raftfsm.ErrExpired) {
 			return result, huma.Error503ServiceUnavailable("nothing was changed, because the staged change expired: repeat the request")
 		}
 		return result, failed
 	}
-	first := steps[0].change(r)
+	first := steps[0].action(r)
 	a.Log.InfoContext(ctx, "admin change", "method", first.method, "kind", first.kind, "name", first.name, "by", caller(ctx).short(),
 		"index", result.Index, "revision", r.ID, "resources", len(steps))
 	return result, nil
@@ -96,7 +96,7 @@ func (a *api) auditKeeping(ctx context.Context, e *edit, r raftfsm.Revision) err
 	if !keepsAccounts(e.command) {
 		return nil
 	}
-	c := e.change(r)
+	c := e.action(r)
 	c.method = "keep-accounts"
 	return a.auditIntent(ctx, c)
 }

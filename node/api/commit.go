@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// change describes an admin write for the audit log.
-type change struct {
+// action describes an admin write for the audit log.
+type action struct {
 	method   string // the action: put, delete, issue, rotate, revoke or refresh
 	kind     string // the type of the changed object
 	name     string // the name of the changed object
@@ -29,7 +29,7 @@ type change struct {
 
 // isRepair reports whether the change must work on a full disk, because it ends access or saves the state. Deleting a policy or a
 // redaction may widen access, so that is no repair.
-func (c change) isRepair() bool {
+func (c action) isRepair() bool {
 	if c.method == "delete" {
 		return slices.Contains([]string{"agent", "upstream", "identityprovider", "join-token"}, c.kind)
 	}
@@ -37,7 +37,7 @@ func (c change) isRepair() bool {
 }
 
 // auditRecord builds the audit record of a change. failed is the change's error, or nil for the record that is written before the change.
-func (a *api) auditRecord(ctx context.Context, c change, failed error) audit.Record {
+func (a *api) auditRecord(ctx context.Context, c action, failed error) audit.Record {
 	r := audit.Record{
 		ID: newID("ad"), Kind: audit.KindAdmin, Token: caller(ctx).tokenID, By: caller(ctx).by(), Address: caller(ctx).address, Agent: c.agent,
 		User: cmp.Or(c.user, caller(ctx).user), Change: c.method, Approval: c.approval,
@@ -51,7 +51,7 @@ func (a *api) auditRecord(ctx context.Context, c change, failed error) audit.Rec
 
 // commit checks that the caller may make a change, audits it, and then applies the command. If the audit record cannot be written, the
 // change is refused. If the command fails, a second record holds the error, which is also returned.
-func (a *api) commit(ctx context.Context, c change, command raftfsm.Command) (index uint64, err error) {
+func (a *api) commit(ctx context.Context, c action, command raftfsm.Command) (index uint64, err error) {
 	if err := a.protect(ctx, command); err != nil {
 		return 0, err
 	}
@@ -73,7 +73,7 @@ func errUnrecorded() error {
 	)
 }
 
-func (a *api) apply(ctx context.Context, c change, command raftfsm.Command) (uint64, error) {
+func (a *api) apply(ctx context.Context, c action, command raftfsm.Command) (uint64, error) {
 	result, err := a.Store.Apply(ctx, command)
 	if err == nil && result.Repeated && (c.method == "issue" || c.method == "rotate") {
 		return 0, errIssuedBefore()
@@ -88,7 +88,7 @@ func (a *api) apply(ctx context.Context, c change, command raftfsm.Command) (uin
 }
 
 // auditAndRun audits a change that is not a single Raft command, and then runs do.
-func (a *api) auditAndRun(ctx context.Context, c change, do func() error) error {
+func (a *api) auditAndRun(ctx context.Context, c action, do func() error) error {
 	if err := a.auditIntent(ctx, c); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (a *api) auditAndRun(ctx context.Context, c change, do func() error) error 
 }
 
 // auditIntent writes the audit record that must precede a change. If it returns an error, the change must not be made.
-func (a *api) auditIntent(ctx context.Context, c change) error {
+func (a *api) auditIntent(ctx context.Context, c action) error {
 	if err := a.audit(ctx, c, nil); err != nil {
 		a.Log.ErrorContext(ctx, "admin change refused: cannot audit it", "method", c.method, "kind", c.kind, "name", c.name, "error", err)
 		return errUnrecorded()
@@ -109,7 +109,7 @@ func (a *api) auditIntent(ctx context.Context, c change) error {
 }
 
 // audit writes the record of a change; failed is as for auditRecord. The record of a repair may wait until the log can be written.
-func (a *api) audit(ctx context.Context, c change, failed error) error {
+func (a *api) audit(ctx context.Context, c action, failed error) error {
 	if !c.isRepair() {
 		return a.Audit.Append(ctx, a.auditRecord(ctx, c, failed))
 	}
@@ -120,7 +120,7 @@ func (a *api) audit(ctx context.Context, c change, failed error) error {
 }
 
 // auditFailure records that a change failed, and returns the failure prefixed with the change's description.
-func (a *api) auditFailure(ctx context.Context, c change, failed error) error {
+func (a *api) auditFailure(ctx context.Context, c action, failed error) error {
 	if err := a.audit(context.WithoutCancel(ctx), c, failed); err != nil {
 		a.Log.WarnContext(ctx, "cannot audit a failed admin change", "method", c.method, "kind", c.kind, "name", c.name, "error", err)
 	}

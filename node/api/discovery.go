@@ -67,7 +67,7 @@ func (a *api) registerDiscovery(routes huma.API) {
 		if c.Header != "" && c.ClientID != "" || (c.Header+c.ClientID == "") != c.Secret.Empty() {
 			return nil, invalid(manifest.Problems{{Pointer: "/secret", Message: "must be given inline, together with either header or clientID"}})
 		}
-		if a.Audit.Append(ctx, a.auditRecord(ctx, change{method: "discover", kind: "server", name: raftfsm.Origin(address)}, nil)) != nil {
+		if a.Audit.Append(ctx, a.auditRecord(ctx, action{method: "discover", kind: "server", name: raftfsm.Origin(address)}, nil)) != nil {
 			return nil, errUnrecorded()
 		}
 		record := d.Record()

@@ -91,7 +91,7 @@ func (a *api) registerJoinTokens(routes huma.API) {
 		}
 		out := &createOutput{}
 		regions := slices.Compact(slices.Sorted(slices.Values(in.Body.Regions)))
-		err = a.auditAndRun(ctx, change{method: "issue", kind: "join-token", name: in.Body.Role}, func() error {
+		err = a.auditAndRun(ctx, action{method: "issue", kind: "join-token", name: in.Body.Role}, func() error {
 			text, t, err := a.Cluster.NewJoinToken(ctx, cluster.JoinTerms{
 				Role: role, Regions: regions, Uses: in.Body.Uses, TTL: ttl, By: caller(ctx).String(), SharedName: in.Body.SharedName,
 			})
@@ -119,7 +119,7 @@ func (a *api) registerJoinTokens(routes huma.API) {
 	)
 	remove.DefaultStatus = http.StatusNoContent
 	huma.Register(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
-		_, err := a.commit(ctx, change{method: "delete", kind: "join-token", name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
+		_, err := a.commit(ctx, action{method: "delete", kind: "join-token", name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
 		return nil, a.problem(ctx, err)
 	})
 }

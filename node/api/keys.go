@@ -61,7 +61,7 @@ func (a *api) registerKeys(routes huma.API) {
 	rotate.DefaultStatus = http.StatusAccepted
 	huma.Register(routes, rotate, func(ctx context.Context, in *rotateInput) (*struct{}, error) {
 		err := a.auditAndRun(
-			ctx, change{method: "rotate", kind: "keys", name: fmt.Sprint(in.Body.Keyrings)},
+			ctx, action{method: "rotate", kind: "keys", name: fmt.Sprint(in.Body.Keyrings)},
 			func() error { return a.Cluster.RotateKeys(ctx, in.Body.Keyrings) },
 		)
 		return nil, a.problem(ctx, err)

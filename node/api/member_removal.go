@@ -114,7 +114,7 @@ func (a *api) removeMember(ctx context.Context, id string, force, compromised bo
 		a.findExposedTokens(ctx, id, &r)
 		r.findConfinedUpstreams(view, m)
 	}
-	c := change{method: "remove", kind: "node", name: id}
+	c := action{method: "remove", kind: "node", name: id}
 	if compromised {
 		c.reason = "compromised"
 	}
@@ -177,14 +177,14 @@ func (r *Removal) findConfinedUpstreams(v raftfsm.View, m *raftfsm.Node) {
 func (a *api) closeWaysBack(ctx context.Context, node string, r *Removal) error {
 	reason := "node " + node + " is compromised"
 	if r.JoinToken != "" {
-		c := change{method: "delete", kind: "join-token", name: r.JoinToken, reason: reason}
+		c := action{method: "delete", kind: "join-token", name: r.JoinToken, reason: reason}
 		if _, err := a.commit(ctx, c, &raftfsm.DeleteJoinToken{ID: r.JoinToken}); err != nil {
 			return err
 		}
 		r.JoinToken, r.RevokedJoinToken = "", r.JoinToken
 	}
 	if r.Pod != "" {
-		c := change{method: "bar", kind: "pod", name: r.Pod, reason: reason}
+		c := action{method: "bar", kind: "pod", name: r.Pod, reason: reason}
 		if _, err := a.commit(ctx, c, &raftfsm.BarPod{Node: node, Pod: r.Pod}); err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ func (a *api) closeWaysBack(ctx context.Context, node string, r *Removal) error 
 }
 
 // admitPod lets a Kubernetes pod join again after it was blocked as compromised.
-func (a *api) admitPod(ctx context.Context, c change) error {
+func (a *api) admitPod(ctx context.Context, c action) error {
 	view := a.Store.Read()
 	if !view.PodBarred(c.name) {
 		return huma.Error404NotFound(fmt.Sprintf("pod %s is not barred", c.name))

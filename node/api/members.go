@@ -88,7 +88,7 @@ func (a *api) registerMembers(routes huma.API) {
 	promote := operation(authz{roles: ownerOnly}, http.MethodPost, "/v1/members/{id}/promote", "promoteMember", "Promote an edge to a voter")
 	promote.DefaultStatus = http.StatusNoContent
 	huma.Register(routes, promote, func(ctx context.Context, in *promoteInput) (*struct{}, error) {
-		err := a.auditAndRun(ctx, change{method: "promote", kind: "node", name: in.ID}, func() error { return a.Cluster.PromoteNode(ctx, in.ID) })
+		err := a.auditAndRun(ctx, action{method: "promote", kind: "node", name: in.ID}, func() error { return a.Cluster.PromoteNode(ctx, in.ID) })
 		return nil, a.problem(ctx, err)
 	})
 
@@ -104,7 +104,7 @@ func (a *api) registerMembers(routes huma.API) {
 			return nil, err
 		}
 		err := a.auditAndRun(
-			ctx, change{method: "transfer", kind: "leadership", name: in.Body.To}, func() error { return a.Cluster.Transfer(ctx, in.Body.To) },
+			ctx, action{method: "transfer", kind: "leadership", name: in.Body.To}, func() error { return a.Cluster.Transfer(ctx, in.Body.To) },
 		)
 		return nil, a.problem(ctx, err)
 	})
@@ -115,7 +115,7 @@ func (a *api) registerMembers(routes huma.API) {
 	)
 	leave.DefaultStatus = http.StatusNoContent
 	huma.Register(routes, leave, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
-		c := change{method: "leave", kind: "node", name: a.Cluster.Status(ctx).ID}
+		c := action{method: "leave", kind: "node", name: a.Cluster.Status(ctx).ID}
 		err := a.auditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) })
 		return nil, a.problem(ctx, err)
 	})

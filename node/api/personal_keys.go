@@ -64,6 +64,6 @@ func (a *api) setPersonalKeys(ctx context.Context, id string, keys PersonalKeys)
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.commit(ctx, change{method: "connect", kind: "credential", name: id, user: user}, command)
+	_, err = a.commit(ctx, action{method: "connect", kind: "credential", name: id, user: user}, command)
 	return newCredential(&command.Credential), err
 }

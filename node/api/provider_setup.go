@@ -48,7 +48,7 @@ func (a *api) registerIssuerDiscovery(routes huma.API) {
 		if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
 			return nil, invalid(problems)
 		}
-		if a.Audit.Append(ctx, a.auditRecord(ctx, change{method: "discover", kind: "issuer", name: raftfsm.Origin(record.Issuer)}, nil)) != nil {
+		if a.Audit.Append(ctx, a.auditRecord(ctx, action{method: "discover", kind: "issuer", name: raftfsm.Origin(record.Issuer)}, nil)) != nil {
 			return nil, errUnrecorded()
 		}
 		ctx, cancel := context.WithTimeout(ctx, issuerProbeTimeout)

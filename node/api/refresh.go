@@ -103,7 +103,7 @@ func canFetchAgain(v raftfsm.View, c *raftfsm.Credential) bool {
 
 func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*RefreshAnswer, error) {
 	var failure error
-	err := a.auditAndRun(ctx, change{method: "refresh", kind: "credential", name: c.ID}, func() error {
+	err := a.auditAndRun(ctx, action{method: "refresh", kind: "credential", name: c.ID}, func() error {
 		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
 		defer cancel()
 		failure = a.Refresher.FetchAgain(bounded, c)
@@ -152,7 +152,7 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 			return c.Attempt.BeginIndex, nil
 		}
 		command := &raftfsm.RequestRefresh{Time: a.now(), Credential: id, Generation: c.Generation}
-		since, err = a.commit(ctx, change{method: "refresh", kind: "credential", name: id}, command)
+		since, err = a.commit(ctx, action{method: "refresh", kind: "credential", name: id}, command)
 		if !errors.Is(err, raftfsm.ErrConflict) || attempt >= maxAttempts {
 			return since, err
 		}

@@ -59,7 +59,7 @@ func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]AccountSur
 		return accounts, nil
 	}
 	cluster, _ := v.Cluster()
-	c := change{
+	c := action{
 		method: "try", kind: "credential", name: "*",
 		reason: fmt.Sprintf("single-use refresh tokens that may be spent, in incarnation %d: %d", cluster.Incarnation, triable),
 	}

@@ -185,7 +185,7 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 			continue
 		}
 		command := &raftfsm.PutPendingTokenRevocation{Time: a.now(), ID: d.ID, Now: true}
-		at, failed := a.commit(ctx, change{method: "revoke", kind: "credential", name: credential, reason: reason}, command)
+		at, failed := a.commit(ctx, action{method: "revoke", kind: "credential", name: credential, reason: reason}, command)
 		switch {
 		case failed == nil:
 			index, err = at, nil

@@ -29,7 +29,7 @@ func (a *api) registerRewrap(routes huma.API) {
 		if u, err := url.Parse(in.Body.Key); err == nil && u.User != nil { // checked before the URL is written to the audit log
 			return nil, huma.Error422UnprocessableEntity("the URL contains credentials: put them in the node's environment instead")
 		}
-		c := change{method: "rewrap", kind: "key", name: a.Cluster.Status(ctx).ID, reason: "to " + in.Body.Key}
+		c := action{method: "rewrap", kind: "key", name: a.Cluster.Status(ctx).ID, reason: "to " + in.Body.Key}
 		if err := a.Audit.Append(ctx, a.auditRecord(ctx, c, nil)); err != nil {
 			return nil, errUnrecorded()
 		}

@@ -117,7 +117,7 @@ func (a *api) renewUpstream(ctx context.Context, old *raftfsm.Upstream) error {
 	if err != nil || !changed && slices.Equal(old.SecretRefs, next.SecretRefs) {
 		return cmp.Or(err, unread)
 	}
-	c := change{method: "renew", kind: "upstream", name: old.Name, reason: strings.Join(withdrawn, "; ")}
+	c := action{method: "renew", kind: "upstream", name: old.Name, reason: strings.Join(withdrawn, "; ")}
 	if len(withdrawn) > 0 {
 		c.method = "withdraw"
 		a.Log.WarnContext(ctx, "a secret from Vault is withdrawn: calls to the upstream are refused", "upstream", old.Name, "reason", c.reason)

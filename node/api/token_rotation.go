@@ -71,7 +71,7 @@ func (a *api) rotateToken(ctx context.Context, reference string, in RotationRequ
 	if old.ExpireTime != 0 { // give the new token the same lifetime as the old one
 		command.ExpireTime = command.Time + old.ExpireTime - old.CreateTime
 	}
-	what := change{method: "rotate", kind: "token", name: command.ID, agent: old.Agent, user: old.User, reason: "in the place of " + old.ID}
+	what := action{method: "rotate", kind: "token", name: command.ID, agent: old.Agent, user: old.User, reason: "in the place of " + old.ID}
 	switch _, err := a.commit(ctx, what, command); {
 	case errors.Is(err, raftfsm.ErrConflict), errors.Is(err, raftfsm.ErrRevoked), errors.Is(err, raftfsm.ErrExpired),
 		errors.Is(err, raftfsm.ErrNotFound):

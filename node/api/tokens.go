@@ -181,7 +181,7 @@ func (a *api) issueToken(ctx context.Context, in TokenRequest) (*IssuedToken, er
 	if err := a.ensureUser(ctx, v, in.User); err != nil {
 		return nil, err
 	}
-	if _, err := a.commit(ctx, change{method: "issue", kind: "token", name: record.ID, agent: in.Agent, user: in.User}, command); err != nil {
+	if _, err := a.commit(ctx, action{method: "issue", kind: "token", name: record.ID, agent: in.Agent, user: in.User}, command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
 			return nil, huma.Error409Conflict("user " + in.User + " has no access: they are suspended, or deactivated at their identity provider")
 		}

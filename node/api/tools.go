@@ -158,7 +158,7 @@ func (a *api) registerTools(routes huma.API) {
 		if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
 			return out, err
 		}
-		_, err = a.commit(ctx, change{method: "approve", kind: "tools of", name: in.Body.Upstream}, command)
+		_, err = a.commit(ctx, action{method: "approve", kind: "tools of", name: in.Body.Upstream}, command)
 		if errors.Is(err, raftfsm.ErrConflict) {
 			err = errNotReviewed()
 		}

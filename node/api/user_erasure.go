@@ -29,11 +29,11 @@ func (a *api) registerUserErasure(routes huma.API) {
 		if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
 			return nil, errNoUser(in.ID)
 		}
-		return nil, a.problem(ctx, a.eraseUser(ctx, change{kind: "user", name: id, user: id, reason: in.Reason}, in.Block))
+		return nil, a.problem(ctx, a.eraseUser(ctx, action{kind: "user", name: id, user: id, reason: in.Reason}, in.Block))
 	})
 }
 
-func (a *api) eraseUser(ctx context.Context, c change, block bool) error {
+func (a *api) eraseUser(ctx context.Context, c action, block bool) error {
 	erase := &raftfsm.EraseUser{Time: a.now(), User: c.user}
 	if err := a.Store.Read().RequireLevel(raftfsm.LevelOf(erase)); err != nil { // before the block, which alone is not what was asked for
 		return huma.Error409Conflict(err.Error())

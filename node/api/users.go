@@ -224,7 +224,7 @@ func (a *api) ensureUser(ctx context.Context, v raftfsm.View, id string) error {
 	if _, known := v.User(id); known && !repeated {
 		return nil
 	}
-	_, err := a.commit(ctx, change{method: "put", kind: "user", name: id}, command)
+	_, err := a.commit(ctx, action{method: "put", kind: "user", name: id}, command)
 	if errors.Is(err, raftfsm.ErrNotFound) {
 		return huma.Error409Conflict(fmt.Sprintf("identity provider %q was deleted meanwhile: apply it again, then repeat", idp))
 	}
