@@ -183,7 +183,7 @@ func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*withd
 	var plan permissions.Plan
 	inspector := r.inspector()
 	terms := ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
-	answer, err := r.api.runChange(ctx, ChangeMode{DryRun: in.DryRun}, terms, "", func(v raftfsm.View) (edits []*edit, err error) {
+	list := func(v raftfsm.View) (edits []*edit, err error) {
 		if err := resolveGrantee(v, &w.Grantee); err != nil {
 			return nil, err
 		}
@@ -193,16 +193,17 @@ func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*withd
 		} else if err != nil {
 			return nil, err
 		}
-		var change ChangeRequest
-		change, out.Body.Digest, err = changeOf(v, plan)
+		var request ChangeRequest
+		request, out.Body.Digest, err = changeOf(v, plan)
 		if err != nil {
 			return nil, err
 		}
 		if in.Body.Digest != "" && in.Body.Digest != out.Body.Digest {
 			return nil, huma.Error409Conflict("nothing was taken back, because the policies have changed since the preview: review it again")
 		}
-		return r.api.editsOf(v, &change)
-	})
+		return r.api.editsOf(v, &request)
+	}
+	answer, err := r.api.answerChange(ctx, change{ChangeMode: ChangeMode{DryRun: in.DryRun}, ChangeTerms: terms, list: list})
 	out.Body.ChangeAnswer, out.Body.Method = answer, plan.Method
 	if err == nil && in.DryRun {
 		limited, cancel := context.WithTimeout(ctx, lossesTimeout)

@@ -12,7 +12,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // PathApply is the path of the operation that applies many documents in one request.
@@ -29,6 +28,8 @@ type ApplyRequest struct {
 // ApplyAnswer holds one result per document, in the order of the request.
 type ApplyAnswer struct {
 	Items []AppliedDocument `json:"items" nullable:"false"`
+	// Warnings are as in ChangeAnswer, for all the applied documents together.
+	Warnings []string `json:"warnings,omitempty" nullable:"false"`
 	// Calls lists the last day's audited calls that the new policies would decide differently. It is set only for preview=true. If the search
 	// timed out, calls before the time in Unseen were not examined.
 	Calls  []CallChange `json:"calls,omitempty" nullable:"false"`
@@ -42,6 +43,7 @@ type AppliedDocument struct {
 	Outcome       Outcome  `json:"outcome,omitempty" enum:"created,changed,unchanged"`
 	SecretChanged bool     `json:"secretChanged,omitempty"`
 	Warnings      []string `json:"warnings,omitempty" nullable:"false"`
+	Losses        Losses   `json:"losses,omitempty" nullable:"false" doc:"What the write destroys or sets aside."`
 	// Before and After hold the old and new resource if a dry run would change it.
 	Before json.RawMessage `json:"before,omitempty"`
 	After  json.RawMessage `json:"after,omitempty"`
@@ -49,30 +51,6 @@ type AppliedDocument struct {
 	Forbidden string `json:"forbidden,omitempty"`
 	// Error is set if the document was not applied.
 	Error *huma.ErrorModel `json:"error,omitempty"`
-}
-
-func (r resource[D]) apply(ctx context.Context, a *api, in *putInput, planned *[]raftfsm.Command) (done AppliedDocument, err error) {
-	forbidden := r.forbidden(ctx)
-	if forbidden != "" && !in.DryRun {
-		return done, huma.Error403Forbidden(forbidden)
-	}
-	before, _, exists := r.find(a.Store.Read(), in.Name)
-	out, err := r.write(ctx, a, in, planned)
-	if err != nil {
-		return done, err
-	}
-	done = AppliedDocument{Outcome: out.Body.Outcome, SecretChanged: out.Body.SecretChanged, Warnings: out.Body.Warnings, Forbidden: forbidden}
-	if !in.DryRun || done.Outcome == Unchanged {
-		return done, nil
-	}
-	if exists {
-		done.Before, err = json.Marshal(before)
-		if err != nil {
-			return done, err
-		}
-	}
-	done.After, err = json.Marshal(out.Body.Resource)
-	return done, err
 }
 
 func (a *api) registerApply(routes huma.API) {
@@ -85,16 +63,8 @@ func (a *api) registerApply(routes huma.API) {
 	apply := operation(authz{roles: everyone, teams: true}, http.MethodPost, PathApply, "apply",
 		"Create or replace many resources, authorizing each one")
 	huma.Register(routes, apply, func(ctx context.Context, in *applyInput) (*applyOutput, error) {
-		out := &applyOutput{Body: ApplyAnswer{Items: make([]AppliedDocument, len(in.Body.Documents))}}
-		planned := a.applyAll(ctx, in.Body.Documents, in.DryRun, out.Body.Items)
-		var err error
-		if in.DryRun && in.Preview {
-			var p callPreview
-			p, err = a.previewPolicies(ctx, planned)
-			out.Body.Calls, out.Body.Unseen = p.changed, p.unseen
-			out.Body.Unexamined = p.unexamined
-		}
-		return out, a.problem(ctx, err)
+		answer, err := a.answerApply(ctx, in.Body.Documents, ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
+		return &applyOutput{answer}, a.problem(ctx, err)
 	})
 }
 
@@ -114,45 +84,83 @@ func (a *api) itemError(ctx context.Context, err error) *huma.ErrorModel {
 // applyConcurrency is how many documents of one kind are applied concurrently, so that Raft can batch their writes.
 const applyConcurrency = 16
 
-func (a *api) applyAll(ctx context.Context, documents []json.RawMessage, dryRun bool, items []AppliedDocument) (planned []raftfsm.Command) {
-	heads := make([]manifest.Envelope, len(documents))
-	commands := make([][]raftfsm.Command, len(documents))
-	var running task.WaitGroup
-	free := make(chan struct{}, applyConcurrency)
-	for i, text := range documents {
-		if err := ctx.Err(); err != nil {
-			items[i].Error = a.itemError(ctx, err)
+// answerApply applies the documents, and describes the successful ones together, as if they had been one change.
+func (a *api) answerApply(ctx context.Context, documents []json.RawMessage, mode ChangeMode) (out ApplyAnswer, err error) {
+	before := a.Store.Read()
+	edits := a.applyEach(ctx, documents, mode.DryRun)
+	whole := &changePlan{before: before, draft: a.Store.Read().Draft()}
+	var applied []*AppliedDocument
+	out.Items = make([]AppliedDocument, len(edits))
+	for i, e := range edits {
+		item := &out.Items[i]
+		if e.err != nil {
+			item.Error = a.itemError(ctx, e.err)
+			if item.Error.Status == http.StatusForbidden {
+				a.auditRefusal(ctx, "apply", "/v1/"+e.Kind.Plural()+"/"+e.Name, item.Error.Detail)
+			}
 			continue
 		}
-		_ = json.Unmarshal(text, &heads[i]) // a malformed document is reported when it is applied
-		if i > 0 && heads[i].Kind != heads[i-1].Kind {
-			running.Wait() // finish one kind before the next, which may refer to it
-			ctx = withPlannedSettings(ctx, items[i-1], commands[i-1])
+		*item = AppliedDocument{Outcome: e.Outcome, SecretChanged: e.SecretChanged, Losses: e.Losses, Forbidden: e.Forbidden}
+		whole.edits, applied = append(whole.edits, e), append(applied, item)
+		if mode.DryRun && e.command != nil {
+			whole.steps = append(whole.steps, e)
+			_ = whole.draft.Apply(e.command) // the documents are independent, so one that fails would leave the others in effect
+			if err := showVersions(item, a.kinds[e.Kind].stored(before, e.Name), e.result); err != nil {
+				return out, err
+			}
 		}
-		free <- struct{}{}
-		running.Go(func() {
-			defer func() { <-free }()
-			head := heads[i]
-			kind, known := a.kinds[head.Kind]
-			var err error
-			if known {
-				part := cluster.WithPart(ctx, string(head.Kind)+"/"+head.Metadata.Name)
-				items[i], err = kind.apply(part, a, &putInput{Name: head.Metadata.Name, DryRun: dryRun, RawBody: text}, &commands[i])
-			} else if _, err = manifest.Decode(text); err == nil {
-				err = huma.Error422UnprocessableEntity("the document has no kind")
+	}
+	answer := whole.answer(ctx)
+	out.Warnings = answer.Warnings
+	for i, item := range applied {
+		item.Warnings = answer.Items[i].Warnings
+	}
+	if mode.DryRun && mode.Preview {
+		var preview callPreview
+		preview, err = a.previewPolicies(ctx, whole)
+		out.Calls, out.Unseen, out.Unexamined = preview.changed, preview.unseen, preview.unexamined
+	}
+	return out, err
+}
+
+// showVersions sets Before and After. old is nil for a new resource.
+func showVersions(item *AppliedDocument, old, next manifest.Resource) (err error) {
+	item.After, err = json.Marshal(next)
+	if err == nil && old != nil {
+		item.Before, err = json.Marshal(old)
+	}
+	return err
+}
+
+// applyEach runs one change for each document, and returns their edits. The edit of a refused document has its error.
+func (a *api) applyEach(ctx context.Context, documents []json.RawMessage, dryRun bool) []*edit {
+	edits := make([]*edit, len(documents))
+	var running task.ErrGroup
+	running.SetLimit(applyConcurrency)
+	var kind manifest.Kind
+	for i, text := range documents {
+		var head manifest.Envelope
+		_ = json.Unmarshal(text, &head) // a malformed document is reported when it is planned
+		if i > 0 && head.Kind != kind {
+			_ = running.Wait() // finish one kind before the next, which may refer to it
+			if dryRun {
+				ctx = withPlannedSettings(ctx, edits[i-1])
 			}
-			if err == nil {
-				return
-			}
-			items[i].Error = a.itemError(ctx, err)
-			if items[i].Error.Status == http.StatusForbidden {
-				a.auditRefusal(ctx, "apply", "/v1/"+head.Kind.Plural()+"/"+head.Metadata.Name, items[i].Error.Detail)
-			}
+		}
+		kind = head.Kind
+		e := &edit{ChangedResource: ChangedResource{ResourceName: ResourceName{kind, head.Metadata.Name}}, document: text}
+		edits[i] = e
+		running.Go(func() error {
+			e.err = task.Run(func() error {
+				p, err := a.changeOne(cluster.WithPart(ctx, string(e.Kind)+"/"+e.Name), dryRun, *e)
+				if err == nil {
+					edits[i] = p.edits[0]
+				}
+				return err
+			})
+			return nil
 		})
 	}
-	running.Wait()
-	for _, c := range commands {
-		planned = append(planned, c...)
-	}
-	return planned
+	_ = running.Wait() // the errors are in the edits
+	return edits
 }

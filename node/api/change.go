@@ -13,6 +13,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -86,16 +87,23 @@ type ChangeAnswer struct {
 }
 
 // AllWarnings returns every warning about the change that is not a note, each with the name of its resource.
-func (c *ChangeAnswer) AllWarnings() (all []string) {
+func (c *ChangeAnswer) AllWarnings() []string { return c.warnings(false) }
+
+// WarningsAndNotes returns AllWarnings, followed by the notes in the same form.
+func (c *ChangeAnswer) WarningsAndNotes() []string {
+	return append(c.warnings(false), c.warnings(true)...)
+}
+
+func (c *ChangeAnswer) warnings(areNotes bool) (all []string) {
 	for _, item := range c.Items {
 		for _, warning := range item.Warnings {
-			if !slices.Contains(item.Notes, warning) {
+			if slices.Contains(item.Notes, warning) == areNotes {
 				all = append(all, item.String()+": "+warning)
 			}
 		}
 	}
 	for _, warning := range c.Warnings {
-		if !slices.Contains(c.Notes, warning) {
+		if slices.Contains(c.Notes, warning) == areNotes {
 			all = append(all, warning)
 		}
 	}
@@ -146,9 +154,8 @@ func (a *api) registerChanges(routes huma.API) {
 		if own != "" && own != in.Body.Team {
 			return nil, huma.Error403Forbidden(fmt.Sprintf("this token belongs to team %s: use a token of team %s", own, in.Body.Team))
 		}
-		answer, err := a.runChange(ctx, in.ChangeMode, in.Body.ChangeTerms, "", func(v raftfsm.View) ([]*edit, error) {
-			return a.editsOf(v, &in.Body)
-		})
+		list := func(v raftfsm.View) ([]*edit, error) { return a.editsOf(v, &in.Body) }
+		answer, err := a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list})
 		return &changeOutput{answer}, a.problem(ctx, err)
 	})
 }
@@ -202,60 +209,93 @@ func (a *api) editsOf(v raftfsm.View, in *ChangeRequest) (edits []*edit, err err
 	return edits, scope.refuseForeign(edits)
 }
 
-// runChange plans the edits that list returns and commits them as one revision. After a conflicting write it starts again. undoes is the
-// id of the revision that the change rolls back, if any.
-func (a *api) runChange(
-	ctx context.Context, mode ChangeMode, terms ChangeTerms, undoes string, list func(raftfsm.View) ([]*edit, error),
-) (ChangeAnswer, error) {
-	revision := a.newRevision(ctx, terms.Message, undoes)
+// change is a request to write resources, in the form that all routes share.
+type change struct {
+	ChangeMode
+	ChangeTerms
+	undoes string // the id of the revision that the change rolls back, if any
+	// list returns new, unplanned edits for each attempt.
+	list func(raftfsm.View) ([]*edit, error)
+}
+
+// maxAttempts limits how often a write is retried after a conflicting write.
+const maxAttempts = 8
+
+// runChange plans a change and commits it as one revision. After a conflicting write it starts again.
+//
+// Every route that writes or deletes a resource calls it, and only translates the request and the answer. So no route can have refusals,
+// losses or warnings of its own.
+func (a *api) runChange(ctx context.Context, c change) (*changePlan, error) {
+	revision := a.newRevision(ctx, c.Message, c.undoes)
 	for attempt := 1; ; attempt++ {
 		view := a.Store.Read()
-		index, repeated := committedBefore(ctx, view)
-		if repeated = repeated && !mode.DryRun; repeated && undoes != "" {
-			return committedAnswer(view, index, nil), nil
+		// A retried request must not be planned again, because its conditions no longer hold if its first attempt has succeeded.
+		if first, ok := view.Repeated(cluster.RequestOf(ctx, (*raftfsm.CommitChange)(nil))); ok && first.Err == nil && !c.DryRun {
+			return c.recall(view, first.Index)
 		}
-		edits, err := list(view)
-		if err != nil {
-			return ChangeAnswer{}, err
+		p, err := a.planChange(ctx, view, c)
+		if err != nil || c.DryRun {
+			return p, err
 		}
-		if repeated {
-			return committedAnswer(view, index, edits), nil
+		if c.Strict {
+			if answer := p.answer(ctx); len(answer.AllWarnings()) > 0 {
+				return nil, errStrict(answer.AllWarnings())
+			}
 		}
-		if err := markKept(ctx, edits, terms.KeepAccounts); err != nil {
-			return ChangeAnswer{}, err
-		}
-		p, err := a.planChange(ctx, view, edits, mode.DryRun)
-		if err != nil {
-			return ChangeAnswer{}, err
-		}
-		if err := checkTeamTotals(caller(ctx).teamIn(view), view, p.draft.Read()); err != nil {
-			return ChangeAnswer{}, err
-		}
-		answer := p.answer(ctx, mode.DryRun)
-		switch warnings := answer.AllWarnings(); {
-		case mode.DryRun && mode.Preview:
-			answer.Calls, answer.Unexamined, err = a.previewChange(ctx, p)
-			return answer, err
-		case mode.DryRun:
-			return answer, nil
-		case terms.Strict && len(warnings) > 0:
-			return ChangeAnswer{}, errStrict(warnings)
-		case len(p.steps) == 0:
-			return answer, nil
-		}
-		if err := checkConfirmed(p.steps); err != nil {
-			return ChangeAnswer{}, err
+		if err := checkConfirmed(p.steps); err != nil || len(p.steps) == 0 {
+			return p, err
 		}
 		result, err := a.commitRevision(ctx, revision, p.steps, p.preconditions())
 		switch {
 		case errors.Is(err, raftfsm.ErrConflict) && attempt < maxAttempts:
 			continue
 		case err == nil && result.Repeated:
-			return committedAnswer(a.Store.Read(), result.Index, edits), nil
+			return c.recall(a.Store.Read(), result.Index)
 		}
-		answer.Revision = revision.ID
-		return answer, err
+		p.revision, p.index = revision.ID, result.Index
+		return p, err
 	}
+}
+
+// answerChange runs a change and describes it.
+func (a *api) answerChange(ctx context.Context, c change) (ChangeAnswer, error) {
+	p, err := a.runChange(ctx, c)
+	if err != nil {
+		return ChangeAnswer{}, err
+	}
+	answer := p.answer(ctx)
+	if c.DryRun && c.Preview {
+		answer.Calls, answer.Unexamined, err = a.previewChange(ctx, p)
+	}
+	return answer, err
+}
+
+// recall rebuilds the plan of a retried request from the history. Its first attempt was committed at index, but the response was lost.
+func (c change) recall(v raftfsm.View, index uint64) (p *changePlan, err error) {
+	p = &changePlan{before: v, draft: v.Draft(), index: index, isRepeat: true}
+	if c.undoes == "" { // a revision that has been undone cannot be listed again
+		p.edits, err = c.list(v)
+	}
+	requested := map[ResourceName]*edit{}
+	for _, e := range p.edits {
+		e.Outcome = Unchanged
+		requested[e.ResourceName] = e
+	}
+	for r := range v.Revisions() {
+		if r.Index != index {
+			continue
+		}
+		p.revision = r.ID
+		for done := range v.Edits(r.ID) {
+			item := changedResourceOf(done, false)
+			if e, ok := requested[item.ResourceName]; ok {
+				e.ChangedResource = item
+			} else {
+				p.edits = append(p.edits, &edit{ChangedResource: item})
+			}
+		}
+	}
+	return p, err
 }
 
 func errStrict(warnings []string) error {
@@ -268,27 +308,3 @@ func errStrict(warnings []string) error {
 
 // MessageStrict is the error for a strict change that causes warnings.
 const MessageStrict = "nothing was changed, because --strict allows no warnings"
-
-// committedAnswer builds the response to a retried request whose first attempt was committed at index, but whose response was lost.
-func committedAnswer(v raftfsm.View, index uint64, requested []*edit) ChangeAnswer {
-	answer, position := ChangeAnswer{Items: []ChangedResource{}}, map[ResourceName]int{}
-	for _, e := range requested {
-		position[e.ResourceName] = len(answer.Items)
-		answer.Items = append(answer.Items, ChangedResource{ResourceName: e.ResourceName, Outcome: Unchanged})
-	}
-	for r := range v.Revisions() {
-		if r.Index != index {
-			continue
-		}
-		answer.Revision = r.ID
-		for e := range v.Edits(r.ID) {
-			item := changedResourceOf(e, false)
-			if i, ok := position[item.ResourceName]; ok {
-				answer.Items[i] = item
-			} else {
-				answer.Items = append(answer.Items, item)
-			}
-		}
-	}
-	return answer
-}

@@ -39,19 +39,6 @@ func (e *edit) action(r raftfsm.Revision) action {
 	return c
 }
 
-// commitEdit commits the write or deletion of a single resource that was planned in v, as a revision.
-func (a *api) commitEdit(ctx context.Context, v raftfsm.View, e *edit) (index uint64, err error) {
-	if err := a.protect(ctx, e.command); err != nil {
-		return 0, err
-	}
-	p := &changePlan{api: a, draft: v.Draft()}
-	if err := p.try(e); err != nil {
-		return 0, a.auditFailure(ctx, e.action(raftfsm.Revision{}), err)
-	}
-	result, err := a.commitRevision(ctx, a.newRevision(ctx, "", ""), p.steps, nil)
-	return result.Index, err
-}
-
 // commitRevision stages the steps if they exceed one log entry, audits each of them, and commits them together.
 func (a *api) commitRevision(
 	ctx context.Context, r raftfsm.Revision, steps []*edit, preconditions []raftfsm.Precondition,

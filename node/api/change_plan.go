@@ -19,9 +19,10 @@ import (
 // edit is the write or deletion of one resource within a change.
 type edit struct {
 	ChangedResource
-	pointer  string        // the edit's position in the request
-	document []byte        // nil for a deletion
-	undoes   *raftfsm.Edit // set in a rollback
+	pointer   string        // the edit's position in the request, or empty if the request is a single edit
+	document  []byte        // nil for a deletion
+	undoes    *raftfsm.Edit // set in a rollback
+	condition condition
 	// coversKind says that the change has an edit for every resource of this kind, as with prune.
 	coversKind bool
 	// isUnconfirmed says that the edit must destroy nothing, because the request lacks ChangeRequest.Yes.
@@ -33,9 +34,10 @@ type edit struct {
 	keepsAccounts bool          // the resource is in ChangeTerms.KeepAccounts
 	team          *raftfsm.Team // the team for which the change is made, or nil
 
-	command raftfsm.Command // nil if nothing changes
-	version uint64          // the ModifyIndex of the resource that the plan is based on
-	revoked bool            // see raftfsm.Edit.Revoked
+	command raftfsm.Command   // nil if nothing changes
+	result  manifest.Resource // the resource after the edit, or nil for a deletion
+	version uint64            // the ModifyIndex of the resource that the plan is based on
+	revoked bool              // see raftfsm.Edit.Revoked
 	woken   raftfsm.PeopleCount
 	err     error
 }
@@ -47,10 +49,10 @@ func (e *edit) addNotes(notes ...string) {
 
 // resourceKind is the part of resource[D] that does not depend on the document type.
 type resourceKind interface {
-	// apply writes one document by itself. In a dry run it appends the Raft command to *planned instead of committing it.
-	apply(ctx context.Context, a *api, in *putInput, planned *[]raftfsm.Command) (AppliedDocument, error)
 	// planEdit fills in the outcome, command and version of e.
 	planEdit(ctx context.Context, v raftfsm.View, e *edit) error
+	// stored returns a resource as a GET does, or nil if it does not exist.
+	stored(v raftfsm.View, name string) manifest.Resource
 	// declared returns a stored resource in the form of ChangedResource.Before, or nil if it does not exist.
 	declared(v raftfsm.View, name string) ([]byte, error)
 	names(v raftfsm.View) []string
@@ -80,7 +82,7 @@ func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) erro
 		}
 		return nil
 	}
-	document, err := r.decode(&putInput{Name: e.Name, RawBody: e.document})
+	document, err := r.decode(e)
 	if err != nil {
 		return err
 	}
@@ -90,21 +92,28 @@ func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) erro
 	}
 	e.Outcome = p.outcome()
 	e.command = p.command
+	e.result = any(p.result).(manifest.Resource)
 	e.version = p.current
 	e.SecretChanged = p.secretChanged
 	e.Warnings, e.Notes = append(p.warnings, manifest.TextWarnings(e.document)...), p.notes
 	if e.Forbidden != "" && e.command != nil { // the plan has no secrets then, so the draft will not show them as set
-		e.After, err = declaredJSON(any(p.result).(manifest.Resource))
+		e.After, err = declaredJSON(e.result)
 	}
-	return err
+	return cmp.Or(err, e.condition.check(e.version))
+}
+
+func (r resource[D]) stored(v raftfsm.View, name string) manifest.Resource {
+	if document, _, ok := r.find(v, name); ok {
+		return any(document).(manifest.Resource)
+	}
+	return nil
 }
 
 func (r resource[D]) declared(v raftfsm.View, name string) ([]byte, error) {
-	document, _, ok := r.find(v, name)
-	if !ok {
-		return nil, nil
+	if document := r.stored(v, name); document != nil {
+		return declaredJSON(document)
 	}
-	return declaredJSON(any(document).(manifest.Resource))
+	return nil, nil
 }
 
 func declaredJSON(r manifest.Resource) ([]byte, error) { return json.Marshal(manifest.Declared(r)) }
@@ -127,12 +136,29 @@ type changePlan struct {
 	steps  []*edit // the edits that change something, in the order in which they were applied to the draft
 
 	isDryRun bool
+
+	// These are set once the change is committed.
+	revision string
+	index    uint64
+	isRepeat bool // an earlier attempt of the request has committed it
+}
+
+// changes reports whether a step writes or deletes a resource of a kind.
+func (p *changePlan) changes(k manifest.Kind) bool {
+	return slices.ContainsFunc(p.steps, func(e *edit) bool { return e.Kind == k })
 }
 
 // planChange plans all edits. Deletions come first, so that a renamed resource can take over a unique value such as an issuer. The kinds
 // follow in the order in which they refer to each other, so that each edit is validated against the results of the earlier ones.
-func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dryRun bool) (*changePlan, error) {
-	p := &changePlan{api: a, before: v, draft: v.Draft(), edits: edits, isDryRun: dryRun}
+func (a *api) planChange(ctx context.Context, v raftfsm.View, c change) (*changePlan, error) {
+	edits, err := c.list(v)
+	if err != nil {
+		return nil, err
+	}
+	if err := markKept(ctx, edits, c.KeepAccounts); err != nil {
+		return nil, err
+	}
+	p := &changePlan{api: a, before: v, draft: v.Draft(), edits: edits, isDryRun: c.DryRun}
 	if caller(ctx).role != RoleOwner { // only an owner can list more Vault paths, so other callers must not have them read, even in a dry run
 		settings, _ := v.Settings()
 		ctx = context.WithValue(ctx, plannedSettingsKey{}, settings)
@@ -160,7 +186,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dry
 	}
 	after := p.draft.Read()
 	for _, e := range p.steps {
-		if dryRun && e.isUnconfirmed && len(e.Losses) > 0 {
+		if p.isDryRun && e.isUnconfirmed && len(e.Losses) > 0 {
 			e.addNotes("pruning it needs --yes, because that destroys " + e.Losses.Join(" and "))
 		}
 		e.addNotes(noteCapsUnderAllowance(after, e.command)...)
@@ -171,7 +197,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, edits []*edit, dry
 			e.Warnings = append(e.Warnings, a.leftoverWarnings(v, after, e.Name)...)
 		}
 	}
-	return p, cmp.Or(ctx.Err(), p.refusal(ctx, dryRun))
+	return p, cmp.Or(ctx.Err(), p.refusal(ctx), p.checkTeamTotals(caller(ctx).teamIn(v)))
 }
 
 // planTogether plans edits concurrently against the draft, and then applies them to it.
@@ -225,6 +251,9 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 	if e.isPostponed && e.command != nil {
 		p.postponePrune(v, e)
 		return nil
+	}
+	if err != nil && e.Outcome == Deleted && e.Forbidden == "" { // advice on how to delete is useless to a caller who may not
+		return cmp.Or(p.api.protect(ctx, e.command), err)
 	}
 	if err != nil || e.command == nil {
 		return err
@@ -280,12 +309,15 @@ func (p *changePlan) try(e *edit) (err error) {
 
 // refusal returns why the change cannot be made: the first error that is not about a document's content, or else the problems of all
 // documents.
-func (p *changePlan) refusal(ctx context.Context, dryRun bool) error {
+func (p *changePlan) refusal(ctx context.Context) error {
 	var all manifest.Problems
 	for _, e := range p.edits {
 		err := e.err
-		if e.Forbidden != "" && !dryRun {
+		if e.Forbidden != "" && !p.isDryRun {
 			err = huma.Error403Forbidden(e.Forbidden)
+		}
+		if err != nil && e.pointer == "" {
+			return err
 		}
 		if problems, ok := errors.AsType[manifest.Problems](err); ok {
 			for _, problem := range problems {
@@ -319,16 +351,16 @@ func (p *changePlan) preconditions() (all []raftfsm.Precondition) {
 	return all
 }
 
-// answer describes the planned change.
-func (p *changePlan) answer(ctx context.Context, dryRun bool) ChangeAnswer {
-	answer := ChangeAnswer{Items: make([]ChangedResource, len(p.edits))}
+// answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
+func (p *changePlan) answer(ctx context.Context) ChangeAnswer {
+	answer := ChangeAnswer{Revision: p.revision, Items: make([]ChangedResource, len(p.edits))}
 	written := map[ResourceName]*ChangedResource{}
 	for i, e := range p.edits {
 		written[e.ResourceName] = &answer.Items[i]
 		answer.Items[i] = e.ChangedResource
 		answer.Items[i].Destroys = e.Losses.Texts()
 		answer.Items[i].NotRestored = append(e.describeUnrestoredLosses(), e.NotRestored...)
-		if !dryRun {
+		if !p.isDryRun {
 			answer.Items[i].Before, answer.Items[i].After = nil, nil
 		}
 	}

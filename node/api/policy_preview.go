@@ -99,21 +99,12 @@ func hasOtherEffects(e *edit) bool {
 	return true
 }
 
-// previewPolicies replays audited calls against the state after the commands, if any of them writes a policy.
-func (a *api) previewPolicies(ctx context.Context, planned []raftfsm.Command) (callPreview, error) {
-	isPolicy := func(c raftfsm.Command) bool { _, ok := c.(*raftfsm.PutPolicy); return ok }
-	if skipped := previewRefusal(ctx); skipped != nil {
+// previewPolicies replays audited calls against the state after a change, if that writes a policy.
+func (a *api) previewPolicies(ctx context.Context, plan *changePlan) (callPreview, error) {
+	if skipped := previewRefusal(ctx); skipped != nil || !plan.changes(manifest.KindPolicy) {
 		return callPreview{unexamined: skipped}, nil
 	}
-	if !slices.ContainsFunc(planned, isPolicy) {
-		return callPreview{}, nil
-	}
-	view := a.Store.Read()
-	draft := view.Draft()
-	for _, c := range planned {
-		_ = draft.Apply(c) // the documents are independent, so one that fails would leave the others in effect
-	}
-	return a.replayCalls(ctx, view, draft.Read())
+	return a.replayCalls(ctx, plan.before, plan.draft.Read())
 }
 
 // replayCalls decides the last day's audited calls in two states, and returns those whose decisions differ.

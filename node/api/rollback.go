@@ -25,7 +25,8 @@ func (a *api) registerRollback(routes huma.API) {
 	op := operation(authz{roles: everyone, teams: true}, http.MethodPost, PathRevisions+"/{id}/rollback", "rollback",
 		"Undo one revision as a new revision, authorizing each resource")
 	huma.Register(routes, op, func(ctx context.Context, in *rollbackInput) (*changeOutput, error) {
-		answer, err := a.runChange(ctx, in.ChangeMode, in.Body, in.ID, func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) })
+		list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
+		answer, err := a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
 		return &changeOutput{answer}, a.problem(ctx, err)
 	})
 }

@@ -30,11 +30,9 @@ type plannedSettingsKey struct{}
 
 // withPlannedSettings makes the rest of a dry run see the Cluster settings that an earlier document would write. `sallyport apply` begins
 // with a dry run, so otherwise one run could not both allow a Vault path (spec.secretPaths) and use it.
-func withPlannedSettings(ctx context.Context, done AppliedDocument, planned []raftfsm.Command) context.Context {
-	for _, c := range planned {
-		if put, ok := c.(*raftfsm.PutSettings); ok && done.Error == nil {
-			return context.WithValue(ctx, plannedSettingsKey{}, &put.Settings)
-		}
+func withPlannedSettings(ctx context.Context, earlier *edit) context.Context {
+	if put, ok := earlier.command.(*raftfsm.PutSettings); ok {
+		return context.WithValue(ctx, plannedSettingsKey{}, &put.Settings)
 	}
 	return ctx
 }

@@ -18,10 +18,11 @@ const (
 
 // checkTeamTotals refuses a team's change that takes its policies or redactions past their limit. A team that is already over a limit may
 // make any change that does not add to it. team is nil for other callers, who have no limit.
-func checkTeamTotals(team *raftfsm.Team, before, after raftfsm.View) error {
-	if team == nil {
+func (p *changePlan) checkTeamTotals(team *raftfsm.Team) error {
+	if team == nil || !p.changes(manifest.KindPolicy) && !p.changes(manifest.KindRedaction) {
 		return nil
 	}
+	before, after := p.before, p.draft.Read()
 	if size := policyBytesOf(after, team); size > maxTeamPolicyBytes && size > policyBytesOf(before, team) {
 		return errOverTeamLimit(team, fmt.Sprintf("policies would have %d bytes of Cedar text, and the limit is %d: "+
 			"use roles and patterns instead of long lists", size, maxTeamPolicyBytes))
@@ -31,20 +32,6 @@ func checkTeamTotals(team *raftfsm.Team, before, after raftfsm.View) error {
 			"use fewer patterns and lower the counts in their repetitions", size, maxTeamRedactionSize))
 	}
 	return nil
-}
-
-// checkTeamTotalsAfter is checkTeamTotals for a command that is not part of a larger change.
-func checkTeamTotalsAfter(team *raftfsm.Team, v raftfsm.View, c raftfsm.Command) error {
-	_, isPolicy := c.(*raftfsm.PutPolicy)
-	_, isRedaction := c.(*raftfsm.PutRedaction)
-	if team == nil || !isPolicy && !isRedaction {
-		return nil
-	}
-	draft := v.Draft()
-	if err := draft.Apply(c); err != nil {
-		return err
-	}
-	return checkTeamTotals(team, v, draft.Read())
 }
 
 func errOverTeamLimit(team *raftfsm.Team, problem string) error {

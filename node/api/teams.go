@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -23,21 +22,6 @@ func (a *api) teams() resource[manifest.Team] {
 		},
 		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteTeam{Time: a.now(), Name: name} },
 	}
-}
-
-// reviewSingleWrite is reviewTeam for a command that is not part of a larger change. Other kinds need no review.
-func reviewSingleWrite(v raftfsm.View, c raftfsm.Command) (notes []string, err error) {
-	put, ok := c.(*raftfsm.PutTeam)
-	if !ok {
-		return nil, nil
-	}
-	draft := v.Draft()
-	if err := draft.Apply(put); errors.Is(err, raftfsm.ErrExists) {
-		return nil, manifest.OverlapProblems(v, put)
-	} else if err != nil {
-		return nil, err
-	}
-	return reviewTeam(v, draft.Read(), put.Team.Name)
 }
 
 // teamChange is one team in the states before and after a change. A team that does not exist owns nothing.

@@ -163,13 +163,17 @@ func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
 	failsWith(t, provider(owner, "a", entries), "give a new one")
 	failsWith(t, provider(owner, "b", `"alice"`), "write user:SUBJECT")
 	succeeds(t, provider(owner, "b", entries))
+	remove := func(k manifest.Kind, name string) error {
+		_, err := security.Delete(ctx, api.ResourceName{Kind: k, Name: name}, false)
+		return err
+	}
 	_, admit := security.Admit(ctx, api.AdmissionRequest{Kind: "user", ID: "corp#alice"})
 	for name, err := range map[string]error{
 		"provisioning token": provider(security, "c", entries),
 		"drop admins":        provider(security, "b", ""),
-		"delete provider":    security.Delete(ctx, manifest.KindIdentityProvider, "corp"),
+		"delete provider":    remove(manifest.KindIdentityProvider, "corp"),
 		"public URL":         put(security, manifest.KindCluster, "default", `{"publicURL":"https://other.example"}`),
-		"delete settings":    security.Delete(ctx, manifest.KindCluster, "default"),
+		"delete settings":    remove(manifest.KindCluster, "default"),
 		"admit":              admit,
 	} {
 		t.Run(name, func(t *testing.T) { failsWith(t, err, "only owners change") })

@@ -51,6 +51,14 @@ func putResult(answer client.Applied) applyResult {
 	return newApplyResult(api.ChangedResource{ResourceName: name, Outcome: answer.Outcome, Warnings: answer.Warnings})
 }
 
+// notePut prints the outcome and the warnings of a single write to stderr.
+func notePut(c *cobra.Command, r applyResult) {
+	note(c, "%s %s", r.reference(), r.Outcome)
+	for _, warning := range r.Warnings {
+		note(c, "  warning: %s", warning)
+	}
+}
+
 func resultsOf(change api.ChangeAnswer) []applyResult {
 	results, last := make([]applyResult, len(change.Items)), &applyResult{}
 	for i, item := range change.Items {

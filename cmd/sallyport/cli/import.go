@@ -345,7 +345,7 @@ func (a *app) printImported(c *cobra.Command, taken importResult, agent string) 
 	}
 	note(c, "read %s, in the format of %s", taken.File, taken.Form)
 	for _, u := range taken.Upstreams {
-		note(c, "%s %s", u.reference(), u.Outcome)
+		notePut(c, u)
 	}
 	for _, s := range taken.Skipped {
 		note(c, "%s: %s", s.Server, s.Reason)

@@ -45,7 +45,7 @@ func (n *connection) provisionAgent(
 		if err != nil {
 			return nil, fmt.Errorf("write %s: %w", reference(r), err)
 		}
-		note(c, "%s %s", reference(r), putResult(answer).Outcome)
+		notePut(c, putResult(answer))
 	}
 	issued, err := node.IssueToken(ctx, api.TokenRequest{Agent: agent})
 	if err != nil {

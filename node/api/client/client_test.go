@@ -55,10 +55,9 @@ func TestClientGetsListsAndDeletesResources(t *testing.T) {
 	if list, err := c.List(t.Context(), manifest.KindAgent); err != nil || len(list) != 1 {
 		t.Errorf("List = %v, %v, want one agent", list, err)
 	}
-	c, last, _ = serve(t, 204, "", "")
-	if err := c.Delete(t.Context(), manifest.KindPolicy, "p"); err != nil || last.Method != http.MethodDelete ||
-		last.RequestURI != "/v1/policies/p" {
-		t.Errorf("sent %s %s (error %v), want a request for /v1/policies/p", last.Method, last.RequestURI, err)
+	c, _, _ = serve(t, 200, "application/json", `{"items":[{"kind":"Policy","name":"p","outcome":"unchanged"}]}`)
+	if _, err := c.Delete(t.Context(), api.ResourceName{Kind: manifest.KindPolicy, Name: "p"}, false); !IsNotFound(err) {
+		t.Errorf("deleting a policy that does not exist gave the error %v, want 404", err)
 	}
 }
 

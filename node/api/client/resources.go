@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -102,9 +103,17 @@ func (c *Client) AdmitAgent(ctx context.Context, name string) (manifest.Agent, e
 	return fetch[manifest.Agent](ctx, c, request{method: http.MethodPost, path: resourcePath(manifest.KindAgent, name) + "/admit"})
 }
 
-// Delete deletes a resource.
-func (c *Client) Delete(ctx context.Context, k manifest.Kind, name string) error {
-	return c.sendNoContent(ctx, request{method: http.MethodDelete, path: resourcePath(k, name)})
+// Delete deletes a resource. It does so in a change, because the response to a DELETE has no body for the losses and warnings.
+func (c *Client) Delete(ctx context.Context, name api.ResourceName, dryRun bool) (Applied, error) {
+	answer, err := c.Change(ctx, Change{Delete: []api.ResourceName{name}, ChangeMode: api.ChangeMode{DryRun: dryRun, Preview: dryRun}})
+	if err != nil {
+		return Applied{}, err
+	}
+	if len(answer.Items) == 0 || answer.Items[0].Outcome != api.Deleted {
+		return Applied{}, &Error{Status: http.StatusNotFound, Detail: "there is no " + name.String()}
+	}
+	warnings := slices.Concat(answer.Items[0].Warnings, answer.Warnings, answer.Unexamined)
+	return Applied{Outcome: api.Deleted, Warnings: warnings, Calls: answer.Calls, Losses: answer.Items[0].Losses}, nil
 }
 
 // EraseUser erases the personal data of a disabled user. block disables the user first.

@@ -79,5 +79,5 @@ func withdraw(q *request) error {
 		return err
 	}
 	notice := fmt.Sprintf("%s is taken back from %s. You can undo this under History.", w.Target(), w.Grantee)
-	return q.done(granteeLink(w.Grantee, ""), notice, answer.AllWarnings()...)
+	return q.done(granteeLink(w.Grantee, ""), notice, answer.WarningsAndNotes()...)
 }

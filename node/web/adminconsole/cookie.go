@@ -78,15 +78,32 @@ func openValues(sealer Sealer, encoded string, b crypto.Binding) url.Values {
 
 // done redirects to a page that shows notice. It passes on the last write's Raft index, so that the page shows the change on any node.
 func (q *request) done(to, notice string, warnings ...string) error {
-	const maxNotice = 900 // bytes; fits in a cookie even if every byte is percent-encoded
-	if notice = strings.Join(append([]string{notice}, warnings...), "\nWarning: "); len(notice) > maxNotice {
-		notice = strings.ToValidUTF8(notice[:maxNotice], "") + "…"
-	}
+	notice = fitNotice(notice, warnings)
 	if err := q.setCookie(noticeCookie, url.Values{"text": {notice}, "index": {q.transport.index}}, time.Minute); err != nil {
 		return err
 	}
 	http.Redirect(q.w, q.r, to, http.StatusSeeOther)
 	return nil
+}
+
+// fitNotice appends as many warnings to a notice as a cookie can hold, and counts the others.
+func fitNotice(notice string, warnings []string) string {
+	const maxEncoded = 2700 // bytes; leaves room for the count, the seal and base64 within 4096
+	if len(notice) > maxEncoded/3 {
+		notice = strings.ToValidUTF8(notice[:maxEncoded/3], "") + "…"
+	}
+	omitted := 0
+	for _, warning := range warnings {
+		if longer := notice + "\nWarning: " + warning; len(url.QueryEscape(longer)) <= maxEncoded {
+			notice = longer
+		} else {
+			omitted++
+		}
+	}
+	if omitted > 0 {
+		notice += fmt.Sprintf("\nWarning: %d more did not fit here. GET /v1/warnings lists the rules that have no effect.", omitted)
+	}
+	return notice
 }
 
 // takeNotice reads and deletes the cookie with the message that the previous form left for this page. Background updates (fetch requests)

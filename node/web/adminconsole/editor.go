@@ -140,8 +140,9 @@ func (e editor) refused(q *request, err error) error {
 }
 
 func (e editor) delete(q *request) error {
-	if err := q.api.Delete(q.ctx, e.Kind, q.Value("id")); err != nil {
+	deleted, err := q.api.Delete(q.ctx, api.ResourceName{Kind: e.Kind, Name: q.Value("id")}, false)
+	if err != nil {
 		return err
 	}
-	return q.done(link(e.Path()), fmt.Sprintf("%s %s is deleted.", e.Kind, q.Value("id")))
+	return q.written(link(e.Path()), fmt.Sprintf("%s %s is deleted.", e.Kind, q.Value("id")), deleted)
 }

@@ -61,7 +61,7 @@ func rollBack(q *request) error {
 	if answer.Revision == "" {
 		return invalid("No part of the revision can be rolled back.")
 	}
-	return q.done(link("history/show", "id", answer.Revision), "Revision "+q.Value("id")+" is rolled back.", answer.AllWarnings()...)
+	return q.done(link("history/show", "id", answer.Revision), "Revision "+q.Value("id")+" is rolled back.", answer.WarningsAndNotes()...)
 }
 
 // LastChange returns the newest revision that changed a resource, or nil if the history has none or cannot be read.

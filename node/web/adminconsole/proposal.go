@@ -107,21 +107,19 @@ func (q *request) deleteVersion(ctx context.Context, r manifest.Resource, how cl
 	if etag != how.IfMatch {
 		return client.Applied{}, refuse(http.StatusPreconditionFailed, "The resource was changed meanwhile.")
 	}
-	mode := api.ChangeMode{DryRun: how.DryRun, Preview: how.DryRun}
-	answer, err := q.api.Change(ctx, client.Change{Delete: []api.ResourceName{name}, ChangeMode: mode})
-	deleted := client.Applied{Outcome: api.Deleted, Resource: r, Calls: answer.Calls}
-	deleted.Warnings = append(answer.AllWarnings(), answer.Unexamined...)
-	for _, item := range answer.Items {
-		deleted.Losses = append(deleted.Losses, item.Losses...)
-	}
+	deleted, err := q.api.Delete(ctx, name, how.DryRun)
+	deleted.Resource = r
 	return deleted, err
 }
 
 // written leads to the page that follows a write.
 func (q *request) written(next, notice string, applied client.Applied) error {
-	head := applied.Resource.Head()
 	if notice == "" {
+		head := applied.Resource.Head()
 		notice = fmt.Sprintf("%s %s is %s.", head.Kind, head.Metadata.Name, applied.Outcome)
+	}
+	for _, effect := range applied.Losses.Effects() {
+		notice += " The change " + effect + "."
 	}
 	return q.done(next, notice, applied.Warnings...)
 }
