@@ -73,19 +73,13 @@ type withdrawalInput struct {
 	Body   WithdrawalRequest
 }
 
-type (
-	accessOutput     struct{ Body permissions.AccessReport }
-	matrixOutput     struct{ Body permissions.AccessMatrix }
-	withdrawalOutput struct{ Body WithdrawalAnswer }
-)
-
-func (r accessRoutes) register(routes huma.API) {
-	readers := authz{roles: everyone, teams: true}
-	huma.Register(routes, operation(readers, http.MethodGet, PathAccess, "getAccess",
+func (r accessRoutes) register(routes table) {
+	readers := everyone.andTeams()
+	handle(routes, operation(readers, http.MethodGet, PathAccess, "getAccess",
 		"List what an agent or user may use, or who may use an upstream"), r.report)
-	huma.Register(routes, operation(readers, http.MethodGet, PathMatrix, "getAccessMatrix",
+	handle(routes, operation(readers, http.MethodGet, PathMatrix, "getAccessMatrix",
 		"Get a page of the matrix of agents or users and upstreams"), r.matrix)
-	huma.Register(routes, operation(authz{roles: security}, http.MethodPost, PathWithdrawal, "withdrawAccess",
+	handle(routes, operation(security, http.MethodPost, PathWithdrawal, "withdrawAccess",
 		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), r.withdraw)
 }
 
@@ -96,7 +90,7 @@ func (r accessRoutes) inspector() permissions.Inspector {
 
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
 
-func maySeeUsers(ctx context.Context) bool { return caller(ctx).may(authz{roles: auditors}) }
+func maySeeUsers(ctx context.Context) bool { return caller(ctx).may(auditors) }
 
 // resolveGrantee checks that a grantee exists, and replaces a user's email address or login with their id.
 func resolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
@@ -115,7 +109,7 @@ func resolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
 	return nil
 }
 
-func (r accessRoutes) report(ctx context.Context, in *accessInput) (*accessOutput, error) {
+func (r accessRoutes) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
 	inspector, page := r.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
 	switch {
@@ -125,7 +119,7 @@ func (r accessRoutes) report(ctx context.Context, in *accessInput) (*accessOutpu
 		if err := resolveGrantee(inspector.View, &grantee); err != nil {
 			return nil, err
 		}
-		return &accessOutput{inspector.Of(grantee, in.Upstream, page)}, nil
+		return new(inspector.Of(grantee, in.Upstream, page)), nil
 	}
 	u, ok := inspector.View.Upstream(in.Upstream)
 	if !ok {
@@ -137,10 +131,10 @@ func (r accessRoutes) report(ctx context.Context, in *accessInput) (*accessOutpu
 	} else {
 		report.Notes = append(report.Notes, "Users are left out: "+usersNeedSecurity+".")
 	}
-	return &accessOutput{report}, r.api.problem(ctx, err)
+	return &report, err
 }
 
-func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*matrixOutput, error) {
+func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
 	q := permissions.MatrixQuery{
 		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},
@@ -151,7 +145,7 @@ func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*matrixOutpu
 	notes := r.addUsage(ctx, &q, in.Period)
 	m, err := r.inspector().Matrix(ctx, q)
 	m.Notes = append(m.Notes, notes...)
-	return &matrixOutput{m}, r.api.problem(ctx, err)
+	return &m, err
 }
 
 // addUsage fills in the calls of the period, and returns what they do not cover.
@@ -178,8 +172,8 @@ func (r accessRoutes) addUsage(ctx context.Context, q *permissions.MatrixQuery, 
 	return notes
 }
 
-func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*withdrawalOutput, error) {
-	w, out := in.Body.Withdrawal, &withdrawalOutput{}
+func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAnswer, error) {
+	w, out := in.Body.Withdrawal, &WithdrawalAnswer{}
 	var plan permissions.Plan
 	inspector := r.inspector()
 	terms := ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
@@ -194,23 +188,26 @@ func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*withd
 			return nil, err
 		}
 		var request ChangeRequest
-		request, out.Body.Digest, err = changeOf(v, plan)
+		request, out.Digest, err = changeOf(v, plan)
 		if err != nil {
 			return nil, err
 		}
-		if in.Body.Digest != "" && in.Body.Digest != out.Body.Digest {
+		if in.Body.Digest != "" && in.Body.Digest != out.Digest {
 			return nil, huma.Error409Conflict("nothing was taken back, because the policies have changed since the preview: review it again")
 		}
 		return r.api.editsOf(v, &request)
 	}
 	answer, err := r.api.answerChange(ctx, change{ChangeMode: ChangeMode{DryRun: in.DryRun}, ChangeTerms: terms, list: list})
-	out.Body.ChangeAnswer, out.Body.Method = answer, plan.Method
-	if err == nil && in.DryRun {
+	if err != nil {
+		return nil, err
+	}
+	out.ChangeAnswer, out.Method = *answer, plan.Method
+	if in.DryRun {
 		limited, cancel := context.WithTimeout(ctx, lossesTimeout)
 		defer cancel()
-		out.Body.Losses, out.Body.Notes, err = inspector.Losses(limited, plan)
+		out.Losses, out.Notes, err = inspector.Losses(limited, plan)
 	}
-	return out, r.api.problem(ctx, err)
+	return out, err
 }
 
 // changeOf returns the change that carries out a plan, and a digest of its policies before and after.

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -39,17 +37,16 @@ type Reach struct {
 	AdminRoles []string   `json:"adminRoles,omitempty" nullable:"false" doc:"The roles with which the user can sign in; a team as team NAME."`
 }
 
-func (a *api) registerReview(routes huma.API) {
+func (a *api) registerReview(routes table) {
 	type reachInput struct {
 		Of string `query:"of" enum:"agents,users" default:"agents"`
 		Page
 	}
-	type listReach struct{ Body List[Reach] }
-	huma.Register(routes, operation(authz{roles: auditors}, http.MethodGet, PathReach, "listReach", "List who can use which upstreams"),
-		func(ctx context.Context, in *reachInput) (*listReach, error) {
+	handle(routes, operation(auditors, http.MethodGet, PathReach, "listReach", "List who can use which upstreams"),
+		func(ctx context.Context, in *reachInput) (*List[Reach], error) {
 			inspector := accessRoutes{a}.inspector()
 			v := inspector.View
-			var list List[Reach]
+			var list *List[Reach]
 			if in.Of == "users" {
 				list = pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *Reach {
 					r := &Reach{ID: u.ID, Detail: u.Email, LastSeen: at(u.LoginTime), Upstreams: []string{}}
@@ -68,7 +65,7 @@ func (a *api) registerReview(routes huma.API) {
 					return r
 				})
 			}
-			return &listReach{list}, a.problem(ctx, a.addLastCalls(ctx, list.Items, in.Of == "users"))
+			return list, a.addLastCalls(ctx, list.Items, in.Of == "users")
 		})
 }
 

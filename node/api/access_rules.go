@@ -4,8 +4,6 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
@@ -38,15 +36,14 @@ func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map
 	return former
 }
 
-func (a *api) registerAccessRules(routes huma.API) {
-	readers := authz{roles: everyone, teams: true}
+func (a *api) registerAccessRules(routes table) {
+	readers := everyone.andTeams()
 
 	type rulesInput struct {
 		Upstream string `query:"upstream" required:"true" maxLength:"63"`
 	}
-	type rulesOutput struct{ Body permissions.AccessRules }
 	list := operation(readers, http.MethodGet, PathAccessRules, "listAccessRules", "List the permits and forbids that concern an upstream")
-	huma.Register(routes, list, func(ctx context.Context, in *rulesInput) (*rulesOutput, error) {
+	handle(routes, list, func(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
 		inspector := accessRoutes{a}.inspector()
 		u, ok := inspector.View.Upstream(in.Upstream)
 		if !ok {
@@ -59,20 +56,19 @@ func (a *api) registerAccessRules(routes huma.API) {
 			}
 		}
 		rules.FormerGroups = describeFormerGroups(ctx, inspector.View, rules.Groups())
-		return &rulesOutput{rules}, nil
+		return &rules, nil
 	})
 
 	type ruleUserInput struct {
 		Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
 	}
-	type ruleUserOutput struct{ Body RuleUser }
 	find := operation(readers, http.MethodGet, PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
-	huma.Register(routes, find, func(ctx context.Context, in *ruleUserInput) (*ruleUserOutput, error) {
+	handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*RuleUser, error) {
 		v := a.Store.Read()
 		id, err := findGrantee(ctx, v, in.Name)
 		if err != nil {
 			return nil, err
 		}
-		return &ruleUserOutput{RuleUser{ID: id, Name: userName(ctx, v, id)}}, nil
+		return &RuleUser{ID: id, Name: userName(ctx, v, id)}, nil
 	})
 }

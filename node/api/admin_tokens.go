@@ -41,30 +41,24 @@ type IssuedAdminToken struct {
 	Text string `json:"token" doc:"The token itself. It is not stored and cannot be shown again."`
 }
 
-func (a *api) registerAdminTokens(routes huma.API) {
-	type listAdminTokens struct{ Body List[AdminToken] }
-	huma.Register(routes, operation(authz{roles: ownerOnly}, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
-		func(_ context.Context, in *Page) (*listAdminTokens, error) {
+func (a *api) registerAdminTokens(routes table) {
+	handle(routes, operation(ownerOnly, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
+		func(_ context.Context, in *Page) (*List[AdminToken], error) {
 			view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
-			return &listAdminTokens{pageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *AdminToken {
+			return pageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *AdminToken {
 				return &AdminToken{
 					ID: t.ID, Role: Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,
 					State:   tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock()),
 					Created: at(t.CreateTime), Expires: at(t.ExpireTime),
 				}
-			})}, nil
+			}), nil
 		})
 
 	type issueInput struct{ Body AdminTokenRequest }
-	type issueOutput struct{ Body IssuedAdminToken }
-	issue := operation(authz{roles: ownerOnly}, http.MethodPost, "/v1/admin-tokens", "issueAdminToken", "Issue an admin token")
+	issue := operation(ownerOnly, http.MethodPost, "/v1/admin-tokens", "issueAdminToken", "Issue an admin token")
 	issue.DefaultStatus = http.StatusCreated
-	huma.Register(routes, issue, func(ctx context.Context, in *issueInput) (*issueOutput, error) {
-		issued, err := a.issueAdminToken(ctx, in.Body)
-		if err != nil {
-			return nil, a.problem(ctx, err)
-		}
-		return &issueOutput{Body: *issued}, nil
+	handle(routes, issue, func(ctx context.Context, in *issueInput) (*IssuedAdminToken, error) {
+		return a.issueAdminToken(ctx, in.Body)
 	})
 }
 

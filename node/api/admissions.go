@@ -24,18 +24,16 @@ type Admission struct {
 
 // registerAdmissions adds the operation that lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
 // suspended or mistaken for a deactivated account, and on a stopped upstream.
-func (a *api) registerAdmissions(routes huma.API) {
+func (a *api) registerAdmissions(routes table) {
 	type admitInput struct{ Body AdmissionRequest }
-	type admitOutput struct{ Body Admission }
-	admit := operation(
-		authz{roles: operators}, http.MethodPost, "/v1/admissions", "admit", "Lift the block on an agent, a user, an upstream or all upstreams",
-	)
-	huma.Register(routes, admit, func(ctx context.Context, in *admitInput) (*admitOutput, error) {
+	admit := operation(operators, http.MethodPost, "/v1/admissions", "admit",
+		"Lift the block on an agent, a user, an upstream or all upstreams")
+	handle(routes, admit, func(ctx context.Context, in *admitInput) (*Admission, error) {
 		admitted, err := a.admitAgain(ctx, in.Body)
 		if err != nil {
-			return nil, a.problem(ctx, err)
+			return nil, err
 		}
-		return &admitOutput{Body: Admission{Admitted: admitted}}, nil
+		return &Admission{Admitted: admitted}, nil
 	})
 }
 
@@ -46,8 +44,8 @@ func (a *api) admitAgain(ctx context.Context, in AdmissionRequest) (admitted str
 		_, err := a.admitAgent(ctx, in.ID)
 		return "agent " + in.ID, err
 	case string(raftfsm.RevokeUser):
-		if may := (authz{roles: security}); !may.permits(caller(ctx).role) {
-			return "", huma.Error403Forbidden("admitting a user needs a token of the role " + roleList(may))
+		if !security.permits(caller(ctx).role) {
+			return "", huma.Error403Forbidden("admitting a user needs a token of the role " + roleList(security))
 		}
 		c.user, err = findGrantee(ctx, a.Store.Read(), in.ID)
 		if err != nil {

@@ -15,14 +15,12 @@ import (
 
 // registerAgentAdmission adds the operation that unblocks a revoked agent. Applying the agent's document deliberately does not unblock it,
 // because a pipeline that applies documents automatically would then undo every revocation.
-func (a *api) registerAgentAdmission(routes huma.API) {
-	admit := operation(
-		authz{roles: operators}, http.MethodPost, "/v1/agents/{name}/admit", "admitAgent", "Unblock the clients of a revoked agent",
-	)
-	huma.Register(routes, admit, func(ctx context.Context, in *nameInput) (*getOutput[manifest.Agent], error) {
+func (a *api) registerAgentAdmission(routes table) {
+	admit := operation(operators, http.MethodPost, "/v1/agents/{name}/admit", "admitAgent", "Unblock the clients of a revoked agent")
+	handleRaw(routes, admit, func(ctx context.Context, in *nameInput) (*getOutput[manifest.Agent], error) {
 		agent, err := a.admitAgent(ctx, in.Name)
 		if err != nil {
-			return nil, a.problem(ctx, err)
+			return nil, err
 		}
 		return &getOutput[manifest.Agent]{ETag: etag(agent.ModifyIndex), Body: manifest.AgentOf(agent)}, nil
 	})

@@ -17,7 +17,7 @@ func (a *api) agents() resource[manifest.Agent] {
 	return resource[manifest.Agent]{
 		kind:    manifest.KindAgent,
 		writers: operators,
-		list: func(v raftfsm.View, p SearchPage) List[manifest.Agent] {
+		list: func(v raftfsm.View, p SearchPage) *List[manifest.Agent] {
 			agents := raftfsm.From[raftfsm.Agent](v, p.After)
 			return searchOf(p, agents, nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
 		},

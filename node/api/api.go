@@ -29,7 +29,6 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
@@ -148,8 +147,7 @@ func New(cfg Config) http.Handler {
 		Config: cfg, kinds: map[manifest.Kind]resourceKind{}, followed: lru.New[string, followed](lru.Limits{Entries: maxFollowed}),
 	}
 	mux := http.NewServeMux()
-	routes := humago.New(mux, a.humaConfig())
-	routes.UseMiddleware(a.authenticate(routes))
+	routes := a.newTable(mux, a.humaConfig())
 
 	a.registerResources(routes)
 	a.registerApply(routes)
@@ -192,7 +190,6 @@ func New(cfg Config) http.Handler {
 	a.registerAuditHeads(routes)
 
 	mux.HandleFunc("GET /v1/openapi.json", a.serveOpenAPI(routes))
-	mux.HandleFunc("/v1/", a.unknownPath(mux))
 	return noStore(decompressApply(mux))
 }
 
@@ -225,7 +222,6 @@ func (a *api) humaConfig() huma.Config {
 	format := huma.Format{Marshal: writeJSON, Unmarshal: readJSON}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format} // "json" covers media types that end in +json
 	cfg.RejectUnknownQueryParameters = true
-	cfg.Transformers = []huma.Transformer{withoutValues, a.auditForbidden}
 	cfg.Info.Description = "Resources, tokens, revocations, status and audit of a Sallyport gateway. Errors are problem documents (RFC 9457)."
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
 		"admin": {Type: "http", Scheme: "bearer", BearerFormat: "spa_...", Description: "An admin token; its role decides what it may do."},

@@ -17,9 +17,6 @@ import (
 // PathApply is the path of the operation that applies many documents in one request.
 const PathApply = "/v1/apply"
 
-// MaxApplied is the maximum number of documents in one apply request.
-const MaxApplied = 5000
-
 // ApplyRequest is a list of documents of any kinds.
 type ApplyRequest struct {
 	Documents []json.RawMessage `json:"documents" maxItems:"5000" nullable:"false" doc:"Applied in order, each run of one kind concurrently."`
@@ -53,18 +50,16 @@ type AppliedDocument struct {
 	Error *huma.ErrorModel `json:"error,omitempty"`
 }
 
-func (a *api) registerApply(routes huma.API) {
+func (a *api) registerApply(routes table) {
 	type applyInput struct {
 		DryRun  bool `query:"dryRun" doc:"Report the result without changing anything."`
 		Preview bool `query:"preview" doc:"With dryRun: list audited calls that the new policies would decide differently."`
 		Body    ApplyRequest
 	}
-	type applyOutput struct{ Body ApplyAnswer }
-	apply := operation(authz{roles: everyone, teams: true}, http.MethodPost, PathApply, "apply",
-		"Create or replace many resources, authorizing each one")
-	huma.Register(routes, apply, func(ctx context.Context, in *applyInput) (*applyOutput, error) {
+	apply := operation(everyone.andTeams(), http.MethodPost, PathApply, "apply", "Create or replace many resources, authorizing each one")
+	handle(routes, apply, func(ctx context.Context, in *applyInput) (*ApplyAnswer, error) {
 		answer, err := a.answerApply(ctx, in.Body.Documents, ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
-		return &applyOutput{answer}, a.problem(ctx, err)
+		return &answer, err
 	})
 }
 

@@ -28,16 +28,15 @@ func (c *CallApproval) removeNames() {
 	}
 }
 
-func registerApprovals(routes huma.API, cfg *Config) {
+func registerApprovals(routes table, cfg *Config) {
 	type input struct {
 		Page
 		Status string `query:"status" enum:"pending,approved,denied,used,expired,void,withdrawn" doc:"Only requests with this status."`
 		Agent  string `query:"agent" maxLength:"63" doc:"Only requests of this agent."`
 		User   string `query:"user" maxLength:"320" doc:"Only requests for this user: IDP#SUB, an email address or a login."`
 	}
-	op := operation(authz{roles: everyone, teams: true}, http.MethodGet, PathApprovals, "listApprovals",
-		"List requests for approval, newest first")
-	huma.Register(routes, op, func(ctx context.Context, in *input) (*listOutput[CallApproval], error) {
+	op := operation(everyone.andTeams(), http.MethodGet, PathApprovals, "listApprovals", "List requests for approval, newest first")
+	handle(routes, op, func(ctx context.Context, in *input) (*List[CallApproval], error) {
 		view, now := cfg.Store.Read(), cfg.Clock()
 		user, err := findUser(ctx, view, in.User)
 		if err != nil {
@@ -49,7 +48,7 @@ func registerApprovals(routes huma.API, cfg *Config) {
 			requests = view.ApprovalsFor(user)
 		}
 		all := slices.SortedFunc(requests, func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
-		return &listOutput[CallApproval]{pageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *CallApproval {
+		return pageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *CallApproval {
 			if in.Agent != "" && in.Agent != a.Agent {
 				return nil
 			}
@@ -61,19 +60,16 @@ func registerApprovals(routes huma.API, cfg *Config) {
 				one.removeNames()
 			}
 			return &one
-		})}, nil
+		}), nil
 	})
 }
 
-func (a *api) registerWithdrawal(routes huma.API) {
+func (a *api) registerWithdrawal(routes table) {
 	type input struct {
 		ID string `path:"id" maxLength:"64"`
 	}
-	type output struct{ Body CallApproval }
-	op := operation(
-		authz{roles: operators}, http.MethodPost, PathApprovals+"/{id}/withdraw", "withdrawApproval", "Withdraw a pending or approved request",
-	)
-	huma.Register(routes, op, func(ctx context.Context, in *input) (*output, error) {
+	op := operation(operators, http.MethodPost, PathApprovals+"/{id}/withdraw", "withdrawApproval", "Withdraw a pending or approved request")
+	handle(routes, op, func(ctx context.Context, in *input) (*CallApproval, error) {
 		view, now := a.Store.Read(), a.Clock()
 		stored, ok := view.Approval(in.ID)
 		if !ok {
@@ -86,9 +82,9 @@ func (a *api) registerWithdrawal(routes huma.API) {
 		if err == nil {
 			c := action{method: "withdraw", kind: "approval", name: in.ID, agent: next.Agent, user: next.User, approval: in.ID}
 			if _, err := a.commit(ctx, c, &raftfsm.PutApproval{Time: now.UnixMilli(), Approval: next, Expect: stored.ModifyIndex}); err != nil {
-				return nil, a.problem(ctx, err)
+				return nil, err
 			}
 		}
-		return &output{CallApproval(approval.Summarize(view, &next, now))}, nil
+		return new(CallApproval(approval.Summarize(view, &next, now))), nil
 	})
 }

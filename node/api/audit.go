@@ -170,8 +170,8 @@ func (a *api) checkToken(ctx context.Context, reference string) error {
 	)
 }
 
-func (a *api) registerAudit(routes huma.API) {
-	search := operation(authz{roles: auditors, teams: true}, http.MethodGet, PathAudit, "searchAudit", "Search the audit log, or follow it")
+func (a *api) registerAudit(routes table) {
+	search := operation(auditors.andTeams(), http.MethodGet, PathAudit, "searchAudit", "Search the audit log, or follow it")
 	search.Responses = map[string]*huma.Response{
 		"200": {
 			Description: "The newest records that match, oldest first; with follow=true a stream of new ones.",
@@ -181,7 +181,7 @@ func (a *api) registerAudit(routes huma.API) {
 			},
 		},
 	}
-	huma.Register(routes, search, func(ctx context.Context, in *auditInput) (*huma.StreamResponse, error) {
+	handleRaw(routes, search, func(ctx context.Context, in *auditInput) (*huma.StreamResponse, error) {
 		filter, err := in.filter(ctx, a.Store.Read())
 		if err = cmp.Or(err, caller(ctx).checkAuditSearch(a.Store.Read(), filter)); err != nil {
 			return nil, err
@@ -191,11 +191,11 @@ func (a *api) registerAudit(routes huma.API) {
 		}
 		list, err := a.searchAudit(ctx, filter)
 		if err != nil {
-			return nil, a.problem(ctx, err)
+			return nil, err
 		}
 		if in.Token != "" && len(list.Records) == 0 {
 			if err := a.checkToken(ctx, in.Token); err != nil {
-				return nil, a.problem(ctx, err)
+				return nil, err
 			}
 		}
 		return &huma.StreamResponse{Body: func(out huma.Context) {
@@ -241,13 +241,10 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list AuditList, 
 	return list, err
 }
 
-func (a *api) registerAuditHeads(routes huma.API) {
-	heads := operation(
-		authz{roles: auditors}, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
-		"List the cluster's checkpoints of each node's audit log",
-	)
-	type listAuditHeads struct{ Body List[AuditHead] }
-	huma.Register(routes, heads, func(context.Context, *struct{}) (*listAuditHeads, error) {
+func (a *api) registerAuditHeads(routes table) {
+	heads := operation(auditors, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
+		"List the cluster's checkpoints of each node's audit log")
+	handle(routes, heads, func(context.Context, *struct{}) (*List[AuditHead], error) {
 		list := List[AuditHead]{Items: []*AuditHead{}}
 		for h := range a.Store.Read().AuditHeads() {
 			head := &AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: at(h.Time), Since: at(h.StartTime)}
@@ -267,7 +264,7 @@ func (a *api) registerAuditHeads(routes huma.API) {
 			head.YoungestDeletion = audit.Deletion{Time: at(youngest.Time), Before: at(youngest.Before)}
 			list.Items = append(list.Items, head)
 		}
-		return &listAuditHeads{list}, nil
+		return &list, nil
 	})
 }
 
@@ -325,7 +322,7 @@ func (r *auditReader) CheckAccess(time.Duration) (validUntil time.Time, err erro
 		return validUntil, errors.New("the admin token has expired or was revoked")
 	}
 	role, _ := r.api.effectiveRole(token)
-	if now := (principal{role: role, audits: r.api.alsoAudits(token)}); !now.may(authz{roles: auditors, teams: true}) {
+	if now := (principal{role: role, audits: r.api.alsoAudits(token)}); !now.may(auditors.andTeams()) {
 		return validUntil, errors.New("the admin token's role may no longer read the audit log")
 	}
 	if err := r.who.checkAuditSearch(r.api.Store.Read(), r.filter); err != nil {
@@ -335,6 +332,6 @@ func (r *auditReader) CheckAccess(time.Duration) (validUntil time.Time, err erro
 	return time.Now().Add(time.Second), nil
 }
 
-func schemaOf[T any](routes huma.API) *huma.Schema {
+func schemaOf[T any](routes table) *huma.Schema {
 	return routes.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[T](), true, "")
 }

@@ -50,10 +50,8 @@ func roleText(r Role, team string) string { return strings.TrimSpace(string(r) +
 // authz is the authorization rule of one operation. The role owner is always permitted.
 type authz struct {
 	roles []Role
-	// teams opens the operation to the role team. Unless it only reads what a viewer may, it must write through protect, or check the name
-	// that it acts on with requireOwn.
 	teams bool
-	stale bool // also served while the node is cut off from the leader, for diagnosis or repair
+	stale bool
 	local bool // affects only this node, so any caller on the local socket may use it
 	// previews lets all roles except backup and team do a dry run (?dryRun=true). For secrets, the response reveals only whether they are set.
 	previews bool
@@ -68,13 +66,27 @@ func (c authz) permits(r Role) bool {
 	return r == RoleOwner || r == RoleTeam && c.teams || slices.Contains(c.roles, r)
 }
 
+// The usual rules.
 var (
-	everyone  = []Role{RoleViewer, RoleAuditor, RoleOperator, RoleSecurity}
-	auditors  = []Role{RoleAuditor, RoleSecurity}
-	operators = []Role{RoleOperator, RoleSecurity}
-	security  = []Role{RoleSecurity}
-	ownerOnly = []Role{}
+	everyone  = authz{roles: []Role{RoleViewer, RoleAuditor, RoleOperator, RoleSecurity}}
+	auditors  = authz{roles: []Role{RoleAuditor, RoleSecurity}}
+	operators = authz{roles: []Role{RoleOperator, RoleSecurity}}
+	security  = authz{roles: []Role{RoleSecurity}}
+	ownerOnly = authz{}
 )
+
+// andTeams opens an operation to the role team. Unless it only reads what a viewer may, it must write through protect, or check the name
+// that it acts on with requireOwn.
+func (c authz) andTeams() authz {
+	c.teams = true
+	return c
+}
+
+// evenIfStale has an operation served while the node is cut off from the leader, for diagnosis or repair.
+func (c authz) evenIfStale() authz {
+	c.stale = true
+	return c
+}
 
 const accessKey = "access" // the key under which huma.Operation.Metadata holds an operation's access rule
 
@@ -179,6 +191,11 @@ func (p principal) short() string {
 
 type principalKey struct{}
 
+// withCaller returns a context in which who is the caller.
+func withCaller(ctx context.Context, who principal) context.Context {
+	return context.WithValue(ctx, principalKey{}, who)
+}
+
 // caller returns the principal that authenticate stored in ctx.
 func caller(ctx context.Context) principal {
 	p, _ := ctx.Value(principalKey{}).(principal)
@@ -218,7 +235,7 @@ func (a *api) authenticate(routes huma.API) func(huma.Context, func(huma.Context
 			refuse(ctx, status, problem)
 			return
 		}
-		previews := needs.previews && slices.Contains(everyone, who.role) && ctx.Query("dryRun") == "true"
+		previews := needs.previews && slices.Contains(everyone.roles, who.role) && ctx.Query("dryRun") == "true"
 		if !who.may(needs) && !previews && !ownTokenOnly && (who.local == "" || !needs.local) {
 			a.Log.WarnContext(ctx.Context(), "admin request denied", "by", who.short(), "role", who.role, "operation", ctx.Operation().OperationID)
 			why := fmt.Sprintf("the role %s may not do this", who.role)

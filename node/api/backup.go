@@ -103,29 +103,24 @@ func (in *restoreInput) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
-func (a *api) registerBackup(routes huma.API) {
+func (a *api) registerBackup(routes table) {
 	a.registerBackupSave(routes)
 
-	type targetOutput struct{ Body RestoreTarget }
-	huma.Register(routes, operation(authz{roles: ownerOnly}, http.MethodGet, PathRestore, "restoreTarget", "Find the node to restore at"),
-		func(ctx context.Context, _ *struct{}) (*targetOutput, error) {
+	handle(routes, operation(ownerOnly, http.MethodGet, PathRestore, "restoreTarget", "Find the node to restore at"),
+		func(ctx context.Context, _ *struct{}) (*RestoreTarget, error) {
 			t, err := a.Cluster.Backups().RestoreTarget()
-			return &targetOutput{RestoreTarget(t)}, a.problem(ctx, err)
+			return new(RestoreTarget(t)), err
 		})
 
-	type restoredOutput struct{ Body Restored }
-	restore := operation(
-		authz{roles: ownerOnly}, http.MethodPost, PathRestore, "restoreBackup",
-		"Replace the cluster's state with a backup",
-	)
+	restore := operation(ownerOnly, http.MethodPost, PathRestore, "restoreBackup", "Replace the cluster's state with a backup")
 	var one sync.Mutex // one restore at a time: each needs memory and disk space for the whole state
-	huma.Register(routes, restore, func(ctx context.Context, in *restoreInput) (*restoredOutput, error) {
+	handle(routes, restore, func(ctx context.Context, in *restoreInput) (*Restored, error) {
 		if !one.TryLock() {
 			return nil, huma.Error409Conflict("another restore is under way: wait for it to finish, then check the cluster's state")
 		}
 		defer one.Unlock()
 		out, err := a.restore(ctx, in)
-		return &restoredOutput{out}, err
+		return &out, err
 	})
 	describeRestore(routes.OpenAPI().Paths[PathRestore].Post)
 }

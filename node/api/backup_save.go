@@ -20,21 +20,21 @@ type saveInput struct {
 	WillConfirm bool `header:"Sallyport-Will-Confirm" doc:"Count the backup only when it is confirmed, instead of when it has been sent."`
 }
 
-func (a *api) registerBackupSave(routes huma.API) {
+func (a *api) registerBackupSave(routes table) {
 	access := authz{roles: []Role{RoleBackup}}
 	save := operation(access, http.MethodGet, PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
 	save.Responses = map[string]*huma.Response{"200": {
 		Description: "The archive, a tar.gz.",
 		Content:     map[string]*huma.MediaType{"application/gzip": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
 	}}
-	huma.Register(routes, save, a.saveBackup)
+	handleRaw(routes, save, a.saveBackup)
 
 	// A node cannot tell from sending an archive that it was stored: the client's disk may be full.
 	confirm := operation(access, http.MethodPost, PathBackupConfirm, "confirmBackup", "Record that a downloaded backup has been stored")
 	confirm.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+	handleRaw(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		c := action{method: "confirm", kind: "backup", name: "state"}
-		return nil, a.problem(ctx, a.auditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) }))
+		return nil, a.auditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) })
 	})
 }
 

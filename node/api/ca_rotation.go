@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/cluster"
 )
 
@@ -19,17 +17,14 @@ type CARotation struct {
 	Waiting   []string  `json:"waiting,omitempty" nullable:"false" doc:"Nodes that have no certificate from the new CA yet."`
 }
 
-func (a *api) registerCARotation(routes huma.API) {
+func (a *api) registerCARotation(routes table) {
 	type rotateInput struct {
 		Force bool `query:"force" doc:"Switch even though clients may still trust only the old CA."`
 	}
-	type rotation struct{ Body CARotation }
-	rotate := operation(
-		authz{roles: ownerOnly}, http.MethodPost, "/v1/keys/rotate-ca", "rotateCA",
-		"Take the next step of replacing the cluster's certificate authority",
-	)
-	huma.Register(routes, rotate, func(ctx context.Context, in *rotateInput) (*rotation, error) {
-		out, what := &rotation{}, action{method: "rotate", kind: "ca"}
+	rotate := operation(ownerOnly, http.MethodPost, "/v1/keys/rotate-ca", "rotateCA",
+		"Take the next step of replacing the cluster's certificate authority")
+	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*CARotation, error) {
+		out, what := &CARotation{}, action{method: "rotate", kind: "ca"}
 		if in.Force {
 			what.reason = "forced"
 		}
@@ -37,13 +32,13 @@ func (a *api) registerCARotation(routes huma.API) {
 			step, err := a.Cluster.RotateCA(ctx, in.Force)
 			status := cluster.CAStatusOf(a.Store.Read())
 			status.Step = step
-			out.Body = caRotation(status)
+			*out = caRotation(status)
 			if step == cluster.CASettled {
-				out.Body.Next = "the old CA is no longer trusted: remove its certificate from clients"
+				out.Next = "the old CA is no longer trusted: remove its certificate from clients"
 			}
 			return err
 		})
-		return out, a.problem(ctx, err)
+		return out, err
 	})
 }
 

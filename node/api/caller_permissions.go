@@ -68,11 +68,10 @@ func (a *api) alsoAudits(t *raftfsm.AdminToken) bool {
 	return isOperator && t.EndsAtLogout() && admins.IsAuditor(a.Store.Read(), t.User, a.Clock())
 }
 
-func (a *api) registerSelf(routes huma.API) {
-	anyRole := authz{roles: everyone, stale: true, teams: true}
-	type selfOutput struct{ Body Self }
-	huma.Register(routes, operation(anyRole, http.MethodGet, "/v1/self", "getSelf", "Describe the caller and their permissions"),
-		func(ctx context.Context, _ *struct{}) (*selfOutput, error) {
+func (a *api) registerSelf(routes table) {
+	anyRole := everyone.andTeams().evenIfStale()
+	handle(routes, operation(anyRole, http.MethodGet, "/v1/self", "getSelf", "Describe the caller and their permissions"),
+		func(ctx context.Context, _ *struct{}) (*Self, error) {
 			who, v := caller(ctx), a.Store.Read()
 			self := Self{Token: who.tokenID, Role: who.role, User: who.user, Name: who.local, Needs: refusedTo(routes, who)}
 			self.Team, self.Teams = who.team, admins.TeamsOf(v, who.user, a.Clock())
@@ -82,19 +81,19 @@ func (a *api) registerSelf(routes huma.API) {
 			if u, ok := v.User(who.user); ok {
 				self.Name = cmp.Or(u.Name, u.Email, u.ID)
 			}
-			return &selfOutput{self}, nil
+			return &self, nil
 		})
 
 	anyRole.endsOwnToken = func(huma.Context, string) bool { return true }
 	logout := operation(anyRole, http.MethodDelete, "/v1/self", "logout", "Revoke the caller's own token, if it belongs to a user")
 	logout.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, logout, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+	handleRaw(routes, logout, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		if caller(ctx).user == "" { // a token that belongs to no user may be shared, so one holder must not end it by logging out
 			return nil, huma.Error409Conflict("this token belongs to no user, so it cannot sign out: use `sallyport revoke token`")
 		}
 		own := RevocationRequest{Kind: string(raftfsm.RevokeToken), ID: caller(ctx).tokenID, Reason: "signed out", signOut: true}
 		_, err := a.revoke(ctx, own)
-		return nil, a.problem(ctx, err)
+		return nil, err
 	})
 }
 
@@ -112,7 +111,7 @@ func revokesOwnToken(ctx huma.Context, tokenID string) bool {
 	return in.ID == tokenID || in.ID == strings.TrimSpace(text)
 }
 
-func refusedTo(routes huma.API, who principal) map[string]Role {
+func refusedTo(routes table, who principal) map[string]Role {
 	needs := map[string]Role{}
 	for _, path := range routes.OpenAPI().Paths {
 		for _, o := range []*huma.Operation{path.Get, path.Put, path.Post, path.Delete} {

@@ -138,25 +138,22 @@ type ChangeMode struct {
 	Preview bool `query:"preview" doc:"With dryRun: list audited calls that would be decided differently."`
 }
 
-type changeOutput struct{ Body ChangeAnswer }
-
-func (a *api) registerChanges(routes huma.API) {
+func (a *api) registerChanges(routes table) {
 	type changeInput struct {
 		ChangeMode
 		Body ChangeRequest
 	}
-	op := operation(authz{roles: everyone, teams: true}, http.MethodPost, PathChanges, "change",
+	op := operation(everyone.andTeams(), http.MethodPost, PathChanges, "change",
 		"Create, replace and delete many resources atomically, authorizing each one.")
 	op.MaxBodyBytes, op.BodyReadTimeout = MaxChangeBytes, 2*time.Minute
-	huma.Register(routes, op, func(ctx context.Context, in *changeInput) (*changeOutput, error) {
+	handle(routes, op, func(ctx context.Context, in *changeInput) (*ChangeAnswer, error) {
 		own := caller(ctx).team
 		in.Body.Team = cmp.Or(in.Body.Team, own)
 		if own != "" && own != in.Body.Team {
 			return nil, huma.Error403Forbidden(fmt.Sprintf("this token belongs to team %s: use a token of team %s", own, in.Body.Team))
 		}
 		list := func(v raftfsm.View) ([]*edit, error) { return a.editsOf(v, &in.Body) }
-		answer, err := a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list})
-		return &changeOutput{answer}, a.problem(ctx, err)
+		return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list})
 	})
 }
 
@@ -238,8 +235,8 @@ func (a *api) runChange(ctx context.Context, c change) (*changePlan, error) {
 			return p, err
 		}
 		if c.Strict {
-			if answer := p.answer(ctx); len(answer.AllWarnings()) > 0 {
-				return nil, errStrict(answer.AllWarnings())
+			if warnings := p.answer(ctx).AllWarnings(); len(warnings) > 0 {
+				return nil, errStrict(warnings)
 			}
 		}
 		if err := checkConfirmed(p.steps); err != nil || len(p.steps) == 0 {
@@ -258,10 +255,10 @@ func (a *api) runChange(ctx context.Context, c change) (*changePlan, error) {
 }
 
 // answerChange runs a change and describes it.
-func (a *api) answerChange(ctx context.Context, c change) (ChangeAnswer, error) {
+func (a *api) answerChange(ctx context.Context, c change) (*ChangeAnswer, error) {
 	p, err := a.runChange(ctx, c)
 	if err != nil {
-		return ChangeAnswer{}, err
+		return nil, err
 	}
 	answer := p.answer(ctx)
 	if c.DryRun && c.Preview {

@@ -278,7 +278,7 @@ func (p *changePlan) checkForTeam(ctx context.Context, e *edit) error {
 	if e.team == nil || caller(ctx).role == RoleTeam || !p.isDryRun {
 		return nil
 	}
-	err := p.api.protect(context.WithValue(ctx, principalKey{}, principal{role: RoleTeam, team: e.team.Name}), e.command)
+	err := p.api.protect(withCaller(ctx, principal{role: RoleTeam, team: e.team.Name}), e.command)
 	if err != nil && e.Forbidden == "" {
 		e.addNotes("the team's own token would be refused: " + err.Error())
 		return nil
@@ -352,8 +352,8 @@ func (p *changePlan) preconditions() (all []raftfsm.Precondition) {
 }
 
 // answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
-func (p *changePlan) answer(ctx context.Context) ChangeAnswer {
-	answer := ChangeAnswer{Revision: p.revision, Items: make([]ChangedResource, len(p.edits))}
+func (p *changePlan) answer(ctx context.Context) *ChangeAnswer {
+	answer := &ChangeAnswer{Revision: p.revision, Items: make([]ChangedResource, len(p.edits))}
 	written := map[ResourceName]*ChangedResource{}
 	for i, e := range p.edits {
 		written[e.ResourceName] = &answer.Items[i]

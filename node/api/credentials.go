@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -174,17 +172,16 @@ func (a *api) addPendingRevocations(
 	return list
 }
 
-func (a *api) registerCredentials(routes huma.API) {
+func (a *api) registerCredentials(routes table) {
 	type listInput struct {
 		Upstream string `query:"upstream" maxLength:"63"`
 		User     string `query:"user" maxLength:"320" doc:"Only this user's credentials: IDP#SUB, an email address or a login."`
 		Needs    string `query:"needs" enum:"user,operator,anybody" doc:"Only credentials that need action by a user, an operator or either."`
 		Page
 	}
-	type listCredentials struct{ Body List[Credential] }
-	huma.Register(routes, operation(authz{roles: everyone, teams: true}, http.MethodGet, "/v1/credentials", "listCredentials",
+	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/credentials", "listCredentials",
 		"List credentials, without their secret values"),
-		func(ctx context.Context, in *listInput) (*listCredentials, error) {
+		func(ctx context.Context, in *listInput) (*List[Credential], error) {
 			v, now := a.Store.Read(), a.now()
 			user, err := findUser(ctx, v, in.User)
 			if err != nil {
@@ -211,6 +208,6 @@ func (a *api) registerCredentials(routes huma.API) {
 			list.Items = a.addPendingRevocations(v, list.Items, user, func(upstream, subject string) bool {
 				return in.Needs == "" && chosen(upstream, subject) && in.has(raftfsm.CredentialID(upstream, subject), list.Next)
 			})
-			return &listCredentials{list}, nil
+			return list, nil
 		})
 }

@@ -44,12 +44,10 @@ type DiscoveredTool struct {
 }
 
 // registerDiscovery adds the operation that probes a URL. It allows the same roles and URLs as applying an upstream does.
-func (a *api) registerDiscovery(routes huma.API) {
+func (a *api) registerDiscovery(routes table) {
 	type discoverInput struct{ Body DiscoveryRequest }
-	type discoverOutput struct{ Body Discovery }
-	discover := operation(authz{roles: operators, teams: true}, http.MethodPost, "/v1/discovery", "discover",
-		"Preview an MCP server by its URL")
-	huma.Register(routes, discover, func(ctx context.Context, in *discoverInput) (*discoverOutput, error) {
+	discover := operation(operators.andTeams(), http.MethodPost, "/v1/discovery", "discover", "Preview an MCP server by its URL")
+	handle(routes, discover, func(ctx context.Context, in *discoverInput) (*Discovery, error) {
 		address, _, _ := strings.Cut(in.Body.URL, "?") // a query may hold a key, which errors would quote
 		if t := caller(ctx).teamIn(a.Store.Read()); t != nil && !manifest.CoversURL(t.URLs, address) {
 			return nil, huma.Error403Forbidden("the URL is not in spec.urls of team " + t.Name + ": ask an owner to add it")
@@ -82,7 +80,7 @@ func (a *api) registerDiscovery(routes huma.API) {
 		for _, t := range found.Tools {
 			out.Tools = append(out.Tools, DiscoveredTool(t))
 		}
-		return &discoverOutput{out}, nil
+		return &out, nil
 	})
 	a.registerIssuerDiscovery(routes)
 	a.registerSignIns(routes)

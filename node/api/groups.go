@@ -202,11 +202,10 @@ func membersOf(v raftfsm.View, g *Group) (users []*raftfsm.User) {
 	return users
 }
 
-func (a *api) registerGroups(routes huma.API) {
-	readers := authz{roles: everyone, teams: true}
-	type listGroups struct{ Body List[Group] }
-	huma.Register(routes, operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
-		func(ctx context.Context, in *SearchPage) (*listGroups, error) {
+func (a *api) registerGroups(routes table) {
+	readers := everyone.andTeams()
+	handle(routes, operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
+		func(ctx context.Context, in *SearchPage) (*List[Group], error) {
 			v, search := a.Store.Read(), SearchPage{Search: withoutAccents(in.Search)}
 			var found []sortedItem[*Group]
 			for _, g := range visibleGroups(ctx, v) {
@@ -217,15 +216,14 @@ func (a *api) registerGroups(routes huma.API) {
 			}
 			list := sortedPageOf(in.Page, found, func(g *Group) *Group { return g })
 			a.addGroupRules(v, list.Items...)
-			return &listGroups{list}, nil
+			return list, nil
 		})
 
 	type GroupInput struct {
 		ID string `path:"id" maxLength:"2048" doc:"IDP#NAME, or a NAME that only one identity provider has, percent-encoded."`
 	}
-	type getGroup struct{ Body *Group }
-	huma.Register(routes, operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
-		func(ctx context.Context, in *GroupInput) (*getGroup, error) {
+	handle(routes, operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
+		func(ctx context.Context, in *GroupInput) (*Group, error) {
 			v := a.Store.Read()
 			g, err := findGroup(ctx, v, in.ID)
 			if err != nil {
@@ -235,21 +233,20 @@ func (a *api) registerGroups(routes huma.API) {
 				g.Unlinked = g.Members - len(membersOf(v, g))
 			}
 			a.addGroupRules(v, g)
-			return &getGroup{g}, nil
+			return g, nil
 		})
 
 	type membersInput struct {
 		GroupInput
 		SearchPage
 	}
-	type listMembers struct{ Body List[User] }
-	members := operation(authz{roles: auditors}, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
-	huma.Register(routes, members, func(ctx context.Context, in *membersInput) (*listMembers, error) {
+	members := operation(auditors, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
+	handle(routes, members, func(ctx context.Context, in *membersInput) (*List[User], error) {
 		v := a.Store.Read()
 		g, err := findGroup(ctx, v, in.ID)
 		if err != nil {
 			return nil, err
 		}
-		return &listMembers{usersByName(v, in.SearchPage, slices.Values(membersOf(v, g)), a.Clock())}, nil
+		return usersByName(v, in.SearchPage, slices.Values(membersOf(v, g)), a.Clock()), nil
 	})
 }

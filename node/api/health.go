@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
@@ -50,12 +48,10 @@ type Risk struct {
 // diskHorizon is the number of days beyond which a disk that fills up is not a risk.
 const diskHorizon = 180
 
-func (a *api) registerHealth(routes huma.API) {
-	type healthOutput struct{ Body Health }
-	get := operation(authz{roles: everyone, stale: true, teams: true}, http.MethodGet, PathHealth, "getHealth",
-		"Conditions of all nodes, and risks")
-	huma.Register(routes, get, func(ctx context.Context, _ *struct{}) (*healthOutput, error) {
-		return &healthOutput{examine(ctx, &a.Config)}, nil
+func (a *api) registerHealth(routes table) {
+	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, PathHealth, "getHealth", "Conditions of all nodes, and risks")
+	handle(routes, get, func(ctx context.Context, _ *struct{}) (*Health, error) {
+		return new(examine(ctx, &a.Config)), nil
 	})
 }
 

@@ -38,28 +38,27 @@ type historyInput struct {
 	Page
 }
 
-func (a *api) registerHistory(routes huma.API) {
-	readers := authz{roles: everyone, teams: true}
-	huma.Register(routes, operation(readers, http.MethodGet, PathRevisions, "listRevisions", "List the revisions, newest first"),
-		func(_ context.Context, in *historyInput) (*listOutput[Revision], error) {
+func (a *api) registerHistory(routes table) {
+	readers := everyone.andTeams()
+	handle(routes, operation(readers, http.MethodGet, PathRevisions, "listRevisions", "List the revisions, newest first"),
+		func(_ context.Context, in *historyInput) (*List[Revision], error) {
 			if (in.Kind == "") != (in.Name == "") {
 				return nil, huma.Error400BadRequest("give both kind and name, or neither")
 			}
-			return &listOutput[Revision]{listRevisions(a.Store.Read(), in)}, nil
+			return listRevisions(a.Store.Read(), in), nil
 		})
 
 	type revisionInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	type revisionOutput struct{ Body *Revision }
-	huma.Register(routes, operation(readers, http.MethodGet, PathRevisions+"/{id}", "getRevision", "Get one revision with its documents"),
-		func(_ context.Context, in *revisionInput) (*revisionOutput, error) {
+	handle(routes, operation(readers, http.MethodGet, PathRevisions+"/{id}", "getRevision", "Get one revision with its documents"),
+		func(_ context.Context, in *revisionInput) (*Revision, error) {
 			v := a.Store.Read()
 			r, ok := v.Revision(in.ID)
 			if !ok {
 				return nil, errNoRevision(in.ID)
 			}
-			return &revisionOutput{revisionOf(v, r, true)}, nil
+			return revisionOf(v, r, true), nil
 		})
 }
 
@@ -67,8 +66,8 @@ func errNoRevision(id string) error {
 	return huma.Error404NotFound(fmt.Sprintf("there is no revision %q: `sallyport history` lists those that are kept", id))
 }
 
-func listRevisions(v raftfsm.View, in *historyInput) List[Revision] {
-	list, skipping := List[Revision]{Items: []*Revision{}}, in.After != ""
+func listRevisions(v raftfsm.View, in *historyInput) *List[Revision] {
+	list, skipping := &List[Revision]{Items: []*Revision{}}, in.After != ""
 	wanted := map[string]*raftfsm.Edit{}
 	for e := range v.EditsOf(string(in.Kind), in.Name) {
 		wanted[e.Revision] = e

@@ -51,27 +51,23 @@ const (
 	maxReusableTTL = 365 * 24 * time.Hour
 )
 
-func (a *api) registerJoinTokens(routes huma.API) {
-	type listTokens struct{ Body List[JoinToken] }
-	huma.Register(routes, operation(authz{roles: everyone}, http.MethodGet, "/v1/join-tokens", "listJoinTokens", "List join tokens"),
-		func(context.Context, *struct{}) (*listTokens, error) {
-			out := &listTokens{Body: List[JoinToken]{Items: []*JoinToken{}}}
+func (a *api) registerJoinTokens(routes table) {
+	handle(routes, operation(everyone, http.MethodGet, "/v1/join-tokens", "listJoinTokens", "List join tokens"),
+		func(context.Context, *struct{}) (*List[JoinToken], error) {
+			out := &List[JoinToken]{Items: []*JoinToken{}}
 			for t := range a.Store.Read().JoinTokens() {
 				if t.UsedIndex != 0 && t.UsedBy == "" {
 					continue // the token was deleted
 				}
-				out.Body.Items = append(out.Body.Items, joinToken(t))
+				out.Items = append(out.Items, joinToken(t))
 			}
 			return out, nil
 		})
 
 	type createInput struct{ Body JoinTokenRequest }
-	type createOutput struct{ Body IssuedJoinToken }
-	create := operation(
-		authz{roles: ownerOnly}, http.MethodPost, "/v1/join-tokens", "createJoinToken", "Create a token with which nodes join",
-	)
+	create := operation(ownerOnly, http.MethodPost, "/v1/join-tokens", "createJoinToken", "Create a token with which nodes join")
 	create.DefaultStatus = http.StatusCreated
-	huma.Register(routes, create, func(ctx context.Context, in *createInput) (*createOutput, error) {
+	handle(routes, create, func(ctx context.Context, in *createInput) (*IssuedJoinToken, error) {
 		role, longest := raftfsm.NodeRole(in.Body.Role), maxJoinTTL
 		if in.Body.Uses > 1 {
 			if role != raftfsm.RoleEdge {
@@ -89,7 +85,7 @@ func (a *api) registerJoinTokens(routes huma.API) {
 		if err != nil {
 			return nil, err
 		}
-		out := &createOutput{}
+		out := &IssuedJoinToken{}
 		regions := slices.Compact(slices.Sorted(slices.Values(in.Body.Regions)))
 		err = a.auditAndRun(ctx, action{method: "issue", kind: "join-token", name: in.Body.Role}, func() error {
 			text, t, err := a.Cluster.NewJoinToken(ctx, cluster.JoinTerms{
@@ -101,26 +97,24 @@ func (a *api) registerJoinTokens(routes huma.API) {
 			if _, ok := a.Store.Read().JoinToken(t.ID); !ok {
 				return errIssuedBefore()
 			}
-			out.Body = IssuedJoinToken{JoinToken: *joinToken(t), Text: text.ExposeString()}
+			*out = IssuedJoinToken{JoinToken: *joinToken(t), Text: text.ExposeString()}
 			if in.Body.Uses > 1 && len(regions) == 0 {
-				out.Body.Warnings = []string{"this reusable token has no region, so any edge that holds it can get the keys of every region: " +
+				out.Warnings = []string{"this reusable token has no region, so any edge that holds it can get the keys of every region: " +
 					"create one token per region with --region"}
 			}
 			return nil
 		})
-		return out, a.problem(ctx, err)
+		return out, err
 	})
 
 	type deleteInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	remove := operation(
-		authz{roles: ownerOnly}, http.MethodDelete, "/v1/join-tokens/{id}", "deleteJoinToken", "Delete a join token that is still usable",
-	)
+	remove := operation(ownerOnly, http.MethodDelete, "/v1/join-tokens/{id}", "deleteJoinToken", "Delete a join token that is still usable")
 	remove.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
+	handleRaw(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
 		_, err := a.commit(ctx, action{method: "delete", kind: "join-token", name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
-		return nil, a.problem(ctx, err)
+		return nil, err
 	})
 }
 

@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 )
@@ -37,14 +35,13 @@ type Key struct {
 	Values  int       `json:"values" doc:"The number of values sealed with this key."`
 }
 
-func (a *api) registerKeys(routes huma.API) {
-	type keysOutput struct{ Body ListKeyring }
-	huma.Register(routes, operation(authz{roles: everyone, stale: true}, http.MethodGet, "/v1/keys", "listKeyrings",
+func (a *api) registerKeys(routes table) {
+	handle(routes, operation(everyone.evenIfStale(), http.MethodGet, "/v1/keys", "listKeyrings",
 		"The state of the keyrings and of the certificate authority"),
-		func(context.Context, *struct{}) (*keysOutput, error) {
-			out := &keysOutput{Body: ListKeyring{Items: []*Keyring{}, Authority: new(caRotation(cluster.CAStatusOf(a.Store.Read())))}}
+		func(context.Context, *struct{}) (*ListKeyring, error) {
+			out := &ListKeyring{Items: []*Keyring{}, Authority: new(caRotation(cluster.CAStatusOf(a.Store.Read())))}
 			for _, k := range a.Cluster.Keyrings() {
-				out.Body.Items = append(out.Body.Items, keyring(k))
+				out.Items = append(out.Items, keyring(k))
 			}
 			return out, nil
 		})
@@ -54,17 +51,14 @@ func (a *api) registerKeys(routes huma.API) {
 			Keyrings []string `json:"keyrings,omitempty" maxItems:"64" nullable:"false" doc:"The default is all keyrings."`
 		}
 	}
-	rotate := operation(
-		authz{roles: security}, http.MethodPost, "/v1/keys/rotate", "rotateKeys",
-		"Start a key rotation, which the leader continues in the background",
-	)
+	rotate := operation(security, http.MethodPost, "/v1/keys/rotate", "rotateKeys",
+		"Start a key rotation, which the leader continues in the background")
 	rotate.DefaultStatus = http.StatusAccepted
-	huma.Register(routes, rotate, func(ctx context.Context, in *rotateInput) (*struct{}, error) {
-		err := a.auditAndRun(
+	handleRaw(routes, rotate, func(ctx context.Context, in *rotateInput) (*struct{}, error) {
+		return nil, a.auditAndRun(
 			ctx, action{method: "rotate", kind: "keys", name: fmt.Sprint(in.Body.Keyrings)},
 			func() error { return a.Cluster.RotateKeys(ctx, in.Body.Keyrings) },
 		)
-		return nil, a.problem(ctx, err)
 	})
 }
 

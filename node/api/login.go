@@ -34,29 +34,26 @@ const PathLogin = "/v1/login"
 
 const loginTTL = 8 * time.Hour
 
-func (a *api) registerLogin(routes huma.API) {
+func (a *api) registerLogin(routes table) {
 	type beginInput struct {
 		Challenge string `query:"challenge" required:"true" pattern:"^[A-Za-z0-9_-]{43}$" doc:"RFC 7636, S256."`
 	}
-	type beginOutput struct{ Body LoginPage }
-	huma.Register(routes, anonymous(http.MethodGet, PathLogin, "beginLogin", "Get the URL at which administrators sign in"),
-		func(_ context.Context, in *beginInput) (*beginOutput, error) {
+	handle(routes, anonymous(http.MethodGet, PathLogin, "beginLogin", "Get the URL at which administrators sign in"),
+		func(_ context.Context, in *beginInput) (*LoginPage, error) {
 			v := a.Store.Read()
 			s, ok := v.Settings()
 			if !ok || s.PublicURL == "" || !v.HasAdmins() && countIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0 {
 				return nil, huma.Error409Conflict("users cannot sign in as administrators here: use an admin token, " +
 					"or ask an owner to set spec.admins of an IdentityProvider or a Team, and spec.publicURL of the Cluster")
 			}
-			return &beginOutput{LoginPage{URL: s.PublicURL + admins.PathConfirm, UserCode: admins.UserCode(in.Challenge)}}, nil
+			return &LoginPage{URL: s.PublicURL + admins.PathConfirm, UserCode: admins.UserCode(in.Challenge)}, nil
 		})
 
 	type finishInput struct{ Body LoginRequest }
-	type finishOutput struct{ Body *IssuedAdminToken }
 	finish := anonymous(http.MethodPost, PathLogin, "finishLogin", "Redeem a confirmed sign-in for an admin token; 428 until it is confirmed")
 	finish.DefaultStatus = http.StatusCreated
-	huma.Register(routes, finish, func(ctx context.Context, in *finishInput) (*finishOutput, error) {
-		issued, err := a.finishLogin(ctx, in.Body)
-		return &finishOutput{issued}, a.problem(ctx, err)
+	handle(routes, finish, func(ctx context.Context, in *finishInput) (*IssuedAdminToken, error) {
+		return a.finishLogin(ctx, in.Body)
 	})
 }
 
@@ -90,7 +87,7 @@ func (a *api) finishLogin(ctx context.Context, in LoginRequest) (*IssuedAdminTok
 	default:
 		return nil, huma.Error403Forbidden(who.user + " is not a member of team " + in.Team + ": ask an owner to add them to its spec.admins")
 	}
-	issued, err := a.issueAdminToken(context.WithValue(ctx, principalKey{}, who), request)
+	issued, err := a.issueAdminToken(withCaller(ctx, who), request)
 	// The user's confirmation has been consumed, so a retry cannot succeed. Return 409, because a polling client would keep retrying after a
 	// 503.
 	if failed, ok := errors.AsType[huma.StatusError](a.problem(ctx, err)); ok && failed.GetStatus() == http.StatusServiceUnavailable {

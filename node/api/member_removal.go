@@ -71,16 +71,15 @@ func (r Removal) Lines() (lines []string) {
 // exposureTimeout limits how long a compromised node can delay its removal by being slow to return its audit log.
 const exposureTimeout = 5 * time.Second
 
-func (a *api) registerRemoval(routes huma.API) {
+func (a *api) registerRemoval(routes table) {
 	type removeInput struct {
 		ID          string `path:"id" maxLength:"63"`
 		Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
 		Compromised bool   `query:"compromised" doc:"Also block its join token or pod, withdraw a voter's signing keys, and list tokens."`
 	}
 	type removed struct{ Body struct{ Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
-	remove := operation(authz{roles: ownerOnly, stale: true}, http.MethodDelete, "/v1/members/{id}", "removeMember",
-		"Remove a node permanently")
-	huma.Register(routes, remove, func(ctx context.Context, in *removeInput) (*removed, error) {
+	remove := operation(ownerOnly.evenIfStale(), http.MethodDelete, "/v1/members/{id}", "removeMember", "Remove a node permanently")
+	handleRaw(routes, remove, func(ctx context.Context, in *removeInput) (*removed, error) {
 		removal, err := a.removeMember(ctx, in.ID, in.Force, in.Compromised)
 		if errors.Is(err, cluster.ErrNotLeader) { // respond with 421, which makes a forwarding node retry at the new leader
 			return nil, huma.NewError(
@@ -88,7 +87,7 @@ func (a *api) registerRemoval(routes huma.API) {
 				"the leader has changed and nothing was removed: repeat the request, at a node other than the one to remove",
 			)
 		}
-		return &removed{Body: struct{ Removal }{removal}}, a.problem(ctx, err)
+		return &removed{Body: struct{ Removal }{removal}}, err
 	})
 }
 

@@ -68,14 +68,13 @@ type Member struct {
 // Health, because gossip can still call a lost node alive.
 func (m Member) IsAbsent() bool { return !m.Voter && m.Serving == "unknown" }
 
-func (a *api) registerMembers(routes huma.API) {
-	type membersOutput struct{ Body List[Member] }
-	huma.Register(routes, operation(authz{roles: everyone, stale: true}, http.MethodGet, "/v1/members", "listMembers",
+func (a *api) registerMembers(routes table) {
+	handle(routes, operation(everyone.evenIfStale(), http.MethodGet, "/v1/members", "listMembers",
 		"List the cluster's nodes and their health"),
-		func(ctx context.Context, _ *struct{}) (*membersOutput, error) {
-			out := &membersOutput{Body: List[Member]{Items: []*Member{}}}
+		func(ctx context.Context, _ *struct{}) (*List[Member], error) {
+			out := &List[Member]{Items: []*Member{}}
 			for _, m := range a.Cluster.Members(ctx) {
-				out.Body.Items = append(out.Body.Items, &m)
+				out.Items = append(out.Items, &m)
 			}
 			return out, nil
 		})
@@ -85,11 +84,11 @@ func (a *api) registerMembers(routes huma.API) {
 	type promoteInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	promote := operation(authz{roles: ownerOnly}, http.MethodPost, "/v1/members/{id}/promote", "promoteMember", "Promote an edge to a voter")
+	promote := operation(ownerOnly, http.MethodPost, "/v1/members/{id}/promote", "promoteMember", "Promote an edge to a voter")
 	promote.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, promote, func(ctx context.Context, in *promoteInput) (*struct{}, error) {
-		err := a.auditAndRun(ctx, action{method: "promote", kind: "node", name: in.ID}, func() error { return a.Cluster.PromoteNode(ctx, in.ID) })
-		return nil, a.problem(ctx, err)
+	handleRaw(routes, promote, func(ctx context.Context, in *promoteInput) (*struct{}, error) {
+		return nil, a.auditAndRun(ctx, action{method: "promote", kind: "node", name: in.ID},
+			func() error { return a.Cluster.PromoteNode(ctx, in.ID) })
 	})
 
 	type transferInput struct {
@@ -97,27 +96,23 @@ func (a *api) registerMembers(routes huma.API) {
 			To string `json:"to,omitempty" maxLength:"63" doc:"The voter to become leader. The default is the most up-to-date one."`
 		}
 	}
-	transfer := operation(authz{roles: operators}, http.MethodPost, PathTransfer, "transferLeadership", "Hand leadership to another voter")
+	transfer := operation(operators, http.MethodPost, PathTransfer, "transferLeadership", "Hand leadership to another voter")
 	transfer.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, transfer, func(ctx context.Context, in *transferInput) (*struct{}, error) {
+	handleRaw(routes, transfer, func(ctx context.Context, in *transferInput) (*struct{}, error) {
 		if err := a.checkTransferTarget(ctx, in.Body.To); err != nil {
 			return nil, err
 		}
-		err := a.auditAndRun(
+		return nil, a.auditAndRun(
 			ctx, action{method: "transfer", kind: "leadership", name: in.Body.To}, func() error { return a.Cluster.Transfer(ctx, in.Body.To) },
 		)
-		return nil, a.problem(ctx, err)
 	})
 
-	leave := operation(
-		authz{roles: ownerOnly, stale: true, local: true}, http.MethodPost, PathLeave, "leave",
-		"Make the responding node leave the cluster permanently and stop",
-	)
+	leave := operation(authz{local: true}.evenIfStale(), http.MethodPost, PathLeave, "leave",
+		"Make the responding node leave the cluster permanently and stop")
 	leave.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, leave, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+	handleRaw(routes, leave, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		c := action{method: "leave", kind: "node", name: a.Cluster.Status(ctx).ID}
-		err := a.auditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) })
-		return nil, a.problem(ctx, err)
+		return nil, a.auditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) })
 	})
 	a.registerJoinTokens(routes)
 	a.registerKeys(routes)

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -40,17 +38,15 @@ type NodeActivity struct {
 	Staleness manifest.Duration `json:"staleness,omitzero"`
 }
 
-func (a *api) registerOverview(routes huma.API) {
-	type overviewOutput struct{ Body *Overview }
-	get := operation(authz{roles: everyone, stale: true, teams: true}, http.MethodGet, "/v1/overview", "getOverview",
-		"Activity and open problems")
-	huma.Register(routes, get, func(ctx context.Context, _ *struct{}) (*overviewOutput, error) {
+func (a *api) registerOverview(routes table) {
+	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, "/v1/overview", "getOverview", "Activity and open problems")
+	handle(routes, get, func(ctx context.Context, _ *struct{}) (*Overview, error) {
 		o, v := &Overview{Nodes: map[string]*NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
 		reports := a.Activity(ctx, activity.Query{})
 		o.Conditions = mergeConditions(a.Cluster.Members(ctx), reports)
 		o.addActivity(v, reports)
 		o.addState(v, a.now())
-		return &overviewOutput{o}, nil
+		return o, nil
 	})
 }
 

@@ -20,17 +20,15 @@ type PersonalKeys struct {
 	Headers map[string]string `json:"headers" doc:"The value for each header that the upstream's users enter, by name." writeOnly:"true"`
 }
 
-func (a *api) registerPersonalKeys(routes huma.API) {
+func (a *api) registerPersonalKeys(routes table) {
 	type setKeysInput struct {
 		ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
 		Body PersonalKeys
 	}
-	type setKeysOutput struct{ Body *Credential }
-	op := operation(authz{roles: operators}, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
+	op := operation(operators, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
 		"Store a user's keys for an upstream with eachUser")
-	huma.Register(routes, op, func(ctx context.Context, in *setKeysInput) (*setKeysOutput, error) {
-		c, err := a.setPersonalKeys(ctx, in.ID, in.Body)
-		return &setKeysOutput{c}, a.problem(ctx, err)
+	handle(routes, op, func(ctx context.Context, in *setKeysInput) (*Credential, error) {
+		return a.setPersonalKeys(ctx, in.ID, in.Body)
 	})
 }
 

@@ -85,15 +85,14 @@ type PolicySchema struct {
 	Cedar string `json:"cedar" doc:"In the schema syntax of Cedar."`
 }
 
-func (a *api) registerPolicyCheck(routes huma.API) {
+func (a *api) registerPolicyCheck(routes table) {
 	type checkInput struct{ Body PolicyRequest }
-	type checkOutput struct{ Body PolicyDecision }
-	huma.Register(routes, operation(authz{roles: auditors}, http.MethodPost, "/v1/policy/check", "checkPolicy",
+	handle(routes, operation(auditors, http.MethodPost, "/v1/policy/check", "checkPolicy",
 		"Evaluate a call against the policies and explain the decision"),
-		func(ctx context.Context, in *checkInput) (*checkOutput, error) {
+		func(ctx context.Context, in *checkInput) (*PolicyDecision, error) {
 			question, err := a.policyRequest(ctx, in.Body)
 			if err != nil {
-				return nil, a.problem(ctx, err)
+				return nil, err
 			}
 			_, d := policy.CheckAllForms(a.Policies.Check, question)
 			decision := PolicyDecision{
@@ -103,13 +102,12 @@ func (a *api) registerPolicyCheck(routes huma.API) {
 			if question.User != "" {
 				a.explainUser(&decision, question, in.Body.assumesGroups())
 			}
-			return &checkOutput{Body: decision}, nil
+			return &decision, nil
 		})
-	type schemaOutput struct{ Body PolicySchema }
-	huma.Register(routes, operation(authz{roles: everyone, teams: true}, http.MethodGet, "/v1/policy/schema", "getPolicySchema",
+	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/policy/schema", "getPolicySchema",
 		"The Cedar schema of policies"),
-		func(context.Context, *struct{}) (*schemaOutput, error) {
-			return &schemaOutput{PolicySchema{policy.Schema}}, nil
+		func(context.Context, *struct{}) (*PolicySchema, error) {
+			return &PolicySchema{policy.Schema}, nil
 		})
 }
 

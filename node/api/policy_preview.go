@@ -82,8 +82,8 @@ func (a *api) previewChange(ctx context.Context, plan *changePlan) (calls []Call
 
 // previewRefusal says why the caller may not have audited calls replayed, or returns nil.
 func previewRefusal(ctx context.Context) []string {
-	if may := (authz{roles: security}); !may.permits(caller(ctx).role) {
-		return []string{"recorded calls were not examined: only administrators with the role " + roleList(may) + " can preview them"}
+	if !security.permits(caller(ctx).role) {
+		return []string{"recorded calls were not examined: only administrators with the role " + roleList(security) + " can preview them"}
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 // that a Role or the Cluster marks as protected. A team gets only what TeamMay permits. Every admin write passes through it
 // (see api.commit).
 func (a *api) protect(ctx context.Context, c raftfsm.Command) error {
-	may, who := authz{roles: security}, caller(ctx)
+	may, who := security, caller(ctx)
 	if field := ownerOnlyField(a.Store.Read(), c); field != "" && who.role != RoleOwner {
 		return errOwnersOnly(field)
 	}

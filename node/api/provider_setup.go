@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -39,11 +37,10 @@ type IssuerDiscovery struct {
 }
 
 // registerIssuerDiscovery adds the test of an issuer. It allows the same roles and URLs as applying an identity provider does.
-func (a *api) registerIssuerDiscovery(routes huma.API) {
+func (a *api) registerIssuerDiscovery(routes table) {
 	type issuerInput struct{ Body IssuerRequest }
-	type issuerOutput struct{ Body IssuerDiscovery }
-	discover := operation(authz{roles: security}, http.MethodPost, PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
-	huma.Register(routes, discover, func(ctx context.Context, in *issuerInput) (*issuerOutput, error) {
+	discover := operation(security, http.MethodPost, PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
+	handle(routes, discover, func(ctx context.Context, in *issuerInput) (*IssuerDiscovery, error) {
 		record := raftfsm.IdentityProvider{Name: "preview", ClientID: "preview", Issuer: in.Body.Issuer, CACert: []byte(in.Body.CACert)}
 		if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
 			return nil, invalid(problems)
@@ -56,21 +53,20 @@ func (a *api) registerIssuerDiscovery(routes huma.API) {
 		address, err := login.Probe(ctx, &record)
 		switch {
 		case err == nil:
-			return &issuerOutput{IssuerDiscovery{SignInURL: address}}, nil
+			return &IssuerDiscovery{SignInURL: address}, nil
 		case ctx.Err() != nil:
-			return &issuerOutput{IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}}, nil
+			return &IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}, nil
 		}
-		return &issuerOutput{IssuerDiscovery{Problem: err.Error()}}, nil
+		return &IssuerDiscovery{Problem: err.Error()}, nil
 	})
 }
 
-func (a *api) registerSignIns(routes huma.API) {
+func (a *api) registerSignIns(routes table) {
 	type signInsInput struct {
 		Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
 	}
-	type signInsOutput struct{ Body List[User] }
-	list := operation(authz{roles: everyone}, http.MethodGet, PathSignIns, "listSignIns", "List the five users who signed in last")
-	huma.Register(routes, list, func(ctx context.Context, in *signInsInput) (*signInsOutput, error) {
+	list := operation(everyone, http.MethodGet, PathSignIns, "listSignIns", "List the five users who signed in last")
+	handle(routes, list, func(ctx context.Context, in *signInsInput) (*List[User], error) {
 		v, users := a.Store.Read(), []*User{}
 		for _, r := range latestSignIns(v, in.Provider) {
 			user := newUser(v, r, a.Clock())
@@ -79,7 +75,7 @@ func (a *api) registerSignIns(routes huma.API) {
 			}
 			users = append(users, user)
 		}
-		return &signInsOutput{List[User]{Items: users}}, nil
+		return &List[User]{Items: users}, nil
 	})
 }
 

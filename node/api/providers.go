@@ -55,7 +55,7 @@ func previewProvider(v raftfsm.View, d *manifest.IdentityProvider) (p plan[manif
 // planProvider prepares the write of an identity provider. It encrypts new secrets, keeps the stored ones where the document has {set:
 // true}, and detects whether anything changes.
 func (a *api) planProvider(ctx context.Context, v raftfsm.View, d *manifest.IdentityProvider) (plan[manifest.IdentityProvider], error) {
-	if may := (authz{roles: security}); !may.permits(caller(ctx).role) {
+	if may := security; !may.permits(caller(ctx).role) {
 		return previewProvider(v, d)
 	}
 	next := d.Record()

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -24,11 +23,10 @@ type RedactedSample struct {
 	Withheld string          `json:"withheld,omitempty" doc:"The reason, if the whole message would be refused."`
 }
 
-func (a *api) registerRedactionCheck(routes huma.API) {
+func (a *api) registerRedactionCheck(routes table) {
 	type checkInput struct{ Body RedactionRequest }
-	type checkOutput struct{ Body RedactedSample }
-	check := operation(authz{roles: security}, http.MethodPost, "/v1/redaction/check", "checkRedaction", "Try a redaction on a sample")
-	huma.Register(routes, check, func(_ context.Context, in *checkInput) (*checkOutput, error) {
+	check := operation(security, http.MethodPost, "/v1/redaction/check", "checkRedaction", "Try a redaction on a sample")
+	handle(routes, check, func(_ context.Context, in *checkInput) (*RedactedSample, error) {
 		d := manifest.Redaction{Spec: in.Body.Spec}
 		d.APIVersion = manifest.APIVersion
 		d.Kind = manifest.KindRedaction
@@ -39,8 +37,8 @@ func (a *api) registerRedactionCheck(routes huma.API) {
 		}
 		result, err := redaction.Try(record, jsontext.Value(in.Body.Sample))
 		if err != nil {
-			return &checkOutput{RedactedSample{Withheld: err.Error()}}, nil
+			return &RedactedSample{Withheld: err.Error()}, nil
 		}
-		return &checkOutput{RedactedSample{Result: json.RawMessage(result)}}, nil
+		return &RedactedSample{Result: json.RawMessage(result)}, nil
 	})
 }

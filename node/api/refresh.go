@@ -47,7 +47,7 @@ type Refresher interface {
 // refreshTimeout is how long the API waits for the outcome of a refresh.
 const refreshTimeout = 30 * time.Second
 
-func (a *api) registerRefresh(routes huma.API) {
+func (a *api) registerRefresh(routes table) {
 	type refreshInput struct {
 		ID string `path:"id" maxLength:"512" doc:"Percent-encoded."`
 	}
@@ -55,11 +55,9 @@ func (a *api) registerRefresh(routes huma.API) {
 		Status int
 		Body   RefreshAnswer
 	}
-	refresh := operation(
-		authz{roles: operators, teams: true}, http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
-		"Refresh a credential now and wait for the outcome",
-	)
-	huma.Register(routes, refresh, func(ctx context.Context, in *refreshInput) (*refreshOutput, error) {
+	refresh := operation(operators.andTeams(), http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
+		"Refresh a credential now and wait for the outcome")
+	handleRaw(routes, refresh, func(ctx context.Context, in *refreshInput) (*refreshOutput, error) {
 		answer, err := a.refresh(ctx, in.ID)
 		if err != nil {
 			return nil, err
@@ -86,7 +84,7 @@ func (a *api) refresh(ctx context.Context, id string) (*RefreshAnswer, error) {
 	}
 	since, err := a.requestRefresh(ctx, id)
 	if err != nil {
-		return nil, a.problem(ctx, err)
+		return nil, err
 	}
 	if c, ok := a.Store.Read().Credential(id); ok && c.ModifyIndex <= since {
 		a.Refresher.ForceRefresh(c)
@@ -110,7 +108,7 @@ func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*RefreshAn
 		return failure
 	})
 	if err != nil && (failure == nil || errors.Is(failure, cluster.ErrNotLeader)) {
-		return nil, a.problem(ctx, err)
+		return nil, err
 	}
 	now, ok := a.Store.Read().Credential(c.ID)
 	if !ok {

@@ -74,7 +74,7 @@ func (p plan[D]) outcome() Outcome {
 // resource supplies the kind-specific parts of the generic list, get, put and delete operations. D is the kind's document type.
 type resource[D any] struct {
 	kind    manifest.Kind
-	writers []Role
+	writers authz
 	delete  func(name, by string) raftfsm.Command
 	// checkDelete, if set, returns an error if the resource must not be deleted in its current state.
 	checkDelete func(v raftfsm.View, name string) error
@@ -82,16 +82,19 @@ type resource[D any] struct {
 	warnings func(v raftfsm.View, document *D) []string
 
 	// The following default to what manifest.KindInfo provides, which suits a kind without secrets and status.
-	list func(raftfsm.View, SearchPage) List[D]
+	list func(raftfsm.View, SearchPage) *List[D]
 	find func(v raftfsm.View, name string) (document *D, index uint64, ok bool)
 	plan func(ctx context.Context, v raftfsm.View, document *D) (plan[D], error)
 }
 
 func (r resource[D]) writeAccess() authz {
-	return authz{roles: r.writers, teams: slices.Contains(manifest.TeamKinds(), r.kind)}
+	if slices.Contains(manifest.TeamKinds(), r.kind) {
+		return r.writers.andTeams()
+	}
+	return r.writers
 }
 
-func (a *api) registerResources(routes huma.API) {
+func (a *api) registerResources(routes table) {
 	routes.OpenAPI().OnAddOperation = append(routes.OpenAPI().OnAddOperation, listKinds)
 	register(a, routes, a.settings())
 	register(a, routes, a.identityProviders())
@@ -117,8 +120,6 @@ type putInput struct {
 	RawBody     []byte `contentType:"application/json"`
 }
 
-type listOutput[D any] struct{ Body List[D] }
-
 type getOutput[D any] struct {
 	ETag string `header:"ETag"`
 	Body *D
@@ -131,17 +132,17 @@ type putOutput[D any] struct {
 }
 
 // register adds the list, get, put and delete operations of one kind.
-func register[D any, P documentPointer[D]](a *api, routes huma.API, r resource[D]) {
+func register[D any, P documentPointer[D]](a *api, routes table, r resource[D]) {
 	setDefaults[D, P](a, &r)
 	path, name := "/v1/"+r.kind.Plural(), string(r.kind)
-	readers, writers := authz{roles: everyone, teams: true}, r.writeAccess()
+	readers, writers := everyone.andTeams(), r.writeAccess()
 
-	huma.Register(routes, operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),
-		func(_ context.Context, in *SearchPage) (*listOutput[D], error) {
-			return &listOutput[D]{r.list(a.Store.Read(), *in)}, nil
+	handle(routes, operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),
+		func(_ context.Context, in *SearchPage) (*List[D], error) {
+			return r.list(a.Store.Read(), *in), nil
 		})
 
-	huma.Register(routes, operation(readers, http.MethodGet, path+"/{name}", "get"+name, "Get one "+name),
+	handleRaw(routes, operation(readers, http.MethodGet, path+"/{name}", "get"+name, "Get one "+name),
 		func(_ context.Context, in *nameInput) (*getOutput[D], error) {
 			d, index, ok := r.find(a.Store.Read(), in.Name)
 			if !ok {
@@ -155,9 +156,8 @@ func register[D any, P documentPointer[D]](a *api, routes huma.API, r resource[D
 	put := operation(previewers, http.MethodPut, path+"/{name}", "put"+name, "Create or replace one "+name)
 	put.SkipValidateBody = true // manifest.Decode gives better errors, and never quotes a value
 	put.RequestBody = &huma.RequestBody{}
-	huma.Register(routes, put, func(ctx context.Context, in *putInput) (*putOutput[D], error) {
-		out, err := r.put(ctx, a, in)
-		return out, a.problem(ctx, err)
+	handleRaw(routes, put, func(ctx context.Context, in *putInput) (*putOutput[D], error) {
+		return r.put(ctx, a, in)
 	})
 	a.kinds[r.kind] = r
 	schema := routes.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[D](), true, name)
@@ -165,8 +165,8 @@ func register[D any, P documentPointer[D]](a *api, routes huma.API, r resource[D
 
 	remove := operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
 	remove.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, remove, func(ctx context.Context, in *nameInput) (*struct{}, error) {
-		return nil, a.problem(ctx, a.deleteResource(ctx, ResourceName{r.kind, in.Name}))
+	handleRaw(routes, remove, func(ctx context.Context, in *nameInput) (*struct{}, error) {
+		return nil, a.deleteResource(ctx, ResourceName{r.kind, in.Name})
 	})
 }
 

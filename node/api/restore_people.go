@@ -32,16 +32,15 @@ const LeaverRemedy = "Run a full SCIM synchronization at the identity provider, 
 // nothing about an unchanged user, so the risks would otherwise never end.
 const disasterHorizon = 30 * 24 * time.Hour
 
-func (a *api) registerRefreshTrials(routes huma.API) {
+func (a *api) registerRefreshTrials(routes table) {
 	type trialsInput struct {
 		DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
 	}
-	type trialsOutput struct{ Body RefreshTrials }
-	try := operation(authz{roles: ownerOnly}, http.MethodPost, PathRefreshTrials, "tryRefreshTokens",
+	try := operation(ownerOnly, http.MethodPost, PathRefreshTrials, "tryRefreshTokens",
 		"After a restore or recovery, try each single-use refresh token once, at the risk of a reuse alarm")
-	huma.Register(routes, try, func(ctx context.Context, in *trialsInput) (*trialsOutput, error) {
+	handle(routes, try, func(ctx context.Context, in *trialsInput) (*RefreshTrials, error) {
 		accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
-		return &trialsOutput{RefreshTrials{accounts}}, a.problem(ctx, err)
+		return &RefreshTrials{accounts}, err
 	})
 }
 

@@ -56,7 +56,7 @@ func (a *api) revokeWithIssued(ctx context.Context, r RevokeRequest) (_ Ended, i
 	if _, ok := a.Store.Read().AdminToken(r.Subject); !ok {
 		return Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
 	}
-	if who.suspended || !(authz{roles: security}).permits(who.role) {
+	if who.suspended || !security.permits(who.role) {
 		return Ended{}, nil, huma.Error403Forbidden("this admin token may revoke no other: use a token of the role owner or security")
 	}
 	done := map[string]Ended{}

@@ -29,17 +29,14 @@ type followed struct {
 	description string
 }
 
-func (a *api) registerRevocationProgress(routes huma.API) {
+func (a *api) registerRevocationProgress(routes table) {
 	type progressInput struct {
 		ID     string `path:"id" maxLength:"64"`
 		Origin string `query:"origin" maxLength:"63" doc:"The origin in the revocation's response. The default is this node."`
 	}
-	type progressOutput struct{ Body *RevocationAnswer }
-	progress := operation(
-		authz{roles: everyone, stale: true, teams: true}, http.MethodGet, PathRevocationProgress, "getRevocationProgress",
-		"Report which nodes have confirmed a recent revocation",
-	)
-	huma.Register(routes, progress, func(ctx context.Context, in *progressInput) (*progressOutput, error) {
+	progress := operation(everyone.andTeams().evenIfStale(), http.MethodGet, PathRevocationProgress, "getRevocationProgress",
+		"Report which nodes have confirmed a recent revocation")
+	handle(routes, progress, func(ctx context.Context, in *progressInput) (*RevocationAnswer, error) {
 		r, ok := a.followed.Get(in.ID)
 		if !ok || r.Again == nil || !caller(ctx).maySeeRevocation(r.kind) {
 			return nil, huma.Error404NotFound(
@@ -50,6 +47,6 @@ func (a *api) registerRevocationProgress(routes huma.API) {
 		if r.State == revocation.StateRejected {
 			return nil, huma.Error404NotFound("nothing was revoked: " + r.Reason)
 		}
-		return &progressOutput{a.revocationAnswer(r.Ended, r.description)}, nil
+		return a.revocationAnswer(r.Ended, r.description), nil
 	})
 }

@@ -25,7 +25,7 @@ func (a *api) knownToken(ctx context.Context, v raftfsm.View, text string) (id, 
 		return id, t.Agent, fmt.Sprintf("authorization %s of client %s for user %s", id, t.Client, t.User), nil
 	}
 	if t, ok := v.AdminToken(id); ok {
-		if who := caller(ctx); who.tokenID != id && !(authz{roles: security}).permits(who.role) {
+		if who := caller(ctx); who.tokenID != id && !security.permits(who.role) {
 			return "", "", "", huma.Error403Forbidden(
 				"the role " + string(who.role) + " may revoke gateway tokens and its own admin token: use a token of the role owner or security",
 			)

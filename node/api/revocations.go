@@ -117,25 +117,24 @@ type Ended struct {
 	Recorded bool
 }
 
-func (a *api) registerRevocations(routes huma.API) {
+func (a *api) registerRevocations(routes table) {
 	type listInput struct {
 		After uint64 `query:"after" doc:"Only those after this index."`
 		Limit int    `query:"limit" minimum:"1" maximum:"10000" default:"1000"`
 	}
-	type listRevocations struct{ Body List[Revocation] }
-	huma.Register(routes, operation(authz{roles: everyone, teams: true}, http.MethodGet, "/v1/revocations", "listRevocations",
+	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/revocations", "listRevocations",
 		"List revocations, oldest first"),
-		func(ctx context.Context, in *listInput) (*listRevocations, error) {
-			out := &listRevocations{Body: List[Revocation]{Items: []*Revocation{}}}
+		func(ctx context.Context, in *listInput) (*List[Revocation], error) {
+			out := &List[Revocation]{Items: []*Revocation{}}
 			for r := range a.Store.Read().RevocationsAfter(in.After) {
 				if !caller(ctx).maySeeRevocation(r.Kind) {
 					continue
 				}
 				// One change can revoke several agents at the same index. Keep them on one page, since the next page starts after an index.
-				if n := len(out.Body.Items); n >= in.Limit && out.Body.Items[n-1].Index != r.CreateIndex {
+				if n := len(out.Items); n >= in.Limit && out.Items[n-1].Index != r.CreateIndex {
 					break
 				}
-				out.Body.Items = append(out.Body.Items, &Revocation{
+				out.Items = append(out.Items, &Revocation{
 					ID: r.ID, Kind: string(r.Kind), Of: r.Subject, Reason: r.Reason, By: r.By, Index: r.CreateIndex, Time: at(r.CreateTime),
 					Superseded: r.Superseded, Suspend: r.Suspends,
 				})
@@ -150,19 +149,18 @@ func (a *api) registerRevocations(routes huma.API) {
 		Status int
 		Body   RevocationAnswer
 	}
-	revoke := operation(
-		authz{roles: operators, stale: true, endsOwnToken: revokesOwnToken, teams: true}, http.MethodPost, PathRevocations, "revoke",
-		"Revoke a token, an agent, a credential or all access of a user",
-	)
+	revokers := operators.andTeams().evenIfStale()
+	revokers.endsOwnToken = revokesOwnToken
+	revoke := operation(revokers, http.MethodPost, PathRevocations, "revoke", "Revoke a token, an agent, a credential or all access of a user")
 	revoke.Description += " Any admin token may revoke itself." +
 		" The kinds upstream and everything stop calls until they are admitted again." +
 		" State committed: every node whose state is fresh enforces the revocation." +
 		" State pending: the confirmed nodes enforce it, and the others will once a majority of voters has committed it." +
 		" State superseded: the subject was granted access again before the commit, so nothing was revoked."
-	huma.Register(routes, revoke, func(ctx context.Context, in *revokeInput) (*revokeOutput, error) {
+	handleRaw(routes, revoke, func(ctx context.Context, in *revokeInput) (*revokeOutput, error) {
 		answer, err := a.revoke(ctx, in.Body)
 		if err != nil {
-			return nil, a.problem(ctx, err)
+			return nil, err
 		}
 		out := &revokeOutput{Status: http.StatusCreated, Body: *answer}
 		if answer.State == revocation.StatePending {

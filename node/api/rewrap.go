@@ -16,12 +16,12 @@ type RewrapRequest struct {
 	Key string `json:"key" minLength:"1" maxLength:"2048" doc:"The URL of a key management service, or a path on the node's machine."`
 }
 
-func (a *api) registerRewrap(routes huma.API) {
+func (a *api) registerRewrap(routes table) {
 	type rewrapInput struct{ Body RewrapRequest }
-	rewrap := operation(authz{roles: ownerOnly, stale: true, local: true}, http.MethodPost, PathRewrap, "rewrapKey",
+	rewrap := operation(authz{local: true}.evenIfStale(), http.MethodPost, PathRewrap, "rewrapKey",
 		"Move this node's key-encryption key; only on the socket in its data directory, without a token")
 	rewrap.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, rewrap, func(ctx context.Context, in *rewrapInput) (*struct{}, error) {
+	handleRaw(routes, rewrap, func(ctx context.Context, in *rewrapInput) (*struct{}, error) {
 		// The key is sent wherever the request names, so no token suffices. Require a local caller, who can read the key anyway.
 		if who, ok := LocalOf(ctx); !ok || who.Node != a.Cluster.Status(ctx).ID {
 			return nil, huma.Error403Forbidden("a key can be moved only from the node's own machine: use --data-dir, and no token")

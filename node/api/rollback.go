@@ -16,18 +16,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerRollback(routes huma.API) {
+func (a *api) registerRollback(routes table) {
 	type rollbackInput struct {
 		ID string `path:"id" maxLength:"63"`
 		ChangeMode
 		Body ChangeTerms
 	}
-	op := operation(authz{roles: everyone, teams: true}, http.MethodPost, PathRevisions+"/{id}/rollback", "rollback",
+	op := operation(everyone.andTeams(), http.MethodPost, PathRevisions+"/{id}/rollback", "rollback",
 		"Undo one revision as a new revision, authorizing each resource")
-	huma.Register(routes, op, func(ctx context.Context, in *rollbackInput) (*changeOutput, error) {
+	handle(routes, op, func(ctx context.Context, in *rollbackInput) (*ChangeAnswer, error) {
 		list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
-		answer, err := a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
-		return &changeOutput{answer}, a.problem(ctx, err)
+		return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
 	})
 }
 

@@ -80,7 +80,7 @@ func reportRenewals(conditions *health.Registry, previous map[string]health.Chec
 func (a *api) renewSecrets(ctx context.Context) map[string]error {
 	var mu sync.Mutex
 	results := map[string]error{}
-	ctx = context.WithValue(ctx, principalKey{}, principal{local: "renewal of secrets from Vault", role: RoleOperator})
+	ctx = withCaller(ctx, principal{local: "renewal of secrets from Vault", role: RoleOperator})
 	var running task.ErrGroup
 	running.SetLimit(renewConcurrency)
 	for u := range a.Store.Read().Upstreams() {

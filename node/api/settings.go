@@ -50,7 +50,7 @@ type webhook struct {
 // seal returns the generation of the given URL, and the sealed URL if it is new. For callers who may only do a dry run it never compares
 // the URL with the stored one, so that they cannot test guesses.
 func (w webhook) seal(ctx context.Context, control Sealer, v raftfsm.View, given manifest.Secret) (generation uint64, _ []byte, _ error) {
-	address, mayCompare := given.Value(), authz{roles: security}.permits(caller(ctx).role)
+	address, mayCompare := given.Value(), security.permits(caller(ctx).role)
 	switch {
 	case !given.Given():
 		return 0, nil, nil

@@ -5,8 +5,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
@@ -40,12 +38,11 @@ type Status struct {
 	PendingUpgrade *PendingUpgrade `json:"pendingUpgrade,omitempty" doc:"Set while the cluster can go back to the previous release."`
 }
 
-func (a *api) registerStatus(routes huma.API) {
-	type statusOutput struct{ Body Status }
-	huma.Register(routes, operation(authz{roles: everyone, stale: true}, http.MethodGet, "/v1/status", "status", "Get this node's status"),
-		func(ctx context.Context, _ *struct{}) (*statusOutput, error) {
+func (a *api) registerStatus(routes table) {
+	handle(routes, operation(everyone.evenIfStale(), http.MethodGet, "/v1/status", "status", "Get this node's status"),
+		func(ctx context.Context, _ *struct{}) (*Status, error) {
 			s := a.Cluster.Status(ctx)
 			s.BackupKeys = backupKeys(a.Store.Read())
-			return &statusOutput{Body: s}, nil
+			return &s, nil
 		})
 }

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/node/api/bundle"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
@@ -17,19 +15,19 @@ import (
 const PathBundle = "/v1/bundle"
 
 // registerBundle requires the role that may read the audit log, because the node's log names users.
-func (a *api) registerBundle(routes huma.API) {
+func (a *api) registerBundle(routes table) {
 	type bundleOutput struct {
 		ContentType string `header:"Content-Type"`
 		Body        []byte
 	}
-	get := operation(authz{roles: security, stale: true}, http.MethodGet, PathBundle, "getBundle", "Get a tar.gz file for a bug report")
-	huma.Register(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
+	get := operation(security.evenIfStale(), http.MethodGet, PathBundle, "getBundle", "Get a tar.gz file for a bug report")
+	handleRaw(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
 		var archive bytes.Buffer
 		files, err := bundleFiles(ctx, &a.Config)
 		if err == nil {
 			err = bundle.Write(&archive, files)
 		}
-		return &bundleOutput{"application/gzip", archive.Bytes()}, a.problem(ctx, err)
+		return &bundleOutput{"application/gzip", archive.Bytes()}, err
 	})
 }
 

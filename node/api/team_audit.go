@@ -23,7 +23,7 @@ func (p principal) checkAuditSearch(v raftfsm.View, f audit.Filter) error {
 func isAboutCall(k audit.Kind) bool { return k == audit.KindUse || k == audit.KindOutcome }
 
 // mayReadRefusals reports whether the caller may see audit.Record.Refusal, which can quote arguments or another team's server.
-func (p principal) mayReadRefusals() bool { return p.may(authz{roles: auditors}) }
+func (p principal) mayReadRefusals() bool { return p.may(auditors) }
 
 // visibleRecord returns what the caller may see of an audit record. A team sees neither arguments nor their digest, which confirms a guess.
 func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool) {

@@ -29,22 +29,16 @@ type RotatedToken struct {
 
 const defaultOverlap = 24 * time.Hour
 
-func (a *api) registerRotation(routes huma.API) {
+func (a *api) registerRotation(routes table) {
 	type rotateInput struct {
 		ID   string `path:"id" maxLength:"128" doc:"The token's id, its name if that is unique, or sha256: and its SHA-256 in hex."`
 		Body RotationRequest
 	}
-	type rotateOutput struct{ Body RotatedToken }
-	rotate := operation(
-		authz{roles: operators, teams: true}, http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken", "Replace a gateway token with a new one",
-	)
+	rotate := operation(operators.andTeams(), http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken",
+		"Replace a gateway token with a new one")
 	rotate.DefaultStatus = http.StatusCreated
-	huma.Register(routes, rotate, func(ctx context.Context, in *rotateInput) (*rotateOutput, error) {
-		rotated, err := a.rotateToken(ctx, in.ID, in.Body)
-		if err != nil {
-			return nil, a.problem(ctx, err)
-		}
-		return &rotateOutput{Body: *rotated}, nil
+	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*RotatedToken, error) {
+		return a.rotateToken(ctx, in.ID, in.Body)
 	})
 }
 

@@ -76,15 +76,14 @@ const (
 	maxAdminTTL     = 365 * 24 * time.Hour
 )
 
-func (a *api) registerTokens(routes huma.API) {
+func (a *api) registerTokens(routes table) {
 	type listInput struct {
 		Agent string `query:"agent" maxLength:"63"`
 		User  string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
 		Page
 	}
-	type listTokens struct{ Body List[Token] }
-	huma.Register(routes, operation(authz{roles: everyone, teams: true}, http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
-		func(ctx context.Context, in *listInput) (*listTokens, error) {
+	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
+		func(ctx context.Context, in *listInput) (*List[Token], error) {
 			v := a.Store.Read()
 			user, err := findUser(ctx, v, in.User)
 			if err != nil {
@@ -96,7 +95,7 @@ func (a *api) registerTokens(routes huma.API) {
 			} else if in.Agent != "" {
 				tokens = v.GatewayTokensOf(in.Agent)
 			}
-			return &listTokens{pageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
+			return pageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
 				func(t *raftfsm.GatewayToken) *Token {
 					if in.Agent != "" && in.Agent != t.Agent {
 						return nil
@@ -104,19 +103,14 @@ func (a *api) registerTokens(routes huma.API) {
 					token := a.token(v, t)
 					token.UserName = userName(ctx, v, t.User)
 					return token
-				})}, nil
+				}), nil
 		})
 
 	type issueInput struct{ Body TokenRequest }
-	type issueOutput struct{ Body IssuedToken }
-	issue := operation(authz{roles: operators, teams: true}, http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
+	issue := operation(operators.andTeams(), http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
 	issue.DefaultStatus = http.StatusCreated
-	huma.Register(routes, issue, func(ctx context.Context, in *issueInput) (*issueOutput, error) {
-		issued, err := a.issueToken(ctx, in.Body)
-		if err != nil {
-			return nil, a.problem(ctx, err)
-		}
-		return &issueOutput{Body: *issued}, nil
+	handle(routes, issue, func(ctx context.Context, in *issueInput) (*IssuedToken, error) {
+		return a.issueToken(ctx, in.Body)
 	})
 	a.registerRotation(routes)
 }

@@ -79,24 +79,23 @@ func newTool(t *raftfsm.Tool) *Tool {
 	}
 }
 
-func (a *api) registerTools(routes huma.API) {
+func (a *api) registerTools(routes table) {
 	type listInput struct {
 		Upstream string `query:"upstream" maxLength:"63"`
 		Changed  bool   `query:"changed" doc:"Only tools that are not approved."`
 		Schemas  bool   `query:"schemas" doc:"Add the input schemas and descriptions."`
 		SearchPage
 	}
-	type listTools struct{ Body List[Tool] }
-	huma.Register(routes, operation(authz{roles: everyone, teams: true}, http.MethodGet, "/v1/tools", "listTools",
+	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/tools", "listTools",
 		"List the tools that the gateway has seen at upstreams"),
-		func(_ context.Context, in *listInput) (*listTools, error) {
+		func(_ context.Context, in *listInput) (*List[Tool], error) {
 			idOf := func(t *raftfsm.Tool) string { return raftfsm.ToolID(t.Upstream, t.Name) }
 			view := a.Store.Read()
 			tools := raftfsm.From[raftfsm.Tool](view, in.After)
 			if in.Upstream != "" {
 				tools = view.Tools(in.Upstream)
 			}
-			return &listTools{searchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *Tool {
+			return searchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *Tool {
 				if in.Changed && !t.Changed() {
 					return nil
 				}
@@ -107,17 +106,15 @@ func (a *api) registerTools(routes huma.API) {
 					tool.ApprovedVersion = approvedVersion(t)
 				}
 				return tool
-			})}, nil
+			}), nil
 		})
 
 	type askInput struct {
 		Name string `path:"name" maxLength:"31"`
 	}
-	ask := operation(
-		authz{roles: operators, teams: true}, http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
-		"Fetch an upstream's tool list with the gateway's own credential",
-	)
-	huma.Register(routes, ask, func(ctx context.Context, in *askInput) (*listTools, error) {
+	ask := operation(operators.andTeams(), http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
+		"Fetch an upstream's tool list with the gateway's own credential")
+	handle(routes, ask, func(ctx context.Context, in *askInput) (*List[Tool], error) {
 		if err := a.requireOwn(ctx, manifest.KindUpstream, in.Name); err != nil {
 			return nil, err
 		}
@@ -129,31 +126,29 @@ func (a *api) registerTools(routes huma.API) {
 		if err != nil {
 			return nil, huma.Error502BadGateway(caller(ctx).describeListFailure(err))
 		}
-		out, view := &listTools{Body: List[Tool]{Items: []*Tool{}}}, a.Store.Read()
+		out, view := &List[Tool]{Items: []*Tool{}}, a.Store.Read()
 		for _, t := range listed {
 			tool := &Tool{Upstream: in.Name, Name: t.Name, Approved: true, Seen: a.Clock().UTC(), ReadOnly: t.ReadOnly, Destructive: t.Destructive}
 			if known, ok := view.Tool(in.Name, t.Name); ok {
 				tool = newTool(known)
 			}
 			tool.Description = t.Description
-			out.Body.Items = append(out.Body.Items, tool)
+			out.Items = append(out.Items, tool)
 		}
 		for t := range view.Tools(in.Name) { // add the unapproved tools, which the gateway hides from the list of an upstream with spec.pin
 			if t.Changed() && !slices.ContainsFunc(listed, func(l ListedTool) bool { return l.Name == t.Name }) {
 				tool := newTool(t)
 				tool.Description = t.Description
-				out.Body.Items = append(out.Body.Items, tool)
+				out.Items = append(out.Items, tool)
 			}
 		}
 		return out, nil
 	})
 
 	type approveInput struct{ Body ApproveTools }
-	approve := operation(
-		authz{roles: security}, http.MethodPost, "/v1/tools/approve", "approveTools", "Approve the current definitions of tools",
-	)
-	huma.Register(routes, approve, func(ctx context.Context, in *approveInput) (*listTools, error) {
-		out, view := &listTools{Body: List[Tool]{Items: []*Tool{}}}, a.Store.Read()
+	approve := operation(security, http.MethodPost, "/v1/tools/approve", "approveTools", "Approve the current definitions of tools")
+	handle(routes, approve, func(ctx context.Context, in *approveInput) (*List[Tool], error) {
+		out, view := &List[Tool]{Items: []*Tool{}}, a.Store.Read()
 		command, err := in.Body.command(view, a.now())
 		if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
 			return out, err
@@ -163,11 +158,11 @@ func (a *api) registerTools(routes huma.API) {
 			err = errNotReviewed()
 		}
 		if err != nil {
-			return nil, a.problem(ctx, err)
+			return nil, err
 		}
 		for _, name := range command.Names {
 			if t, ok := a.Store.Read().Tool(in.Body.Upstream, name); ok {
-				out.Body.Items = append(out.Body.Items, newTool(t))
+				out.Items = append(out.Items, newTool(t))
 			}
 		}
 		return out, nil

@@ -9,7 +9,7 @@ import (
 // checkAssertionChange refuses to let an operator choose who receives identity assertions. Operators can issue gateway tokens for any user,
 // so they could otherwise obtain any user's assertion for any server. old is nil for a new upstream.
 func checkAssertionChange(role Role, old, next *raftfsm.Upstream, queryChanged bool) error {
-	may := authz{roles: security}
+	may := security
 	if !next.Assertion.Enabled || may.permits(role) {
 		return nil
 	}

@@ -21,7 +21,7 @@ func (a *api) upstreams() resource[manifest.Upstream] {
 	return resource[manifest.Upstream]{
 		kind:    manifest.KindUpstream,
 		writers: operators,
-		list: func(v raftfsm.View, p SearchPage) List[manifest.Upstream] {
+		list: func(v raftfsm.View, p SearchPage) *List[manifest.Upstream] {
 			nameOf := func(r *raftfsm.Upstream) string { return r.Name }
 			return searchOf(p, v.Upstreams(), nameOf, func(r *raftfsm.Upstream) *manifest.Upstream { return upstreamDocument(v, r) })
 		},
@@ -93,7 +93,7 @@ func previewUpstream(v raftfsm.View, d *manifest.Upstream) (p plan[manifest.Upst
 // planUpstream prepares the write of an upstream. It encrypts new secrets, keeps the stored ones where the document has {set: true}, and
 // detects whether anything changes.
 func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
-	if may := (authz{roles: operators, teams: true}); !may.permits(caller(ctx).role) {
+	if may := operators.andTeams(); !may.permits(caller(ctx).role) {
 		return previewUpstream(v, d)
 	}
 	if t := caller(ctx).teamIn(v); t != nil {
@@ -119,7 +119,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	// Admins with the role "operator" may not change spec.passHeaders. Nor may they redirect a grant that exchanges users' sign-in tokens:
 	// they can issue gateway tokens for any user, so they could have those sign-in tokens sent to their own server.
 	passed := exists && slices.Equal(old.PassHeaders, next.PassHeaders) || len(next.PassHeaders) == 0
-	if may := (authz{roles: security}); !passed && !may.permits(caller(ctx).role) {
+	if may := security; !passed && !may.permits(caller(ctx).role) {
 		return plan[manifest.Upstream]{}, huma.Error403Forbidden(
 			"changing spec.passHeaders needs a token of the role " + roleList(may),
 		)

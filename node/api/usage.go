@@ -58,7 +58,7 @@ func UsagePeriods() (names []string) {
 	return names
 }
 
-func registerUsage(routes huma.API, c *Config) {
+func registerUsage(routes table, c *Config) {
 	type usageInput struct {
 		Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
 		Agent    string `query:"agent" maxLength:"63"`
@@ -69,12 +69,10 @@ func registerUsage(routes huma.API, c *Config) {
 		By       string `query:"by" pattern:"^(agent|upstream|tool|user|group)(,(agent|upstream|tool|user|group))*$" doc:"What to group by."`
 		Limit    int    `query:"limit" minimum:"0" doc:"The maximum number of groups; 0 for all."`
 	}
-	type usageOutput struct{ Body Usage }
-	get := operation(authz{roles: everyone, stale: true, teams: true}, http.MethodGet, PathUsage, "getUsage",
-		"Calls, denials, failures and latency")
+	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, PathUsage, "getUsage", "Calls, denials, failures and latency")
 	get.Description += " Users and groups need the role auditor; a team may see the users of its own agent or upstream." +
 		" With either, the figures cover only calls for users, and have neither tools nor latency."
-	huma.Register(routes, get, func(ctx context.Context, in *usageInput) (*usageOutput, error) {
+	handle(routes, get, func(ctx context.Context, in *usageInput) (*Usage, error) {
 		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
 		v, q := c.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
 		if err := resolveUsagePeople(ctx, v, &q); err != nil {
@@ -87,7 +85,7 @@ func registerUsage(routes huma.API, c *Config) {
 		for i, g := range u.Groups {
 			u.Groups[i].UserName = userName(ctx, v, g.User)
 		}
-		return &usageOutput{u}, err
+		return &u, err
 	})
 }
 

@@ -11,16 +11,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerUserErasure(routes huma.API) {
+func (a *api) registerUserErasure(routes table) {
 	type eraseInput struct {
 		ID     string `path:"id" maxLength:"320" doc:"IDP#SUB, an email address or a login, percent-encoded."`
 		Block  bool   `query:"block" doc:"Disable the user first, for an identity provider that does not report leavers."`
 		Reason string `query:"reason" maxLength:"1024" doc:"For the audit log."`
 	}
-	erase := operation(authz{roles: security}, http.MethodDelete, "/v1/users/{id}", "eraseUser",
+	erase := operation(security, http.MethodDelete, "/v1/users/{id}", "eraseUser",
 		"Erase the name, email address, login and claims of a disabled user, who stays blocked")
 	erase.DefaultStatus = http.StatusNoContent
-	huma.Register(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
+	handleRaw(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
 		v := a.Store.Read()
 		id, err := findLeaver(ctx, v, in.ID)
 		if err != nil {
@@ -29,7 +29,7 @@ func (a *api) registerUserErasure(routes huma.API) {
 		if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
 			return nil, errNoUser(in.ID)
 		}
-		return nil, a.problem(ctx, a.eraseUser(ctx, action{kind: "user", name: id, user: id, reason: in.Reason}, in.Block))
+		return nil, a.eraseUser(ctx, action{kind: "user", name: id, user: id, reason: in.Reason}, in.Block)
 	})
 }
 

@@ -67,7 +67,7 @@ func userFilter(v raftfsm.View, p SearchPage) func(id string, l userLabels) bool
 	}
 }
 
-func usersByID(v raftfsm.View, p SearchPage, now time.Time) List[User] {
+func usersByID(v raftfsm.View, p SearchPage, now time.Time) *List[User] {
 	matches := userFilter(v, p)
 	return pageOf(p.Page, raftfsm.From[raftfsm.User](v, p.After), idOfUser, func(u *raftfsm.User) *User {
 		if p.Search != "" && !matches(u.ID, labelsOfUser(v, u)) {
@@ -78,7 +78,7 @@ func usersByID(v raftfsm.View, p SearchPage, now time.Time) List[User] {
 }
 
 // usersByName sorts a user without a name by their address or login. Users who have only an id, as erased ones do, come last.
-func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], now time.Time) List[User] {
+func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], now time.Time) *List[User] {
 	var found []sortedItem[*raftfsm.User]
 	matches := userFilter(v, p)
 	for u := range users {

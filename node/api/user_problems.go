@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/approval"
@@ -56,11 +54,9 @@ type ProblemCall struct {
 	MissingGroups []string `json:"missingGroups,omitempty" nullable:"false" doc:"Groups of which each would permit the call."`
 }
 
-func (a *api) registerUserProblems(routes huma.API) {
-	type output struct{ Body UserProblems }
-	op := operation(authz{roles: everyone}, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems",
-		"Find out why a user's calls are refused or fail")
-	huma.Register(routes, op, func(ctx context.Context, in *userInput) (*output, error) {
+func (a *api) registerUserProblems(routes table) {
+	op := operation(everyone, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems", "Find out why a user's calls are refused or fail")
+	handle(routes, op, func(ctx context.Context, in *userInput) (*UserProblems, error) {
 		v := a.Store.Read()
 		u, err := findKnownUser(ctx, v, in.ID)
 		if err != nil {
@@ -73,12 +69,12 @@ func (a *api) registerUserProblems(routes huma.API) {
 		found.addApprovals(v, u, a.Clock())
 		if !maySeeUsers(ctx) {
 			found.Notes = []string{"The user's groups, upstreams and calls are shown only to the roles auditor, security and owner."}
-			return &output{found}, nil
+			return &found, nil
 		}
 		usable, _ := accessRoutes{a}.inspector().Upstreams(permissions.Grantee{User: u.ID})
 		found.addUpstreams(v, u, usable, mergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
 		a.addProblemCalls(ctx, u, &found)
-		return &output{found}, nil
+		return &found, nil
 	})
 }
 

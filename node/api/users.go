@@ -170,24 +170,22 @@ type userInput struct {
 
 func idOfUser(u *raftfsm.User) string { return u.ID }
 
-func (a *api) registerUsers(routes huma.API) {
+func (a *api) registerUsers(routes table) {
 	type listInput struct {
 		SearchPage
 		Sort string `query:"sort" enum:"id,name" doc:"The default is id. Keep the same order for all pages."`
 	}
-	type listUsers struct{ Body List[User] }
-	huma.Register(routes, operation(authz{roles: everyone}, http.MethodGet, "/v1/users", "listUsers", "List users"),
-		func(_ context.Context, in *listInput) (*listUsers, error) {
+	handle(routes, operation(everyone, http.MethodGet, "/v1/users", "listUsers", "List users"),
+		func(_ context.Context, in *listInput) (*List[User], error) {
 			v := a.Store.Read()
 			if in.Sort == "name" {
-				return &listUsers{usersByName(v, in.SearchPage, v.Users(), a.Clock())}, nil
+				return usersByName(v, in.SearchPage, v.Users(), a.Clock()), nil
 			}
-			return &listUsers{usersByID(v, in.SearchPage, a.Clock())}, nil
+			return usersByID(v, in.SearchPage, a.Clock()), nil
 		})
 
-	type getUser struct{ Body *User }
-	huma.Register(routes, operation(authz{roles: everyone}, http.MethodGet, "/v1/users/{id}", "getUser", "Get one user"),
-		func(ctx context.Context, in *userInput) (*getUser, error) {
+	handle(routes, operation(everyone, http.MethodGet, "/v1/users/{id}", "getUser", "Get one user"),
+		func(ctx context.Context, in *userInput) (*User, error) {
 			v := a.Store.Read()
 			r, err := findKnownUser(ctx, v, in.ID)
 			if err != nil {
@@ -198,7 +196,7 @@ func (a *api) registerUsers(routes huma.API) {
 			if maySeeUsers(ctx) {
 				user.Groups = groupsOfUser(v, r.ID, a.Clock())
 			}
-			return &getUser{Body: user}, nil
+			return user, nil
 		})
 	a.registerUserProblems(routes)
 }

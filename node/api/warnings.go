@@ -7,8 +7,6 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/danielgtaylor/huma/v2"
-
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
@@ -23,19 +21,17 @@ type Warnings struct {
 	Items []references.Warning `json:"items" nullable:"false"`
 }
 
-func (a *api) registerWarnings(routes huma.API) {
+func (a *api) registerWarnings(routes table) {
 	type warningsInput struct {
 		Kind manifest.Kind `query:"kind" maxLength:"63" doc:"Only resources of this kind, such as Redaction."`
 		Name string        `query:"name" maxLength:"63" doc:"Only resources of this name."`
 	}
-	type warningsOutput struct{ Body Warnings }
-	list := operation(authz{roles: everyone, teams: true}, http.MethodGet, PathWarnings, "listWarnings",
-		"List the parts of resources that have no effect")
-	huma.Register(routes, list, func(ctx context.Context, in *warningsInput) (*warningsOutput, error) {
+	list := operation(everyone.andTeams(), http.MethodGet, PathWarnings, "listWarnings", "List the parts of resources that have no effect")
+	handle(routes, list, func(ctx context.Context, in *warningsInput) (*Warnings, error) {
 		found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
 			return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
 		})
-		return &warningsOutput{Warnings{Items: append([]references.Warning{}, found...)}}, nil
+		return &Warnings{Items: append([]references.Warning{}, found...)}, nil
 	})
 }
 
