@@ -46,9 +46,6 @@ type WithdrawalAnswer struct {
 // lossesTimeout limits the search for everyone who loses access.
 const lossesTimeout = 5 * time.Second
 
-// accessRoutes serves the answers of the package permissions. Those about users need the role auditor, because they reveal groups.
-type accessRoutes struct{ api *api }
-
 type accessInput struct {
 	Agent    string `query:"agent" maxLength:"63" doc:"Give an agent or a user, an upstream, or both."`
 	User     string `query:"user" maxLength:"320" doc:"Needs the role auditor."`
@@ -73,19 +70,23 @@ type withdrawalInput struct {
 	Body   WithdrawalRequest
 }
 
-func (r accessRoutes) register(routes table) {
+// registerAccess serves the answers of the package permissions. Those about users need the role auditor, because they reveal groups.
+func (a *api) registerAccess(routes table) {
 	readers := everyone.andTeams()
 	handle(routes, operation(readers, http.MethodGet, PathAccess, "getAccess",
-		"List what an agent or user may use, or who may use an upstream"), r.report)
+		"List what an agent or user may use, or who may use an upstream"), a.report)
 	handle(routes, operation(readers, http.MethodGet, PathMatrix, "getAccessMatrix",
-		"Get a page of the matrix of agents or users and upstreams"), r.matrix)
-	handle(routes, operation(security, http.MethodPost, PathWithdrawal, "withdrawAccess",
-		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), r.withdraw)
+		"Get a page of the matrix of agents or users and upstreams"), a.matrix)
 }
 
-func (r accessRoutes) inspector() permissions.Inspector {
-	version, view := r.api.Policies.Current()
-	return permissions.Inspector{View: view, Policies: version, Now: r.api.Clock()}
+func (a *api) registerAccessWithdrawal(routes table) {
+	handle(routes, operation(security, http.MethodPost, PathWithdrawal, "withdrawAccess",
+		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), a.withdraw)
+}
+
+func (a *api) inspector() permissions.Inspector {
+	version, view := a.Policies.Current()
+	return permissions.Inspector{View: view, Policies: version, Now: a.Clock()}
 }
 
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
@@ -109,8 +110,8 @@ func resolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
 	return nil
 }
 
-func (r accessRoutes) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
-	inspector, page := r.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
+func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
+	inspector, page := a.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
 	switch {
 	case in.User != "" && !maySeeUsers(ctx):
@@ -134,7 +135,7 @@ func (r accessRoutes) report(ctx context.Context, in *accessInput) (*permissions
 	return &report, err
 }
 
-func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
+func (a *api) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
 	q := permissions.MatrixQuery{
 		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},
@@ -142,19 +143,19 @@ func (r accessRoutes) matrix(ctx context.Context, in *matrixInput) (*permissions
 	if q.OfUsers && !maySeeUsers(ctx) {
 		return nil, huma.Error403Forbidden(usersNeedSecurity)
 	}
-	notes := r.addUsage(ctx, &q, in.Period)
-	m, err := r.inspector().Matrix(ctx, q)
+	notes := a.addUsage(ctx, &q, in.Period)
+	m, err := a.inspector().Matrix(ctx, q)
 	m.Notes = append(m.Notes, notes...)
 	return &m, err
 }
 
 // addUsage fills in the calls of the period, and returns what they do not cover.
-func (r accessRoutes) addUsage(ctx context.Context, q *permissions.MatrixQuery, period string) (notes []string) {
+func (a *api) addUsage(ctx context.Context, q *permissions.MatrixQuery, period string) (notes []string) {
 	const unmarked = "No permit is marked as unused, because "
 	if q.OfUsers {
 		return []string{unmarked + "the matrix compares only agents' permits with their calls."}
 	}
-	totals, err := ReadUsage(ctx, &r.api.Config, usage.Query{Period: period, By: "agent,upstream"})
+	totals, err := a.readUsage(ctx, usage.Query{Period: period, By: "agent,upstream"})
 	if err != nil {
 		return []string{unmarked + "the totals cannot be read: " + err.Error()}
 	}
@@ -172,10 +173,11 @@ func (r accessRoutes) addUsage(ctx context.Context, q *permissions.MatrixQuery, 
 	return notes
 }
 
-func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAnswer, error) {
+func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAnswer, error) {
 	w, out := in.Body.Withdrawal, &WithdrawalAnswer{}
 	var plan permissions.Plan
-	inspector := r.inspector()
+	version, _ := a.Policies.Current()
+	inspector := permissions.Inspector{Policies: version, Now: a.Clock()}
 	terms := ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
 	list := func(v raftfsm.View) (edits []*edit, err error) {
 		if err := resolveGrantee(v, &w.Grantee); err != nil {
@@ -195,9 +197,9 @@ func (r accessRoutes) withdraw(ctx context.Context, in *withdrawalInput) (*Withd
 		if in.Body.Digest != "" && in.Body.Digest != out.Digest {
 			return nil, huma.Error409Conflict("nothing was taken back, because the policies have changed since the preview: review it again")
 		}
-		return r.api.editsOf(v, &request)
+		return a.editsOf(v, &request)
 	}
-	answer, err := r.api.answerChange(ctx, change{ChangeMode: ChangeMode{DryRun: in.DryRun}, ChangeTerms: terms, list: list})
+	answer, err := a.answerChange(ctx, change{ChangeMode: ChangeMode{DryRun: in.DryRun}, ChangeTerms: terms, list: list})
 	if err != nil {
 		return nil, err
 	}
@@ -229,7 +231,7 @@ func changeOf(v raftfsm.View, plan permissions.Plan) (change ChangeRequest, dige
 		add(document.Metadata.Name, text)
 	}
 	for _, name := range plan.Delete {
-		change.Delete = append(change.Delete, ResourceName{manifest.KindPolicy, name})
+		change.Delete = append(change.Delete, ResourceName{Kind: manifest.KindPolicy, Name: name})
 		add(name, nil)
 	}
 	return change, fmt.Sprintf("%x", hash.Sum(nil)), nil

@@ -44,14 +44,14 @@ func (a *api) registerReview(routes table) {
 	}
 	handle(routes, operation(auditors, http.MethodGet, PathReach, "listReach", "List who can use which upstreams"),
 		func(ctx context.Context, in *reachInput) (*List[Reach], error) {
-			inspector := accessRoutes{a}.inspector()
+			inspector := a.inspector()
 			v := inspector.View
 			var list *List[Reach]
 			if in.Of == "users" {
 				list = pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *Reach {
 					r := &Reach{ID: u.ID, Detail: u.Email, LastSeen: at(u.LoginTime), Upstreams: []string{}}
-					r.addPerson(v, u, inspector.Now)
-					r.addTokenUse(v.GatewayTokensFor(u.ID))
+					addPerson(r, v, u, inspector.Now)
+					addTokenUse(r, v.GatewayTokensFor(u.ID))
 					if !v.StandingOf(u).IsBlocked {
 						r.Upstreams, _ = inspector.Upstreams(permissions.Grantee{User: u.ID})
 					}
@@ -61,7 +61,7 @@ func (a *api) registerReview(routes table) {
 				list = pageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), nameOfAgent, func(agent *raftfsm.Agent) *Reach {
 					upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
 					r := &Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
-					r.addTokenUse(v.GatewayTokensOf(agent.Name))
+					addTokenUse(r, v.GatewayTokensOf(agent.Name))
 					return r
 				})
 			}
@@ -71,7 +71,7 @@ func (a *api) registerReview(routes table) {
 
 func nameOfAgent(r *raftfsm.Agent) string { return r.Name }
 
-func (r *Reach) addTokenUse(tokens iter.Seq[*raftfsm.GatewayToken]) {
+func addTokenUse(r *Reach, tokens iter.Seq[*raftfsm.GatewayToken]) {
 	for t := range tokens {
 		if at(t.UseTime).After(r.LastSeen) {
 			r.LastSeen = at(t.UseTime)
@@ -79,7 +79,7 @@ func (r *Reach) addTokenUse(tokens iter.Seq[*raftfsm.GatewayToken]) {
 	}
 }
 
-func (r *Reach) addPerson(v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addPerson(r *Reach, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	facts := identity.FactsOf(v, u.ID, now)
 	r.Name = displayName(v, u.ID)
 	r.Status = statusOf(v, u, now)

@@ -44,7 +44,7 @@ func (a *api) registerAccessRules(routes table) {
 	}
 	list := operation(readers, http.MethodGet, PathAccessRules, "listAccessRules", "List the permits and forbids that concern an upstream")
 	handle(routes, list, func(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
-		inspector := accessRoutes{a}.inspector()
+		inspector := a.inspector()
 		u, ok := inspector.View.Upstream(in.Upstream)
 		if !ok {
 			return nil, errNoResource(manifest.KindUpstream, in.Upstream)

@@ -60,12 +60,12 @@ func (a *api) admitAgain(ctx context.Context, in AdmissionRequest) (admitted str
 	}
 	_, err = a.commit(ctx, c, &raftfsm.Admit{Time: a.now(), Kind: raftfsm.SubjectKind(in.Kind), Subject: in.ID})
 	if errors.Is(err, raftfsm.ErrNotFound) {
-		return "", huma.Error404NotFound(fmt.Sprintf("the use of %s is not stopped", in.description()))
+		return "", huma.Error404NotFound(fmt.Sprintf("the use of %s is not stopped", describeStopped(in)))
 	}
-	return in.description(), err
+	return describeStopped(in), err
 }
 
-func (in AdmissionRequest) description() string {
+func describeStopped(in AdmissionRequest) string {
 	if in.Kind == string(raftfsm.RevokeEverything) {
 		return "all upstreams"
 	}

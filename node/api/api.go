@@ -34,6 +34,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -65,19 +66,27 @@ type DataSealer interface {
 	OpenHere(sealed map[string][]byte, b crypto.Binding) (crypto.Secret, error)
 }
 
-// Cluster is the API's view of this node and its cluster: status, membership, keys and revocation.
-type Cluster interface {
-	Status(ctx context.Context) Status
-	Members(ctx context.Context) []Member
+// Replica says how current this node's copy of the state is.
+type Replica interface {
 	// Fresh returns nil if this node has confirmed that its copy of the state is recent enough to serve requests.
 	Fresh() error
 	// CatchUp waits until the replica contains everything that was committed before the call. It returns an error on timeout.
 	CatchUp(ctx context.Context) error
+}
+
+// Revoker ends access throughout the cluster.
+type Revoker interface {
 	MaxStaleness() time.Duration
 	// LongestAllowance returns for how long a node that is cut off from the leader may serve any upstream under spec.onStale.
 	LongestAllowance() time.Duration
 	// Revoke revokes access on every node.
 	Revoke(context.Context, RevokeRequest) (Ended, error)
+}
+
+// Membership manages the cluster's nodes, keys and backups.
+type Membership interface {
+	Status(ctx context.Context) Status
+	Members(ctx context.Context) []Member
 	NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (crypto.Secret, *raftfsm.JoinToken, error)
 	RemoveNode(ctx context.Context, id, by string, force bool) error
 	PromoteNode(ctx context.Context, id string) error
@@ -88,6 +97,13 @@ type Cluster interface {
 	RotateKeys(ctx context.Context, names []string) error
 	RotateCA(ctx context.Context, force bool) (cluster.CAStep, error)
 	Backups() Backups
+}
+
+// Cluster is the API's view of this node and its cluster.
+type Cluster interface {
+	Replica
+	Revoker
+	Membership
 }
 
 // Config holds the API's dependencies. All fields except Clock and Denials are required.
@@ -128,6 +144,7 @@ type Config struct {
 // api implements the admin API's operations.
 type api struct {
 	Config
+	Replica  Replica
 	followed *lru.Cache[string, followed] // recent revocations accepted by this node, by id
 	kinds    map[manifest.Kind]resourceKind
 }
@@ -135,85 +152,63 @@ type api struct {
 // maxBody is the maximum size of a request body.
 const maxBody = manifest.MaxBytes
 
-// New returns the handler for all paths under /v1/.
-func New(cfg Config) http.Handler {
+func newAPI(cfg Config) *api {
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
 	if cfg.Denials == nil {
 		cfg.Denials = audit.NewDenials()
 	}
-	a := &api{
-		Config: cfg, kinds: map[manifest.Kind]resourceKind{}, followed: lru.New[string, followed](lru.Limits{Entries: maxFollowed}),
-	}
+	return &api{Config: cfg, Replica: cfg.Cluster, kinds: map[manifest.Kind]resourceKind{}}
+}
+
+// CountRisks exports the counts of what `sallyport doctor` would report, until ctx ends. Only the leader runs it.
+func CountRisks(ctx context.Context, cfg Config, metrics RiskMetrics) {
+	newAPI(cfg).countRisks(ctx, metrics)
+}
+
+// RenewSecrets keeps the stored copies of Vault secrets current, until ctx ends. Only the leader runs it.
+func RenewSecrets(ctx context.Context, cfg Config, conditions *health.Registry) {
+	newAPI(cfg).keepSecrets(ctx, conditions)
+}
+
+// New returns the handler for all paths under /v1/.
+func New(cfg Config) http.Handler {
+	a := newAPI(cfg)
 	mux := http.NewServeMux()
-	routes := a.newTable(mux, a.humaConfig())
+	routes := a.newTable(mux, humaConfig(cfg.Version))
 
 	a.registerResources(routes)
-	a.registerApply(routes)
-	a.registerChanges(routes)
-	a.registerHistory(routes)
-	a.registerRollback(routes)
-	a.registerTokens(routes)
-	a.registerAdminTokens(routes)
-	a.registerLogin(routes)
-	a.registerSelf(routes)
-	a.registerOverview(routes)
-	a.registerHealth(routes)
-	registerUsage(routes, &a.Config)
-	a.registerBundle(routes)
-	a.registerDiscovery(routes)
-	a.registerReview(routes)
-	accessRoutes{a}.register(routes)
-	a.registerAccessRules(routes)
-	a.registerRedactionCheck(routes)
-	a.registerRevocations(routes)
-	a.registerUsers(routes)
-	a.registerUserErasure(routes)
-	a.registerGroups(routes)
-	a.registerCredentials(routes)
-	a.registerRefresh(routes)
-	a.registerRefreshTrials(routes)
-	a.registerPersonalKeys(routes)
-	a.registerTools(routes)
-	registerApprovals(routes, &a.Config)
-	a.registerWithdrawal(routes)
-	a.registerAgentAdmission(routes)
-	a.registerAdmissions(routes)
-	a.registerStatus(routes)
-	a.registerMembers(routes)
-	a.registerBackup(routes)
-	a.registerRewrap(routes)
-	a.registerPolicyCheck(routes)
-	a.registerWarnings(routes)
-	a.registerAudit(routes)
-	a.registerAuditHeads(routes)
+	a.registerCredentialRoutes(routes)
+	a.registerOperations(routes)
+	a.registerTokenRoutes(routes)
+	a.registerPeople(routes)
 
-	mux.HandleFunc("GET /v1/openapi.json", a.serveOpenAPI(routes))
+	mux.HandleFunc("GET /v1/openapi.json", serveOpenAPI(routes, cfg.Log))
 	return noStore(decompressApply(mux))
 }
 
 // serveOpenAPI returns the handler for the OpenAPI document, which needs no token.
-func (a *api) serveOpenAPI(routes huma.API) http.HandlerFunc {
+func serveOpenAPI(routes huma.API, log *slog.Logger) http.HandlerFunc {
 	// Encode on first use: doing it at startup would cost a third of a new node's startup CPU time.
 	encoded := sync.OnceValues(func() ([]byte, error) { return json.Marshal(routes.OpenAPI()) })
 	return func(w http.ResponseWriter, r *http.Request) {
 		text, err := encoded()
 		if err != nil {
-			a.Log.ErrorContext(r.Context(), "cannot encode the OpenAPI description", "error", err)
+			log.ErrorContext(r.Context(), "cannot encode the OpenAPI description", "error", err)
 			w.WriteHeader(http.StatusInternalServerError)
 			return
 		}
 		w.Header().Set("Content-Type", "application/openapi+json")
 		if _, err := w.Write(text); err != nil {
-			a.Log.DebugContext(r.Context(), "cannot write the response", "error", err)
+			log.DebugContext(r.Context(), "cannot write the response", "error", err)
 		}
 	}
 }
 
 // humaConfig returns the huma configuration: OpenAPI metadata and the JSON codec for bodies.
-func (a *api) humaConfig() huma.Config {
-	cfg := huma.DefaultConfig("Sallyport admin API", a.Version)
+func humaConfig(version string) huma.Config {
+	cfg := huma.DefaultConfig("Sallyport admin API", version)
 	// serveOpenAPI serves the document instead.
 	cfg.OpenAPIPath = ""
 	cfg.DocsPath = ""
@@ -305,4 +300,66 @@ func noStore(next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		next.ServeHTTP(w, r)
 	})
+}
+
+// registerResources adds the operations.
+func (a *api) registerResources(routes table) {
+	a.registerKinds(routes)
+	a.registerApply(routes)
+	a.registerChanges(routes)
+	a.registerHistory(routes)
+	a.registerRollback(routes)
+	a.registerAccessWithdrawal(routes)
+	a.registerWarnings(routes)
+}
+
+// registerCredentialRoutes adds the operations.
+func (a *api) registerCredentialRoutes(routes table) {
+	a.registerCredentials(routes)
+	a.registerRefresh(routes)
+	a.registerPersonalKeys(routes)
+	a.registerTools(routes)
+	a.registerDiscovery(routes)
+}
+
+// registerOperations adds the operations.
+func (a *api) registerOperations(routes table) {
+	a.registerStatus(routes)
+	a.registerOverview(routes)
+	a.registerHealth(routes)
+	a.registerBundle(routes)
+	a.registerMembers(routes)
+	a.registerBackup(routes)
+	a.registerRefreshTrials(routes)
+	a.registerRewrap(routes)
+}
+
+// registerTokenRoutes adds the operations.
+func (a *api) registerTokenRoutes(routes table) {
+	a.followed = lru.New[string, followed](lru.Limits{Entries: maxFollowed})
+	a.registerTokens(routes)
+	a.registerAdminTokens(routes)
+	a.registerLogin(routes)
+	a.registerSelf(routes)
+	a.registerRevocations(routes)
+	a.registerAdmissions(routes)
+	a.registerAgentAdmission(routes)
+}
+
+// registerPeople adds the operations.
+func (a *api) registerPeople(routes table) {
+	a.registerUsers(routes)
+	a.registerUserErasure(routes)
+	a.registerSignIns(routes)
+	a.registerGroups(routes)
+	a.registerAccess(routes)
+	a.registerAccessRules(routes)
+	a.registerReview(routes)
+	a.registerPolicyCheck(routes)
+	a.registerRedactionCheck(routes)
+	a.registerApprovals(routes)
+	a.registerWithdrawal(routes)
+	a.registerUsage(routes)
+	a.registerAudit(routes)
+	a.registerAuditHeads(routes)
 }

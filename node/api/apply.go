@@ -143,7 +143,7 @@ func (a *api) applyEach(ctx context.Context, documents []json.RawMessage, dryRun
 			}
 		}
 		kind = head.Kind
-		e := &edit{ChangedResource: ChangedResource{ResourceName: ResourceName{kind, head.Metadata.Name}}, document: text}
+		e := &edit{ChangedResource: ChangedResource{ResourceName: ResourceName{Kind: kind, Name: head.Metadata.Name}}, document: text}
 		edits[i] = e
 		running.Go(func() error {
 			e.err = task.Run(func() error {

@@ -21,14 +21,14 @@ const PathApprovals = "/v1/approvals"
 type CallApproval approval.Summary
 
 // removeNames leaves only the ids of users, for teams, which cannot list users.
-func (c *CallApproval) removeNames() {
+func removeNames(c *CallApproval) {
 	c.UserName, c.Caller = "", ""
 	for i := range c.Decisions {
 		c.Decisions[i].UserName = ""
 	}
 }
 
-func registerApprovals(routes table, cfg *Config) {
+func (a *api) registerApprovals(routes table) {
 	type input struct {
 		Page
 		Status string `query:"status" enum:"pending,approved,denied,used,expired,void,withdrawn" doc:"Only requests with this status."`
@@ -37,7 +37,7 @@ func registerApprovals(routes table, cfg *Config) {
 	}
 	op := operation(everyone.andTeams(), http.MethodGet, PathApprovals, "listApprovals", "List requests for approval, newest first")
 	handle(routes, op, func(ctx context.Context, in *input) (*List[CallApproval], error) {
-		view, now := cfg.Store.Read(), cfg.Clock()
+		view, now := a.Store.Read(), a.Clock()
 		user, err := findUser(ctx, view, in.User)
 		if err != nil {
 			return nil, err
@@ -57,7 +57,7 @@ func registerApprovals(routes table, cfg *Config) {
 				return nil
 			}
 			if caller(ctx).role == RoleTeam {
-				one.removeNames()
+				removeNames(&one)
 			}
 			return &one
 		}), nil

@@ -245,7 +245,7 @@ func (a *api) authenticate(routes huma.API) func(huma.Context, func(huma.Context
 			refuse(ctx, http.StatusForbidden, why+": use a token of the role "+roleList(needs))
 			return
 		}
-		if err := a.Cluster.Fresh(); err != nil && !needs.stale {
+		if err := a.Replica.Fresh(); err != nil && !needs.stale {
 			refuse(ctx, http.StatusServiceUnavailable, msgStale)
 			return
 		}
@@ -307,7 +307,7 @@ func (a *api) adminToken(ctx context.Context, authorization string) (token *raft
 	known, ok := a.Store.Read().AdminTokenByHash(hash)
 	if !ok {
 		// The token is unknown here, but may have just been issued through another node. Catch up with the leader before refusing it.
-		if a.Cluster.CatchUp(ctx) != nil {
+		if a.Replica.CatchUp(ctx) != nil {
 			return nil, http.StatusServiceUnavailable, "this node does not know the admin token, " +
 				"and cannot reach the leader to look it up: repeat the request"
 		}

@@ -60,8 +60,8 @@ func RetireBackupKey(voters []BackupKey, node string) *RetiredBackupKey {
 	return &RetiredBackupKey{voters[i], slices.Delete(slices.Clone(voters), i, i+1)}
 }
 
-// omitAbsent keeps the notice from recommending the key of another lost voter, which the operator is about to remove too.
-func (r *RetiredBackupKey) omitAbsent(members []Member) {
+// omitAbsentKeys keeps the notice from recommending the key of another lost voter, which the operator is about to remove too.
+func omitAbsentKeys(r *RetiredBackupKey, members []Member) {
 	r.Remaining = slices.DeleteFunc(r.Remaining, func(k BackupKey) bool {
 		return slices.ContainsFunc(members, func(m Member) bool { return m.ID == k.Node && m.IsAbsent() })
 	})

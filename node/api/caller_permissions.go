@@ -73,7 +73,7 @@ func (a *api) registerSelf(routes table) {
 	handle(routes, operation(anyRole, http.MethodGet, "/v1/self", "getSelf", "Describe the caller and their permissions"),
 		func(ctx context.Context, _ *struct{}) (*Self, error) {
 			who, v := caller(ctx), a.Store.Read()
-			self := Self{Token: who.tokenID, Role: who.role, User: who.user, Name: who.local, Needs: refusedTo(routes, who)}
+			self := Self{Token: who.tokenID, Role: who.role, User: who.user, Name: who.local, Needs: routes.refusedTo(who)}
 			self.Team, self.Teams = who.team, admins.TeamsOf(v, who.user, a.Clock())
 			if t, ok := v.AdminToken(who.tokenID); ok {
 				self.Name, self.Expires = t.Name, at(t.ExpireTime)
@@ -91,8 +91,8 @@ func (a *api) registerSelf(routes table) {
 		if caller(ctx).user == "" { // a token that belongs to no user may be shared, so one holder must not end it by logging out
 			return nil, huma.Error409Conflict("this token belongs to no user, so it cannot sign out: use `sallyport revoke token`")
 		}
-		own := RevocationRequest{Kind: string(raftfsm.RevokeToken), ID: caller(ctx).tokenID, Reason: "signed out", signOut: true}
-		_, err := a.revoke(ctx, own)
+		own := RevocationRequest{Kind: string(raftfsm.RevokeToken), ID: caller(ctx).tokenID, Reason: "signed out"}
+		_, err := a.revoke(ctx, own, true)
 		return nil, err
 	})
 }
@@ -111,7 +111,8 @@ func revokesOwnToken(ctx huma.Context, tokenID string) bool {
 	return in.ID == tokenID || in.ID == strings.TrimSpace(text)
 }
 
-func refusedTo(routes table, who principal) map[string]Role {
+// refusedTo returns the lowest role of each operation that the caller may not use.
+func (routes table) refusedTo(who principal) map[string]Role {
 	needs := map[string]Role{}
 	for _, path := range routes.OpenAPI().Paths {
 		for _, o := range []*huma.Operation{path.Get, path.Put, path.Post, path.Delete} {

@@ -184,7 +184,7 @@ func (a *api) editsOf(v raftfsm.View, in *ChangeRequest) (edits []*edit, err err
 		if head.Kind == manifest.KindTeam {
 			scope.addTeam(text)
 		}
-		add(fmt.Sprint("/documents/", i), ResourceName{head.Kind, head.Metadata.Name}, text)
+		add(fmt.Sprint("/documents/", i), ResourceName{Kind: head.Kind, Name: head.Metadata.Name}, text)
 	}
 	for i, name := range in.Delete {
 		add(fmt.Sprint("/delete/", i), name, nil)
@@ -195,7 +195,7 @@ func (a *api) editsOf(v raftfsm.View, in *ChangeRequest) (edits []*edit, err err
 			continue
 		}
 		for _, name := range a.kinds[k].names(v) {
-			if stored := (ResourceName{k, name}); !named[stored] && scope.prunes(stored, kinds[k]) {
+			if stored := (ResourceName{Kind: k, Name: name}); !named[stored] && scope.prunes(stored, kinds[k]) {
 				add(prunePointer, stored, nil)
 			}
 		}

@@ -364,9 +364,9 @@ func (p *changePlan) answer(ctx context.Context) *ChangeAnswer {
 			answer.Items[i].Before, answer.Items[i].After = nil, nil
 		}
 	}
-	isWritten := func(k manifest.Kind, name string) bool { return written[ResourceName{k, name}] != nil }
+	isWritten := func(k manifest.Kind, name string) bool { return written[ResourceName{Kind: k, Name: name}] != nil }
 	for _, w := range references.OfChange(ctx, p.before, p.draft.Read(), isWritten) {
-		item := written[ResourceName{w.Kind, w.Name}]
+		item := written[ResourceName{Kind: w.Kind, Name: w.Name}]
 		if item == nil {
 			answer.Warnings = append(answer.Warnings, w.String())
 			if w.IsNote || p.concernsOtherTeam(w) {

@@ -61,7 +61,7 @@ func (s *changeScope) addTeam(document []byte) {
 // addRemainingTeams notes the stored teams that the change neither names nor prunes.
 func (s *changeScope) addRemainingTeams(v raftfsm.View, named map[ResourceName]bool, prunesTeams bool) {
 	for t := range v.Teams() {
-		if !prunesTeams && !named[ResourceName{manifest.KindTeam, t.Name}] {
+		if !prunesTeams && !named[ResourceName{Kind: manifest.KindTeam, Name: t.Name}] {
 			remaining := *t
 			remaining.Ceded = nil // a name that another team gives up returns to this one
 			s.teams = append(s.teams, &remaining)

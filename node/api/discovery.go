@@ -83,5 +83,4 @@ func (a *api) registerDiscovery(routes table) {
 		return &out, nil
 	})
 	a.registerIssuerDiscovery(routes)
-	a.registerSignIns(routes)
 }

@@ -29,7 +29,11 @@ type Group struct {
 	// Unlinked is set only for a single group.
 	Unlinked int                    `json:"unlinked,omitempty" doc:"The members whose SCIM accounts name no user. No rule applies to them."`
 	Rules    []references.GroupRule `json:"rules" nullable:"false" doc:"The rules that name the group."`
+}
 
+// group is a Group with the record that it describes.
+type group struct {
+	*Group
 	record *raftfsm.Group // for a claimed group, it has only IdP and Name
 }
 
@@ -50,7 +54,7 @@ func (g Group) DescribeSource() string {
 // NamedBy returns the resources that hold the group's rules, each once.
 func (g Group) NamedBy() (names []ResourceName) {
 	for _, rule := range g.Rules {
-		names = append(names, ResourceName{rule.Kind, rule.Name})
+		names = append(names, ResourceName{Kind: rule.Kind, Name: rule.Name})
 	}
 	return slices.Compact(names)
 }
@@ -70,10 +74,10 @@ func (g Group) Notes() (notes []string) {
 	return notes
 }
 
-func provisionedGroup(v raftfsm.View, r *raftfsm.Group) *Group {
+func provisionedGroup(v raftfsm.View, r *raftfsm.Group) group {
 	g := &Group{
 		ID: raftfsm.UserID(r.IdP, r.ID), IdP: r.IdP, Name: r.Name, Names: []string{}, AdminID: cmp.Or(r.ExternalID, r.ID),
-		Source: GroupsFromSCIM, Members: v.CountMembers(r.ID), record: r,
+		Source: GroupsFromSCIM, Members: v.CountMembers(r.ID),
 	}
 	// The externalId comes first, because it outlasts a renaming and no user can choose it.
 	for _, name := range slices.Backward(v.GroupNames(r)) {
@@ -82,11 +86,11 @@ func provisionedGroup(v raftfsm.View, r *raftfsm.Group) *Group {
 	if len(g.Names) > 0 {
 		g.ID = g.Names[0]
 	}
-	return g
+	return group{g, r}
 }
 
 // claimedGroups reads all users of a provider, because an index of their claims would cost every node memory for each membership.
-func claimedGroups(v raftfsm.View, p *raftfsm.IdentityProvider) (groups []*Group) {
+func claimedGroups(v raftfsm.View, p *raftfsm.IdentityProvider) (groups []group) {
 	type tally struct {
 		members int
 		last    *raftfsm.User // a claim can list a group twice
@@ -104,14 +108,11 @@ func claimedGroups(v raftfsm.View, p *raftfsm.IdentityProvider) (groups []*Group
 	}
 	for name, t := range tallies {
 		id := raftfsm.UserID(p.Name, name)
-		g := &Group{
-			ID: id, IdP: p.Name, Name: name, Names: []string{id}, Source: GroupsFromClaim, Members: t.members,
-			record: &raftfsm.Group{IdP: p.Name, Name: name},
-		}
+		g := &Group{ID: id, IdP: p.Name, Name: name, Names: []string{id}, Source: GroupsFromClaim, Members: t.members}
 		if !p.Provisions() {
 			g.AdminID = name
 		}
-		groups = append(groups, g)
+		groups = append(groups, group{g, &raftfsm.Group{IdP: p.Name, Name: name}})
 	}
 	return groups
 }
@@ -127,7 +128,7 @@ func usersAt(v raftfsm.View, idp string) iter.Seq[*raftfsm.User] {
 }
 
 // visibleGroups returns the groups that can give access, without their rules. A team sees only those to which it may give access.
-func visibleGroups(ctx context.Context, v raftfsm.View) (groups []*Group) {
+func visibleGroups(ctx context.Context, v raftfsm.View) (groups []group) {
 	for p := range v.IdentityProviders() {
 		switch {
 		case v.ProvisionsGroups(p):
@@ -142,7 +143,7 @@ func visibleGroups(ctx context.Context, v raftfsm.View) (groups []*Group) {
 	if team == nil {
 		return groups
 	}
-	var visible []*Group
+	var visible []group
 	for _, g := range groups {
 		g.Names = slices.DeleteFunc(g.Names, func(id string) bool { return !manifest.MayNameGroup(team, id) })
 		if len(g.Names) > 0 {
@@ -154,8 +155,8 @@ func visibleGroups(ctx context.Context, v raftfsm.View) (groups []*Group) {
 }
 
 // findGroup returns the group with an id. The prefix IDP# is optional while only one provider has the name.
-func findGroup(ctx context.Context, v raftfsm.View, text string) (*Group, error) {
-	var found *Group
+func findGroup(ctx context.Context, v raftfsm.View, text string) (group, error) {
+	var found group
 	var ids []string
 	_, _, isQualified := splitUserID(v, text)
 	for _, g := range visibleGroups(ctx, v) {
@@ -168,24 +169,26 @@ func findGroup(ctx context.Context, v raftfsm.View, text string) (*Group, error)
 		}
 	}
 	switch {
-	case found == nil:
-		return nil, huma.Error404NotFound(fmt.Sprintf("there is no group %q: groups are known from SCIM or after a member's first sign-in, "+
+	case len(ids) == 0:
+		return group{}, huma.Error404NotFound(fmt.Sprintf("there is no group %q: groups are known from SCIM or after a member's first sign-in, "+
 			"and `sallyport get groups` lists them", text))
 	case len(ids) > 1:
-		return nil, huma.Error409Conflict(fmt.Sprintf("%q names several groups: give one of %s", text, strings.Join(ids, ", ")))
+		return group{}, huma.Error409Conflict(fmt.Sprintf("%q names several groups: give one of %s", text, strings.Join(ids, ", ")))
 	}
 	return found, nil
 }
 
-func (a *api) addGroupRules(v raftfsm.View, groups ...*Group) {
+// ruleAdder returns a function that completes a group with the rules that name it.
+func (a *api) ruleAdder(v raftfsm.View) func(group) *Group {
 	rules := references.FindGroupRules(v)
-	for _, g := range groups {
+	return func(g group) *Group {
 		g.Rules = rules.Of(g.record)
 		rules.MarkEnded(g.Rules, a.Clock())
+		return g.Group
 	}
 }
 
-func membersOf(v raftfsm.View, g *Group) (users []*raftfsm.User) {
+func membersOf(v raftfsm.View, g group) (users []*raftfsm.User) {
 	if g.Source == GroupsFromClaim {
 		for u := range usersAt(v, g.IdP) {
 			if slices.Contains(u.Groups, g.Name) {
@@ -207,16 +210,14 @@ func (a *api) registerGroups(routes table) {
 	handle(routes, operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
 		func(ctx context.Context, in *SearchPage) (*List[Group], error) {
 			v, search := a.Store.Read(), SearchPage{Search: withoutAccents(in.Search)}
-			var found []sortedItem[*Group]
+			var found []sortedItem[group]
 			for _, g := range visibleGroups(ctx, v) {
 				if in.matches(g.Names...) || search.matches(withoutAccents(g.Name)) {
 					// The id of a claimed group can be too long for Page.After.
-					found = append(found, sortedItem[*Group]{nameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), g})
+					found = append(found, sortedItem[group]{key: nameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), record: g})
 				}
 			}
-			list := sortedPageOf(in.Page, found, func(g *Group) *Group { return g })
-			a.addGroupRules(v, list.Items...)
-			return list, nil
+			return sortedPageOf(in.Page, found, a.ruleAdder(v)), nil
 		})
 
 	type GroupInput struct {
@@ -232,8 +233,7 @@ func (a *api) registerGroups(routes table) {
 			if g.Source == GroupsFromSCIM {
 				g.Unlinked = g.Members - len(membersOf(v, g))
 			}
-			a.addGroupRules(v, g)
-			return g, nil
+			return a.ruleAdder(v)(g), nil
 		})
 
 	type membersInput struct {

@@ -51,13 +51,13 @@ const diskHorizon = 180
 func (a *api) registerHealth(routes table) {
 	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, PathHealth, "getHealth", "Conditions of all nodes, and risks")
 	handle(routes, get, func(ctx context.Context, _ *struct{}) (*Health, error) {
-		return new(examine(ctx, &a.Config)), nil
+		return new(a.examine(ctx)), nil
 	})
 }
 
-func examine(ctx context.Context, c *Config) Health {
-	members, reports := c.Cluster.Members(ctx), c.Activity(ctx, activity.Query{Forecast: true})
-	view := c.Store.Read()
+func (a *api) examine(ctx context.Context) Health {
+	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
+	view := a.Store.Read()
 	return Health{
 		Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: PendingUpgradeOf(view),
 		Grace: countAccountsInGrace(view),

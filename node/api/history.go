@@ -121,7 +121,7 @@ func revisionOf(v raftfsm.View, r *raftfsm.Revision, withDocuments bool) *Revisi
 
 func changedResourceOf(e *raftfsm.Edit, withDocuments bool) ChangedResource {
 	out := ChangedResource{
-		ResourceName: ResourceName{manifest.Kind(e.Kind), e.Name}, Outcome: Outcome(e.Outcome), SecretChanged: e.SecretChanged,
+		ResourceName: ResourceName{Kind: manifest.Kind(e.Kind), Name: e.Name}, Outcome: Outcome(e.Outcome), SecretChanged: e.SecretChanged,
 		Destroys: e.Destroyed, Losses: ParseLosses(e.Destroyed),
 	}
 	if withDocuments {

@@ -97,11 +97,11 @@ func (a *api) removeMember(ctx context.Context, id string, force, compromised bo
 	view := a.Store.Read()
 	r := Removal{Exposed: a.exposedCredentials(id), BackupKey: RetireBackupKey(backupKeys(view), id)}
 	if r.BackupKey != nil && !r.BackupKey.isShared() {
-		r.BackupKey.omitAbsent(a.Cluster.Members(ctx))
+		omitAbsentKeys(r.BackupKey, a.Cluster.Members(ctx))
 	}
 	m, known := view.Node(id)
 	if known {
-		r.findWaysBack(view, m, a.now())
+		findWaysBack(&r, view, m, a.now())
 	}
 	if compromised = compromised && known; compromised {
 		if m.JoinToken == "" && r.JoinToken == "" { // without a record of how the node joined, assume that it ran in a pod
@@ -111,7 +111,7 @@ func (a *api) removeMember(ctx context.Context, id string, force, compromised bo
 			return r, err
 		}
 		a.findExposedTokens(ctx, id, &r)
-		r.findConfinedUpstreams(view, m)
+		findConfinedUpstreams(&r, view, m)
 	}
 	c := action{method: "remove", kind: "node", name: id}
 	if compromised {
@@ -138,7 +138,7 @@ func (a *api) withdrawSigningKeys(ctx context.Context, node string, r *Removal) 
 }
 
 // findWaysBack sets the join token or pod with which the node's machine could join again.
-func (r *Removal) findWaysBack(v raftfsm.View, m *raftfsm.Node, now int64) {
+func findWaysBack(r *Removal, v raftfsm.View, m *raftfsm.Node, now int64) {
 	if v.PodBarred(m.Pod) {
 		r.BarredPod = m.Pod
 	} else {
@@ -159,7 +159,7 @@ func (r *Removal) findWaysBack(v raftfsm.View, m *raftfsm.Node, now int64) {
 
 // findConfinedUpstreams lists the upstreams whose calls nodes of other regions forward to the node's region. A forwarded request carries
 // its caller's token, and listing tools at /mcp is enough to cause one.
-func (r *Removal) findConfinedUpstreams(v raftfsm.View, m *raftfsm.Node) {
+func findConfinedUpstreams(r *Removal, v raftfsm.View, m *raftfsm.Node) {
 	for u := range v.Upstreams() {
 		if slices.Contains(u.Regions, m.Region) {
 			r.Confined = append(r.Confined, u.Name)

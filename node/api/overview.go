@@ -44,13 +44,13 @@ func (a *api) registerOverview(routes table) {
 		o, v := &Overview{Nodes: map[string]*NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
 		reports := a.Activity(ctx, activity.Query{})
 		o.Conditions = mergeConditions(a.Cluster.Members(ctx), reports)
-		o.addActivity(v, reports)
-		o.addState(v, a.now())
+		addActivity(o, v, reports)
+		addState(o, v, a.now())
 		return o, nil
 	})
 }
 
-func (o *Overview) addActivity(v raftfsm.View, reports map[string]*activity.Report) {
+func addActivity(o *Overview, v raftfsm.View, reports map[string]*activity.Report) {
 	var all activity.Report
 	for _, node := range slices.Sorted(maps.Keys(reports)) {
 		r := reports[node]
@@ -69,7 +69,7 @@ func (o *Overview) addActivity(v raftfsm.View, reports map[string]*activity.Repo
 	o.AddedP50, o.AddedP99 = manifest.Duration(all.Added.Quantile(.5)), manifest.Duration(all.Added.Quantile(.99))
 }
 
-func (o *Overview) addState(v raftfsm.View, now int64) {
+func addState(o *Overview, v raftfsm.View, now int64) {
 	for c := range withWithdrawn(v, v.Credentials()) {
 		switch repairedBy(c, now) {
 		case NeedsUser:

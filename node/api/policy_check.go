@@ -100,7 +100,7 @@ func (a *api) registerPolicyCheck(routes table) {
 				Causes: d.Causes, Approvers: d.Approvers,
 			}
 			if question.User != "" {
-				a.explainUser(&decision, question, in.Body.assumesGroups())
+				a.explainUser(&decision, question, assumesGroups(in.Body))
 			}
 			return &decision, nil
 		})
@@ -111,7 +111,7 @@ func (a *api) registerPolicyCheck(routes table) {
 		})
 }
 
-func (in PolicyRequest) assumesGroups() bool { return in.Groups != nil && !in.ActualGroups }
+func assumesGroups(in PolicyRequest) bool { return in.Groups != nil && !in.ActualGroups }
 
 // explainUser adds to a decision what it knows about the request's user.
 func (a *api) explainUser(d *PolicyDecision, question policy.Request, assumesGroups bool) {
@@ -149,7 +149,7 @@ func (a *api) policyRequest(ctx context.Context, in PolicyRequest) (_ policy.Req
 		return policy.Request{}, err
 	}
 	facts := identity.FactsOf(view, in.User, a.Clock())
-	if in.assumesGroups() {
+	if assumesGroups(in) {
 		facts = facts.WithGroups(in.Groups)
 	}
 	out := policy.NewRequest(view.AgentOrEmpty(in.Agent), a.Clock())

@@ -117,7 +117,7 @@ func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 // operator, would then act as a protected agent.
 func (a *api) earlierAccessWarnings(v raftfsm.View, name string) []string {
 	agent := v.AgentOrEmpty(name)
-	tokens, clients := a.activeTokens(v, name), len(agent.Clients)
+	tokens, clients := activeTokens(v, name, a.Clock()), len(agent.Clients)
 	if tokens+clients == 0 || protectedAgent(v, agent) != "" {
 		return nil
 	}

@@ -19,10 +19,9 @@ const (
 	PathSignIns         = "/v1/signins"
 )
 
-const (
-	issuerProbeTimeout = 5 * time.Second
-	maxLatestSignIns   = 5
-)
+const issuerProbeTimeout = 5 * time.Second
+
+const maxLatestSignIns = 5
 
 // IssuerRequest names an OpenID Connect issuer to test before it is added as an identity provider.
 type IssuerRequest struct {

@@ -137,7 +137,7 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 			return first.Index, nil // a retry: the first request succeeded, but its response was lost
 		}
 		c, ok := v.Credential(id)
-		if !ok && attempt == 1 && a.Cluster.CatchUp(ctx) == nil {
+		if !ok && attempt == 1 && a.Replica.CatchUp(ctx) == nil {
 			continue // the user may have just connected it through another node
 		}
 		if !ok || !caller(ctx).maySeeCredential(c) {

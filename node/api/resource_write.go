@@ -15,7 +15,7 @@ import (
 // put handles a PUT as a change with one edit.
 func (r resource[D]) put(ctx context.Context, a *api, in *putInput) (*putOutput[D], error) {
 	p, err := a.changeOne(ctx, in.DryRun, edit{
-		ChangedResource: ChangedResource{ResourceName: ResourceName{r.kind, in.Name}},
+		ChangedResource: ChangedResource{ResourceName: ResourceName{Kind: r.kind, Name: in.Name}},
 		document:        append([]byte{}, in.RawBody...), // never nil, which would mean a deletion
 		condition:       condition{ifMatch: in.IfMatch, mustBeNew: in.IfNoneMatch != ""},
 	})

@@ -94,7 +94,7 @@ func (r resource[D]) writeAccess() authz {
 	return r.writers
 }
 
-func (a *api) registerResources(routes table) {
+func (a *api) registerKinds(routes table) {
 	routes.OpenAPI().OnAddOperation = append(routes.OpenAPI().OnAddOperation, listKinds)
 	register(a, routes, a.settings())
 	register(a, routes, a.identityProviders())
@@ -166,7 +166,7 @@ func register[D any, P documentPointer[D]](a *api, routes table, r resource[D]) 
 	remove := operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
 	remove.DefaultStatus = http.StatusNoContent
 	handleRaw(routes, remove, func(ctx context.Context, in *nameInput) (*struct{}, error) {
-		return nil, a.deleteResource(ctx, ResourceName{r.kind, in.Name})
+		return nil, a.deleteResource(ctx, ResourceName{Kind: r.kind, Name: in.Name})
 	})
 }
 

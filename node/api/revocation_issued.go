@@ -112,7 +112,7 @@ func (a *api) catchUpAfter(ctx context.Context, p Ended) {
 	if p.State != revocation.StateCommitted {
 		return
 	}
-	if err := a.Cluster.CatchUp(ctx); err != nil {
+	if err := a.Replica.CatchUp(ctx); err != nil {
 		a.Log.WarnContext(ctx, "cannot check for admin tokens that were issued just before a revocation", "revocation", p.ID, "error", err)
 	}
 }

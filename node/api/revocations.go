@@ -45,14 +45,12 @@ type RevocationRequest struct {
 	Suspend bool `json:"suspend,omitempty" doc:"Block the user until they are admitted, and set their accounts aside for seven days."`
 
 	WithIssued bool `json:"withIssued,omitempty" doc:"Also revoke the admin tokens that derive from this admin token, except the caller's."`
-
-	signOut bool // a logout, which lets the token's pending changes take effect (see Revocation.SignOut)
 }
 
 // maxSubjectLength limits the names and ids of subjects. Only a token's value can be longer.
 const maxSubjectLength = 512
 
-func (in RevocationRequest) validate() error {
+func validateRevocation(in RevocationRequest) error {
 	switch kind := raftfsm.SubjectKind(in.Kind); {
 	case in.Now && kind != raftfsm.RevokeCredential:
 		return huma.Error422UnprocessableEntity("now applies only to credentials: omit it for kind " + in.Kind)
@@ -158,7 +156,7 @@ func (a *api) registerRevocations(routes table) {
 		" State pending: the confirmed nodes enforce it, and the others will once a majority of voters has committed it." +
 		" State superseded: the subject was granted access again before the commit, so nothing was revoked."
 	handleRaw(routes, revoke, func(ctx context.Context, in *revokeInput) (*revokeOutput, error) {
-		answer, err := a.revoke(ctx, in.Body)
+		answer, err := a.revoke(ctx, in.Body, false)
 		if err != nil {
 			return nil, err
 		}
@@ -173,7 +171,7 @@ func (a *api) registerRevocations(routes table) {
 // revokeNow releases the credential's deferred token revocations, so that they are sent to the authorization server immediately. It returns
 // raftfsm.ErrNotFound if there are none.
 func (a *api) revokeNow(ctx context.Context, credential, reason string) (index uint64, err error) {
-	if err := a.Cluster.CatchUp(ctx); err != nil {
+	if err := a.Replica.CatchUp(ctx); err != nil {
 		return 0, err
 	}
 	err = raftfsm.ErrNotFound
@@ -194,8 +192,9 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 	return index, err
 }
 
-func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnswer, error) {
-	if err := in.validate(); err != nil {
+// revoke carries out a request. isSignOut is as RevokeRequest.SignOut.
+func (a *api) revoke(ctx context.Context, in RevocationRequest, isSignOut bool) (*RevocationAnswer, error) {
+	if err := validateRevocation(in); err != nil {
 		return nil, err
 	}
 	if err := checkSuspension(a.Store.Read(), in); err != nil {
@@ -214,7 +213,7 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 	}
 	who, before := caller(ctx), a.Store.Read()
 	request := RevokeRequest{
-		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: in.signOut,
+		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: isSignOut,
 		Record: audit.Record{Token: who.tokenID, By: who.by(), User: who.user, Address: who.address, Agent: agent},
 	}
 	if in.Suspend {
@@ -222,7 +221,7 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest) (*RevocationAnsw
 		request.Record.Change = "suspend"
 		ended = suspendedUser(before, subject)
 	}
-	if _, ok := before.AdminToken(subject); in.WithIssued || ok && request.Kind == raftfsm.RevokeToken && !in.signOut {
+	if _, ok := before.AdminToken(subject); in.WithIssued || ok && request.Kind == raftfsm.RevokeToken && !isSignOut {
 		return a.revokeAdminToken(ctx, request, ended, in.WithIssued)
 	}
 	p, err := a.Cluster.Revoke(ctx, request)
@@ -305,7 +304,7 @@ func (a *api) resolveSubject(ctx context.Context, in RevocationRequest) (id, age
 // catchUp waits until this node's state has caught up with the leader's. Call it before reporting that something does not exist, since
 // another node may have just created it.
 func (a *api) catchUp(ctx context.Context) error {
-	if err := a.Cluster.CatchUp(ctx); err != nil {
+	if err := a.Replica.CatchUp(ctx); err != nil {
 		return fmt.Errorf("%w: %w", cluster.ErrStale, err)
 	}
 	return nil
@@ -321,7 +320,7 @@ func (a *api) knownSubject(ctx context.Context, in RevocationRequest) (id, agent
 		id, err = findLeaver(ctx, v, in.ID)
 		return id, "", "", err
 	case string(raftfsm.RevokeAgent):
-		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, count(a.activeTokens(v, in.ID), "active token")), nil
+		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, count(activeTokens(v, in.ID, a.Clock()), "active token")), nil
 	case string(raftfsm.RevokeCredential):
 		id, err = findCredential(ctx, v, in.ID, findUser)
 		return id, "", "credential " + id, err

@@ -30,20 +30,20 @@ type RiskMetrics interface {
 	Clear()
 }
 
-// CountRisks runs on the leader, and counts what `sallyport doctor` would report: at once, after each change of the configuration, and
+// countRisks runs on the leader, and counts what `sallyport doctor` would report: at once, after each change of the configuration, and
 // every riskInterval. There are no counts after a failure, or once it has returned.
-func CountRisks(ctx context.Context, c Config, metrics RiskMetrics) {
+func (a *api) countRisks(ctx context.Context, metrics RiskMetrics) {
 	defer metrics.Clear()
 	for ctx.Err() == nil {
-		before := c.Store.Read()
-		took, err := countRisksOnce(ctx, &c, metrics)
+		before := a.Store.Read()
+		took, err := a.countRisksOnce(ctx, metrics)
 		health.ReportJob(ctx, err)
 		due := time.Now().Add(riskInterval)
 		if retry.Sleep(ctx, min(max(minRiskPause, riskPauseFactor*took), riskInterval)) != nil {
 			return
 		}
 		for range retry.Poll(ctx, time.Second) {
-			if err != nil || time.Now().After(due) || hasConfigurationChanged(before, c.Store.Read()) {
+			if err != nil || time.Now().After(due) || hasConfigurationChanged(before, a.Store.Read()) {
 				break
 			}
 		}
@@ -51,12 +51,12 @@ func CountRisks(ctx context.Context, c Config, metrics RiskMetrics) {
 }
 
 // countRisksOnce returns how long it has worked, without the wait for other nodes.
-func countRisksOnce(ctx context.Context, c *Config, metrics RiskMetrics) (time.Duration, error) {
+func (a *api) countRisksOnce(ctx context.Context, metrics RiskMetrics) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, riskTimeout)
 	defer cancel()
-	members, reports := c.Cluster.Members(ctx), c.Activity(ctx, activity.Query{Forecast: true})
+	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
 	began := time.Now()
-	risks := findRisks(ctx, c.Store.Read(), members, reports)
+	risks := findRisks(ctx, a.Store.Read(), members, reports)
 	if err := ctx.Err(); err != nil { // findRisks has stopped early
 		metrics.Clear()
 		return time.Since(began), fmt.Errorf("examine the cluster for risks: %w", err)

@@ -28,7 +28,7 @@ func (l listedMembers) Members(context.Context) []Member { return l.members }
 func TestFailedCountIsNotZeroRisks(t *testing.T) {
 	b := newBench(t)
 	b.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
-	c := &Config{
+	a := newAPI(Config{
 		Store: b.store, Cluster: listedMembers{members: []Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
 		Activity: func(context.Context, activity.Query) map[string]*activity.Report {
 			return map[string]*activity.Report{
@@ -36,15 +36,15 @@ func TestFailedCountIsNotZeroRisks(t *testing.T) {
 				"unreadable": {Conditions: []health.Condition{{Kind: health.Disk, Subject: "forecast", State: health.Unknown}}},
 			}
 		},
-	}
+	})
 	var counts keptCounts
-	_, err := countRisksOnce(t.Context(), c, &counts)
+	_, err := a.countRisksOnce(t.Context(), &counts)
 	if voters, ok := counts.byKind["voters"]; err != nil || counts.byKind["guard"] != 1 || !ok || voters != 0 || counts.unexamined != 3 {
 		t.Errorf("got %+v (err %v), want one guard, a zero for voters and three unexamined nodes", counts, err)
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := countRisksOnce(ended, c, &counts); err == nil || counts.byKind != nil {
+	if _, err := a.countRisksOnce(ended, &counts); err == nil || counts.byKind != nil {
 		t.Errorf("an interrupted count left %+v (err %v), want no counts and an error", counts, err)
 	}
 }

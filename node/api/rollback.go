@@ -44,7 +44,7 @@ func (a *api) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 	}
 	var changed []string
 	for done := range v.Edits(id) {
-		name := ResourceName{manifest.Kind(done.Kind), done.Name}
+		name := ResourceName{Kind: manifest.Kind(done.Kind), Name: done.Name}
 		if len(done.Before)+len(done.After) == 0 {
 			return nil, huma.Error409Conflict(fmt.Sprintf(
 				"revision %s does not hold %s as it was, because it was too large or had been pruned before: apply the earlier files", id, name))

@@ -195,7 +195,7 @@ func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 		b.vault.Put("kv/data/crm", nil)
 		b.api.renewSecrets(t.Context())
 		var o Overview
-		if o.addState(b.store.Read(), 0); o.NeedOperator != 1 {
+		if addState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)
 		}
 		b.wants(b.do(RoleViewer, "GET", "/v1/credentials?needs=operator", ""), 200, "deleted in Vault")

@@ -27,12 +27,8 @@ const (
 	tombstone = "withdrawn"
 )
 
-// RenewSecrets periodically updates the stored copies of Vault secrets until ctx ends. Only the leader runs it.
-func RenewSecrets(ctx context.Context, cfg Config, conditions *health.Registry) {
-	if cfg.Clock == nil {
-		cfg.Clock = time.Now
-	}
-	a := &api{Config: cfg}
+// keepSecrets periodically updates the stored copies of Vault secrets until ctx ends. Only the leader runs it.
+func (a *api) keepSecrets(ctx context.Context, conditions *health.Registry) {
 	var checks map[string]health.Check // by upstream
 	defer func() { reportRenewals(conditions, checks, nil) }()
 	for {

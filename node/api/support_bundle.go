@@ -23,7 +23,7 @@ func (a *api) registerBundle(routes table) {
 	get := operation(security.evenIfStale(), http.MethodGet, PathBundle, "getBundle", "Get a tar.gz file for a bug report")
 	handleRaw(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
 		var archive bytes.Buffer
-		files, err := bundleFiles(ctx, &a.Config)
+		files, err := a.bundleFiles(ctx)
 		if err == nil {
 			err = bundle.Write(&archive, files)
 		}
@@ -32,18 +32,18 @@ func (a *api) registerBundle(routes table) {
 }
 
 // bundleFiles omits policies, agents, redactions and users, which describe people and their data.
-func bundleFiles(ctx context.Context, c *Config) (map[string][]byte, error) {
-	files, err := c.NodeFiles()
+func (a *api) bundleFiles(ctx context.Context) (map[string][]byte, error) {
+	files, err := a.NodeFiles()
 	if err != nil {
 		return nil, err
 	}
-	v := c.Store.Read()
+	v := a.Store.Read()
 	var upstreams []*manifest.Upstream
 	for u := range v.Upstreams() {
 		upstreams = append(upstreams, upstreamDocument(v, u))
 	}
 	for name, content := range map[string]any{
-		"status.json": c.Cluster.Status(ctx), "nodes.json": c.Cluster.Members(ctx), "health.json": examine(ctx, c),
+		"status.json": a.Cluster.Status(ctx), "nodes.json": a.Cluster.Members(ctx), "health.json": a.examine(ctx),
 		"upstreams.json":         upstreams,
 		"identityproviders.json": slices.Collect(manifest.KindIdentityProvider.Info().All(v)),
 	} {

@@ -42,7 +42,7 @@ func (p principal) teamIn(v raftfsm.View) *raftfsm.Team {
 // requireOwn refuses a team a name that is not its own. Call it before planning, which would tell whether a guessed secret is right.
 func (a *api) requireOwn(ctx context.Context, k manifest.Kind, name string) error {
 	if t := caller(ctx).teamIn(a.Store.Read()); t != nil && !manifest.Owns(t, k, name) {
-		return errNotOwned(t, ResourceName{k, name})
+		return errNotOwned(t, ResourceName{Kind: k, Name: name})
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func (a *api) requireOwnCredential(ctx context.Context, id string) error {
 // the new one, apart from the callers that the stored one names. Every command that is not listed here is refused.
 func TeamMay(v raftfsm.View, t *raftfsm.Team, c raftfsm.Command) error {
 	may := func(k manifest.Kind, name string, next manifest.Problems) error {
-		return teamMayChange(v, t, ResourceName{k, name}, next)
+		return teamMayChange(v, t, ResourceName{Kind: k, Name: name}, next)
 	}
 	switch c := c.(type) {
 	case *raftfsm.PutUpstream:
@@ -80,9 +80,9 @@ func TeamMay(v raftfsm.View, t *raftfsm.Team, c raftfsm.Command) error {
 	case *raftfsm.PutToolset:
 		return may(manifest.KindToolset, c.Toolset.Name, manifest.Fits(t, &c.Toolset))
 	case *raftfsm.DeleteUpstream:
-		return teamMayDelete(v, t, ResourceName{manifest.KindUpstream, c.Name})
+		return teamMayDelete(v, t, ResourceName{Kind: manifest.KindUpstream, Name: c.Name})
 	case *raftfsm.DeleteAgent:
-		return teamMayDelete(v, t, ResourceName{manifest.KindAgent, c.Name})
+		return teamMayDelete(v, t, ResourceName{Kind: manifest.KindAgent, Name: c.Name})
 	case *raftfsm.DeleteRole:
 		return may(manifest.KindRole, c.Name, nil)
 	case *raftfsm.DeletePolicy:
@@ -109,7 +109,7 @@ func teamMayIssue(v raftfsm.View, t *raftfsm.Team, token *raftfsm.GatewayToken) 
 	if token.User != "" {
 		return huma.Error403Forbidden("a team cannot get a token that acts for a user: let the user sign in, or ask an operator")
 	}
-	name := ResourceName{manifest.KindAgent, token.Agent}
+	name := ResourceName{Kind: manifest.KindAgent, Name: token.Agent}
 	if err := teamMayChange(v, t, name, nil); err != nil {
 		return err
 	}

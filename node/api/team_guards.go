@@ -154,7 +154,7 @@ func (a *api) leftoverWarnings(before, after raftfsm.View, name string) (warning
 	for _, k := range []manifest.Kind{manifest.KindRole, manifest.KindPolicy} {
 		for r := range k.Info().All(after) {
 			if manifest.UnlistedCallers(after, next, r) != nil && manifest.UnlistedCallers(before, old, r) == nil {
-				wide = append(wide, ResourceName{k, r.Head().Metadata.Name}.String())
+				wide = append(wide, ResourceName{Kind: k, Name: r.Head().Metadata.Name}.String())
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func (a *api) leftoverWarnings(before, after raftfsm.View, name string) (warning
 		if !manifest.Owns(old, manifest.KindAgent, agent.Name) || next != nil && manifest.Owns(next, manifest.KindAgent, agent.Name) {
 			continue
 		}
-		if tokens := a.activeTokens(after, agent.Name); tokens > 0 {
+		if tokens := activeTokens(after, agent.Name, a.Clock()); tokens > 0 {
 			moved = append(moved, fmt.Sprintf("agent/%s (%s)", agent.Name, count(tokens, "active token")))
 		}
 	}

@@ -107,7 +107,7 @@ func (c teamChange) namingLostUpstreams() (names []string) {
 	}
 	add := func(k manifest.Kind, name string, items []string) {
 		if manifest.Owns(c.next, k, name) && slices.ContainsFunc(items, isLost) {
-			names = append(names, ResourceName{k, name}.String())
+			names = append(names, ResourceName{Kind: k, Name: name}.String())
 		}
 	}
 	for p := range c.after.Policies() {
@@ -127,7 +127,7 @@ func (c teamChange) namingLostUpstreams() (names []string) {
 func (c teamChange) movedResources() (gained, lost, readOnly []string) {
 	for _, k := range manifest.TeamKinds() {
 		for r := range k.Info().All(c.after) {
-			name := ResourceName{k, r.Head().Metadata.Name}
+			name := ResourceName{Kind: k, Name: r.Head().Metadata.Name}
 			was, is := manifest.Owns(c.old, k, name.Name), manifest.Owns(c.next, k, name.Name)
 			_, existed := k.Info().Find(c.before, name.Name)
 			if existed != 0 && is && !was {

@@ -69,7 +69,7 @@ func (b *bench) issued(role Role, path, body string) (token IssuedToken) {
 func (b *bench) storedNames() (names []string) {
 	for _, k := range manifest.TeamKinds() {
 		for r := range k.Info().All(b.store.Read()) {
-			names = append(names, ResourceName{k, r.Head().Metadata.Name}.String())
+			names = append(names, ResourceName{Kind: k, Name: r.Head().Metadata.Name}.String())
 		}
 	}
 	return names

@@ -132,13 +132,9 @@ func gatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) T
 	return TokenRevoked
 }
 
-func (a *api) activeTokens(v raftfsm.View, agent string) (active int) {
-	for t := range v.GatewayTokensOf(agent) {
-		if gatewayTokenState(v, t, a.Clock()) == TokenActive {
-			active++
-		}
-	}
-	return active
+// activeTokens counts the gateway tokens of an agent that are neither expired nor revoked.
+func activeTokens(v raftfsm.View, agent string, now time.Time) int {
+	return countIf(v.GatewayTokensOf(agent), func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == TokenActive })
 }
 
 func (a *api) issueToken(ctx context.Context, in TokenRequest) (*IssuedToken, error) {

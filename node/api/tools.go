@@ -51,7 +51,7 @@ type RefusedListError struct {
 func (e *RefusedListError) Error() string { return e.Err.Error() }
 
 // describeListFailure tells an administrator no more about a failed list than its audit record would.
-func (p principal) describeListFailure(err error) string {
+func describeListFailure(p principal, err error) string {
 	refused, ok := errors.AsType[*RefusedListError](err)
 	switch {
 	case !ok:
@@ -124,7 +124,7 @@ func (a *api) registerTools(routes table) {
 		// Detach the call from the admin token: a token refresh that it triggers must be stored even if that admin token is revoked meanwhile.
 		listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, caller(ctx).tokenID)
 		if err != nil {
-			return nil, huma.Error502BadGateway(caller(ctx).describeListFailure(err))
+			return nil, huma.Error502BadGateway(describeListFailure(caller(ctx), err))
 		}
 		out, view := &List[Tool]{Items: []*Tool{}}, a.Store.Read()
 		for _, t := range listed {
@@ -149,7 +149,7 @@ func (a *api) registerTools(routes table) {
 	approve := operation(security, http.MethodPost, "/v1/tools/approve", "approveTools", "Approve the current definitions of tools")
 	handle(routes, approve, func(ctx context.Context, in *approveInput) (*List[Tool], error) {
 		out, view := &List[Tool]{Items: []*Tool{}}, a.Store.Read()
-		command, err := in.Body.command(view, a.now())
+		command, err := approvalCommand(in.Body, view, a.now())
 		if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
 			return out, err
 		}
@@ -169,8 +169,8 @@ func (a *api) registerTools(routes table) {
 	})
 }
 
-// command selects the tools to approve. If the request has digests, they must be exactly those of the selected tools.
-func (in ApproveTools) command(v raftfsm.View, now int64) (*raftfsm.ApproveTools, error) {
+// approvalCommand selects the tools to approve. If the request has digests, they must be exactly those of the selected tools.
+func approvalCommand(in ApproveTools, v raftfsm.View, now int64) (*raftfsm.ApproveTools, error) {
 	if _, ok := v.Upstream(in.Upstream); !ok {
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no upstream %q: `sallyport get upstreams` lists them", in.Upstream))
 	}

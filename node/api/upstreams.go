@@ -97,7 +97,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 		return previewUpstream(v, d)
 	}
 	if t := caller(ctx).teamIn(v); t != nil {
-		if err := teamMayChange(v, t, ResourceName{d.Kind, d.Metadata.Name}, manifest.DocumentFits(t, d)); err != nil {
+		if err := teamMayChange(v, t, ResourceName{Kind: d.Kind, Name: d.Metadata.Name}, manifest.DocumentFits(t, d)); err != nil {
 			return planReadOnlyUpstream(v, d, err)
 		}
 	}

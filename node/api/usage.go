@@ -58,7 +58,7 @@ func UsagePeriods() (names []string) {
 	return names
 }
 
-func registerUsage(routes table, c *Config) {
+func (a *api) registerUsage(routes table) {
 	type usageInput struct {
 		Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
 		Agent    string `query:"agent" maxLength:"63"`
@@ -74,11 +74,11 @@ func registerUsage(routes table, c *Config) {
 		" With either, the figures cover only calls for users, and have neither tools nor latency."
 	handle(routes, get, func(ctx context.Context, in *usageInput) (*Usage, error) {
 		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
-		v, q := c.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
+		v, q := a.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
 		if err := resolveUsagePeople(ctx, v, &q); err != nil {
 			return nil, err
 		}
-		u, err := ReadUsage(ctx, c, q)
+		u, err := a.readUsage(ctx, q)
 		if in.Limit > 0 && len(u.Groups) > in.Limit {
 			u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
 		}
@@ -89,10 +89,10 @@ func registerUsage(routes table, c *Config) {
 	})
 }
 
-// ReadUsage collects the totals of all nodes for the period that ends now.
-func ReadUsage(ctx context.Context, c *Config, q usage.Query) (Usage, error) {
-	q.Now = c.Clock()
-	m, err := c.Usage(ctx, q)
+// readUsage collects the totals of all nodes for the period that ends now.
+func (a *api) readUsage(ctx context.Context, q usage.Query) (Usage, error) {
+	q.Now = a.Clock()
+	m, err := a.Usage(ctx, q)
 	if err != nil {
 		return Usage{}, huma.Error422UnprocessableEntity(err.Error())
 	}

@@ -83,7 +83,7 @@ func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], no
 	matches := userFilter(v, p)
 	for u := range users {
 		if l := labelsOfUser(v, u); matches(u.ID, l) {
-			found = append(found, sortedItem[*raftfsm.User]{nameKey(cmp.Or(l.name, l.email, l.login), u.ID), u})
+			found = append(found, sortedItem[*raftfsm.User]{key: nameKey(cmp.Or(l.name, l.email, l.login), u.ID), record: u})
 		}
 	}
 	return sortedPageOf(p.Page, found, func(u *raftfsm.User) *User { return newUser(v, u, now) })

@@ -63,67 +63,67 @@ func (a *api) registerUserProblems(routes table) {
 			return nil, err
 		}
 		found := UserProblems{Findings: []UserFinding{}}
-		found.addAccess(v, u, a.Clock())
-		found.addAccounts(v, u, a.Clock())
-		found.addCaps(v, u)
-		found.addApprovals(v, u, a.Clock())
+		addAccess(&found, v, u, a.Clock())
+		addAccounts(&found, v, u, a.Clock())
+		addCaps(&found, v, u)
+		addApprovals(&found, v, u, a.Clock())
 		if !maySeeUsers(ctx) {
 			found.Notes = []string{"The user's groups, upstreams and calls are shown only to the roles auditor, security and owner."}
 			return &found, nil
 		}
-		usable, _ := accessRoutes{a}.inspector().Upstreams(permissions.Grantee{User: u.ID})
-		found.addUpstreams(v, u, usable, mergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
+		usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
+		addUpstreams(&found, v, u, usable, mergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
 		a.addProblemCalls(ctx, u, &found)
 		return &found, nil
 	})
 }
 
-func (p *UserProblems) add(kind, upstream, message, remedy string) {
+func add(p *UserProblems, kind, upstream, message, remedy string) {
 	p.Findings = append(p.Findings, UserFinding{Kind: kind, Upstream: upstream, Message: message, Remedy: remedy})
 }
 
-func (p *UserProblems) addAccess(v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addAccess(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	switch status := statusOf(v, u, now); {
 	case status == UserSuspended:
-		p.add("access", "", "An administrator has suspended the user.", "Run `sallyport admit user`. The user then signs in again.")
+		add(p, "access", "", "An administrator has suspended the user.", "Run `sallyport admit user`. The user then signs in again.")
 		return
 	case status == UserDisabled && (u.BarredBy != "" || v.BlockOf(u).Disabled == ""):
-		p.add("access", "", "The user is blocked, because their email address or login matches an account that was deactivated.",
+		add(p, "access", "", "The user is blocked, because their email address or login matches an account that was deactivated.",
 			"If that account was somebody else's, or was deleted and the user has returned, run `sallyport admit user`.")
 		return
 	case status == UserDisabled:
-		p.add("access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")
+		add(p, "access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")
 		return
 	case status == UserRevoked && countIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
-		p.add("access", "", "The user's tokens and apps were revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC.",
+		add(p, "access", "", "The user's tokens and apps were revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC.",
 			"The user signs in again from their app.")
 		return
 	case status == UserRevoked:
-		p.add("access", "", "The user's access was revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC, with their apps and accounts.",
+		add(p, "access", "", "The user's access was revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC, with their apps and accounts.",
 			"The user signs in again from their app, and connects their accounts again.")
 		return
 	case v.RefusedTime(u) != 0:
-		p.addRefusal(v, u, status)
+		addRefusal(p, v, u, status)
 	case status == UserPaused:
-		p.add("access", "", "The user's calls are paused, because the identity provider has not confirmed the user for a day.",
+		add(p, "access", "", "The user's calls are paused, because the identity provider has not confirmed the user for a day.",
 			"The user signs in again at "+signInURL(v, u)+" to resume them.")
 	}
 	provider, ok := v.IdentityProvider(u.IdP)
 	hasGroups := ok && (provider.Provisions() || provider.GroupsClaim != "")
 	if unknown := identity.FactsOf(v, u.ID, now).GroupsUnknown; unknown != "" && hasGroups {
-		p.add("groups", "", "The user's groups are not known: "+unknown+".", "Until they are, no policy for a group permits the user anything.")
+		add(p, "groups", "", "The user's groups are not known: "+unknown+".", "Until they are, no policy for a group permits the user anything.")
 	}
 }
 
-func (p *UserProblems) addRefusal(v raftfsm.View, u *raftfsm.User, status UserStatus) {
+func addRefusal(p *UserProblems, v raftfsm.View, u *raftfsm.User, status UserStatus) {
 	refusal := "The identity provider refused the user's sign-in on " + at(v.RefusedTime(u)).Format(time.DateTime) +
 		" UTC, so their apps and browsers were signed out."
 	remedy := "The user signs in again from their app, or at " + signInURL(v, u) + " in a browser."
 	if status == UserPaused {
-		p.add("access", "", refusal+" Agents that act for them are paused.", remedy)
+		add(p, "access", "", refusal+" Agents that act for them are paused.", remedy)
 		return
 	}
-	p.add("access", "", refusal+" Agents that act for them continue, because SCIM lists the user as active.",
+	add(p, "access", "", refusal+" Agents that act for them continue, because SCIM lists the user as active.",
 		remedy+" If they have left, check the provisioning and run `sallyport revoke user`.")
 }
 
@@ -138,7 +138,7 @@ func signInURL(v raftfsm.View, u *raftfsm.User) string {
 	return publicURL(v) + "/login?idp=" + url.QueryEscape(u.IdP)
 }
 
-func (p *UserProblems) addAccounts(v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addAccounts(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for c := range v.CredentialsOf(raftfsm.UserSubject(u.ID)) {
 		isLostByEdit := c.State == raftfsm.CredentialEmpty || c.State == raftfsm.CredentialAside
 		if repairedBy(c, now.UnixMilli()) != NeedsUser && !isLostByEdit || u.HasOwnBlock() {
@@ -154,28 +154,28 @@ func (p *UserProblems) addAccounts(v raftfsm.View, u *raftfsm.User, now time.Tim
 		_, hasUpstream := v.Upstream(c.Upstream)
 		switch {
 		case c.IsIdentity() && c.State != raftfsm.CredentialEmpty:
-			p.add("account", "", "The user's sign-in can no longer be renewed: "+cause+".", "The user signs in again at "+signInURL(v, u))
+			add(p, "account", "", "The user's sign-in can no longer be renewed: "+cause+".", "The user signs in again at "+signInURL(v, u))
 		case !hasUpstream, c.Grant.OnBehalf() && c.State == raftfsm.CredentialEmpty: // the gateway needs nothing from the user
 		case c.AwaitsUser():
-			p.add("account", c.Upstream, "The account at "+c.Upstream+" cannot be used: "+cause+".", "The user signs in again at "+signInURL(v, u))
+			add(p, "account", c.Upstream, "The account at "+c.Upstream+" cannot be used: "+cause+".", "The user signs in again at "+signInURL(v, u))
 		case c.State == raftfsm.CredentialAside && !c.Grant.OnBehalf():
-			p.add("account", c.Upstream, "The account at "+c.Upstream+" cannot be used: "+cause+".",
+			add(p, "account", c.Upstream, "The account at "+c.Upstream+" cannot be used: "+cause+".",
 				"Ask an operator to undo the change. Only if it stays, the user connects again at "+publicURL(v)+"/connect/"+c.Upstream)
 		case c.Grant.OnBehalf():
-			p.add("account", c.Upstream, "The gateway has no token for the user at "+c.Upstream+": "+cause+".",
+			add(p, "account", c.Upstream, "The gateway has no token for the user at "+c.Upstream+": "+cause+".",
 				"The user signs in again at "+signInURL(v, u))
 		default:
-			p.add("account", c.Upstream, "The account at "+c.Upstream+" needs reconnecting: "+cause+".",
+			add(p, "account", c.Upstream, "The account at "+c.Upstream+" needs reconnecting: "+cause+".",
 				"The user connects it again at "+publicURL(v)+"/connect/"+c.Upstream)
 		}
 	}
 }
 
 // addCaps reports the user's own daily cap, and those of the agents as which the user's apps act.
-func (p *UserProblems) addCaps(v raftfsm.View, u *raftfsm.User) {
+func addCaps(p *UserProblems, v raftfsm.View, u *raftfsm.User) {
 	check := func(kind raftfsm.CapKind, name, whose, field string) {
 		if use := dailyUse(v, kind, name); use.PerDay > 0 && use.Reserved >= use.PerDay {
-			p.add("cap", "", fmt.Sprintf("%s daily cap is spent: all %d calls are used or reserved.", whose, use.PerDay),
+			add(p, "cap", "", fmt.Sprintf("%s daily cap is spent: all %d calls are used or reserved.", whose, use.PerDay),
 				"Wait until 00:00 UTC, or raise "+field+".")
 		}
 	}
@@ -189,24 +189,24 @@ func (p *UserProblems) addCaps(v raftfsm.View, u *raftfsm.User) {
 	}
 }
 
-func (p *UserProblems) addApprovals(v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addApprovals(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for request := range v.ApprovalsFor(u.ID) {
 		call := "A call of " + request.Upstream + "/" + request.Tool
 		switch approval.StatusOf(v, request, now) {
 		case approval.Pending:
-			p.add("approval", request.Upstream, call+" waits for approval by "+approval.DescribeAwaited(request, "the user")+".",
+			add(p, "approval", request.Upstream, call+" waits for approval by "+approval.DescribeAwaited(request, "the user")+".",
 				"The approver decides at "+approval.URL(v, request.ID)+" and the user then repeats the call.")
 		case approval.Approved:
-			p.add("approval", request.Upstream, call+" is approved, but has not been made.", "The user repeats exactly that call.")
+			add(p, "approval", request.Upstream, call+" is approved, but has not been made.", "The user repeats exactly that call.")
 		}
 	}
 }
 
 // addUpstreams reports the trouble of the upstreams that the user may use.
-func (p *UserProblems) addUpstreams(v raftfsm.View, u *raftfsm.User, usable []string, conditions []ClusterCondition) {
+func addUpstreams(p *UserProblems, v raftfsm.View, u *raftfsm.User, usable []string, conditions []ClusterCondition) {
 	for _, name := range usable {
 		if _, isStopped := v.Stopped(name); isStopped {
-			p.add("upstream", name, "An operator has stopped the use of upstream "+name+".", "`sallyport admit` lifts the emergency stop.")
+			add(p, "upstream", name, "An operator has stopped the use of upstream "+name+".", "`sallyport admit` lifts the emergency stop.")
 		}
 		account, hasAccount := v.Credential(raftfsm.CredentialID(name, raftfsm.UserSubject(u.ID)))
 		upstream, ok := v.Upstream(name)
@@ -216,7 +216,7 @@ func (p *UserProblems) addUpstreams(v raftfsm.View, u *raftfsm.User, usable []st
 	}
 	for _, c := range conditions {
 		if name := upstreamOf(c.Condition); c.NeedsAttention() && slices.Contains(usable, name) {
-			p.add("upstream", name, fmt.Sprintf("Upstream %s needs attention (%s): %s.", name, c.State, c.Message), c.Remedy)
+			add(p, "upstream", name, fmt.Sprintf("Upstream %s needs attention (%s): %s.", name, c.State, c.Message), c.Remedy)
 		}
 	}
 }
