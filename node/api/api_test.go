@@ -421,3 +421,13 @@ func TestResponsesHaveCacheControlNoStore(t *testing.T) {
 		t.Errorf("Cache-Control = %q, want no-store", got.Header.Get("Cache-Control"))
 	}
 }
+
+// isCredentialRevoked reports whether the gateway's credential for the upstream u is revoked.
+func (b *bench) isCredentialRevoked() bool {
+	c, ok := b.store.Read().Credential("u:gateway")
+	return ok && c.State == raftfsm.CredentialRevoked
+}
+
+func secretBinding(id string, generation uint64) crypto.Binding {
+	return crypto.Binding{Kind: raftfsm.SecretKind, ID: id, Generation: generation}
+}

@@ -29,34 +29,34 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 		"not upgraded":    {level: never, saved: never, now: 30 * day},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBenchAt(t, raftfsm.OldestLevel)
+			s := newState(t, raftfsm.OldestLevel)
 			if !c.noAccount {
-				b.connect("rt")
+				s.connect()
 			}
-			start := b.now
-			for account := range b.store.Read().CredentialsAt("u") {
+			start := s.now
+			for account := range s.Read().CredentialsAt("u") {
 				start = time.UnixMilli(account.CreateTime)
 			}
 			if c.level != never {
-				b.apply(&raftfsm.RaiseLevel{Time: start.Add(c.level).UnixMilli(), Level: raftfsm.RecoveryLevel})
+				s.Must(&raftfsm.RaiseLevel{Time: start.Add(c.level).UnixMilli(), Level: raftfsm.RecoveryLevel})
 			}
 			if c.saved != never {
-				b.apply(&raftfsm.RecordBackup{Time: start.Add(c.saved).UnixMilli()})
+				s.Must(&raftfsm.RecordBackup{Time: start.Add(c.saved).UnixMilli()})
 			}
-			wantRisk(t, backupRisks(b.store.Read(), start.Add(c.now)), c.want)
+			wantRisk(t, backupRisks(s.Read(), start.Add(c.now)), c.want)
 		})
 	}
 }
 
 func TestDoctorSaysThatTrialsWaitForTheUpgrade(t *testing.T) {
-	b := newBenchAt(t, raftfsm.OldestLevel)
-	b.connect("rt")
-	b.apply(&raftfsm.Barrier{Recovered: b.store.Read().Index()})
+	s := newState(t, raftfsm.OldestLevel)
+	s.connect()
+	s.Must(&raftfsm.Barrier{Recovered: s.Read().Index()})
 	for _, want := range []string{"or finish the upgrade", "or have an owner try"} {
-		if risks := disasterRisks(b.store.Read(), b.now); len(risks) != 1 || !strings.Contains(risks[0].Remedy, want) {
+		if risks := disasterRisks(s.Read(), s.now); len(risks) != 1 || !strings.Contains(risks[0].Remedy, want) {
 			t.Errorf("risks = %+v, want the remedy %q", risks, want)
 		}
-		b.apply(&raftfsm.RaiseLevel{Time: b.now.UnixMilli(), Level: raftfsm.RecoveryLevel})
+		s.Must(&raftfsm.RaiseLevel{Time: s.now.UnixMilli(), Level: raftfsm.RecoveryLevel})
 	}
 }
 
@@ -68,13 +68,13 @@ func wantRisk(t *testing.T, risks []Risk, want string) {
 }
 
 func TestDoctorNamesARemovedVotersKeyForAWeek(t *testing.T) {
-	b := newBench(t)
-	b.apply(&raftfsm.PutBackupKey{Key: raftfsm.BackupKey{Node: "n1", KEK: "1f", PublicKey: []byte("public"), Proof: []byte("proof")}})
-	b.apply(&raftfsm.RemoveNode{Time: b.now.UnixMilli(), ID: "n1"})
-	wantRisk(t, backupRisks(b.store.Read(), b.now), "") // the cluster neither has nor needs backups
-	b.apply(&raftfsm.RecordBackup{Time: b.now.UnixMilli()})
-	wantRisk(t, backupRisks(b.store.Read(), b.now.Add(6*day)), "1f of node n1 opens no new backup")
-	wantRisk(t, backupRisks(b.store.Read(), b.now.Add(8*day)), "")
+	s := newState(t, raftfsm.Level)
+	s.Must(&raftfsm.PutBackupKey{Key: raftfsm.BackupKey{Node: "n1", KEK: "1f", PublicKey: []byte("public"), Proof: []byte("proof")}})
+	s.Must(&raftfsm.RemoveNode{Time: s.now.UnixMilli(), ID: "n1"})
+	wantRisk(t, backupRisks(s.Read(), s.now), "") // the cluster neither has nor needs backups
+	s.Must(&raftfsm.RecordBackup{Time: s.now.UnixMilli()})
+	wantRisk(t, backupRisks(s.Read(), s.now.Add(6*day)), "1f of node n1 opens no new backup")
+	wantRisk(t, backupRisks(s.Read(), s.now.Add(8*day)), "")
 }
 
 func TestRemovalSaysWhetherAKeyStillOpensBackups(t *testing.T) {

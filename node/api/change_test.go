@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -220,7 +221,8 @@ func (incompleteAudit) Search(context.Context, audit.Filter, func(audit.Record) 
 }
 
 func TestDryRunNamesNodesWhoseCallsItCouldNotRead(t *testing.T) {
-	a, view := &api{Config: Config{Audit: incompleteAudit{}, Clock: time.Now}}, newBench(t).store.Read()
+	a := newAPI(Config{Audit: incompleteAudit{}, Clock: time.Now})
+	view := statetest.New(t, "").Read()
 	if p, err := a.replayCalls(t.Context(), view, view); err != nil || len(p.unexamined) != 1 || !strings.Contains(p.unexamined[0], "n2") {
 		t.Errorf("got the gaps %q and the error %v, want one gap that names n2", p.unexamined, err)
 	}

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -11,34 +10,37 @@ import (
 )
 
 func TestDoctorAnnouncesWhatExpires(t *testing.T) {
-	gatewayToken := func(life, usedAfter time.Duration) func(*bench) {
-		return func(b *bench) {
-			b.put("/v1/agents/A", `{}`)
-			id := b.issue(fmt.Sprintf(`{"agent":"A","ttl":%q}`, life)).ID
+	gatewayToken := func(life, usedAfter time.Duration) func(testState) {
+		return func(s testState) {
+			token := raftfsm.GatewayToken{ID: "gt-1", Hash: [32]byte{1}, Agent: "A", ExpireTime: s.now.Add(life).UnixMilli()}
+			s.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}, &raftfsm.PutGatewayToken{Time: s.now.UnixMilli(), Token: token})
 			if usedAfter > 0 {
-				b.apply(&raftfsm.UseGatewayTokens{Uses: []raftfsm.TokenUse{{Token: id, Time: b.now.Add(usedAfter).UnixMilli()}}})
+				s.Must(&raftfsm.UseGatewayTokens{Uses: []raftfsm.TokenUse{{Token: token.ID, Time: s.now.Add(usedAfter).UnixMilli()}}})
 			}
 		}
 	}
-	adminToken := func(b *bench) { b.issued(RoleOwner, "/v1/admin-tokens", `{"role":"operator","ttl":"90d"}`) }
-	registered := func(b *bench) {
-		b.connect("rt")
-		b.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
-			Issuer: "https://login.example", ClientID: "c", ExpireTime: b.now.Add(30 * day).UnixMilli(),
+	adminToken := func(s testState) {
+		token := raftfsm.AdminToken{ID: "at-1", Hash: [32]byte{1}, Role: "operator", ExpireTime: s.now.Add(90 * day).UnixMilli()}
+		s.Must(&raftfsm.PutAdminToken{Time: s.now.UnixMilli(), Token: token})
+	}
+	registered := func(s testState) {
+		s.connect()
+		s.Must(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
+			Issuer: "https://login.example", ClientID: "c", ExpireTime: s.now.Add(30 * day).UnixMilli(),
 		}})
 	}
-	scopes := func(list string) func(*bench) {
-		return func(b *bench) {
-			b.connect("rt")
-			b.put("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, `"scopes":`+list+`,"grant"`, 1))
+	scopes := func(list ...string) func(testState) {
+		return func(s testState) {
+			s.connect()
+			s.putUpstream("https://u.example", list...)
 		}
 	}
-	aside := func(b *bench) {
-		b.connect("rt")
-		b.change(RoleOwner, PathChanges, changeBody("", movedUpstream()))
+	aside := func(s testState) {
+		s.connect()
+		s.putUpstream("https://moved.example")
 	}
 	for name, c := range map[string]struct {
-		prepare func(*bench)
+		prepare func(testState)
 		after   time.Duration
 		want    string
 	}{
@@ -49,14 +51,14 @@ func TestDoctorAnnouncesWhatExpires(t *testing.T) {
 		"a pipeline's admin token": {adminToken, 80 * day, "this admin token (operator)"},
 		"a client secret":          {registered, 17 * day, "which ends 1 connected account"},
 		"a young client secret":    {registered, 15 * day, ""},
-		"an added scope":           {scopes(`["read","write"]`), 0, "the scope write is missing from 1 connected account"},
-		"granted scopes":           {scopes(`["read","offline_access"]`), 0, ""},
+		"an added scope":           {scopes("read", "write"), 0, "the scope write is missing from 1 connected account"},
+		"granted scopes":           {scopes("read", "offline_access"), 0, ""},
 		"accounts that are aside":  {aside, 0, "set aside 1 connected account, to be destroyed from 2027-01-22"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
-			c.prepare(b)
-			risks := expiryRisks(b.store.Read(), b.now.Add(c.after))
+			s := newState(t, raftfsm.Level)
+			c.prepare(s)
+			risks := expiryRisks(s.Read(), s.now.Add(c.after))
 			if c.want == "" && len(risks) > 0 || c.want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, c.want)) {
 				t.Errorf("got the risks %+v, want %q", risks, c.want)
 			}

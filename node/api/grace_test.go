@@ -24,16 +24,16 @@ func TestDoctorCountsTheAccountsInTheGrace(t *testing.T) {
 		"reactivated":       {commands{left, &raftfsm.PutAccess{Time: now, User: left.User}}, one},
 		"a password change": {commands{newPassword}, nil},
 	} {
-		b := newBench(t)
-		b.connect("rt")
-		stored, _ := b.store.Read().IdentityProvider("corp")
+		s := newState(t, raftfsm.Level)
+		s.connect()
+		stored, _ := s.Read().IdentityProvider("corp")
 		p := *stored
 		p.ProvisioningGrace = grace
-		b.apply(&raftfsm.PutIdentityProvider{Provider: p})
+		s.Must(&raftfsm.PutIdentityProvider{Provider: p})
 		for _, command := range c.do {
-			b.apply(command)
+			s.Must(command)
 		}
-		if got := countAccountsInGrace(b.store.Read()); !slices.Equal(got, c.want) {
+		if got := countAccountsInGrace(s.Read()); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

@@ -28,13 +28,13 @@ func TestDoctorWarnsIfRulesNameGroupsAndNoUserHasAny(t *testing.T) {
 		"everybody has left":       {commands{rule, bob, bobLeft}, false},
 		"another provider's group": {commands{forbid("corp2#temps"), ann}, false},
 	} {
-		b := newBench(t)
+		s := newState(t, raftfsm.Level)
 		p := raftfsm.IdentityProvider{Name: "corp", GroupsClaim: "groups", MissingGroupsAreEmpty: true}
-		b.apply(&raftfsm.PutIdentityProvider{Provider: p})
+		s.Must(&raftfsm.PutIdentityProvider{Provider: p})
 		for _, command := range c.do {
-			b.apply(command)
+			s.Must(command)
 		}
-		risks := findRisks(t.Context(), b.store.Read(), nil, nil)
+		risks := findRisks(t.Context(), s.Read(), nil, nil)
 		if slices.ContainsFunc(risks, func(r Risk) bool { return strings.Contains(r.Message, "none of its users has any") }) != c.want {
 			t.Errorf("%s: got the risks %+v, want the warning: %t", name, risks, c.want)
 		}

@@ -30,15 +30,15 @@ func TestSilentNodesAreNotTakenForHealthy(t *testing.T) {
 }
 
 func TestRisksAreFound(t *testing.T) {
-	b := newBench(t)
+	s := newState(t, raftfsm.Level)
 	members := []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "e"}}
-	if got := findRisks(t.Context(), b.store.Read(), members[1:], nil); len(got) > 0 {
+	if got := findRisks(t.Context(), s.Read(), members[1:], nil); len(got) > 0 {
 		t.Errorf("got %v for a new cluster, want no risk", got)
 	}
-	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}})
-	b.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
+	s.Must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}})
+	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	var got []string
-	for _, r := range findRisks(t.Context(), b.store.Read(), members, map[string]*activity.Report{
+	for _, r := range findRisks(t.Context(), s.Read(), members, map[string]*activity.Report{
 		"a": {Forecast: &activity.Forecast{Days: 12}}, "b": {Forecast: &activity.Forecast{Days: diskHorizon + 1}},
 	}) {
 		got = append(got, r.Kind+" "+r.Subject)

@@ -139,7 +139,7 @@ func TestRollbackLiftsNoRevocation(t *testing.T) {
 		}})
 		b.revokeDirectly(raftfsm.RevokeCredential, id)
 		b.change(RoleOwner, b.lastRollback(), `{}`)
-		if u, _ = b.store.Read().Upstream("u"); !strings.HasSuffix(u.URL, "/old") || !credentialRevoked(b.store.Read(), "u") {
+		if u, _ = b.store.Read().Upstream("u"); !strings.HasSuffix(u.URL, "/old") || !b.isCredentialRevoked() {
 			t.Errorf("got the URL %s, want the old URL with the credential still revoked", u.URL)
 		}
 	})

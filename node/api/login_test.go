@@ -13,11 +13,11 @@ import (
 // A device would take 503 to mean that the sign-in is not confirmed yet.
 func TestLoginFailureAfterConfirmationReturnsConflict(t *testing.T) {
 	b := newRefBench(t)
-	b.api.Confirmations = new(admins.Confirmations)
-	b.handler = New(b.api.Config)
+	b.config.Confirmations = new(admins.Confirmations)
+	b.handler = New(b.config)
 	verifier := strings.Repeat("v", 43)
 	confirmation := admins.Confirmation{User: "corp#alice", Role: "owner", Time: b.now}
-	if err := b.api.Confirmations.ForDevice(admins.UserCode(admins.Challenge(crypto.SecretString(verifier))), confirmation); err != nil {
+	if err := b.config.Confirmations.ForDevice(admins.UserCode(admins.Challenge(crypto.SecretString(verifier))), confirmation); err != nil {
 		t.Fatal(err)
 	}
 	b.store.fail = cluster.ErrUnknownOutcome

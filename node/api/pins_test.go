@@ -10,6 +10,7 @@ import (
 )
 
 func TestPinClosesByItselfOrIsARisk(t *testing.T) {
+	const day = 24 * time.Hour
 	start := time.Now()
 	pin := func(grant raftfsm.Grant) raftfsm.Command {
 		return &raftfsm.PutUpstream{

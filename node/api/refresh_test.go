@@ -65,7 +65,7 @@ func (b *bench) connectAs(clientID, refreshToken string) {
 
 func (b *bench) sealed(id string, generation uint64, text string) []byte {
 	b.t.Helper()
-	sealed, err := b.keys.Named(raftfsm.KeyringControl).Seal(crypto.SecretString(text), controlBinding(id, generation))
+	sealed, err := b.keys.Named(raftfsm.KeyringControl).Seal(crypto.SecretString(text), secretBinding(id, generation))
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -209,8 +209,8 @@ func TestRefreshWaitTimesOut(t *testing.T) {
 		b.connect("rt")
 		began := time.Now()
 		b.wants(b.do(RoleOperator, "POST", refreshPath(alices), ""), http.StatusAccepted, `"outcome":"pending"`)
-		if waited := time.Since(began); waited != refreshTimeout {
-			t.Errorf("the request waited %s, want refreshTimeout", waited)
+		if waited := time.Since(began); waited != 30*time.Second {
+			t.Errorf("the request waited %s, want 30s", waited)
 		}
 		c, _ := b.store.Read().Credential(alices)
 		if c.RefreshTime != b.now.UnixMilli() {

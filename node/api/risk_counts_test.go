@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"net/http"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -26,10 +25,10 @@ type listedMembers struct {
 func (l listedMembers) Members(context.Context) []Member { return l.members }
 
 func TestFailedCountIsNotZeroRisks(t *testing.T) {
-	b := newBench(t)
-	b.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
+	s := newState(t, raftfsm.Level)
+	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	a := newAPI(Config{
-		Store: b.store, Cluster: listedMembers{members: []Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
+		Store: s, Cluster: listedMembers{members: []Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
 		Activity: func(context.Context, activity.Query) map[string]*activity.Report {
 			return map[string]*activity.Report{
 				"a": {Conditions: []health.Condition{{Kind: health.Disk, State: health.OK}}}, "old": {},
@@ -56,14 +55,16 @@ func TestUndeclaredKindOfRiskIsCounted(t *testing.T) {
 }
 
 func TestOnlyConfigurationChangesCauseACount(t *testing.T) {
-	b := guarded(t, false)
-	before := b.store.Read()
-	b.apply(&raftfsm.PutTools{Upstream: "erp", Tools: []raftfsm.Tool{{Name: "t", Digest: []byte{1}}}})
-	if hasConfigurationChanged(before, b.store.Read()) {
+	s := newState(t, raftfsm.Level)
+	s.putUpstream("https://u.example")
+	before := s.Read()
+	s.Must(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: []byte{1}}}})
+	if hasConfigurationChanged(before, s.Read()) {
 		t.Error("a listed tool counts as a change of the configuration")
 	}
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/agents/Free", ""), http.StatusNoContent, "")
-	if !hasConfigurationChanged(before, b.store.Read()) {
+	edit := raftfsm.Edit{Kind: "Agent", Name: "A", Outcome: "deleted"}
+	s.Must(&raftfsm.CommitChange{Revision: raftfsm.Revision{ID: "rev-1"}, Part: raftfsm.Part{Edits: []raftfsm.Edit{edit}}})
+	if !hasConfigurationChanged(before, s.Read()) {
 		t.Error("the deletion of an agent does not count as a change of the configuration")
 	}
 }

@@ -28,8 +28,8 @@ const (
 // refBench is a bench with a Vault, where kv/data/crm is listed for the upstream u.
 type refBench struct {
 	*bench
-	vault *vaulttest.Server
-	api   *api
+	vault  *vaulttest.Server
+	config Config
 }
 
 func newRefBench(t *testing.T) refBench {
@@ -37,12 +37,12 @@ func newRefBench(t *testing.T) refBench {
 	t.Cleanup(b.vault.Close)
 	env := map[string]string{}
 	b.vault.Configure(func(name, value string) { env[name] = value })
-	b.api = &api{Config: Config{
+	b.config = Config{
 		Store: b.store, Control: b.keys.Named(raftfsm.KeyringControl), Data: b.keys, Policies: policy.New(b.store), Audit: b.audit,
 		Cluster: b.cluster, Log: slog.New(slog.NewTextHandler(b.log, nil)), Clock: func() time.Time { return b.now },
 		Vault: vault.New(func(name string) string { return env[name] }),
-	}}
-	b.handler = New(b.api.Config)
+	}
+	b.handler = New(b.config)
 	b.inVault("canary-1")
 	b.wants(b.putCluster(RoleOwner, crmPaths), 201, "kv/data/crm")
 	return b
@@ -68,14 +68,14 @@ func (b refBench) putUpstream(role Role, spec string) answer {
 // sealedCopy opens the copy of the secret that u refers to.
 func (b refBench) sealedCopy(u *raftfsm.Upstream) string {
 	b.t.Helper()
-	if c, ok := storedValue(b.store.Read(), u); ok {
-		values, err := b.api.open(c)
-		if err != nil || values.Main != "inline" {
-			b.t.Fatalf("the inline value is %q, %v, want \"inline\"", values.Main, err)
+	if u.Grant == raftfsm.GrantStatic {
+		values := b.storedParts("u:gateway")
+		if values.Main != "inline" {
+			b.t.Fatalf("the inline value is %q, want \"inline\"", values.Main)
 		}
 		return values.Headers["X-Key"]
 	}
-	secret, err := b.api.Control.Open(u.ClientSecret, crypto.ClientSecretBinding(u.Name, u.SecretGeneration))
+	secret, err := b.config.Control.Open(u.ClientSecret, crypto.ClientSecretBinding(u.Name, u.SecretGeneration))
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -99,23 +99,23 @@ func TestSecretRefFollowsVault(t *testing.T) {
 			{"unusable value", func() { b.inVault(strings.Repeat("canary", 20_000)) }, "canary-2"},
 			{"outage", func() { b.vault.Fail("", 503) }, "canary-2"},
 			{"expired token", func() { b.vault.Fail("", 403) }, "canary-2"},
-			{"deletion", func() { b.vault.Fail("", 0); b.vault.Put("kv/data/crm", nil) }, tombstone},
-			{"outage after deletion", func() { b.vault.Fail("", 503) }, tombstone},
+			{"deletion", func() { b.vault.Fail("", 0); b.vault.Put("kv/data/crm", nil) }, "withdrawn"},
+			{"outage after deletion", func() { b.vault.Fail("", 503) }, "withdrawn"},
 			{"return", func() { b.vault.Fail("", 0); b.inVault("canary-3") }, "canary-3"},
-			{"unlisted in an outage", func() { b.vault.Fail("", 503); b.putCluster(RoleOwner, `{}`) }, tombstone},
+			{"unlisted in an outage", func() { b.vault.Fail("", 503); b.putCluster(RoleOwner, `{}`) }, "withdrawn"},
 			{"listed again", func() { b.vault.Fail("", 0); b.putCluster(RoleOwner, crmPaths) }, "canary-3"},
-			{"key removed", func() { b.vault.Put("kv/data/crm", map[string]string{"other": "x"}) }, tombstone},
+			{"key removed", func() { b.vault.Put("kv/data/crm", map[string]string{"other": "x"}) }, "withdrawn"},
 		} {
 			step.do()
 			before := b.store.index
-			checks = reportRenewals(conditions, checks, b.api.renewSecrets(t.Context()))
+			checks = reportRenewals(conditions, checks, newAPI(b.config).renewSecrets(t.Context()))
 			stale := slices.Contains([]string{"unusable value", "outage", "expired token", "outage after deletion"}, step.name)
 			if all := conditions.Conditions(); len(all) != 1 || all[0].NeedsAttention() != stale || strings.Contains(all[0].Message, "canary") {
 				t.Errorf("%s: got the conditions %v, want one with a warning: %t", step.name, all, stale)
 			}
 			u, _ := b.store.Read().Upstream("u")
 			got, wrote := b.sealedCopy(u), b.store.index != before
-			if got != step.want || u.SecretWithdrawn() != (got == tombstone) || wrote != (got != last) {
+			if got != step.want || u.SecretWithdrawn() != (got == "withdrawn") || wrote != (got != last) {
 				t.Fatalf("%s, %s: copy = %.20q, withdrawn = %t, written = %t; want the copy %.20q\n%s",
 					u.Grant, step.name, got, u.SecretWithdrawn(), wrote, step.want, b.log)
 			}
@@ -134,8 +134,8 @@ func TestSecretRefRenewalKeepsRevocation(t *testing.T) {
 	}
 	for _, token := range []string{"canary-2", "canary-3"} {
 		b.inVault(token)
-		b.api.renewSecrets(t.Context())
-		if !credentialRevoked(b.store.Read(), "u") {
+		newAPI(b.config).renewSecrets(t.Context())
+		if !b.isCredentialRevoked() {
 			t.Fatalf("renewing the secret to %s undid the revocation", token)
 		}
 	}
@@ -193,7 +193,7 @@ func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 		b := newRefBench(t)
 		b.wants(b.putUpstream(RoleOwner, spec), 201, "")
 		b.vault.Put("kv/data/crm", nil)
-		b.api.renewSecrets(t.Context())
+		newAPI(b.config).renewSecrets(t.Context())
 		var o Overview
 		if addState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)

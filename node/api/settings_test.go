@@ -28,7 +28,7 @@ func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 		t.Helper()
 		got := ""
 		if s, ok := b.store.Read().Secret(secretID); ok {
-			text, err := b.keys.Named(raftfsm.KeyringControl).Open(s.Sealed, controlBinding(s.ID, s.Generation))
+			text, err := b.keys.Named(raftfsm.KeyringControl).Open(s.Sealed, secretBinding(s.ID, s.Generation))
 			if err != nil {
 				t.Fatal(err)
 			}

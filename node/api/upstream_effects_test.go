@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -57,16 +58,17 @@ func changeValue(v reflect.Value) {
 // TestRulesThatReactToEachUpstreamField changes each field under every grant that has it. A difference from the recorded verdicts changes
 // who may do what, and belongs in the changelog. The verdict "binding" is the state machine's, and must never change for a released field.
 func TestRulesThatReactToEachUpstreamField(t *testing.T) {
-	b, reacts := guarded(t, true), map[string]map[string]bool{}
+	s, reacts := statetest.New(t, ""), map[string]map[string]bool{}
+	s.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
 	for _, grant := range []raftfsm.Grant{
 		"none", "static", "client_credentials", "authorization_code", "token_exchange", "aws_sigv4", "google_id_token",
 	} {
 		name := strings.ReplaceAll(string(grant), "_", "-")
-		b.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
+		s.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 			Name: name, URL: "https://a.example/mcp", Grant: grant, Labels: map[string]string{"team": "finance"}, Pin: true,
 			Assertion: raftfsm.Assertion{Enabled: true, Email: true}, SecretRefs: []raftfsm.SecretRef{{Field: "clientKey"}},
 		}})
-		old, _ := b.store.Read().Upstream(name)
+		old, _ := s.Read().Upstream(name)
 		for field := range reflect.TypeFor[raftfsm.Upstream]().Fields() {
 			next := *old
 			changeValue(reflect.ValueOf(&next).Elem().FieldByIndex(field.Index))
@@ -75,7 +77,7 @@ func TestRulesThatReactToEachUpstreamField(t *testing.T) {
 				reflect.DeepEqual(manifest.UpstreamOf(old, true).Record(), d.Record()) {
 				continue // no document makes this change
 			}
-			for rule, verdict := range upstreamVerdicts(b.store.Read(), old, &next) {
+			for rule, verdict := range upstreamVerdicts(s.Read(), old, &next) {
 				if reacts[field.Name] == nil {
 					reacts[field.Name] = map[string]bool{}
 				}

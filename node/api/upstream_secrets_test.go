@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
@@ -40,8 +41,11 @@ func newKeyPair(t *testing.T) (cert, renewed, key string) {
 func (b *bench) storedParts(id string) (values credentialparts.Values) {
 	b.t.Helper()
 	if c, ok := b.store.Read().Credential(id); ok && c.State == raftfsm.CredentialActive {
-		var err error
-		if values, err = (&api{Config: Config{Data: b.keys}}).open(c); err != nil {
+		text, err := b.keys.OpenHere(c.Sealed, crypto.CredentialBinding(c.ID, c.Generation))
+		if err == nil {
+			values, err = credentialparts.Read(c, text)
+		}
+		if err != nil {
 			b.t.Fatal(err)
 		}
 	}
@@ -108,7 +112,7 @@ func TestFixedHeadersFollowVaultUntilRevoked(t *testing.T) {
 	renew := func(value, want string) {
 		t.Helper()
 		b.inVault(value)
-		if err, got := b.api.renewSecrets(t.Context())["u"], b.storedParts("u:headers").Headers["X-Gate"]; err != nil || got != want {
+		if err, got := newAPI(b.config).renewSecrets(t.Context())["u"], b.storedParts("u:headers").Headers["X-Gate"]; err != nil || got != want {
 			t.Errorf("with %s in Vault, the stored value is %q (err %v), want %q", value, got, err, want)
 		}
 	}

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // authority is the certificate of one, as JSON.
@@ -46,11 +48,11 @@ func (b *bench) shown(secrets ...string) {
 // storedQuery is the query of upstream u's URL as calls have it.
 func (b *bench) storedQuery() string {
 	b.t.Helper()
-	u, _ := b.store.Read().Upstream("u")
-	query, err := (&api{Config: Config{Data: b.keys}}).storedQuery(b.store.Read(), u)
-	if err != nil {
-		b.t.Fatal(err)
+	u, ok := b.store.Read().Upstream("u")
+	if !ok || u.Query != "" {
+		return b.storedParts(raftfsm.CredentialID("u", raftfsm.SubjectURL)).Query
 	}
+	_, query, _ := strings.Cut(u.URL, "?")
 	return query
 }
 

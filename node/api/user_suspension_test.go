@@ -92,14 +92,9 @@ func TestNewUserClaimCountsBlocksWithoutASub(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "known", Sub: "s"})
 	b.apply(&raftfsm.PutAccess{User: "corp#known", Barred: true})
 	b.apply(&raftfsm.PutAccess{User: "corp#unknown", Barred: true})
-	withClaim := func(claim string) raftfsm.View {
-		b.put("/v1/identityproviders/corp", strings.Replace(providerSpec, `"claims":{`, `"claims":{"user":"`+claim+`",`, 1))
-		return b.store.Read()
+	withClaim := func(claim string) answer {
+		return b.put("/v1/identityproviders/corp", strings.Replace(providerSpec, `"claims":{`, `"claims":{"user":"`+claim+`",`, 1))
 	}
-	var e edit
-	e.Kind, e.Name = "IdentityProvider", "corp"
-	e.noteUserClaim(withClaim("email"), withClaim("oid"))
-	if len(e.Notes) != 1 || !strings.Contains(e.Notes[0], "1 user block may not apply") {
-		t.Errorf("the notes are %q, want one about 1 user block", e.Notes)
-	}
+	withClaim("email")
+	b.wants(withClaim("oid"), http.StatusOK, "1 user block may not apply")
 }

@@ -46,7 +46,7 @@ func TestIdentityProviderSecretIsSealedAndKept(t *testing.T) {
 		if !ok {
 			return "", 0
 		}
-		text, err := b.keys.Named(raftfsm.KeyringControl).Open(s.Sealed, controlBinding(id, s.Generation))
+		text, err := b.keys.Named(raftfsm.KeyringControl).Open(s.Sealed, secretBinding(id, s.Generation))
 		if err != nil {
 			t.Fatal(err)
 		}
