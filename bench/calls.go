@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // callOptions are the flags of the scenarios that make calls.
@@ -208,7 +208,7 @@ func discover(ctx context.Context, at load.Target) ([]string, error) {
 		return nil, err
 	}
 	defer closeNetwork()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+u.Host+api.PathNodes, nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+u.Host+wire.PathNodes, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -218,7 +218,7 @@ func discover(ctx context.Context, at load.Target) ([]string, error) {
 	}
 	defer resp.Body.Close()
 	const most = 4 << 20
-	var nodes api.NodeList
+	var nodes wire.NodeList
 	if err := json.NewDecoder(io.LimitReader(resp.Body, most)).Decode(&nodes); err != nil || resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("ask %s for its cluster: status %d: is it a node of Sallyport?", u.Host, resp.StatusCode)
 	}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -48,7 +48,7 @@ type sized struct {
 func jobs() []job {
 	return []job{
 		{name: "apply all documents, unchanged", grows: true, do: func(ctx context.Context, n *sized) error {
-			_, err := n.Admin.Change(ctx, client.Change{Documents: n.documents, ChangeMode: api.ChangeMode{DryRun: true}})
+			_, err := n.Admin.Change(ctx, client.Change{Documents: n.documents, ChangeMode: wire.ChangeMode{DryRun: true}})
 			return err
 		}},
 		{name: "change one policy", do: func(ctx context.Context, n *sized) error {
@@ -56,13 +56,13 @@ func jobs() []job {
 			changed := []manifest.Resource{
 				policyOf("p0", fmt.Sprintf(`permit (principal in Role::"r0", action, resource) when { resource.name like "%d*" };`, n.round)),
 			}
-			if _, err := n.Admin.Change(ctx, client.Change{Documents: changed, ChangeMode: api.ChangeMode{DryRun: true}}); err != nil {
+			if _, err := n.Admin.Change(ctx, client.Change{Documents: changed, ChangeMode: wire.ChangeMode{DryRun: true}}); err != nil {
 				return err
 			}
 			if _, err := n.Admin.Change(ctx, client.Change{Documents: changed}); err != nil {
 				return err
 			}
-			_, err := n.Admin.CheckPolicy(ctx, api.PolicyRequest{Agent: "a0", Upstream: "u0", Item: "x", Action: "tools/call", Era: "modern"})
+			_, err := n.Admin.CheckPolicy(ctx, wire.PolicyRequest{Agent: "a0", Upstream: "u0", Item: "x", Action: "tools/call", Era: "modern"})
 			return err
 		}},
 		{name: "the newest 100 records of a day", do: search(client.AuditQuery{Limit: 100})},
@@ -191,7 +191,7 @@ func fillTo(ctx context.Context, program string, upstream *peer.Server, size sca
 	if _, err := g.Admin.Change(ctx, client.Change{Documents: n.documents}); err != nil {
 		return n, err
 	}
-	issued, err := g.Admin.IssueToken(ctx, api.TokenRequest{Agent: "Narrow"})
+	issued, err := g.Admin.IssueToken(ctx, wire.TokenRequest{Agent: "Narrow"})
 	if err != nil {
 		return n, err
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // benchTools measures the accuracy and latency of find_tools through a node.
@@ -89,7 +89,7 @@ func withTools(ctx context.Context, program string, servers map[string][]corpus.
 		return err
 	}
 	defer func() { err = errors.Join(err, g.Close()) }()
-	issued, err := g.Admin.IssueToken(ctx, api.TokenRequest{Agent: "Seeker"})
+	issued, err := g.Admin.IssueToken(ctx, wire.TokenRequest{Agent: "Seeker"})
 	if err != nil {
 		return err
 	}

@@ -13,9 +13,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -89,7 +89,7 @@ func StartEmptyGateway(ctx context.Context, o Options, program string) (*Gateway
 
 // Join starts another node and joins it to g's cluster.
 func (g *Gateway) Join(ctx context.Context, name string, role raftfsm.NodeRole) (*Gateway, error) {
-	issued, err := g.Admin.CreateJoinToken(ctx, api.JoinTokenRequest{Role: string(role)})
+	issued, err := g.Admin.CreateJoinToken(ctx, wire.JoinTokenRequest{Role: string(role)})
 	if err != nil {
 		return nil, err
 	}
@@ -150,7 +150,7 @@ func (g *Gateway) launch(verb string, args ...string) error {
 func (g *Gateway) Data() string { return g.node.Dir }
 
 // Nodes returns the cluster's nodes, as this node sees them.
-func (g *Gateway) Nodes(ctx context.Context) (api.NodeList, error) {
+func (g *Gateway) Nodes(ctx context.Context) (wire.NodeList, error) {
 	const patience = 2 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -244,7 +244,7 @@ func (g *Gateway) configure(ctx context.Context, upstream *Server, more []manife
 			return err
 		}
 	}
-	issued, err := g.Admin.IssueToken(ctx, api.TokenRequest{Agent: "Bench"})
+	issued, err := g.Admin.IssueToken(ctx, wire.TokenRequest{Agent: "Bench"})
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (g *Gateway) Agents(ctx context.Context, count int) ([]string, error) {
 		if _, err := g.Admin.Put(ctx, a, client.PutOptions{}); err != nil {
 			return nil, fmt.Errorf("create agents: %w", err)
 		}
-		issued, err := g.Admin.IssueToken(ctx, api.TokenRequest{Agent: a.Metadata.Name})
+		issued, err := g.Admin.IssueToken(ctx, wire.TokenRequest{Agent: a.Metadata.Name})
 		if err != nil {
 			return nil, fmt.Errorf("create agents: %w", err)
 		}

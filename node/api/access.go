@@ -16,32 +16,10 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// The paths of the operations that say who may use what.
-const (
-	PathAccess     = "/v1/access"
-	PathMatrix     = PathAccess + "/matrix"
-	PathWithdrawal = PathAccess + "/withdrawal"
-)
-
-// WithdrawalRequest asks to take a permit back.
-type WithdrawalRequest struct {
-	permissions.Withdrawal
-	Digest  string `json:"digest,omitempty" maxLength:"64" doc:"From a dry run. Nothing is changed if the edits would now be others."`
-	Message string `json:"message,omitempty" maxLength:"1024" doc:"The reason, for the history and the audit log."`
-}
-
-// WithdrawalAnswer is the change of policies that takes a permit back. Losses and Notes are set only in a dry run.
-type WithdrawalAnswer struct {
-	ChangeAnswer
-	Method string                   `json:"method" enum:"edit,forbid"`
-	Digest string                   `json:"digest"`
-	Losses []permissions.AccessLoss `json:"losses,omitempty" nullable:"false"`
-	Notes  []string                 `json:"notes,omitempty" nullable:"false" doc:"Who may lose access without being in losses."`
-}
 
 // lossesTimeout limits the search for everyone who loses access.
 const lossesTimeout = 5 * time.Second
@@ -67,20 +45,20 @@ type matrixInput struct {
 
 type withdrawalInput struct {
 	DryRun bool `query:"dryRun" doc:"Report the edits and who loses access, without changing anything."`
-	Body   WithdrawalRequest
+	Body   wire.WithdrawalRequest
 }
 
 // registerAccess serves the answers of the package permissions. Those about users need the role auditor, because they reveal groups.
 func (a *api) registerAccess(routes table) {
 	readers := everyone.andTeams()
-	handle(routes, operation(readers, http.MethodGet, PathAccess, "getAccess",
+	handle(routes, operation(readers, http.MethodGet, wire.PathAccess, "getAccess",
 		"List what an agent or user may use, or who may use an upstream"), a.report)
-	handle(routes, operation(readers, http.MethodGet, PathMatrix, "getAccessMatrix",
+	handle(routes, operation(readers, http.MethodGet, wire.PathMatrix, "getAccessMatrix",
 		"Get a page of the matrix of agents or users and upstreams"), a.matrix)
 }
 
 func (a *api) registerAccessWithdrawal(routes table) {
-	handle(routes, operation(security, http.MethodPost, PathWithdrawal, "withdrawAccess",
+	handle(routes, operation(security, http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
 		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), a.withdraw)
 }
 
@@ -173,12 +151,12 @@ func (a *api) addUsage(ctx context.Context, q *permissions.MatrixQuery, period s
 	return notes
 }
 
-func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAnswer, error) {
-	w, out := in.Body.Withdrawal, &WithdrawalAnswer{}
+func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*wire.WithdrawalAnswer, error) {
+	w, out := in.Body.Withdrawal, &wire.WithdrawalAnswer{}
 	var plan permissions.Plan
 	version, _ := a.Policies.Current()
 	inspector := permissions.Inspector{Policies: version, Now: a.Clock()}
-	terms := ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
+	terms := wire.ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
 	list := func(v raftfsm.View) (edits []*edit, err error) {
 		if err := resolveGrantee(v, &w.Grantee); err != nil {
 			return nil, err
@@ -189,7 +167,7 @@ func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAns
 		} else if err != nil {
 			return nil, err
 		}
-		var request ChangeRequest
+		var request wire.ChangeRequest
 		request, out.Digest, err = changeOf(v, plan)
 		if err != nil {
 			return nil, err
@@ -199,7 +177,7 @@ func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAns
 		}
 		return a.editsOf(v, &request)
 	}
-	answer, err := a.answerChange(ctx, change{ChangeMode: ChangeMode{DryRun: in.DryRun}, ChangeTerms: terms, list: list})
+	answer, err := a.answerChange(ctx, change{ChangeMode: wire.ChangeMode{DryRun: in.DryRun}, ChangeTerms: terms, list: list})
 	if err != nil {
 		return nil, err
 	}
@@ -213,7 +191,7 @@ func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*WithdrawalAns
 }
 
 // changeOf returns the change that carries out a plan, and a digest of its policies before and after.
-func changeOf(v raftfsm.View, plan permissions.Plan) (change ChangeRequest, digest string, err error) {
+func changeOf(v raftfsm.View, plan permissions.Plan) (change wire.ChangeRequest, digest string, err error) {
 	hash := sha256.New()
 	add := func(name string, after []byte) {
 		var version uint64
@@ -231,7 +209,7 @@ func changeOf(v raftfsm.View, plan permissions.Plan) (change ChangeRequest, dige
 		add(document.Metadata.Name, text)
 	}
 	for _, name := range plan.Delete {
-		change.Delete = append(change.Delete, ResourceName{Kind: manifest.KindPolicy, Name: name})
+		change.Delete = append(change.Delete, wire.ResourceName{Kind: manifest.KindPolicy, Name: name})
 		add(name, nil)
 	}
 	return change, fmt.Sprintf("%x", hash.Sum(nil)), nil

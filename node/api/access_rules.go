@@ -7,27 +7,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// The paths of the operations that help to read and write the rules of an upstream.
-const (
-	PathAccessRules = PathAccess + "/rules"
-	PathAccessUser  = PathAccess + "/user"
-)
-
-// RuleUser is a user as a rule must name them.
-type RuleUser struct {
-	ID   string `json:"id" doc:"IDP#SUB."`
-	Name string `json:"name,omitempty" doc:"Omitted for teams, and if the user is not known yet."`
-}
 
 func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map[string]string {
 	former := map[string]string{}
 	for _, id := range ids {
 		switch fate, remedy := references.FormerGroup(v, id); {
 		case fate == "":
-		case caller(ctx).role == RoleTeam: // the remedy has the new name, which may not be among the team's callers
+		case caller(ctx).role == wire.RoleTeam: // the remedy has the new name, which may not be among the team's callers
 			former[id] = fate
 		default:
 			former[id] = fate + ": " + remedy
@@ -42,7 +31,8 @@ func (a *api) registerAccessRules(routes table) {
 	type rulesInput struct {
 		Upstream string `query:"upstream" required:"true" maxLength:"63"`
 	}
-	list := operation(readers, http.MethodGet, PathAccessRules, "listAccessRules", "List the permits and forbids that concern an upstream")
+	list := operation(readers, http.MethodGet, wire.PathAccessRules, "listAccessRules",
+		"List the permits and forbids that concern an upstream")
 	handle(routes, list, func(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
 		inspector := a.inspector()
 		u, ok := inspector.View.Upstream(in.Upstream)
@@ -62,13 +52,13 @@ func (a *api) registerAccessRules(routes table) {
 	type ruleUserInput struct {
 		Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
 	}
-	find := operation(readers, http.MethodGet, PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
-	handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*RuleUser, error) {
+	find := operation(readers, http.MethodGet, wire.PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
+	handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*wire.RuleUser, error) {
 		v := a.Store.Read()
 		id, err := findGrantee(ctx, v, in.Name)
 		if err != nil {
 			return nil, err
 		}
-		return &RuleUser{ID: id, Name: userName(ctx, v, id)}, nil
+		return &wire.RuleUser{ID: id, Name: userName(ctx, v, id)}, nil
 	})
 }

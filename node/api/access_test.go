@@ -14,14 +14,15 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (b *bench) issue(body string) IssuedToken {
+func (b *bench) issue(body string) wire.IssuedToken {
 	b.t.Helper()
-	got := b.do(RoleOperator, "POST", "/v1/tokens", body)
-	var issued IssuedToken
+	got := b.do(wire.RoleOperator, "POST", "/v1/tokens", body)
+	var issued wire.IssuedToken
 	if err := json.Unmarshal([]byte(got.body), &issued); err != nil || got.StatusCode != http.StatusCreated {
 		b.t.Fatalf("issuing a token with %s = %d %s, want 201", body, got.StatusCode, got.body)
 	}
@@ -46,35 +47,35 @@ func TestGatewayTokensAreIssuedListedAndRevoked(t *testing.T) {
 		t.Errorf("a token expires at %s, want %s", usual.Expires, want)
 	}
 
-	states := func() map[string]TokenState {
-		var list List[Token]
-		got := b.do(RoleViewer, "GET", "/v1/tokens?agent=A", "")
+	states := func() map[string]wire.TokenState {
+		var list wire.List[wire.Token]
+		got := b.do(wire.RoleViewer, "GET", "/v1/tokens?agent=A", "")
 		if strings.Contains(got.body, "spt_") {
 			t.Fatal("the list reveals a token's text")
 		}
 		if err := json.Unmarshal([]byte(got.body), &list); err != nil {
 			t.Fatal(err)
 		}
-		found := map[string]TokenState{}
+		found := map[string]wire.TokenState{}
 		for _, item := range list.Items {
 			found[item.ID] = item.State
 		}
 		return found
 	}
 	b.wants(
-		b.do(RoleOperator, "POST", "/v1/revocations", `{"kind":"token","id":"`+issued.Text+`"}`), http.StatusCreated,
+		b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"token","id":"`+issued.Text+`"}`), http.StatusCreated,
 		"token "+issued.ID+" of agent A",
 	)
-	if got := states(); got[issued.ID] != TokenRevoked || got[usual.ID] != TokenActive {
+	if got := states(); got[issued.ID] != wire.TokenRevoked || got[usual.ID] != wire.TokenActive {
 		t.Errorf("token states after revoking one = %v, want only that one revoked", got)
 	}
-	b.wants(b.do(RoleOperator, "POST", "/v1/revocations", `{"kind":"agent","id":"A"}`), http.StatusCreated, "agent A with 1 active token")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"agent","id":"A"}`), http.StatusCreated, "agent A with 1 active token")
 	later := b.issue(`{"agent":"A","ttl":"1h"}`)
-	if got := states(); got[usual.ID] != TokenRevoked || got[later.ID] != TokenActive {
+	if got := states(); got[usual.ID] != wire.TokenRevoked || got[later.ID] != wire.TokenActive {
 		t.Errorf("token states after revoking the agent = %v, want the earlier token revoked and the later one active", got)
 	}
 	b.now = b.now.Add(30 * time.Minute)
-	if got := states(); got[later.ID] != TokenActive {
+	if got := states(); got[later.ID] != wire.TokenActive {
 		t.Errorf("token states = %v, want the later token active until it expires", got)
 	}
 }
@@ -94,19 +95,20 @@ func TestInvalidTokenRequestsAreRefused(t *testing.T) {
 		`[]`:                                 "",
 		`{"agent":"A","upstreams":["` + strings.Repeat(`","`, 65) + `"]}`: "",
 	} {
-		got := b.do(RoleOperator, "POST", "/v1/tokens", body)
+		got := b.do(wire.RoleOperator, "POST", "/v1/tokens", body)
 		if got.StatusCode < 400 || got.StatusCode >= 500 || !strings.Contains(got.body, want) {
 			t.Errorf("%s: %d %s, want %q", body, got.StatusCode, got.body, want)
 		}
 	}
-	b.wants(b.do(RoleOwner, "POST", "/v1/admin-tokens", `{"role":"root"}`), http.StatusUnprocessableEntity, "validation failed")
-	b.wants(b.do(RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer","ttl":"9000h"}`), http.StatusUnprocessableEntity, "is not between")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"root"}`), http.StatusUnprocessableEntity, "validation failed")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer","ttl":"9000h"}`), http.StatusUnprocessableEntity,
+		"is not between")
 }
 
 func TestAdminTokensAreIssuedListedAndRevoked(t *testing.T) {
 	b := newBench(t)
-	got := b.do(RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer","name":"monitoring","ttl":"8h"}`)
-	var issued IssuedAdminToken
+	got := b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer","name":"monitoring","ttl":"8h"}`)
+	var issued wire.IssuedAdminToken
 	if err := json.Unmarshal([]byte(got.body), &issued); err != nil || got.StatusCode != http.StatusCreated {
 		t.Fatalf("got %d %s, want 201 with a token", got.StatusCode, got.body)
 	}
@@ -116,51 +118,52 @@ func TestAdminTokensAreIssuedListedAndRevoked(t *testing.T) {
 	if status := use(); status != http.StatusOK {
 		t.Errorf("status with the issued admin token = %d, want 200", status)
 	}
-	if got := b.do(RoleOwner, "GET", "/v1/admin-tokens", ""); strings.Contains(got.body, "spa_") || !strings.Contains(got.body, "monitoring") {
+	if got := b.do(wire.RoleOwner, "GET", "/v1/admin-tokens", ""); strings.Contains(got.body, "spa_") ||
+		!strings.Contains(got.body, "monitoring") {
 		t.Errorf("admin token list = %s, want the token's name and not its text", got.body)
 	}
 	revoke := `{"kind":"token","id":"` + issued.ID + `"}`
-	b.wants(b.do(RoleOperator, "POST", "/v1/revocations", revoke), http.StatusForbidden, "use a token of the role owner or security")
-	b.wants(b.do(RoleSecurity, "POST", "/v1/revocations", revoke), http.StatusCreated, "admin token "+issued.ID+" (viewer)")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/revocations", revoke), http.StatusForbidden, "use a token of the role owner or security")
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/revocations", revoke), http.StatusCreated, "admin token "+issued.ID+" (viewer)")
 	if status := use(); status != http.StatusUnauthorized {
 		t.Errorf("a revoked token gets %d, want 401", status)
 	}
-	var list AuditList
+	var list wire.AuditList
 	b.read("/v1/audit?decision=denied", &list)
 	if len(list.Records) != 2 || list.Records[1].Token != issued.ID || list.Records[1].Address == "" ||
 		!strings.Contains(list.Records[1].Reason, "revoked") {
 		t.Errorf("the audit log has %+v, want the refused revocation and then the use of the revoked token", list.Records)
 	}
-	b.wants(b.do(RoleOperator, "POST", "/v1/revocations", `{"kind":"token","id":"at-operator"}`), http.StatusCreated, "committed")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"token","id":"at-operator"}`), http.StatusCreated, "committed")
 }
 
 func TestRevocationsNeedAKnownSubjectAndAreListed(t *testing.T) {
 	b := newBench(t)
 	for _, subject := range []string{"token", "agent", "credential"} {
 		b.wants(
-			b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"`+subject+`","id":"none"}`), http.StatusNotFound, "there is no such "+subject,
+			b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"`+subject+`","id":"none"}`), http.StatusNotFound, "there is no such "+subject,
 		)
 	}
 	text, _, err := crypto.NewToken(crypto.GatewayToken)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"token","id":"`+text.ExposeString()+`"}`)
+	got := b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"token","id":"`+text.ExposeString()+`"}`)
 	b.wants(got, http.StatusNotFound, "there is no such token")
 	if strings.Contains(got.body+b.log.String(), text.ExposeString()) {
 		t.Error("the response or the log contains the token's text")
 	}
 
 	b.put("/v1/agents/A", `{}`)
-	b.do(RoleSecurity, "POST", "/v1/revocations", `{"kind":"agent","id":"A","reason":"left"}`)
-	b.do(RoleOwner, "DELETE", "/v1/agents/A", "")
-	var list List[Revocation]
+	b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"agent","id":"A","reason":"left"}`)
+	b.do(wire.RoleOwner, "DELETE", "/v1/agents/A", "")
+	var list wire.List[wire.Revocation]
 	b.read("/v1/revocations", &list)
 	if len(list.Items) != 2 || list.Items[0].Reason != "left" || list.Items[0].By != "admin token at-security (security)" ||
 		list.Items[1].Reason != "agent deleted" {
 		t.Errorf("revocations = %+v, want \"left\" by at-security, then \"agent deleted\"", list.Items)
 	}
-	var rest List[Revocation]
+	var rest wire.List[wire.Revocation]
 	b.read("/v1/revocations?after="+strings.Trim(etag(list.Items[0].Index), `"`), &rest)
 	if len(rest.Items) != 1 || rest.Items[0].ID != list.Items[1].ID {
 		t.Errorf("revocations after the first = %+v, want only the second", rest.Items)
@@ -172,10 +175,10 @@ func TestPolicyCheck(t *testing.T) {
 	b.put("/v1/agents/A", `{"roles":["finance"]}`)
 	b.put("/v1/policies/finance", `{"cedar":"permit (principal in Role::\"finance\", action == Action::\"tools/call\", `+
 		`resource == Tool::\"u/read\") when { context.arguments has n && context.arguments.n == 7 };"}`)
-	check := func(body string) PolicyDecision {
+	check := func(body string) wire.PolicyDecision {
 		t.Helper()
-		got := b.do(RoleSecurity, "POST", "/v1/policy/check", body)
-		var d PolicyDecision
+		got := b.do(wire.RoleSecurity, "POST", "/v1/policy/check", body)
+		var d wire.PolicyDecision
 		if err := json.Unmarshal([]byte(got.body), &d); err != nil || got.StatusCode != http.StatusOK {
 			t.Fatalf("check of %s: got %d %s, want 200 with a decision", body, got.StatusCode, got.body)
 		}
@@ -202,11 +205,11 @@ func TestPolicyCheck(t *testing.T) {
 		}
 	}
 	b.wants(
-		b.do(RoleSecurity, "POST", "/v1/policy/check", `{"agent":"B","upstream":"u","item":"read"}`), http.StatusNotFound,
+		b.do(wire.RoleSecurity, "POST", "/v1/policy/check", `{"agent":"B","upstream":"u","item":"read"}`), http.StatusNotFound,
 		`there is no agent \"B\"`,
 	)
 	b.wants(
-		b.do(RoleSecurity, "POST", "/v1/policy/check", `{"agent":"A","upstream":"u","item":"read","arguments":[1]}`),
+		b.do(wire.RoleSecurity, "POST", "/v1/policy/check", `{"agent":"A","upstream":"u","item":"read","arguments":[1]}`),
 		http.StatusUnprocessableEntity, "must be an object",
 	)
 }
@@ -216,8 +219,8 @@ func TestAuditSearch(t *testing.T) {
 	for _, name := range []string{"A", "B", "C"} {
 		b.put("/v1/agents/"+name, `{}`)
 	}
-	b.do(RoleOperator, "POST", "/v1/tokens", `{"agent":"B"}`)
-	var list AuditList
+	b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"B"}`)
+	var list wire.AuditList
 	b.read("/v1/audit?limit=2", &list)
 	if len(list.Records) != 2 || list.Records[0].Subject != "agent/C" {
 		t.Errorf("the newest records = %+v, want 2, beginning with agent/C", list.Records)
@@ -227,7 +230,7 @@ func TestAuditSearch(t *testing.T) {
 		t.Errorf("records about B = %+v, want one issue", list.Records)
 	}
 	for _, query := range []string{"limit=0", "limit=100000", "since=yesterday", "kind=all"} {
-		if got := b.do(RoleOwner, "GET", "/v1/audit?"+query, ""); got.StatusCode != http.StatusUnprocessableEntity {
+		if got := b.do(wire.RoleOwner, "GET", "/v1/audit?"+query, ""); got.StatusCode != http.StatusUnprocessableEntity {
 			t.Errorf("query %s: got %d %s, want 422", query, got.StatusCode, got.body)
 		}
 	}
@@ -242,7 +245,7 @@ func TestAuditSearchIsPaginated(t *testing.T) {
 	var found []string
 	query := "/v1/audit?limit=2"
 	for pages := 0; query != ""; pages++ {
-		var list AuditList
+		var list wire.AuditList
 		b.read(query, &list)
 		for _, r := range slices.Backward(list.Records) {
 			found = append(found, r.Subject)
@@ -254,7 +257,7 @@ func TestAuditSearchIsPaginated(t *testing.T) {
 	if fmt.Sprint(found) != "[agent/E agent/D agent/C agent/B agent/A]" {
 		t.Errorf("records read page by page = %v, want agents E to A", found)
 	}
-	b.wants(b.do(RoleOwner, "GET", "/v1/audit?before=yesterday", ""), http.StatusUnprocessableEntity, "is not an audit log cursor")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/audit?before=yesterday", ""), http.StatusUnprocessableEntity, "is not an audit log cursor")
 }
 
 func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
@@ -282,7 +285,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	reference, err := TokenReference(server.Text)
+	reference, err := wire.TokenReference(server.Text)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +301,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 		"token=gt-purged":              "[old]",
 		"token=server&user=corp%23ann": "[]",
 	} {
-		var list AuditList
+		var list wire.AuditList
 		b.read("/v1/audit?kind=use&"+query, &list)
 		var ids []string
 		for _, r := range list.Records {
@@ -317,7 +320,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 		"token=phone":           {http.StatusNotFound, "there is no such token"},
 		"token=" + laptop.Text:  {http.StatusUnprocessableEntity, "do not send the token itself"},
 	} {
-		got := b.do(RoleOwner, "GET", "/v1/audit?"+query, "")
+		got := b.do(wire.RoleOwner, "GET", "/v1/audit?"+query, "")
 		b.wants(got, c.status, c.says)
 		if strings.Contains(got.body+b.log.String(), laptop.Text) {
 			t.Error("the response or the log contains the token's text")
@@ -360,7 +363,7 @@ func followEnds(t *testing.T, event func(*bench)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header.Set("Authorization", "Bearer "+b.tokens[RoleSecurity])
+	r.Header.Set("Authorization", "Bearer "+b.tokens[wire.RoleSecurity])
 	resp, err := server.Client().Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -414,10 +417,10 @@ func TestOnlyOwnersRedirectSignInTokens(t *testing.T) {
 			`}},"spec":{"url":"https://hr.example/mcp","credential":{"grant":"token_exchange","tokenURL":"` +
 			tokenURL + `","clientID":"gateway","clientSecret":"secret"}}}`
 	}
-	b.wants(b.do(RoleOperator, http.MethodPut, path, spec("https://login.example/token", "")), http.StatusForbidden, "role owner")
-	b.wants(b.do(RoleOwner, http.MethodPut, path, spec("https://login.example/token", "")), http.StatusCreated, "")
-	b.wants(b.do(RoleOperator, http.MethodPut, path, spec("https://login.example/token", `"team":"people"`)), http.StatusOK, "people")
-	b.wants(b.do(RoleOperator, http.MethodPut, path, spec("https://evil.example/token", "")), http.StatusForbidden, "role owner")
+	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, spec("https://login.example/token", "")), http.StatusForbidden, "role owner")
+	b.wants(b.do(wire.RoleOwner, http.MethodPut, path, spec("https://login.example/token", "")), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, spec("https://login.example/token", `"team":"people"`)), http.StatusOK, "people")
+	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, spec("https://evil.example/token", "")), http.StatusForbidden, "role owner")
 }
 
 // The pages of a list together have the same items as the whole list.
@@ -434,11 +437,11 @@ func TestListsArePaginated(t *testing.T) {
 	}
 	type listed struct{ ID string }
 	for _, path := range []string{"/v1/tokens", "/v1/users", "/v1/credentials"} {
-		var whole, paged List[listed]
+		var whole, paged wire.List[listed]
 		b.read(path, &whole)
 		pages := 0
 		for after := ""; ; pages++ {
-			var page List[listed]
+			var page wire.List[listed]
 			b.read(path+"?limit=3&after="+url.QueryEscape(after), &page)
 			if after = page.Next; len(page.Items) > 3 {
 				t.Errorf("%s: a page has %d items, want at most 3", path, len(page.Items))

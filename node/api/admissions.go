@@ -8,36 +8,26 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// AdmissionRequest asks to lift a block that a revocation or an identity provider has placed.
-type AdmissionRequest struct {
-	Kind string `json:"kind" enum:"agent,user,upstream,everything,pod"`
-	ID   string `json:"id" minLength:"1" maxLength:"320" doc:"The name of the agent, upstream or pod, the user as IDP#SUB, or everything."`
-}
-
-// Admission is the response to an AdmissionRequest.
-type Admission struct {
-	Admitted string `json:"admitted" doc:"A readable description of the subject that was admitted."`
-}
 
 // registerAdmissions adds the operation that lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
 // suspended or mistaken for a deactivated account, and on a stopped upstream.
 func (a *api) registerAdmissions(routes table) {
-	type admitInput struct{ Body AdmissionRequest }
+	type admitInput struct{ Body wire.AdmissionRequest }
 	admit := operation(operators, http.MethodPost, "/v1/admissions", "admit",
 		"Lift the block on an agent, a user, an upstream or all upstreams")
-	handle(routes, admit, func(ctx context.Context, in *admitInput) (*Admission, error) {
+	handle(routes, admit, func(ctx context.Context, in *admitInput) (*wire.Admission, error) {
 		admitted, err := a.admitAgain(ctx, in.Body)
 		if err != nil {
 			return nil, err
 		}
-		return &Admission{Admitted: admitted}, nil
+		return &wire.Admission{Admitted: admitted}, nil
 	})
 }
 
-func (a *api) admitAgain(ctx context.Context, in AdmissionRequest) (admitted string, err error) {
+func (a *api) admitAgain(ctx context.Context, in wire.AdmissionRequest) (admitted string, err error) {
 	c := action{method: "admit", kind: in.Kind, name: in.ID}
 	switch in.Kind {
 	case string(raftfsm.RevokeAgent):
@@ -65,7 +55,7 @@ func (a *api) admitAgain(ctx context.Context, in AdmissionRequest) (admitted str
 	return describeStopped(in), err
 }
 
-func describeStopped(in AdmissionRequest) string {
+func describeStopped(in wire.AdmissionRequest) string {
 	if in.Kind == string(raftfsm.RevokeEverything) {
 		return "all upstreams"
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -29,10 +30,10 @@ func (a *api) registerAgentAdmission(routes table) {
 // agentOf converts a stored agent to a document, including its status.
 func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
 	agent := manifest.AgentOf(r)
-	agent.Status.OwnerLeft = at(v.OwnerLeft(r))
+	agent.Status.OwnerLeft = wire.Time(v.OwnerLeft(r))
 	agent.Status.Today = dailyUse(v, raftfsm.CapAgent, r.Name)
 	if r.IsBlocked() {
-		agent.Status.Revoked = at(r.RevokedTime)
+		agent.Status.Revoked = wire.Time(r.RevokedTime)
 	}
 	return agent
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -17,7 +18,7 @@ func (a *api) agents() resource[manifest.Agent] {
 	return resource[manifest.Agent]{
 		kind:    manifest.KindAgent,
 		writers: operators,
-		list: func(v raftfsm.View, p SearchPage) *List[manifest.Agent] {
+		list: func(v raftfsm.View, p SearchPage) *wire.List[manifest.Agent] {
 			agents := raftfsm.From[raftfsm.Agent](v, p.After)
 			return searchOf(p, agents, nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
 		},

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -27,19 +28,19 @@ func TestRevokedAgentStaysBlockedUntilAdmitted(t *testing.T) {
 			t.Errorf("applying %s unblocked the revoked agent", again)
 		}
 	}
-	b.wants(b.do(RoleViewer, http.MethodPost, path+"/admit", ""), http.StatusForbidden, "")
-	b.wants(b.do(RoleOwner, http.MethodPost, "/v1/agents/Nobody/admit", ""), http.StatusNotFound, "no agent")
+	b.wants(b.do(wire.RoleViewer, http.MethodPost, path+"/admit", ""), http.StatusForbidden, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, "/v1/agents/Nobody/admit", ""), http.StatusNotFound, "no agent")
 	b.store.before = func() {
 		b.apply(&raftfsm.Revoke{Time: 2, Revocation: raftfsm.Revocation{ID: "rv-2", Kind: raftfsm.RevokeAgent, Subject: "Robot"}})
 	}
-	b.wants(b.do(RoleOwner, http.MethodPost, path+"/admit", ""), http.StatusConflict, "revoked again")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, path+"/admit", ""), http.StatusConflict, "revoked again")
 	b.store.before = func() {
 		b.apply(&raftfsm.PutAgent{Time: 2, Agent: raftfsm.Agent{
 			Name: "Robot", Clients: []string{"https://robot.example/agent.json"}, Roles: []string{"r"}, Labels: map[string]string{"by": "another"},
 		}})
 	}
 	for range 2 { // the second time there is nothing to do
-		b.wants(b.do(RoleOwner, http.MethodPost, path+"/admit", ""), http.StatusOK, `"by":"another"`)
+		b.wants(b.do(wire.RoleOwner, http.MethodPost, path+"/admit", ""), http.StatusOK, `"by":"another"`)
 		if shutOut() {
 			t.Error("the agent is still blocked after it was admitted")
 		}

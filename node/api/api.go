@@ -38,6 +38,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
@@ -80,13 +81,13 @@ type Revoker interface {
 	// LongestAllowance returns for how long a node that is cut off from the leader may serve any upstream under spec.onStale.
 	LongestAllowance() time.Duration
 	// Revoke revokes access on every node.
-	Revoke(context.Context, RevokeRequest) (Ended, error)
+	Revoke(context.Context, wire.RevokeRequest) (wire.Ended, error)
 }
 
 // Membership manages the cluster's nodes, keys and backups.
 type Membership interface {
-	Status(ctx context.Context) Status
-	Members(ctx context.Context) []Member
+	Status(ctx context.Context) wire.Status
+	Members(ctx context.Context) []wire.Member
 	NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (crypto.Secret, *raftfsm.JoinToken, error)
 	RemoveNode(ctx context.Context, id, by string, force bool) error
 	PromoteNode(ctx context.Context, id string) error
@@ -96,7 +97,7 @@ type Membership interface {
 	Keyrings() []keyrings.KeyringStatus
 	RotateKeys(ctx context.Context, names []string) error
 	RotateCA(ctx context.Context, force bool) (cluster.CAStep, error)
-	Backups() Backups
+	Backups() wire.Backups
 }
 
 // Cluster is the API's view of this node and its cluster.
@@ -135,7 +136,7 @@ type Config struct {
 	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)
 	Refresher Refresher
 	// ListTools fetches an upstream's tool list. token is the id of the admin token that requested it.
-	ListTools func(ctx context.Context, upstream, token string) ([]ListedTool, error)
+	ListTools func(ctx context.Context, upstream, token string) ([]wire.ListedTool, error)
 	Log       *slog.Logger
 	Version   string
 	Clock     func() time.Time // time.Now when nil

@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -39,7 +40,7 @@ type bench struct {
 	cluster *fixedCluster
 	log     *bytes.Buffer
 	now     time.Time
-	tokens  map[Role]string
+	tokens  map[wire.Role]string
 }
 
 type store struct {
@@ -116,12 +117,12 @@ type fixedCluster struct {
 	revoking sync.Mutex
 }
 
-func (c *fixedCluster) Status(context.Context) Status {
-	return Status{ID: "n1", Ready: !c.stale.Load()}
+func (c *fixedCluster) Status(context.Context) wire.Status {
+	return wire.Status{ID: "n1", Ready: !c.stale.Load()}
 }
 
-func (c *fixedCluster) Members(context.Context) []Member {
-	return []Member{
+func (c *fixedCluster) Members(context.Context) []wire.Member {
+	return []wire.Member{
 		{ID: "n1", URL: "https://127.0.0.1:8443", Role: "voter", Voter: true, Leader: true, Health: "alive"},
 		{ID: "n2", URL: "https://127.0.0.1:8444", Role: "voter", Voter: true, Health: "dead"},
 		{ID: "e1", URL: "https://127.0.0.1:8445", Role: "edge", Health: "alive"},
@@ -153,11 +154,11 @@ func (c *fixedCluster) LongestAllowance() time.Duration { return c.allowance }
 
 func (c *fixedCluster) MaxStaleness() time.Duration { return time.Minute }
 
-func (c *fixedCluster) Revoke(ctx context.Context, e RevokeRequest) (Ended, error) {
+func (c *fixedCluster) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
 	c.revoking.Lock()
 	defer c.revoking.Unlock()
 	e.Record.ID, e.Record.Kind, e.Record.Change, e.Record.Subject = "ad-1", audit.KindAdmin, "revoke", string(e.Kind)+"/"+e.Subject
-	out := Ended{Progress: c.progress, ID: "rv-1", Recorded: c.audit.Append(ctx, e.Record) == nil}
+	out := wire.Ended{Progress: c.progress, ID: "rv-1", Recorded: c.audit.Append(ctx, e.Record) == nil}
 	c.waited = e.Wait
 	if out.State == revocation.StatePending {
 		return out, nil
@@ -228,7 +229,9 @@ func newBenchAt(t *testing.T, level uint16) *bench {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bench{t: t, store: &store{state: state}, log: &bytes.Buffer{}, now: time.Unix(1_800_000_000, 0).UTC(), tokens: map[Role]string{}}
+	b := &bench{
+		t: t, store: &store{state: state}, log: &bytes.Buffer{}, now: time.Unix(1_800_000_000, 0).UTC(), tokens: map[wire.Role]string{},
+	}
 	b.cluster = &fixedCluster{store: b.store}
 	b.form()
 	for _, c := range statetest.Raising(level) {
@@ -252,7 +255,7 @@ func newBenchAt(t *testing.T, level uint16) *bench {
 		Usage:    func(context.Context, usage.Query) (usage.Merged, error) { return b.usage, nil },
 		Log:      slog.New(slog.NewTextHandler(b.log, nil)), Version: "test", Clock: func() time.Time { return b.now },
 	})
-	for _, role := range []Role{RoleViewer, RoleAuditor, RoleOperator, RoleSecurity, RoleOwner} {
+	for _, role := range []wire.Role{wire.RoleViewer, wire.RoleAuditor, wire.RoleOperator, wire.RoleSecurity, wire.RoleOwner} {
 		b.tokens[role] = b.adminToken("at-"+string(role), role, b.now.Add(time.Hour))
 	}
 	return b
@@ -278,7 +281,7 @@ func (b *bench) form() {
 	})
 }
 
-func (b *bench) adminToken(id string, role Role, expires time.Time) string {
+func (b *bench) adminToken(id string, role wire.Role, expires time.Time) string {
 	b.t.Helper()
 	text, hash, err := crypto.NewToken(crypto.AdminToken)
 	if err != nil {
@@ -306,7 +309,7 @@ type answer struct {
 }
 
 // do makes a request with the token of a role. Headers are name, value pairs.
-func (b *bench) do(role Role, method, path, body string, headers ...string) answer {
+func (b *bench) do(role wire.Role, method, path, body string, headers ...string) answer {
 	b.t.Helper()
 	r := httptest.NewRequestWithContext(b.t.Context(), method, path, strings.NewReader(body))
 	if role != "" {
@@ -341,7 +344,7 @@ func (b *bench) wants(got answer, status int, text string) {
 // put writes a document as the owner.
 func (b *bench) put(path, spec string, headers ...string) answer {
 	b.t.Helper()
-	return b.do(RoleOwner, http.MethodPut, path, document(path, spec), headers...)
+	return b.do(wire.RoleOwner, http.MethodPut, path, document(path, spec), headers...)
 }
 
 // document makes one for a path such as /v1/agents/A.
@@ -357,7 +360,7 @@ func document(path, spec string) string {
 
 func (b *bench) read(path string, into any) {
 	b.t.Helper()
-	got := b.do(RoleOwner, http.MethodGet, path, "")
+	got := b.do(wire.RoleOwner, http.MethodGet, path, "")
 	if got.StatusCode != http.StatusOK {
 		b.t.Fatalf("GET %s = %d %s, want 200", path, got.StatusCode, got.body)
 	}
@@ -406,18 +409,18 @@ func TestOpenAPIDocumentDescribesTheEndpoints(t *testing.T) {
 
 func TestUnknownPathsMethodsAndParametersAreRefused(t *testing.T) {
 	b := newBench(t)
-	b.wants(b.do(RoleOwner, http.MethodGet, "/v1/nothing", ""), http.StatusNotFound, "no such path")
-	got := b.do(RoleOwner, http.MethodPost, "/v1/agents", "{}")
+	b.wants(b.do(wire.RoleOwner, http.MethodGet, "/v1/nothing", ""), http.StatusNotFound, "no such path")
+	got := b.do(wire.RoleOwner, http.MethodPost, "/v1/agents", "{}")
 	b.wants(got, http.StatusMethodNotAllowed, "this path accepts only GET")
 	if got.Header.Get("Allow") != "GET" {
 		t.Errorf("Allow header = %q, want GET", got.Header.Get("Allow"))
 	}
-	b.wants(b.do(RoleOwner, http.MethodGet, "/v1/agents?nam=x", ""), http.StatusUnprocessableEntity, "validation failed")
+	b.wants(b.do(wire.RoleOwner, http.MethodGet, "/v1/agents?nam=x", ""), http.StatusUnprocessableEntity, "validation failed")
 }
 
 func TestResponsesHaveCacheControlNoStore(t *testing.T) {
 	b := newBench(t)
-	if got := b.do(RoleViewer, http.MethodGet, "/v1/status", ""); got.Header.Get("Cache-Control") != "no-store" {
+	if got := b.do(wire.RoleViewer, http.MethodGet, "/v1/status", ""); got.Header.Get("Cache-Control") != "no-store" {
 		t.Errorf("Cache-Control = %q, want no-store", got.Header.Get("Cache-Control"))
 	}
 }

@@ -5,60 +5,24 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// PathApply is the path of the operation that applies many documents in one request.
-const PathApply = "/v1/apply"
-
-// ApplyRequest is a list of documents of any kinds.
-type ApplyRequest struct {
-	Documents []json.RawMessage `json:"documents" maxItems:"5000" nullable:"false" doc:"Applied in order, each run of one kind concurrently."`
-}
-
-// ApplyAnswer holds one result per document, in the order of the request.
-type ApplyAnswer struct {
-	Items []AppliedDocument `json:"items" nullable:"false"`
-	// Warnings are as in ChangeAnswer, for all the applied documents together.
-	Warnings []string `json:"warnings,omitempty" nullable:"false"`
-	// Calls lists the last day's audited calls that the new policies would decide differently. It is set only for preview=true. If the search
-	// timed out, calls before the time in Unseen were not examined.
-	Calls  []CallChange `json:"calls,omitempty" nullable:"false"`
-	Unseen time.Time    `json:"unseen,omitzero"`
-	// Unexamined says what Calls does not cover.
-	Unexamined []string `json:"unexamined,omitempty" nullable:"false"`
-}
-
-// AppliedDocument is the result of applying one document, or the predicted result in a dry run.
-type AppliedDocument struct {
-	Outcome       Outcome  `json:"outcome,omitempty" enum:"created,changed,unchanged"`
-	SecretChanged bool     `json:"secretChanged,omitempty"`
-	Warnings      []string `json:"warnings,omitempty" nullable:"false"`
-	Losses        Losses   `json:"losses,omitempty" nullable:"false" doc:"What the write destroys or sets aside."`
-	// Before and After hold the old and new resource if a dry run would change it.
-	Before json.RawMessage `json:"before,omitempty"`
-	After  json.RawMessage `json:"after,omitempty"`
-	// Forbidden is set in a dry run if the caller's role may not apply the document.
-	Forbidden string `json:"forbidden,omitempty"`
-	// Error is set if the document was not applied.
-	Error *huma.ErrorModel `json:"error,omitempty"`
-}
 
 func (a *api) registerApply(routes table) {
 	type applyInput struct {
 		DryRun  bool `query:"dryRun" doc:"Report the result without changing anything."`
 		Preview bool `query:"preview" doc:"With dryRun: list audited calls that the new policies would decide differently."`
-		Body    ApplyRequest
+		Body    wire.ApplyRequest
 	}
-	apply := operation(everyone.andTeams(), http.MethodPost, PathApply, "apply", "Create or replace many resources, authorizing each one")
-	handle(routes, apply, func(ctx context.Context, in *applyInput) (*ApplyAnswer, error) {
-		answer, err := a.answerApply(ctx, in.Body.Documents, ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
+	apply := operation(everyone.andTeams(), http.MethodPost, wire.PathApply, "apply", "Create or replace many resources, authorizing each one")
+	handle(routes, apply, func(ctx context.Context, in *applyInput) (*wire.ApplyAnswer, error) {
+		answer, err := a.answerApply(ctx, in.Body.Documents, wire.ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
 		return &answer, err
 	})
 }
@@ -80,12 +44,12 @@ func (a *api) itemError(ctx context.Context, err error) *huma.ErrorModel {
 const applyConcurrency = 16
 
 // answerApply applies the documents, and describes the successful ones together, as if they had been one change.
-func (a *api) answerApply(ctx context.Context, documents []json.RawMessage, mode ChangeMode) (out ApplyAnswer, err error) {
+func (a *api) answerApply(ctx context.Context, documents []json.RawMessage, mode wire.ChangeMode) (out wire.ApplyAnswer, err error) {
 	before := a.Store.Read()
 	edits := a.applyEach(ctx, documents, mode.DryRun)
 	whole := &changePlan{before: before, draft: a.Store.Read().Draft()}
-	var applied []*AppliedDocument
-	out.Items = make([]AppliedDocument, len(edits))
+	var applied []*wire.AppliedDocument
+	out.Items = make([]wire.AppliedDocument, len(edits))
 	for i, e := range edits {
 		item := &out.Items[i]
 		if e.err != nil {
@@ -95,7 +59,7 @@ func (a *api) answerApply(ctx context.Context, documents []json.RawMessage, mode
 			}
 			continue
 		}
-		*item = AppliedDocument{Outcome: e.Outcome, SecretChanged: e.SecretChanged, Losses: e.Losses, Forbidden: e.Forbidden}
+		*item = wire.AppliedDocument{Outcome: e.Outcome, SecretChanged: e.SecretChanged, Losses: e.Losses, Forbidden: e.Forbidden}
 		whole.edits, applied = append(whole.edits, e), append(applied, item)
 		if mode.DryRun && e.command != nil {
 			whole.steps = append(whole.steps, e)
@@ -119,7 +83,7 @@ func (a *api) answerApply(ctx context.Context, documents []json.RawMessage, mode
 }
 
 // showVersions sets Before and After. old is nil for a new resource.
-func showVersions(item *AppliedDocument, old, next manifest.Resource) (err error) {
+func showVersions(item *wire.AppliedDocument, old, next manifest.Resource) (err error) {
 	item.After, err = json.Marshal(next)
 	if err == nil && old != nil {
 		item.Before, err = json.Marshal(old)
@@ -143,7 +107,7 @@ func (a *api) applyEach(ctx context.Context, documents []json.RawMessage, dryRun
 			}
 		}
 		kind = head.Kind
-		e := &edit{ChangedResource: ChangedResource{ResourceName: ResourceName{Kind: kind, Name: head.Metadata.Name}}, document: text}
+		e := &edit{ChangedResource: wire.ChangedResource{ResourceName: wire.ResourceName{Kind: kind, Name: head.Metadata.Name}}, document: text}
 		edits[i] = e
 		running.Go(func() error {
 			e.err = task.Run(func() error {

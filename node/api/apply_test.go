@@ -8,13 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func (b *bench) applyAll(role Role, query string, documents ...string) ApplyAnswer {
+func (b *bench) applyAll(role wire.Role, query string, documents ...string) wire.ApplyAnswer {
 	b.t.Helper()
-	got := b.do(role, http.MethodPost, PathApply+query, `{"documents":[`+strings.Join(documents, ",")+`]}`)
-	var answer ApplyAnswer
+	got := b.do(role, http.MethodPost, wire.PathApply+query, `{"documents":[`+strings.Join(documents, ",")+`]}`)
+	var answer wire.ApplyAnswer
 	if err := json.Unmarshal([]byte(got.body), &answer); err != nil || got.StatusCode != http.StatusOK || len(answer.Items) != len(documents) {
 		b.t.Fatalf("apply returned %d %s, want 200 with one item per document", got.StatusCode, got.body)
 	}
@@ -30,7 +31,7 @@ func TestApplyHandlesEachDocumentIndependently(t *testing.T) {
 		keyed, good, document("/v1/agents/B", `{"rolls":["canary"]}`),
 		document("/v1/policies/p", `{"cedar":"permit (principal == Agent::\"A\", action, resource);"}`), `{"kind":"Thing"}`, `"text"`,
 	}
-	says := func(answer ApplyAnswer) (list []string) {
+	says := func(answer wire.ApplyAnswer) (list []string) {
 		for _, item := range answer.Items {
 			switch {
 			case item.Error != nil && len(item.Error.Errors) > 0:
@@ -45,7 +46,7 @@ func TestApplyHandlesEachDocumentIndependently(t *testing.T) {
 		}
 		return list
 	}
-	check := func(step string, answer ApplyAnswer, want string) {
+	check := func(step string, answer wire.ApplyAnswer, want string) {
 		t.Helper()
 		if got := strings.Join(says(answer), ", "); got != want {
 			t.Errorf("%s: %s, want %s", step, got, want)
@@ -55,14 +56,14 @@ func TestApplyHandlesEachDocumentIndependently(t *testing.T) {
 		}
 	}
 	const wrong = "422 body.spec.rolls, "
-	dry := b.applyAll(RoleOperator, "?dryRun=true", documents...)
+	dry := b.applyAll(wire.RoleOperator, "?dryRun=true", documents...)
 	check("a dry run", dry, "created, created, "+wrong+"created if permitted, 422 body.apiVersion, 422 body")
 	if dry.Items[1].Before != nil || !strings.Contains(string(dry.Items[1].After), `"name":"A"`) {
 		t.Errorf("dry run: after = %s, before = %s; want agent A and nothing", dry.Items[1].After, dry.Items[1].Before)
 	}
-	check("an operator", b.applyAll(RoleOperator, "", documents...), "created, created, "+wrong+"403, 422 body.apiVersion, 422 body")
-	check("the owner", b.applyAll(RoleOwner, "", documents...), "unchanged, unchanged, "+wrong+"created, 422 body.apiVersion, 422 body")
-	check("a viewer", b.applyAll(RoleViewer, "", good), "403")
+	check("an operator", b.applyAll(wire.RoleOperator, "", documents...), "created, created, "+wrong+"403, 422 body.apiVersion, 422 body")
+	check("the owner", b.applyAll(wire.RoleOwner, "", documents...), "unchanged, unchanged, "+wrong+"created, 422 body.apiVersion, 422 body")
+	check("a viewer", b.applyAll(wire.RoleViewer, "", good), "403")
 }
 
 func TestApplyPreviewCoversAllDocumentsTogether(t *testing.T) {
@@ -82,19 +83,19 @@ func TestApplyPreviewCoversAllDocumentsTogether(t *testing.T) {
 	permit := func(name string) string {
 		return document("/v1/policies/"+name, `{"cedar":"permit (principal == Agent::\"`+strings.ToUpper(name)+`\", action, resource);"}`)
 	}
-	answer := b.applyAll(RoleOwner, "?dryRun=true&preview=true", permit("a"), permit("b"))
+	answer := b.applyAll(wire.RoleOwner, "?dryRun=true&preview=true", permit("a"), permit("b"))
 	if len(answer.Calls) != 2 || answer.Calls[0].Agent != "A" || answer.Calls[0].Times != 2 || answer.Calls[1].Then != "allowed" ||
 		!answer.Unseen.IsZero() {
 		t.Errorf("got %+v, want a complete preview of all documents together", answer)
 	}
-	if answer = b.applyAll(RoleOwner, "?dryRun=true", permit("a")); len(answer.Calls) != 0 {
+	if answer = b.applyAll(wire.RoleOwner, "?dryRun=true", permit("a")); len(answer.Calls) != 0 {
 		t.Errorf("previewed calls = %+v, want none because no preview was requested", answer.Calls)
 	}
 }
 
 func TestApplyNamesInvisibleCharacters(t *testing.T) {
 	const head = `{"apiVersion":"sallyport/v1","metadata":{"name":"x"},`
-	got := newBench(t).applyAll(RoleOwner, "",
+	got := newBench(t).applyAll(wire.RoleOwner, "",
 		head+`"kind":"Policy","spec":{"cedar":"forbid (principal, action, resource == Tool::\"gh/delete\u200b\");"}}`,
 		head+`"kind":"Redaction","spec":{"tools":["get\u00a0"],"classes":["email"]}}`,
 	)

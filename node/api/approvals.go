@@ -10,18 +10,13 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// PathApprovals is the path of the requests for approval. No token can approve a call or read its arguments.
-const PathApprovals = "/v1/approvals"
-
-// CallApproval describes a request that users approve one tool call.
-type CallApproval approval.Summary
-
 // removeNames leaves only the ids of users, for teams, which cannot list users.
-func removeNames(c *CallApproval) {
+func removeNames(c *wire.CallApproval) {
 	c.UserName, c.Caller = "", ""
 	for i := range c.Decisions {
 		c.Decisions[i].UserName = ""
@@ -35,8 +30,8 @@ func (a *api) registerApprovals(routes table) {
 		Agent  string `query:"agent" maxLength:"63" doc:"Only requests of this agent."`
 		User   string `query:"user" maxLength:"320" doc:"Only requests for this user: IDP#SUB, an email address or a login."`
 	}
-	op := operation(everyone.andTeams(), http.MethodGet, PathApprovals, "listApprovals", "List requests for approval, newest first")
-	handle(routes, op, func(ctx context.Context, in *input) (*List[CallApproval], error) {
+	op := operation(everyone.andTeams(), http.MethodGet, wire.PathApprovals, "listApprovals", "List requests for approval, newest first")
+	handle(routes, op, func(ctx context.Context, in *input) (*wire.List[wire.CallApproval], error) {
 		view, now := a.Store.Read(), a.Clock()
 		user, err := findUser(ctx, view, in.User)
 		if err != nil {
@@ -48,15 +43,15 @@ func (a *api) registerApprovals(routes table) {
 			requests = view.ApprovalsFor(user)
 		}
 		all := slices.SortedFunc(requests, func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
-		return pageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *CallApproval {
+		return pageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *wire.CallApproval {
 			if in.Agent != "" && in.Agent != a.Agent {
 				return nil
 			}
-			one := CallApproval(approval.Summarize(view, a, now))
+			one := wire.CallApproval(approval.Summarize(view, a, now))
 			if in.Status != "" && in.Status != string(one.Status) {
 				return nil
 			}
-			if caller(ctx).role == RoleTeam {
+			if caller(ctx).role == wire.RoleTeam {
 				removeNames(&one)
 			}
 			return &one
@@ -68,8 +63,9 @@ func (a *api) registerWithdrawal(routes table) {
 	type input struct {
 		ID string `path:"id" maxLength:"64"`
 	}
-	op := operation(operators, http.MethodPost, PathApprovals+"/{id}/withdraw", "withdrawApproval", "Withdraw a pending or approved request")
-	handle(routes, op, func(ctx context.Context, in *input) (*CallApproval, error) {
+	op := operation(operators, http.MethodPost, wire.PathApprovals+"/{id}/withdraw", "withdrawApproval",
+		"Withdraw a pending or approved request")
+	handle(routes, op, func(ctx context.Context, in *input) (*wire.CallApproval, error) {
 		view, now := a.Store.Read(), a.Clock()
 		stored, ok := view.Approval(in.ID)
 		if !ok {
@@ -85,6 +81,6 @@ func (a *api) registerWithdrawal(routes table) {
 				return nil, err
 			}
 		}
-		return new(CallApproval(approval.Summarize(view, &next, now))), nil
+		return new(wire.CallApproval(approval.Summarize(view, &next, now))), nil
 	})
 }

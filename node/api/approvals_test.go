@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -19,8 +20,8 @@ func TestApprovalsAreListedNewestFirstAndCannotBeDecided(t *testing.T) {
 		b.apply(&raftfsm.PutApproval{Approval: a, Arguments: []byte("sealed")})
 	}
 	ids := func(query string) (text, next string) {
-		var list List[CallApproval]
-		b.read(PathApprovals+query, &list)
+		var list wire.List[wire.CallApproval]
+		b.read(wire.PathApprovals+query, &list)
 		for _, a := range list.Items {
 			text += a.ID
 		}
@@ -32,12 +33,12 @@ func TestApprovalsAreListedNewestFirstAndCannotBeDecided(t *testing.T) {
 			t.Errorf("%q lists %q, want %q", query, got, want)
 		}
 	}
-	got := b.do(RoleViewer, http.MethodGet, PathApprovals, "")
+	got := b.do(wire.RoleViewer, http.MethodGet, wire.PathApprovals, "")
 	b.wants(got, http.StatusOK, `"user":"corp#bob","approved":false,"reason":"no"`)
 	if strings.Contains(got.body, "rguments") {
 		t.Errorf("the list has arguments: %s", got.body)
 	}
-	b.wants(b.do(RoleOwner, http.MethodPost, PathApprovals, "{}"), http.StatusMethodNotAllowed, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathApprovals, "{}"), http.StatusMethodNotAllowed, "")
 }
 
 func TestAnAdministratorWithdrawsOnlyOpenRequests(t *testing.T) {
@@ -54,19 +55,19 @@ func TestAnAdministratorWithdrawsOnlyOpenRequests(t *testing.T) {
 			ID: id, State: state, Agent: "A", Upstream: "crm", UpstreamIndex: u.ModifyIndex, Approvers: []string{"leads"}, ExpireTime: 1 << 45,
 		}})
 	}
-	withdraw := func(id string) string { return PathApprovals + "/" + id + "/withdraw" }
+	withdraw := func(id string) string { return wire.PathApprovals + "/" + id + "/withdraw" }
 	for range 2 {
-		b.wants(b.do(RoleOperator, http.MethodPost, withdraw("a"), ""), http.StatusOK, `"status":"withdrawn"`)
+		b.wants(b.do(wire.RoleOperator, http.MethodPost, withdraw("a"), ""), http.StatusOK, `"status":"withdrawn"`)
 	}
-	b.wants(b.do(RoleOperator, http.MethodPost, withdraw("b"), ""), http.StatusConflict, "is denied")
-	b.wants(b.do(RoleOwner, http.MethodGet, "/v1/audit?approval=a", ""), http.StatusOK, `"change":"withdraw"`)
+	b.wants(b.do(wire.RoleOperator, http.MethodPost, withdraw("b"), ""), http.StatusConflict, "is denied")
+	b.wants(b.do(wire.RoleOwner, http.MethodGet, "/v1/audit?approval=a", ""), http.StatusOK, `"change":"withdraw"`)
 
 	// A new description leaves a request as it is, and a new key voids it.
 	described := func(text, key string) string {
 		return `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"crm","description":"` + text + `"},"spec":` + spec(key) + `}`
 	}
-	b.wants(b.do(RoleOwner, http.MethodPut, path, described("One.", "first-key")), http.StatusOK, `"outcome":"changed"`)
-	b.wants(b.do(RoleViewer, http.MethodGet, PathApprovals+"?status=pending", ""), http.StatusOK, `"id":"c"`)
-	b.wants(b.do(RoleOwner, http.MethodPut, path, described("Two.", "second-key")), http.StatusOK, `"outcome":"changed"`)
-	b.wants(b.do(RoleViewer, http.MethodGet, PathApprovals+"?status=void", ""), http.StatusOK, `"id":"c"`)
+	b.wants(b.do(wire.RoleOwner, http.MethodPut, path, described("One.", "first-key")), http.StatusOK, `"outcome":"changed"`)
+	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathApprovals+"?status=pending", ""), http.StatusOK, `"id":"c"`)
+	b.wants(b.do(wire.RoleOwner, http.MethodPut, path, described("Two.", "second-key")), http.StatusOK, `"outcome":"changed"`)
+	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathApprovals+"?status=void", ""), http.StatusOK, `"id":"c"`)
 }

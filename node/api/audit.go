@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -24,51 +25,6 @@ type Audit interface {
 	AppendOrHold(ctx context.Context, r audit.Record) error
 	Search(ctx context.Context, f audit.Filter, yield func(audit.Record) bool) error
 	Follow(ctx context.Context, f audit.Filter, begun func(), yield func(audit.Record) bool) error
-}
-
-// PathAudit is the path for searching and following the audit log.
-const PathAudit = "/v1/audit"
-
-// AuditRecord is one entry of the audit log.
-type AuditRecord = audit.Record
-
-// AuditList is the result of an audit search, oldest record first.
-type AuditList struct {
-	Records []AuditRecord `json:"records" nullable:"false"`
-	// Missing maps each node whose records are absent or incomplete to the reason.
-	Missing map[string]string `json:"missing,omitempty"`
-	// Damaged maps some of those nodes to the log files of which the search has skipped damaged or unreadable parts.
-	Damaged map[string][]string `json:"damaged,omitempty"`
-	// Older is set if more records match. Pass it as the parameter "before" to get them.
-	Older string `json:"older,omitempty"`
-}
-
-// MergeCalls returns one record for each request, with the fields of its outcome.
-func (l AuditList) MergeCalls() []AuditRecord { return audit.MergeCalls(l.Records) }
-
-// AuditHead is the checkpoint of one node's audit hash chain that is stored in the replicated state.
-type AuditHead struct {
-	Node string `json:"node"`
-	// FormerCluster is the id of the node's cluster, if that is another one, whose backup was restored here.
-	FormerCluster string `json:"formerCluster,omitempty"`
-	// Chain is the chain hash of the node's last record at Time.
-	Chain string    `json:"chain"`
-	Time  time.Time `json:"time"`
-	// Start is the chain hash of the last record dropped by retention. Since is the start time of the oldest remaining segment.
-	Start string    `json:"start,omitempty"`
-	Since time.Time `json:"since,omitzero"`
-	// Past holds earlier checkpoints, which a genuine log must also contain.
-	Past []PastAuditHead `json:"past,omitempty"`
-	// Deleted holds the checkpoints from before Since, which a log must contain only if it has records that old.
-	Deleted []PastAuditHead `json:"deleted,omitempty"`
-	// YoungestDeletion is the deletion that took the youngest records.
-	YoungestDeletion audit.Deletion `json:"youngestDeletion,omitzero"`
-}
-
-// PastAuditHead is an earlier checkpoint of a node's audit hash chain.
-type PastAuditHead struct {
-	Chain string    `json:"chain"`
-	Time  time.Time `json:"time"`
 }
 
 type auditInput struct {
@@ -171,12 +127,12 @@ func (a *api) checkToken(ctx context.Context, reference string) error {
 }
 
 func (a *api) registerAudit(routes table) {
-	search := operation(auditors.andTeams(), http.MethodGet, PathAudit, "searchAudit", "Search the audit log, or follow it")
+	search := operation(auditors.andTeams(), http.MethodGet, wire.PathAudit, "searchAudit", "Search the audit log, or follow it")
 	search.Responses = map[string]*huma.Response{
 		"200": {
 			Description: "The newest records that match, oldest first; with follow=true a stream of new ones.",
 			Content: map[string]*huma.MediaType{
-				"application/json":     {Schema: schemaOf[AuditList](routes)},
+				"application/json":     {Schema: schemaOf[wire.AuditList](routes)},
 				"application/x-ndjson": {Schema: schemaOf[audit.Record](routes)},
 			},
 		},
@@ -207,7 +163,7 @@ func (a *api) registerAudit(routes table) {
 	})
 }
 
-func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list AuditList, err error) {
+func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditList, err error) {
 	list.Records = []audit.Record{}
 	f.Limit++ // fetch one extra record to learn whether there is another page
 	err = a.Audit.Search(ctx, f, func(r audit.Record) bool {
@@ -244,16 +200,16 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list AuditList, 
 func (a *api) registerAuditHeads(routes table) {
 	heads := operation(auditors, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
 		"List the cluster's checkpoints of each node's audit log")
-	handle(routes, heads, func(context.Context, *struct{}) (*List[AuditHead], error) {
-		list := List[AuditHead]{Items: []*AuditHead{}}
+	handle(routes, heads, func(context.Context, *struct{}) (*wire.List[wire.AuditHead], error) {
+		list := wire.List[wire.AuditHead]{Items: []*wire.AuditHead{}}
 		for h := range a.Store.Read().AuditHeads() {
-			head := &AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: at(h.Time), Since: at(h.StartTime)}
+			head := &wire.AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: wire.Time(h.Time), Since: wire.Time(h.StartTime)}
 			head.FormerCluster = h.FormerCluster
 			if len(h.Start) > 0 {
 				head.Start = audit.Chain(h.Start).String()
 			}
 			for _, past := range h.Past {
-				checkpoint := PastAuditHead{audit.Chain(past.Chain).String(), at(past.Time)}
+				checkpoint := wire.PastAuditHead{audit.Chain(past.Chain).String(), wire.Time(past.Time)}
 				if audit.MayBeDeleted(checkpoint.Time, head.Since) {
 					head.Deleted = append(head.Deleted, checkpoint)
 				} else {
@@ -261,7 +217,7 @@ func (a *api) registerAuditHeads(routes table) {
 				}
 			}
 			youngest := h.YoungestDeletion()
-			head.YoungestDeletion = audit.Deletion{Time: at(youngest.Time), Before: at(youngest.Before)}
+			head.YoungestDeletion = audit.Deletion{Time: wire.Time(youngest.Time), Before: wire.Time(youngest.Before)}
 			list.Items = append(list.Items, head)
 		}
 		return &list, nil

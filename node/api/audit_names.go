@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -26,7 +27,7 @@ func addNames(ctx context.Context, v raftfsm.View, records []audit.Record) {
 		if r.UserName != "" && isShared[r.UserName] {
 			name += " (" + r.User + ")"
 		}
-		if caller(ctx).role == RoleTeam {
+		if caller(ctx).role == wire.RoleTeam {
 			token = "" // a user's apps are listed only with the user
 		}
 		r.Caller = ""

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -14,9 +15,9 @@ type AuditVerified = audit.Verified
 // VerifyAudit verifies the copy of a node's audit log in dir against the checkpoints of this cluster, or of a former cluster if its id is
 // given. It chooses a former cluster by itself only if no other node has had the name, or an intruder could replace a node's log with that
 // of its lost namesake.
-func VerifyAudit(dir string, heads []*AuditHead, formerCluster string) (AuditVerified, error) {
+func VerifyAudit(dir string, heads []*wire.AuditHead, formerCluster string) (AuditVerified, error) {
 	if formerCluster != "" {
-		if !slices.ContainsFunc(heads, func(h *AuditHead) bool { return h.FormerCluster == formerCluster }) {
+		if !slices.ContainsFunc(heads, func(h *wire.AuditHead) bool { return h.FormerCluster == formerCluster }) {
 			return AuditVerified{}, fmt.Errorf("no backup of a cluster with the id %q has been restored into this cluster", formerCluster)
 		}
 		return verifyAgainst(dir, heads, formerCluster)
@@ -25,7 +26,7 @@ func VerifyAudit(dir string, heads []*AuditHead, formerCluster string) (AuditVer
 	if err == nil {
 		return found, nil
 	}
-	namesakes := slices.DeleteFunc(slices.Clone(heads), func(h *AuditHead) bool { return h.Node != found.Node })
+	namesakes := slices.DeleteFunc(slices.Clone(heads), func(h *wire.AuditHead) bool { return h.Node != found.Node })
 	for _, h := range namesakes {
 		if h.FormerCluster == "" {
 			continue
@@ -43,7 +44,7 @@ func VerifyAudit(dir string, heads []*AuditHead, formerCluster string) (AuditVer
 	return found, err
 }
 
-func verifyAgainst(dir string, heads []*AuditHead, formerCluster string) (AuditVerified, error) {
+func verifyAgainst(dir string, heads []*wire.AuditHead, formerCluster string) (AuditVerified, error) {
 	return audit.Verify(dir, func(node string) (known audit.Known, ok bool) {
 		for _, h := range heads {
 			if h.Node != node || h.FormerCluster != formerCluster {
@@ -71,7 +72,7 @@ func verifyAgainst(dir string, heads []*AuditHead, formerCluster string) (AuditV
 	})
 }
 
-func parseCheckpoints(heads []PastAuditHead) (map[audit.Chain]time.Time, error) {
+func parseCheckpoints(heads []wire.PastAuditHead) (map[audit.Chain]time.Time, error) {
 	times := map[audit.Chain]time.Time{}
 	for _, h := range heads {
 		chain, err := audit.ParseChain(h.Chain)

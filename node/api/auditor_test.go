@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -44,19 +45,19 @@ func TestAuditorsAndOperatorsDoNotGainEachOthersRights(t *testing.T) {
 	const ada = `["user:ada"]`
 	for name, test := range map[string]struct {
 		admins            string
-		role              Role
+		role              wire.Role
 		issuedBy          string
 		audits, mayChange bool
 	}{
-		"auditor":                          {`"auditor":` + ada, RoleAuditor, "", true, false},
-		"operator":                         {`"operator":` + ada, RoleOperator, "", false, true},
-		"both":                             {`"operator":` + ada + `,"auditor":` + ada, RoleOperator, "", true, true},
-		"both, with an issued token":       {`"operator":` + ada + `,"auditor":` + ada, RoleOperator, "at-owner", false, true},
-		"auditor who has become both":      {`"operator":` + ada + `,"auditor":` + ada, RoleAuditor, "", true, false},
-		"auditor who has become operator":  {`"operator":` + ada, RoleAuditor, "", false, false},
-		"operator who has become auditor":  {`"auditor":` + ada, RoleOperator, "at-owner", false, false},
-		"security that has become auditor": {`"auditor":` + ada, RoleSecurity, "", true, false},
-		"auditor who has become viewer":    {`"viewer":` + ada, RoleAuditor, "", false, false},
+		"auditor":                          {`"auditor":` + ada, wire.RoleAuditor, "", true, false},
+		"operator":                         {`"operator":` + ada, wire.RoleOperator, "", false, true},
+		"both":                             {`"operator":` + ada + `,"auditor":` + ada, wire.RoleOperator, "", true, true},
+		"both, with an issued token":       {`"operator":` + ada + `,"auditor":` + ada, wire.RoleOperator, "at-owner", false, true},
+		"auditor who has become both":      {`"operator":` + ada + `,"auditor":` + ada, wire.RoleAuditor, "", true, false},
+		"auditor who has become operator":  {`"operator":` + ada, wire.RoleAuditor, "", false, false},
+		"operator who has become auditor":  {`"auditor":` + ada, wire.RoleOperator, "at-owner", false, false},
+		"security that has become auditor": {`"auditor":` + ada, wire.RoleSecurity, "", true, false},
+		"auditor who has become viewer":    {`"viewer":` + ada, wire.RoleAuditor, "", false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
@@ -74,7 +75,7 @@ func TestAuditorsAndOperatorsDoNotGainEachOthersRights(t *testing.T) {
 			status := func(method, path, body string) int {
 				return b.do("", method, path, body, "Authorization", "Bearer "+text.ExposeString()).StatusCode
 			}
-			audits := status("GET", PathAudit, "") == http.StatusOK
+			audits := status("GET", wire.PathAudit, "") == http.StatusOK
 			mayChange := status("PUT", "/v1/agents/A", document("/v1/agents/A", `{}`)) == http.StatusCreated
 			if audits != test.audits || mayChange != test.mayChange || status("GET", "/v1/agents", "") != http.StatusOK {
 				t.Errorf("reads the audit log: %t, changes agents: %t; want %t and %t, and the rights of a viewer",

@@ -12,44 +12,14 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Role is an admin role. It determines which operations an admin token may use.
-//
-// Each operation names its roles in an [authz], and protect reserves single fields for higher roles. Some operations need more than their
-// area suggests. Only security sets passHeaders, or revokes another's admin token. Only owners admit a barred pod,
-// or a user who may get an admin role. Operators may transfer leadership, and may revoke any user, which ends even an owner's admin tokens
-// until that owner signs in again. Every admin token may revoke itself.
-//
-// Revoking a token does not revoke those that were issued with it, and an expiry ends nothing else. Signing out at /logout ends the
-// browser session and the console's token. It leaves a token from "sallyport login", a token that was pasted into the console, and the
-// console's token if the browser session has already expired.
-type Role string
-
-// The admin roles. Each includes the rights of those before it, except that an operator lacks those of an auditor.
-const (
-	RoleViewer   Role = "viewer"   // reads resources and status
-	RoleAuditor  Role = "auditor"  // also reads the audit log, users' groups and what users may use
-	RoleOperator Role = "operator" // manages agents, upstreams, gateway tokens and revocations
-	RoleSecurity Role = "security" // also manages policies, roles and protected agents and upstreams
-	RoleOwner    Role = "owner"    // may do everything, including managing admin tokens
-)
-
-// RoleBackup may save backups and nothing else, not even read resources.
-const RoleBackup Role = "backup"
-
-// RoleTeam reads configuration like a viewer, and changes the resources of one Team. It has no rank among the other roles.
-const RoleTeam Role = admins.RoleTeam
-
-// roleText names a role, with its team if it has one.
-func roleText(r Role, team string) string { return strings.TrimSpace(string(r) + " " + team) }
-
 // authz is the authorization rule of one operation. The role owner is always permitted.
 type authz struct {
-	roles []Role
+	roles []wire.Role
 	teams bool
 	stale bool
 	local bool // affects only this node, so any caller on the local socket may use it
@@ -62,16 +32,16 @@ type authz struct {
 	endsOwnToken func(ctx huma.Context, tokenID string) bool
 }
 
-func (c authz) permits(r Role) bool {
-	return r == RoleOwner || r == RoleTeam && c.teams || slices.Contains(c.roles, r)
+func (c authz) permits(r wire.Role) bool {
+	return r == wire.RoleOwner || r == wire.RoleTeam && c.teams || slices.Contains(c.roles, r)
 }
 
 // The usual rules.
 var (
-	everyone  = authz{roles: []Role{RoleViewer, RoleAuditor, RoleOperator, RoleSecurity}}
-	auditors  = authz{roles: []Role{RoleAuditor, RoleSecurity}}
-	operators = authz{roles: []Role{RoleOperator, RoleSecurity}}
-	security  = authz{roles: []Role{RoleSecurity}}
+	everyone  = authz{roles: []wire.Role{wire.RoleViewer, wire.RoleAuditor, wire.RoleOperator, wire.RoleSecurity}}
+	auditors  = authz{roles: []wire.Role{wire.RoleAuditor, wire.RoleSecurity}}
+	operators = authz{roles: []wire.Role{wire.RoleOperator, wire.RoleSecurity}}
+	security  = authz{roles: []wire.Role{wire.RoleSecurity}}
 	ownerOnly = authz{}
 )
 
@@ -92,12 +62,12 @@ const accessKey = "access" // the key under which huma.Operation.Metadata holds 
 
 // operation builds the OpenAPI description of an operation, and attaches the access rule that authenticate enforces.
 func operation(c authz, method, path, id, summary string) huma.Operation {
-	names := []string{string(RoleOwner)}
+	names := []string{string(wire.RoleOwner)}
 	for _, r := range c.roles {
 		names = append(names, string(r))
 	}
 	if c.teams {
-		names = append(names, string(RoleTeam))
+		names = append(names, string(wire.RoleTeam))
 	}
 	return huma.Operation{
 		OperationID:   id,
@@ -111,39 +81,12 @@ func operation(c authz, method, path, id, summary string) huma.Operation {
 	}
 }
 
-// Local identifies a caller on the node's local admin socket, who needs no token.
-type Local struct {
-	Node string
-	User string // the caller's Unix uid, empty if unknown
-	Role Role
-}
-
-func (l Local) String() string {
-	if l.User == "" {
-		return "local administration at node " + l.Node
-	}
-	return fmt.Sprintf("local administration at node %s (uid %s)", l.Node, l.User)
-}
-
-type localKey struct{}
-
-// WithLocal marks a request as coming from the local admin socket. The calling code must have verified that it does.
-func WithLocal(ctx context.Context, l Local) context.Context {
-	return context.WithValue(ctx, localKey{}, l)
-}
-
-// LocalOf returns the local caller that WithLocal stored in ctx, if any.
-func LocalOf(ctx context.Context) (l Local, ok bool) {
-	l, ok = ctx.Value(localKey{}).(Local)
-	return l, ok
-}
-
 // principal is the authenticated caller: the holder of an admin token, or a caller on the local socket.
 type principal struct {
 	tokenID   string
 	tokenName string
 	local     string
-	role      Role
+	role      wire.Role
 	team      string // set for the role team
 	address   string // the client's address, as reported by the node that received the request
 	// user is the user that the token belongs to. checked is a Raft index at which that user was verified to have access.
@@ -161,16 +104,18 @@ type principal struct {
 }
 
 // may reports whether the caller may use operations with this rule.
-func (p principal) may(c authz) bool { return c.permits(p.role) || p.audits && c.permits(RoleAuditor) }
+func (p principal) may(c authz) bool {
+	return c.permits(p.role) || p.audits && c.permits(wire.RoleAuditor)
+}
 
 func (p principal) String() string {
 	if p.local != "" {
 		return p.local
 	}
 	if p.user != "" {
-		return fmt.Sprintf("user %s with admin token %s (%s)", p.user, p.tokenID, roleText(p.role, p.team))
+		return fmt.Sprintf("user %s with admin token %s (%s)", p.user, p.tokenID, wire.RoleText(p.role, p.team))
 	}
-	return fmt.Sprintf("admin token %s (%s)", p.tokenID, roleText(p.role, p.team))
+	return fmt.Sprintf("admin token %s (%s)", p.tokenID, wire.RoleText(p.role, p.team))
 }
 
 // by returns the caller's name for the audit log. It omits the token id, which has its own field there.
@@ -254,7 +199,7 @@ func (a *api) authenticate(routes huma.API) func(huma.Context, func(huma.Context
 }
 
 func (a *api) identify(ctx huma.Context) (who principal, status int, problem string) {
-	if l, ok := LocalOf(ctx.Context()); ok {
+	if l, ok := wire.LocalOf(ctx.Context()); ok {
 		return principal{local: l.String(), role: l.Role}, 0, ""
 	}
 	index := a.Store.Read().Index()
@@ -282,7 +227,7 @@ func (a *api) identify(ctx huma.Context) (who principal, status int, problem str
 }
 
 func roleList(c authz) string {
-	text := string(RoleOwner)
+	text := string(wire.RoleOwner)
 	for _, r := range c.roles {
 		text += " or " + string(r)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -58,8 +59,9 @@ func TestEachRoleMayUseOnlyItsOperations(t *testing.T) {
 		{"GET", "/v1/audit/heads", "", "auditor security"},
 		{"GET", "/v1/reach?of=users", "", "auditor security"},
 	} {
-		for _, role := range []Role{RoleViewer, RoleAuditor, RoleOperator, RoleSecurity, RoleOwner} {
-			may := role == RoleOwner || strings.Contains(test.roles, string(role)) || role == RoleAuditor && strings.Contains(test.roles, "viewer")
+		for _, role := range []wire.Role{wire.RoleViewer, wire.RoleAuditor, wire.RoleOperator, wire.RoleSecurity, wire.RoleOwner} {
+			may := role == wire.RoleOwner || strings.Contains(test.roles, string(role)) ||
+				role == wire.RoleAuditor && strings.Contains(test.roles, "viewer")
 			got := b.do(role, test.method, test.path, test.body)
 			if denied := got.StatusCode == http.StatusForbidden; denied == may || got.StatusCode >= 500 {
 				t.Errorf("%s %s as %s = %d %s, want allowed = %v", test.method, test.path, role, got.StatusCode, got.body, may)
@@ -84,19 +86,19 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	revoked := b.adminToken("at-revoked", RoleOwner, b.now.Add(time.Hour))
+	revoked := b.adminToken("at-revoked", wire.RoleOwner, b.now.Add(time.Hour))
 	b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv-1", Kind: raftfsm.RevokeToken, Subject: "at-revoked"}})
 	for name, test := range map[string]struct{ authorization, want string }{
 		"none":           {"", "send an admin token"},
-		"basic":          {"Basic " + b.tokens[RoleOwner], "send an admin token"},
+		"basic":          {"Basic " + b.tokens[wire.RoleOwner], "send an admin token"},
 		"empty":          {"Bearer ", "send an admin token"},
 		"not ours":       {"Bearer eyJhbGciOi", "this is not an admin token"},
-		"cut":            {"Bearer " + b.tokens[RoleOwner][:40], "this is not an admin token"},
+		"cut":            {"Bearer " + b.tokens[wire.RoleOwner][:40], "this is not an admin token"},
 		"gateway token":  {"Bearer " + gateway.ExposeString(), "this is a gateway token, which is valid only at /mcp"},
 		"unknown":        {"Bearer " + unknown.ExposeString(), "does not exist, is expired or is revoked"},
-		"expired":        {"Bearer " + b.adminToken("at-expired", RoleOwner, b.now), "does not exist, is expired or is revoked"},
+		"expired":        {"Bearer " + b.adminToken("at-expired", wire.RoleOwner, b.now), "does not exist, is expired or is revoked"},
 		"revoked":        {"Bearer " + revoked, "does not exist, is expired or is revoked"},
-		"in another way": {b.tokens[RoleOwner], "send an admin token"},
+		"in another way": {b.tokens[wire.RoleOwner], "send an admin token"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := b.do("", "GET", "/v1/status", "", "Authorization", test.authorization)
@@ -109,18 +111,18 @@ func TestStaleNodeServesOnlyDiagnosisAndRepair(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	b.cluster.stale.Store(true)
-	b.wants(b.do(RoleOwner, "GET", "/v1/agents", ""), http.StatusServiceUnavailable, "cannot confirm that its state is fresh")
-	b.wants(b.do(RoleOwner, "GET", "/v1/status", ""), http.StatusOK, `"ready":false`)
-	b.wants(b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"agent","id":"A"}`), http.StatusCreated, "committed")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/agents", ""), http.StatusServiceUnavailable, "cannot confirm that its state is fresh")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/status", ""), http.StatusOK, `"ready":false`)
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"agent","id":"A"}`), http.StatusCreated, "committed")
 }
 
 func TestPendingRevocationRefusesAdminToken(t *testing.T) {
 	b := newBench(t)
 	b.store.ending.Store(&raftfsm.PendingSubjects{{Kind: raftfsm.RevokeToken, ID: "at-security"}: {}})
-	b.wants(b.do(RoleSecurity, "GET", "/v1/status", ""), http.StatusUnauthorized, "is revoked")
-	b.wants(b.do(RoleOwner, "GET", "/v1/status", ""), http.StatusOK, "")
+	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusUnauthorized, "is revoked")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/status", ""), http.StatusOK, "")
 	b.store.ending.Store(nil) // rejected
-	b.wants(b.do(RoleSecurity, "GET", "/v1/status", ""), http.StatusOK, "")
+	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusOK, "")
 }
 
 // A token that was issued through another node a moment ago is known as soon as this one catches up.
@@ -134,7 +136,7 @@ func TestUnknownTokenIsLookedUpAfterCatchingUp(t *testing.T) {
 	use := func() answer {
 		return b.do("", "GET", "/v1/status", "", "Authorization", "Bearer "+text.ExposeString())
 	}
-	revoke := func() answer { return b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"token","id":"gt-1"}`) }
+	revoke := func() answer { return b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"token","id":"gt-1"}`) }
 	b.cluster.stale.Store(true)
 	b.wants(use(), http.StatusServiceUnavailable, "does not know the admin token")
 	b.wants(revoke(), http.StatusServiceUnavailable, "may be older than allowed")
@@ -142,7 +144,7 @@ func TestUnknownTokenIsLookedUpAfterCatchingUp(t *testing.T) {
 	b.wants(use(), http.StatusUnauthorized, "does not exist")
 	b.wants(revoke(), http.StatusNotFound, "there is no such token")
 	b.cluster.catchUp = func() {
-		b.apply(&raftfsm.PutAdminToken{Time: 1, Token: raftfsm.AdminToken{ID: "at-new", Hash: hash, Role: string(RoleViewer)}})
+		b.apply(&raftfsm.PutAdminToken{Time: 1, Token: raftfsm.AdminToken{ID: "at-new", Hash: hash, Role: string(wire.RoleViewer)}})
 	}
 	b.wants(use(), http.StatusOK, "")
 	b.cluster.catchUp = func() {
@@ -153,10 +155,10 @@ func TestUnknownTokenIsLookedUpAfterCatchingUp(t *testing.T) {
 
 func TestAnyRoleCanRevokeOnlyItsOwnToken(t *testing.T) {
 	b := newBench(t)
-	b.tokens[RoleBackup] = b.adminToken("at-backup", RoleBackup, b.now.Add(time.Hour))
-	for role, own := range map[Role]string{RoleViewer: "at-viewer", RoleBackup: b.tokens[RoleBackup]} {
+	b.tokens[wire.RoleBackup] = b.adminToken("at-backup", wire.RoleBackup, b.now.Add(time.Hour))
+	for role, own := range map[wire.Role]string{wire.RoleViewer: "at-viewer", wire.RoleBackup: b.tokens[wire.RoleBackup]} {
 		revoke := func(kind, id string) answer {
-			return b.do(role, "POST", PathRevocations, `{"kind":"`+kind+`","id":"`+id+`"}`)
+			return b.do(role, "POST", wire.PathRevocations, `{"kind":"`+kind+`","id":"`+id+`"}`)
 		}
 		b.wants(revoke("token", "at-owner"), http.StatusForbidden, "")
 		b.wants(revoke("everything", own), http.StatusForbidden, "")

@@ -16,73 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
-	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
-)
-
-// PathRestore accepts a backup archive. Only the leader serves it. Other nodes stream the request there.
-const PathRestore = "/v1/restore"
-
-// PathBackup serves a backup archive.
-const PathBackup = "/v1/backup"
-
-// Backups creates and restores backups of the cluster's state.
-type Backups interface {
-	// RecordBackup commits that a backup has been completed just now.
-	RecordBackup(ctx context.Context) error
-	// Backup prepares an archive of everything that was committed before the call.
-	Backup(ctx context.Context) (*backup.Writer, error)
-	Restore(ctx context.Context, archive io.Reader, o cluster.RestoreOptions) (cluster.Restored, error)
-	RestoreTarget() (cluster.RestoreTarget, error)
-}
-
-// BackupMeta is the metadata stored in a backup archive.
-type BackupMeta = backup.Meta
-
-// RestoreTarget identifies the node to send a restore to.
-type RestoreTarget struct {
-	Leader  string `json:"leader" doc:"The id of the leader, which alone accepts restores."`
-	Here    bool   `json:"here" doc:"True if a restore sent to this address reaches the leader."`
-	URL     string `json:"url" doc:"The leader's URL for clients."`
-	WrapKey []byte `json:"wrapKey" doc:"The leader's HPKE public key, for wrapping the archive's keyrings."`
-}
-
-// Restored is the result of a restore.
-type Restored struct {
-	Archive              BackupMeta     `json:"archive"`
-	Index                uint64         `json:"index" doc:"The Raft index at which the restored state took effect."`
-	Incarnation          uint64         `json:"incarnation" doc:"A cluster-wide counter that increases with every restore."`
-	Records              backup.Records `json:"records" doc:"The number of records after the restore."`
-	GatewayTokensRefused int            `json:"gatewayTokensRefused" doc:"Tokens that were valid in the archive and are refused now."`
-	AdminTokensRefused   int            `json:"adminTokensRefused"`
-	CredentialsRevoked   []string       `json:"credentialsRevoked" nullable:"false" doc:"Active in the archive, and revoked since."`
-	CredentialsEmpty     []string       `json:"credentialsEmpty" nullable:"false" doc:"Must be obtained or, if static, applied again."`
-	Lost                 []string       `json:"lost" nullable:"false" doc:"Sealed values that could not be decrypted."`
-	RolesLeftOut         []string       `json:"rolesLeftOut" nullable:"false" doc:"Role grants in the archive that were not restored."`
-	Preview              *Foreseen      `json:"foreseen,omitempty" doc:"Only with dryRun: the tokens and rules that would be affected."`
-
-	Accounts    []AccountSurvival           `json:"accounts,omitempty" doc:"What becomes of users' accounts and sign-ins, by upstream."`
-	Unconfirmed []identity.UnconfirmedUsers `json:"unconfirmed,omitempty" doc:"Restored users who may have left since the backup."`
-}
-
-// Foreseen lists the effects that a dry run predicts for a restore. The type gives its name to the API's schema.
-type Foreseen struct {
-	Ends     Tokens   `json:"ends" doc:"Tokens that are valid now, or would be with keepTokens, and that this restore invalidates."`
-	Keepable Tokens   `json:"keepable" doc:"The subset of ends that would stay valid with keepTokens."`
-	Rules    []string `json:"rules" nullable:"false" doc:"Policies, redactions, checks and teams that the restore would change."`
-}
-
-// Tokens counts tokens by kind.
-type Tokens struct {
-	Agents  int `json:"agents" doc:"The number of agents that own the gateway tokens."`
-	Gateway int `json:"gateway"`
-	Admin   int `json:"admin"`
-}
-
-// The parts of a restore request's multipart body, in this order.
-const (
-	PartKeyrings = "keyrings" // optional JSON object: the archive's keyrings by name, encrypted for the leader's public key
-	PartArchive  = "archive"
 )
 
 // maxSentKeyrings is the maximum size of the keyrings part, in bytes.
@@ -106,15 +41,15 @@ func (in *restoreInput) Resolve(ctx huma.Context) []error {
 func (a *api) registerBackup(routes table) {
 	a.registerBackupSave(routes)
 
-	handle(routes, operation(ownerOnly, http.MethodGet, PathRestore, "restoreTarget", "Find the node to restore at"),
-		func(ctx context.Context, _ *struct{}) (*RestoreTarget, error) {
+	handle(routes, operation(ownerOnly, http.MethodGet, wire.PathRestore, "restoreTarget", "Find the node to restore at"),
+		func(ctx context.Context, _ *struct{}) (*wire.RestoreTarget, error) {
 			t, err := a.Cluster.Backups().RestoreTarget()
-			return new(RestoreTarget(t)), err
+			return new(wire.RestoreTarget(t)), err
 		})
 
-	restore := operation(ownerOnly, http.MethodPost, PathRestore, "restoreBackup", "Replace the cluster's state with a backup")
+	restore := operation(ownerOnly, http.MethodPost, wire.PathRestore, "restoreBackup", "Replace the cluster's state with a backup")
 	var one sync.Mutex // one restore at a time: each needs memory and disk space for the whole state
-	handle(routes, restore, func(ctx context.Context, in *restoreInput) (*Restored, error) {
+	handle(routes, restore, func(ctx context.Context, in *restoreInput) (*wire.Restored, error) {
 		if !one.TryLock() {
 			return nil, huma.Error409Conflict("another restore is under way: wait for it to finish, then check the cluster's state")
 		}
@@ -122,7 +57,7 @@ func (a *api) registerBackup(routes table) {
 		out, err := a.restore(ctx, in)
 		return &out, err
 	})
-	describeRestore(routes.OpenAPI().Paths[PathRestore].Post)
+	describeRestore(routes.OpenAPI().Paths[wire.PathRestore].Post)
 }
 
 // describeRestore adds the restore request's body to the OpenAPI description. It must run after the operation is registered, because huma
@@ -133,8 +68,10 @@ func describeRestore(restore *huma.Operation) {
 		Description: "The keyrings of the archive, wrapped to the leader's HPKE key, unless the leader can open the archive itself; " +
 			"then the archive.",
 		Content: map[string]*huma.MediaType{"multipart/form-data": {Schema: &huma.Schema{
-			Type: huma.TypeObject, Required: []string{PartArchive},
-			Properties: map[string]*huma.Schema{PartKeyrings: {Type: huma.TypeString}, PartArchive: {Type: huma.TypeString, Format: "binary"}},
+			Type: huma.TypeObject, Required: []string{wire.PartArchive},
+			Properties: map[string]*huma.Schema{
+				wire.PartKeyrings: {Type: huma.TypeString}, wire.PartArchive: {Type: huma.TypeString, Format: "binary"},
+			},
 		}}},
 	}
 }
@@ -145,7 +82,7 @@ func (a *api) recordFailure(ctx context.Context, c action, failed error) {
 	}
 }
 
-func (a *api) restore(ctx context.Context, in *restoreInput) (out Restored, err error) {
+func (a *api) restore(ctx context.Context, in *restoreInput) (out wire.Restored, err error) {
 	sent, archive, err := in.parts()
 	if err != nil {
 		return out, err
@@ -168,14 +105,14 @@ func (a *api) restore(ctx context.Context, in *restoreInput) (out Restored, err 
 	if err != nil {
 		return out, a.backupProblem(ctx, err)
 	}
-	out = Restored{
+	out = wire.Restored{
 		Archive: got.Archive, Index: got.Index, Incarnation: got.Incarnation, Records: got.Records,
 		GatewayTokensRefused: got.GatewayTokensRefused, AdminTokensRefused: got.AdminTokensRefused,
 		CredentialsRevoked: nonNil(got.CredentialsRevoked), CredentialsEmpty: nonNil(got.CredentialsEmpty), Lost: nonNil(got.Lost),
 		RolesLeftOut: nonNil(got.RolesLeftOut), Accounts: out.Accounts, Unconfirmed: out.Unconfirmed,
 	}
 	if f := got.Preview; f != nil {
-		out.Preview = &Foreseen{Ends: Tokens(f.Ends), Keepable: Tokens(f.Keepable), Rules: nonNil(f.Rules)}
+		out.Preview = &wire.Foreseen{Ends: wire.Tokens(f.Ends), Keepable: wire.Tokens(f.Keepable), Rules: nonNil(f.Rules)}
 	}
 	return out, nil
 }
@@ -198,9 +135,9 @@ func (in *restoreInput) parts() (sent map[string][]byte, archive io.Reader, err 
 			return nil, nil, huma.Error422UnprocessableEntity("the body has no part archive, or is truncated before it")
 		}
 		switch {
-		case part.FormName() == PartArchive:
+		case part.FormName() == wire.PartArchive:
 			return sent, part, nil
-		case part.FormName() == PartKeyrings && sent == nil:
+		case part.FormName() == wire.PartKeyrings && sent == nil:
 			text, err := io.ReadAll(io.LimitReader(part, maxSentKeyrings+1))
 			if err == nil && len(text) > maxSentKeyrings {
 				err = fmt.Errorf("it has more than %d bytes", maxSentKeyrings)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // BackupSource opens an archive. It may be called more than once.
@@ -12,7 +13,7 @@ type BackupSource func() (io.ReadCloser, error)
 
 // BackupInspection is the result of examining an archive offline.
 type BackupInspection struct {
-	BackupMeta
+	wire.BackupMeta
 	// Authentic is true if the archive was created by a holder of its keys. This can be checked only with a key-encryption key.
 	Authentic bool `json:"authentic"`
 	// Values is the result of decrypting every sealed value, or nil if no key was given.
@@ -70,15 +71,6 @@ func InspectBackup(source BackupSource, kek *crypto.KEK) (BackupInspection, erro
 }
 
 // KeyringsFor encrypts the archive's keyrings for the node that will restore it. The archive must have been verified with a key.
-func (i BackupInspection) KeyringsFor(t RestoreTarget) (map[string][]byte, error) {
+func (i BackupInspection) KeyringsFor(t wire.RestoreTarget) (map[string][]byte, error) {
 	return i.keys.WrapTo(t.WrapKey, t.Leader)
-}
-
-// ReadBackup verifies the checksums of a streamed archive and returns its metadata.
-func ReadBackup(from io.Reader) (BackupMeta, error) {
-	archive, err := backup.Verify(from)
-	if err != nil {
-		return BackupMeta{}, err
-	}
-	return archive.Meta, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -60,7 +61,7 @@ func TestDoctorSaysThatTrialsWaitForTheUpgrade(t *testing.T) {
 	}
 }
 
-func wantRisk(t *testing.T, risks []Risk, want string) {
+func wantRisk(t *testing.T, risks []wire.Risk, want string) {
 	t.Helper()
 	if want == "" && len(risks) > 0 || want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, want)) {
 		t.Errorf("risks = %+v, want %q", risks, want)
@@ -77,21 +78,6 @@ func TestDoctorNamesARemovedVotersKeyForAWeek(t *testing.T) {
 	wantRisk(t, backupRisks(s.Read(), s.now.Add(8*day)), "")
 }
 
-func TestRemovalSaysWhetherAKeyStillOpensBackups(t *testing.T) {
-	for want, voters := range map[string][]BackupKey{
-		"for new backups, keep the key 2e of node b":       {{"a", "1f", ""}, {"b", "2e", ""}},
-		"a voter that stays: 2e of node b or 3d of node c": {{"a", "1f", ""}, {"b", "2e", ""}, {"c", "3d", ""}},
-		"1f of node a still opens":                         {{"a", "1f", ""}, {"b", "1f", ""}},
-		"hashivault://k of node a still opens":             {{"a", "1f", "hashivault://k"}, {"b", "2e", "hashivault://k"}},
-		"keep the key hashivault://b of node b":            {{"a", "1f", "hashivault://a"}, {"b", "2e", "hashivault://b"}},
-		"key of node a opens no new backup, unless":        {{Node: "a"}, {Node: "b"}},
-	} {
-		if got := RetireBackupKey(voters, "a").Notice(); !strings.Contains(got, want) {
-			t.Errorf("Notice = %q, want %q", got, want)
-		}
-	}
-}
-
 func TestABackupCountsWhenSentUnlessTheClientWillConfirmIt(t *testing.T) {
 	b := newBench(t)
 	path := filepath.Join(t.TempDir(), "kek")
@@ -101,9 +87,9 @@ func TestABackupCountsWhenSentUnlessTheClientWillConfirmIt(t *testing.T) {
 	for _, c := range []struct {
 		method, path, willConfirm string
 		counts                    bool
-	}{{"GET", PathBackup, "false", true}, {"GET", PathBackup, "true", false}, {"POST", PathBackupConfirm, "false", true}} {
+	}{{"GET", wire.PathBackup, "false", true}, {"GET", wire.PathBackup, "true", false}, {"POST", wire.PathBackupConfirm, "false", true}} {
 		b.cluster.asked = []string{"kek " + path}
-		b.do(RoleOwner, c.method, c.path, "", HeaderWillConfirm, c.willConfirm)
+		b.do(wire.RoleOwner, c.method, c.path, "", wire.HeaderWillConfirm, c.willConfirm)
 		if slices.Contains(b.cluster.asked, "record the backup") != c.counts {
 			t.Errorf("%+v: the cluster was asked %q", c, b.cluster.asked)
 		}

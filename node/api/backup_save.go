@@ -8,21 +8,16 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// PathBackupConfirm records that a client has stored a backup.
-const PathBackupConfirm = "/v1/backup/confirm"
-
-// HeaderWillConfirm announces a request to PathBackupConfirm. It is a header because older nodes refuse unknown query parameters.
-const HeaderWillConfirm = "Sallyport-Will-Confirm"
 
 type saveInput struct {
 	WillConfirm bool `header:"Sallyport-Will-Confirm" doc:"Count the backup only when it is confirmed, instead of when it has been sent."`
 }
 
 func (a *api) registerBackupSave(routes table) {
-	access := authz{roles: []Role{RoleBackup}}
-	save := operation(access, http.MethodGet, PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
+	access := authz{roles: []wire.Role{wire.RoleBackup}}
+	save := operation(access, http.MethodGet, wire.PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
 	save.Responses = map[string]*huma.Response{"200": {
 		Description: "The archive, a tar.gz.",
 		Content:     map[string]*huma.MediaType{"application/gzip": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
@@ -30,7 +25,7 @@ func (a *api) registerBackupSave(routes table) {
 	handleRaw(routes, save, a.saveBackup)
 
 	// A node cannot tell from sending an archive that it was stored: the client's disk may be full.
-	confirm := operation(access, http.MethodPost, PathBackupConfirm, "confirmBackup", "Record that a downloaded backup has been stored")
+	confirm := operation(access, http.MethodPost, wire.PathBackupConfirm, "confirmBackup", "Record that a downloaded backup has been stored")
 	confirm.DefaultStatus = http.StatusNoContent
 	handleRaw(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		c := action{method: "confirm", kind: "backup", name: "state"}

@@ -18,11 +18,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/restore"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Backups implements Cluster.
-func (c *fixedCluster) Backups() Backups { return fixedBackups{c} }
+func (c *fixedCluster) Backups() wire.Backups { return fixedBackups{c} }
 
 // fixedBackups archives the state with keys made up, and restores nothing.
 type fixedBackups struct{ *fixedCluster }
@@ -78,7 +79,7 @@ func TestABackupIsStreamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.cluster.asked = []string{"kek " + path}
-	got := b.do(RoleOwner, "GET", "/v1/backup", "")
+	got := b.do(wire.RoleOwner, "GET", "/v1/backup", "")
 	b.wants(got, http.StatusOK, "\x1f\x8b")
 	if kind := got.Header.Get("Content-Type"); kind != "application/gzip" {
 		t.Errorf("Content-Type %s, want application/gzip", kind)
@@ -95,20 +96,20 @@ func TestABackupIsStreamed(t *testing.T) {
 	if found, err = InspectBackup(source, kek); err != nil || !found.Authentic || found.Values == nil {
 		t.Errorf("InspectBackup with the key = %+v, %v, want it authenticated with its values checked", found, err)
 	}
-	var list AuditList
+	var list wire.AuditList
 	b.read("/v1/audit?limit=1", &list)
 	if r := list.Records[0]; r.Change != "save" || r.Subject != "backup/state" || r.Token != "at-owner" {
 		t.Errorf("audit record = %+v, want a save of backup/state by at-owner", r)
 	}
 
-	for _, role := range []Role{RoleViewer, RoleOperator, RoleSecurity} {
+	for _, role := range []wire.Role{wire.RoleViewer, wire.RoleOperator, wire.RoleSecurity} {
 		b.wants(b.do(role, "GET", "/v1/backup", ""), http.StatusForbidden, "owner")
 		b.wants(b.do(role, "POST", "/v1/restore", ""), http.StatusForbidden, "owner")
 	}
 	b.cluster.fail = cluster.ErrEdge
-	b.wants(b.do(RoleOwner, "GET", "/v1/backup", ""), http.StatusMisdirectedRequest, "ask a voter")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/backup", ""), http.StatusMisdirectedRequest, "ask a voter")
 	b.audit.broken = true
-	b.wants(b.do(RoleOwner, "GET", "/v1/backup", ""), http.StatusServiceUnavailable, "audit log cannot be written")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/backup", ""), http.StatusServiceUnavailable, "audit log cannot be written")
 }
 
 // form makes the body of a restore of names and contents.
@@ -163,16 +164,16 @@ func TestRestorePassesOptionsAndKeyrings(t *testing.T) {
 	} {
 		b.cluster.asked = nil
 		body, kind := form(t, test.parts...)
-		b.wants(b.do(RoleOwner, "POST", "/v1/restore"+test.query, body, "Content-Type", kind), test.status, test.says)
+		b.wants(b.do(wire.RoleOwner, "POST", "/v1/restore"+test.query, body, "Content-Type", kind), test.status, test.says)
 		if got := strings.Join(b.cluster.asked, ", "); got != test.asks {
 			t.Errorf("%q: the cluster received %q, want %q", test.parts, got, test.asks)
 		}
 	}
-	b.wants(b.do(RoleOwner, "POST", "/v1/restore", "{}"), http.StatusUnsupportedMediaType, "multipart/form-data")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/restore", "{}"), http.StatusUnsupportedMediaType, "multipart/form-data")
 	body, kind := form(t, "archive", "bytes")
-	b.wants(b.do(RoleOwner, "POST", "/v1/restore", body[:len(body)-30], "Content-Type", kind), http.StatusBadRequest, "is truncated")
-	b.wants(b.do(RoleOwner, "GET", "/v1/restore", ""), http.StatusOK, `"leader":"n2"`)
-	b.wants(b.do(RoleOwner, "GET", "/v1/openapi.json", ""), http.StatusOK, "multipart/form-data")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/restore", body[:len(body)-30], "Content-Type", kind), http.StatusBadRequest, "is truncated")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/restore", ""), http.StatusOK, `"leader":"n2"`)
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/openapi.json", ""), http.StatusOK, "multipart/form-data")
 }
 
 func TestRestoreErrorsMapToStatuses(t *testing.T) {
@@ -193,7 +194,7 @@ func TestRestoreErrorsMapToStatuses(t *testing.T) {
 		{errors.New("inside"), 500, "see the node's log"},
 	} {
 		b.cluster.fail = test.err
-		b.wants(b.do(RoleOwner, "POST", "/v1/restore", body, "Content-Type", kind), test.status, test.says)
+		b.wants(b.do(wire.RoleOwner, "POST", "/v1/restore", body, "Content-Type", kind), test.status, test.says)
 	}
 	if strings.Contains(b.log.String(), "canary") {
 		t.Error("the log contains the archive's content")

@@ -7,15 +7,8 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// CARotation is the progress of replacing the cluster's certificate authority (CA).
-type CARotation struct {
-	Step      string    `json:"step" enum:"settled,announced,switched"`
-	Next      string    `json:"next" doc:"Instructions for the next step."`
-	NotBefore time.Time `json:"notBefore,omitzero" required:"false" doc:"Before this time, the next step needs force."`
-	Waiting   []string  `json:"waiting,omitempty" nullable:"false" doc:"Nodes that have no certificate from the new CA yet."`
-}
 
 func (a *api) registerCARotation(routes table) {
 	type rotateInput struct {
@@ -23,8 +16,8 @@ func (a *api) registerCARotation(routes table) {
 	}
 	rotate := operation(ownerOnly, http.MethodPost, "/v1/keys/rotate-ca", "rotateCA",
 		"Take the next step of replacing the cluster's certificate authority")
-	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*CARotation, error) {
-		out, what := &CARotation{}, action{method: "rotate", kind: "ca"}
+	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.CARotation, error) {
+		out, what := &wire.CARotation{}, action{method: "rotate", kind: "ca"}
 		if in.Force {
 			what.reason = "forced"
 		}
@@ -42,8 +35,8 @@ func (a *api) registerCARotation(routes table) {
 	})
 }
 
-func caRotation(s cluster.CAStatus) CARotation {
-	out := CARotation{Step: string(s.Step), NotBefore: s.NotBefore, Waiting: s.Waiting}
+func caRotation(s cluster.CAStatus) wire.CARotation {
+	out := wire.CARotation{Step: string(s.Step), NotBefore: s.NotBefore, Waiting: s.Waiting}
 	const command = "run `sallyport keys rotate ca`"
 	switch {
 	case s.Step == cluster.CASettled:

@@ -8,17 +8,10 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// AccountChanges counts what a change does to users' accounts, apart from those that it destroys at once.
-type AccountChanges struct {
-	SetAside    int `json:"setAside,omitempty" doc:"Accounts that become unusable. Undoing the change within seven days brings them back."`
-	Restored    int `json:"restored,omitempty" doc:"Accounts that were set aside and work again."`
-	AfterSignIn int `json:"afterSignIn,omitempty" doc:"Accounts that were set aside, and work again after their user's next sign-in."`
-	Kept        int `json:"kept,omitempty" doc:"Accounts that stay in use because of keepAccounts."`
-}
 
 // spareAccounts makes a command set aside the accounts that it would otherwise destroy.
 func (a *api) spareAccounts(c raftfsm.Command) {
@@ -36,7 +29,7 @@ func (a *api) spareAccounts(c raftfsm.Command) {
 }
 
 // accountsOf yields the users' accounts that depend on a resource, which need not exist.
-func accountsOf(v raftfsm.View, name ResourceName) iter.Seq[*raftfsm.Credential] {
+func accountsOf(v raftfsm.View, name wire.ResourceName) iter.Seq[*raftfsm.Credential] {
 	return func(yield func(*raftfsm.Credential) bool) {
 		switch name.Kind {
 		case manifest.KindUpstream:
@@ -61,7 +54,7 @@ func isConnectedAccount(c *raftfsm.Credential) bool {
 }
 
 // hasAnythingAside reports whether deleting a resource destroys something even if it has been pruned already.
-func hasAnythingAside(v raftfsm.View, name ResourceName) bool {
+func hasAnythingAside(v raftfsm.View, name wire.ResourceName) bool {
 	if name.Kind == manifest.KindIdentityProvider {
 		if len(v.DormantAt(name.Name)) > 0 {
 			return true
@@ -78,14 +71,14 @@ func hasAnythingAside(v raftfsm.View, name ResourceName) bool {
 	return hasAccountsAside(v, name)
 }
 
-func hasAccountsAside(v raftfsm.View, name ResourceName) bool {
+func hasAccountsAside(v raftfsm.View, name wire.ResourceName) bool {
 	return countIf(accountsOf(v, name), func(c *raftfsm.Credential) bool { return c.Aside != nil }) > 0
 }
 
 func isAsideByEdit(c *raftfsm.Credential) bool { return c.Aside != nil && !c.AwaitsUser() }
 
 // compareAccounts counts what an edit does to users' accounts, from the states before and after it.
-func compareAccounts(e *edit, before, after raftfsm.View) (changes AccountChanges, destroyed int) {
+func compareAccounts(e *edit, before, after raftfsm.View) (changes wire.AccountChanges, destroyed int) {
 	oldProvider, _ := before.IdentityProvider(e.Name)
 	nextProvider, _ := after.IdentityProvider(e.Name)
 	hasUserOf := func(p *raftfsm.IdentityProvider, c *raftfsm.Credential) bool {
@@ -113,16 +106,16 @@ func (e *edit) countAccounts(before, after raftfsm.View) {
 	var destroyed int
 	e.Accounts, destroyed = compareAccounts(e, before, after)
 	if destroyed > 0 {
-		e.Losses = slices.Insert(e.Losses, 0, Loss{Kind: LostConnectedAccount, Count: destroyed})
+		e.Losses = slices.Insert(e.Losses, 0, wire.Loss{Kind: wire.LostConnectedAccount, Count: destroyed})
 	}
 	if n := e.Accounts.SetAside; n > 0 {
-		e.Losses = slices.Insert(e.Losses, 0, Loss{Kind: LostConnectedAccount, Count: n, SetAside: true})
+		e.Losses = slices.Insert(e.Losses, 0, wire.Loss{Kind: wire.LostConnectedAccount, Count: n, SetAside: true})
 	}
 }
 
 // markKept marks the edits whose accounts are to be kept. A name that matches no edit is an error, because its accounts would be set aside.
-func markKept(ctx context.Context, edits []*edit, names []ResourceName) error {
-	if len(names) > 0 && caller(ctx).role != RoleOwner {
+func markKept(ctx context.Context, edits []*edit, names []wire.ResourceName) error {
+	if len(names) > 0 && caller(ctx).role != wire.RoleOwner {
 		return errOwnersOnly("the address to which users' accounts are sent")
 	}
 	var problems manifest.Problems
@@ -148,7 +141,7 @@ func (e *edit) keepAccounts(v raftfsm.View) error {
 	refuse := func(why string) error {
 		return manifest.Problems{{Pointer: "/spec", Message: "the accounts of " + e.String() + " cannot be kept, because " + why}}
 	}
-	if e.Outcome == Created {
+	if e.Outcome == wire.Created {
 		return refuse("it is new, and accounts do not move to another name")
 	}
 	switch c := e.command.(type) {
@@ -191,5 +184,5 @@ func publicURLNotes(v raftfsm.View, next *raftfsm.Settings) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("the new publicURL may end %s, whose OAuth client is a metadata document under %s: "+
-		"if an authorization server reads that document again, its users must reconnect", count(n, "connected account"), old.PublicURL)}
+		"if an authorization server reads that document again, its users must reconnect", wire.Count(n, "connected account"), old.PublicURL)}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -41,21 +42,21 @@ func TestStrictChangeSetsAccountsAsideAndRollbackBringsThemBack(t *testing.T) {
 			b.connect("rt")
 			const want = "[1 connected account after 7 days] {1 0 0 0}"
 			for _, step := range []struct {
-				role Role
+				role wire.Role
 				path string
-			}{{RoleViewer, PathChanges + "?dryRun=true"}, {RoleOperator, PathChanges}} {
+			}{{wire.RoleViewer, wire.PathChanges + "?dryRun=true"}, {wire.RoleOperator, wire.PathChanges}} {
 				items := b.change(step.role, step.path, body).Items
 				if got := fmt.Sprint(items[len(items)-1].Destroys, items[len(items)-1].Accounts); got != want {
 					t.Errorf("%s: the change costs %s, want %s", step.role, got, want)
 				}
 			}
 			b.wantsAccount(raftfsm.CredentialAside)
-			b.wants(b.do(RoleViewer, http.MethodGet, "/v1/credentials", ""), http.StatusOK, `"asideUntil":"2027-01-22T08:00:00Z"`)
+			b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/credentials", ""), http.StatusOK, `"asideUntil":"2027-01-22T08:00:00Z"`)
 			if name == "an edit" {
-				b.wants(b.do(RoleAuditor, http.MethodGet, "/v1/users/corp%23alice/problems", ""), http.StatusOK, "Ask an operator to undo")
+				b.wants(b.do(wire.RoleAuditor, http.MethodGet, "/v1/users/corp%23alice/problems", ""), http.StatusOK, "Ask an operator to undo")
 			}
-			undo := b.change(RoleOperator, b.lastRollback(), `{"strict":true}`).Items
-			u := undo[slices.IndexFunc(undo, func(r ChangedResource) bool { return r.Name == "u" })]
+			undo := b.change(wire.RoleOperator, b.lastRollback(), `{"strict":true}`).Items
+			u := undo[slices.IndexFunc(undo, func(r wire.ChangedResource) bool { return r.Name == "u" })]
 			if u.Accounts.Restored != 1 || len(u.NotRestored) > 0 {
 				t.Errorf("the rollback restores %d accounts and not %q, want 1 and nothing missing", u.Accounts.Restored, u.NotRestored)
 			}
@@ -71,12 +72,13 @@ func TestPruneSaysThatAClientSecretStaysForRevocations(t *testing.T) {
 		b.put("/v1/clusters/default", `{"publicURL":"https://gateway.example"}`)
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
 		const client = `"issuer":"https://login.example","clientID":"c","clientSecret":"secret-value","grant"`
-		b.change(RoleOwner, PathChanges, changeBody("", document("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, client, 1))))
+		b.change(wire.RoleOwner, wire.PathChanges,
+			changeBody("", document("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, client, 1))))
 		b.connect("rt")
 		if isUpgraded {
 			b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
 		}
-		items := b.change(RoleOwner, PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/renamed", connectSpec))).Items
+		items := b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/renamed", connectSpec))).Items
 		if notes := fmt.Sprint(items[len(items)-1].Notes); strings.Contains(notes, "old client's secret") != isUpgraded {
 			t.Errorf("the notes are %s, want one about the secret only after the upgrade (%t)", notes, isUpgraded)
 		}
@@ -86,18 +88,19 @@ func TestPruneSaysThatAClientSecretStaysForRevocations(t *testing.T) {
 func TestRollbackNamesTheAccountsThatDoNotReturn(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
-	b.change(RoleOwner, PathChanges, changeBody("", movedProvider()))
-	b.wants(b.do(RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK, "1 connected account, unless you apply its earlier state")
-	back := b.change(RoleOwner, PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
-	if got := back.Items[0].Accounts; got != (AccountChanges{AfterSignIn: 1}) {
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider()))
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK,
+		"1 connected account, unless you apply its earlier state")
+	back := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
+	if got := back.Items[0].Accounts; got != (wire.AccountChanges{AfterSignIn: 1}) {
 		t.Errorf("undoing the issuer reports %+v, want one account that returns after a sign-in", got)
 	}
 
 	b = newBench(t)
 	b.connect("rt")
-	b.change(RoleOwner, PathChanges, changeBody("", movedUpstream()))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedUpstream()))
 	b.revokeDirectly(raftfsm.RevokeCredential, alices)
-	b.wants(b.do(RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK, `"notRestored":["1 connected account"]`)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK, `"notRestored":["1 connected account"]`)
 	b.wantsAccount(raftfsm.CredentialRevoked)
 }
 
@@ -110,13 +113,13 @@ func TestBlockOutlastsAnEditOrPruneOfTheProviderAndItsUndo(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			b.connect("rt")
-			b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/corp%23alice?block=true", ""), http.StatusNoContent, "")
-			items := b.change(RoleOwner, PathChanges, body).Items
+			b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/corp%23alice?block=true", ""), http.StatusNoContent, "")
+			items := b.change(wire.RoleOwner, wire.PathChanges, body).Items
 			corp := items[len(items)-1]
 			if slices.Contains(corp.Destroys, "1 user block") || !strings.Contains(fmt.Sprint(corp.Notes), "sets aside 1 user block") {
 				t.Errorf("the change destroys %q with the notes %q, want the block only in a note", corp.Destroys, corp.Notes)
 			}
-			b.change(RoleOwner, PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
+			b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
 			if u, ok := b.store.Read().User("corp#alice"); !ok || !u.Disabled {
 				t.Errorf("after the undo the leaver is %+v, want her disabled", u)
 			}
@@ -130,11 +133,11 @@ func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
 	for name, isActive := range map[string]bool{"bob": true, "carol": false, "dave": false} {
 		b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: name, IdP: "corp", UserName: name, Active: isActive}})
 	}
-	corp := b.change(RoleOwner, PathChanges, changeBody("", movedProvider())).Items[0]
+	corp := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0]
 	if !slices.Contains(corp.Destroys, "1 provisioned account") || !strings.Contains(fmt.Sprint(corp.Notes), "sets aside 2 inactive") {
 		t.Errorf("the change destroys %q with the notes %q, want the two inactive accounts only in a note", corp.Destroys, corp.Notes)
 	}
-	b.change(RoleOwner, PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
 	if got := len(slices.Collect(b.store.Read().SCIMUsers())); got != 2 {
 		t.Errorf("the undo brings back %d provisioned accounts, want 2", got)
 	}
@@ -145,26 +148,26 @@ func TestChangesAnnounceTheBlocksThatTheyDestroy(t *testing.T) {
 	blocked := func() *bench {
 		b := newBench(t)
 		b.connect("rt")
-		b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/corp%23alice?block=true", ""), http.StatusNoContent, "")
+		b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/corp%23alice?block=true", ""), http.StatusNoContent, "")
 		return b
 	}
 	b := blocked()
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges+"?dryRun=true", deletion), http.StatusOK, lost)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges+"?dryRun=true", deletion), http.StatusOK, lost)
 
 	b = blocked()
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, deletion), http.StatusOK, lost)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, lost)
 }
 
 func TestDeleteDestroysTheAccountsOfAPrunedName(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
-	b.change(RoleOwner, PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/other", plainUpstream)))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/other", plainUpstream)))
 	const deletion = `{"delete":[{"kind":"Upstream","name":"u"}]}`
-	b.wants(b.do(RoleOperator, http.MethodPost, PathChanges, deletion), http.StatusOK,
+	b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathChanges, deletion), http.StatusOK,
 		`"outcome":"deleted","destroys":["1 connected account"]`)
 	b.wantsAccount("")
-	b.wants(b.do(RoleOperator, http.MethodPost, PathChanges, deletion), http.StatusOK, `"outcome":"unchanged"`)
+	b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, `"outcome":"unchanged"`)
 }
 
 func TestOnlyOwnersKeepAccountsAndOnlyForAMove(t *testing.T) {
@@ -172,24 +175,24 @@ func TestOnlyOwnersKeepAccountsAndOnlyForAMove(t *testing.T) {
 	otherClaim := strings.Replace(movedProvider(), `"claims":{`, `"claims":{"user":"email",`, 1)
 	renamed := changeBody(`"keepAccounts":[{"kind":"Upstream","name":"new"}],`, document("/v1/upstreams/new", connectSpec))
 	for name, c := range map[string]struct {
-		role   Role
+		role   wire.Role
 		body   string
 		status int
 		want   string
 	}{
-		"a new URL":                    {RoleOwner, changeBody(keepUpstream, movedUpstream()), 200, `"accounts":{"kept":1}`},
-		"a new issuer":                 {RoleOwner, changeBody(keepProvider, movedProvider()), 200, `"accounts":{"kept":1}`},
-		"a repeated command":           {RoleOwner, changeBody(keepUpstream, document("/v1/upstreams/u", connectSpec)), 200, "unchanged"},
-		"the role security":            {RoleSecurity, changeBody(keepUpstream, movedUpstream()), 403, "only owners"},
-		"another authorization server": {RoleOwner, changeBody(keepUpstream, otherServer), 422, "more than url and caCert"},
-		"another user claim":           {RoleOwner, changeBody(keepProvider, otherClaim), 422, "claims.user changes"},
-		"a name outside the change":    {RoleOwner, changeBody(keepProvider, movedUpstream()), 422, "check the name"},
-		"a new name":                   {RoleOwner, renamed, 422, "do not move to another name"},
+		"a new URL":                    {wire.RoleOwner, changeBody(keepUpstream, movedUpstream()), 200, `"accounts":{"kept":1}`},
+		"a new issuer":                 {wire.RoleOwner, changeBody(keepProvider, movedProvider()), 200, `"accounts":{"kept":1}`},
+		"a repeated command":           {wire.RoleOwner, changeBody(keepUpstream, document("/v1/upstreams/u", connectSpec)), 200, "unchanged"},
+		"the role security":            {wire.RoleSecurity, changeBody(keepUpstream, movedUpstream()), 403, "only owners"},
+		"another authorization server": {wire.RoleOwner, changeBody(keepUpstream, otherServer), 422, "more than url and caCert"},
+		"another user claim":           {wire.RoleOwner, changeBody(keepProvider, otherClaim), 422, "claims.user changes"},
+		"a name outside the change":    {wire.RoleOwner, changeBody(keepProvider, movedUpstream()), 422, "check the name"},
+		"a new name":                   {wire.RoleOwner, renamed, 422, "do not move to another name"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			b.connect("rt")
-			b.wants(b.do(c.role, http.MethodPost, PathChanges, c.body), c.status, c.want)
+			b.wants(b.do(c.role, http.MethodPost, wire.PathChanges, c.body), c.status, c.want)
 			b.wantsAccount(raftfsm.CredentialActive)
 			isAudited := false
 			err := b.audit.Search(t.Context(), audit.Filter{}, func(r audit.Record) bool {
@@ -207,11 +210,11 @@ func TestNewPublicURLCountsTheAccountsOfMetadataDocuments(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	body := changeBody(`"strict":true,`, document("/v1/clusters/default", `{"publicURL":"https://new.example"}`))
-	if notes := b.change(RoleOwner, PathChanges+"?dryRun=true", body).Items[0].Notes; len(notes) > 0 {
+	if notes := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true", body).Items[0].Notes; len(notes) > 0 {
 		t.Errorf("got the notes %q, want none for a registered client", notes)
 	}
 	b.connectAs("https://gateway.example/oauth/client.json", "rt")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, body), http.StatusOK, "may end 1 connected account")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK, "may end 1 connected account")
 }
 
 func TestOnlySecurityErasesAndOnlyDisabledUsers(t *testing.T) {
@@ -219,21 +222,22 @@ func TestOnlySecurityErasesAndOnlyDisabledUsers(t *testing.T) {
 	b.connect("rt")
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice", Name: "Liddell", Email: "al@corp.example"}})
 	const path = "/v1/users/al@corp.example"
-	b.wants(b.do(RoleOperator, http.MethodDelete, path+"?block=true", ""), http.StatusForbidden, "")
-	b.wants(b.do(RoleSecurity, http.MethodDelete, path, ""), http.StatusConflict, "is not disabled")
+	b.wants(b.do(wire.RoleOperator, http.MethodDelete, path+"?block=true", ""), http.StatusForbidden, "")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusConflict, "is not disabled")
 	b.wantsAccount(raftfsm.CredentialActive)
-	b.wants(b.do(RoleSecurity, http.MethodDelete, path+"?block=true", ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path+"?block=true", ""), http.StatusNoContent, "")
 	b.wantsAccount(raftfsm.CredentialRevoked)
 	if u, _ := b.store.Read().User("corp#alice"); !u.Disabled || u.Name+u.Email != "" {
 		t.Errorf("the erased user is %+v, want her nameless and disabled", u)
 	}
-	b.wants(b.do(RoleSecurity, http.MethodDelete, path, ""), http.StatusNotFound, "there is no user")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusNotFound, "there is no user")
 }
 
 func TestKeepingComesTooLateForAccountsThatAreAside(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
-	b.change(RoleOwner, PathChanges, changeBody("", movedUpstream()))
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(keepUpstream, movedUpstream())), http.StatusOK, "undo that change")
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedUpstream()))
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(keepUpstream, movedUpstream())), http.StatusOK,
+		"undo that change")
 	b.wantsAccount(raftfsm.CredentialAside)
 }

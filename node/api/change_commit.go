@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -33,7 +34,7 @@ func (a *api) newRevision(ctx context.Context, message, undoes string) raftfsm.R
 // action describes the edit for the audit log.
 func (e *edit) action(r raftfsm.Revision) action {
 	c := action{method: "put", kind: strings.ToLower(string(e.Kind)), name: e.Name, reason: r.Message, revision: r.ID}
-	if e.Outcome == Deleted {
+	if e.Outcome == wire.Deleted {
 		c.method = "delete"
 	}
 	return c

@@ -6,50 +6,51 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // destroyedBy counts what an edit destroys permanently, apart from users' accounts, by comparing the states before and after it.
-func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost Losses) {
-	if e.Outcome == Created {
+func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost wire.Losses) {
+	if e.Outcome == wire.Created {
 		return nil
 	}
-	compare := func(kind LossKind, number func(raftfsm.View) int) {
+	compare := func(kind wire.LossKind, number func(raftfsm.View) int) {
 		if n := number(before) - number(after); n > 0 {
-			lost = append(lost, Loss{Kind: kind, Count: n})
+			lost = append(lost, wire.Loss{Kind: kind, Count: n})
 		}
 	}
 	isActive := func(v raftfsm.View) func(*raftfsm.GatewayToken) bool {
-		return func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == TokenActive }
+		return func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == wire.TokenActive }
 	}
 	switch {
-	case e.Kind == manifest.KindAgent && e.Outcome == Deleted:
-		compare(LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokensOf(e.Name), isActive(v)) })
+	case e.Kind == manifest.KindAgent && e.Outcome == wire.Deleted:
+		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokensOf(e.Name), isActive(v)) })
 	case e.Kind == manifest.KindUpstream:
-		compare(LostToolApproval, func(v raftfsm.View) int {
+		compare(wire.LostToolApproval, func(v raftfsm.View) int {
 			u, _ := before.Upstream(e.Name)
 			return countIf(v.Tools(e.Name), func(t *raftfsm.Tool) bool { return u.Pin && len(t.Approved) > 0 })
 		})
 	case e.Kind == manifest.KindIdentityProvider:
-		comparePeople := func(kind LossKind, number func(raftfsm.View, string) int) {
+		comparePeople := func(kind wire.LossKind, number func(raftfsm.View, string) int) {
 			if !keepsAccounts(e.command) { // a move only unites the live and the dormant records of a person
 				compare(kind, func(v raftfsm.View) int { return number(v, e.Name) })
 			}
 		}
-		comparePeople(LostUser, countUsers)
-		comparePeople(LostUserBlock, countBlocks)
-		compare(LostSession, func(v raftfsm.View) int { return countIf(v.Sessions(), func(*raftfsm.Session) bool { return true }) })
-		compare(LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokens(), isActive(v)) })
-		compare(LostAdminToken, func(v raftfsm.View) int {
+		comparePeople(wire.LostUser, countUsers)
+		comparePeople(wire.LostUserBlock, countBlocks)
+		compare(wire.LostSession, func(v raftfsm.View) int { return countIf(v.Sessions(), func(*raftfsm.Session) bool { return true }) })
+		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokens(), isActive(v)) })
+		compare(wire.LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.RevokedIndex == 0 })
 		})
-		comparePeople(LostProvisionedAccount, countProvisioned)
+		comparePeople(wire.LostProvisionedAccount, countProvisioned)
 	case e.Kind == manifest.KindTeam:
-		compare(LostAdminToken, func(v raftfsm.View) int {
+		compare(wire.LostAdminToken, func(v raftfsm.View) int {
 			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.Team == e.Name && t.RevokedIndex == 0 })
 		})
 	case e.Kind == manifest.KindRedaction:
-		compare(LostHashKey, func(v raftfsm.View) int {
+		compare(wire.LostHashKey, func(v raftfsm.View) int {
 			if r, ok := v.Redaction(e.Name); ok && len(r.HashKey) > 0 {
 				return 1
 			}
@@ -57,7 +58,7 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost Losse
 		})
 	}
 	if n := countSecrets(e.Kind, e.Before) - countSecrets(e.Kind, e.After); n > 0 {
-		lost = append(lost, Loss{Kind: LostStoredSecret, Count: n})
+		lost = append(lost, wire.Loss{Kind: wire.LostStoredSecret, Count: n})
 	}
 	return lost
 }
@@ -98,9 +99,9 @@ func countIf[T any](all iter.Seq[*T], wanted func(*T) bool) (n int) {
 func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 	switch e.Kind {
 	case manifest.KindAgent:
-		return e.Outcome == Deleted && before.AgentOrEmpty(e.Name).IsBlocked()
+		return e.Outcome == wire.Deleted && before.AgentOrEmpty(e.Name).IsBlocked()
 	case manifest.KindUpstream:
-		return e.Outcome == Deleted && credentialRevoked(before, e.Name)
+		return e.Outcome == wire.Deleted && credentialRevoked(before, e.Name)
 	case manifest.KindIdentityProvider:
 		return !keepsAccounts(e.command) && countBlocks(before, e.Name) > countBlocks(after, e.Name)
 	}
@@ -127,7 +128,7 @@ func countProvisioned(v raftfsm.View, idp string) int {
 // noteBlocksEnd says that blocks stop applying, because the new issuer or name may let the same people sign in.
 func (e *edit) noteBlocksEnd(n int) {
 	if n > 0 {
-		e.addNotes("the change sets aside " + count(n, "user block") + " until it is undone: blocks do not apply at another issuer or name")
+		e.addNotes("the change sets aside " + wire.Count(n, "user block") + " until it is undone: blocks do not apply at another issuer or name")
 	}
 }
 
@@ -142,6 +143,6 @@ func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	}
 	e.noteBlocksEnd(countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }))
 	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil && !known[b.ID] }); n > 0 {
-		e.addNotes("the change sets aside " + count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
+		e.addNotes("the change sets aside " + wire.Count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
 	}
 }

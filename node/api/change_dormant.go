@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -14,15 +15,15 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 		return
 	}
 	asleep := after.CountDormant(dormantOnlyIn(after, before, e.Name))
-	for _, lost := range (Losses{{LostUser, asleep.Users, true}, {LostProvisionedAccount, asleep.SCIMUsers, true}}) {
+	for _, lost := range (wire.Losses{{wire.LostUser, asleep.Users, true}, {wire.LostProvisionedAccount, asleep.SCIMUsers, true}}) {
 		if lost.Count > 0 {
 			e.Losses = append(e.Losses, lost)
 		}
 	}
 	woken := dormantOnlyIn(before, after, e.Name)
-	if e.Outcome == Deleted || len(woken) == 0 {
+	if e.Outcome == wire.Deleted || len(woken) == 0 {
 		e.noteBlocksEnd(asleep.BlockedUsers)
-		if asleep.SCIMUsers > 0 && e.Outcome != Deleted {
+		if asleep.SCIMUsers > 0 && e.Outcome != wire.Deleted {
 			e.addNotes("for 7 days, SCIM can only deactivate or delete the provisioned accounts that are set aside: " +
 				"if the new issuer is right, provision them anew")
 		}
@@ -31,7 +32,8 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 	e.woken = before.CountDormant(woken)
 	if e.woken != (raftfsm.PeopleCount{}) {
 		e.addNotes(fmt.Sprintf("the change brings back %s (%d blocked), %s and %s, but no token or session",
-			count(e.woken.Users, "user"), e.woken.BlockedUsers, count(e.woken.SCIMUsers, "provisioned account"), count(e.woken.Groups, "group")))
+			wire.Count(e.woken.Users, "user"), e.woken.BlockedUsers, wire.Count(e.woken.SCIMUsers,
+				"provisioned account"), wire.Count(e.woken.Groups, "group")))
 	}
 	if p, _ := after.IdentityProvider(e.Name); p.Provisions() && !keepsAccounts(e.command) {
 		e.addNotes("run a full synchronization at the identity provider: " +
@@ -46,11 +48,11 @@ func dormantOnlyIn(v, other raftfsm.View, idp string) []*raftfsm.DormantDirector
 }
 
 // returning counts the things of a kind that were set aside, and that the edit brings back.
-func (e *edit) returning(kind LossKind) int {
+func (e *edit) returning(kind wire.LossKind) int {
 	switch kind {
-	case LostUser:
+	case wire.LostUser:
 		return e.woken.Users
-	case LostProvisionedAccount:
+	case wire.LostProvisionedAccount:
 		return e.woken.SCIMUsers
 	}
 	return e.Accounts.Restored + e.Accounts.AfterSignIn

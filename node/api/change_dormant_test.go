@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,15 +26,16 @@ func corpWithSCIM(more string) string {
 
 func TestChangesCountDormantPeople(t *testing.T) {
 	b := withProvisionedAlice(t)
-	lost := b.change(RoleOwner, PathChanges, changeBody("", movedProvider())).Items[0].Losses
-	deleted := b.change(RoleOwner, PathChanges+"?dryRun=true", `{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`).Items[0].Losses
-	for _, kind := range []LossKind{LostUser, LostProvisionedAccount} {
-		aside, destroyed := Loss{kind, 1, true}, Loss{kind, 1, false}
+	lost := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0].Losses
+	deleted := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true",
+		`{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`).Items[0].Losses
+	for _, kind := range []wire.LossKind{wire.LostUser, wire.LostProvisionedAccount} {
+		aside, destroyed := wire.Loss{kind, 1, true}, wire.Loss{kind, 1, false}
 		if !slices.Contains(lost, aside) || slices.Contains(lost, destroyed) || !slices.Contains(deleted, destroyed) {
 			t.Errorf("the edit costs %v and a deletion %v, want %v and %v", lost, deleted, aside, destroyed)
 		}
 	}
-	notes := fmt.Sprint(b.change(RoleOwner, PathChanges, corpWithSCIM("")).Items[0].Notes)
+	notes := fmt.Sprint(b.change(wire.RoleOwner, wire.PathChanges, corpWithSCIM("")).Items[0].Notes)
 	if !strings.Contains(notes, "brings back 1 user") || !strings.Contains(notes, "full synchronization") {
 		t.Errorf("the undo has the notes %s, want the count of users and the advice to synchronize", notes)
 	}
@@ -42,16 +44,18 @@ func TestChangesCountDormantPeople(t *testing.T) {
 func TestDormantUserIsErasedByAddress(t *testing.T) {
 	b := withProvisionedAlice(t)
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
-	b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "is not disabled")
-	b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example?block=true", ""), http.StatusNoContent, "")
-	b.wants(b.do(RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusNotFound, "")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "is not disabled")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example?block=true", ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusNotFound, "")
 }
 
 func TestOnlyAnOwnersReturnToAFormerIssuerKeepsAccounts(t *testing.T) {
-	for role, want := range map[Role]raftfsm.CredentialState{RoleOwner: raftfsm.CredentialActive, RoleSecurity: raftfsm.CredentialAside} {
+	for role, want := range map[wire.Role]raftfsm.CredentialState{
+		wire.RoleOwner: raftfsm.CredentialActive, wire.RoleSecurity: raftfsm.CredentialAside,
+	} {
 		b := withProvisionedAlice(t)
-		b.change(RoleOwner, PathChanges, changeBody(`"keepAccounts":[{"kind":"IdentityProvider","name":"corp"}],`, movedProvider()))
-		b.change(role, PathChanges, corpWithSCIM(""))
+		b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"keepAccounts":[{"kind":"IdentityProvider","name":"corp"}],`, movedProvider()))
+		b.change(role, wire.PathChanges, corpWithSCIM(""))
 		b.wantsAccount(want)
 	}
 }
@@ -62,5 +66,5 @@ func TestWakingAGroupAsAdminsNamesItsMembers(t *testing.T) {
 	b.apply(&raftfsm.PutMembers{Group: "g", Add: []string{"ac"}})
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
 	undo := corpWithSCIM(`"admins":{"owner":["group:g"]},`)
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, undo), http.StatusOK, "become administrators")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, undo), http.StatusOK, "become administrators")
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // edit is the write or deletion of one resource within a change.
 type edit struct {
-	ChangedResource
+	wire.ChangedResource
 	pointer   string        // the edit's position in the request, or empty if the request is a single edit
 	document  []byte        // nil for a deletion
 	undoes    *raftfsm.Edit // set in a rollback
@@ -69,14 +70,14 @@ func (r resource[D]) forbidden(ctx context.Context) string {
 }
 
 func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) error {
-	e.Forbidden, e.Outcome = r.forbidden(ctx), Unchanged
+	e.Forbidden, e.Outcome = r.forbidden(ctx), wire.Unchanged
 	if e.document == nil {
 		var exists bool
 		_, e.version, exists = r.find(v, e.Name)
 		if !exists && !(e.isFinal && hasAnythingAside(v, e.ResourceName)) {
 			return nil
 		}
-		e.Outcome, e.command = Deleted, r.delete(e.Name, caller(ctx).String())
+		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, caller(ctx).String())
 		if r.checkDelete != nil {
 			return r.checkDelete(v, e.Name)
 		}
@@ -159,7 +160,8 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 		return nil, err
 	}
 	p := &changePlan{api: a, before: v, draft: v.Draft(), edits: edits, isDryRun: c.DryRun}
-	if caller(ctx).role != RoleOwner { // only an owner can list more Vault paths, so other callers must not have them read, even in a dry run
+	// Only an owner can list more Vault paths, so other callers must not have them read, even in a dry run.
+	if caller(ctx).role != wire.RoleOwner {
 		settings, _ := v.Settings()
 		ctx = context.WithValue(ctx, plannedSettingsKey{}, settings)
 	}
@@ -252,7 +254,7 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 		p.postponePrune(v, e)
 		return nil
 	}
-	if err != nil && e.Outcome == Deleted && e.Forbidden == "" { // advice on how to delete is useless to a caller who may not
+	if err != nil && e.Outcome == wire.Deleted && e.Forbidden == "" { // advice on how to delete is useless to a caller who may not
 		return cmp.Or(p.api.protect(ctx, e.command), err)
 	}
 	if err != nil || e.command == nil {
@@ -275,10 +277,10 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 // checkForTeam makes somebody else's preview of a team's change show what the team's own token would be refused. For a caller who may make
 // the edit, that is only a note.
 func (p *changePlan) checkForTeam(ctx context.Context, e *edit) error {
-	if e.team == nil || caller(ctx).role == RoleTeam || !p.isDryRun {
+	if e.team == nil || caller(ctx).role == wire.RoleTeam || !p.isDryRun {
 		return nil
 	}
-	err := p.api.protect(withCaller(ctx, principal{role: RoleTeam, team: e.team.Name}), e.command)
+	err := p.api.protect(withCaller(ctx, principal{role: wire.RoleTeam, team: e.team.Name}), e.command)
 	if err != nil && e.Forbidden == "" {
 		e.addNotes("the team's own token would be refused: " + err.Error())
 		return nil
@@ -352,9 +354,9 @@ func (p *changePlan) preconditions() (all []raftfsm.Precondition) {
 }
 
 // answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
-func (p *changePlan) answer(ctx context.Context) *ChangeAnswer {
-	answer := &ChangeAnswer{Revision: p.revision, Items: make([]ChangedResource, len(p.edits))}
-	written := map[ResourceName]*ChangedResource{}
+func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
+	answer := &wire.ChangeAnswer{Revision: p.revision, Items: make([]wire.ChangedResource, len(p.edits))}
+	written := map[wire.ResourceName]*wire.ChangedResource{}
 	for i, e := range p.edits {
 		written[e.ResourceName] = &answer.Items[i]
 		answer.Items[i] = e.ChangedResource
@@ -364,9 +366,9 @@ func (p *changePlan) answer(ctx context.Context) *ChangeAnswer {
 			answer.Items[i].Before, answer.Items[i].After = nil, nil
 		}
 	}
-	isWritten := func(k manifest.Kind, name string) bool { return written[ResourceName{Kind: k, Name: name}] != nil }
+	isWritten := func(k manifest.Kind, name string) bool { return written[wire.ResourceName{Kind: k, Name: name}] != nil }
 	for _, w := range references.OfChange(ctx, p.before, p.draft.Read(), isWritten) {
-		item := written[ResourceName{Kind: w.Kind, Name: w.Name}]
+		item := written[wire.ResourceName{Kind: w.Kind, Name: w.Name}]
 		if item == nil {
 			answer.Warnings = append(answer.Warnings, w.String())
 			if w.IsNote || p.concernsOtherTeam(w) {
@@ -375,7 +377,7 @@ func (p *changePlan) answer(ctx context.Context) *ChangeAnswer {
 			continue
 		}
 		item.Warnings = append(item.Warnings, w.Text())
-		if w.IsNote || item.Outcome == Unchanged && p.mayBeCausedByOthers(ctx, w) {
+		if w.IsNote || item.Outcome == wire.Unchanged && p.mayBeCausedByOthers(ctx, w) {
 			item.Notes = append(item.Notes, w.Text())
 		}
 	}

@@ -5,16 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// MessageDestroys begins the error for a prune that needs ChangeRequest.Yes.
-const MessageDestroys = "nothing was changed, because the prune would destroy"
 
 // prunePointer is the position in a ChangeRequest of the deletions that prune adds.
 const prunePointer = "/prune"
@@ -59,9 +56,9 @@ func (s *changeScope) addTeam(document []byte) {
 }
 
 // addRemainingTeams notes the stored teams that the change neither names nor prunes.
-func (s *changeScope) addRemainingTeams(v raftfsm.View, named map[ResourceName]bool, prunesTeams bool) {
+func (s *changeScope) addRemainingTeams(v raftfsm.View, named map[wire.ResourceName]bool, prunesTeams bool) {
 	for t := range v.Teams() {
-		if !prunesTeams && !named[ResourceName{Kind: manifest.KindTeam, Name: t.Name}] {
+		if !prunesTeams && !named[wire.ResourceName{Kind: manifest.KindTeam, Name: t.Name}] {
 			remaining := *t
 			remaining.Ceded = nil // a name that another team gives up returns to this one
 			s.teams = append(s.teams, &remaining)
@@ -70,7 +67,7 @@ func (s *changeScope) addRemainingTeams(v raftfsm.View, named map[ResourceName]b
 }
 
 // prunes reports whether prune covers a name. isDeclared says that the change has a document of that kind.
-func (s *changeScope) prunes(name ResourceName, isDeclared bool) bool {
+func (s *changeScope) prunes(name wire.ResourceName, isDeclared bool) bool {
 	owns := func(t *raftfsm.Team) bool { return manifest.Owns(t, name.Kind, name.Name) }
 	if s.team != nil {
 		return owns(s.team)
@@ -86,7 +83,7 @@ func keepReadOnly(v raftfsm.View, e *edit) bool {
 	}
 	why := cmp.Or(readOnlyReason(v, e.team, e.ResourceName), heldRevocation(v, e.ResourceName))
 	if why != "" {
-		e.Outcome = Unchanged
+		e.Outcome = wire.Unchanged
 		e.addNotes("is not pruned, because " + why)
 	}
 	return why != ""
@@ -100,7 +97,7 @@ func (p *changePlan) postponePrune(v raftfsm.View, e *edit) {
 	if len(trial.Losses) > 0 {
 		text += " and destroys " + trial.Losses.Join(" and ")
 	}
-	e.Outcome, e.command, e.Forbidden = Unchanged, nil, ""
+	e.Outcome, e.command, e.Forbidden = wire.Unchanged, nil, ""
 	e.addNotes(text + ", unless these files or a team take it over")
 }
 
@@ -115,14 +112,5 @@ func checkConfirmed(steps []*edit) error {
 	if len(lost) == 0 {
 		return nil
 	}
-	return huma.Error409Conflict(MessageDestroys + " " + shortList(lost) + ": repeat it with --yes")
-}
-
-// shortList joins the first names of a list, and counts the others.
-func shortList(names []string) string {
-	const most = 20
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
+	return huma.Error409Conflict(wire.MessageDestroys + " " + wire.ShortList(lost) + ": repeat it with --yes")
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -25,7 +26,7 @@ func changeBody(members string, documents ...string) string {
 	return `{` + members + `"documents":[` + strings.Join(documents, ",") + `]}`
 }
 
-func (b *bench) change(role Role, path, body string) (out ChangeAnswer) {
+func (b *bench) change(role wire.Role, path, body string) (out wire.ChangeAnswer) {
 	b.t.Helper()
 	got := b.do(role, http.MethodPost, path, body)
 	if err := json.Unmarshal([]byte(got.body), &out); err != nil || got.StatusCode != http.StatusOK {
@@ -46,9 +47,9 @@ func TestLargeChangeTakesEffectAtOneIndex(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/policies/pruned", `{"cedar":"permit (principal, action, resource);"}`)
 	before := b.store.Read().Index()
-	answer := b.change(RoleOwner, PathChanges, changeBody(`"prune":true,`, manyPolicies()...))
+	answer := b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, manyPolicies()...))
 	v := b.store.Read()
-	if last := answer.Items[25]; last.Name != "pruned" || last.Outcome != Deleted || v.Index() < before+3 || v.HasStagedParts() {
+	if last := answer.Items[25]; last.Name != "pruned" || last.Outcome != wire.Deleted || v.Index() < before+3 || v.HasStagedParts() {
 		t.Errorf("got %+v after %d log entries, want the pruned policy after several staged parts", last, v.Index()-before)
 	}
 	for p := range v.Policies() {
@@ -61,26 +62,28 @@ func TestLargeChangeTakesEffectAtOneIndex(t *testing.T) {
 func TestRefusedChangeChangesNothing(t *testing.T) {
 	agent := document("/v1/agents/A", `{"clients":["c"]}`)
 	for name, c := range map[string]struct {
-		role   Role
+		role   wire.Role
 		body   string
 		status int
 		want   string
 	}{
-		"invalid document": {RoleOwner, changeBody("", agent, document("/v1/policies/p", `{"cedar":"?"}`)), 422, "body.documents.1.spec.cedar"},
-		"role too low":     {RoleOperator, changeBody("", agent, document("/v1/roles/r", `{}`)), 403, "role/r was refused"},
-		"owner-only field": {RoleSecurity, changeBody("", agent, document("/v1/clusters/default", `{"podVoters":5}`)), 403, "only owners"},
-		"shared client":    {RoleOwner, changeBody("", agent, document("/v1/agents/B", `{"clients":["c"]}`)), 422, "another agent"},
-		"duplicate":        {RoleOwner, changeBody("", agent, agent), 422, "appears twice"},
-		"unknown kind":     {RoleOwner, changeBody("", agent, `{"kind":"Thing"}`), 422, "body.documents.1"},
+		"invalid document": {
+			wire.RoleOwner, changeBody("", agent, document("/v1/policies/p", `{"cedar":"?"}`)), 422, "body.documents.1.spec.cedar",
+		},
+		"role too low":     {wire.RoleOperator, changeBody("", agent, document("/v1/roles/r", `{}`)), 403, "role/r was refused"},
+		"owner-only field": {wire.RoleSecurity, changeBody("", agent, document("/v1/clusters/default", `{"podVoters":5}`)), 403, "only owners"},
+		"shared client":    {wire.RoleOwner, changeBody("", agent, document("/v1/agents/B", `{"clients":["c"]}`)), 422, "another agent"},
+		"duplicate":        {wire.RoleOwner, changeBody("", agent, agent), 422, "appears twice"},
+		"unknown kind":     {wire.RoleOwner, changeBody("", agent, `{"kind":"Thing"}`), 422, "body.documents.1"},
 		"strict": {
-			RoleOwner, changeBody(`"strict":true,`, agent, document("/v1/redactions/r", `{"upstreams":["none"],"classes":["email"]}`)),
+			wire.RoleOwner, changeBody(`"strict":true,`, agent, document("/v1/redactions/r", `{"upstreams":["none"],"classes":["email"]}`)),
 			422, "redaction/r: ",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			before := b.store.Read().Index()
-			b.wants(b.do(c.role, http.MethodPost, PathChanges, c.body), c.status, c.want)
+			b.wants(b.do(c.role, http.MethodPost, wire.PathChanges, c.body), c.status, c.want)
 			if got := b.store.Read().Index(); got != before {
 				t.Errorf("the log grew from %d to %d, want no write", before, got)
 			}
@@ -91,7 +94,7 @@ func TestRefusedChangeChangesNothing(t *testing.T) {
 func TestChangeIsPlannedAgainAfterAConflictingWrite(t *testing.T) {
 	b := newBench(t)
 	b.store.before = func() { b.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p3"}}) }
-	if item := b.change(RoleOwner, PathChanges, changeBody("", manyPolicies()...)).Items[3]; item.Outcome != Changed {
+	if item := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", manyPolicies()...)).Items[3]; item.Outcome != wire.Changed {
 		t.Errorf("got %+v, want the policy that another writer created to be replaced", item)
 	}
 }
@@ -101,7 +104,7 @@ func TestChangeMovesUniqueValues(t *testing.T) {
 	const provider = `{"issuer":"https://idp.example","clientID":"c"}`
 	b.put("/v1/identityproviders/old", provider)
 	b.put("/v1/agents/B", `{"clients":["c"]}`)
-	b.change(RoleOwner, PathChanges, changeBody(`"prune":true,`,
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`,
 		document("/v1/agents/A", `{"clients":["c"]}`), document("/v1/agents/B", `{}`), document("/v1/identityproviders/new", provider)))
 	if agent, ok := b.store.Read().AgentOfClient("c"); !ok || agent.Name != "A" {
 		t.Errorf("the client belongs to %+v, want agent A", agent)
@@ -116,7 +119,7 @@ func TestChangeIsRefusedWhileAnOldNodeIsAMember(t *testing.T) {
 	b.apply(&raftfsm.PutNode{Node: old})
 	body := changeBody("", document("/v1/agents/A", `{}`))
 	for _, query := range []string{"", "?dryRun=true"} {
-		b.wants(b.do(RoleOwner, http.MethodPost, PathChanges+query, body), http.StatusConflict, "node n1 runs version")
+		b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges+query, body), http.StatusConflict, "node n1 runs version")
 	}
 }
 
@@ -126,7 +129,7 @@ func TestViewersDryRunJudgesTheStateAfterTheChange(t *testing.T) {
 	b.put("/v1/agents/A", `{}`)
 	b.put("/v1/redactions/left", `{"upstreams":["u"],"classes":["email"]}`)
 	b.issue(`{"agent":"A"}`)
-	answer := b.change(RoleViewer, PathChanges+"?dryRun=true&preview=true", changeBody(`"prune":true,`,
+	answer := b.change(wire.RoleViewer, wire.PathChanges+"?dryRun=true&preview=true", changeBody(`"prune":true,`,
 		document("/v1/policies/p", `{"allow":[{"agents":["B"],"tools":["w/*"]}]}`), document("/v1/agents/B", `{}`),
 		document("/v1/upstreams/w", keyedUpstream)))
 	if got := answer.AllWarnings(); len(got) != 1 || !strings.HasPrefix(got[0], "redaction/left: ") {
@@ -144,7 +147,8 @@ func TestDryRunSaysWhichAccountsAreDisconnected(t *testing.T) {
 	b := newBench(t)
 	b.connect("refresh-token")
 	names := slices.Collect(b.store.Read().Upstreams())
-	answer := b.change(RoleOwner, PathChanges+"?dryRun=true", changeBody("", document("/v1/upstreams/"+names[0].Name, plainUpstream)))
+	answer := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true",
+		changeBody("", document("/v1/upstreams/"+names[0].Name, plainUpstream)))
 	if got := answer.Items[0].Destroys; !slices.Contains(got, "1 connected account after 7 days") {
 		t.Errorf("the new URL destroys %q, want the connected account", got)
 	}
@@ -170,7 +174,7 @@ func TestDryRunFindsTheCallsThatAChangePutsAtRisk(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
-			b.change(RoleOwner, PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
+			b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
 				document("/v1/roles/r", `{"agents":["A"]}`), document("/v1/policies/p", limit(100))))
 			call := audit.Record{
 				Time: b.now.Add(-time.Hour), Kind: audit.KindUse, Agent: "A", Upstream: "u", Method: "tools/call", Item: "read", Era: "modern",
@@ -179,7 +183,7 @@ func TestDryRunFindsTheCallsThatAChangePutsAtRisk(t *testing.T) {
 			if err := b.audit.Append(t.Context(), call); err != nil {
 				t.Fatal(err)
 			}
-			answer, then := b.change(RoleOwner, PathChanges+"?dryRun=true&preview=true", c.body), ""
+			answer, then := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true&preview=true", c.body), ""
 			for _, changed := range answer.Calls {
 				then += changed.Then
 			}
@@ -195,7 +199,7 @@ func TestDryRunCountsAnApprovedCallOnce(t *testing.T) {
 		return fmt.Sprintf(`{"allow":[{"agents":["A"],"tools":["u/pay"],"approval":{"by":"user","unless":{"n":{"max":%d}}}}]}`, limit)
 	}
 	b := newBench(t)
-	b.change(RoleOwner, PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
 		document("/v1/policies/p", rule(10))))
 	for decision, arguments := range map[string]string{audit.Asked: "", audit.Allowed: `{"n":50}`} {
 		if err := b.audit.Append(t.Context(), audit.Record{
@@ -205,11 +209,11 @@ func TestDryRunCountsAnApprovedCallOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got := b.change(RoleOwner, PathChanges+"?dryRun=true&preview=true", changeBody("", document("/v1/policies/p", rule(50)))).Calls
-	want := CallChange{
+	got := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true&preview=true", changeBody("", document("/v1/policies/p", rule(50)))).Calls
+	want := wire.CallChange{
 		Agent: "A", Upstream: "u", Method: "tools/call", Item: "pay", Times: 1, Now: "needs confirmation by the user", Then: "allowed",
 	}
-	if !slices.Equal(got, []CallChange{want}) {
+	if !slices.Equal(got, []wire.CallChange{want}) {
 		t.Errorf("got the calls %+v, want only %+v", got, want)
 	}
 }
@@ -231,23 +235,24 @@ func TestDryRunNamesNodesWhoseCallsItCouldNotRead(t *testing.T) {
 func TestPolicyCanBeReadEditedAndWritten(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/policies/p", `{"allow":[{"agents":["A"],"tools":["u/t"],"arguments":{"n":{"max":100}}}]}`)
-	read := b.do(RoleOwner, http.MethodGet, "/v1/policies/p", "").body
-	b.wants(b.do(RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, "permit", "forbid", 1)), 422, "differs")
-	b.wants(b.do(RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, `"max":100`, `"max":5`, 1)), 200, `"changed"`)
+	read := b.do(wire.RoleOwner, http.MethodGet, "/v1/policies/p", "").body
+	b.wants(b.do(wire.RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, "permit", "forbid", 1)), 422, "differs")
+	b.wants(b.do(wire.RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, `"max":100`, `"max":5`, 1)), 200, `"changed"`)
 }
 
 func TestOnlySecurityChangesChecks(t *testing.T) {
 	const path = "/v1/checks/scan"
 	b, body := newBench(t), document(path, `{"url":"https://scanner.example"}`)
-	b.wants(b.do(RoleOperator, http.MethodPut, path, body), http.StatusForbidden, "security")
-	b.wants(b.do(RoleSecurity, http.MethodPut, path, body), http.StatusCreated, `"onError":"deny"`)
-	b.wants(b.do(RoleOperator, http.MethodDelete, path, ""), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, body), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleSecurity, http.MethodPut, path, body), http.StatusCreated, `"onError":"deny"`)
+	b.wants(b.do(wire.RoleOperator, http.MethodDelete, path, ""), http.StatusForbidden, "security")
 }
 
 func TestLimitOfZeroFailsAStrictChange(t *testing.T) {
 	b := newBench(t)
 	const spec, warning = `{"limits":{"atOnce":0}}`, "spec.limits.atOnce: is 0, which means no limit"
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(`"strict":true,`, document("/v1/agents/A", spec))), 422, warning)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, document("/v1/agents/A", spec))), 422,
+		warning)
 	b.wants(b.put("/v1/agents/A", spec), http.StatusCreated, warning)
 }
 
@@ -266,14 +271,14 @@ func TestConcurrentChangesDoNotMix(t *testing.T) {
 		"an unrelated resource appears":    {"", changeBody("", agent("Z", "other")), "X:payer Y:idle Z:other", false},
 	} {
 		b := newBench(t)
-		b.change(RoleOwner, PathChanges, changeBody("", agent("X", "idle"), agent("Y", "idle")))
+		b.change(wire.RoleOwner, wire.PathChanges, changeBody("", agent("X", "idle"), agent("Y", "idle")))
 		documents := []string{agent("X", "payer"), agent("Y", "idle")}
 		if c.large {
 			documents = append(documents, manyPolicies()...)
 		}
 		before := b.store.Read().Index()
-		b.store.before = func() { b.change(RoleOwner, PathChanges, c.meanwhile) }
-		b.change(RoleOwner, PathChanges, changeBody(c.members, documents...))
+		b.store.before = func() { b.change(wire.RoleOwner, wire.PathChanges, c.meanwhile) }
+		b.change(wire.RoleOwner, wire.PathChanges, changeBody(c.members, documents...))
 		var got []string
 		for a := range b.store.Read().Agents() {
 			got = append(got, a.Name+":"+a.Roles[0])

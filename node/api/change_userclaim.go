@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -33,10 +34,10 @@ func (e *edit) noteUserClaim(before, after raftfsm.View) {
 		}
 	}
 	if connected > 0 {
-		e.addNotes("the new spec.claims.user gives people other ids: " + count(connected, "user") + " must connect their accounts again")
+		e.addNotes("the new spec.claims.user gives people other ids: " + wire.Count(connected, "user") + " must connect their accounts again")
 	}
 	if lostBlocks > 0 {
-		e.addNotes(count(lostBlocks, "user block") + " may not apply under the new spec.claims.user, because the user's sub is not known " +
+		e.addNotes(wire.Count(lostBlocks, "user block") + " may not apply under the new spec.claims.user, because the user's sub is not known " +
 			"or the cluster's upgrade is unfinished: block these people under their new ids")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -24,7 +25,7 @@ const (
 )
 
 // expiryRisks announces what will stop working unless somebody acts.
-func expiryRisks(v raftfsm.View, now time.Time) []Risk {
+func expiryRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	cluster, ok := v.Cluster()
 	if !ok {
 		return nil
@@ -32,16 +33,14 @@ func expiryRisks(v raftfsm.View, now time.Time) []Risk {
 	return slices.Concat(caRisks(cluster, now), tokenRisks(v, now), accountRisks(v, now), asideRisks(v))
 }
 
-func formatExpiry(unixMilli int64) string { return at(unixMilli).Format(time.RFC3339) }
-
-func caRisks(c *raftfsm.Cluster, now time.Time) []Risk {
+func caRisks(c *raftfsm.Cluster, now time.Time) []wire.Risk {
 	chain, _ := pemfile.Certificates(c.CACert) // the cluster wrote it
 	if len(chain) == 0 || chain[0].NotAfter.Sub(now) > caNotice {
 		return nil
 	}
-	return []Risk{{
+	return []wire.Risk{{
 		Kind: "expiry", Subject: "ca",
-		Message: "the cluster's CA expires at " + formatExpiry(chain[0].NotAfter.UnixMilli()) + ", and every node's certificate with it",
+		Message: "the cluster's CA expires at " + wire.FormatTime(chain[0].NotAfter.UnixMilli()) + ", and every node's certificate with it",
 		Remedy:  "Replace it with `sallyport keys rotate ca`.",
 	}}
 }
@@ -52,22 +51,22 @@ func expiresSoon(createTime, expireTime int64, now time.Time) bool {
 	return life >= longLife && left > 0 && left <= min(tokenNotice, life/4)
 }
 
-func tokenRisks(v raftfsm.View, now time.Time) (risks []Risk) {
+func tokenRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	for t := range v.GatewayTokens() {
 		isInUse := now.Sub(time.UnixMilli(t.UseTime)) < recentUse && t.ReplacedBy == ""
-		if isInUse && expiresSoon(t.CreateTime, t.ExpireTime, now) && gatewayTokenState(v, t, now) == TokenActive {
-			risks = append(risks, Risk{
+		if isInUse && expiresSoon(t.CreateTime, t.ExpireTime, now) && gatewayTokenState(v, t, now) == wire.TokenActive {
+			risks = append(risks, wire.Risk{
 				Kind: "expiry", Subject: "token/" + t.ID,
-				Message: fmt.Sprintf("this token of agent %s is in use, and expires at %s", t.Agent, formatExpiry(t.ExpireTime)),
+				Message: fmt.Sprintf("this token of agent %s is in use, and expires at %s", t.Agent, wire.FormatTime(t.ExpireTime)),
 				Remedy:  "Run `sallyport token rotate " + t.ID + "`, and give the agent the new token.",
 			})
 		}
 	}
 	for t := range v.AdminTokens() { // their use is not recorded, so each counts as in use
 		if expiresSoon(t.CreateTime, t.ExpireTime, now) && !v.AdminTokenRevoked(t) {
-			risks = append(risks, Risk{
+			risks = append(risks, wire.Risk{
 				Kind: "expiry", Subject: "token/" + t.ID,
-				Message: fmt.Sprintf("this admin token (%s) expires at %s", roleText(Role(t.Role), t.Team), formatExpiry(t.ExpireTime)),
+				Message: fmt.Sprintf("this admin token (%s) expires at %s", wire.RoleText(wire.Role(t.Role), t.Team), wire.FormatTime(t.ExpireTime)),
 				Remedy:  "Have an owner issue a new one if it is in use. Then run `sallyport revoke token " + t.ID + "`.",
 			})
 		}
@@ -76,7 +75,7 @@ func tokenRisks(v raftfsm.View, now time.Time) (risks []Risk) {
 }
 
 // accountRisks reports the accounts whose registered client has a secret that expires, and those that lack a scope of their upstream.
-func accountRisks(v raftfsm.View, now time.Time) (risks []Risk) {
+func accountRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	secretExpiry := upstream.ClientSecretExpiries(v)
 	for u := range v.Upstreams() {
 		if u.Grant != raftfsm.GrantAuthorizationCode {
@@ -96,17 +95,17 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []Risk) {
 		}
 		reconnect := "Ask the users to connect again at /connect/" + u.Name
 		for _, expires := range slices.Sorted(maps.Keys(expiring)) {
-			risks = append(risks, Risk{
+			risks = append(risks, wire.Risk{
 				Kind: "expiry", Subject: "upstream/" + u.Name,
 				Message: fmt.Sprintf("the secret of the gateway's registered client expires at %s, which ends %s",
-					formatExpiry(expires), count(expiring[expires], "connected account")),
+					wire.FormatTime(expires), wire.Count(expiring[expires], "connected account")),
 				Remedy: reconnect + ", which gives them a new client. A client in spec.credential.clientID avoids this in future.",
 			})
 		}
 		for _, scope := range slices.Sorted(maps.Keys(lacking)) {
-			risks = append(risks, Risk{
+			risks = append(risks, wire.Risk{
 				Kind: "scope", Subject: "upstream/" + u.Name, Remedy: reconnect + ".",
-				Message: fmt.Sprintf("the scope %s is missing from %s", scope, count(lacking[scope], "connected account")),
+				Message: fmt.Sprintf("the scope %s is missing from %s", scope, wire.Count(lacking[scope], "connected account")),
 			})
 		}
 	}
@@ -114,7 +113,7 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []Risk) {
 }
 
 // asideRisks reports the accounts that edits have set aside, once for each upstream.
-func asideRisks(v raftfsm.View) (risks []Risk) {
+func asideRisks(v raftfsm.View) (risks []wire.Risk) {
 	byUpstream := map[string][]*raftfsm.Credential{}
 	for c := range v.AccountsAside() {
 		if isAsideByEdit(c) { // password changes and departures are routine
@@ -127,10 +126,10 @@ func asideRisks(v raftfsm.View) (risks []Risk) {
 		if slices.ContainsFunc(accounts, func(c *raftfsm.Credential) bool { return c.Aside.NeedsSignIn }) {
 			remedy = append(remedy, "After a change of the identity provider, users must then sign in.")
 		}
-		risks = append(risks, Risk{
+		risks = append(risks, wire.Risk{
 			Kind: "expiry", Subject: "upstream/" + name, Remedy: strings.Join(remedy, " "),
 			Message: fmt.Sprintf("a change has set aside %s, to be destroyed from %s",
-				count(len(accounts), "connected account"), formatExpiry(accounts[0].Aside.Until)),
+				wire.Count(len(accounts), "connected account"), wire.FormatTime(accounts[0].Aside.Until)),
 		})
 	}
 	return risks

@@ -2,30 +2,22 @@ package api
 
 import (
 	"slices"
-	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// AccountsInGrace counts the connected accounts that one identity provider's provisioning.grace keeps. They are not a Risk, because in a
-// large company somebody has always just left, and the alert would never end.
-type AccountsInGrace struct {
-	Provider      string    `json:"provider"`
-	Accounts      int       `json:"accounts"`
-	FirstDeadline time.Time `json:"firstDeadline" doc:"When the first of these accounts is destroyed, unless its user has signed in again."`
-}
-
 // countAccountsInGrace returns the counts with the earliest deadline first.
-func countAccountsInGrace(v raftfsm.View) (counts []AccountsInGrace) {
+func countAccountsInGrace(v raftfsm.View) (counts []wire.AccountsInGrace) {
 	for c := range v.AccountsAside() {
 		u, ok := v.User(c.User())
 		if !ok || !isInGrace(v, u, c) {
 			continue
 		}
-		i := slices.IndexFunc(counts, func(n AccountsInGrace) bool { return n.Provider == u.IdP })
+		i := slices.IndexFunc(counts, func(n wire.AccountsInGrace) bool { return n.Provider == u.IdP })
 		if i < 0 {
 			i = len(counts)
-			counts = append(counts, AccountsInGrace{Provider: u.IdP, FirstDeadline: at(c.Aside.Until)})
+			counts = append(counts, wire.AccountsInGrace{Provider: u.IdP, FirstDeadline: wire.Time(c.Aside.Until)})
 		}
 		counts[i].Accounts++
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -14,10 +15,10 @@ func TestDoctorCountsTheAccountsInTheGrace(t *testing.T) {
 	newPassword := &raftfsm.Revoke{Time: now, Revocation: raftfsm.Revocation{
 		ID: "rv", Kind: raftfsm.RevokeUser, Subject: left.User, AsideUntil: now + raftfsm.AsidePeriod.Milliseconds(),
 	}}
-	one := []AccountsInGrace{{Provider: "corp", Accounts: 1, FirstDeadline: at(now + grace)}}
+	one := []wire.AccountsInGrace{{Provider: "corp", Accounts: 1, FirstDeadline: wire.Time(now + grace)}}
 	for name, c := range map[string]struct {
 		do   commands
-		want []AccountsInGrace
+		want []wire.AccountsInGrace
 	}{
 		"in use":            {},
 		"deactivated":       {commands{left}, one},

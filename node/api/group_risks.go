@@ -2,13 +2,14 @@ package api
 
 import (
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // groupRisks reports the identity providers that seem not to send the groups on which rules depend.
-func groupRisks(v raftfsm.View) (risks []Risk) {
+func groupRisks(v raftfsm.View) (risks []wire.Risk) {
 	for _, p := range references.ProvidersWithoutGroups(v) {
-		r := Risk{
+		r := wire.Risk{
 			Kind: "guard", Subject: "identityprovider/" + p.Name,
 			Message: "rules name groups of " + p.Name + ", but none of its users has any group",
 			Remedy:  "Have the provider send the claim " + p.GroupsClaim + ", which in Keycloak takes a mapper, and sign in again.",

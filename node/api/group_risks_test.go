@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -35,7 +36,7 @@ func TestDoctorWarnsIfRulesNameGroupsAndNoUserHasAny(t *testing.T) {
 			s.Must(command)
 		}
 		risks := findRisks(t.Context(), s.Read(), nil, nil)
-		if slices.ContainsFunc(risks, func(r Risk) bool { return strings.Contains(r.Message, "none of its users has any") }) != c.want {
+		if slices.ContainsFunc(risks, func(r wire.Risk) bool { return strings.Contains(r.Message, "none of its users has any") }) != c.want {
 			t.Errorf("%s: got the risks %+v, want the warning: %t", name, risks, c.want)
 		}
 	}

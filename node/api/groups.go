@@ -14,70 +14,20 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Group describes a group of an identity provider's users.
-type Group struct {
-	ID      string   `json:"id" doc:"IDP#NAME: the first of names, if there is one."`
-	IdP     string   `json:"identityProvider"`
-	Name    string   `json:"name" doc:"The name at the identity provider."`
-	Names   []string `json:"names" nullable:"false" doc:"Each IDP#NAME by which rules can refer to the group."`
-	AdminID string   `json:"adminID,omitempty" doc:"The id to write after group: in an admin role. Without one, the group can have no role."`
-	Source  string   `json:"source" enum:"scim,claim" doc:"claim is that of users' last sign-ins, so other members are not known."`
-	Members int      `json:"members" doc:"Includes blocked users."`
-	// Unlinked is set only for a single group.
-	Unlinked int                    `json:"unlinked,omitempty" doc:"The members whose SCIM accounts name no user. No rule applies to them."`
-	Rules    []references.GroupRule `json:"rules" nullable:"false" doc:"The rules that name the group."`
-}
-
 // group is a Group with the record that it describes.
 type group struct {
-	*Group
+	*wire.Group
 	record *raftfsm.Group // for a claimed group, it has only IdP and Name
 }
 
-// The sources of groups.
-const (
-	GroupsFromSCIM  = "scim"
-	GroupsFromClaim = "claim"
-)
-
-// DescribeSource names the group's source in words.
-func (g Group) DescribeSource() string {
-	if g.Source == GroupsFromSCIM {
-		return "SCIM"
-	}
-	return "sign-in claims"
-}
-
-// NamedBy returns the resources that hold the group's rules, each once.
-func (g Group) NamedBy() (names []ResourceName) {
-	for _, rule := range g.Rules {
-		names = append(names, ResourceName{Kind: rule.Kind, Name: rule.Name})
-	}
-	return slices.Compact(names)
-}
-
-// Notes explains where the group's rules reach other people than its list of members suggests.
-func (g Group) Notes() (notes []string) {
-	if g.Source == GroupsFromClaim {
-		notes = append(notes, "Only users whose last sign-in reported this group are known as members. The identity provider may have more.")
-	}
-	if len(g.Names) == 0 {
-		notes = append(notes, "Rules cannot name this group, because its name is another group's id. Rename it at the identity provider.")
-	}
-	if g.Unlinked > 0 {
-		notes = append(notes, "The list omits "+count(g.Unlinked, "SCIM account")+" without a user's subject, to which no rule applies. "+
-			"Check spec.provisioning of the identity provider.")
-	}
-	return notes
-}
-
 func provisionedGroup(v raftfsm.View, r *raftfsm.Group) group {
-	g := &Group{
+	g := &wire.Group{
 		ID: raftfsm.UserID(r.IdP, r.ID), IdP: r.IdP, Name: r.Name, Names: []string{}, AdminID: cmp.Or(r.ExternalID, r.ID),
-		Source: GroupsFromSCIM, Members: v.CountMembers(r.ID),
+		Source: wire.GroupsFromSCIM, Members: v.CountMembers(r.ID),
 	}
 	// The externalId comes first, because it outlasts a renaming and no user can choose it.
 	for _, name := range slices.Backward(v.GroupNames(r)) {
@@ -108,7 +58,7 @@ func claimedGroups(v raftfsm.View, p *raftfsm.IdentityProvider) (groups []group)
 	}
 	for name, t := range tallies {
 		id := raftfsm.UserID(p.Name, name)
-		g := &Group{ID: id, IdP: p.Name, Name: name, Names: []string{id}, Source: GroupsFromClaim, Members: t.members}
+		g := &wire.Group{ID: id, IdP: p.Name, Name: name, Names: []string{id}, Source: wire.GroupsFromClaim, Members: t.members}
 		if !p.Provisions() {
 			g.AdminID = name
 		}
@@ -179,9 +129,9 @@ func findGroup(ctx context.Context, v raftfsm.View, text string) (group, error) 
 }
 
 // ruleAdder returns a function that completes a group with the rules that name it.
-func (a *api) ruleAdder(v raftfsm.View) func(group) *Group {
+func (a *api) ruleAdder(v raftfsm.View) func(group) *wire.Group {
 	rules := references.FindGroupRules(v)
-	return func(g group) *Group {
+	return func(g group) *wire.Group {
 		g.Rules = rules.Of(g.record)
 		rules.MarkEnded(g.Rules, a.Clock())
 		return g.Group
@@ -189,7 +139,7 @@ func (a *api) ruleAdder(v raftfsm.View) func(group) *Group {
 }
 
 func membersOf(v raftfsm.View, g group) (users []*raftfsm.User) {
-	if g.Source == GroupsFromClaim {
+	if g.Source == wire.GroupsFromClaim {
 		for u := range usersAt(v, g.IdP) {
 			if slices.Contains(u.Groups, g.Name) {
 				users = append(users, u)
@@ -208,7 +158,7 @@ func membersOf(v raftfsm.View, g group) (users []*raftfsm.User) {
 func (a *api) registerGroups(routes table) {
 	readers := everyone.andTeams()
 	handle(routes, operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
-		func(ctx context.Context, in *SearchPage) (*List[Group], error) {
+		func(ctx context.Context, in *SearchPage) (*wire.List[wire.Group], error) {
 			v, search := a.Store.Read(), SearchPage{Search: withoutAccents(in.Search)}
 			var found []sortedItem[group]
 			for _, g := range visibleGroups(ctx, v) {
@@ -224,13 +174,13 @@ func (a *api) registerGroups(routes table) {
 		ID string `path:"id" maxLength:"2048" doc:"IDP#NAME, or a NAME that only one identity provider has, percent-encoded."`
 	}
 	handle(routes, operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
-		func(ctx context.Context, in *GroupInput) (*Group, error) {
+		func(ctx context.Context, in *GroupInput) (*wire.Group, error) {
 			v := a.Store.Read()
 			g, err := findGroup(ctx, v, in.ID)
 			if err != nil {
 				return nil, err
 			}
-			if g.Source == GroupsFromSCIM {
+			if g.Source == wire.GroupsFromSCIM {
 				g.Unlinked = g.Members - len(membersOf(v, g))
 			}
 			return a.ruleAdder(v)(g), nil
@@ -241,7 +191,7 @@ func (a *api) registerGroups(routes table) {
 		SearchPage
 	}
 	members := operation(auditors, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
-	handle(routes, members, func(ctx context.Context, in *membersInput) (*List[User], error) {
+	handle(routes, members, func(ctx context.Context, in *membersInput) (*wire.List[wire.User], error) {
 		v := a.Store.Read()
 		g, err := findGroup(ctx, v, in.ID)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -38,7 +39,7 @@ func wantsPages[T any](b *bench, path string, text func(*T) string, want ...stri
 	b.t.Helper()
 	var got []string
 	for after := ""; len(got) <= len(want); {
-		var list List[T]
+		var list wire.List[T]
 		b.read(path+"limit=1&after="+url.QueryEscape(after), &list)
 		for _, item := range list.Items {
 			got = append(got, text(item))
@@ -52,7 +53,7 @@ func wantsPages[T any](b *bench, path string, text func(*T) string, want ...stri
 	}
 }
 
-func listedUserID(u *User) string { return u.ID }
+func listedUserID(u *wire.User) string { return u.ID }
 
 func TestGroupsComeFromSCIMOrElseFromClaims(t *testing.T) {
 	b := newOffice(t, ada())
@@ -63,18 +64,18 @@ func TestGroupsComeFromSCIMOrElseFromClaims(t *testing.T) {
 			ID: idp + "#4", IdP: idp, Subject: "4", LoginTime: 1, GroupsTime: 1, Groups: []string{"staff", long, "staff"},
 		}})
 	}
-	row := func(g *Group) string { return fmt.Sprint(g.ID, " ", g.Source, " ", g.Members) }
+	row := func(g *wire.Group) string { return fmt.Sprint(g.ID, " ", g.Source, " ", g.Members) }
 	wantsPages(b, "/v1/groups?", row, "corp#"+long+" claim 1", "dir#x1 scim 3", "corp#staff claim 2", "dir#staff scim 0")
 	wantsPages(b, "/v1/groups?search=OPS&", row, "dir#x1 scim 3")
 	wantsPages(b, "/v1/groups/x1/members?", listedUserID, "dir#2", "dir#1")
 	wantsPages(b, "/v1/groups/corp%23staff/members?", listedUserID, "corp#00u7", "corp#4")
-	b.wants(b.do(RoleViewer, "GET", "/v1/groups/"+url.PathEscape("R&D / ops"), ""), http.StatusOK, `"members":3,"unlinked":1`)
-	b.wants(b.do(RoleViewer, "GET", "/v1/groups/staff", ""), http.StatusConflict, "corp#staff, dir#staff")
-	b.wants(b.do(RoleViewer, "GET", "/v1/groups/corp%23x1", ""), http.StatusNotFound, "sallyport get groups")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/groups/"+url.PathEscape("R&D / ops"), ""), http.StatusOK, `"members":3,"unlinked":1`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/groups/staff", ""), http.StatusConflict, "corp#staff, dir#staff")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/groups/corp%23x1", ""), http.StatusNotFound, "sallyport get groups")
 
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g3", IdP: "dir", Name: "x1"}})
-	b.wants(b.do(RoleViewer, "GET", "/v1/groups/dir%23x1", ""), http.StatusOK, `"members":3`)
-	b.wants(b.do(RoleViewer, "GET", "/v1/groups/dir%23g3", ""), http.StatusOK, `"name":"x1","names":[]`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/groups/dir%23x1", ""), http.StatusOK, `"members":3`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/groups/dir%23g3", ""), http.StatusOK, `"name":"x1","names":[]`)
 }
 
 func TestGroupListsTheRulesThatUseAnyOfItsNames(t *testing.T) {
@@ -90,7 +91,7 @@ func TestGroupListsTheRulesThatUseAnyOfItsNames(t *testing.T) {
 	} {
 		b.wants(b.put("/v1/"+path, spec), http.StatusCreated, "")
 	}
-	var group Group
+	var group wire.Group
 	b.read("/v1/groups/x1", &group)
 	var got []string
 	for _, rule := range group.Rules {
@@ -118,10 +119,10 @@ func TestTeamsSeeOnlyTheGroupsOfTheirCallersAndOnlyAuditorsSeeMembers(t *testing
 	b.wants(b.put("/v1/teams/fin", strings.Replace(teamSpec("fin", ""), "corp#*", "dir#R*", 1)), http.StatusOK, "")
 	b.wants(b.do("fin", "GET", "/v1/groups", ""), http.StatusOK, `"id":"dir#R`)
 	b.wants(b.do("fin", "GET", "/v1/groups/staff", ""), http.StatusNotFound, "there is no group")
-	for _, role := range []Role{"fin", RoleViewer, RoleOperator} {
+	for _, role := range []wire.Role{"fin", wire.RoleViewer, wire.RoleOperator} {
 		b.wants(b.do(role, "GET", "/v1/groups/x1/members", ""), http.StatusForbidden, "")
 	}
-	b.wants(b.do(RoleAuditor, "GET", "/v1/groups/x1/members", ""), http.StatusOK, `"name":"Émile Roy"`)
+	b.wants(b.do(wire.RoleAuditor, "GET", "/v1/groups/x1/members", ""), http.StatusOK, `"name":"Émile Roy"`)
 }
 
 func TestUsersAreSortedByNameOnlyOnRequest(t *testing.T) {

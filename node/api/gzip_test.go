@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // The bodies also arrive through a node that does not forward their encoding.
@@ -33,8 +35,9 @@ func TestGzipBodiesAreAcceptedUnlessCorruptOrTooLarge(t *testing.T) {
 		"too large": {packed(`{"documents":["` + strings.Repeat("a", maxBody) + `"]}`), http.StatusRequestEntityTooLarge, "too large"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b.wants(b.do(RoleOwner, http.MethodPost, PathApply+"?dryRun=true", test.body), test.status, test.says)
+			b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathApply+"?dryRun=true", test.body), test.status, test.says)
 		})
 	}
-	b.wants(b.do(RoleOwner, http.MethodPost, PathApply+"?dryRun=true", whole, "Content-Encoding", "gzip"), http.StatusOK, `"created"`)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathApply+"?dryRun=true", whole, "Content-Encoding", "gzip"), http.StatusOK,
+		`"created"`)
 }

@@ -13,64 +13,38 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// PathHealth is the path of the cluster's conditions and risks.
-const PathHealth = "/v1/health"
-
-// Health is the result of examining a cluster.
-type Health struct {
-	Conditions []ClusterCondition `json:"conditions" nullable:"false" doc:"The conditions of all nodes, with the worst first."`
-	Risks      []Risk             `json:"risks" nullable:"false"`
-
-	PendingUpgrade *PendingUpgrade `json:"pendingUpgrade,omitempty" doc:"Set while the cluster can go back to the previous release."`
-
-	Grace []AccountsInGrace `json:"grace,omitempty" doc:"The connected accounts that provisioning.grace keeps, by identity provider."`
-}
-
-// ClusterCondition is a condition that one or more nodes report in the same state. It has the message of the node that has done so longest.
-type ClusterCondition struct {
-	health.Condition
-	Nodes []string `json:"nodes" nullable:"false"`
-}
-
-// Risk is a setup that works now, but is likely to fail or to protect less than it seems to.
-type Risk struct {
-	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness,backup,accounts"`
-	Subject string `json:"subject,omitempty" doc:"The resource or node concerned."`
-	Message string `json:"message"`
-	Remedy  string `json:"remedy"`
-}
-
 // diskHorizon is the number of days beyond which a disk that fills up is not a risk.
 const diskHorizon = 180
 
 func (a *api) registerHealth(routes table) {
-	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, PathHealth, "getHealth", "Conditions of all nodes, and risks")
-	handle(routes, get, func(ctx context.Context, _ *struct{}) (*Health, error) {
+	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, wire.PathHealth, "getHealth", "Conditions of all nodes, and risks")
+	handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Health, error) {
 		return new(a.examine(ctx)), nil
 	})
 }
 
-func (a *api) examine(ctx context.Context) Health {
+func (a *api) examine(ctx context.Context) wire.Health {
 	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
 	view := a.Store.Read()
-	return Health{
-		Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: PendingUpgradeOf(view),
+	return wire.Health{
+		Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: wire.PendingUpgradeOf(view),
 		Grace: countAccountsInGrace(view),
 	}
 }
 
 // mergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.
-func mergeConditions(members []Member, reports map[string]*activity.Report) []ClusterCondition {
+func mergeConditions(members []wire.Member, reports map[string]*activity.Report) []wire.ClusterCondition {
 	type key struct {
 		name  string
 		state health.State
 	}
-	merged := map[key]ClusterCondition{}
+	merged := map[key]wire.ClusterCondition{}
 	for _, m := range members {
 		for _, c := range conditionsOf(m, reports[m.ID]) {
 			known, ok := merged[key{c.Name(), c.State}]
@@ -81,12 +55,12 @@ func mergeConditions(members []Member, reports map[string]*activity.Report) []Cl
 			merged[key{c.Name(), c.State}] = known
 		}
 	}
-	all := slices.AppendSeq([]ClusterCondition{}, maps.Values(merged))
-	slices.SortFunc(all, func(a, b ClusterCondition) int { return health.Compare(a.Condition, b.Condition) })
+	all := slices.AppendSeq([]wire.ClusterCondition{}, maps.Values(merged))
+	slices.SortFunc(all, func(a, b wire.ClusterCondition) int { return health.Compare(a.Condition, b.Condition) })
 	return all
 }
 
-func conditionsOf(m Member, report *activity.Report) []health.Condition {
+func conditionsOf(m wire.Member, report *activity.Report) []health.Condition {
 	c := health.Condition{Kind: health.Node, Subject: m.ID, State: health.Warning}
 	switch {
 	case report != nil && len(report.Conditions) > 0:
@@ -105,14 +79,14 @@ func conditionsOf(m Member, report *activity.Report) []health.Condition {
 }
 
 // findRisks is the only source of risks, for both doctor and the metric sallyport_risks. The result is incomplete if ctx has ended.
-func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports map[string]*activity.Report) []Risk {
-	risks, voters := []Risk{}, 0
+func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, reports map[string]*activity.Report) []wire.Risk {
+	risks, voters := []wire.Risk{}, 0
 	for _, m := range members {
 		if m.Voter {
 			voters++
 		}
 		if r := reports[m.ID]; r != nil && r.Forecast != nil && r.Forecast.Days <= diskHorizon {
-			risks = append(risks, Risk{
+			risks = append(risks, wire.Risk{
 				Kind: "disk", Subject: "node/" + m.ID,
 				Message: fmt.Sprintf("at %.1f MiB a day, the audit log will fill the disk in %.1f days, and the node will then refuse calls",
 					r.Forecast.BytesPerDay/(1<<20), r.Forecast.Days),
@@ -123,13 +97,13 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 	risks = append(risks, stalenessRisks(v, members)...)
 	risks = append(risks, backupRisks(v, time.Now())...)
 	if voters == 2 {
-		risks = append(risks, Risk{
+		risks = append(risks, wire.Risk{
 			Kind: "voters", Message: "the cluster has two voters, so it stops serving calls if either fails", Remedy: "Add a third voter.",
 		})
 	}
 	for m := range v.Nodes() {
 		if err := (pki.EdgeName{Node: m}).Check(v); err != nil && !m.Removed() {
-			risks = append(risks, Risk{
+			risks = append(risks, wire.Risk{
 				Kind: "name", Subject: "node/" + m.ID, Message: "this edge has a certificate with which it can pose as another: " + err.Error(),
 				Remedy: "Remove the edge, and join it again with a name of its own in --advertise, or with a token that has --shared-name.",
 			})
@@ -137,7 +111,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 	}
 	for p := range v.IdentityProviders() {
 		for _, warning := range identity.LeaverWarnings(v, p) {
-			risks = append(risks, Risk{
+			risks = append(risks, wire.Risk{
 				Kind: "leavers", Subject: "identityprovider/" + p.Name, Message: warning,
 				Remedy: "Change the identity provider as described. Until then, run `sallyport revoke user` for each user who leaves.",
 			})
@@ -146,13 +120,13 @@ func findRisks(ctx context.Context, v raftfsm.View, members []Member, reports ma
 	risks = append(risks, disasterRisks(v, time.Now())...)
 	for _, w := range references.Check(ctx, v) {
 		subject := strings.ToLower(string(w.Kind)) + "/" + w.Name
-		risks = append(risks, Risk{
+		risks = append(risks, wire.Risk{
 			Kind: "guard", Subject: subject, Message: w.Text(), Remedy: "Correct or remove the reference, and apply " + subject + " again.",
 		})
 	}
 	risks = append(risks, groupRisks(v)...)
 	risks = append(risks, pinRisks(v, time.Now())...)
 	risks = append(risks, expiryRisks(v, time.Now())...)
-	slices.SortStableFunc(risks, func(a, b Risk) int { return cmp.Compare(a.Kind, b.Kind) })
+	slices.SortStableFunc(risks, func(a, b wire.Risk) int { return cmp.Compare(a.Kind, b.Kind) })
 	return risks
 }

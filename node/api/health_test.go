@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -17,7 +18,7 @@ func TestSilentNodesAreNotTakenForHealthy(t *testing.T) {
 			{Kind: health.Upstream, Subject: "crm", State: health.Failing, Message: message, Since: time.Unix(since, 0)},
 		}}
 	}
-	members := []Member{{ID: "a"}, {ID: "b"}, {ID: "old"}, {ID: "slow", Health: "alive"}, {ID: "down", Health: "dead"}}
+	members := []wire.Member{{ID: "a"}, {ID: "b"}, {ID: "old"}, {ID: "slow", Health: "alive"}, {ID: "down", Health: "dead"}}
 	var got []string
 	merged := mergeConditions(members, map[string]*activity.Report{"a": failing("later", 2), "b": failing("first", 1), "old": {}})
 	for _, c := range merged {
@@ -31,7 +32,7 @@ func TestSilentNodesAreNotTakenForHealthy(t *testing.T) {
 
 func TestRisksAreFound(t *testing.T) {
 	s := newState(t, raftfsm.Level)
-	members := []Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "e"}}
+	members := []wire.Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "e"}}
 	if got := findRisks(t.Context(), s.Read(), members[1:], nil); len(got) > 0 {
 		t.Errorf("got %v for a new cluster, want no risk", got)
 	}

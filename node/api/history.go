@@ -4,32 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// PathRevisions is the path of the history of the configuration.
-const PathRevisions = "/v1/revisions"
-
-// Revision is one change of the configuration.
-type Revision struct {
-	ID   string    `json:"id"`
-	Time time.Time `json:"time"`
-	// Author is the user, the name of the admin token, or the local administrator. Token is the id of the admin token.
-	Author  string `json:"author,omitempty"`
-	Token   string `json:"token,omitempty"`
-	Message string `json:"message,omitempty"`
-	// ByServiceToken is set if Token is still stored and belongs to no user, as a pipeline's token does.
-	ByServiceToken bool `json:"byServiceToken,omitempty"`
-	// Undoes is the id of the revision that this one rolls back.
-	Undoes string `json:"undoes,omitempty"`
-	// Changes is empty if the revision marks the restore of a backup.
-	Changes []ChangedResource `json:"changes" nullable:"false"`
-}
 
 type historyInput struct {
 	Kind      manifest.Kind `query:"kind" enum:"KIND" doc:"Needs name."`
@@ -40,8 +21,8 @@ type historyInput struct {
 
 func (a *api) registerHistory(routes table) {
 	readers := everyone.andTeams()
-	handle(routes, operation(readers, http.MethodGet, PathRevisions, "listRevisions", "List the revisions, newest first"),
-		func(_ context.Context, in *historyInput) (*List[Revision], error) {
+	handle(routes, operation(readers, http.MethodGet, wire.PathRevisions, "listRevisions", "List the revisions, newest first"),
+		func(_ context.Context, in *historyInput) (*wire.List[wire.Revision], error) {
 			if (in.Kind == "") != (in.Name == "") {
 				return nil, huma.Error400BadRequest("give both kind and name, or neither")
 			}
@@ -51,8 +32,8 @@ func (a *api) registerHistory(routes table) {
 	type revisionInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	handle(routes, operation(readers, http.MethodGet, PathRevisions+"/{id}", "getRevision", "Get one revision with its documents"),
-		func(_ context.Context, in *revisionInput) (*Revision, error) {
+	handle(routes, operation(readers, http.MethodGet, wire.PathRevisions+"/{id}", "getRevision", "Get one revision with its documents"),
+		func(_ context.Context, in *revisionInput) (*wire.Revision, error) {
 			v := a.Store.Read()
 			r, ok := v.Revision(in.ID)
 			if !ok {
@@ -66,8 +47,8 @@ func errNoRevision(id string) error {
 	return huma.Error404NotFound(fmt.Sprintf("there is no revision %q: `sallyport history` lists those that are kept", id))
 }
 
-func listRevisions(v raftfsm.View, in *historyInput) *List[Revision] {
-	list, skipping := &List[Revision]{Items: []*Revision{}}, in.After != ""
+func listRevisions(v raftfsm.View, in *historyInput) *wire.List[wire.Revision] {
+	list, skipping := &wire.List[wire.Revision]{Items: []*wire.Revision{}}, in.After != ""
 	wanted := map[string]*raftfsm.Edit{}
 	for e := range v.EditsOf(string(in.Kind), in.Name) {
 		wanted[e.Revision] = e
@@ -77,7 +58,7 @@ func listRevisions(v raftfsm.View, in *historyInput) *List[Revision] {
 			skipping = r.ID != in.After
 			continue
 		}
-		var item *Revision
+		var item *wire.Revision
 		switch e := wanted[r.ID]; {
 		case e != nil:
 			item = revisionHead(v, r)
@@ -103,15 +84,16 @@ func hasEdits(v raftfsm.View, r *raftfsm.Revision) bool {
 	return false
 }
 
-func revisionHead(v raftfsm.View, r *raftfsm.Revision) *Revision {
+func revisionHead(v raftfsm.View, r *raftfsm.Revision) *wire.Revision {
 	token, isStored := v.AdminToken(r.Token)
-	return &Revision{
-		ID: r.ID, Time: at(r.Time), Author: r.Author, Token: r.Token, Message: r.Message, Undoes: r.Undoes, Changes: []ChangedResource{},
+	return &wire.Revision{
+		ID: r.ID, Time: wire.Time(r.Time), Author: r.Author, Token: r.Token, Message: r.Message, Undoes: r.Undoes,
+		Changes:        []wire.ChangedResource{},
 		ByServiceToken: isStored && token.User == "",
 	}
 }
 
-func revisionOf(v raftfsm.View, r *raftfsm.Revision, withDocuments bool) *Revision {
+func revisionOf(v raftfsm.View, r *raftfsm.Revision, withDocuments bool) *wire.Revision {
 	out := revisionHead(v, r)
 	for e := range v.Edits(r.ID) {
 		out.Changes = append(out.Changes, changedResourceOf(e, withDocuments))
@@ -119,10 +101,10 @@ func revisionOf(v raftfsm.View, r *raftfsm.Revision, withDocuments bool) *Revisi
 	return out
 }
 
-func changedResourceOf(e *raftfsm.Edit, withDocuments bool) ChangedResource {
-	out := ChangedResource{
-		ResourceName: ResourceName{Kind: manifest.Kind(e.Kind), Name: e.Name}, Outcome: Outcome(e.Outcome), SecretChanged: e.SecretChanged,
-		Destroys: e.Destroyed, Losses: ParseLosses(e.Destroyed),
+func changedResourceOf(e *raftfsm.Edit, withDocuments bool) wire.ChangedResource {
+	out := wire.ChangedResource{
+		ResourceName: wire.ResourceName{Kind: manifest.Kind(e.Kind), Name: e.Name}, Outcome: wire.Outcome(e.Outcome),
+		SecretChanged: e.SecretChanged, Destroys: e.Destroyed, Losses: wire.ParseLosses(e.Destroyed),
 	}
 	if withDocuments {
 		out.Before, out.After = e.Before, e.After

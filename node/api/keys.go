@@ -4,42 +4,17 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// ListKeyring is the state of the keyrings and of the CA. Do not rename it: generated clients use the name.
-type ListKeyring struct {
-	Items     []*Keyring  `json:"items" nullable:"false"`
-	Authority *CARotation `json:"authority,omitempty"`
-}
-
-// Keyring describes a keyring. It never contains key material.
-type Keyring struct {
-	Name    string   `json:"name"`
-	Keys    []Key    `json:"keys" nullable:"false" doc:"Oldest first."`
-	Holders []string `json:"holders" nullable:"false" doc:"The nodes that hold the keyring."`
-	Missing []string `json:"missing,omitempty" nullable:"false" doc:"Nodes that have yet to receive the keyring."`
-	Step    string   `json:"step,omitempty" enum:",add-key,distribute,reseal,retire" doc:"The current rotation step, if any."`
-	Blocked string   `json:"blocked,omitempty" doc:"Why the rotation cannot continue."`
-	Exposed int      `json:"exposed,omitempty" doc:"The number of values that a removed node could have read."`
-}
-
-// Key describes one key of a keyring.
-type Key struct {
-	ID      uint32    `json:"id"`
-	Primary bool      `json:"primary"`
-	Since   time.Time `json:"since"`
-	Values  int       `json:"values" doc:"The number of values sealed with this key."`
-}
 
 func (a *api) registerKeys(routes table) {
 	handle(routes, operation(everyone.evenIfStale(), http.MethodGet, "/v1/keys", "listKeyrings",
 		"The state of the keyrings and of the certificate authority"),
-		func(context.Context, *struct{}) (*ListKeyring, error) {
-			out := &ListKeyring{Items: []*Keyring{}, Authority: new(caRotation(cluster.CAStatusOf(a.Store.Read())))}
+		func(context.Context, *struct{}) (*wire.ListKeyring, error) {
+			out := &wire.ListKeyring{Items: []*wire.Keyring{}, Authority: new(caRotation(cluster.CAStatusOf(a.Store.Read())))}
 			for _, k := range a.Cluster.Keyrings() {
 				out.Items = append(out.Items, keyring(k))
 			}
@@ -62,15 +37,15 @@ func (a *api) registerKeys(routes table) {
 	})
 }
 
-func keyring(k keyrings.KeyringStatus) *Keyring {
-	out := &Keyring{
-		Name: k.Name, Keys: []Key{}, Holders: k.Holders, Missing: k.Missing, Step: string(k.Step), Blocked: k.Blocked, Exposed: k.Exposed,
+func keyring(k keyrings.KeyringStatus) *wire.Keyring {
+	out := &wire.Keyring{
+		Name: k.Name, Keys: []wire.Key{}, Holders: k.Holders, Missing: k.Missing, Step: string(k.Step), Blocked: k.Blocked, Exposed: k.Exposed,
 	}
 	if out.Holders == nil {
 		out.Holders = []string{}
 	}
 	for _, key := range k.Keys {
-		out.Keys = append(out.Keys, Key{ID: key.ID, Primary: key.Primary, Since: key.Since.UTC(), Values: key.Values})
+		out.Keys = append(out.Keys, wire.Key{ID: key.ID, Primary: key.Primary, Since: key.Since.UTC(), Values: key.Values})
 	}
 	return out
 }

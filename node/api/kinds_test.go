@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -22,10 +23,10 @@ func TestExampleOfEveryKindIsAppliedListedRestoredAndDeleted(t *testing.T) {
 			name := documents[0].Head().Metadata.Name
 			path := "/v1/" + k.Plural() + "/" + name
 			body, _ := manifest.Reveal(documents[0].Resource)
-			b.wants(b.do(RoleOwner, http.MethodPut, path, string(body)), http.StatusCreated, `"description":"why"`)
-			b.wants(b.do(RoleOwner, http.MethodPut, path, b.do(RoleViewer, http.MethodGet, path, "").body), http.StatusOK, `"unchanged"`)
-			b.wants(b.do(RoleViewer, http.MethodGet, "/v1/"+k.Plural(), ""), http.StatusOK, `"description":"why"`)
-			b.wants(b.do(RoleViewer, http.MethodGet, PathRevisions+"?kind="+string(k)+"&name="+name, ""), http.StatusOK, `"created"`)
+			b.wants(b.do(wire.RoleOwner, http.MethodPut, path, string(body)), http.StatusCreated, `"description":"why"`)
+			b.wants(b.do(wire.RoleOwner, http.MethodPut, path, b.do(wire.RoleViewer, http.MethodGet, path, "").body), http.StatusOK, `"unchanged"`)
+			b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/"+k.Plural(), ""), http.StatusOK, `"description":"why"`)
+			b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathRevisions+"?kind="+string(k)+"&name="+name, ""), http.StatusOK, `"created"`)
 
 			stored, _ := info.Find(b.store.Read(), name)
 			if cells := info.Cells(stored); len(cells) != len(info.Columns) {
@@ -50,17 +51,17 @@ func TestExampleOfEveryKindIsAppliedListedRestoredAndDeleted(t *testing.T) {
 			}
 
 			deletion := changeBody(`"delete":[{"kind":"` + string(k) + `","name":"` + name + `"}],`)
-			b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, deletion), http.StatusOK, `"deleted"`)
-			b.wants(b.do(RoleViewer, http.MethodGet, path, ""), http.StatusNotFound, "")
+			b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, `"deleted"`)
+			b.wants(b.do(wire.RoleViewer, http.MethodGet, path, ""), http.StatusNotFound, "")
 		})
 	}
 }
 
 func TestSchemasListTheKinds(t *testing.T) {
 	b := newBench(t)
-	if text := b.do(RoleViewer, http.MethodGet, "/v1/openapi.json", "").body; strings.Contains(text, `"`+manifest.AnyKind+`"`) {
+	if text := b.do(wire.RoleViewer, http.MethodGet, "/v1/openapi.json", "").body; strings.Contains(text, `"`+manifest.AnyKind+`"`) {
 		t.Error("the OpenAPI description has a placeholder that listKinds does not replace")
 	}
-	b.wants(b.do(RoleViewer, http.MethodGet, PathRevisions+"?kind=Agnet&name=a", ""), http.StatusUnprocessableEntity,
+	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathRevisions+"?kind=Agnet&name=a", ""), http.StatusUnprocessableEntity,
 		strings.Join(manifest.KindNames(), ", "))
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -16,8 +17,8 @@ func TestApplyStopsWhenTheClientDisconnects(t *testing.T) {
 	b := newBench(t)
 	ctx, leave := context.WithCancel(t.Context())
 	body := `{"documents":[` + document("/v1/agents/A", "{}") + "," + document("/v1/roles/r", "{}") + `]}`
-	r := httptest.NewRequestWithContext(ctx, http.MethodPost, PathApply+"?dryRun=true", strings.NewReader(body))
-	r.Header.Set("Authorization", "Bearer "+b.tokens[RoleViewer])
+	r := httptest.NewRequestWithContext(ctx, http.MethodPost, wire.PathApply+"?dryRun=true", strings.NewReader(body))
+	r.Header.Set("Authorization", "Bearer "+b.tokens[wire.RoleViewer])
 	leave()
 	w := httptest.NewRecorder()
 	b.handler.ServeHTTP(w, r)

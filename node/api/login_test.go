@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 )
 
@@ -21,5 +22,5 @@ func TestLoginFailureAfterConfirmationReturnsConflict(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.store.fail = cluster.ErrUnknownOutcome
-	b.wants(b.do("", http.MethodPost, PathLogin, `{"verifier":"`+verifier+`"}`), http.StatusConflict, "sign in again")
+	b.wants(b.do("", http.MethodPost, wire.PathLogin, `{"verifier":"`+verifier+`"}`), http.StatusConflict, "sign in again")
 }

@@ -14,59 +14,11 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/nodeid"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// Removal describes what a removed node could read, and how its machine could join again.
-type Removal struct {
-	Exposed []string `json:"exposedCredentials" nullable:"false" doc:"The node could decrypt these: replace them at their source."`
-	// JoinToken and Pod name the join token and the Kubernetes pod with which the removed machine can still join. For a compromised node these
-	// are blocked, and reported in RevokedJoinToken and BarredPod instead.
-	JoinToken        string            `json:"joinToken,omitempty" doc:"The join token that admitted the node, if it is still valid."`
-	Pod              string            `json:"pod,omitempty" doc:"The node's pod, if it can join again with its service account token."`
-	RevokedJoinToken string            `json:"revokedJoinToken,omitempty"`
-	BarredPod        string            `json:"barredPod,omitempty"`
-	JoinedAlso       []string          `json:"joinedAlso,omitempty" nullable:"false" doc:"Other members that joined with the same token."`
-	BackupKey        *RetiredBackupKey `json:"backupKey,omitempty" doc:"Only for a voter: its key, and those that open new backups."`
-	// The remaining lists are filled only for a compromised node.
-	Tokens        []string `json:"exposedTokens,omitempty" nullable:"false" doc:"Valid tokens and authorizations in the node's audit log."`
-	AdminTokens   []string `json:"adminTokens,omitempty" nullable:"false" doc:"All valid admin tokens: any may have passed through the node."`
-	Confined      []string `json:"confinedUpstreams,omitempty" nullable:"false" doc:"Calls to these may have been forwarded to the node."`
-	WithdrawnKeys []string `json:"withdrawnKeys,omitempty" nullable:"false" doc:"The purposes of the withdrawn signing keys."`
-	Warnings      []string `json:"warnings,omitempty" nullable:"false"`
-}
-
-// Lines describes the removal in sentences, for the command line and the console. It leaves out the exposed credentials.
-func (r Removal) Lines() (lines []string) {
-	add := func(format, value string) {
-		if value != "" {
-			lines = append(lines, fmt.Sprintf(format, value))
-		}
-	}
-	if r.BackupKey != nil {
-		lines = append(lines, r.BackupKey.Notice())
-	}
-	add("join token %s is still valid, so the machine can join again: `sallyport node token delete %[1]s` revokes it", r.JoinToken)
-	add("pod %s can join again with its service account token", r.Pod)
-	add("revoked join token %s", r.RevokedJoinToken)
-	add("barred pod %s: delete its PVC with --wait=false, delete the pod, and run `sallyport admit pod %[1]s`", r.BarredPod)
-	if r.RevokedJoinToken != "" {
-		add("check that these nodes, which joined with the same token, are yours: %s", strings.Join(r.JoinedAlso, ", "))
-	}
-	add("withdrew the keys that signed %s, which are no longer valid", strings.Join(r.WithdrawnKeys, " and "))
-	for _, id := range r.Tokens {
-		add("token %s passed through the node", id)
-	}
-	for _, id := range r.AdminTokens {
-		add("admin token %s may have passed through the node", id)
-	}
-	for _, warning := range r.Warnings {
-		add("warning: %s", warning)
-	}
-	return lines
-}
 
 // exposureTimeout limits how long a compromised node can delay its removal by being slow to return its audit log.
 const exposureTimeout = 5 * time.Second
@@ -77,7 +29,7 @@ func (a *api) registerRemoval(routes table) {
 		Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
 		Compromised bool   `query:"compromised" doc:"Also block its join token or pod, withdraw a voter's signing keys, and list tokens."`
 	}
-	type removed struct{ Body struct{ Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
+	type removed struct{ Body struct{ wire.Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
 	remove := operation(ownerOnly.evenIfStale(), http.MethodDelete, "/v1/members/{id}", "removeMember", "Remove a node permanently")
 	handleRaw(routes, remove, func(ctx context.Context, in *removeInput) (*removed, error) {
 		removal, err := a.removeMember(ctx, in.ID, in.Force, in.Compromised)
@@ -87,16 +39,16 @@ func (a *api) registerRemoval(routes table) {
 				"the leader has changed and nothing was removed: repeat the request, at a node other than the one to remove",
 			)
 		}
-		return &removed{Body: struct{ Removal }{removal}}, err
+		return &removed{Body: struct{ wire.Removal }{removal}}, err
 	})
 }
 
 // removeMember removes a node. If it is compromised, its join token or pod is blocked first, or it could rejoin in time to get the rotated
 // keys.
-func (a *api) removeMember(ctx context.Context, id string, force, compromised bool) (Removal, error) {
+func (a *api) removeMember(ctx context.Context, id string, force, compromised bool) (wire.Removal, error) {
 	view := a.Store.Read()
-	r := Removal{Exposed: a.exposedCredentials(id), BackupKey: RetireBackupKey(backupKeys(view), id)}
-	if r.BackupKey != nil && !r.BackupKey.isShared() {
+	r := wire.Removal{Exposed: a.exposedCredentials(id), BackupKey: wire.RetireBackupKey(backupKeys(view), id)}
+	if r.BackupKey != nil && !r.BackupKey.IsShared() {
 		omitAbsentKeys(r.BackupKey, a.Cluster.Members(ctx))
 	}
 	m, known := view.Node(id)
@@ -130,7 +82,7 @@ func (a *api) removeMember(ctx context.Context, id string, force, compromised bo
 }
 
 // withdrawSigningKeys replaces the signing keys that a removed voter held. It follows the removal, or the node would receive the new keys.
-func (a *api) withdrawSigningKeys(ctx context.Context, node string, r *Removal) (err error) {
+func (a *api) withdrawSigningKeys(ctx context.Context, node string, r *wire.Removal) (err error) {
 	if m, ok := a.Store.Read().Node(node); ok && raftfsm.MayHold(raftfsm.KeyringControl, m.Role, m.Region) {
 		r.WithdrawnKeys, err = signing.Withdraw(ctx, a.Store, a.Control, a.Clock(), m.RemovedIndex)
 	}
@@ -138,7 +90,7 @@ func (a *api) withdrawSigningKeys(ctx context.Context, node string, r *Removal) 
 }
 
 // findWaysBack sets the join token or pod with which the node's machine could join again.
-func findWaysBack(r *Removal, v raftfsm.View, m *raftfsm.Node, now int64) {
+func findWaysBack(r *wire.Removal, v raftfsm.View, m *raftfsm.Node, now int64) {
 	if v.PodBarred(m.Pod) {
 		r.BarredPod = m.Pod
 	} else {
@@ -159,7 +111,7 @@ func findWaysBack(r *Removal, v raftfsm.View, m *raftfsm.Node, now int64) {
 
 // findConfinedUpstreams lists the upstreams whose calls nodes of other regions forward to the node's region. A forwarded request carries
 // its caller's token, and listing tools at /mcp is enough to cause one.
-func findConfinedUpstreams(r *Removal, v raftfsm.View, m *raftfsm.Node) {
+func findConfinedUpstreams(r *wire.Removal, v raftfsm.View, m *raftfsm.Node) {
 	for u := range v.Upstreams() {
 		if slices.Contains(u.Regions, m.Region) {
 			r.Confined = append(r.Confined, u.Name)
@@ -173,7 +125,7 @@ func findConfinedUpstreams(r *Removal, v raftfsm.View, m *raftfsm.Node) {
 }
 
 // closeWaysBack keeps a compromised node from rejoining: it revokes r.JoinToken and blocks the pod r.Pod. It updates r with each success.
-func (a *api) closeWaysBack(ctx context.Context, node string, r *Removal) error {
+func (a *api) closeWaysBack(ctx context.Context, node string, r *wire.Removal) error {
 	reason := "node " + node + " is compromised"
 	if r.JoinToken != "" {
 		c := action{method: "delete", kind: "join-token", name: r.JoinToken, reason: reason}
@@ -211,13 +163,13 @@ func (a *api) admitPod(ctx context.Context, c action) error {
 
 // findExposedTokens lists the valid tokens that passed through a node. Call it before the removal, which disconnects the node and its audit
 // log. Nodes do not record admin tokens that only read or that they forward, so all valid admin tokens are listed.
-func (a *api) findExposedTokens(ctx context.Context, node string, r *Removal) {
+func (a *api) findExposedTokens(ctx context.Context, node string, r *wire.Removal) {
 	view, seen := a.Store.Read(), map[string]bool{}
 	ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
 	defer cancel()
 	err := a.Audit.Search(ctx, audit.Filter{Node: node, Kind: string(audit.KindUse)}, func(record audit.Record) bool {
 		t, issued := view.GatewayToken(record.Token)
-		if _, granted := view.Authorization(record.Token); granted || issued && gatewayTokenState(view, t, a.Clock()) == TokenActive {
+		if _, granted := view.Authorization(record.Token); granted || issued && gatewayTokenState(view, t, a.Clock()) == wire.TokenActive {
 			seen[record.Token] = true
 		}
 		return true

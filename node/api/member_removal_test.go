@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -30,23 +31,24 @@ func TestRemovalNamesOrRevokesTheJoinToken(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("e1", "")
 	b.admitEdge("e2", "")
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/e1", ""), http.StatusOK, `"joinToken":"shared"`)
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/e1?compromised=true", ""), http.StatusOK, `"revokedJoinToken":"shared","joinedAlso":["e2"]`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e1", ""), http.StatusOK, `"joinToken":"shared"`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e1?compromised=true", ""), http.StatusOK,
+		`"revokedJoinToken":"shared","joinedAlso":["e2"]`)
 	if token, _ := b.store.Read().JoinToken("shared"); token.Usable(b.now.UnixMilli()) {
 		t.Error("the join token of a compromised node is still usable")
 	}
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/e2", ""), http.StatusOK, `{"exposedCredentials":[]}`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e2", ""), http.StatusOK, `{"exposedCredentials":[]}`)
 }
 
 func TestRemovalBlocksThePodUntilAnOwnerAdmitsIt(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("edge-0--abcdef", "edge-0")
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/edge-0--abcdef", ""), http.StatusOK, `"pod":"edge-0"`)
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/edge-0--abcdef?compromised=true", ""), http.StatusOK, `"barredPod":"edge-0"`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/edge-0--abcdef", ""), http.StatusOK, `"pod":"edge-0"`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/edge-0--abcdef?compromised=true", ""), http.StatusOK, `"barredPod":"edge-0"`)
 	const admission = `{"kind":"pod","id":"edge-0"}`
-	b.wants(b.do(RoleSecurity, "POST", "/v1/admissions", admission), http.StatusForbidden, "only owners")
-	b.wants(b.do(RoleOwner, "POST", "/v1/admissions", admission), http.StatusOK, "pod edge-0")
-	b.wants(b.do(RoleOwner, "POST", "/v1/admissions", admission), http.StatusNotFound, "is not barred")
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/admissions", admission), http.StatusForbidden, "only owners")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admissions", admission), http.StatusOK, "pod edge-0")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admissions", admission), http.StatusNotFound, "is not barred")
 }
 
 func TestRemovalNamesTheUpstreamsWhoseCallersWereForwardedToTheNode(t *testing.T) {
@@ -57,7 +59,7 @@ func TestRemovalNamesTheUpstreamsWhoseCallersWereForwardedToTheNode(t *testing.T
 		u := raftfsm.Upstream{Name: name, URL: "https://u.example", Grant: raftfsm.GrantNone, Regions: regions}
 		b.apply(&raftfsm.PutUpstream{Upstream: u})
 	}
-	got := b.do(RoleOwner, "DELETE", "/v1/members/e1?compromised=true", "")
+	got := b.do(wire.RoleOwner, "DELETE", "/v1/members/e1?compromised=true", "")
 	b.wants(got, http.StatusOK, `"confinedUpstreams":["there"]`)
 	b.wants(got, http.StatusOK, "even of those that never contacted it: there")
 }
@@ -69,7 +71,7 @@ func TestRemovalListsTheTokensThatPassedThroughTheNode(t *testing.T) {
 	if err := b.audit.Append(t.Context(), audit.Record{ID: "call", Kind: audit.KindUse, Token: used.ID}); err != nil {
 		t.Fatal(err)
 	}
-	got := b.do(RoleOwner, "DELETE", "/v1/members/n1?compromised=true", "")
+	got := b.do(wire.RoleOwner, "DELETE", "/v1/members/n1?compromised=true", "")
 	b.wants(got, http.StatusOK, `"exposedTokens":["`+used.ID+`"],"adminTokens":["at-auditor",`)
 	if strings.Contains(got.body, unused.ID) {
 		t.Errorf("the response %s lists the unused token %s", got.body, unused.ID)
@@ -81,7 +83,7 @@ func TestReusableJoinTokenWithoutARegionGetsAWarning(t *testing.T) {
 	for body, want := range map[string]bool{
 		`{"role":"edge","uses":2}`: true, `{"role":"edge","uses":2,"regions":["us"]}`: false, `{"role":"edge"}`: false,
 	} {
-		if got := b.do(RoleOwner, "POST", "/v1/join-tokens", body); strings.Contains(got.body, "has no region") != want {
+		if got := b.do(wire.RoleOwner, "POST", "/v1/join-tokens", body); strings.Contains(got.body, "has no region") != want {
 			t.Errorf("%s: got %s, want a warning: %t", body, got.body, want)
 		}
 	}
@@ -90,7 +92,7 @@ func TestReusableJoinTokenWithoutARegionGetsAWarning(t *testing.T) {
 func TestOnlyOwnersSetAnMCPURLWithAHostOfItsOwn(t *testing.T) {
 	b, path := newBench(t), "/v1/clusters/default"
 	spec := func(mcpURL string) string { return `{"publicURL":"https://gateway.example","mcpURL":"` + mcpURL + `"}` }
-	b.wants(b.do(RoleSecurity, "PUT", path, document(path, spec("https://mcp.example"))), http.StatusForbidden, "spec.mcpURL")
+	b.wants(b.do(wire.RoleSecurity, "PUT", path, document(path, spec("https://mcp.example"))), http.StatusForbidden, "spec.mcpURL")
 	b.wants(b.put(path, `{"mcpURL":"https://mcp.example"}`), http.StatusUnprocessableEntity, "needs publicURL")
 	b.wants(b.put(path, spec("https://Gateway.example:8443")), http.StatusUnprocessableEntity, "has the host of publicURL")
 	b.wants(b.put(path, spec("https://*.example")), http.StatusUnprocessableEntity, "a certificate can hold")
@@ -100,7 +102,7 @@ func TestOnlyOwnersSetAnMCPURLWithAHostOfItsOwn(t *testing.T) {
 
 func TestOnlyOwnersSetPodRegions(t *testing.T) {
 	b, path := newBench(t), "/v1/clusters/default"
-	b.wants(b.do(RoleSecurity, "PUT", path, document(path, `{"podRegions":["us"]}`)), http.StatusForbidden, "spec.podRegions")
+	b.wants(b.do(wire.RoleSecurity, "PUT", path, document(path, `{"podRegions":["us"]}`)), http.StatusForbidden, "spec.podRegions")
 	b.wants(b.put(path, `{"podRegions":["u s"]}`), http.StatusUnprocessableEntity, "region name")
 	b.wants(b.put(path, `{"podRegions":["us"]}`), http.StatusCreated, `"podRegions":["us"]`)
 }

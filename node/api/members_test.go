@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -36,21 +37,21 @@ func TestMembershipOperationsReachTheCluster(t *testing.T) {
 		{"POST", "/v1/keys/rotate-ca", "", 200, "rotate the authority", `"step":"announced"`},
 	} {
 		b.cluster.asked = nil
-		b.wants(b.do(RoleOwner, test.method, test.path, test.body), test.status, test.says)
+		b.wants(b.do(wire.RoleOwner, test.method, test.path, test.body), test.status, test.says)
 		if got := strings.Join(b.cluster.asked, ", "); got != test.asks {
 			t.Errorf("%s %s: the cluster was asked for %q, want %q", test.method, test.path, got, test.asks)
 		}
 	}
 
 	b.cluster.asked = nil
-	b.wants(b.do(RoleOperator, "POST", "/v1/transfer", `{"to":"n1"}`), http.StatusConflict, "already the leader")
-	b.wants(b.do(RoleOperator, "POST", "/v1/transfer", `{"to":"e1"}`), http.StatusConflict, "is not a voter")
-	b.wants(b.do(RoleOperator, "POST", "/v1/transfer", `{"to":"n9"}`), http.StatusNotFound, "there is no node n9")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/transfer", `{"to":"n1"}`), http.StatusConflict, "already the leader")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/transfer", `{"to":"e1"}`), http.StatusConflict, "is not a voter")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/transfer", `{"to":"n9"}`), http.StatusNotFound, "there is no node n9")
 	if len(b.cluster.asked) > 0 {
 		t.Errorf("a refused request reached the cluster: %q", b.cluster.asked)
 	}
 	b.audit.broken = true
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/n2", ""), http.StatusServiceUnavailable, "audit log cannot be written")
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/n2", ""), http.StatusServiceUnavailable, "audit log cannot be written")
 	if len(b.cluster.asked) > 0 {
 		t.Errorf("the operation ran without an audit record: %s", b.cluster.asked)
 	}
@@ -74,15 +75,15 @@ func TestMembershipErrorsMapToStatuses(t *testing.T) {
 		{errors.New("canary"), 500, "see the node's log"},
 	} {
 		b.cluster.fail = test.err
-		got := b.do(RoleOwner, "POST", "/v1/members/n2/promote", "")
+		got := b.do(wire.RoleOwner, "POST", "/v1/members/n2/promote", "")
 		b.wants(got, test.status, test.says)
 		if strings.Contains(got.body, "canary") {
 			t.Error("the response reveals an internal error")
 		}
 	}
 	b.cluster.fail = cluster.ErrNotLeader // a leader that is to go itself
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/members/n2", ""), http.StatusMisdirectedRequest, "nothing was removed")
-	var list AuditList
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/n2", ""), http.StatusMisdirectedRequest, "nothing was removed")
+	var list wire.AuditList
 	b.read("/v1/audit?limit=1", &list)
 	if len(list.Records) != 1 || list.Records[0].Status != "error" || list.Records[0].Subject != "node/n2" {
 		t.Errorf("audit records = %+v, want one error for node/n2", list.Records)
@@ -92,9 +93,9 @@ func TestMembershipErrorsMapToStatuses(t *testing.T) {
 func TestMembersAreListed(t *testing.T) {
 	b := newBench(t)
 	b.cluster.stale.Store(true) // the way to see why
-	b.wants(b.do(RoleViewer, "GET", "/v1/members", ""), http.StatusOK, `"id":"n1"`)
-	b.wants(b.do(RoleViewer, "GET", "/v1/keys", ""), http.StatusOK, `"name":"data/eu"`)
-	var rings List[Keyring]
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/members", ""), http.StatusOK, `"id":"n1"`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/keys", ""), http.StatusOK, `"name":"data/eu"`)
+	var rings wire.List[wire.Keyring]
 	b.read("/v1/keys", &rings)
 	for _, r := range rings.Items {
 		if len(r.Keys) != 1 || !r.Keys[0].Primary || !slices.Equal(r.Holders, []string{"n1"}) {
@@ -117,7 +118,7 @@ func TestNodeRemovalListsExposedCredentials(t *testing.T) {
 		"e2": {raftfsm.RoleEdge, "us", `"exposedCredentials":[]`},
 	} {
 		b.join(id, test.role, test.region)
-		b.wants(b.do(RoleOwner, "DELETE", "/v1/members/"+id, ""), http.StatusOK, test.want)
+		b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/"+id, ""), http.StatusOK, test.want)
 	}
 }
 
@@ -141,8 +142,8 @@ func (b *bench) join(id string, role raftfsm.NodeRole, region string) {
 
 func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 	b := newBench(t)
-	got := b.do(RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge","regions":["us","eu","us"],"ttl":"1h"}`)
-	var issued IssuedJoinToken
+	got := b.do(wire.RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge","regions":["us","eu","us"],"ttl":"1h"}`)
+	var issued wire.IssuedJoinToken
 	if err := json.Unmarshal([]byte(got.body), &issued); err != nil || got.StatusCode != http.StatusCreated {
 		t.Fatalf("got %d %s, want 201 with a join token", got.StatusCode, got.body)
 	}
@@ -150,14 +151,14 @@ func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 	if err != nil || token.ID != issued.ID || issued.Role != "edge" || !slices.Equal(issued.Regions, []string{"eu", "us"}) {
 		t.Errorf("issued join token = %+v (err %v), want role edge for eu and us", issued, err)
 	}
-	got = b.do(RoleViewer, "GET", "/v1/join-tokens", "")
+	got = b.do(wire.RoleViewer, "GET", "/v1/join-tokens", "")
 	b.wants(got, http.StatusOK, `"by":"admin token at-owner (owner)"`)
 	secret := strings.Split(issued.Text, ".")[1]
 	if strings.Contains(got.body+b.log.String(), secret) {
 		t.Error("a response or the log contains the join token's secret")
 	}
 	b.cluster.lost = true // the request was carried out before, so nothing was recorded now
-	b.wants(b.do(RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge"}`), http.StatusConflict, "cannot be shown again")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge"}`), http.StatusConflict, "cannot be shown again")
 	b.cluster.lost = false
 	for body, says := range map[string]string{
 		`{}`:                             "role",
@@ -167,26 +168,26 @@ func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 		`{"role":"edge","region":"eu"}`:  "unexpected property",
 		`{"role":"edge","regions":"eu"}`: "regions",
 	} {
-		b.wants(b.do(RoleOwner, "POST", "/v1/join-tokens", body), http.StatusUnprocessableEntity, says)
+		b.wants(b.do(wire.RoleOwner, "POST", "/v1/join-tokens", body), http.StatusUnprocessableEntity, says)
 	}
 	path := "/v1/join-tokens/" + issued.ID
-	b.wants(b.do(RoleOwner, "DELETE", path, ""), http.StatusNoContent, "")
-	if got := b.do(RoleViewer, "GET", "/v1/join-tokens", ""); strings.Contains(got.body, issued.ID) {
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, ""), http.StatusNoContent, "")
+	if got := b.do(wire.RoleViewer, "GET", "/v1/join-tokens", ""); strings.Contains(got.body, issued.ID) {
 		t.Errorf("a deleted join token is listed: %s", got.body)
 	}
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/join-tokens/none", ""), http.StatusNotFound, "no such record")
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/join-tokens/none", ""), http.StatusNotFound, "no such record")
 	b.join("n2", raftfsm.RoleVoter, "eu")
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/join-tokens/t-n2", ""), http.StatusConflict, "been used")
-	b.wants(b.do(RoleViewer, "GET", "/v1/join-tokens", ""), http.StatusOK, `"usedBy":"n2"`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/join-tokens/t-n2", ""), http.StatusConflict, "been used")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/join-tokens", ""), http.StatusOK, `"usedBy":"n2"`)
 }
 
 func TestRevocationReportsItsProgress(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	const one, wait = `{"kind":"agent","id":"A"}`, `{"kind":"agent","id":"A","wait":true}`
-	revoke := func(body string, status int) (answer RevocationAnswer) {
+	revoke := func(body string, status int) (answer wire.RevocationAnswer) {
 		t.Helper()
-		got := b.do(RoleSecurity, "POST", "/v1/revocations", body)
+		got := b.do(wire.RoleSecurity, "POST", "/v1/revocations", body)
 		if err := json.Unmarshal([]byte(got.body), &answer); err != nil || got.StatusCode != status {
 			t.Errorf("%s: %d %s, want %d", body, got.StatusCode, got.body, status)
 		}

@@ -1,10 +1,14 @@
 package api
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
 
 func TestStrictChangeMayHaveNotes(t *testing.T) {
 	b := newBench(t)
-	answer := b.change(RoleOwner, PathChanges, changeBody(`"strict":true,`,
+	answer := b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"strict":true,`,
 		document("/v1/upstreams/u", keyedUpstream),
 		document("/v1/policies/p", `{"cedar":"permit (principal, action, resource) when { context.arguments has n };"}`),
 		document("/v1/redactions/r", `{"tools":["u/t"],"classes":["email"]}`)))

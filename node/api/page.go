@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // Page holds the pagination parameters of a list.
@@ -16,8 +18,8 @@ type Page struct {
 
 // pageOf builds one page from records that are sorted by id. The function made converts a record to a list item, or returns nil to skip it.
 // If there can be many records, all should begin at p.After, as raftfsm.From does.
-func pageOf[R, D any](p Page, all iter.Seq[R], idOf func(R) string, made func(R) *D) *List[D] {
-	list, last := &List[D]{Items: []*D{}}, ""
+func pageOf[R, D any](p Page, all iter.Seq[R], idOf func(R) string, made func(R) *D) *wire.List[D] {
+	list, last := &wire.List[D]{Items: []*D{}}, ""
 	for r := range all {
 		id := idOf(r)
 		if p.After != "" && id <= p.After {
@@ -59,7 +61,7 @@ func (p SearchPage) matches(names ...string) bool {
 }
 
 // searchOf builds one page of the records whose id contains the search string.
-func searchOf[R, D any](p SearchPage, all iter.Seq[R], idOf func(R) string, made func(R) *D) *List[D] {
+func searchOf[R, D any](p SearchPage, all iter.Seq[R], idOf func(R) string, made func(R) *D) *wire.List[D] {
 	return pageOf(p.Page, all, idOf, func(r R) *D {
 		if !p.matches(idOf(r)) {
 			return nil
@@ -86,7 +88,7 @@ func nameKey(name, id string) string {
 }
 
 // sortedPageOf is pageOf for records that are not stored in the list's order. It reorders items.
-func sortedPageOf[R, D any](p Page, items []sortedItem[R], made func(R) *D) *List[D] {
+func sortedPageOf[R, D any](p Page, items []sortedItem[R], made func(R) *D) *wire.List[D] {
 	slices.SortFunc(items, func(a, b sortedItem[R]) int { return strings.Compare(a.key, b.key) })
 	return pageOf(p, slices.Values(items), func(i sortedItem[R]) string { return i.key }, func(i sortedItem[R]) *D { return made(i.record) })
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
@@ -27,7 +28,7 @@ func TestAccessOfUsersNeedsTheRoleSecurity(t *testing.T) {
 		{"?agent=B", http.StatusNotFound, "no agent B"},
 		{"", http.StatusBadRequest, "give"},
 	} {
-		b.wants(b.do(RoleViewer, http.MethodGet, PathAccess+c.query, ""), c.status, c.says)
+		b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathAccess+c.query, ""), c.status, c.says)
 	}
 }
 
@@ -38,7 +39,7 @@ func TestMatrixMarksUnusedPermitsOnlyWithCompleteTotals(t *testing.T) {
 	b.put("/v1/agents/A", `{}`)
 	b.put("/v1/policies/p", `{"allow":[{"agents":["A"],"tools":["u/*"]}]}`)
 	b.usage.Period = usage.Periods()[0]
-	if got := b.do(RoleViewer, http.MethodGet, PathMatrix, ""); strings.Contains(got.body, `"unused"`) {
+	if got := b.do(wire.RoleViewer, http.MethodGet, wire.PathMatrix, ""); strings.Contains(got.body, `"unused"`) {
 		t.Errorf("got %s, want no mark on a permit that is newer than the period", got.body)
 	}
 	b.now = b.now.Add(61 * time.Minute)
@@ -52,7 +53,7 @@ func TestMatrixMarksUnusedPermitsOnlyWithCompleteTotals(t *testing.T) {
 		"more names":          {Report: usage.Report{Incomplete: true}},
 	} {
 		b.usage, b.usage.Period = totals, usage.Periods()[0]
-		got := b.do(RoleViewer, http.MethodGet, PathMatrix, "")
+		got := b.do(wire.RoleViewer, http.MethodGet, wire.PathMatrix, "")
 		if b.wants(got, http.StatusOK, says); strings.Count(got.body, `"unused"`) != strings.Count(says, `"unused"`) {
 			t.Errorf("got %s, want %s and no unused permit", got.body, says)
 		}
@@ -66,8 +67,8 @@ func TestWithdrawalAppliesOnlyWhatWasPreviewed(t *testing.T) {
 	b.put("/v1/policies/p", `{"allow":[{"agents":["A"],"tools":["u/get"]}]}`)
 	const request = `{"agent":"A","upstream":"u","tool":"get"`
 	previewed := func() string {
-		var preview WithdrawalAnswer
-		got := b.do(RoleSecurity, http.MethodPost, PathWithdrawal+"?dryRun=true", request+"}")
+		var preview wire.WithdrawalAnswer
+		got := b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal+"?dryRun=true", request+"}")
 		if err := json.Unmarshal([]byte(got.body), &preview); err != nil || preview.Digest == "" {
 			t.Fatalf("the preview is %s, want a digest", got.body)
 		}
@@ -75,10 +76,10 @@ func TestWithdrawalAppliesOnlyWhatWasPreviewed(t *testing.T) {
 	}
 	outdated := previewed()
 	b.put("/v1/policies/p", `{"allow":[{"agents":["A"],"tools":["u/get","u/put"]}]}`)
-	b.wants(b.do(RoleSecurity, http.MethodPost, PathWithdrawal, outdated), http.StatusConflict, "changed since the preview")
-	b.wants(b.do(RoleOperator, http.MethodPost, PathWithdrawal, previewed()), http.StatusForbidden, "security")
-	b.wants(b.do(RoleSecurity, http.MethodPost, PathWithdrawal, previewed()), http.StatusOK, `"revision"`)
-	b.wants(b.do(RoleViewer, http.MethodGet, "/v1/policies/p", ""), http.StatusOK, `"tools":["u/put"]`)
-	b.wants(b.do(RoleViewer, http.MethodGet, PathRevisions, ""), http.StatusOK, "Take back u/get from agent A")
-	b.wants(b.do(RoleSecurity, http.MethodPost, PathWithdrawal, request+"}"), http.StatusConflict, "nothing to take back")
+	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal, outdated), http.StatusConflict, "changed since the preview")
+	b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathWithdrawal, previewed()), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal, previewed()), http.StatusOK, `"revision"`)
+	b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/policies/p", ""), http.StatusOK, `"tools":["u/put"]`)
+	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathRevisions, ""), http.StatusOK, "Take back u/get from agent A")
+	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal, request+"}"), http.StatusConflict, "nothing to take back")
 }

@@ -11,28 +11,24 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// PersonalKeys are the values that a user would enter on the connect page.
-type PersonalKeys struct {
-	Headers map[string]string `json:"headers" doc:"The value for each header that the upstream's users enter, by name." writeOnly:"true"`
-}
-
 func (a *api) registerPersonalKeys(routes table) {
 	type setKeysInput struct {
 		ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
-		Body PersonalKeys
+		Body wire.PersonalKeys
 	}
 	op := operation(operators, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
 		"Store a user's keys for an upstream with eachUser")
-	handle(routes, op, func(ctx context.Context, in *setKeysInput) (*Credential, error) {
+	handle(routes, op, func(ctx context.Context, in *setKeysInput) (*wire.Credential, error) {
 		return a.setPersonalKeys(ctx, in.ID, in.Body)
 	})
 }
 
-func (a *api) setPersonalKeys(ctx context.Context, id string, keys PersonalKeys) (*Credential, error) {
+func (a *api) setPersonalKeys(ctx context.Context, id string, keys wire.PersonalKeys) (*wire.Credential, error) {
 	v := a.Store.Read()
 	id, err := findCredential(ctx, v, id, findGrantee)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -40,23 +41,23 @@ func pinStatus(v raftfsm.View, u *raftfsm.Upstream) manifest.PinStatus {
 	if len(listed) == 0 {
 		return open("no tool has been listed yet")
 	}
-	closes := at(max(pin.CreateTime, slices.Min(listed))).Add(pinWindow)
+	closes := wire.Time(max(pin.CreateTime, slices.Min(listed))).Add(pinWindow)
 	status := open("it closes at " + closes.Format(time.RFC3339))
 	status.Closes = closes
 	return status
 }
 
 // pinRisks reports the pins that will not close by themselves. A new upstream has pinWindow for its first list.
-func pinRisks(v raftfsm.View, now time.Time) (risks []Risk) {
+func pinRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	for u := range v.Upstreams() {
 		status := pinStatus(v, u)
 		if !v.CanClosePin(u.Name) || !status.Closes.IsZero() {
 			continue
 		}
-		if pin, ok := v.Pin(u.Name); ok && !u.DistinguishesCallers() && now.Before(at(pin.CreateTime).Add(pinWindow)) {
+		if pin, ok := v.Pin(u.Name); ok && !u.DistinguishesCallers() && now.Before(wire.Time(pin.CreateTime).Add(pinWindow)) {
 			continue
 		}
-		risks = append(risks, Risk{
+		risks = append(risks, wire.Risk{
 			Kind: "guard", Subject: "upstream/" + u.Name, Message: "the pin is open, so new tools count as approved: " + status.Reason,
 			Remedy: "Review `sallyport tool list " + u.Name + "`, and then run `sallyport tool approve " + u.Name + "`.",
 		})

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -63,22 +64,22 @@ func TestApprovalClosesThePin(t *testing.T) {
 		b.apply(&raftfsm.PutTools{Upstream: "wiki", Tools: []raftfsm.Tool{{Name: name, Digest: []byte{digest}}}})
 	}
 	approve := func(fields string) answer {
-		return b.do(RoleSecurity, "POST", "/v1/tools/approve", `{"upstream":"wiki"`+fields+`}`)
+		return b.do(wire.RoleSecurity, "POST", "/v1/tools/approve", `{"upstream":"wiki"`+fields+`}`)
 	}
 	b.wants(approve(""), http.StatusNotFound, "there is no upstream")
 	b.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "wiki", URL: "https://wiki.example", Grant: raftfsm.GrantNone, Pin: true}})
 	b.wants(approve(""), http.StatusOK, "")
-	b.wants(b.do(RoleViewer, "GET", "/v1/upstreams/wiki", ""), http.StatusOK, "until the upgrade is finished")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/upstreams/wiki", ""), http.StatusOK, "until the upgrade is finished")
 
 	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level})
 	see("read", 1)
 	see("read", 2)
 	b.wants(approve(`,"closeOnly":true,"names":["read"]`), http.StatusUnprocessableEntity, "closeOnly")
 	b.wants(approve(`,"closeOnly":true`), http.StatusOK, `"items":[]`)
-	b.wants(b.do(RoleViewer, "GET", "/v1/upstreams/wiki", ""), http.StatusOK, `"pin":{"state":"closed"}`)
-	b.wants(b.do(RoleViewer, "GET", "/v1/tools?changed=true", ""), http.StatusOK, `"name":"read"`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/upstreams/wiki", ""), http.StatusOK, `"pin":{"state":"closed"}`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/tools?changed=true", ""), http.StatusOK, `"name":"read"`)
 
 	see("wipe", 3)
-	b.wants(b.do(RoleViewer, "GET", "/v1/tools?changed=true", ""), http.StatusOK, `"name":"wipe","approved":false,"new":true`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/tools?changed=true", ""), http.StatusOK, `"name":"wipe","approved":false,"new":true`)
 	b.wants(approve(""), http.StatusOK, `"name":"wipe","approved":true,"digest"`)
 }

@@ -10,23 +10,12 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// CallChange is an audited call, possibly repeated, that would or might be decided differently after a change.
-type CallChange struct {
-	Agent    string `json:"agent"`
-	User     string `json:"user,omitempty"`
-	Upstream string `json:"upstream"`
-	Method   string `json:"method"`
-	Item     string `json:"item"`
-	Times    int    `json:"times"`
-	Now      string `json:"now" doc:"allowed, denied, the approvals that it needs, or what it depends on that is not recorded."`
-	Then     string `json:"then"`
-}
 
 // callKey groups audited calls by the fields that determine the policy decision.
 type callKey struct {
@@ -45,9 +34,9 @@ const (
 
 // callPreview is the result of replaying audited calls.
 type callPreview struct {
-	changed    []CallChange // most frequent first
-	unexamined []string     // one sentence for each gap in the result
-	unseen     time.Time    // set if the search timed out: earlier calls were not examined
+	changed    []wire.CallChange // most frequent first
+	unexamined []string          // one sentence for each gap in the result
+	unseen     time.Time         // set if the search timed out: earlier calls were not examined
 	replayed   int
 }
 
@@ -56,7 +45,7 @@ func (p *callPreview) skip(format string, args ...any) {
 }
 
 // previewChange replays audited calls against a planned change, and says which of its effects that does not cover.
-func (a *api) previewChange(ctx context.Context, plan *changePlan) (calls []CallChange, unexamined []string, err error) {
+func (a *api) previewChange(ctx context.Context, plan *changePlan) (calls []wire.CallChange, unexamined []string, err error) {
 	if len(plan.steps) == 0 {
 		return nil, nil, nil
 	}
@@ -94,7 +83,7 @@ func hasOtherEffects(e *edit) bool {
 	case manifest.KindPolicy, manifest.KindRole:
 		return false
 	case manifest.KindAgent, manifest.KindUpstream:
-		return e.Outcome == Changed
+		return e.Outcome == wire.Changed
 	}
 	return true
 }
@@ -114,7 +103,7 @@ func (a *api) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 		return p, err
 	}
 	preview := a.Policies.Preview(before, after)
-	times := map[CallChange]int{}
+	times := map[wire.CallChange]int{}
 	uncertain := 0
 	for call, n := range calls {
 		if err := ctx.Err(); err != nil {
@@ -131,7 +120,9 @@ func (a *api) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 		if now == then {
 			continue
 		}
-		key := CallChange{Agent: call.agent, User: call.user, Upstream: call.upstream, Method: call.method, Item: call.item, Now: now, Then: then}
+		key := wire.CallChange{
+			Agent: call.agent, User: call.user, Upstream: call.upstream, Method: call.method, Item: call.item, Now: now, Then: then,
+		}
 		times[key] += n
 		if strings.HasPrefix(then, policy.Depends) {
 			uncertain += n
@@ -141,13 +132,13 @@ func (a *api) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 		change.Times = n
 		p.changed = append(p.changed, change)
 	}
-	slices.SortFunc(p.changed, func(a, b CallChange) int {
+	slices.SortFunc(p.changed, func(a, b wire.CallChange) int {
 		return cmp.Or(b.Times-a.Times, cmp.Compare(a.Agent, b.Agent), cmp.Compare(a.User, b.User),
 			cmp.Compare(a.Upstream+a.Item, b.Upstream+b.Item), cmp.Compare(a.Now+a.Then, b.Now+b.Then))
 	})
 	if uncertain > 0 {
 		p.skip("the new decision on %s could not be examined: it depends on the time, address, headers or arguments. "+
-			"Nodes with --audit-arguments record the arguments of allowed calls", count(uncertain, "call"))
+			"Nodes with --audit-arguments record the arguments of allowed calls", wire.Count(uncertain, "call"))
 	}
 	if more := len(p.changed) - maxPreviewChanges; more > 0 {
 		p.changed = p.changed[:maxPreviewChanges]

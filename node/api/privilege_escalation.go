@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -20,10 +21,10 @@ import (
 // (see api.commit).
 func (a *api) protect(ctx context.Context, c raftfsm.Command) error {
 	may, who := security, caller(ctx)
-	if field := ownerOnlyField(a.Store.Read(), c); field != "" && who.role != RoleOwner {
+	if field := ownerOnlyField(a.Store.Read(), c); field != "" && who.role != wire.RoleOwner {
 		return errOwnersOnly(field)
 	}
-	if v := a.Store.Read(); who.role == RoleTeam {
+	if v := a.Store.Read(); who.role == wire.RoleTeam {
 		err := TeamMay(v, who.teamIn(v), c)
 		if put, ok := c.(*raftfsm.PutUpstream); ok && err == nil {
 			return a.refuseRevokedValues(v, who.teamIn(v), put)
@@ -121,7 +122,7 @@ func (a *api) earlierAccessWarnings(v raftfsm.View, name string) []string {
 	if tokens+clients == 0 || protectedAgent(v, agent) != "" {
 		return nil
 	}
-	kept := count(tokens, "active token") + " and " + count(clients, "client")
+	kept := wire.Count(tokens, "active token") + " and " + wire.Count(clients, "client")
 	return []string{fmt.Sprintf("agent %s keeps %s from before it was protected: `sallyport revoke agent %[1]s` revokes them", name, kept)}
 }
 

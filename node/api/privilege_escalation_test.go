@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -51,7 +52,7 @@ func putting(path, labels, spec string) request {
 	return request{http.MethodPut, path, body}
 }
 
-func (b *bench) ask(role Role, r request) answer {
+func (b *bench) ask(role wire.Role, r request) answer {
 	b.t.Helper()
 	return b.do(role, r.method, r.path, r.body)
 }
@@ -97,9 +98,11 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 		b.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "gt-ann", Agent: "Free", User: "corp#ann", Hash: [32]byte{2}}})
 		before := b.store.state.Snapshot()
 		for way, request := range ways {
-			for role, may := range map[Role]bool{RoleViewer: false, RoleOperator: !protected, RoleSecurity: true, RoleOwner: true} {
+			for role, may := range map[wire.Role]bool{
+				wire.RoleViewer: false, wire.RoleOperator: !protected, wire.RoleSecurity: true, wire.RoleOwner: true,
+			} {
 				b.restore(before)
-				may = may || way == "dry run" && role == RoleViewer
+				may = may || way == "dry run" && role == wire.RoleViewer
 				got := b.ask(role, request)
 				switch {
 				case may && got.StatusCode >= 300, !may && got.StatusCode != http.StatusForbidden:
@@ -137,7 +140,7 @@ func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
 		"end of a user's access":    {"POST", "/v1/revocations", `{"kind":"user","id":"corp#ann"}`},
 	} {
 		b.restore(before)
-		if got := b.ask(RoleOperator, request); got.StatusCode >= 300 {
+		if got := b.ask(wire.RoleOperator, request); got.StatusCode >= 300 {
 			t.Errorf("%s: got %d %s, want success for an operator", what, got.StatusCode, got.body)
 		}
 	}
@@ -146,15 +149,15 @@ func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
 func TestProtectionOfAllLabelsAndUsers(t *testing.T) {
 	b := guarded(t, false)
 	b.wants(b.put("/v1/clusters/default", `{"protectedLabels":["*"],"protectedUsers":true}`), http.StatusOK, `"protectedLabels":["*"]`)
-	b.wants(b.ask(RoleOperator, putting("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
+	b.wants(b.ask(wire.RoleOperator, putting("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
 		"the label env of agent Free is protected: use a token of the role owner or security")
 	const forBob = `{"agent":"Free","user":"corp#bob"}`
-	b.wants(b.do(RoleOperator, "POST", "/v1/tokens", forBob), http.StatusForbidden, "acting for users is protected")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens", forBob), http.StatusForbidden, "acting for users is protected")
 	if _, known := b.store.Read().User("corp#bob"); known {
 		t.Error("a refused token request created its user")
 	}
-	b.wants(b.do(RoleOperator, "POST", "/v1/tokens", `{"agent":"Free"}`), http.StatusCreated, "")
-	b.wants(b.do(RoleSecurity, "POST", "/v1/tokens", forBob), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"Free"}`), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/tokens", forBob), http.StatusCreated, "")
 }
 
 // Operators may have kept ways to act as an agent that becomes protected.
@@ -180,10 +183,10 @@ func TestProtectedUpstreamKeepsItsQueryAndPin(t *testing.T) {
 		return `,"pin":true,"credential":{"grant":"static","query":[{"name":"` + name + `","value":"production"}]}`
 	}
 	b := guarded(t, true)
-	put := func(role Role, spec string) answer {
+	put := func(role wire.Role, spec string) answer {
 		return b.ask(role, putting("/v1/upstreams/erp", `{"team":"finance"}`, "{"+spec+"}"))
 	}
-	b.wants(put(RoleOwner, sandbox+`,"pin":true`), http.StatusOK, "")
+	b.wants(put(wire.RoleOwner, sandbox+`,"pin":true`), http.StatusOK, "")
 	before := b.store.state.Snapshot()
 	for spec, refusal := range map[string]string{
 		`"url":"https://erp.example?project=production","pin":true`: "the query of upstream erp",
@@ -195,19 +198,19 @@ func TestProtectedUpstreamKeepsItsQueryAndPin(t *testing.T) {
 	} {
 		b.restore(before)
 		if refusal == "" {
-			b.wants(put(RoleOperator, spec), http.StatusOK, `"changed"`)
+			b.wants(put(wire.RoleOperator, spec), http.StatusOK, `"changed"`)
 			continue
 		}
-		b.wants(put(RoleOperator, spec), http.StatusForbidden, refusal)
-		b.wants(put(RoleSecurity, spec), http.StatusOK, `"changed"`)
+		b.wants(put(wire.RoleOperator, spec), http.StatusForbidden, refusal)
+		b.wants(put(wire.RoleSecurity, spec), http.StatusOK, `"changed"`)
 	}
 }
 
 func TestRequestsRefusedForTheirRoleAreAudited(t *testing.T) {
 	b := guarded(t, true)
-	b.do(RoleViewer, "DELETE", "/v1/agents/Free", "")
-	b.do(RoleOperator, "DELETE", "/v1/upstreams/erp", "")
-	b.do(RoleOperator, "POST", PathApply, `{"documents":[`+document("/v1/roles/mine", "{}")+`]}`)
+	b.do(wire.RoleViewer, "DELETE", "/v1/agents/Free", "")
+	b.do(wire.RoleOperator, "DELETE", "/v1/upstreams/erp", "")
+	b.do(wire.RoleOperator, "POST", wire.PathApply, `{"documents":[`+document("/v1/roles/mine", "{}")+`]}`)
 	var got []string
 	err := b.audit.Search(t.Context(), audit.Filter{Decision: audit.Denied}, func(r audit.Record) bool {
 		if r.Token != "" {

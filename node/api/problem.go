@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -42,9 +43,6 @@ func invalid(problems manifest.Problems) error {
 	return huma.Error422UnprocessableEntity("the document is not valid", details...)
 }
 
-// HeaderNotLeader marks the response to a write that was not attempted because this node is not the leader. It is safe to retry there.
-const HeaderNotLeader = "Sallyport-Not-Leader"
-
 const msgStale = "this node cannot confirm that its state is fresh, so it refuses the request: check /v1/status, or use another node"
 
 // problem maps an internal error to an HTTP error. It returns nil and huma's status errors unchanged.
@@ -71,7 +69,7 @@ func (a *api) problem(ctx context.Context, err error) error {
 	case errors.Is(err, cluster.ErrNotLeader):
 		return huma.ErrorWithHeaders(
 			huma.Error503ServiceUnavailable("the cluster has no leader at the moment, so it cannot write: repeat the request"),
-			http.Header{HeaderNotLeader: {"1"}},
+			http.Header{wire.HeaderNotLeader: {"1"}},
 		)
 	case errors.Is(err, keyrings.ErrNoRegion):
 		return huma.Error400BadRequest(err.Error())

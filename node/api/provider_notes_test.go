@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -12,9 +13,9 @@ func TestUserWithoutASCIMAccountDoesNotFailAStrictChange(t *testing.T) {
 	b := company(t)
 	spec := `{"issuer":"https://idp.example","clientID":"c","provisioning":{"token":"` + strings.Repeat("k7", 32) + `"}}`
 	body := changeBody(`"strict":true,`, document("/v1/identityproviders/scim", spec))
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, body), http.StatusOK, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK, "")
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "scim#ann", IdP: "scim", Subject: "ann"}})
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, body), http.StatusOK, "neither a SCIM account")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK, "neither a SCIM account")
 }
 
 func TestNoteAboutAnotherResourceDoesNotFailAStrictChange(t *testing.T) {
@@ -23,9 +24,9 @@ func TestNoteAboutAnotherResourceDoesNotFailAStrictChange(t *testing.T) {
 		spec := `{"issuer":"https://idp.example","clientID":"c","scopes":["openid","offline_access"],"claims":{"groups":"groups"}` + more + `}`
 		return changeBody(`"strict":true,`, document("/v1/identityproviders/scim", spec))
 	}
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, change("")), http.StatusOK, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, change("")), http.StatusOK, "")
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "scim#ann", IdP: "scim", Subject: "ann", Groups: []string{"it"}}})
 	b.apply(&raftfsm.PutTeam{Team: raftfsm.Team{Name: "it", Admins: []string{"scim#group:it"}}})
 	withSCIM := change(`,"provisioning":{"token":"` + strings.Repeat("k7", 32) + `"}`)
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, withSCIM), http.StatusOK, "gives nobody an admin role")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, withSCIM), http.StatusOK, "gives nobody an admin role")
 }

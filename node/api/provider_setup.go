@@ -9,37 +9,20 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
-)
-
-// The paths of the operations that help to set up an identity provider.
-const (
-	PathIssuerDiscovery = "/v1/discovery/issuer"
-	PathSignIns         = "/v1/signins"
 )
 
 const issuerProbeTimeout = 5 * time.Second
 
 const maxLatestSignIns = 5
 
-// IssuerRequest names an OpenID Connect issuer to test before it is added as an identity provider.
-type IssuerRequest struct {
-	Issuer string `json:"issuer" maxLength:"2048"`
-	CACert string `json:"caCert,omitempty" doc:"A PEM certificate to trust besides the system's roots."`
-}
-
-// IssuerDiscovery is the result of testing an issuer. Exactly one of its fields is set.
-type IssuerDiscovery struct {
-	SignInURL string `json:"signInURL,omitempty" doc:"The issuer's authorization endpoint."`
-	Problem   string `json:"problem,omitempty" doc:"Why users could not sign in at the issuer."`
-}
-
 // registerIssuerDiscovery adds the test of an issuer. It allows the same roles and URLs as applying an identity provider does.
 func (a *api) registerIssuerDiscovery(routes table) {
-	type issuerInput struct{ Body IssuerRequest }
-	discover := operation(security, http.MethodPost, PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
-	handle(routes, discover, func(ctx context.Context, in *issuerInput) (*IssuerDiscovery, error) {
+	type issuerInput struct{ Body wire.IssuerRequest }
+	discover := operation(security, http.MethodPost, wire.PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
+	handle(routes, discover, func(ctx context.Context, in *issuerInput) (*wire.IssuerDiscovery, error) {
 		record := raftfsm.IdentityProvider{Name: "preview", ClientID: "preview", Issuer: in.Body.Issuer, CACert: []byte(in.Body.CACert)}
 		if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
 			return nil, invalid(problems)
@@ -52,11 +35,11 @@ func (a *api) registerIssuerDiscovery(routes table) {
 		address, err := login.Probe(ctx, &record)
 		switch {
 		case err == nil:
-			return &IssuerDiscovery{SignInURL: address}, nil
+			return &wire.IssuerDiscovery{SignInURL: address}, nil
 		case ctx.Err() != nil:
-			return &IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}, nil
+			return &wire.IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}, nil
 		}
-		return &IssuerDiscovery{Problem: err.Error()}, nil
+		return &wire.IssuerDiscovery{Problem: err.Error()}, nil
 	})
 }
 
@@ -64,9 +47,9 @@ func (a *api) registerSignIns(routes table) {
 	type signInsInput struct {
 		Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
 	}
-	list := operation(everyone, http.MethodGet, PathSignIns, "listSignIns", "List the five users who signed in last")
-	handle(routes, list, func(ctx context.Context, in *signInsInput) (*List[User], error) {
-		v, users := a.Store.Read(), []*User{}
+	list := operation(everyone, http.MethodGet, wire.PathSignIns, "listSignIns", "List the five users who signed in last")
+	handle(routes, list, func(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
+		v, users := a.Store.Read(), []*wire.User{}
 		for _, r := range latestSignIns(v, in.Provider) {
 			user := newUser(v, r, a.Clock())
 			if maySeeUsers(ctx) {
@@ -74,7 +57,7 @@ func (a *api) registerSignIns(routes table) {
 			}
 			users = append(users, user)
 		}
-		return &List[User]{Items: users}, nil
+		return &wire.List[wire.User]{Items: users}, nil
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -101,7 +102,7 @@ func (a *api) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	}
 	p.warnings = slices.Concat(p.warnings, warnings, ofDormant)
 	isReturn := exists && slices.Contains(old.FormerIssuers, next.Issuer) && old.UserClaim == next.UserClaim
-	command.KeepAccounts = isReturn && caller(ctx).role == RoleOwner // an owner has vouched that both issuers have the same people
+	command.KeepAccounts = isReturn && caller(ctx).role == wire.RoleOwner // an owner has vouched that both issuers have the same people
 	next.NamedClients = namesClients(&next, old)
 	command.Provider = next
 	p.command = command

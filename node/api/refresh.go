@@ -10,31 +10,9 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// RefreshOutcome is the result of a manually requested credential refresh.
-type RefreshOutcome string
-
-// The outcomes of a refresh.
-const (
-	// RefreshRenewed means that a new token was obtained.
-	RefreshRenewed RefreshOutcome = "renewed"
-	// RefreshFailed means that the credential is unchanged, and the gateway will retry.
-	RefreshFailed RefreshOutcome = "failed"
-	// RefreshLost means that the credential can no longer be refreshed. Its state gives the reason.
-	RefreshLost RefreshOutcome = "lost"
-	// RefreshPending means that the refresh is still in flight.
-	RefreshPending RefreshOutcome = "pending"
-)
-
-// RefreshAnswer is the response to a refresh request.
-type RefreshAnswer struct {
-	Outcome    RefreshOutcome `json:"outcome" enum:"renewed,failed,lost,pending" doc:"The gateway retries after failed, but not after lost."`
-	Credential *Credential    `json:"credential"`
-	// Advice is the next step, for any outcome except renewed.
-	Advice string `json:"advice,omitempty"`
-}
 
 // Refresher renews credentials at an operator's request.
 type Refresher interface {
@@ -53,7 +31,7 @@ func (a *api) registerRefresh(routes table) {
 	}
 	type refreshOutput struct {
 		Status int
-		Body   RefreshAnswer
+		Body   wire.RefreshAnswer
 	}
 	refresh := operation(operators.andTeams(), http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
 		"Refresh a credential now and wait for the outcome")
@@ -63,14 +41,14 @@ func (a *api) registerRefresh(routes table) {
 			return nil, err
 		}
 		out := &refreshOutput{Status: http.StatusOK, Body: *answer}
-		if answer.Outcome == RefreshPending {
+		if answer.Outcome == wire.RefreshPending {
 			out.Status = http.StatusAccepted
 		}
 		return out, nil
 	})
 }
 
-func (a *api) refresh(ctx context.Context, id string) (*RefreshAnswer, error) {
+func (a *api) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, error) {
 	if err := a.requireOwnCredential(ctx, id); err != nil {
 		return nil, err
 	}
@@ -99,7 +77,7 @@ func canFetchAgain(v raftfsm.View, c *raftfsm.Credential) bool {
 		(u.Grant.IsFetched() && c.Subject == raftfsm.SubjectGateway || u.Grant.OnBehalf() && !c.Shared())
 }
 
-func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*RefreshAnswer, error) {
+func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.RefreshAnswer, error) {
 	var failure error
 	err := a.auditAndRun(ctx, action{method: "refresh", kind: "credential", name: c.ID}, func() error {
 		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
@@ -114,12 +92,12 @@ func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*RefreshAn
 	if !ok {
 		return nil, errCredentialDeleted(c.ID)
 	}
-	answer := &RefreshAnswer{Outcome: RefreshRenewed, Credential: newCredential(now)}
+	answer := &wire.RefreshAnswer{Outcome: wire.RefreshRenewed, Credential: newCredential(now)}
 	if failure != nil {
 		answer.Credential.Problem = failure.Error()
 	}
 	if now.Generation == c.Generation || now.State != raftfsm.CredentialActive {
-		answer.Outcome, answer.Advice = RefreshFailed, "the gateway tries again when a call needs a new token"
+		answer.Outcome, answer.Advice = wire.RefreshFailed, "the gateway tries again when a call needs a new token"
 	}
 	return answer, nil
 }
@@ -163,7 +141,7 @@ func notRefreshable(v raftfsm.View, c *raftfsm.Credential) string {
 	case c.AwaitsUser():
 		return awaitedSignIn(c)
 	case c.Aside != nil:
-		return "a change has set it aside; undo that change before " + formatExpiry(c.Aside.Until) + ", or " + replacementAdvice(v, c)
+		return "a change has set it aside; undo that change before " + wire.FormatTime(c.Aside.Until) + ", or " + replacementAdvice(v, c)
 	case c.Shared() && c.Subject != raftfsm.SubjectGateway:
 		return fmt.Sprintf("it is a fixed value; to replace it, apply upstream %s with the new one", c.Upstream)
 	case c.Grant == raftfsm.GrantStatic && c.State == raftfsm.CredentialActive:
@@ -202,7 +180,7 @@ func applyAgain(c *raftfsm.Credential) string {
 }
 
 // awaitRefresh waits, for at most refreshTimeout, until the outcome of a refresh is stored after the Raft index since.
-func (a *api) awaitRefresh(ctx context.Context, id string, since uint64) (*RefreshAnswer, error) {
+func (a *api) awaitRefresh(ctx context.Context, id string, since uint64) (*wire.RefreshAnswer, error) {
 	bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	for {
@@ -212,24 +190,24 @@ func (a *api) awaitRefresh(ctx context.Context, id string, since uint64) (*Refre
 		if !ok {
 			return nil, errCredentialDeleted(id)
 		}
-		if answer := outcomeOf(v, c, since); answer.Outcome != RefreshPending || changed.Wait(bounded) != nil {
+		if answer := outcomeOf(v, c, since); answer.Outcome != wire.RefreshPending || changed.Wait(bounded) != nil {
 			return answer, nil
 		}
 	}
 }
 
 // outcomeOf derives the outcome of a refresh that was requested or begun at the Raft index since.
-func outcomeOf(v raftfsm.View, c *raftfsm.Credential, since uint64) *RefreshAnswer {
-	answer := &RefreshAnswer{Credential: newCredential(c)}
+func outcomeOf(v raftfsm.View, c *raftfsm.Credential, since uint64) *wire.RefreshAnswer {
+	answer := &wire.RefreshAnswer{Credential: newCredential(c)}
 	switch {
 	case c.State != raftfsm.CredentialActive:
-		answer.Outcome, answer.Advice = RefreshLost, replacementAdvice(v, c)
+		answer.Outcome, answer.Advice = wire.RefreshLost, replacementAdvice(v, c)
 	case c.ModifyIndex <= since || c.Attempt != nil:
-		answer.Outcome, answer.Advice = RefreshPending, "the refresh is under way: check the credential again shortly"
+		answer.Outcome, answer.Advice = wire.RefreshPending, "the refresh is under way: check the credential again shortly"
 	case c.Failures > 0:
-		answer.Outcome, answer.Advice = RefreshFailed, "the gateway will retry; if failures continue, check the authorization server"
+		answer.Outcome, answer.Advice = wire.RefreshFailed, "the gateway will retry; if failures continue, check the authorization server"
 	default:
-		answer.Outcome = RefreshRenewed
+		answer.Outcome = wire.RefreshRenewed
 	}
 	return answer
 }

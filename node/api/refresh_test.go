@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -161,7 +162,7 @@ func TestRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
 			b := newBench(t)
 			b.connect("rt-canary")
 			ended := b.leader(outcome)
-			got := b.do(RoleOperator, "POST", refreshPath(alices), "")
+			got := b.do(wire.RoleOperator, "POST", refreshPath(alices), "")
 			<-ended
 			for _, text := range want {
 				b.wants(got, http.StatusOK, text)
@@ -169,7 +170,7 @@ func TestRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
 			if strings.Contains(got.body+b.log.String(), "canary") {
 				t.Error("a response or the log contains a secret")
 			}
-			var list AuditList
+			var list wire.AuditList
 			b.read("/v1/audit?kind=admin", &list)
 			if last := list.Records[len(list.Records)-1]; last.Change != "refresh" || last.Subject != "credential/"+alices ||
 				last.Token != "at-operator" {
@@ -185,7 +186,7 @@ func TestRefreshJoinsAttemptInFlight(t *testing.T) {
 		b := newBench(t)
 		b.connect("rt")
 		attempt := b.begin()
-		var list List[Credential]
+		var list wire.List[wire.Credential]
 		b.read("/v1/credentials?user=corp%23alice", &list)
 		if len(list.Items) != 1 || list.Items[0].Attempt == nil || list.Items[0].Attempt.Node != "n1" ||
 			list.Items[0].Attempt.Deadline.IsZero() || !list.Items[0].RefreshAt.IsZero() {
@@ -193,7 +194,7 @@ func TestRefreshJoinsAttemptInFlight(t *testing.T) {
 		}
 		before := b.store.index
 		answered := make(chan answer)
-		go func() { answered <- b.do(RoleOperator, "POST", refreshPath(alices), "") }()
+		go func() { answered <- b.do(wire.RoleOperator, "POST", refreshPath(alices), "") }()
 		synctest.Wait()
 		b.complete(attempt, raftfsm.RefreshRenewed)
 		b.wants(<-answered, http.StatusOK, `"outcome":"renewed"`)
@@ -208,7 +209,7 @@ func TestRefreshWaitTimesOut(t *testing.T) {
 		b := newBench(t)
 		b.connect("rt")
 		began := time.Now()
-		b.wants(b.do(RoleOperator, "POST", refreshPath(alices), ""), http.StatusAccepted, `"outcome":"pending"`)
+		b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusAccepted, `"outcome":"pending"`)
 		if waited := time.Since(began); waited != 30*time.Second {
 			t.Errorf("the request waited %s, want 30s", waited)
 		}
@@ -221,7 +222,7 @@ func TestRefreshWaitTimesOut(t *testing.T) {
 
 func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 	revoke := func(b *bench, id string) {
-		b.wants(b.do(RoleOperator, "POST", "/v1/revocations", `{"kind":"credential","id":"`+id+`"}`), http.StatusCreated, "committed")
+		b.wants(b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"credential","id":"`+id+`"}`), http.StatusCreated, "committed")
 	}
 	const gateway = "u:gateway"
 	clientCredential := func(b *bench) {
@@ -273,14 +274,14 @@ func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 			b := newBench(t)
 			test.prepare(b)
 			before := b.store.index
-			b.wants(b.do(RoleOperator, "POST", refreshPath(test.id), ""), test.status, test.want)
+			b.wants(b.do(wire.RoleOperator, "POST", refreshPath(test.id), ""), test.status, test.want)
 			if b.store.index != before {
 				t.Error("the refused refresh changed the state")
 			}
 		})
 	}
 	b := newBench(t)
-	b.wants(b.do(RoleViewer, "POST", refreshPath(alices), ""), http.StatusForbidden, "operator")
+	b.wants(b.do(wire.RoleViewer, "POST", refreshPath(alices), ""), http.StatusForbidden, "operator")
 }
 
 // The node that is asked may not know the credential yet, and other callers may change it first.
@@ -288,24 +289,24 @@ func TestRefreshHandlesConcurrentChanges(t *testing.T) {
 	b := newBench(t)
 	b.cluster.catchUp = func() { b.connect("rt") }
 	ended := b.leader(raftfsm.RefreshRenewed)
-	b.wants(b.do(RoleOperator, "POST", refreshPath(alices), ""), http.StatusOK, `"generation":2`)
+	b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusOK, `"generation":2`)
 	<-ended
 
 	b.store.before = func() { b.complete(b.begin(), raftfsm.RefreshRenewed) }
 	ended = b.leader(raftfsm.RefreshRenewed)
-	b.wants(b.do(RoleOperator, "POST", refreshPath(alices), ""), http.StatusOK, `"generation":4`)
+	b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusOK, `"generation":4`)
 	<-ended
 
 	b.store.before = func() { b.apply(&raftfsm.DeleteUpstream{Name: "u"}) }
-	b.wants(b.do(RoleOperator, "POST", refreshPath(alices), ""), http.StatusNotFound, "no such record")
+	b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusNotFound, "no such record")
 }
 
 func TestCredentialsShowTheirState(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt-canary")
 	b.complete(b.begin(), raftfsm.RefreshKept)
-	got := b.do(RoleViewer, "GET", "/v1/credentials?upstream=u", "")
-	var list List[Credential]
+	got := b.do(wire.RoleViewer, "GET", "/v1/credentials?upstream=u", "")
+	var list wire.List[wire.Credential]
 	if err := json.Unmarshal([]byte(got.body), &list); err != nil || len(list.Items) != 1 {
 		t.Fatalf("got error %v and body %s, want a list of one credential", err, got.body)
 	}
@@ -319,7 +320,7 @@ func TestCredentialsShowTheirState(t *testing.T) {
 	if strings.Contains(got.body, "canary") || strings.Contains(strings.ToLower(got.body), "hash") {
 		t.Errorf("the response contains a secret or a hash: %s", got.body)
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/credentials?user=corp%23bob", ""), http.StatusOK, `"items":[]`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials?user=corp%23bob", ""), http.StatusOK, `"items":[]`)
 }
 
 func TestSharedCredentialForUserDataRequiresAllowService(t *testing.T) {
@@ -376,8 +377,8 @@ func TestAuthorizationCodeClientSecretIsSealedAndKept(t *testing.T) {
 func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 	b := newBench(t)
 	b.connect("first")
-	item := func() *Credential {
-		var list List[Credential]
+	item := func() *wire.Credential {
+		var list wire.List[wire.Credential]
 		b.read("/v1/credentials?user=corp%23alice", &list)
 		if len(list.Items) != 1 || list.Items[0].ID != alices {
 			t.Fatalf("credentials = %+v, want only alice's", list.Items)
@@ -385,7 +386,7 @@ func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 		return list.Items[0]
 	}
 	revoke := func(more string) answer {
-		return b.do(RoleOperator, "POST", "/v1/revocations", `{"kind":"credential","id":"`+alices+`"`+more+`}`)
+		return b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"credential","id":"`+alices+`"`+more+`}`)
 	}
 	b.wants(revoke(""), http.StatusCreated, "committed")
 	if c := item(); c.Unrevoked != 0 {
@@ -395,7 +396,7 @@ func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 	if c := item(); c.Unrevoked != 1 || c.WaitsFor != alices {
 		t.Errorf("credential after a new connection = %+v, want one unrevoked token that waits for it", c)
 	}
-	b.wants(b.do(RoleOperator, "DELETE", "/v1/upstreams/u", ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleOperator, "DELETE", "/v1/upstreams/u", ""), http.StatusNoContent, "")
 	b.cluster.catchUp = func() {}
 	b.wants(revoke(""), http.StatusNotFound, "there is no such credential")
 	b.wants(revoke(`,"now":true`), http.StatusCreated, "remaining tokens of credential")
@@ -405,7 +406,7 @@ func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 		}
 	}
 	b.wants(
-		b.do(RoleOperator, "POST", "/v1/revocations", `{"kind":"agent","id":"A","now":true}`), http.StatusUnprocessableEntity,
+		b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"agent","id":"A","now":true}`), http.StatusUnprocessableEntity,
 		"now applies only to credentials",
 	)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -20,7 +21,7 @@ type documentPointer[D any] interface {
 func setDefaults[D any, P documentPointer[D]](a *api, r *resource[D]) {
 	info := r.kind.Info()
 	if r.list == nil {
-		r.list = func(v raftfsm.View, p SearchPage) *List[D] {
+		r.list = func(v raftfsm.View, p SearchPage) *wire.List[D] {
 			nameOf := func(d manifest.Resource) string { return d.Head().Metadata.Name }
 			return searchOf(p, info.All(v), nameOf, func(d manifest.Resource) *D { return d.(P) })
 		}

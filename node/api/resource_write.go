@@ -9,13 +9,14 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // put handles a PUT as a change with one edit.
 func (r resource[D]) put(ctx context.Context, a *api, in *putInput) (*putOutput[D], error) {
 	p, err := a.changeOne(ctx, in.DryRun, edit{
-		ChangedResource: ChangedResource{ResourceName: ResourceName{Kind: r.kind, Name: in.Name}},
+		ChangedResource: wire.ChangedResource{ResourceName: wire.ResourceName{Kind: r.kind, Name: in.Name}},
 		document:        append([]byte{}, in.RawBody...), // never nil, which would mean a deletion
 		condition:       condition{ifMatch: in.IfMatch, mustBeNew: in.IfNoneMatch != ""},
 	})
@@ -24,17 +25,17 @@ func (r resource[D]) put(ctx context.Context, a *api, in *putInput) (*putOutput[
 	}
 	e, answer := p.edits[0], p.answer(ctx)
 	item := answer.Items[0]
-	out := &putOutput[D]{Status: http.StatusOK, Body: Applied[D]{
+	out := &putOutput[D]{Status: http.StatusOK, Body: wire.Applied[D]{
 		Outcome: item.Outcome, SecretChanged: item.SecretChanged, Destroys: item.Destroys, Losses: item.Losses,
 		Warnings: slices.Concat(item.Warnings, answer.Warnings), Resource: any(e.result).(*D),
 	}}
 	switch {
 	case p.index != 0:
 		out.ETag = etag(p.index)
-		if item.Outcome == Created {
+		if item.Outcome == wire.Created {
 			out.Status = http.StatusCreated
 		}
-	case item.Outcome == Unchanged:
+	case item.Outcome == wire.Unchanged:
 		out.ETag = etag(e.version)
 	case r.kind == manifest.KindPolicy: // a dry run
 		var preview callPreview
@@ -45,8 +46,8 @@ func (r resource[D]) put(ctx context.Context, a *api, in *putInput) (*putOutput[
 }
 
 // deleteResource handles a DELETE as a change with one edit.
-func (a *api) deleteResource(ctx context.Context, name ResourceName) error {
-	p, err := a.changeOne(ctx, false, edit{ChangedResource: ChangedResource{ResourceName: name}, isFinal: true})
+func (a *api) deleteResource(ctx context.Context, name wire.ResourceName) error {
+	p, err := a.changeOne(ctx, false, edit{ChangedResource: wire.ChangedResource{ResourceName: name}, isFinal: true})
 	if err == nil && p.index == 0 {
 		return errNoResource(name.Kind, name.Name)
 	}
@@ -56,13 +57,13 @@ func (a *api) deleteResource(ctx context.Context, name ResourceName) error {
 // changeOne runs a change that has a single edit. After a commit, the edit's result is the resource as it is stored.
 func (a *api) changeOne(ctx context.Context, dryRun bool, wanted edit) (*changePlan, error) {
 	list := func(raftfsm.View) ([]*edit, error) { return []*edit{new(wanted)}, nil }
-	p, err := a.runChange(ctx, change{ChangeMode: ChangeMode{DryRun: dryRun}, list: list})
+	p, err := a.runChange(ctx, change{ChangeMode: wire.ChangeMode{DryRun: dryRun}, list: list})
 	if err != nil || p.index == 0 || wanted.document == nil {
 		return p, err
 	}
 	e := p.edits[0]
 	if p.isRepeat {
-		e.Outcome = Changed // the history may no longer have the revision, which says whether the resource was new
+		e.Outcome = wire.Changed // the history may no longer have the revision, which says whether the resource was new
 	}
 	if stored := a.kinds[e.Kind].stored(a.Store.Read(), e.Name); stored != nil {
 		e.result = stored

@@ -13,42 +13,9 @@ import (
 	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// Outcome is the effect of a write, or its predicted effect in a dry run.
-type Outcome string
-
-// The outcomes of a write.
-const (
-	Created   Outcome = "created"
-	Changed   Outcome = "changed"
-	Unchanged Outcome = "unchanged"
-	Deleted   Outcome = "deleted"
-)
-
-// List is the response of a list operation: all items, or one page of them.
-type List[D any] struct {
-	Items []*D `json:"items" nullable:"false"`
-	// Next is set if there are more items. Pass it as the parameter "after" to get them.
-	Next string `json:"next,omitempty"`
-}
-
-// Applied is the response to a PUT: the resulting resource, or the predicted one in a dry run.
-type Applied[D any] struct {
-	Outcome Outcome `json:"outcome" enum:"created,changed,unchanged"`
-	// SecretChanged reports that a secret changed, which Resource cannot show.
-	SecretChanged bool `json:"secretChanged,omitempty"`
-	// Warnings describe settings that could not be checked, or that are probably mistakes. Those that the write causes in other
-	// resources come last, and begin with the name of their resource.
-	Warnings []string `json:"warnings,omitempty"`
-	// Calls, in a dry run of a policy, lists the last day's audited calls that it would decide differently.
-	Calls []CallChange `json:"calls,omitempty"`
-	// Destroys and Losses are as in ChangedResource.
-	Destroys []string `json:"destroys,omitempty"`
-	Losses   Losses   `json:"losses,omitempty" nullable:"false"`
-	Resource *D       `json:"resource"`
-}
 
 // plan is a prepared write: the command that would store a document, and the resulting resource.
 type plan[D any] struct {
@@ -60,14 +27,14 @@ type plan[D any] struct {
 	result        *D
 }
 
-func (p plan[D]) outcome() Outcome {
+func (p plan[D]) outcome() wire.Outcome {
 	switch {
 	case p.command == nil:
-		return Unchanged
+		return wire.Unchanged
 	case p.current == 0:
-		return Created
+		return wire.Created
 	default:
-		return Changed
+		return wire.Changed
 	}
 }
 
@@ -82,7 +49,7 @@ type resource[D any] struct {
 	warnings func(v raftfsm.View, document *D) []string
 
 	// The following default to what manifest.KindInfo provides, which suits a kind without secrets and status.
-	list func(raftfsm.View, SearchPage) *List[D]
+	list func(raftfsm.View, SearchPage) *wire.List[D]
 	find func(v raftfsm.View, name string) (document *D, index uint64, ok bool)
 	plan func(ctx context.Context, v raftfsm.View, document *D) (plan[D], error)
 }
@@ -128,7 +95,7 @@ type getOutput[D any] struct {
 type putOutput[D any] struct {
 	Status int
 	ETag   string `header:"ETag"`
-	Body   Applied[D]
+	Body   wire.Applied[D]
 }
 
 // register adds the list, get, put and delete operations of one kind.
@@ -138,7 +105,7 @@ func register[D any, P documentPointer[D]](a *api, routes table, r resource[D]) 
 	readers, writers := everyone.andTeams(), r.writeAccess()
 
 	handle(routes, operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),
-		func(_ context.Context, in *SearchPage) (*List[D], error) {
+		func(_ context.Context, in *SearchPage) (*wire.List[D], error) {
 			return r.list(a.Store.Read(), *in), nil
 		})
 
@@ -166,7 +133,7 @@ func register[D any, P documentPointer[D]](a *api, routes table, r resource[D]) 
 	remove := operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
 	remove.DefaultStatus = http.StatusNoContent
 	handleRaw(routes, remove, func(ctx context.Context, in *nameInput) (*struct{}, error) {
-		return nil, a.deleteResource(ctx, ResourceName{Kind: r.kind, Name: in.Name})
+		return nil, a.deleteResource(ctx, wire.ResourceName{Kind: r.kind, Name: in.Name})
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -20,28 +21,28 @@ func TestPutGetListDelete(t *testing.T) {
 	first := got.Header.Get("ETag")
 	b.wants(got, http.StatusCreated, `"created":"2027-01-15T08:00:00Z"`)
 
-	got = b.do(RoleViewer, "GET", "/v1/agents/FinanceAgent", "")
+	got = b.do(wire.RoleViewer, "GET", "/v1/agents/FinanceAgent", "")
 	b.wants(got, http.StatusOK, `"roles":["finance"]`)
 	if got.Header.Get("ETag") != first {
 		t.Errorf("ETag of GET = %s, want %s from the PUT", got.Header.Get("ETag"), first)
 	}
 
 	// Putting back the response of a GET changes nothing.
-	got = b.do(RoleOwner, "PUT", "/v1/agents/FinanceAgent", got.body)
+	got = b.do(wire.RoleOwner, "PUT", "/v1/agents/FinanceAgent", got.body)
 	b.wants(got, http.StatusOK, `"outcome":"unchanged"`)
 	if got.Header.Get("ETag") != first {
 		t.Errorf("ETag after an unchanged PUT = %s, want %s", got.Header.Get("ETag"), first)
 	}
 	b.wants(b.put("/v1/agents/FinanceAgent", `{"roles":["finance","audit"]}`), http.StatusOK, `"outcome":"changed"`)
 
-	var list List[manifest.Agent]
+	var list wire.List[manifest.Agent]
 	b.read("/v1/agents", &list)
 	if len(list.Items) != 1 || len(list.Items[0].Spec.Roles) != 2 {
 		t.Errorf("the list is %+v, want one agent with 2 roles", list)
 	}
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/agents/FinanceAgent", ""), http.StatusNoContent, "")
-	b.wants(b.do(RoleOwner, "GET", "/v1/agents/FinanceAgent", ""), http.StatusNotFound, `there is no agent \"FinanceAgent\"`)
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/agents/FinanceAgent", ""), http.StatusNotFound, "there is no agent")
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/agents/FinanceAgent", ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/agents/FinanceAgent", ""), http.StatusNotFound, `there is no agent \"FinanceAgent\"`)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/agents/FinanceAgent", ""), http.StatusNotFound, "there is no agent")
 }
 
 func TestDryRunWritesNothing(t *testing.T) {
@@ -86,7 +87,7 @@ func TestInvalidDocumentsAreRefused(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := b.do(RoleOwner, "PUT", test.path, test.body)
+			got := b.do(wire.RoleOwner, "PUT", test.path, test.body)
 			if got.StatusCode < 400 || got.StatusCode >= 500 || !strings.Contains(got.body, test.want) {
 				t.Errorf("got %d %s, want %q", got.StatusCode, got.body, test.want)
 			}
@@ -117,7 +118,7 @@ func TestConflictingWritesAreRetried(t *testing.T) {
 	b.store.before = other
 	b.wants(b.put("/v1/agents/A", `{"roles":["mine"]}`), http.StatusOK, `"roles":["mine"]`)
 
-	tag2 := b.do(RoleOwner, "GET", "/v1/agents/A", "").Header.Get("ETag")
+	tag2 := b.do(wire.RoleOwner, "GET", "/v1/agents/A", "").Header.Get("ETag")
 	if tag2 == tag {
 		t.Fatal("the ETag did not change with the resource")
 	}
@@ -150,11 +151,11 @@ func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	b.put("/v1/agents/A", `{}`) // no change, no record
-	b.do(RoleOperator, "POST", "/v1/tokens", `{"agent":"A"}`)
-	b.do(RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`)
-	b.do(RoleSecurity, "POST", "/v1/revocations", `{"kind":"agent","id":"A","reason":"left"}`)
-	b.do(RoleOwner, "DELETE", "/v1/agents/A", "")
-	var list AuditList
+	b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A"}`)
+	b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`)
+	b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"agent","id":"A","reason":"left"}`)
+	b.do(wire.RoleOwner, "DELETE", "/v1/agents/A", "")
+	var list wire.AuditList
 	b.read("/v1/audit?kind=admin", &list)
 	var told []string
 	for _, r := range list.Records {
@@ -170,11 +171,12 @@ func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	b.audit.broken = true
 	before := b.store.index
 	b.wants(b.put("/v1/agents/B", `{}`), http.StatusServiceUnavailable, "audit log cannot be written")
-	b.wants(b.do(RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusServiceUnavailable, "audit log cannot be written")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusServiceUnavailable,
+		"audit log cannot be written")
 	if b.store.index != before {
 		t.Error("a change was applied without an audit record")
 	}
-	b.wants(b.do(RoleSecurity, "POST", "/v1/revocations", `{"kind":"token","id":"at-viewer"}`), http.StatusCreated, `"recorded":false`)
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"token","id":"at-viewer"}`), http.StatusCreated, `"recorded":false`)
 }
 
 func TestOnlyRepairsGoAheadOfTheirAuditRecords(t *testing.T) {
@@ -183,8 +185,8 @@ func TestOnlyRepairsGoAheadOfTheirAuditRecords(t *testing.T) {
 	b.wants(b.put("/v1/policies/deny", `{"cedar":"forbid (principal, action, resource);"}`), http.StatusCreated, "")
 	b.audit.broken, b.audit.holds = true, true
 	b.wants(b.put("/v1/agents/B", `{}`), http.StatusServiceUnavailable, "audit log cannot be written")
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/policies/deny", ""), http.StatusServiceUnavailable, "audit log cannot be written")
-	b.do(RoleOwner, "DELETE", "/v1/agents/A", "")
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/policies/deny", ""), http.StatusServiceUnavailable, "audit log cannot be written")
+	b.do(wire.RoleOwner, "DELETE", "/v1/agents/A", "")
 	if _, ok := b.store.Read().Agent("A"); ok {
 		t.Error("the agent was not deleted, although its audit record could be held back")
 	}
@@ -195,7 +197,7 @@ func TestFailedChangeIsAudited(t *testing.T) {
 	b.store.fail = cluster.ErrNotLeader
 	b.put("/v1/agents/A", `{}`)
 	b.store.fail = nil
-	var list AuditList
+	var list wire.AuditList
 	b.read("/v1/audit", &list)
 	if len(list.Records) != 2 || list.Records[1].Status != "error" || list.Records[1].Kind != audit.KindAdmin {
 		t.Errorf("audit records = %+v, want 2, the second an admin error", list.Records)
@@ -247,12 +249,12 @@ func TestStaticValueIsSealedAndKept(t *testing.T) {
 	b.wants(b.put("/v1/upstreams/new", staticUpstream(`{"set":true}`)), http.StatusUnprocessableEntity, "no value is stored")
 
 	// A revoked value is gone and must be given again.
-	b.wants(b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:gateway"}`), http.StatusCreated, "committed")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:gateway"}`), http.StatusCreated, "committed")
 	b.wants(b.put("/v1/upstreams/u", staticUpstream(`{"set":true}`)), http.StatusUnprocessableEntity, "no value is stored")
 	b.wants(b.put("/v1/upstreams/u", staticUpstream(`"canary2"`)), http.StatusOK, `"secretChanged":true`)
 
 	for _, path := range []string{"/v1/upstreams", "/v1/upstreams/u", "/v1/credentials", "/v1/audit"} {
-		if got := b.do(RoleOwner, "GET", path, ""); strings.Contains(got.body, "canary") {
+		if got := b.do(wire.RoleOwner, "GET", path, ""); strings.Contains(got.body, "canary") {
 			t.Errorf("%s shows the value: %s", path, got.body)
 		}
 	}

@@ -9,24 +9,11 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// PathRefreshTrials takes an owner's choice to try the refresh tokens that may be spent.
-const PathRefreshTrials = "/v1/refresh-trials"
-
-// AccountSurvival counts what becomes of the accounts at one upstream after a restore, a rollback or a recovery.
-type AccountSurvival = upstream.AccountSurvival
-
-// RefreshTrials is the state of users' accounts after an owner's choice, or before it for a dry run.
-type RefreshTrials struct {
-	Accounts []AccountSurvival `json:"accounts" nullable:"false"`
-}
-
-// LeaverRemedy tells an operator how to shut out the users who left after a backup.
-const LeaverRemedy = "Run a full SCIM synchronization at the identity provider, and `sallyport revoke user` for each leaver that it omits."
 
 // disasterHorizon is how long the effects of a restore or recovery count as risks. Some users never reconnect, and some providers write
 // nothing about an unchanged user, so the risks would otherwise never end.
@@ -36,15 +23,15 @@ func (a *api) registerRefreshTrials(routes table) {
 	type trialsInput struct {
 		DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
 	}
-	try := operation(ownerOnly, http.MethodPost, PathRefreshTrials, "tryRefreshTokens",
+	try := operation(ownerOnly, http.MethodPost, wire.PathRefreshTrials, "tryRefreshTokens",
 		"After a restore or recovery, try each single-use refresh token once, at the risk of a reuse alarm")
-	handle(routes, try, func(ctx context.Context, in *trialsInput) (*RefreshTrials, error) {
+	handle(routes, try, func(ctx context.Context, in *trialsInput) (*wire.RefreshTrials, error) {
 		accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
-		return &RefreshTrials{accounts}, err
+		return &wire.RefreshTrials{accounts}, err
 	})
 }
 
-func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]AccountSurvival, error) {
+func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {
 	v := a.Store.Read()
 	accounts, triable := upstream.CountSurvival(v), 0
 	for _, n := range accounts {
@@ -70,7 +57,7 @@ func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]AccountSur
 }
 
 // countPeople returns what a restore does to accounts and leavers.
-func countPeople(before, archive, after raftfsm.View, now time.Time) ([]AccountSurvival, []identity.UnconfirmedUsers) {
+func countPeople(before, archive, after raftfsm.View, now time.Time) ([]wire.AccountSurvival, []identity.UnconfirmedUsers) {
 	return upstream.CountSurvival(after, before, archive), identity.CountUnconfirmed(after, now, func(u *raftfsm.User) bool {
 		_, wasKnown := before.User(u.ID) // below raftfsm.RecoveryLevel, the state does not mark restored users
 		return !wasKnown || after.IsUnconfirmed(u)
@@ -78,15 +65,15 @@ func countPeople(before, archive, after raftfsm.View, now time.Time) ([]AccountS
 }
 
 // disasterRisks returns what a restore, a rollback or a recovery has left to do.
-func disasterRisks(v raftfsm.View, now time.Time) []Risk {
+func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	if c, ok := v.Cluster(); !ok || c.Incarnation == 0 && c.RecoveredIndex == 0 {
 		return nil
 	}
 	since := now.Add(-disasterHorizon).UnixMilli()
-	var risks []Risk
+	var risks []wire.Risk
 	for _, n := range identity.CountUnconfirmed(v, now, func(u *raftfsm.User) bool { return u.RestoreTime > since && v.IsUnconfirmed(u) }) {
-		risks = append(risks, Risk{
-			Kind: "leavers", Subject: "identityprovider/" + n.Provider, Message: DescribeUnconfirmed(n), Remedy: LeaverRemedy,
+		risks = append(risks, wire.Risk{
+			Kind: "leavers", Subject: "identityprovider/" + n.Provider, Message: wire.DescribeUnconfirmed(n), Remedy: wire.LeaverRemedy,
 		})
 	}
 	remedy := "Tell these users, or have an owner try each token once with `sallyport credential try-once`."
@@ -101,7 +88,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []Risk {
 		if provider, ok := strings.CutPrefix(n.Upstream, raftfsm.IdentityUpstream("")); ok {
 			subject, who = "identityprovider/"+provider, "users who must sign in again"
 		}
-		risks = append(risks, Risk{
+		risks = append(risks, wire.Risk{
 			Kind: "accounts", Subject: subject,
 			Message: fmt.Sprintf("%s: %d, because their single-use refresh tokens may have been spent before a restore or recovery", who, n.Triable),
 			Remedy:  remedy,
@@ -118,10 +105,4 @@ func hasRecentlyWithheld(v raftfsm.View, name string, since int64) bool {
 		}
 	}
 	return false
-}
-
-// DescribeUnconfirmed words the warning about one identity provider's possible leavers.
-func DescribeUnconfirmed(n identity.UnconfirmedUsers) string {
-	return fmt.Sprintf("restored users of %s who may have left since the backup: %d pause within a day unless confirmed, %d keep their access",
-		n.Provider, n.Pausing, n.Staying)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -22,8 +23,10 @@ const (
 
 // revokeAdminToken revokes an admin token, and either names or revokes those that derive from it. They stay valid by default, because a
 // rotation issues the new token with the old one.
-func (a *api) revokeAdminToken(ctx context.Context, r RevokeRequest, ended string, withIssued bool) (_ *RevocationAnswer, err error) {
-	var p Ended
+func (a *api) revokeAdminToken(
+	ctx context.Context, r wire.RevokeRequest, ended string, withIssued bool,
+) (_ *wire.RevocationAnswer, err error) {
+	var p wire.Ended
 	var issued []string
 	if withIssued {
 		p, issued, err = a.revokeWithIssued(ctx, r)
@@ -43,7 +46,7 @@ func (a *api) revokeAdminToken(ctx context.Context, r RevokeRequest, ended strin
 func (a *api) validIssuedWith(id string) []*raftfsm.AdminToken {
 	v := a.Store.Read()
 	return slices.DeleteFunc(v.AdminTokensIssuedWith(id), func(t *raftfsm.AdminToken) bool {
-		return tokenState(v.AdminTokenRevoked(t), t.ExpireTime, a.Clock()) != TokenActive
+		return tokenState(v.AdminTokenRevoked(t), t.ExpireTime, a.Clock()) != wire.TokenActive
 	})
 }
 
@@ -51,15 +54,15 @@ func (a *api) validIssuedWith(id string) []*raftfsm.AdminToken {
 // so that it is audited and takes effect without a majority too.
 //
 // A revoked token can revoke nothing more. The caller's token is therefore spared, or revoked last if it is the subject.
-func (a *api) revokeWithIssued(ctx context.Context, r RevokeRequest) (_ Ended, issued []string, _ error) {
+func (a *api) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wire.Ended, issued []string, _ error) {
 	who := caller(ctx)
 	if _, ok := a.Store.Read().AdminToken(r.Subject); !ok {
-		return Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
+		return wire.Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
 	}
 	if who.suspended || !security.permits(who.role) {
-		return Ended{}, nil, huma.Error403Forbidden("this admin token may revoke no other: use a token of the role owner or security")
+		return wire.Ended{}, nil, huma.Error403Forbidden("this admin token may revoke no other: use a token of the role owner or security")
 	}
-	done := map[string]Ended{}
+	done := map[string]wire.Ended{}
 	for round := 0; ; round++ {
 		var batch []string
 		for _, t := range a.validIssuedWith(r.Subject) {
@@ -75,11 +78,11 @@ func (a *api) revokeWithIssued(ctx context.Context, r RevokeRequest) (_ Ended, i
 			return combineProgress(done[r.Subject], done), issued, nil
 		}
 		if round == maxIssuedRounds {
-			return Ended{}, nil, huma.Error409Conflict("admin tokens are being issued as fast as they are revoked: repeat the request")
+			return wire.Ended{}, nil, huma.Error409Conflict("admin tokens are being issued as fast as they are revoked: repeat the request")
 		}
 		results, err := a.revokeTokens(ctx, r, batch)
 		if err != nil {
-			return Ended{}, nil, err
+			return wire.Ended{}, nil, err
 		}
 		for i, id := range batch {
 			done[id] = results[i]
@@ -91,8 +94,8 @@ func (a *api) revokeWithIssued(ctx context.Context, r RevokeRequest) (_ Ended, i
 const msgOnlyAdminTokensIssue = "withIssued (--with-issued) applies only to admin tokens: omit it"
 
 // revokeTokens submits r for each token, even if some fail.
-func (a *api) revokeTokens(ctx context.Context, r RevokeRequest, ids []string) ([]Ended, error) {
-	results := make([]Ended, len(ids))
+func (a *api) revokeTokens(ctx context.Context, r wire.RevokeRequest, ids []string) ([]wire.Ended, error) {
+	results := make([]wire.Ended, len(ids))
 	var work task.ErrGroup
 	work.SetLimit(maxParallelRevocations)
 	for i, id := range ids {
@@ -108,7 +111,7 @@ func (a *api) revokeTokens(ctx context.Context, r RevokeRequest, ids []string) (
 
 // catchUpAfter lets this replica see the tokens that were issued just before a committed revocation. A failure does not undo that
 // revocation, so it is only logged.
-func (a *api) catchUpAfter(ctx context.Context, p Ended) {
+func (a *api) catchUpAfter(ctx context.Context, p wire.Ended) {
 	if p.State != revocation.StateCommitted {
 		return
 	}
@@ -118,7 +121,7 @@ func (a *api) catchUpAfter(ctx context.Context, p Ended) {
 }
 
 // combineProgress returns first, with only as much progress as all of the revocations have made.
-func combineProgress(first Ended, all map[string]Ended) Ended {
+func combineProgress(first wire.Ended, all map[string]wire.Ended) wire.Ended {
 	for _, p := range all {
 		if p.State == revocation.StatePending {
 			first.State = p.State
@@ -137,10 +140,10 @@ func combineProgress(first Ended, all map[string]Ended) Ended {
 }
 
 // reportIssued adds to the answer for an admin token's revocation which of the tokens that derive from it were revoked, and which are left.
-func (a *api) reportIssued(ctx context.Context, answer *RevocationAnswer, id string, revoked []string) {
+func (a *api) reportIssued(ctx context.Context, answer *wire.RevocationAnswer, id string, revoked []string) {
 	answer.AdminToken, answer.IssuedRevoked = id, revoked
 	if len(revoked) > 0 {
-		answer.Ended += fmt.Sprintf(" and %s issued with it (%s)", count(len(revoked), "admin token"), shortList(revoked))
+		answer.Ended += fmt.Sprintf(" and %s issued with it (%s)", wire.Count(len(revoked), "admin token"), wire.ShortList(revoked))
 	}
 	var names []string
 	remedy := ""
@@ -148,7 +151,7 @@ func (a *api) reportIssued(ctx context.Context, answer *RevocationAnswer, id str
 		if slices.Contains(revoked, t.ID) {
 			continue
 		}
-		details := strings.TrimSuffix(roleText(Role(t.Role), t.Team)+", "+t.Name, ", ")
+		details := strings.TrimSuffix(wire.RoleText(wire.Role(t.Role), t.Team)+", "+t.Name, ", ")
 		if t.ID == caller(ctx).tokenID {
 			details += ", which you are using"
 		} else {
@@ -158,6 +161,6 @@ func (a *api) reportIssued(ctx context.Context, answer *RevocationAnswer, id str
 		names = append(names, fmt.Sprintf("%s (%s)", t.ID, details))
 	}
 	if len(names) > 0 {
-		answer.Warning = fmt.Sprintf("admin tokens that were issued with %s stay valid: %s%s", id, shortList(names), remedy)
+		answer.Warning = fmt.Sprintf("admin tokens that were issued with %s stay valid: %s%s", id, wire.ShortList(names), remedy)
 	}
 }

@@ -7,24 +7,16 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// PathRevocationProgress reports which nodes have confirmed a revocation. It is served by the node that accepted the revocation (the
-// parameter "origin"), because only that node collects the confirmations.
-const PathRevocationProgress = PathRevocations + "/{id}/progress"
-
-// Settled reports whether the revocation is final: superseded, or committed with every node either confirmed or no longer serving.
-func (r RevocationAnswer) Settled() bool {
-	return r.State == revocation.StateSuperseded || r.State == revocation.StateCommitted && (len(r.Missing) == 0 || r.Stopped)
-}
 
 // maxFollowed is the number of recent revocations whose progress a node can report.
 const maxFollowed = 256
 
 // followed is a revocation that this node accepted, kept so that clients can poll its progress.
 type followed struct {
-	Ended
+	wire.Ended
 	kind        raftfsm.SubjectKind
 	description string
 }
@@ -34,9 +26,9 @@ func (a *api) registerRevocationProgress(routes table) {
 		ID     string `path:"id" maxLength:"64"`
 		Origin string `query:"origin" maxLength:"63" doc:"The origin in the revocation's response. The default is this node."`
 	}
-	progress := operation(everyone.andTeams().evenIfStale(), http.MethodGet, PathRevocationProgress, "getRevocationProgress",
+	progress := operation(everyone.andTeams().evenIfStale(), http.MethodGet, wire.PathRevocationProgress, "getRevocationProgress",
 		"Report which nodes have confirmed a recent revocation")
-	handle(routes, progress, func(ctx context.Context, in *progressInput) (*RevocationAnswer, error) {
+	handle(routes, progress, func(ctx context.Context, in *progressInput) (*wire.RevocationAnswer, error) {
 		r, ok := a.followed.Get(in.ID)
 		if !ok || r.Again == nil || !caller(ctx).maySeeRevocation(r.kind) {
 			return nil, huma.Error404NotFound(

@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -43,7 +44,7 @@ func (a *api) revocableID(v raftfsm.View, text string) (string, error) {
 	if granted, ok := authserver.AuthorizationOfRefreshToken(v, text); ok {
 		return granted.ID, nil
 	}
-	if !jwtStart.MatchString(text) {
+	if !wire.JWTStart.MatchString(text) {
 		return text, nil
 	}
 	t, err := a.ParseAccessToken(text) // an expired token counts, because its refresh token may have leaked with it

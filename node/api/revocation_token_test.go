@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -21,16 +22,16 @@ func (b *bench) issueWith(issuer, id string) {
 
 func TestRevokingAnAdminTokenNamesOrEndsThoseIssuedWithIt(t *testing.T) {
 	for name, c := range map[string]struct {
-		by         Role
+		by         wire.Role
 		withIssued bool
 		status     int
 		text       string
 		valid      []string
 	}{
-		"named":           {RoleSecurity, false, 201, `"issuedValid":["at-1","at-2","at-late"]`, []string{"at-1", "at-2", "at-late"}},
-		"ended":           {RoleSecurity, true, 201, `"issuedRevoked":["at-1","at-2","at-late"]`, nil},
-		"ended by itself": {RoleOwner, true, 201, `and 3 admin tokens issued with it`, nil},
-		"by an operator":  {RoleOperator, true, 403, "owner or security", []string{"at-owner", "at-1", "at-2"}},
+		"named":           {wire.RoleSecurity, false, 201, `"issuedValid":["at-1","at-2","at-late"]`, []string{"at-1", "at-2", "at-late"}},
+		"ended":           {wire.RoleSecurity, true, 201, `"issuedRevoked":["at-1","at-2","at-late"]`, nil},
+		"ended by itself": {wire.RoleOwner, true, 201, `and 3 admin tokens issued with it`, nil},
+		"by an operator":  {wire.RoleOperator, true, 403, "owner or security", []string{"at-owner", "at-1", "at-2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
@@ -38,7 +39,7 @@ func TestRevokingAnAdminTokenNamesOrEndsThoseIssuedWithIt(t *testing.T) {
 			b.issueWith("at-1", "at-2")
 			b.store.before = func() { b.issueWith("at-2", "at-late") }
 			body := fmt.Sprintf(`{"kind":"token","id":"at-owner","withIssued":%t}`, c.withIssued)
-			b.wants(b.do(c.by, http.MethodPost, PathRevocations, body), c.status, c.text)
+			b.wants(b.do(c.by, http.MethodPost, wire.PathRevocations, body), c.status, c.text)
 			valid := slices.DeleteFunc([]string{"at-owner", "at-1", "at-2", "at-late"}, func(id string) bool {
 				return b.store.Read().Revoked(raftfsm.RevokeToken, id, 0)
 			})
@@ -51,22 +52,22 @@ func TestRevokingAnAdminTokenNamesOrEndsThoseIssuedWithIt(t *testing.T) {
 
 func TestWithIssuedNeedsTheRoleAndSparesTheCaller(t *testing.T) {
 	b := newBench(t)
-	revoke := func(by Role, id string) answer {
-		return b.do(by, http.MethodPost, PathRevocations, `{"kind":"token","withIssued":true,"id":"`+id+`"}`)
+	revoke := func(by wire.Role, id string) answer {
+		return b.do(by, http.MethodPost, wire.PathRevocations, `{"kind":"token","withIssued":true,"id":"`+id+`"}`)
 	}
-	b.wants(revoke(RoleViewer, "at-viewer"), 403, "may revoke no other")
-	var replacement IssuedAdminToken
-	if err := readJSON([]byte(b.do(RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":"owner"}`).body), &replacement); err != nil {
+	b.wants(revoke(wire.RoleViewer, "at-viewer"), 403, "may revoke no other")
+	var replacement wire.IssuedAdminToken
+	if err := readJSON([]byte(b.do(wire.RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":"owner"}`).body), &replacement); err != nil {
 		t.Fatal(err)
 	}
-	b.tokens[RoleOwner] = replacement.Text
-	b.wants(revoke(RoleOwner, "at-owner"), 201, replacement.ID+" (owner, which you are using)")
+	b.tokens[wire.RoleOwner] = replacement.Text
+	b.wants(revoke(wire.RoleOwner, "at-owner"), 201, replacement.ID+" (owner, which you are using)")
 }
 
 func TestSeveralRevocationsReportTheLeastProgress(t *testing.T) {
-	first := Ended{Recorded: true, Progress: revocation.Progress{State: revocation.StateCommitted, Confirmed: []string{"a", "b"}}}
-	slow := Ended{Progress: revocation.Progress{State: revocation.StatePending, Missing: []string{"b"}}}
-	got := combineProgress(first, map[string]Ended{"slow": slow})
+	first := wire.Ended{Recorded: true, Progress: revocation.Progress{State: revocation.StateCommitted, Confirmed: []string{"a", "b"}}}
+	slow := wire.Ended{Progress: revocation.Progress{State: revocation.StatePending, Missing: []string{"b"}}}
+	got := combineProgress(first, map[string]wire.Ended{"slow": slow})
 	if text, want := fmt.Sprintln(got.State, got.Confirmed, got.Missing, got.Recorded), "pending [a] [b] false\n"; text != want {
 		t.Errorf("the progress is %q, want %q", text, want)
 	}
@@ -115,12 +116,13 @@ func TestEditorsTokensAreRevokedByValue(t *testing.T) {
 			b.apply(&raftfsm.PutCode{Code: raftfsm.Code{ID: "code", ExpireTime: 1, Authorization: granted}})
 			b.apply(&raftfsm.TakeCode{ID: "code", ExpireTime: 1, RefreshHash: make([]byte, sha256.Size), Family: family[:]})
 
-			got := b.do(RoleOperator, http.MethodPost, PathRevocations, fmt.Sprintf(`{"kind":%q,"id":%q}`, c.kind, c.value))
+			got := b.do(wire.RoleOperator, http.MethodPost, wire.PathRevocations, fmt.Sprintf(`{"kind":%q,"id":%q}`, c.kind, c.value))
 			b.wants(got, c.status, c.text)
 			if _, isKept := b.store.Read().Authorization(editorGrant); isKept == (c.status == 201) {
 				t.Errorf("the authorization is kept: %t, want %t", isKept, !isKept)
 			}
-			if written := got.body + b.log.String() + b.do(RoleOwner, http.MethodGet, PathAudit, "").body; strings.Contains(written, "canary") {
+			if written := got.body + b.log.String() +
+				b.do(wire.RoleOwner, http.MethodGet, wire.PathAudit, "").body; strings.Contains(written, "canary") {
 				t.Errorf("the response or a log has the token: %s", written)
 			}
 		})
@@ -146,7 +148,7 @@ func TestTokenReferenceHasNoSecret(t *testing.T) {
 		{join.Text().ExposeString(), refused},
 		{strings.Repeat("a", 129), refused},
 	} {
-		if got, err := TokenReference(c.text); got != c.want || (err != nil) != (c.want == refused) {
+		if got, err := wire.TokenReference(c.text); got != c.want || (err != nil) != (c.want == refused) {
 			t.Errorf("TokenReference(%.60q) = %q (err %v), want %q", c.text, got, err, c.want)
 		}
 	}
@@ -156,7 +158,7 @@ func FuzzTokenReference(f *testing.F) {
 	f.Add(editorRefreshToken)
 	f.Add(jwtWith(`{"jti":"` + editorRefreshToken + `"}`))
 	f.Fuzz(func(t *testing.T, text string) {
-		if reference, _ := TokenReference(text); ContainsToken(reference) {
+		if reference, _ := wire.TokenReference(text); wire.ContainsToken(reference) {
 			t.Errorf("the reference %q contains a token", reference)
 		}
 	})

@@ -15,42 +15,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Revocation is a committed revocation. It invalidates everything that its subject had at that point.
-type Revocation struct {
-	ID     string    `json:"id"`
-	Kind   string    `json:"kind" enum:"token,agent,credential,user,session,upstream,everything"`
-	Of     string    `json:"subject" doc:"The id of the revoked subject."`
-	Reason string    `json:"reason,omitempty"`
-	By     string    `json:"by,omitempty"`
-	Index  uint64    `json:"index" doc:"The revocation's Raft index. Access granted before it is revoked."`
-	Time   time.Time `json:"time"`
-	// Superseded is true if the subject was granted access again before the commit, so that nothing was revoked.
-	Superseded bool `json:"superseded,omitempty"`
-	Suspend    bool `json:"suspend,omitempty" doc:"The revocation suspended its user."`
-}
-
-// RevocationRequest is the body of a request to revoke access.
-type RevocationRequest struct {
-	Kind   string `json:"kind" enum:"token,agent,credential,user,upstream,everything" doc:"The type of the subject to revoke."`
-	ID     string `json:"id" minLength:"1" maxLength:"8192" doc:"The subject's name or id, the token itself, or everything."`
-	Reason string `json:"reason,omitempty" maxLength:"256"`
-	Wait   bool   `json:"wait,omitempty" doc:"Respond only when every node has confirmed, or must have stopped serving."`
-	Now    bool   `json:"now,omitempty" doc:"Revoke a credential at its issuer now, even if that ends the user's other connections."`
-	Exact  bool   `json:"exact,omitempty" doc:"Take id as a user's id, even if it is another user's email address or login."`
-
-	Suspend bool `json:"suspend,omitempty" doc:"Block the user until they are admitted, and set their accounts aside for seven days."`
-
-	WithIssued bool `json:"withIssued,omitempty" doc:"Also revoke the admin tokens that derive from this admin token, except the caller's."`
-}
-
 // maxSubjectLength limits the names and ids of subjects. Only a token's value can be longer.
 const maxSubjectLength = 512
 
-func validateRevocation(in RevocationRequest) error {
+func validateRevocation(in wire.RevocationRequest) error {
 	switch kind := raftfsm.SubjectKind(in.Kind); {
 	case in.Now && kind != raftfsm.RevokeCredential:
 		return huma.Error422UnprocessableEntity("now applies only to credentials: omit it for kind " + in.Kind)
@@ -58,61 +31,12 @@ func validateRevocation(in RevocationRequest) error {
 		return nil
 	case in.WithIssued:
 		return huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
-	case isWholeToken(in.ID): // the audit log would record it as the subject's name
+	case wire.IsWholeToken(in.ID): // the audit log would record it as the subject's name
 		return huma.Error422UnprocessableEntity("the id is a token: revoke it with the kind token")
 	case utf8.RuneCountInString(in.ID) > maxSubjectLength:
 		return huma.Error422UnprocessableEntity(fmt.Sprintf("the id has more than %d characters", maxSubjectLength))
 	}
 	return nil
-}
-
-// RevocationAnswer reports the progress and the subject of a revocation.
-type RevocationAnswer struct {
-	ID     string `json:"id"`
-	State  string `json:"state" enum:"committed,pending,superseded" doc:"The description of the operation explains them."`
-	Index  uint64 `json:"index,omitempty"`
-	Origin string `json:"origin,omitempty" doc:"The voter that accepted the revocation and tracks its progress."`
-	// Confirmed lists the nodes that enforce the revocation. Missing lists those that have not confirmed it yet.
-	Confirmed []string `json:"confirmed" nullable:"false"`
-	Missing   []string `json:"missing,omitempty" nullable:"false"`
-	// StopsServing is the time by which any node that has not confirmed will have stopped serving calls, because its state is too old.
-	// It includes the longest onStale allowance that such a node may know.
-	StopsServing time.Time `json:"stopsServing,omitzero"`
-	Stopped      bool      `json:"stopped,omitempty" doc:"stopsServing has passed: missing nodes refuse all calls until they catch up."`
-	OnStale      []string  `json:"onStale,omitempty" nullable:"false" doc:"Upstreams that missing nodes serve under an allowance."`
-	// Ended is a readable description of the revoked subject.
-	Ended string `json:"ended"`
-	// Warning is set if the subject is probably not the one that was meant, or if access is left.
-	Warning string `json:"warning,omitempty"`
-	// Recorded is false if the audit log could not be written. The revocation takes effect anyway.
-	Recorded bool `json:"recorded"`
-
-	AdminToken    string   `json:"adminToken,omitempty" doc:"The id of the subject, if it is an admin token."`
-	IssuedValid   []string `json:"issuedValid,omitempty" nullable:"false" doc:"The admin tokens that derive from the subject and stay valid."`
-	IssuedRevoked []string `json:"issuedRevoked,omitempty" nullable:"false" doc:"The admin tokens that were revoked because of withIssued."`
-}
-
-// RevokeRequest is a request to revoke a subject's access, with the reason and the requester.
-type RevokeRequest struct {
-	Kind                raftfsm.SubjectKind
-	Subject, Reason, By string
-	// Record is the template for the audit record. It names the requester, and may set Change to override "revoke".
-	Record audit.Record
-	// SignOut marks the logout of an admin token. Unlike a revocation, it lets the token's uncommitted changes take effect.
-	SignOut bool
-	// AsideUntil and Suspends are as in raftfsm.Revocation.
-	AsideUntil int64
-	Suspends   bool
-	// Wait makes the call block until every node has either confirmed the revocation or been cut off for so long that it refuses calls.
-	Wait bool
-}
-
-// Ended is the result of a request to revoke access: the revocation's id and progress.
-type Ended struct {
-	revocation.Progress
-	ID string
-	// Recorded is false if the audit log could not be written.
-	Recorded bool
 }
 
 func (a *api) registerRevocations(routes table) {
@@ -122,8 +46,8 @@ func (a *api) registerRevocations(routes table) {
 	}
 	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/revocations", "listRevocations",
 		"List revocations, oldest first"),
-		func(ctx context.Context, in *listInput) (*List[Revocation], error) {
-			out := &List[Revocation]{Items: []*Revocation{}}
+		func(ctx context.Context, in *listInput) (*wire.List[wire.Revocation], error) {
+			out := &wire.List[wire.Revocation]{Items: []*wire.Revocation{}}
 			for r := range a.Store.Read().RevocationsAfter(in.After) {
 				if !caller(ctx).maySeeRevocation(r.Kind) {
 					continue
@@ -132,8 +56,8 @@ func (a *api) registerRevocations(routes table) {
 				if n := len(out.Items); n >= in.Limit && out.Items[n-1].Index != r.CreateIndex {
 					break
 				}
-				out.Items = append(out.Items, &Revocation{
-					ID: r.ID, Kind: string(r.Kind), Of: r.Subject, Reason: r.Reason, By: r.By, Index: r.CreateIndex, Time: at(r.CreateTime),
+				out.Items = append(out.Items, &wire.Revocation{
+					ID: r.ID, Kind: string(r.Kind), Of: r.Subject, Reason: r.Reason, By: r.By, Index: r.CreateIndex, Time: wire.Time(r.CreateTime),
 					Superseded: r.Superseded, Suspend: r.Suspends,
 				})
 			}
@@ -142,14 +66,15 @@ func (a *api) registerRevocations(routes table) {
 
 	a.registerRevocationProgress(routes)
 
-	type revokeInput struct{ Body RevocationRequest }
+	type revokeInput struct{ Body wire.RevocationRequest }
 	type revokeOutput struct {
 		Status int
-		Body   RevocationAnswer
+		Body   wire.RevocationAnswer
 	}
 	revokers := operators.andTeams().evenIfStale()
 	revokers.endsOwnToken = revokesOwnToken
-	revoke := operation(revokers, http.MethodPost, PathRevocations, "revoke", "Revoke a token, an agent, a credential or all access of a user")
+	revoke := operation(revokers, http.MethodPost, wire.PathRevocations, "revoke",
+		"Revoke a token, an agent, a credential or all access of a user")
 	revoke.Description += " Any admin token may revoke itself." +
 		" The kinds upstream and everything stop calls until they are admitted again." +
 		" State committed: every node whose state is fresh enforces the revocation." +
@@ -193,7 +118,7 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 }
 
 // revoke carries out a request. isSignOut is as RevokeRequest.SignOut.
-func (a *api) revoke(ctx context.Context, in RevocationRequest, isSignOut bool) (*RevocationAnswer, error) {
+func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut bool) (*wire.RevocationAnswer, error) {
 	if err := validateRevocation(in); err != nil {
 		return nil, err
 	}
@@ -212,7 +137,7 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest, isSignOut bool) 
 		ended, warning = revokedUser(a.Store.Read(), subject)
 	}
 	who, before := caller(ctx), a.Store.Read()
-	request := RevokeRequest{
+	request := wire.RevokeRequest{
 		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: isSignOut,
 		Record: audit.Record{Token: who.tokenID, By: who.by(), User: who.user, Address: who.address, Agent: agent},
 	}
@@ -237,7 +162,7 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest, isSignOut bool) 
 		case left != nil:
 			return nil, fmt.Errorf("revoke credential %s at its authorization server now: %w", subject, left)
 		case err != nil: // the credential was deleted with its upstream, and only its tokens remained
-			return &RevocationAnswer{
+			return &wire.RevocationAnswer{
 				ID: subject, State: revocation.StateCommitted, Index: index, Confirmed: []string{}, Ended: "remaining tokens of " + ended,
 				Recorded: true,
 			}, nil
@@ -255,15 +180,15 @@ func (a *api) revoke(ctx context.Context, in RevocationRequest, isSignOut bool) 
 }
 
 // followRevocation logs a submitted revocation, keeps it for queries about its progress, and returns the first answer.
-func (a *api) followRevocation(ctx context.Context, r RevokeRequest, p Ended, ended string) *RevocationAnswer {
+func (a *api) followRevocation(ctx context.Context, r wire.RevokeRequest, p wire.Ended, ended string) *wire.RevocationAnswer {
 	a.Log.InfoContext(ctx, "admin change",
 		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", caller(ctx).short(), "state", p.State, "index", p.Index)
 	a.followed.Put(p.ID, followed{p, r.Kind, ended})
 	return a.revocationAnswer(p, ended)
 }
 
-func (a *api) revocationAnswer(p Ended, ended string) *RevocationAnswer {
-	out := &RevocationAnswer{
+func (a *api) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswer {
+	out := &wire.RevocationAnswer{
 		ID: p.ID, Origin: p.Origin, State: p.State, Index: p.Index, Confirmed: p.Confirmed, Missing: p.Missing,
 		Ended: ended, Recorded: p.Recorded,
 	}
@@ -289,7 +214,7 @@ func (a *api) revocationAnswer(p Ended, ended string) *RevocationAnswer {
 
 // resolveSubject resolves the request to the subject's id, the affected agent and a readable description. This replica may lag, so an
 // unknown agent or credential is left for the Raft command to check, and an unknown token is looked up again after catching up.
-func (a *api) resolveSubject(ctx context.Context, in RevocationRequest) (id, agent, ended string, err error) {
+func (a *api) resolveSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {
 	id, agent, ended, err = a.knownSubject(ctx, in)
 	var answer huma.StatusError
 	if !errors.As(err, &answer) || answer.GetStatus() != http.StatusNotFound {
@@ -310,7 +235,7 @@ func (a *api) catchUp(ctx context.Context) error {
 	return nil
 }
 
-func (a *api) knownSubject(ctx context.Context, in RevocationRequest) (id, agent, ended string, err error) {
+func (a *api) knownSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {
 	v := a.Store.Read()
 	switch in.Kind {
 	case string(raftfsm.RevokeUser):
@@ -320,7 +245,7 @@ func (a *api) knownSubject(ctx context.Context, in RevocationRequest) (id, agent
 		id, err = findLeaver(ctx, v, in.ID)
 		return id, "", "", err
 	case string(raftfsm.RevokeAgent):
-		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, count(activeTokens(v, in.ID, a.Clock()), "active token")), nil
+		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, wire.Count(activeTokens(v, in.ID, a.Clock()), "active token")), nil
 	case string(raftfsm.RevokeCredential):
 		id, err = findCredential(ctx, v, in.ID, findUser)
 		return id, "", "credential " + id, err
@@ -348,7 +273,7 @@ func otherNames(v raftfsm.View, stopped string) string {
 	if names == nil {
 		return ""
 	}
-	return "; its server can still be called as " + shortList(names)
+	return "; its server can still be called as " + wire.ShortList(names)
 }
 
 // noSubjectToRevoke is nothingToRevoke, but explains that the access through presented tokens has no stored credential.
@@ -364,11 +289,4 @@ func (a *api) noSubjectToRevoke(kind, subject string) error {
 
 func nothingToRevoke(kind string) error {
 	return huma.Error404NotFound("there is no such " + kind + ": list them to find the id")
-}
-
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

@@ -6,24 +6,18 @@ import (
 	"net/url"
 
 	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// PathRewrap is the path of the operation that moves a node's key-encryption key to a key management service or a file.
-const PathRewrap = "/v1/keys/rewrap"
-
-// RewrapRequest names the new location of the key-encryption key.
-type RewrapRequest struct {
-	Key string `json:"key" minLength:"1" maxLength:"2048" doc:"The URL of a key management service, or a path on the node's machine."`
-}
-
 func (a *api) registerRewrap(routes table) {
-	type rewrapInput struct{ Body RewrapRequest }
-	rewrap := operation(authz{local: true}.evenIfStale(), http.MethodPost, PathRewrap, "rewrapKey",
+	type rewrapInput struct{ Body wire.RewrapRequest }
+	rewrap := operation(authz{local: true}.evenIfStale(), http.MethodPost, wire.PathRewrap, "rewrapKey",
 		"Move this node's key-encryption key; only on the socket in its data directory, without a token")
 	rewrap.DefaultStatus = http.StatusNoContent
 	handleRaw(routes, rewrap, func(ctx context.Context, in *rewrapInput) (*struct{}, error) {
 		// The key is sent wherever the request names, so no token suffices. Require a local caller, who can read the key anyway.
-		if who, ok := LocalOf(ctx); !ok || who.Node != a.Cluster.Status(ctx).ID {
+		if who, ok := wire.LocalOf(ctx); !ok || who.Node != a.Cluster.Status(ctx).ID {
 			return nil, huma.Error403Forbidden("a key can be moved only from the node's own machine: use --data-dir, and no token")
 		}
 		if u, err := url.Parse(in.Body.Key); err == nil && u.User != nil { // checked before the URL is written to the audit log

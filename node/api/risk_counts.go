@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -66,9 +67,9 @@ func (a *api) countRisksOnce(ctx context.Context, metrics RiskMetrics) (time.Dur
 }
 
 // countByKind counts every risk, whatever its kind. The kinds that the API declares are present even if they have none.
-func countByKind(risks []Risk) map[string]int {
+func countByKind(risks []wire.Risk) map[string]int {
 	counts := map[string]int{}
-	field, _ := reflect.TypeFor[Risk]().FieldByName("Kind")
+	field, _ := reflect.TypeFor[wire.Risk]().FieldByName("Kind")
 	for kind := range strings.SplitSeq(field.Tag.Get("enum"), ",") {
 		counts[kind] = 0
 	}
@@ -79,7 +80,7 @@ func countByKind(risks []Risk) map[string]int {
 }
 
 // countUnexamined counts the members about which doctor reports something that they do not export themselves.
-func countUnexamined(members []Member, reports map[string]*activity.Report) (n int) {
+func countUnexamined(members []wire.Member, reports map[string]*activity.Report) (n int) {
 	for _, m := range members {
 		if r := reports[m.ID]; r == nil || len(r.Conditions) == 0 || r.HasFailedForecast() {
 			n++

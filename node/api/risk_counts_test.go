@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -19,16 +20,16 @@ func (k *keptCounts) Clear()                                    { *k = keptCount
 
 type listedMembers struct {
 	Cluster
-	members []Member
+	members []wire.Member
 }
 
-func (l listedMembers) Members(context.Context) []Member { return l.members }
+func (l listedMembers) Members(context.Context) []wire.Member { return l.members }
 
 func TestFailedCountIsNotZeroRisks(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	a := newAPI(Config{
-		Store: s, Cluster: listedMembers{members: []Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
+		Store: s, Cluster: listedMembers{members: []wire.Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
 		Activity: func(context.Context, activity.Query) map[string]*activity.Report {
 			return map[string]*activity.Report{
 				"a": {Conditions: []health.Condition{{Kind: health.Disk, State: health.OK}}}, "old": {},
@@ -49,7 +50,7 @@ func TestFailedCountIsNotZeroRisks(t *testing.T) {
 }
 
 func TestUndeclaredKindOfRiskIsCounted(t *testing.T) {
-	if got := countByKind([]Risk{{Kind: "future"}, {Kind: "future"}})["future"]; got != 2 {
+	if got := countByKind([]wire.Risk{{Kind: "future"}, {Kind: "future"}})["future"]; got != 2 {
 		t.Errorf("got the count %d, want 2", got)
 	}
 }

@@ -13,18 +13,19 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func (a *api) registerRollback(routes table) {
 	type rollbackInput struct {
 		ID string `path:"id" maxLength:"63"`
-		ChangeMode
-		Body ChangeTerms
+		wire.ChangeMode
+		Body wire.ChangeTerms
 	}
-	op := operation(everyone.andTeams(), http.MethodPost, PathRevisions+"/{id}/rollback", "rollback",
+	op := operation(everyone.andTeams(), http.MethodPost, wire.PathRevisions+"/{id}/rollback", "rollback",
 		"Undo one revision as a new revision, authorizing each resource")
-	handle(routes, op, func(ctx context.Context, in *rollbackInput) (*ChangeAnswer, error) {
+	handle(routes, op, func(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
 		list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
 		return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
 	})
@@ -44,7 +45,7 @@ func (a *api) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 	}
 	var changed []string
 	for done := range v.Edits(id) {
-		name := ResourceName{Kind: manifest.Kind(done.Kind), Name: done.Name}
+		name := wire.ResourceName{Kind: manifest.Kind(done.Kind), Name: done.Name}
 		if len(done.Before)+len(done.After) == 0 {
 			return nil, huma.Error409Conflict(fmt.Sprintf(
 				"revision %s does not hold %s as it was, because it was too large or had been pruned before: apply the earlier files", id, name))
@@ -54,7 +55,7 @@ func (a *api) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 		} else if !same {
 			changed = append(changed, name.String())
 		}
-		e := &edit{ChangedResource: ChangedResource{ResourceName: name}, pointer: "/" + name.String(), undoes: done}
+		e := &edit{ChangedResource: wire.ChangedResource{ResourceName: name}, pointer: "/" + name.String(), undoes: done}
 		if len(done.Before) > 0 {
 			e.document = done.Before
 		}
@@ -98,7 +99,7 @@ func (a *api) isAsLeft(v raftfsm.View, r *raftfsm.Revision, done *raftfsm.Edit) 
 // planErr is the result of planning the edit.
 func limitRollback(v raftfsm.View, e *edit, planErr error) error {
 	leaveOut := func(why string) error {
-		e.Outcome = Unchanged
+		e.Outcome = wire.Unchanged
 		e.command = nil
 		e.After = nil
 		e.SecretChanged = false
@@ -107,7 +108,7 @@ func limitRollback(v raftfsm.View, e *edit, planErr error) error {
 		e.NotRestored = append(e.NotRestored, "its earlier state, because "+why)
 		return nil
 	}
-	if e.undoes.SecretChanged && e.undoes.Outcome == string(Changed) {
+	if e.undoes.SecretChanged && e.undoes.Outcome == string(wire.Changed) {
 		e.NotRestored = append(e.NotRestored, "its earlier secret")
 	}
 	problems, _ := errors.AsType[manifest.Problems](planErr)
@@ -142,15 +143,15 @@ func (e *edit) describeUnrestoredLosses() (texts []string) {
 	if e.undoes == nil {
 		return nil
 	}
-	for _, lost := range ParseLosses(e.undoes.Destroyed) {
+	for _, lost := range wire.ParseLosses(e.undoes.Destroyed) {
 		switch returning := e.returning(lost.Kind); {
 		case !lost.SetAside:
-			texts = append(texts, lost.amount())
+			texts = append(texts, lost.Amount())
 		case e.command == nil:
-			texts = append(texts, lost.amount()+", unless you apply its earlier state within 7 days of that revision")
+			texts = append(texts, lost.Amount()+", unless you apply its earlier state within 7 days of that revision")
 		case lost.Count > returning:
 			lost.Count -= returning
-			texts = append(texts, lost.amount())
+			texts = append(texts, lost.Amount())
 		}
 	}
 	return texts

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -44,7 +45,7 @@ func newRefBench(t *testing.T) refBench {
 	}
 	b.handler = New(b.config)
 	b.inVault("canary-1")
-	b.wants(b.putCluster(RoleOwner, crmPaths), 201, "kv/data/crm")
+	b.wants(b.putCluster(wire.RoleOwner, crmPaths), 201, "kv/data/crm")
 	return b
 }
 
@@ -52,16 +53,16 @@ func (b refBench) inVault(token string) {
 	b.vault.Put("kv/data/crm", map[string]string{"token": token})
 }
 
-func (b refBench) putKind(role Role, kind, name, spec string) answer {
+func (b refBench) putKind(role wire.Role, kind, name, spec string) answer {
 	body := fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, kind, name, spec)
 	return b.do(role, "PUT", "/v1/"+strings.ToLower(kind)+"s/"+name, body)
 }
 
-func (b refBench) putCluster(role Role, spec string) answer {
+func (b refBench) putCluster(role wire.Role, spec string) answer {
 	return b.putKind(role, "Cluster", "default", spec)
 }
 
-func (b refBench) putUpstream(role Role, spec string) answer {
+func (b refBench) putUpstream(role wire.Role, spec string) answer {
 	return b.putKind(role, "Upstream", "u", spec)
 }
 
@@ -85,8 +86,8 @@ func (b refBench) sealedCopy(u *raftfsm.Upstream) string {
 func TestSecretRefFollowsVault(t *testing.T) {
 	for _, spec := range []string{staticRef, clientRef} {
 		b := newRefBench(t)
-		b.wants(b.putUpstream(RoleOwner, spec), 201, crmRef)
-		b.wants(b.putUpstream(RoleOperator, spec), 200, "unchanged")
+		b.wants(b.putUpstream(wire.RoleOwner, spec), 201, crmRef)
+		b.wants(b.putUpstream(wire.RoleOperator, spec), 200, "unchanged")
 		last, conditions := "canary-1", health.New(slog.New(slog.DiscardHandler))
 		var checks map[string]health.Check
 		for _, step := range []struct {
@@ -102,8 +103,8 @@ func TestSecretRefFollowsVault(t *testing.T) {
 			{"deletion", func() { b.vault.Fail("", 0); b.vault.Put("kv/data/crm", nil) }, "withdrawn"},
 			{"outage after deletion", func() { b.vault.Fail("", 503) }, "withdrawn"},
 			{"return", func() { b.vault.Fail("", 0); b.inVault("canary-3") }, "canary-3"},
-			{"unlisted in an outage", func() { b.vault.Fail("", 503); b.putCluster(RoleOwner, `{}`) }, "withdrawn"},
-			{"listed again", func() { b.vault.Fail("", 0); b.putCluster(RoleOwner, crmPaths) }, "canary-3"},
+			{"unlisted in an outage", func() { b.vault.Fail("", 503); b.putCluster(wire.RoleOwner, `{}`) }, "withdrawn"},
+			{"listed again", func() { b.vault.Fail("", 0); b.putCluster(wire.RoleOwner, crmPaths) }, "canary-3"},
 			{"key removed", func() { b.vault.Put("kv/data/crm", map[string]string{"other": "x"}) }, "withdrawn"},
 		} {
 			step.do()
@@ -121,14 +122,14 @@ func TestSecretRefFollowsVault(t *testing.T) {
 			}
 			last = got
 		}
-		b.wants(b.do(RoleOwner, "GET", "/v1/audit", ""), 200, `"withdraw"`)
+		b.wants(b.do(wire.RoleOwner, "GET", "/v1/audit", ""), 200, `"withdraw"`)
 		b.shown("canary")
 	}
 }
 
 func TestSecretRefRenewalKeepsRevocation(t *testing.T) {
 	b := newRefBench(t)
-	b.wants(b.putUpstream(RoleOwner, staticRef), 201, "")
+	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 201, "")
 	b.store.before = func() { // between the read from Vault and the commit
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeCredential, Subject: "u:gateway"}})
 	}
@@ -139,17 +140,17 @@ func TestSecretRefRenewalKeepsRevocation(t *testing.T) {
 			t.Fatalf("renewing the secret to %s undid the revocation", token)
 		}
 	}
-	b.wants(b.putUpstream(RoleOwner, staticRef), 200, `"changed"`)
+	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 200, `"changed"`)
 }
 
 func TestOnlyOwnersChangeASecretRefDestination(t *testing.T) {
 	b := newRefBench(t)
-	b.wants(b.putCluster(RoleSecurity, `{"secretPaths":{"u":["kv"]}}`), 403, "spec.secretPaths")
-	b.wants(b.do(RoleSecurity, "DELETE", "/v1/clusters/default", ""), 403, "spec.secretPaths")
-	b.wants(b.putUpstream(RoleOperator, clientRef), 403, "only owners")
-	b.wants(b.putUpstream(RoleOperator, strings.Replace(clientRef, crmRef, `"own"`, 1)), 201, "")
-	b.wants(b.putUpstream(RoleOperator, clientRef), 403, "only owners")
-	b.wants(b.putUpstream(RoleOwner, clientRef), 200, crmRef)
+	b.wants(b.putCluster(wire.RoleSecurity, `{"secretPaths":{"u":["kv"]}}`), 403, "spec.secretPaths")
+	b.wants(b.do(wire.RoleSecurity, "DELETE", "/v1/clusters/default", ""), 403, "spec.secretPaths")
+	b.wants(b.putUpstream(wire.RoleOperator, clientRef), 403, "only owners")
+	b.wants(b.putUpstream(wire.RoleOperator, strings.Replace(clientRef, crmRef, `"own"`, 1)), 201, "")
+	b.wants(b.putUpstream(wire.RoleOperator, clientRef), 403, "only owners")
+	b.wants(b.putUpstream(wire.RoleOwner, clientRef), 200, crmRef)
 	for _, c := range []struct {
 		old, next string
 		status    int
@@ -164,7 +165,7 @@ func TestOnlyOwnersChangeASecretRefDestination(t *testing.T) {
 		{crmRef, `{"set":true}`, 422},
 		{`{"url"`, `{"timeout":"5s","url"`, 200},
 	} {
-		if got := b.putUpstream(RoleSecurity, strings.Replace(clientRef, c.old, c.next, 1)); got.StatusCode != c.status {
+		if got := b.putUpstream(wire.RoleSecurity, strings.Replace(clientRef, c.old, c.next, 1)); got.StatusCode != c.status {
 			t.Errorf("%s: got %d %s, want %d", c.next, got.StatusCode, got.body, c.status)
 		}
 	}
@@ -172,7 +173,7 @@ func TestOnlyOwnersChangeASecretRefDestination(t *testing.T) {
 
 func TestOnlyOwnersChangeFieldsBesideSecretRefs(t *testing.T) {
 	b := newRefBench(t)
-	b.wants(b.putUpstream(RoleOwner, staticRef), 201, "")
+	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 201, "")
 	for _, c := range []struct {
 		old, next string
 		status    int
@@ -182,7 +183,7 @@ func TestOnlyOwnersChangeFieldsBesideSecretRefs(t *testing.T) {
 		{"inline", "other", 403},
 		{`{"url"`, `{"timeout":"5s","url"`, 200},
 	} {
-		if got := b.putUpstream(RoleOperator, strings.Replace(staticRef, c.old, c.next, 1)); got.StatusCode != c.status {
+		if got := b.putUpstream(wire.RoleOperator, strings.Replace(staticRef, c.old, c.next, 1)); got.StatusCode != c.status {
 			t.Errorf("%s: got %d %s, want %d", c.next, got.StatusCode, got.body, c.status)
 		}
 	}
@@ -191,14 +192,14 @@ func TestOnlyOwnersChangeFieldsBesideSecretRefs(t *testing.T) {
 func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 	for _, spec := range []string{staticRef, clientRef} {
 		b := newRefBench(t)
-		b.wants(b.putUpstream(RoleOwner, spec), 201, "")
+		b.wants(b.putUpstream(wire.RoleOwner, spec), 201, "")
 		b.vault.Put("kv/data/crm", nil)
 		newAPI(b.config).renewSecrets(t.Context())
-		var o Overview
+		var o wire.Overview
 		if addState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)
 		}
-		b.wants(b.do(RoleViewer, "GET", "/v1/credentials?needs=operator", ""), 200, "deleted in Vault")
+		b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials?needs=operator", ""), 200, "deleted in Vault")
 	}
 }
 
@@ -206,13 +207,13 @@ func TestSecretRefDryRunSeesPlannedPaths(t *testing.T) {
 	const body = `{"documents":[{"apiVersion":"sallyport/v1","kind":"Cluster","metadata":{"name":"default"},"spec":` + crmPaths + `},` +
 		`{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"u"},"spec":` + staticRef + `}]}`
 	b := newRefBench(t)
-	b.wants(b.putCluster(RoleOwner, `{}`), 200, "")
-	for role, want := range map[Role]string{
-		RoleOperator: "not listed", RoleSecurity: "not listed", RoleViewer: "created", RoleOwner: "created",
+	b.wants(b.putCluster(wire.RoleOwner, `{}`), 200, "")
+	for role, want := range map[wire.Role]string{
+		wire.RoleOperator: "not listed", wire.RoleSecurity: "not listed", wire.RoleViewer: "created", wire.RoleOwner: "created",
 	} {
 		before := b.vault.Requests()
-		b.wants(b.do(role, "POST", PathApply+"?dryRun=true", body), 200, want)
-		if asked := b.vault.Requests() > before; asked != (role == RoleOwner) {
+		b.wants(b.do(role, "POST", wire.PathApply+"?dryRun=true", body), 200, want)
+		if asked := b.vault.Requests() > before; asked != (role == wire.RoleOwner) {
 			t.Errorf("%s: Vault was queried = %t, want true only for owners", role, asked)
 		}
 	}
@@ -227,7 +228,7 @@ func TestSecretRefErrorsDoNotRevealVaultPaths(t *testing.T) {
 		t.Helper()
 		answers := map[string]bool{}
 		for _, path := range paths {
-			got := b.putUpstream(RoleOwner, strings.Replace(staticRef, "kv/data/crm", path, 1))
+			got := b.putUpstream(wire.RoleOwner, strings.Replace(staticRef, "kv/data/crm", path, 1))
 			b.wants(got, 422, want)
 			answers[got.body] = true
 		}
@@ -242,7 +243,7 @@ func TestSecretRefErrorsDoNotRevealVaultPaths(t *testing.T) {
 	alike("cannot be read", "kv/data/crm/missing", "kv/data/crm/otherkey")
 	alike("Vault answered 403: Forbidden", "kv/data/crm/denied")
 	b.inVault("two\nlines")
-	b.wants(b.putUpstream(RoleOwner, staticRef), 422, "a header cannot carry")
+	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 422, "a header cannot carry")
 	b.vault.Fail("", 503)
-	b.wants(b.putUpstream(RoleOwner, staticRef), 502, "Vault answered 503")
+	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 502, "Vault answered 503")
 }

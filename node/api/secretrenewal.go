@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -76,7 +77,7 @@ func reportRenewals(conditions *health.Registry, previous map[string]health.Chec
 func (a *api) renewSecrets(ctx context.Context) map[string]error {
 	var mu sync.Mutex
 	results := map[string]error{}
-	ctx = withCaller(ctx, principal{local: "renewal of secrets from Vault", role: RoleOperator})
+	ctx = withCaller(ctx, principal{local: "renewal of secrets from Vault", role: wire.RoleOperator})
 	var running task.ErrGroup
 	running.SetLimit(renewConcurrency)
 	for u := range a.Store.Read().Upstreams() {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -49,10 +50,10 @@ func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 	wantStored(second)
 
 	guess := document(path, spec(`"`+first+`",`+other))
-	b.wants(b.do(RoleOperator, "PUT", path, guess), http.StatusForbidden, "security")
-	b.wants(b.do(RoleOperator, "PUT", path+"?dryRun=true", guess), http.StatusOK, "unchanged") // a wrong guess looks like a right one
-	for _, path := range []string{path, "/v1/audit", PathRevisions} {
-		if got := b.do(RoleOwner, "GET", path, ""); strings.Contains(got.body+b.log.String(), "canary") {
+	b.wants(b.do(wire.RoleOperator, "PUT", path, guess), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleOperator, "PUT", path+"?dryRun=true", guess), http.StatusOK, "unchanged") // a wrong guess looks like a right one
+	for _, path := range []string{path, "/v1/audit", wire.PathRevisions} {
+		if got := b.do(wire.RoleOwner, "GET", path, ""); strings.Contains(got.body+b.log.String(), "canary") {
 			t.Errorf("%s or the log shows the webhook: %s", path, got.body)
 		}
 	}
@@ -60,6 +61,6 @@ func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 	b.wants(b.put(path, `{`+base+`}`), http.StatusOK, `"outcome":"changed"`)
 	wantStored("")
 	b.wants(b.put(path, spec(`"`+first+`"`)), http.StatusOK, `"secretChanged":true`)
-	b.do(RoleOwner, "DELETE", path, "")
+	b.do(wire.RoleOwner, "DELETE", path, "")
 	wantStored("")
 }

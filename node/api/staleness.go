@@ -7,11 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // stalenessRisks returns a risk if the members differ in their --max-staleness.
-func stalenessRisks(v raftfsm.View, members []Member) []Risk {
+func stalenessRisks(v raftfsm.View, members []wire.Member) []wire.Risk {
 	byBound := map[time.Duration][]string{}
 	for _, m := range members {
 		if bound, ok := v.StalenessBound(m.ID); ok {
@@ -23,9 +24,9 @@ func stalenessRisks(v raftfsm.View, members []Member) []Risk {
 	}
 	var parts []string
 	for _, bound := range slices.Sorted(maps.Keys(byBound)) {
-		parts = append(parts, fmt.Sprintf("%s at %s", bound, shortList(byBound[bound])))
+		parts = append(parts, fmt.Sprintf("%s at %s", bound, wire.ShortList(byBound[bound])))
 	}
-	return []Risk{{
+	return []wire.Risk{{
 		Kind:    "staleness",
 		Message: "the nodes differ in --max-staleness, so some serve revoked callers for longer when cut off: " + strings.Join(parts, "; "),
 		Remedy:  "Start every node with the same --preset and --max-staleness.",

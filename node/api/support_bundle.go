@@ -9,10 +9,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/bundle"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// PathBundle is the path of the archive for bug reports.
-const PathBundle = "/v1/bundle"
 
 // registerBundle requires the role that may read the audit log, because the node's log names users.
 func (a *api) registerBundle(routes table) {
@@ -20,7 +18,7 @@ func (a *api) registerBundle(routes table) {
 		ContentType string `header:"Content-Type"`
 		Body        []byte
 	}
-	get := operation(security.evenIfStale(), http.MethodGet, PathBundle, "getBundle", "Get a tar.gz file for a bug report")
+	get := operation(security.evenIfStale(), http.MethodGet, wire.PathBundle, "getBundle", "Get a tar.gz file for a bug report")
 	handleRaw(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
 		var archive bytes.Buffer
 		files, err := a.bundleFiles(ctx)

@@ -4,6 +4,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -30,7 +31,7 @@ func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 	if !p.mayReadRefusals() {
 		r.Refusal = ""
 	}
-	if p.role != RoleTeam {
+	if p.role != wire.RoleTeam {
 		return r, true
 	}
 	r.Arguments = nil
@@ -41,11 +42,11 @@ func (p principal) visibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 
 // maySeeRevocation keeps the revocations of people from teams, because they say who has left or was suspended, and why.
 func (p principal) maySeeRevocation(kind raftfsm.SubjectKind) bool {
-	return p.role != RoleTeam || kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession
+	return p.role != wire.RoleTeam || kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession
 }
 
 // maySeeCredential reports whether the caller may see a credential. Teams see no sign-ins, and no accounts that are set aside until their
 // user returns, because both would reveal whose access has ended.
 func (p principal) maySeeCredential(c *raftfsm.Credential) bool {
-	return p.role != RoleTeam || !c.IsIdentity() && !c.AwaitsUser()
+	return p.role != wire.RoleTeam || !c.IsIdentity() && !c.AwaitsUser()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -22,7 +23,7 @@ func (a *api) checkTeamToken(t *raftfsm.AdminToken) error {
 	if t.User == "" || slices.Contains(admins.TeamsOf(v, t.User, a.Clock()), t.Team) {
 		return nil
 	}
-	if role, _ := admins.RoleOf(v, t.User, a.Clock()); Role(role) == RoleOwner {
+	if role, _ := admins.RoleOf(v, t.User, a.Clock()); wire.Role(role) == wire.RoleOwner {
 		return nil
 	}
 	return fmt.Errorf("%s is no longer known as a member of team %s: sign in again, or ask an owner to check its spec.admins", t.User, t.Team)
@@ -30,7 +31,7 @@ func (a *api) checkTeamToken(t *raftfsm.AdminToken) error {
 
 // teamIn returns the caller's team, or nil if the caller has another role. A team that has just been deleted owns nothing.
 func (p principal) teamIn(v raftfsm.View) *raftfsm.Team {
-	if p.role != RoleTeam {
+	if p.role != wire.RoleTeam {
 		return nil
 	}
 	if t, ok := v.Team(p.team); ok {
@@ -42,12 +43,12 @@ func (p principal) teamIn(v raftfsm.View) *raftfsm.Team {
 // requireOwn refuses a team a name that is not its own. Call it before planning, which would tell whether a guessed secret is right.
 func (a *api) requireOwn(ctx context.Context, k manifest.Kind, name string) error {
 	if t := caller(ctx).teamIn(a.Store.Read()); t != nil && !manifest.Owns(t, k, name) {
-		return errNotOwned(t, ResourceName{Kind: k, Name: name})
+		return errNotOwned(t, wire.ResourceName{Kind: k, Name: name})
 	}
 	return nil
 }
 
-func errNotOwned(t *raftfsm.Team, name ResourceName) error {
+func errNotOwned(t *raftfsm.Team, name wire.ResourceName) error {
 	return huma.Error403Forbidden(fmt.Sprintf("team %s does not own %s: `sallyport get team %[1]s` shows its names", t.Name, name))
 }
 
@@ -61,7 +62,7 @@ func (a *api) requireOwnCredential(ctx context.Context, id string) error {
 // the new one, apart from the callers that the stored one names. Every command that is not listed here is refused.
 func TeamMay(v raftfsm.View, t *raftfsm.Team, c raftfsm.Command) error {
 	may := func(k manifest.Kind, name string, next manifest.Problems) error {
-		return teamMayChange(v, t, ResourceName{Kind: k, Name: name}, next)
+		return teamMayChange(v, t, wire.ResourceName{Kind: k, Name: name}, next)
 	}
 	switch c := c.(type) {
 	case *raftfsm.PutUpstream:
@@ -80,9 +81,9 @@ func TeamMay(v raftfsm.View, t *raftfsm.Team, c raftfsm.Command) error {
 	case *raftfsm.PutToolset:
 		return may(manifest.KindToolset, c.Toolset.Name, manifest.Fits(t, &c.Toolset))
 	case *raftfsm.DeleteUpstream:
-		return teamMayDelete(v, t, ResourceName{Kind: manifest.KindUpstream, Name: c.Name})
+		return teamMayDelete(v, t, wire.ResourceName{Kind: manifest.KindUpstream, Name: c.Name})
 	case *raftfsm.DeleteAgent:
-		return teamMayDelete(v, t, ResourceName{Kind: manifest.KindAgent, Name: c.Name})
+		return teamMayDelete(v, t, wire.ResourceName{Kind: manifest.KindAgent, Name: c.Name})
 	case *raftfsm.DeleteRole:
 		return may(manifest.KindRole, c.Name, nil)
 	case *raftfsm.DeletePolicy:
@@ -109,7 +110,7 @@ func teamMayIssue(v raftfsm.View, t *raftfsm.Team, token *raftfsm.GatewayToken) 
 	if token.User != "" {
 		return huma.Error403Forbidden("a team cannot get a token that acts for a user: let the user sign in, or ask an operator")
 	}
-	name := ResourceName{Kind: manifest.KindAgent, Name: token.Agent}
+	name := wire.ResourceName{Kind: manifest.KindAgent, Name: token.Agent}
 	if err := teamMayChange(v, t, name, nil); err != nil {
 		return err
 	}
@@ -120,7 +121,7 @@ func teamMayIssue(v raftfsm.View, t *raftfsm.Team, token *raftfsm.GatewayToken) 
 }
 
 // teamMayChange checks the name and the stored version of a resource. next is the result of manifest.Fits for the new version.
-func teamMayChange(v raftfsm.View, t *raftfsm.Team, name ResourceName, next manifest.Problems) error {
+func teamMayChange(v raftfsm.View, t *raftfsm.Team, name wire.ResourceName, next manifest.Problems) error {
 	if !manifest.Owns(t, name.Kind, name.Name) {
 		return errNotOwned(t, name)
 	}
@@ -135,7 +136,7 @@ func teamMayChange(v raftfsm.View, t *raftfsm.Team, name ResourceName, next mani
 
 // readOnlyReason says why a team could not have created a stored resource, or returns "". Protected labels do not count, because a
 // resource that fits has only labels that an owner has given to the team.
-func readOnlyReason(v raftfsm.View, t *raftfsm.Team, name ResourceName) string {
+func readOnlyReason(v raftfsm.View, t *raftfsm.Team, name wire.ResourceName) string {
 	if stored := name.Kind.Info().StoredFits(v, t, name.Name); len(stored) > 0 {
 		return "its stored " + stored[0].Field() + " " + stored[0].Fault
 	}
@@ -164,9 +165,9 @@ func planReadOnlyUpstream(v raftfsm.View, d *manifest.Upstream, refusal error) (
 
 // checkTeamRevocation limits a team to its agents and upstreams, their tokens and credentials, and the admin token in use. agent is the
 // agent of the subject, if it has one.
-func (a *api) checkTeamRevocation(ctx context.Context, in RevocationRequest, subject, agent string) error {
+func (a *api) checkTeamRevocation(ctx context.Context, in wire.RevocationRequest, subject, agent string) error {
 	switch kind := raftfsm.SubjectKind(in.Kind); {
-	case caller(ctx).role != RoleTeam, kind == raftfsm.RevokeToken && subject == caller(ctx).tokenID:
+	case caller(ctx).role != wire.RoleTeam, kind == raftfsm.RevokeToken && subject == caller(ctx).tokenID:
 		return nil
 	case in.Now:
 		return huma.Error403Forbidden("a team cannot revoke with now, which may end the user's other connections: omit it")

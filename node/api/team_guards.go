@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -121,7 +122,7 @@ func borrowsClient(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) bool {
 }
 
 // heldRevocation says which revocation a team would lift by deleting a resource and applying it again, or returns "".
-func heldRevocation(v raftfsm.View, name ResourceName) string {
+func heldRevocation(v raftfsm.View, name wire.ResourceName) string {
 	switch {
 	case name.Kind == manifest.KindAgent && v.AgentOrEmpty(name.Name).IsBlocked():
 		return "it has been revoked, and stays blocked until an operator runs `sallyport admit agent " + name.Name + "`"
@@ -132,7 +133,7 @@ func heldRevocation(v raftfsm.View, name ResourceName) string {
 }
 
 // teamMayDelete is teamMayChange for a deletion.
-func teamMayDelete(v raftfsm.View, t *raftfsm.Team, name ResourceName) error {
+func teamMayDelete(v raftfsm.View, t *raftfsm.Team, name wire.ResourceName) error {
 	if err := teamMayChange(v, t, name, nil); err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func (a *api) leftoverWarnings(before, after raftfsm.View, name string) (warning
 	for _, k := range []manifest.Kind{manifest.KindRole, manifest.KindPolicy} {
 		for r := range k.Info().All(after) {
 			if manifest.UnlistedCallers(after, next, r) != nil && manifest.UnlistedCallers(before, old, r) == nil {
-				wide = append(wide, ResourceName{Kind: k, Name: r.Head().Metadata.Name}.String())
+				wide = append(wide, wire.ResourceName{Kind: k, Name: r.Head().Metadata.Name}.String())
 			}
 		}
 	}
@@ -163,16 +164,16 @@ func (a *api) leftoverWarnings(before, after raftfsm.View, name string) (warning
 			continue
 		}
 		if tokens := activeTokens(after, agent.Name, a.Clock()); tokens > 0 {
-			moved = append(moved, fmt.Sprintf("agent/%s (%s)", agent.Name, count(tokens, "active token")))
+			moved = append(moved, fmt.Sprintf("agent/%s (%s)", agent.Name, wire.Count(tokens, "active token")))
 		}
 	}
 	if wide != nil {
 		warnings = append(warnings, "these resources name callers that are no longer listed, and keep their effect until the team "+
-			"corrects or deletes them: "+shortList(wide))
+			"corrects or deletes them: "+wire.ShortList(wide))
 	}
 	if moved != nil {
 		warnings = append(warnings, "these agents leave the team, which may still hold their tokens; find those with "+
-			"`sallyport token list --agent NAME`, and revoke them: "+shortList(moved))
+			"`sallyport token list --agent NAME`, and revoke them: "+wire.ShortList(moved))
 	}
 	return warnings
 }

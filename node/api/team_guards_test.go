@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -14,7 +15,7 @@ const bank = `{"url":"https://bank.central.example"}`
 
 func (b *bench) wantsWarning(says string, want bool) {
 	b.t.Helper()
-	if got := b.do(RoleViewer, http.MethodGet, PathWarnings, "").body; strings.Contains(got, says) != want {
+	if got := b.do(wire.RoleViewer, http.MethodGet, wire.PathWarnings, "").body; strings.Contains(got, says) != want {
 		b.t.Errorf("the warnings are %s; want %q among them: %t", got, says, want)
 	}
 }
@@ -27,7 +28,7 @@ func TestTeamLearnsNothingAtAnUpstreamThatItMayNotChange(t *testing.T) {
 	}
 	b.wants(b.ask("fin", guess), http.StatusCreated, "")
 	b.wants(b.ask("fin", asking("fin-a", "fin-bank/*")), http.StatusCreated, "")
-	got := b.do(RoleOwner, http.MethodPost, PathChanges, changeBody("", document("/v1/upstreams/fin-bank", bank)))
+	got := b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", document("/v1/upstreams/fin-bank", bank)))
 	b.wants(got, http.StatusOK, "could guess its data")
 	b.wants(got, http.StatusOK, "would read the arguments")
 
@@ -69,11 +70,11 @@ func TestSecondNameIsRefusedWhereItLosesAGuard(t *testing.T) {
 		"redaction of a pattern": {guard: redaction(`"tools":["fin-*/get"],`)},
 		"check":                  {putting("/v1/checks/central", "", `{"url":"https://scan.example","upstreams":["fin-a"]}`), "check/central"},
 		"central pin":            {putting("/v1/upstreams/main", "", `{"url":"https://a.fin.example","pin":true}`), "its pin"},
-		"stop":                   {request{"POST", PathRevocations, `{"kind":"upstream","id":"fin-a"}`}, "its emergency stop"},
+		"stop":                   {request{"POST", wire.PathRevocations, `{"kind":"upstream","id":"fin-a"}`}, "its emergency stop"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := company(t, "fin")
-			if got := b.ask(RoleOwner, c.guard); got.StatusCode >= 300 {
+			if got := b.ask(wire.RoleOwner, c.guard); got.StatusCode >= 300 {
 				t.Fatalf("the guard got %d %s, want success", got.StatusCode, got.body)
 			}
 			second := putting("/v1/upstreams/fin-copy", "", `{"url":"https://A.fin.example:443/?x=1"}`)
@@ -83,7 +84,7 @@ func TestSecondNameIsRefusedWhereItLosesAGuard(t *testing.T) {
 				return
 			}
 			b.wants(b.ask("fin", second), http.StatusForbidden, c.lost)
-			b.wants(b.ask(RoleOwner, second), http.StatusCreated, c.lost)
+			b.wants(b.ask(wire.RoleOwner, second), http.StatusCreated, c.lost)
 			b.wantsWarning(c.lost, true)
 		})
 	}
@@ -95,26 +96,28 @@ func TestRenamingAnUpstreamLeavesNoGuardBehind(t *testing.T) {
 	renamed := document("/v1/upstreams/fin-new", `{"url":"https://a.fin.example"}`)
 	wantRefusal := func(members string) {
 		t.Helper()
-		b.wants(b.do("fin", http.MethodPost, PathChanges, changeBody(members, renamed)), http.StatusForbidden, "policy/central")
+		b.wants(b.do("fin", http.MethodPost, wire.PathChanges, changeBody(members, renamed)), http.StatusForbidden, "policy/central")
 	}
 	wantRefusal(`"delete":[{"kind":"Upstream","name":"fin-a"}],`)
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-a", "", `{"url":"https://away.fin.example"}`)), http.StatusOK, "")
 	wantRefusal("")
 	b.wants(b.do("fin", http.MethodDelete, "/v1/upstreams/fin-a", ""), http.StatusNoContent, "")
 	wantRefusal("")
-	b.change("fin", PathChanges, changeBody("", teamFiles("fin")[0]))
+	b.change("fin", wire.PathChanges, changeBody("", teamFiles("fin")[0]))
 }
 
 func TestAGuardThatLeavesOutASecondNameSaysSo(t *testing.T) {
 	b := company(t, "fin")
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-copy", "", `{"url":"https://a.fin.example"}`)), http.StatusCreated, "")
 	guard := document("/v1/redactions/central", `{"upstreams":["fin-a"],"classes":["card"]}`)
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(`"strict":true,`, guard)), 422, "upstream/fin-copy")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathRevocations, `{"kind":"upstream","id":"fin-a"}`), 201, "can still be called as fin-copy")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, guard)), 422, "upstream/fin-copy")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"upstream","id":"fin-a"}`), 201,
+		"can still be called as fin-copy")
 
 	// Administrators may give one server two names with different rules.
-	b.change(RoleOwner, PathChanges, changeBody(`"strict":true,`, document("/v1/upstreams/wide", bank), document("/v1/upstreams/narrow", bank),
-		document("/v1/redactions/central", `{"upstreams":["narrow"],"classes":["card"]}`)))
+	b.change(wire.RoleOwner, wire.PathChanges,
+		changeBody(`"strict":true,`, document("/v1/upstreams/wide", bank), document("/v1/upstreams/narrow", bank),
+			document("/v1/redactions/central", `{"upstreams":["narrow"],"classes":["card"]}`)))
 }
 
 func TestTeamCannotNameTheOAuthClientOfOthers(t *testing.T) {
@@ -143,11 +146,11 @@ func TestRevokedValueStaysRevokedForATeam(t *testing.T) {
 			with := func(name, key string) request {
 				return putting("/v1/upstreams/"+name, "", strings.Replace(c.spec, "KEY", key, 1))
 			}
-			revoke := request{"POST", PathRevocations, `{"kind":"credential","id":"fin-x:` + c.subject + `"}`}
+			revoke := request{"POST", wire.PathRevocations, `{"kind":"credential","id":"fin-x:` + c.subject + `"}`}
 			const refusal = "the secret that was revoked"
 			b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusCreated, "")
 			for range 2 {
-				b.wants(b.ask(RoleOwner, revoke), http.StatusCreated, "")
+				b.wants(b.ask(wire.RoleOwner, revoke), http.StatusCreated, "")
 				b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
 			}
 			b.wants(b.ask("fin", with("fin-y", "leaked")), http.StatusForbidden, refusal)
@@ -156,7 +159,7 @@ func TestRevokedValueStaysRevokedForATeam(t *testing.T) {
 			b.wants(b.do("fin", http.MethodDelete, "/v1/upstreams/fin-x", ""), http.StatusNoContent, "")
 			b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
 
-			b.wants(b.ask(RoleOwner, with("fin-x", "leaked")), http.StatusCreated, "")
+			b.wants(b.ask(wire.RoleOwner, with("fin-x", "leaked")), http.StatusCreated, "")
 			edit := with("fin-x", "leaked")
 			edit.body = strings.Replace(edit.body, `{"url"`, `{"pin":true,"url"`, 1)
 			b.wants(b.ask("fin", edit), http.StatusOK, "changed")
@@ -171,7 +174,7 @@ func TestTeamDoesNotRenewARevokedTokenWithTheSameClientSecret(t *testing.T) {
 			`"issuer":"https://login.fin.example","clientID":"c","clientSecret":`+secret+`}}`)
 	}
 	b.wants(b.ask("fin", with(`"leaked"`)), http.StatusOK, "")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathRevocations, `{"kind":"credential","id":"fin-a:gateway"}`), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"credential","id":"fin-a:gateway"}`), http.StatusCreated, "")
 	for _, secret := range []string{`"leaked"`, `{"set":true}`} {
 		b.wants(b.ask("fin", with(secret)), http.StatusForbidden, "the secret that was revoked")
 	}
@@ -182,21 +185,21 @@ func TestOnlyAnOperatorReplacesARevokedValueThatIsNotRemembered(t *testing.T) {
 	b := company(t, "fin")
 	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "earlier", Kind: raftfsm.RevokeCredential, Subject: "fin-a:gateway"}})
 	files := changeBody("", teamFiles("fin")[0])
-	b.wants(b.do("fin", http.MethodPost, PathChanges, files), http.StatusForbidden, "have an operator apply")
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, files), http.StatusForbidden, "have an operator apply")
 	b.wants(b.do("fin", http.MethodDelete, "/v1/upstreams/fin-a", ""), http.StatusForbidden, "only an operator")
-	b.change(RoleOperator, PathChanges, files)
-	b.change("fin", PathChanges, files)
+	b.change(wire.RoleOperator, wire.PathChanges, files)
+	b.change("fin", wire.PathChanges, files)
 }
 
 func TestTeamGetsNoTokenForABlockedAgent(t *testing.T) {
 	b := company(t, "fin")
 	issue := request{"POST", "/v1/tokens", `{"agent":"fin-a"}`}
-	b.wants(b.do(RoleOwner, http.MethodPost, PathRevocations, `{"kind":"agent","id":"fin-a"}`), http.StatusCreated, "")
-	b.change("fin", PathChanges, changeBody("", teamFiles("fin")...))
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"agent","id":"fin-a"}`), http.StatusCreated, "")
+	b.change("fin", wire.PathChanges, changeBody("", teamFiles("fin")...))
 	b.wants(b.ask("fin", issue), http.StatusForbidden, "sallyport admit agent fin-a")
 	b.wants(b.do("fin", http.MethodDelete, "/v1/agents/fin-a", ""), http.StatusForbidden, "stays blocked")
-	b.wants(b.do("fin", http.MethodPost, PathChanges, `{"prune":true,"yes":true}`), http.StatusOK, "is not pruned")
-	b.wants(b.do(RoleOperator, http.MethodPost, "/v1/admissions", `{"kind":"agent","id":"fin-a"}`), http.StatusOK, "")
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, `{"prune":true,"yes":true}`), http.StatusOK, "is not pruned")
+	b.wants(b.do(wire.RoleOperator, http.MethodPost, "/v1/admissions", `{"kind":"agent","id":"fin-a"}`), http.StatusOK, "")
 	b.wants(b.ask("fin", issue), http.StatusCreated, "")
 }
 
@@ -206,7 +209,8 @@ func TestNarrowedTeamIsWarnedOfAndCanCorrectItself(t *testing.T) {
 	b.wants(b.ask("fin", wide), http.StatusOK, "")
 	narrow := strings.Replace(teamSpec("fin", ""), `"agent/shared-*","group/corp#*"`, `"group/corp#finance"`, 1)
 	const says = "corrects or deletes them: role/fin-a, policy/fin-a"
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody(`"strict":true,`, document("/v1/teams/fin", narrow))), 422, says)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, document("/v1/teams/fin", narrow))), 422,
+		says)
 	b.wants(b.put("/v1/teams/fin", narrow), http.StatusOK, says)
 	b.wantsWarning("but still has effect", true)
 	b.wantsWarning("corp#EU: staff", true)
@@ -225,7 +229,7 @@ func TestMovingAnAgentWarnsOfItsTokens(t *testing.T) {
 	token := b.issued("fin", "/v1/tokens", `{"agent":"reporter"}`)
 	move := changeBody(`"strict":true,`,
 		document("/v1/teams/fin", teamSpec("fin", "")), document("/v1/teams/hr", teamSpec("hr", `,"agent/reporter"`)))
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, move), 422, "agent/reporter (1 active token)")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathRevocations, `{"kind":"token","id":"`+token.ID+`"}`), http.StatusCreated, "")
-	b.change(RoleOwner, PathChanges, move)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, move), 422, "agent/reporter (1 active token)")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"token","id":"`+token.ID+`"}`), http.StatusCreated, "")
+	b.change(wire.RoleOwner, wire.PathChanges, move)
 }

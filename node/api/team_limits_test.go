@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -61,19 +62,19 @@ func TestATeamCannotGrowPastItsTotal(t *testing.T) {
 			}
 			const refusal = "too large for team fin"
 			for _, query := range []string{"?dryRun=true", ""} {
-				b.wants(b.do("fin", http.MethodPost, PathChanges+query, changeBody("", documents...)), http.StatusForbidden, refusal)
+				b.wants(b.do("fin", http.MethodPost, wire.PathChanges+query, changeBody("", documents...)), http.StatusForbidden, refusal)
 			}
-			b.change(RoleOwner, PathChanges, changeBody("", documents...))
+			b.change(wire.RoleOwner, wire.PathChanges, changeBody("", documents...))
 
 			put := func(team string, i int, spec string) answer {
-				return b.do(Role(team), http.MethodPut, path(team, i), document(path(team, i), spec))
+				return b.do(wire.Role(team), http.MethodPut, path(team, i), document(path(team, i), spec))
 			}
 			b.wants(put("fin", c.tooMany, c.spec("fin")), http.StatusForbidden, refusal)
 			oneMore := path("fin", c.tooMany)
 			b.wants(b.do("fin", http.MethodPut, oneMore+"?dryRun=true", document(oneMore, c.spec("fin"))), http.StatusForbidden, refusal)
 			b.wants(put("hr", 0, c.spec("hr")), http.StatusCreated, "")
 			// Over its limit, the team can still run its pipeline and change other things.
-			b.change("fin", PathChanges, changeBody("", append(documents, document("/v1/agents/fin-b", `{}`))...))
+			b.change("fin", wire.PathChanges, changeBody("", append(documents, document("/v1/agents/fin-b", `{}`))...))
 			b.wants(b.do("fin", http.MethodDelete, path("fin", 0), ""), http.StatusNoContent, "")
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -20,14 +21,15 @@ func TestExactNameWinsOverAnotherTeamsPrefix(t *testing.T) {
 	b.wants(b.put("/v1/teams/hr", heir), http.StatusOK, "team fin gives up: upstream/fin-b")
 	b.wants(b.put("/v1/teams/fin", teamSpec("fin", `,"books"`)), http.StatusOK, "changed")
 
-	b.change("fin", PathChanges, changeBody(`"prune":true,"yes":true,`, teamFiles("fin")...))
+	b.change("fin", wire.PathChanges, changeBody(`"prune":true,"yes":true,`, teamFiles("fin")...))
 	b.wants(b.ask("hr", putting("/v1/upstreams/fin-b", "", `{"url":"https://b.fin.example","pin":true}`)), http.StatusOK, "changed")
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", spec)), http.StatusForbidden, "does not own")
 	b.wants(b.ask("fin", wide), http.StatusForbidden, "spec.owns")
 	b.wants(b.ask("fin", putting("/v1/agents/fin-b", "", `{}`)), http.StatusCreated, "")
 	b.wants(b.put("/v1/teams/third", `{"owns":["fin-b"]}`), http.StatusUnprocessableEntity, "overlaps the names of team hr")
 
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, `{"delete":[{"kind":"Team","name":"hr"}]}`), http.StatusOK, "team fin takes over")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, `{"delete":[{"kind":"Team","name":"hr"}]}`), http.StatusOK,
+		"team fin takes over")
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", spec)), http.StatusOK, "changed")
 }
 
@@ -36,9 +38,11 @@ func TestPruneAnnouncesWhatItsRepetitionDeletes(t *testing.T) {
 	body := changeBody(`"prune":true,"strict":true,`,
 		document("/v1/teams/fin", strings.Replace(teamSpec("fin", ""), `"fin-*"`, `"fin-a"`, 1)), document("/v1/upstreams/u", plainUpstream))
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", strings.Replace(keyedUpstream, "u.", "b.fin.", 1))), http.StatusCreated, "")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, body), http.StatusOK, "the next prune deletes it and destroys 1 stored secret")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges+"?dryRun=true", body), http.StatusOK, "pruning it needs --yes")
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, body), http.StatusConflict, MessageDestroys+" 1 stored secret of upstream/fin-b")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK,
+		"the next prune deletes it and destroys 1 stored secret")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges+"?dryRun=true", body), http.StatusOK, "pruning it needs --yes")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusConflict,
+		wire.MessageDestroys+" 1 stored secret of upstream/fin-b")
 }
 
 func TestPreviewForATeamEqualsItsDeployment(t *testing.T) {
@@ -50,7 +54,8 @@ func TestPreviewForATeamEqualsItsDeployment(t *testing.T) {
 		"Cedar text":    document("/v1/policies/fin-b", `{"cedar":"permit (principal, action, resource);"}`),
 	} {
 		body := changeBody(`"team":"fin","prune":true,"yes":true,`, append(teamFiles("fin"), file)...)
-		preview, deployed := b.do(RoleViewer, http.MethodPost, PathChanges+"?dryRun=true", body), b.do("fin", http.MethodPost, PathChanges, body)
+		preview, deployed := b.do(wire.RoleViewer, http.MethodPost, wire.PathChanges+"?dryRun=true", body), b.do("fin", http.MethodPost,
+			wire.PathChanges, body)
 		if preview.StatusCode != deployed.StatusCode || strings.Contains(preview.body, `"outcome":"deleted"`) {
 			t.Errorf("%s: the preview is %d %s, but the deployment %d %s",
 				name, preview.StatusCode, preview.body, deployed.StatusCode, deployed.body)
@@ -69,16 +74,16 @@ func TestAnotherTeamsChangeDoesNotFailAnUnchangedPipeline(t *testing.T) {
 		document("/v1/policies/central", `{"allow":[{"agents":["shared-bot"],"tools":["hr-a/get"],"arguments":{"id":{"max":5}}}]}`))
 	finance := changeBody(`"strict":true,"prune":true,`,
 		append(teamFiles("fin"), document("/v1/toolsets/fin-b", `{"include":[{"upstream":"hr-b"}]}`))...)
-	b.wants(b.do("fin", http.MethodPost, PathChanges, finance), http.StatusUnprocessableEntity, "hr-b matches no upstream")
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, finance), http.StatusUnprocessableEntity, "hr-b matches no upstream")
 	b.ask("hr", putting("/v1/upstreams/hr-b", "", `{"url":"https://b.hr.example"}`))
-	b.change("fin", PathChanges, finance)
-	b.change(RoleOwner, PathChanges, central)
+	b.change("fin", wire.PathChanges, finance)
+	b.change(wire.RoleOwner, wire.PathChanges, central)
 
 	listTool(`{"type":"object","properties":{"key":{"type":"string"}},"additionalProperties":false}`)
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, central), http.StatusOK, "the stored policy is no longer valid")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, central), http.StatusOK, "the stored policy is no longer valid")
 	pruned := changeBody(`"strict":true,"prune":true,`, teamFiles("hr")...)
-	b.wants(b.do("hr", http.MethodPost, PathChanges, pruned), http.StatusOK, `"notes":["toolset/fin-b`)
-	b.wants(b.do("fin", http.MethodPost, PathChanges, finance), http.StatusOK, "hr-b matches no upstream")
+	b.wants(b.do("hr", http.MethodPost, wire.PathChanges, pruned), http.StatusOK, `"notes":["toolset/fin-b`)
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, finance), http.StatusOK, "hr-b matches no upstream")
 }
 
 func TestTeamFollowsTheRecipesUnderStrict(t *testing.T) {
@@ -88,24 +93,24 @@ func TestTeamFollowsTheRecipesUnderStrict(t *testing.T) {
 			`"credential":{"grant":"authorization_code","clientID":"c","clientSecret":"s",`+credential+`}}`))
 	}
 	const issuer = `"issuer":"https://login.fin.example"`
-	b.change("fin", PathChanges, upstream("", issuer+`,"authorizeParams":{"access_type":"offline","prompt":"consent"}`))
-	b.change("fin", PathChanges, upstream("",
+	b.change("fin", wire.PathChanges, upstream("", issuer+`,"authorizeParams":{"access_type":"offline","prompt":"consent"}`))
+	b.change("fin", wire.PathChanges, upstream("",
 		`"authorizeURL":"https://login.fin.example/authorize","tokenURL":"https://login.fin.example/token","omitResource":true`))
-	b.change("fin", PathChanges, upstream(`"regions":["eu"],"onStale":"refuse",`, issuer))
+	b.change("fin", wire.PathChanges, upstream(`"regions":["eu"],"onStale":"refuse",`, issuer))
 	foreign := upstream(`"onStale":"refuse",`, issuer+`,"authorizeParams":{"audience":"payroll"}`)
-	b.wants(b.do("fin", http.MethodPost, PathChanges, foreign), http.StatusForbidden, "audience")
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, foreign), http.StatusForbidden, "audience")
 
 	approved := changeBody(`"strict":true,`, document("/v1/roles/fin-leads", `{"groups":["corp#leads"]}`),
 		document("/v1/policies/fin-b", `{"allow":[{"agents":["fin-a"],"tools":["fin-b/pay"],"approval":{"by":"fin-leads"}}]}`))
-	b.wants(b.do("fin", http.MethodPost, PathChanges, approved), http.StatusOK, "an administrator can protect it")
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, approved), http.StatusOK, "an administrator can protect it")
 }
 
 func TestSkippedPreviewSaysSo(t *testing.T) {
 	b := company(t, "fin")
 	const path, want = "/v1/policies/fin-b", "recorded calls were not examined"
 	policy := document(path, `{"allow":[{"agents":["fin-a"],"tools":["fin-a/get"]}]}`)
-	for _, role := range []Role{"fin", RoleViewer} {
+	for _, role := range []wire.Role{"fin", wire.RoleViewer} {
 		b.wants(b.do(role, http.MethodPut, path+"?dryRun=true", policy), http.StatusOK, want)
-		b.wants(b.do(role, http.MethodPost, PathApply+"?dryRun=true&preview=true", changeBody("", policy)), http.StatusOK, want)
+		b.wants(b.do(role, http.MethodPost, wire.PathApply+"?dryRun=true&preview=true", changeBody("", policy)), http.StatusOK, want)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -42,7 +43,7 @@ func reviewTeam(before, after raftfsm.View, name string) (notes []string, err er
 	if names := c.namingLostUpstreams(); len(names) > 0 {
 		return nil, manifest.Problems{{
 			Pointer: "/spec/owns",
-			Message: "gives up an upstream that the team's resources still name: change or delete " + shortList(names),
+			Message: "gives up an upstream that the team's resources still name: change or delete " + wire.ShortList(names),
 		}}
 	}
 	if notes, err = c.reviewCedingTeams(); err != nil {
@@ -62,7 +63,7 @@ func reviewTeam(before, after raftfsm.View, name string) (notes []string, err er
 		{"the team can reach these upstreams of others under a name of its own, without their policies", c.exposedUpstreams()},
 	} {
 		if len(list.names) > 0 {
-			notes = append(notes, list.text+": "+shortList(list.names))
+			notes = append(notes, list.text+": "+wire.ShortList(list.names))
 		}
 	}
 	return notes, nil
@@ -81,15 +82,15 @@ func (c teamChange) reviewCedingTeams() (notes []string, err error) {
 		if names := other.namingLostUpstreams(); len(names) > 0 {
 			return nil, manifest.Problems{{
 				Pointer: "/spec/owns",
-				Message: fmt.Sprintf("takes an upstream that resources of team %s still name: change or delete %s", t.Name, shortList(names)),
+				Message: fmt.Sprintf("takes an upstream that resources of team %s still name: change or delete %s", t.Name, wire.ShortList(names)),
 			}}
 		}
 		gained, lost, _ := other.movedResources()
 		if len(lost) > 0 {
-			notes = append(notes, "team "+t.Name+" gives up: "+shortList(lost))
+			notes = append(notes, "team "+t.Name+" gives up: "+wire.ShortList(lost))
 		}
 		if len(gained) > 0 {
-			notes = append(notes, "team "+t.Name+" takes over, and prunes unless its files declare them: "+shortList(gained))
+			notes = append(notes, "team "+t.Name+" takes over, and prunes unless its files declare them: "+wire.ShortList(gained))
 		}
 	}
 	return notes, nil
@@ -107,7 +108,7 @@ func (c teamChange) namingLostUpstreams() (names []string) {
 	}
 	add := func(k manifest.Kind, name string, items []string) {
 		if manifest.Owns(c.next, k, name) && slices.ContainsFunc(items, isLost) {
-			names = append(names, ResourceName{Kind: k, Name: name}.String())
+			names = append(names, wire.ResourceName{Kind: k, Name: name}.String())
 		}
 	}
 	for p := range c.after.Policies() {
@@ -127,7 +128,7 @@ func (c teamChange) namingLostUpstreams() (names []string) {
 func (c teamChange) movedResources() (gained, lost, readOnly []string) {
 	for _, k := range manifest.TeamKinds() {
 		for r := range k.Info().All(c.after) {
-			name := ResourceName{Kind: k, Name: r.Head().Metadata.Name}
+			name := wire.ResourceName{Kind: k, Name: r.Head().Metadata.Name}
 			was, is := manifest.Owns(c.old, k, name.Name), manifest.Owns(c.next, k, name.Name)
 			_, existed := k.Info().Find(c.before, name.Name)
 			if existed != 0 && is && !was {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -51,13 +52,13 @@ func company(t *testing.T, teams ...string) *bench {
 	b.put("/v1/agents/shared-bot", `{}`)
 	for _, team := range teams {
 		b.wants(b.put("/v1/teams/"+team, teamSpec(team, "")), http.StatusCreated, "")
-		b.tokens[Role(team)] = b.issued(RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"`+team+`"}`).Text
-		b.change(Role(team), PathChanges, changeBody("", teamFiles(team)...))
+		b.tokens[wire.Role(team)] = b.issued(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"`+team+`"}`).Text
+		b.change(wire.Role(team), wire.PathChanges, changeBody("", teamFiles(team)...))
 	}
 	return b
 }
 
-func (b *bench) issued(role Role, path, body string) (token IssuedToken) {
+func (b *bench) issued(role wire.Role, path, body string) (token wire.IssuedToken) {
 	b.t.Helper()
 	got := b.do(role, http.MethodPost, path, body)
 	if err := json.Unmarshal([]byte(got.body), &token); err != nil || got.StatusCode != http.StatusCreated {
@@ -69,7 +70,7 @@ func (b *bench) issued(role Role, path, body string) (token IssuedToken) {
 func (b *bench) storedNames() (names []string) {
 	for _, k := range manifest.TeamKinds() {
 		for r := range k.Info().All(b.store.Read()) {
-			names = append(names, ResourceName{Kind: k, Name: r.Head().Metadata.Name}.String())
+			names = append(names, wire.ResourceName{Kind: k, Name: r.Head().Metadata.Name}.String())
 		}
 	}
 	return names
@@ -78,7 +79,7 @@ func (b *bench) storedNames() (names []string) {
 func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 	b := company(t, "fin", "hr")
 	token := b.issued("hr", "/v1/tokens", `{"agent":"hr-a"}`).ID
-	revision := b.change("hr", PathChanges, changeBody("", document("/v1/agents/hr-b", `{}`))).Revision
+	revision := b.change("hr", wire.PathChanges, changeBody("", document("/v1/agents/hr-b", `{}`))).Revision
 	reads := strings.Fields(`access access/matrix agents approvals checks clusters credentials health identityproviders overview policies
 		policy/schema redactions revisions revocations roles self teams tokens tools toolsets upstreams usage warnings login groups
 		access/rules access/user`)
@@ -92,7 +93,7 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 		Paths map[string]map[string]struct{ OperationID, Description string }
 	}
 	b.read("/v1/openapi.json", &described)
-	var self Self
+	var self wire.Self
 	if err := json.Unmarshal([]byte(b.do("fin", http.MethodGet, "/v1/self", "").body), &self); err != nil || self.Team != "fin" {
 		t.Fatalf("GET /v1/self: got %+v (err %v), want the team fin", self, err)
 	}
@@ -127,7 +128,7 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 		`"kind":"upstream","id":"hr-a"`, `"kind":"credential","id":"hr-a:gateway"`, `"kind":"credential","id":"fin-a:gateway","now":true`,
 		`"kind":"user","id":"fin-a"`, `"kind":"everything","id":"fin-a"`,
 	} {
-		b.wants(b.do("fin", http.MethodPost, PathRevocations, "{"+body+"}"), http.StatusForbidden, "")
+		b.wants(b.do("fin", http.MethodPost, wire.PathRevocations, "{"+body+"}"), http.StatusForbidden, "")
 	}
 	if after := b.store.Read().Index(); after != before || len(b.cluster.asked) > 0 {
 		t.Errorf("the refused requests committed %d commands and asked the cluster %q, want nothing", after-before, b.cluster.asked)
@@ -146,19 +147,19 @@ func TestTeamDoesItsDailyWorkAlone(t *testing.T) {
 		putting("/v1/agents/fin-b", `{"team":"fin"}`, `{"limits":{"perMinute":5}}`),
 		{"POST", "/v1/tokens", `{"agent":"fin-b","name":"ci"}`},
 		{"POST", "/v1/tokens/ci/rotate", `{}`},
-		{"POST", PathRevocations, `{"kind":"agent","id":"fin-b"}`},
-		{"POST", PathRevocations, `{"kind":"credential","id":"fin-a:gateway"}`},
-		{"POST", PathRevocations, `{"kind":"upstream","id":"fin-b"}`},
+		{"POST", wire.PathRevocations, `{"kind":"agent","id":"fin-b"}`},
+		{"POST", wire.PathRevocations, `{"kind":"credential","id":"fin-a:gateway"}`},
+		{"POST", wire.PathRevocations, `{"kind":"upstream","id":"fin-b"}`},
 		{"DELETE", "/v1/toolsets/fin-a", ""},
 	} {
 		if got := b.ask("fin", step); got.StatusCode >= 300 {
 			t.Errorf("%s %s: got %d %s, want success", step.method, step.path, got.StatusCode, got.body)
 		}
 	}
-	revision := b.change("fin", PathChanges, `{"delete":[{"kind":"Policy","name":"fin-a"}]}`).Revision
-	b.change("fin", PathRevisions+"/"+revision+"/rollback", `{}`)
+	revision := b.change("fin", wire.PathChanges, `{"delete":[{"kind":"Policy","name":"fin-a"}]}`).Revision
+	b.change("fin", wire.PathRevisions+"/"+revision+"/rollback", `{}`)
 	b.wants(b.do("fin", http.MethodGet, "/v1/policies/fin-a", ""), http.StatusOK, "")
-	b.wants(b.do("fin", http.MethodPost, PathRevocations, `{"kind":"token","id":"`+b.tokens["fin"]+`"}`), http.StatusCreated, "")
+	b.wants(b.do("fin", http.MethodPost, wire.PathRevocations, `{"kind":"token","id":"`+b.tokens["fin"]+`"}`), http.StatusCreated, "")
 }
 
 func TestTeamCannotReachOutsideThroughItsOwnNames(t *testing.T) {
@@ -166,7 +167,7 @@ func TestTeamCannotReachOutsideThroughItsOwnNames(t *testing.T) {
 	b.put("/v1/roles/fin-vault", `{"protected":true,"agents":["fin-trusted"]}`)
 	b.put("/v1/agents/fin-trusted", `{}`)
 	b.put("/v1/agents/fin-client", `{"clients":["c"]}`)
-	forUser := b.issued(RoleOwner, "/v1/tokens", `{"agent":"fin-a","user":"corp#ann"}`).ID
+	forUser := b.issued(wire.RoleOwner, "/v1/tokens", `{"agent":"fin-a","user":"corp#ann"}`).ID
 	upstream := func(rest string) request {
 		return putting("/v1/upstreams/fin-x", "", `{"url":"https://x.fin.example",`+rest+`}`)
 	}
@@ -199,8 +200,8 @@ func TestTeamCannotReachOutsideThroughItsOwnNames(t *testing.T) {
 		"has the protected role":       {"POST", "/v1/tokens", `{"agent":"fin-trusted"}`},
 		"fin-client is read-only":      {"POST", "/v1/tokens", `{"agent":"fin-client"}`},
 		"fin-trusted is read-only":     {"DELETE", "/v1/agents/fin-trusted", ""},
-		"does not own upstream/hr-a":   {"POST", PathChanges + "?dryRun=true", changeBody("", teamFiles("hr")[0])},
-		"this token belongs to team f": {"POST", PathChanges, `{"team":"hr","prune":true,"yes":true}`},
+		"does not own upstream/hr-a":   {"POST", wire.PathChanges + "?dryRun=true", changeBody("", teamFiles("hr")[0])},
+		"this token belongs to team f": {"POST", wire.PathChanges, `{"team":"hr","prune":true,"yes":true}`},
 	} {
 		b.wants(b.ask("fin", r), http.StatusForbidden, want)
 	}
@@ -212,12 +213,12 @@ func TestReadOnlyResourceDoesNotStopATeamsPipeline(t *testing.T) {
 	b := company(t, "fin")
 	spec := `{"url":"https://x.fin.example","passHeaders":["X-Tenant"],"credential":{"grant":"static","header":{"name":"X","value":%s}}}`
 	file := func(value string) string { return document("/v1/upstreams/fin-x", fmt.Sprintf(spec, value)) }
-	b.change(RoleOwner, PathChanges, changeBody("", file(`"right"`)))
-	b.change("fin", PathChanges, changeBody("", file(`{"set":true}`)))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", file(`"right"`)))
+	b.change("fin", wire.PathChanges, changeBody("", file(`{"set":true}`)))
 	for _, guess := range []string{`"right"`, `"wrong"`} {
-		b.wants(b.do("fin", http.MethodPost, PathChanges+"?dryRun=true", changeBody("", file(guess))), http.StatusForbidden, "read-only")
+		b.wants(b.do("fin", http.MethodPost, wire.PathChanges+"?dryRun=true", changeBody("", file(guess))), http.StatusForbidden, "read-only")
 	}
-	b.wants(b.do("fin", http.MethodPost, PathChanges, `{"prune":true,"yes":true}`), http.StatusOK, "is not pruned")
+	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, `{"prune":true,"yes":true}`), http.StatusOK, "is not pruned")
 	if got, want := b.storedNames(), []string{"upstream/fin-x", "agent/shared-bot"}; !slices.Equal(got, want) {
 		t.Errorf("after the prune: got %q, want %q", got, want)
 	}
@@ -278,24 +279,25 @@ func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
 	teams := []string{"fin", "hr", "ops", "web", "law", "lab"}
 	b := company(t, teams...)
 	all := b.storedNames()
-	b.change(RoleOwner, PathChanges, changeBody(`"prune":true,`, document("/v1/agents/shared-bot", `{}`)))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/agents/shared-bot", `{}`)))
 	for i, team := range teams {
 		if got := b.storedNames(); !slices.Equal(got, all) {
 			t.Fatalf("before the prune of %s: got %q, want %q", team, got, all)
 		}
-		role, members := Role(team), `"prune":true,`
+		role, members := wire.Role(team), `"prune":true,`
 		if i%2 == 1 {
-			role, members = RoleOwner, members+`"team":"`+team+`",`
+			role, members = wire.RoleOwner, members+`"team":"`+team+`",`
 		}
 		agent := document("/v1/agents/"+team+"-a", `{}`)
-		b.wants(b.do(role, http.MethodPost, PathChanges, changeBody(members, agent, document("/v1/agents/else", `{}`))), 403, "agent/else")
-		b.wants(b.do(role, http.MethodPost, PathChanges, changeBody(members, agent)), 409, MessageDestroys+" 1 stored secret of upstream/"+team)
-		b.change(role, PathChanges+"?dryRun=true", changeBody(members, agent))
-		b.change(role, PathChanges, changeBody(members+`"yes":true,`, agent))
+		b.wants(b.do(role, http.MethodPost, wire.PathChanges, changeBody(members, agent, document("/v1/agents/else", `{}`))), 403, "agent/else")
+		b.wants(b.do(role, http.MethodPost, wire.PathChanges, changeBody(members, agent)), 409,
+			wire.MessageDestroys+" 1 stored secret of upstream/"+team)
+		b.change(role, wire.PathChanges+"?dryRun=true", changeBody(members, agent))
+		b.change(role, wire.PathChanges, changeBody(members+`"yes":true,`, agent))
 		all = slices.DeleteFunc(all, func(name string) bool { return strings.HasSuffix(name, "/"+team+"-a") && name != "agent/"+team+"-a" })
 	}
 	// A central prune also leaves the names of a team that the same change adds or removes.
-	b.change(RoleOwner, PathChanges, changeBody(`"prune":true,"yes":true,`,
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,"yes":true,`,
 		document("/v1/teams/shared", `{"owns":["shared-*"]}`), document("/v1/agents/central", `{}`)))
 	if got := slices.DeleteFunc(b.storedNames(), func(name string) bool { return name == "agent/central" }); !slices.Equal(got, all) {
 		t.Errorf("after the central prune: got %q, want %q", got, all)
@@ -317,23 +319,24 @@ func TestChangeOfATeamShowsThePowerThatItMoves(t *testing.T) {
 	}
 	b.wants(b.put("/v1/teams/new", `{"owns":["agent/FIN-bot"]}`), http.StatusUnprocessableEntity, "overlaps the names of team fin")
 	team := func(name, owns string) string { return document("/v1/teams/"+name, teamSpec(name, owns)) }
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody("", team("a", `,"x*"`), team("b", `,"xy*"`))), 422, "overlaps")
-	b.wants(b.do(RoleSecurity, http.MethodPost, PathChanges, changeBody("", team("a", ""))), http.StatusForbidden, "owner")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", team("a", `,"x*"`), team("b", `,"xy*"`))), 422, "overlaps")
+	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathChanges, changeBody("", team("a", ""))), http.StatusForbidden, "owner")
 
-	b.change(RoleOwner, PathChanges, changeBody(`"strict":true,`, team("fin", `,"upstream/ledger"`)))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"strict":true,`, team("fin", `,"upstream/ledger"`)))
 	b.wants(b.ask("fin", putting("/v1/policies/fin-b", "", `{"allow":[{"agents":["fin-a"],"tools":["ledger/*"]}]}`)), 201, "")
 	move := []string{team("hr", `,"upstream/ledger"`), team("fin", "")}
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, changeBody("", move...)), 422, "change or delete policy/fin-b")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", move...)), 422, "change or delete policy/fin-b")
 	b.wants(b.put("/v1/teams/fin", teamSpec("fin", "")), 422, "change or delete policy/fin-b")
-	b.change(RoleOwner, PathChanges, changeBody(`"delete":[{"kind":"Policy","name":"fin-b"}],`, move...))
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"delete":[{"kind":"Policy","name":"fin-b"}],`, move...))
 }
 
 func TestTeamTokenEndsWithItsTeam(t *testing.T) {
 	b := company(t, "fin", "hr")
 	for body, status := range map[string]int{`"team"`: 422, `"viewer","team":"fin"`: 422, `"team","team":"none"`: 404} {
-		b.wants(b.do(RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":`+body+`}`), status, "team")
+		b.wants(b.do(wire.RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":`+body+`}`), status, "team")
 	}
-	b.wants(b.do(RoleOwner, http.MethodPost, PathChanges, `{"delete":[{"kind":"Team","name":"fin"}]}`), http.StatusOK, "1 admin token")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, `{"delete":[{"kind":"Team","name":"fin"}]}`), http.StatusOK,
+		"1 admin token")
 	b.put("/v1/teams/fin", teamSpec("fin", ""))
 	b.wants(b.do("fin", http.MethodGet, "/v1/agents", ""), http.StatusUnauthorized, "revoked")
 	b.wants(b.do("hr", http.MethodGet, "/v1/agents/fin-a", ""), http.StatusOK, "")
@@ -354,8 +357,8 @@ func TestTeamReadsOnlyItsCallsWithoutArguments(t *testing.T) {
 	for query, want := range map[string][]string{
 		"agent=fin-a": {"fin-a"}, "upstream=fin-a&merge=true": {"shared-bot"}, "upstream=fin-*": nil,
 	} {
-		got := b.do("fin", http.MethodGet, PathAudit+"?"+query, "")
-		var list AuditList
+		got := b.do("fin", http.MethodGet, wire.PathAudit+"?"+query, "")
+		var list wire.AuditList
 		var ids []string
 		err := json.Unmarshal([]byte(got.body), &list)
 		for _, r := range list.Records {
@@ -368,7 +371,7 @@ func TestTeamReadsOnlyItsCallsWithoutArguments(t *testing.T) {
 	for _, query := range []string{
 		"", "follow=true", "upstream=hr-a", "agent=shared-bot", "agent=fin-a&kind=admin", "item=*-a/get", "agent=fin-a&user=ann@corp.example",
 	} {
-		b.wants(b.do("fin", http.MethodGet, PathAudit+"?"+query, ""), http.StatusForbidden, "")
+		b.wants(b.do("fin", http.MethodGet, wire.PathAudit+"?"+query, ""), http.StatusForbidden, "")
 	}
 	dryRun := b.ask("fin", putting("/v1/policies/fin-a?dryRun=true", "", `{"allow":[{"agents":["fin-a"],"tools":["fin-a/*"]}]}`))
 	if dryRun.StatusCode != http.StatusOK || strings.Contains(dryRun.body, `"calls"`) {

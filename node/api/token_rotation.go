@@ -13,36 +13,26 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// RotationRequest is the body of a request to replace a gateway token.
-type RotationRequest struct {
-	Overlap *manifest.Duration `json:"overlap,omitempty" doc:"How long the old token stays valid, such as 1h. The default is 24h."`
-}
-
-// RotatedToken is the replacement token with its secret text, which is returned only once, and the old token's description.
-type RotatedToken struct {
-	IssuedToken
-	Old Token `json:"old"`
-}
 
 const defaultOverlap = 24 * time.Hour
 
 func (a *api) registerRotation(routes table) {
 	type rotateInput struct {
 		ID   string `path:"id" maxLength:"128" doc:"The token's id, its name if that is unique, or sha256: and its SHA-256 in hex."`
-		Body RotationRequest
+		Body wire.RotationRequest
 	}
 	rotate := operation(operators.andTeams(), http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken",
 		"Replace a gateway token with a new one")
 	rotate.DefaultStatus = http.StatusCreated
-	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*RotatedToken, error) {
+	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.RotatedToken, error) {
 		return a.rotateToken(ctx, in.ID, in.Body)
 	})
 }
 
-func (a *api) rotateToken(ctx context.Context, reference string, in RotationRequest) (*RotatedToken, error) {
+func (a *api) rotateToken(ctx context.Context, reference string, in wire.RotationRequest) (*wire.RotatedToken, error) {
 	overlap := defaultOverlap
 	if in.Overlap != nil {
 		overlap = time.Duration(*in.Overlap)
@@ -79,7 +69,7 @@ func (a *api) rotateToken(ctx context.Context, reference string, in RotationRequ
 	if !ok || !still {
 		return nil, huma.Error409Conflict(fmt.Sprintf("agent %q has just been deleted, together with its tokens", old.Agent))
 	}
-	return &RotatedToken{IssuedToken: IssuedToken{Token: *a.token(v, next), Text: text.ExposeString()}, Old: *a.token(v, ends)}, nil
+	return &wire.RotatedToken{IssuedToken: wire.IssuedToken{Token: *a.token(v, next), Text: text.ExposeString()}, Old: *a.token(v, ends)}, nil
 }
 
 // rotatableToken resolves reference to exactly one active gateway token that has not been rotated yet.
@@ -109,7 +99,7 @@ func (a *api) rotatableToken(ctx context.Context, reference string) (*raftfsm.Ga
 	case old.ReplacedBy != "":
 		return nil, huma.Error409Conflict(fmt.Sprintf("token %s has been replaced by %s: rotate that one", old.ID, old.ReplacedBy))
 	}
-	if state := a.token(v, old).State; state != TokenActive {
+	if state := a.token(v, old).State; state != wire.TokenActive {
 		return nil, huma.Error409Conflict(fmt.Sprintf("token %s is %s: issue a new one", old.ID, state))
 	}
 	return old, nil

@@ -12,60 +12,19 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// TokenState is the validity of a token: active, expired or revoked.
-type TokenState string
-
-// The states of a token.
-const (
-	TokenActive  TokenState = "active"
-	TokenExpired TokenState = "expired"
-	TokenRevoked TokenState = "revoked"
-)
-
-func tokenState(revoked bool, expire int64, now time.Time) TokenState {
+func tokenState(revoked bool, expire int64, now time.Time) wire.TokenState {
 	switch {
 	case revoked:
-		return TokenRevoked
+		return wire.TokenRevoked
 	case expire != 0 && expire <= now.UnixMilli():
-		return TokenExpired
+		return wire.TokenExpired
 	default:
-		return TokenActive
+		return wire.TokenActive
 	}
-}
-
-// Token describes a gateway token. It never contains the token's secret text.
-type Token struct {
-	ID        string     `json:"id"`
-	Agent     string     `json:"agent"`
-	User      string     `json:"user,omitempty" doc:"The user that the agent acts for, as IDP#SUB; empty if none."`
-	UserName  string     `json:"userName,omitempty" doc:"That user's name; only in lists."`
-	Upstreams []string   `json:"upstreams,omitempty" nullable:"false" doc:"The token works for these only; all if empty."`
-	State     TokenState `json:"state" enum:"active,expired,revoked"`
-	Created   time.Time  `json:"created"`
-	Expires   time.Time  `json:"expires,omitzero"`
-	Name      string     `json:"name,omitempty"`
-	LastUsed  time.Time  `json:"lastUsed,omitzero" doc:"Accurate to an hour; omitted if the token was never used."`
-	// SeenBy names a former owner of the agent who may still know the token.
-	SeenBy     string `json:"seenBy,omitempty" doc:"An owner of the agent who has left since the token was issued: rotate it."`
-	ReplacedBy string `json:"replacedBy,omitempty" doc:"The id of the token that replaced this one."`
-}
-
-// TokenRequest is the body of a request to issue a gateway token.
-type TokenRequest struct {
-	Agent     string            `json:"agent" maxLength:"63"`
-	User      string            `json:"user,omitempty" maxLength:"320" doc:"The user to act for: IDP#SUB, or a verified email address."`
-	TTL       manifest.Duration `json:"ttl,omitzero" doc:"Lifetime, such as 720h. The default is 2160h."`
-	Upstreams []string          `json:"upstreams,omitempty" maxItems:"64" nullable:"false" doc:"Limit the token to these upstreams."`
-	Name      string            `json:"name,omitempty" maxLength:"63" pattern:"^[A-Za-z0-9@._ -]*$" doc:"A label for the token's purpose."`
-}
-
-// IssuedToken is a new gateway token with its secret text, which is returned only once.
-type IssuedToken struct {
-	Token
-	Text string `json:"token" doc:"The token itself. It is not stored and cannot be shown again."`
 }
 
 const (
@@ -83,7 +42,7 @@ func (a *api) registerTokens(routes table) {
 		Page
 	}
 	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
-		func(ctx context.Context, in *listInput) (*List[Token], error) {
+		func(ctx context.Context, in *listInput) (*wire.List[wire.Token], error) {
 			v := a.Store.Read()
 			user, err := findUser(ctx, v, in.User)
 			if err != nil {
@@ -96,7 +55,7 @@ func (a *api) registerTokens(routes table) {
 				tokens = v.GatewayTokensOf(in.Agent)
 			}
 			return pageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
-				func(t *raftfsm.GatewayToken) *Token {
+				func(t *raftfsm.GatewayToken) *wire.Token {
 					if in.Agent != "" && in.Agent != t.Agent {
 						return nil
 					}
@@ -106,38 +65,39 @@ func (a *api) registerTokens(routes table) {
 				}), nil
 		})
 
-	type issueInput struct{ Body TokenRequest }
+	type issueInput struct{ Body wire.TokenRequest }
 	issue := operation(operators.andTeams(), http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
 	issue.DefaultStatus = http.StatusCreated
-	handle(routes, issue, func(ctx context.Context, in *issueInput) (*IssuedToken, error) {
+	handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedToken, error) {
 		return a.issueToken(ctx, in.Body)
 	})
 	a.registerRotation(routes)
 }
 
-func (a *api) token(v raftfsm.View, t *raftfsm.GatewayToken) *Token {
-	return &Token{
+func (a *api) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
+	return &wire.Token{
 		ID: t.ID, Agent: t.Agent, User: t.User, Upstreams: t.Upstreams, State: gatewayTokenState(v, t, a.Clock()),
-		Created: at(t.CreateTime), Expires: at(t.ExpireTime), Name: t.Name, LastUsed: at(t.UseTime), SeenBy: t.SeenBy, ReplacedBy: t.ReplacedBy,
+		Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime), Name: t.Name, LastUsed: wire.Time(t.UseTime), SeenBy: t.SeenBy,
+		ReplacedBy: t.ReplacedBy,
 	}
 }
 
-func gatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) TokenState {
+func gatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) wire.TokenState {
 	switch err := v.CheckGatewayToken(t, now.UnixMilli()); {
 	case err == nil:
-		return TokenActive
+		return wire.TokenActive
 	case errors.Is(err, raftfsm.ErrExpired):
-		return TokenExpired
+		return wire.TokenExpired
 	}
-	return TokenRevoked
+	return wire.TokenRevoked
 }
 
 // activeTokens counts the gateway tokens of an agent that are neither expired nor revoked.
 func activeTokens(v raftfsm.View, agent string, now time.Time) int {
-	return countIf(v.GatewayTokensOf(agent), func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == TokenActive })
+	return countIf(v.GatewayTokensOf(agent), func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == wire.TokenActive })
 }
 
-func (a *api) issueToken(ctx context.Context, in TokenRequest) (*IssuedToken, error) {
+func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.IssuedToken, error) {
 	v := a.Store.Read()
 	if _, ok := v.Agent(in.Agent); !ok {
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply one first", in.Agent))
@@ -181,10 +141,10 @@ func (a *api) issueToken(ctx context.Context, in TokenRequest) (*IssuedToken, er
 		return nil, err
 	}
 	record.CreateTime = command.Time
-	return &IssuedToken{
-		Token: Token{
-			ID: record.ID, Agent: in.Agent, User: in.User, Upstreams: upstreams, State: TokenActive,
-			Created: at(record.CreateTime), Expires: at(record.ExpireTime), Name: record.Name,
+	return &wire.IssuedToken{
+		Token: wire.Token{
+			ID: record.ID, Agent: in.Agent, User: in.User, Upstreams: upstreams, State: wire.TokenActive,
+			Created: wire.Time(record.CreateTime), Expires: wire.Time(record.ExpireTime), Name: record.Name,
 		},
 		Text: text.ExposeString(),
 	}, nil
@@ -199,12 +159,4 @@ func lifetime(asked manifest.Duration, usual, most time.Duration) (time.Duration
 		return 0, invalid(manifest.Problems{{Pointer: "/ttl", Message: fmt.Sprintf("%s is not between 1s and %s", ttl, most)}})
 	}
 	return ttl, nil
-}
-
-// at converts stored Unix milliseconds to a UTC time. Zero, meaning never, becomes the zero Time.
-func at(millis int64) time.Time {
-	if millis == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(millis).UTC()
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -13,7 +14,7 @@ func TestApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
 		b.apply(&raftfsm.PutTools{Upstream: "erp", Tools: []raftfsm.Tool{{Name: name, Digest: []byte{digest}}}})
 	}
 	approve := func(fields string) answer {
-		return b.do(RoleSecurity, "POST", "/v1/tools/approve", `{"upstream":"erp"`+fields+`}`)
+		return b.do(wire.RoleSecurity, "POST", "/v1/tools/approve", `{"upstream":"erp"`+fields+`}`)
 	}
 	wantApproved := func(name string, want byte) {
 		t.Helper()
@@ -25,7 +26,7 @@ func TestApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
 		see("run", 0x01+digest)
 		see("other", 0x11+digest)
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/tools", ""), http.StatusOK, `"digest":"03"`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/tools", ""), http.StatusOK, `"digest":"03"`)
 	for _, fields := range []string{`,"digests":["02"]`, `,"names":["run"],"digests":[""]`, `,"names":["run","other"],"digests":["03"]`} {
 		b.wants(approve(fields), http.StatusConflict, "review it again")
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -15,9 +16,6 @@ func toolsets() resource[manifest.Toolset] {
 		delete:  func(name, _ string) raftfsm.Command { return &raftfsm.DeleteToolset{Name: name} },
 	}
 }
-
-// ManyTools is the number of tools above which a model works better with search than with a full list.
-const ManyTools = 60
 
 // adviseSearch suggests search mode if the agent may use more than ManyTools of the tools that the gateway has seen.
 func (a *api) adviseSearch(v raftfsm.View, agent *raftfsm.Agent) []string {
@@ -37,8 +35,8 @@ func (a *api) adviseSearch(v raftfsm.View, agent *raftfsm.Agent) []string {
 			if a.Policies.MayList(q) {
 				count++
 			}
-			if count > ManyTools {
-				return []string{fmt.Sprintf("the agent may use more than %d tools: spec.tools: search keeps its context small", ManyTools)}
+			if count > wire.ManyTools {
+				return []string{fmt.Sprintf("the agent may use more than %d tools: spec.tools: search keeps its context small", wire.ManyTools)}
 			}
 		}
 	}

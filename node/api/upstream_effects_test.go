@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -23,7 +24,7 @@ func upstreamVerdicts(v raftfsm.View, old, next *raftfsm.Upstream) map[string]bo
 		"endpoint":    endpointChange(old, next) != "",
 		"destination": destinationChange(old, next) != "",
 		"signIns":     old.Grant.OnBehalf() && redirectsSignIns(old, next),
-		"assertions":  checkAssertionChange(RoleOperator, old, next, false) != nil,
+		"assertions":  checkAssertionChange(wire.RoleOperator, old, next, false) != nil,
 		"cloud":       redirectsCloudIdentity(v, put),
 		"vault":       redirectsRefs(v, put),
 		"vaultRoute":  reroutesRefs(old, next, false),
@@ -129,12 +130,14 @@ func TestOnlyOwnersRetargetSignInsAndCloudRoles(t *testing.T) {
 		{aws + header, `"timeout":"5s",` + aws + header, 200},
 		{google, google + `,"tokenHeader":{"name":"X-Serverless-Authorization"}`, 403},
 	} {
-		put := func(role Role, spec string) answer { return b.do(role, "PUT", path, document(path, "{"+spec+"}}")) }
-		b.do(RoleOwner, "DELETE", path, "")
-		b.wants(put(RoleOwner, c.before), 201, "")
-		if got := put(RoleOperator, c.after); got.StatusCode != c.status {
+		put := func(role wire.Role, spec string) answer {
+			return b.do(role, "PUT", path, document(path, "{"+spec+"}}"))
+		}
+		b.do(wire.RoleOwner, "DELETE", path, "")
+		b.wants(put(wire.RoleOwner, c.before), 201, "")
+		if got := put(wire.RoleOperator, c.after); got.StatusCode != c.status {
 			t.Errorf("an operator changes %s to %s: got %d %s, want %d", c.before, c.after, got.StatusCode, got.body, c.status)
 		}
-		b.wants(put(RoleOwner, c.after), 200, "")
+		b.wants(put(wire.RoleOwner, c.after), 200, "")
 	}
 }

@@ -3,12 +3,13 @@ package api
 import (
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // checkAssertionChange refuses to let an operator choose who receives identity assertions. Operators can issue gateway tokens for any user,
 // so they could otherwise obtain any user's assertion for any server. old is nil for a new upstream.
-func checkAssertionChange(role Role, old, next *raftfsm.Upstream, queryChanged bool) error {
+func checkAssertionChange(role wire.Role, old, next *raftfsm.Upstream, queryChanged bool) error {
 	may := security
 	if !next.Assertion.Enabled || may.permits(role) {
 		return nil

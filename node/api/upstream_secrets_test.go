@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -77,7 +78,7 @@ func TestClientKeyIsSealedAndBoundToTheOrigin(t *testing.T) {
 	if got := strconv.Quote(b.storedParts("u:tls").Main); got != key {
 		t.Errorf("the stored key is %s, want %s", got, key)
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/upstreams/u", ""), http.StatusOK, `"clientCertExpires":"2091-01-01T00:00:00Z"`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/upstreams/u", ""), http.StatusOK, `"clientCertExpires":"2091-01-01T00:00:00Z"`)
 	b.shown("PRIVATE KEY")
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example"}`), http.StatusOK, "changed")
 	if b.storedParts("u:tls").Main != "" {
@@ -98,7 +99,7 @@ func TestFixedHeadersAreSealedAndBoundToTheOrigin(t *testing.T) {
 	if got := b.storedParts("u:headers").Headers["X-Gate"]; got != "canary2" {
 		t.Errorf("the stored value is %q, want canary2", got)
 	}
-	b.wants(b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:headers"}`), 201, "committed")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:headers"}`), 201, "committed")
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", keepStored)), 422, "no value is stored")
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", `"canary2"`)), 200, `"secretChanged":true`)
 	b.shown("canary")
@@ -107,8 +108,8 @@ func TestFixedHeadersAreSealedAndBoundToTheOrigin(t *testing.T) {
 func TestFixedHeadersFollowVaultUntilRevoked(t *testing.T) {
 	b := newRefBench(t)
 	spec := withFixedHeader("u.example", crmRef)
-	b.wants(b.putUpstream(RoleOwner, spec), 201, crmRef)
-	b.wants(b.putUpstream(RoleOperator, strings.Replace(spec, "x-gate", "x-other", 1)), 403, "only owners")
+	b.wants(b.putUpstream(wire.RoleOwner, spec), 201, crmRef)
+	b.wants(b.putUpstream(wire.RoleOperator, strings.Replace(spec, "x-gate", "x-other", 1)), 403, "only owners")
 	renew := func(value, want string) {
 		t.Helper()
 		b.inVault(value)
@@ -143,14 +144,14 @@ func TestSecretsDoNotFollowAChangeOfEndpointsOrMethod(t *testing.T) {
 
 func TestOnlyOwnersChangeTheParametersOfAnExchange(t *testing.T) {
 	b := newBench(t)
-	put := func(role Role, fields string) answer {
+	put := func(role wire.Role, fields string) answer {
 		return b.do(role, "PUT", "/v1/upstreams/u", document("/v1/upstreams/u",
 			`{"url":"https://u.example","credential":{"grant":"token_exchange","tokenURL":"https://u.example/token"`+fields+`}}`))
 	}
-	b.wants(put(RoleOwner, ""), 201, `"clientAuth":"none"`)
-	b.wants(put(RoleSecurity, `,"tokenParams":{"connector_id":"other"}`), 403, "role owner")
-	b.wants(put(RoleSecurity, `,"headers":[{"name":"X-Route","value":"other"}]`), 403, "role owner")
-	b.wants(put(RoleOperator, `,"subjectTokenType":"jwt"`), 200, `"changed"`)
+	b.wants(put(wire.RoleOwner, ""), 201, `"clientAuth":"none"`)
+	b.wants(put(wire.RoleSecurity, `,"tokenParams":{"connector_id":"other"}`), 403, "role owner")
+	b.wants(put(wire.RoleSecurity, `,"headers":[{"name":"X-Route","value":"other"}]`), 403, "role owner")
+	b.wants(put(wire.RoleOperator, `,"subjectTokenType":"jwt"`), 200, `"changed"`)
 }
 
 func TestOperatorStoresAUsersKeys(t *testing.T) {
@@ -160,25 +161,25 @@ func TestOperatorStoresAUsersKeys(t *testing.T) {
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example","credential":{"grant":"static","eachUser":true,`+
 		`"headers":[{"name":"X-Gate","value":"canary0"},{"name":"X-Key"},{"name":"X-App"}]}}`), 201, `[{"name":"X-Key"},{"name":"X-App"},`)
 	const id, both = "u:user/corp#ann", `"x-key":"canary1","X-App":"canary2"`
-	set := func(role Role, id, headers string) answer {
+	set := func(role wire.Role, id, headers string) answer {
 		return b.do(role, "POST", "/v1/credentials/"+url.PathEscape(id)+"/keys", `{"headers":{`+headers+`}}`)
 	}
-	b.wants(set(RoleViewer, id, both), 403, "")
-	b.wants(set(RoleOperator, "u:gateway", both), 404, "eachUser")
-	b.wants(set(RoleOperator, "u:user/corp#bob", both), 404, "unknown")
+	b.wants(set(wire.RoleViewer, id, both), 403, "")
+	b.wants(set(wire.RoleOperator, "u:gateway", both), 404, "eachUser")
+	b.wants(set(wire.RoleOperator, "u:user/corp#bob", both), 404, "unknown")
 	for _, name := range []string{"dan", "daniel"} { // two ids of one person
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name, Sub: "00u4"}})
 	}
 	b.apply(&raftfsm.PutAccess{User: "corp#dan", Barred: true})
-	b.wants(set(RoleOperator, "u:user/corp#daniel", both), 404, "blocked")
-	b.wants(set(RoleOperator, id, `"X-Key":"canary1"`), 422, "X-Key, X-App")
-	b.wants(set(RoleOperator, id, both+`,"X-Gate":"canary3"`), 422, "X-Key, X-App")
-	b.wants(set(RoleOperator, id, both), 200, `"state":"active"`)
+	b.wants(set(wire.RoleOperator, "u:user/corp#daniel", both), 404, "blocked")
+	b.wants(set(wire.RoleOperator, id, `"X-Key":"canary1"`), 422, "X-Key, X-App")
+	b.wants(set(wire.RoleOperator, id, both+`,"X-Gate":"canary3"`), 422, "X-Key, X-App")
+	b.wants(set(wire.RoleOperator, id, both), 200, `"state":"active"`)
 	if got, want := fmt.Sprint(b.storedParts(id).Headers), "map[X-App:canary2 X-Key:canary1]"; got != want {
 		t.Errorf("stored %s, want %s", got, want)
 	}
-	b.wants(b.do(RoleOwner, "GET", "/v1/audit", ""), 200, "credential/"+id)
+	b.wants(b.do(wire.RoleOwner, "GET", "/v1/audit", ""), 200, "credential/"+id)
 	b.shown("canary")
 	b.wants(b.put("/v1/clusters/default", `{"protectedUsers":true}`), 201, "")
-	b.wants(set(RoleOperator, id, both), 403, "protected")
+	b.wants(set(wire.RoleOperator, id, both), 403, "protected")
 }

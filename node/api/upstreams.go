@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -21,7 +22,7 @@ func (a *api) upstreams() resource[manifest.Upstream] {
 	return resource[manifest.Upstream]{
 		kind:    manifest.KindUpstream,
 		writers: operators,
-		list: func(v raftfsm.View, p SearchPage) *List[manifest.Upstream] {
+		list: func(v raftfsm.View, p SearchPage) *wire.List[manifest.Upstream] {
 			nameOf := func(r *raftfsm.Upstream) string { return r.Name }
 			return searchOf(p, v.Upstreams(), nameOf, func(r *raftfsm.Upstream) *manifest.Upstream { return upstreamDocument(v, r) })
 		},
@@ -97,7 +98,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 		return previewUpstream(v, d)
 	}
 	if t := caller(ctx).teamIn(v); t != nil {
-		if err := teamMayChange(v, t, ResourceName{Kind: d.Kind, Name: d.Metadata.Name}, manifest.DocumentFits(t, d)); err != nil {
+		if err := teamMayChange(v, t, wire.ResourceName{Kind: d.Kind, Name: d.Metadata.Name}, manifest.DocumentFits(t, d)); err != nil {
 			return planReadOnlyUpstream(v, d, err)
 		}
 	}
@@ -124,7 +125,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 			"changing spec.passHeaders needs a token of the role " + roleList(may),
 		)
 	}
-	if next.Grant.OnBehalf() && caller(ctx).role != RoleOwner && (!exists || redirectsSignIns(old, &next)) {
+	if next.Grant.OnBehalf() && caller(ctx).role != wire.RoleOwner && (!exists || redirectsSignIns(old, &next)) {
 		return plan[manifest.Upstream]{}, errRedirectsSignIns(next.Name)
 	}
 	var queryChanged bool
@@ -141,13 +142,13 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	if err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
-	if caller(ctx).role != RoleOwner && next.Grant.IsCloud() && headersChanged { // api.protect sees only the names of the headers
+	if caller(ctx).role != wire.RoleOwner && next.Grant.IsCloud() && headersChanged { // api.protect sees only the names of the headers
 		return plan[manifest.Upstream]{}, errOwnersOnly(cloudIdentityFields)
 	}
-	if caller(ctx).role != RoleOwner && next.Grant.OnBehalf() && headersChanged {
+	if caller(ctx).role != wire.RoleOwner && next.Grant.OnBehalf() && headersChanged {
 		return plan[manifest.Upstream]{}, errRedirectsSignIns(next.Name)
 	}
-	if caller(ctx).role != RoleOwner && reroutesRefs(old, &next, p.secretChanged) {
+	if caller(ctx).role != wire.RoleOwner && reroutesRefs(old, &next, p.secretChanged) {
 		return plan[manifest.Upstream]{}, huma.Error403Forbidden(
 			"only owners change the headers and parameters that go with secrets from Vault: use a token of the role owner",
 		)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -36,7 +37,7 @@ func (b *bench) shown(secrets ...string) {
 	b.t.Helper()
 	all := b.log.String()
 	for _, path := range []string{"/v1/upstreams", "/v1/upstreams/u", "/v1/credentials", "/v1/audit"} {
-		all += b.do(RoleOwner, "GET", path, "").body
+		all += b.do(wire.RoleOwner, "GET", path, "").body
 	}
 	for _, secret := range secrets {
 		if strings.Contains(all, secret) {
@@ -103,7 +104,7 @@ func TestQueryOfURLIsSealedAndKept(t *testing.T) {
 func TestRevokedQueryMustBeGivenAgain(t *testing.T) {
 	b := newBench(t)
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`), http.StatusCreated, "")
-	b.wants(b.do(RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:url"}`), http.StatusCreated, "committed")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:url"}`), http.StatusCreated, "committed")
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=[hidden]"}`), http.StatusUnprocessableEntity, "none is stored")
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`), http.StatusOK, `"secretChanged":true`)
 }
@@ -171,20 +172,21 @@ func TestViewerDryRunRevealsNoSecrets(t *testing.T) {
 		"/v1/agents/A":            {`{"roles":["a%s"]%s}`, "", "x", ""},
 	} {
 		body := func(value, secret string) string { return document(path, fmt.Sprintf(specs.spec, value, secret)) }
-		b.wants(b.do(RoleViewer, "PUT", path+"?dryRun=true", body(specs.same, specs.secret)), http.StatusOK, `"outcome":"created"`)
+		b.wants(b.do(wire.RoleViewer, "PUT", path+"?dryRun=true", body(specs.same, specs.secret)), http.StatusOK, `"outcome":"created"`)
 		b.put(path, fmt.Sprintf(specs.spec, specs.same, specs.secret))
 		for _, secret := range []string{specs.secret, strings.Replace(specs.secret, "stored", "guessed", 1)} {
-			got := b.do(RoleViewer, "PUT", path+"?dryRun=true", body(specs.same, secret))
+			got := b.do(wire.RoleViewer, "PUT", path+"?dryRun=true", body(specs.same, secret))
 			b.wants(got, http.StatusOK, `"outcome":"unchanged"`)
 			if strings.Contains(got.body, "secretChanged") {
 				t.Errorf("%s: a viewer learns whether %s is the secret", path, secret)
 			}
-			b.wants(b.do(RoleViewer, "PUT", path+"?dryRun=true", body(specs.changed, secret)), http.StatusOK, `"outcome":"changed"`)
+			b.wants(b.do(wire.RoleViewer, "PUT", path+"?dryRun=true", body(specs.changed, secret)), http.StatusOK, `"outcome":"changed"`)
 		}
 		for _, query := range []string{"", "?dryRun=false", "?dryRun=1", "?dryRun=True", "?dryRun=false&dryRun=true"} {
-			b.wants(b.do(RoleViewer, "PUT", path+query, body(specs.changed, specs.secret)), http.StatusForbidden, "the role viewer may not do this")
+			b.wants(b.do(wire.RoleViewer, "PUT", path+query, body(specs.changed, specs.secret)), http.StatusForbidden,
+				"the role viewer may not do this")
 		}
-		b.do(RoleViewer, "PUT", path+"?dryRun=true&dryRun=false", body(specs.changed, specs.secret))
-		b.wants(b.do(RoleViewer, "PUT", path+"?dryRun=true", body(specs.same, specs.secret)), http.StatusOK, `"outcome":"unchanged"`)
+		b.do(wire.RoleViewer, "PUT", path+"?dryRun=true&dryRun=false", body(specs.changed, specs.secret))
+		b.wants(b.do(wire.RoleViewer, "PUT", path+"?dryRun=true", body(specs.same, specs.secret)), http.StatusOK, `"outcome":"unchanged"`)
 	}
 }

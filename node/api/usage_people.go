@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -20,7 +21,7 @@ func resolveUsagePeople(ctx context.Context, v raftfsm.View, q *usage.Query) (er
 	switch who := caller(ctx); {
 	case !q.UsesPeople():
 		return nil
-	case who.role == RoleTeam && !q.UsesGroups():
+	case who.role == wire.RoleTeam && !q.UsesGroups():
 		if err := who.checkAuditSearch(v, audit.Filter{Agent: q.Filter.Agent, Upstream: q.Filter.Upstream}); err != nil {
 			return err
 		}

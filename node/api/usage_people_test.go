@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -17,27 +18,27 @@ func TestUsageOfPeopleHasTheReadersOfTheAuditLog(t *testing.T) {
 	b.usage.Groups = []usage.Group{{Names: usage.Names{User: "corp#7"}}}
 	const nameless = `"user":"corp#7","calls"`
 	for _, c := range []struct {
-		role   Role
+		role   wire.Role
 		query  string
 		status int
 		says   string
 	}{
-		{RoleAuditor, "by=user", http.StatusOK, `"userName":"Ada"`},
-		{RoleAuditor, "by=user,tool", http.StatusUnprocessableEntity, "search the audit log"},
-		{RoleAuditor, "group=staff", http.StatusNotFound, "no group"},
-		{RoleAuditor, "user=eve@corp.example", http.StatusNotFound, "no user"},
-		{RoleViewer, "by=agent,user", http.StatusForbidden, "auditor"},
-		{RoleViewer, "group=corp%23staff", http.StatusForbidden, "auditor"},
-		{RoleOperator, "user=corp%237", http.StatusForbidden, "auditor"},
+		{wire.RoleAuditor, "by=user", http.StatusOK, `"userName":"Ada"`},
+		{wire.RoleAuditor, "by=user,tool", http.StatusUnprocessableEntity, "search the audit log"},
+		{wire.RoleAuditor, "group=staff", http.StatusNotFound, "no group"},
+		{wire.RoleAuditor, "user=eve@corp.example", http.StatusNotFound, "no user"},
+		{wire.RoleViewer, "by=agent,user", http.StatusForbidden, "auditor"},
+		{wire.RoleViewer, "group=corp%23staff", http.StatusForbidden, "auditor"},
+		{wire.RoleOperator, "user=corp%237", http.StatusForbidden, "auditor"},
 		{"red", "by=user&upstream=red-a", http.StatusOK, nameless},
 		{"red", "by=user&upstream=blue-a", http.StatusForbidden, "its own calls"},
 		{"red", "by=group&upstream=red-a", http.StatusForbidden, "auditor"},
 		{"red", "user=ada@corp.example&agent=red-a", http.StatusForbidden, "cannot look up"},
 	} {
-		b.wants(b.do(c.role, "GET", PathUsage+"?"+c.query, ""), c.status, c.says)
+		b.wants(b.do(c.role, "GET", wire.PathUsage+"?"+c.query, ""), c.status, c.says)
 	}
-	b.wants(b.do(RoleOwner, "DELETE", "/v1/users/corp%237?block=true", ""), http.StatusNoContent, "")
-	b.wants(b.do(RoleAuditor, "GET", PathUsage+"?by=user", ""), http.StatusOK, nameless)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/users/corp%237?block=true", ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleAuditor, "GET", wire.PathUsage+"?by=user", ""), http.StatusOK, nameless)
 }
 
 func TestGroupWithAnExternalIDIsNamedOnce(t *testing.T) {
@@ -64,7 +65,7 @@ func TestReviewDescribesPeople(t *testing.T) {
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#8", IdP: "corp", Subject: "8"}})
 	b.usage.LastCalls = map[string]int64{"corp#7": b.now.Unix()}
 	b.usage.Missing = map[string]string{"n2": "the node is down"}
-	got := b.do(RoleAuditor, "GET", PathReach+"?of=users", "")
+	got := b.do(wire.RoleAuditor, "GET", wire.PathReach+"?of=users", "")
 	for _, want := range []string{
 		`"name":"Ada","addresses":["a@corp.example"],"status":"active","groups":["corp#ops"],"adminRoles":["operator","auditor"]`,
 		`"lastSeen":"` + b.now.Format(time.RFC3339), `"lastSeenUncertain":"calls of node n2 are missing`, `"groupsUnknown":"no sign-in`,

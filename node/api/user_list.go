@@ -8,6 +8,7 @@ import (
 
 	jsonv2 "github.com/go-json-experiment/json"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -67,9 +68,9 @@ func userFilter(v raftfsm.View, p SearchPage) func(id string, l userLabels) bool
 	}
 }
 
-func usersByID(v raftfsm.View, p SearchPage, now time.Time) *List[User] {
+func usersByID(v raftfsm.View, p SearchPage, now time.Time) *wire.List[wire.User] {
 	matches := userFilter(v, p)
-	return pageOf(p.Page, raftfsm.From[raftfsm.User](v, p.After), idOfUser, func(u *raftfsm.User) *User {
+	return pageOf(p.Page, raftfsm.From[raftfsm.User](v, p.After), idOfUser, func(u *raftfsm.User) *wire.User {
 		if p.Search != "" && !matches(u.ID, labelsOfUser(v, u)) {
 			return nil
 		}
@@ -78,7 +79,7 @@ func usersByID(v raftfsm.View, p SearchPage, now time.Time) *List[User] {
 }
 
 // usersByName sorts a user without a name by their address or login. Users who have only an id, as erased ones do, come last.
-func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], now time.Time) *List[User] {
+func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], now time.Time) *wire.List[wire.User] {
 	var found []sortedItem[*raftfsm.User]
 	matches := userFilter(v, p)
 	for u := range users {
@@ -86,5 +87,5 @@ func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], no
 			found = append(found, sortedItem[*raftfsm.User]{key: nameKey(cmp.Or(l.name, l.email, l.login), u.ID), record: u})
 		}
 	}
-	return sortedPageOf(p.Page, found, func(u *raftfsm.User) *User { return newUser(v, u, now) })
+	return sortedPageOf(p.Page, found, func(u *raftfsm.User) *wire.User { return newUser(v, u, now) })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"golang.org/x/text/unicode/norm"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -102,7 +103,7 @@ func errNoUser(text string) error {
 // findUser is resolveUser for the caller of an operation. Teams cannot list users, so they cannot look them up either.
 func findUser(ctx context.Context, v raftfsm.View, text string) (string, error) {
 	switch {
-	case caller(ctx).role != RoleTeam:
+	case caller(ctx).role != wire.RoleTeam:
 		return resolveUser(v, text)
 	case text != "" && !strings.Contains(text, "#"):
 		return "", huma.Error403Forbidden("a team cannot look up users: give the user as IDP#SUB")
@@ -126,7 +127,7 @@ func findKnownUser(ctx context.Context, v raftfsm.View, text string) (*raftfsm.U
 // findGrantee is findUser for operations that give a user access. It follows only names that the identity provider vouches for, so that
 // nobody gains access by taking a colleague's address.
 func findGrantee(ctx context.Context, v raftfsm.View, text string) (string, error) {
-	if _, isExact := v.User(text); isExact || caller(ctx).role == RoleTeam {
+	if _, isExact := v.User(text); isExact || caller(ctx).role == wire.RoleTeam {
 		return findUser(ctx, v, text)
 	}
 	found := matchUsers(v, text)
@@ -218,7 +219,7 @@ func withoutAccents(text string) string {
 
 // userName returns the name of a user, or "" if none is known. Teams see only ids, since they cannot list users.
 func userName(ctx context.Context, v raftfsm.View, id string) string {
-	if caller(ctx).role == RoleTeam {
+	if caller(ctx).role == wire.RoleTeam {
 		return ""
 	}
 	return displayName(v, id)

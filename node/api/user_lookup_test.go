@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -44,14 +45,15 @@ func TestUserIsFoundByIDEmailAddressOrLogin(t *testing.T) {
 		"corp#ada+mcp@corp.example": "corp#00u7", "sam_mail.example#EXT#@corp.example": "corp#guest", "corp#former": "corp#former",
 		"lee@corp.example": "corp#lee", "l@corp.example": "corp#lee",
 	} {
-		b.wants(b.do(RoleViewer, "GET", "/v1/users/"+url.PathEscape(text), ""), http.StatusOK, `{"id":"`+want+`"`)
+		b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/"+url.PathEscape(text), ""), http.StatusOK, `{"id":"`+want+`"`)
 	}
 	for _, text := range []string{"eve@corp.example", "corp#eve", "corp#GUEST", "other#00u7", "Ada"} {
-		b.wants(b.do(RoleViewer, "GET", "/v1/users/"+url.PathEscape(text), ""), http.StatusNotFound, "no known user has this id")
+		b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/"+url.PathEscape(text), ""), http.StatusNotFound, "no known user has this id")
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/users/kim@corp.example", ""), http.StatusConflict, "corp#current (Kim Two), corp#former (Kim One)")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/kim@corp.example", ""), http.StatusConflict,
+		"corp#current (Kim Two), corp#former (Kim One)")
 	for search, want := range map[string]string{"erdos": "00u7", "ERDŐS": "00u7", "ada.e": "00u7", "l@corp.example": "lee"} {
-		b.wants(b.do(RoleViewer, "GET", "/v1/users?search="+url.QueryEscape(search), ""), http.StatusOK, `"id":"corp#`+want)
+		b.wants(b.do(wire.RoleViewer, "GET", "/v1/users?search="+url.QueryEscape(search), ""), http.StatusOK, `"id":"corp#`+want)
 	}
 }
 
@@ -62,11 +64,11 @@ func TestEveryFilterLooksTheUserUp(t *testing.T) {
 		ID: "r1", Agent: "A", User: "corp#00u7", Upstream: "u", Tool: "t", State: raftfsm.ApprovalDenied, ExpireTime: 1,
 	}})
 	for path, want := range map[string]string{
-		"/v1/tokens": `"userName":"Ada Erdős"`, "/v1/credentials": `"items"`, PathApprovals: `"caller":"A for Ada Erdős"`,
-		PathAudit: `"userName":"Ada Erdős"`, PathAccess: `"items"`,
+		"/v1/tokens": `"userName":"Ada Erdős"`, "/v1/credentials": `"items"`, wire.PathApprovals: `"caller":"A for Ada Erdős"`,
+		wire.PathAudit: `"userName":"Ada Erdős"`, wire.PathAccess: `"items"`,
 	} {
-		b.wants(b.do(RoleAuditor, "GET", path+"?user=ada.e", ""), http.StatusOK, want)
-		b.wants(b.do(RoleAuditor, "GET", path+"?user=eve@corp.example", ""), http.StatusNotFound, "no known user")
+		b.wants(b.do(wire.RoleAuditor, "GET", path+"?user=ada.e", ""), http.StatusOK, want)
+		b.wants(b.do(wire.RoleAuditor, "GET", path+"?user=eve@corp.example", ""), http.StatusNotFound, "no known user")
 	}
 }
 
@@ -86,7 +88,7 @@ func TestTeamsLearnNoNames(t *testing.T) {
 func TestRevokingAUserSaysWhoseAccessHasEnded(t *testing.T) {
 	b := newOffice(t, ada(), raftfsm.User{Subject: "sam", Login: "new-hire"})
 	revoke := func(id, more string) answer {
-		return b.do(RoleOperator, "POST", PathRevocations, fmt.Sprintf(`{"kind":"user","id":%q%s}`, id, more))
+		return b.do(wire.RoleOperator, "POST", wire.PathRevocations, fmt.Sprintf(`{"kind":"user","id":%q%s}`, id, more))
 	}
 	isRevoked := func(id string) bool {
 		u, ok := b.store.Read().User(id)
@@ -109,12 +111,13 @@ func TestUnverifiedNameGainsNoAccess(t *testing.T) {
 		ID: "ac", IdP: "corp", UserName: "lee@corp.example", Emails: []string{"ceo@corp.example"}, User: "corp#lee", Active: true,
 	}})
 	issue := func(user string) answer {
-		return b.do(RoleOwner, "POST", "/v1/tokens", fmt.Sprintf(`{"agent":"A","user":%q}`, user))
+		return b.do(wire.RoleOwner, "POST", "/v1/tokens", fmt.Sprintf(`{"agent":"A","user":%q}`, user))
 	}
 	for _, name := range []string{"boss@corp.example", "cfo@corp.example", "ceo@corp.example"} {
 		b.wants(issue(name), http.StatusConflict, "has not verified")
-		b.wants(b.do(RoleOwner, "POST", "/v1/admissions", fmt.Sprintf(`{"kind":"user","id":%q}`, name)), http.StatusConflict, "has not verified")
-		b.wants(b.do(RoleOwner, "POST", "/v1/credentials/u:user%2F"+name+"/keys", `{"headers":{}}`), http.StatusConflict, "has not verified")
+		b.wants(b.do(wire.RoleOwner, "POST", "/v1/admissions", fmt.Sprintf(`{"kind":"user","id":%q}`, name)), http.StatusConflict,
+			"has not verified")
+		b.wants(b.do(wire.RoleOwner, "POST", "/v1/credentials/u:user%2F"+name+"/keys", `{"headers":{}}`), http.StatusConflict, "has not verified")
 	}
 	b.wants(issue("corp#boss@corp.example"), http.StatusCreated, `"user":"corp#boss@corp.example"`)
 	b.wants(issue("lee@corp.example"), http.StatusCreated, `"user":"corp#lee"`)
@@ -134,7 +137,7 @@ func TestPolicyCheckUsesTheUsersGroupsUnlessOthersAreGiven(t *testing.T) {
 	b.put("/v1/policies/p", `{"allow":[{"groups":["corp#staff"],"tools":["wiki/*"]},{"groups":["corp#finance"],"tools":["ledger/*"]}]}`)
 	check := func(upstream, more string) answer {
 		body := `{"agent":"interactive","user":"ada.e","upstream":"` + upstream + `","item":"read"` + more + `}`
-		return b.do(RoleAuditor, "POST", "/v1/policy/check", body)
+		return b.do(wire.RoleAuditor, "POST", "/v1/policy/check", body)
 	}
 	b.wants(check("wiki", ""), http.StatusOK, `"allowed":true`)
 	b.wants(check("wiki", ""), http.StatusOK, `"groups":{"names":["corp#staff"],"source":"claim"`)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -29,40 +30,15 @@ const (
 	maxProblemCalls = 10
 )
 
-// UserProblems says why a user's tools may not work.
-type UserProblems struct {
-	Findings []UserFinding `json:"findings" nullable:"false" doc:"What stands in the user's way now."`
-	// The following fields are set only for roles that may read the audit log.
-	Calls        []ProblemCall `json:"calls,omitempty" nullable:"false" doc:"The last week's latest denials and failures, newest first."`
-	NotConnected []string      `json:"notConnected,omitempty" nullable:"false" doc:"Usable upstreams that lack the user's account."`
-	Notes        []string      `json:"notes,omitempty" nullable:"false" doc:"What was not examined."`
-}
-
-// UserFinding is one obstacle, with what removes it.
-type UserFinding struct {
-	Kind     string `json:"kind" enum:"access,groups,account,cap,approval,upstream"`
-	Upstream string `json:"upstream,omitempty"`
-	Message  string `json:"message"`
-	Remedy   string `json:"remedy"`
-}
-
-// ProblemCall stands for calls that were denied or failed in the same way.
-type ProblemCall struct {
-	Latest AuditRecord `json:"latest"`
-	Count  uint64      `json:"count"`
-	// MissingGroups are for a denial, and follow from the current policies.
-	MissingGroups []string `json:"missingGroups,omitempty" nullable:"false" doc:"Groups of which each would permit the call."`
-}
-
 func (a *api) registerUserProblems(routes table) {
 	op := operation(everyone, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems", "Find out why a user's calls are refused or fail")
-	handle(routes, op, func(ctx context.Context, in *userInput) (*UserProblems, error) {
+	handle(routes, op, func(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
 		v := a.Store.Read()
 		u, err := findKnownUser(ctx, v, in.ID)
 		if err != nil {
 			return nil, err
 		}
-		found := UserProblems{Findings: []UserFinding{}}
+		found := wire.UserProblems{Findings: []wire.UserFinding{}}
 		addAccess(&found, v, u, a.Clock())
 		addAccounts(&found, v, u, a.Clock())
 		addCaps(&found, v, u)
@@ -78,33 +54,34 @@ func (a *api) registerUserProblems(routes table) {
 	})
 }
 
-func add(p *UserProblems, kind, upstream, message, remedy string) {
-	p.Findings = append(p.Findings, UserFinding{Kind: kind, Upstream: upstream, Message: message, Remedy: remedy})
+func add(p *wire.UserProblems, kind, upstream, message, remedy string) {
+	p.Findings = append(p.Findings, wire.UserFinding{Kind: kind, Upstream: upstream, Message: message, Remedy: remedy})
 }
 
-func addAccess(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addAccess(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	switch status := statusOf(v, u, now); {
-	case status == UserSuspended:
+	case status == wire.UserSuspended:
 		add(p, "access", "", "An administrator has suspended the user.", "Run `sallyport admit user`. The user then signs in again.")
 		return
-	case status == UserDisabled && (u.BarredBy != "" || v.BlockOf(u).Disabled == ""):
+	case status == wire.UserDisabled && (u.BarredBy != "" || v.BlockOf(u).Disabled == ""):
 		add(p, "access", "", "The user is blocked, because their email address or login matches an account that was deactivated.",
 			"If that account was somebody else's, or was deleted and the user has returned, run `sallyport admit user`.")
 		return
-	case status == UserDisabled:
+	case status == wire.UserDisabled:
 		add(p, "access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")
 		return
-	case status == UserRevoked && countIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
-		add(p, "access", "", "The user's tokens and apps were revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC.",
+	case status == wire.UserRevoked && countIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
+		add(p, "access", "", "The user's tokens and apps were revoked on "+wire.Time(u.RevokedTime).Format(time.DateTime)+" UTC.",
 			"The user signs in again from their app.")
 		return
-	case status == UserRevoked:
-		add(p, "access", "", "The user's access was revoked on "+at(u.RevokedTime).Format(time.DateTime)+" UTC, with their apps and accounts.",
+	case status == wire.UserRevoked:
+		add(p, "access", "", "The user's access was revoked on "+wire.Time(u.RevokedTime).Format(time.DateTime)+
+			" UTC, with their apps and accounts.",
 			"The user signs in again from their app, and connects their accounts again.")
 		return
 	case v.RefusedTime(u) != 0:
 		addRefusal(p, v, u, status)
-	case status == UserPaused:
+	case status == wire.UserPaused:
 		add(p, "access", "", "The user's calls are paused, because the identity provider has not confirmed the user for a day.",
 			"The user signs in again at "+signInURL(v, u)+" to resume them.")
 	}
@@ -115,11 +92,11 @@ func addAccess(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) 
 	}
 }
 
-func addRefusal(p *UserProblems, v raftfsm.View, u *raftfsm.User, status UserStatus) {
-	refusal := "The identity provider refused the user's sign-in on " + at(v.RefusedTime(u)).Format(time.DateTime) +
+func addRefusal(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, status wire.UserStatus) {
+	refusal := "The identity provider refused the user's sign-in on " + wire.Time(v.RefusedTime(u)).Format(time.DateTime) +
 		" UTC, so their apps and browsers were signed out."
 	remedy := "The user signs in again from their app, or at " + signInURL(v, u) + " in a browser."
-	if status == UserPaused {
+	if status == wire.UserPaused {
 		add(p, "access", "", refusal+" Agents that act for them are paused.", remedy)
 		return
 	}
@@ -138,10 +115,10 @@ func signInURL(v raftfsm.View, u *raftfsm.User) string {
 	return publicURL(v) + "/login?idp=" + url.QueryEscape(u.IdP)
 }
 
-func addAccounts(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for c := range v.CredentialsOf(raftfsm.UserSubject(u.ID)) {
 		isLostByEdit := c.State == raftfsm.CredentialEmpty || c.State == raftfsm.CredentialAside
-		if repairedBy(c, now.UnixMilli()) != NeedsUser && !isLostByEdit || u.HasOwnBlock() {
+		if repairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit || u.HasOwnBlock() {
 			continue
 		}
 		cause := cmp.Or(newCredential(c).Problem, "it is "+string(c.State))
@@ -172,7 +149,7 @@ func addAccounts(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time
 }
 
 // addCaps reports the user's own daily cap, and those of the agents as which the user's apps act.
-func addCaps(p *UserProblems, v raftfsm.View, u *raftfsm.User) {
+func addCaps(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User) {
 	check := func(kind raftfsm.CapKind, name, whose, field string) {
 		if use := dailyUse(v, kind, name); use.PerDay > 0 && use.Reserved >= use.PerDay {
 			add(p, "cap", "", fmt.Sprintf("%s daily cap is spent: all %d calls are used or reserved.", whose, use.PerDay),
@@ -189,7 +166,7 @@ func addCaps(p *UserProblems, v raftfsm.View, u *raftfsm.User) {
 	}
 }
 
-func addApprovals(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
+func addApprovals(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for request := range v.ApprovalsFor(u.ID) {
 		call := "A call of " + request.Upstream + "/" + request.Tool
 		switch approval.StatusOf(v, request, now) {
@@ -203,7 +180,7 @@ func addApprovals(p *UserProblems, v raftfsm.View, u *raftfsm.User, now time.Tim
 }
 
 // addUpstreams reports the trouble of the upstreams that the user may use.
-func addUpstreams(p *UserProblems, v raftfsm.View, u *raftfsm.User, usable []string, conditions []ClusterCondition) {
+func addUpstreams(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, usable []string, conditions []wire.ClusterCondition) {
 	for _, name := range usable {
 		if _, isStopped := v.Stopped(name); isStopped {
 			add(p, "upstream", name, "An operator has stopped the use of upstream "+name+".", "`sallyport admit` lifts the emergency stop.")
@@ -235,7 +212,7 @@ func upstreamOf(c health.Condition) string {
 }
 
 // addProblemCalls adds the user's latest denials and failures, each kind of them once.
-func (a *api) addProblemCalls(ctx context.Context, u *raftfsm.User, p *UserProblems) {
+func (a *api) addProblemCalls(ctx context.Context, u *raftfsm.User, p *wire.UserProblems) {
 	denials := audit.Filter{User: u.ID, Since: a.Clock().Add(-problemPeriod), Limit: problemRecords}
 	failures := denials
 	denials.Kind, denials.Decision = string(audit.KindUse), audit.Denied
@@ -260,7 +237,7 @@ func (a *api) addProblemCalls(ctx context.Context, u *raftfsm.User, p *UserProbl
 		if r.Decision != audit.Denied || !audit.IsCall(r.Method) {
 			continue
 		}
-		call := PolicyRequest{Agent: r.Agent, User: r.User, Action: r.Method, Upstream: r.Upstream, Item: r.Item, Era: r.Era}
+		call := wire.PolicyRequest{Agent: r.Agent, User: r.User, Action: r.Method, Upstream: r.Upstream, Item: r.Item, Era: r.Era}
 		_ = call.Network.UnmarshalText([]byte(r.Address))            // some records have no address
 		if question, err := a.policyRequest(ctx, call); err == nil { // it fails if the agent has been deleted since
 			p.Calls[i].MissingGroups = a.Policies.MissingGroups(question)
@@ -270,14 +247,14 @@ func (a *api) addProblemCalls(ctx context.Context, u *raftfsm.User, p *UserProbl
 
 // groupProblemCalls counts the records of each item and result, and returns the most recent ones. It compares no reasons, because they
 // can contain times and counts.
-func groupProblemCalls(records []audit.Record) (calls []ProblemCall) {
+func groupProblemCalls(records []audit.Record) (calls []wire.ProblemCall) {
 	slices.SortStableFunc(records, func(a, b audit.Record) int { return b.Time.Compare(a.Time) })
 	for _, r := range records {
 		count := uint64(1)
 		if r.Decision == audit.Denied {
 			count = audit.CountDenials([]byte(r.Reason))
 		}
-		i := slices.IndexFunc(calls, func(c ProblemCall) bool {
+		i := slices.IndexFunc(calls, func(c wire.ProblemCall) bool {
 			return c.Latest.Upstream == r.Upstream && c.Latest.Method == r.Method && c.Latest.Item == r.Item && c.Latest.Status == r.Status
 		})
 		switch {
@@ -287,7 +264,7 @@ func groupProblemCalls(records []audit.Record) (calls []ProblemCall) {
 				calls[i].Latest = r
 			}
 		case len(calls) < maxProblemCalls:
-			calls = append(calls, ProblemCall{Latest: r, Count: count})
+			calls = append(calls, wire.ProblemCall{Latest: r, Count: count})
 		}
 	}
 	return calls

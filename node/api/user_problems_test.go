@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -36,7 +37,7 @@ func TestUserProblemsKeepARareDenialBesideALoop(t *testing.T) {
 	denial.Reason = "300 more refused calls are not recorded one by one"
 	record(denial, "crm", "purge")
 
-	var found UserProblems
+	var found wire.UserProblems
 	b.read("/v1/users/ada.e/problems", &found)
 	var got []string
 	for _, c := range found.Calls {
@@ -48,7 +49,7 @@ func TestUserProblemsKeepARareDenialBesideALoop(t *testing.T) {
 		t.Errorf("the calls are %q, want %q", got, want)
 	}
 
-	for _, role := range []Role{RoleViewer, RoleOperator} {
+	for _, role := range []wire.Role{wire.RoleViewer, wire.RoleOperator} {
 		problems := b.do(role, "GET", "/v1/users/ada.e/problems", "")
 		b.wants(problems, http.StatusOK, "shown only to the roles")
 		text := problems.body + b.do(role, "GET", "/v1/users/ada.e", "").body
@@ -56,14 +57,14 @@ func TestUserProblemsKeepARareDenialBesideALoop(t *testing.T) {
 			t.Errorf("the role %s sees the user's calls or groups: %s", role, text)
 		}
 	}
-	b.wants(b.do(RoleAuditor, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"names":["corp#staff"],"source":"claim"`)
+	b.wants(b.do(wire.RoleAuditor, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"names":["corp#staff"],"source":"claim"`)
 }
 
 func TestUserProblemsNameWhatStandsInTheWay(t *testing.T) {
 	b := newOffice(t, ada())
 	wants := func(text string) {
 		t.Helper()
-		b.wants(b.do(RoleAuditor, "GET", "/v1/users/ada.e/problems", ""), http.StatusOK, text)
+		b.wants(b.do(wire.RoleAuditor, "GET", "/v1/users/ada.e/problems", ""), http.StatusOK, text)
 	}
 	wants(`"findings":[]`)
 
@@ -78,13 +79,13 @@ func TestUserProblemsNameWhatStandsInTheWay(t *testing.T) {
 	}})
 	wants("A call of notes/share waits for approval by a member of leads")
 
-	b.do(RoleOwner, "POST", PathRevocations, `{"kind":"upstream","id":"notes"}`)
+	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"upstream","id":"notes"}`)
 	wants("stopped the use of upstream notes")
 
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#00u7", IdP: "corp", Subject: "00u7", Login: "ada.e", GroupsProblem: "too many"}})
 	wants("groups are not known: too many")
 
-	b.do(RoleOwner, "POST", PathRevocations, `{"kind":"user","id":"ada.e"}`)
+	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"ada.e"}`)
 	wants("access was revoked")
 
 	b.apply(&raftfsm.PutAccess{User: "corp#00u7", Barred: true})
@@ -104,8 +105,8 @@ func TestAuditSearchTellsNamesakesApartAndCanOmitProtocolTraffic(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	var list AuditList
-	b.read(PathAudit+"?agent=interactive&only=activity", &list)
+	var list wire.AuditList
+	b.read(wire.PathAudit+"?agent=interactive&only=activity", &list)
 	var got []string
 	for _, r := range list.Records {
 		got = append(got, r.Caller+" "+r.Method)

@@ -5,11 +5,12 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // checkSuspension refuses a suspension before it is pushed to the nodes, because the previous release cannot decode it.
-func checkSuspension(v raftfsm.View, in RevocationRequest) error {
+func checkSuspension(v raftfsm.View, in wire.RevocationRequest) error {
 	switch {
 	case !in.Suspend:
 		return nil
@@ -29,5 +30,5 @@ func suspendedUser(v raftfsm.View, id string) string {
 
 // awaitedSignIn explains an account that was set aside when its user's access ended.
 func awaitedSignIn(c *raftfsm.Credential) string {
-	return "the account was set aside when the user's access ended, and returns if they sign in before " + formatExpiry(c.Aside.Until)
+	return "the account was set aside when the user's access ended, and returns if they sign in before " + wire.FormatTime(c.Aside.Until)
 }

@@ -8,19 +8,21 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
 	const suspension, admission = `{"kind":"user","id":"ada.e","suspend":true}`, `{"kind":"user","id":"corp#00u7"}`
 	held := newBenchAt(t, raftfsm.OldestLevel)
-	held.wants(held.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
+	held.wants(held.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
 	b := newOffice(t, ada())
-	b.wants(b.do(RoleOperator, "POST", PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity, "users")
-	b.wants(b.do(RoleOperator, "POST", PathRevocations, suspension), http.StatusCreated, "until `sallyport admit user")
-	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"suspended"`)
+	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, `{"kind":"agent","id":"A","suspend":true}`), http.StatusUnprocessableEntity,
+		"users")
+	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusCreated, "until `sallyport admit user")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"suspended"`)
 	const question = `{"agent":"interactive","user":"corp#00u7","upstream":"u","item":"read"}`
-	b.wants(b.do(RoleSecurity, "POST", "/v1/policy/check", question), http.StatusOK, "the user is suspended")
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/policy/check", question), http.StatusOK, "the user is suspended")
 	for r := range b.store.Read().RevocationsAfter(0) {
 		if want := b.now.Add(raftfsm.AsidePeriod).UnixMilli(); r.AsideUntil != want {
 			t.Errorf("the accounts are aside until %d, want %d", r.AsideUntil, want)
@@ -31,33 +33,33 @@ func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
 	p := *stored
 	p.ProvisioningHash, p.Admins = []byte("hash"), &raftfsm.Admins{Owner: []string{raftfsm.AdminGroup + "admins"}}
 	b.apply(&raftfsm.PutIdentityProvider{Provider: p})
-	b.wants(b.do(RoleSecurity, "POST", "/v1/admissions", admission), http.StatusForbidden, "may have an admin role")
-	b.wants(b.do(RoleOwner, "POST", "/v1/admissions", admission), http.StatusOK, "must sign in again")
-	b.wants(b.do(RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"active"`)
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/admissions", admission), http.StatusForbidden, "may have an admin role")
+	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admissions", admission), http.StatusOK, "must sign in again")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"active"`)
 }
 
 func TestTeamsDoNotSeeSuspensions(t *testing.T) {
 	b := company(t, "sales")
 	for _, body := range []string{`{"kind":"user","id":"corp#ada","suspend":true,"reason":"fraud"}`, `{"kind":"agent","id":"sales-a"}`} {
-		b.wants(b.do(RoleOwner, "POST", PathRevocations, body), http.StatusCreated, "")
+		b.wants(b.do(wire.RoleOwner, "POST", wire.PathRevocations, body), http.StatusCreated, "")
 	}
-	b.wants(b.do(RoleOwner, "GET", PathRevocations, ""), http.StatusOK, "fraud")
-	got := b.do("sales", "GET", PathRevocations+"?limit=1", "").body
+	b.wants(b.do(wire.RoleOwner, "GET", wire.PathRevocations, ""), http.StatusOK, "fraud")
+	got := b.do("sales", "GET", wire.PathRevocations+"?limit=1", "").body
 	if strings.Contains(got, "corp#ada") || strings.Contains(got, "fraud") || !strings.Contains(got, "sales-a") {
 		t.Errorf("the team reads %s, want only the revocation of its agent", got)
 	}
 }
 
 func TestTeamsFollowNoRevocationOfAPerson(t *testing.T) {
-	const progress = PathRevocations + "/rv-1/progress"
+	const progress = wire.PathRevocations + "/rv-1/progress"
 	b := company(t, "sales")
 	b.cluster.progress.Again = func(context.Context) revocation.Progress {
 		return revocation.Progress{State: revocation.StateCommitted}
 	}
-	b.wants(b.do(RoleOwner, "POST", PathRevocations, `{"kind":"user","id":"corp#ada","suspend":true}`), http.StatusCreated, "")
-	b.wants(b.do(RoleViewer, "GET", progress, ""), http.StatusOK, "corp#ada")
+	b.wants(b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"corp#ada","suspend":true}`), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleViewer, "GET", progress, ""), http.StatusOK, "corp#ada")
 	b.wants(b.do("sales", "GET", progress, ""), http.StatusNotFound, "not known")
-	b.wants(b.do("sales", "POST", PathRevocations, `{"kind":"agent","id":"sales-a"}`), http.StatusCreated, "")
+	b.wants(b.do("sales", "POST", wire.PathRevocations, `{"kind":"agent","id":"sales-a"}`), http.StatusCreated, "")
 	b.wants(b.do("sales", "GET", progress, ""), http.StatusOK, "sales-a")
 }
 
@@ -65,14 +67,14 @@ func TestCredentialsDoNotTellTeamsWhoIsSuspended(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.wants(b.put("/v1/teams/sales", teamSpec("sales", `,"u"`)), http.StatusCreated, "")
-	b.tokens["sales"] = b.issued(RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"sales"}`).Text
+	b.tokens["sales"] = b.issued(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"sales"}`).Text
 	b.wants(b.do("sales", "GET", "/v1/credentials", ""), http.StatusOK, alices)
 
-	b.wants(b.do(RoleOwner, "POST", PathRevocations, `{"kind":"user","id":"corp#alice","suspend":true}`), http.StatusCreated, "")
-	b.wants(b.do(RoleViewer, "GET", "/v1/credentials", ""), http.StatusOK, "the user's access ended")
+	b.wants(b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"corp#alice","suspend":true}`), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials", ""), http.StatusOK, "the user's access ended")
 	b.wants(b.do("sales", "GET", "/v1/credentials", ""), http.StatusOK, `"items":[]`)
 	b.wants(b.do("sales", "POST", "/v1/credentials/"+url.PathEscape(alices)+"/refresh", ""), http.StatusNotFound, "no credential")
-	if (principal{role: RoleTeam}).maySeeCredential(&raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp")}) {
+	if (principal{role: wire.RoleTeam}).maySeeCredential(&raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp")}) {
 		t.Error("a team sees sign-ins, whose state and problem say whose access has ended")
 	}
 }
@@ -85,7 +87,7 @@ func TestGraceIsStoredAndBounded(t *testing.T) {
 	b := newOffice(t)
 	b.wants(b.put(path, withGrace("8d")), http.StatusUnprocessableEntity, "between 1s and 7d")
 	b.put(path, withGrace("90m"))
-	b.wants(b.do(RoleViewer, "GET", path, ""), http.StatusOK, `"grace":"1h30m`)
+	b.wants(b.do(wire.RoleViewer, "GET", path, ""), http.StatusOK, `"grace":"1h30m`)
 }
 
 func TestNewUserClaimCountsBlocksWithoutASub(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -21,15 +22,15 @@ func TestClusterSettingsAreStored(t *testing.T) {
 	b.wants(b.put(path, `{"publicURL":"https://gateway2.example"}`), http.StatusOK, `"outcome":"changed"`)
 	b.wants(b.put("/v1/clusters/other", `{}`), http.StatusUnprocessableEntity, "must be named default")
 	b.wants(b.put(path, `{"publicURL":"http://gateway.example"}`), http.StatusUnprocessableEntity, `"location":"body.spec.publicURL"`)
-	b.wants(b.do(RoleOperator, "PUT", path, document(path, `{}`)), http.StatusForbidden, "security")
-	b.wants(b.do(RoleViewer, "GET", "/v1/clusters/other", ""), http.StatusNotFound, "there is no cluster")
-	var list List[manifest.Cluster]
+	b.wants(b.do(wire.RoleOperator, "PUT", path, document(path, `{}`)), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/clusters/other", ""), http.StatusNotFound, "there is no cluster")
+	var list wire.List[manifest.Cluster]
 	b.read("/v1/clusters", &list)
 	if len(list.Items) != 1 || list.Items[0].Spec.PublicURL != "https://gateway2.example" {
 		t.Errorf("cluster settings = %+v, want one with publicURL https://gateway2.example", list.Items)
 	}
-	b.wants(b.do(RoleSecurity, "DELETE", path, ""), http.StatusNoContent, "")
-	b.wants(b.do(RoleSecurity, "DELETE", path, ""), http.StatusNotFound, "there is no cluster")
+	b.wants(b.do(wire.RoleSecurity, "DELETE", path, ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleSecurity, "DELETE", path, ""), http.StatusNotFound, "there is no cluster")
 }
 
 const providerSpec = `{"issuer":"https://login.example","clientID":"sallyport","clientSecret":"canary","claims":{"groups":"groups"}}`
@@ -75,7 +76,7 @@ func TestIdentityProviderSecretIsSealedAndKept(t *testing.T) {
 	b.wants(b.put(path, spec(keep...)), http.StatusUnprocessableEntity, "none is stored")
 	b.wants(b.put(path, spec()), http.StatusOK, `"secretChanged":true`)
 	for _, path := range []string{"/v1/identityproviders", path, "/v1/audit"} {
-		if got := b.do(RoleOwner, "GET", path, ""); strings.Contains(got.body, "canary") {
+		if got := b.do(wire.RoleOwner, "GET", path, ""); strings.Contains(got.body, "canary") {
 			t.Errorf("%s shows the secret: %s", path, got.body)
 		}
 	}
@@ -83,8 +84,8 @@ func TestIdentityProviderSecretIsSealedAndKept(t *testing.T) {
 		t.Error("the secret is in the log")
 	}
 
-	b.wants(b.do(RoleOperator, "DELETE", path, ""), http.StatusForbidden, "security")
-	b.wants(b.do(RoleSecurity, "DELETE", path, ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleOperator, "DELETE", path, ""), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleSecurity, "DELETE", path, ""), http.StatusNoContent, "")
 	if secret, _ := stored(); secret != "" {
 		t.Error("the secret of a deleted provider is still there")
 	}
@@ -105,7 +106,7 @@ func TestUsersAreCreatedByTokensAndListed(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/identityproviders/corp", providerSpec)
 	b.put("/v1/agents/A", `{}`)
-	var none List[User]
+	var none wire.List[wire.User]
 	if b.read("/v1/users", &none); len(none.Items) != 0 {
 		t.Errorf("users = %+v, want none", none.Items)
 	}
@@ -114,11 +115,11 @@ func TestUsersAreCreatedByTokensAndListed(t *testing.T) {
 	if r, ok := b.store.Read().GatewayToken(issued.ID); !ok || r.User != "corp#al/ice" || issued.User != r.User {
 		t.Errorf("issued token = %+v, stored = %+v; want both for corp#al/ice", issued, r)
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/users/corp%23al%2Fice", ""), http.StatusOK, `"subject":"al/ice"`)
-	if got := b.do(RoleViewer, "GET", "/v1/users/corp%23al%2Fice", ""); strings.Contains(got.body, "lastLogin") {
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/corp%23al%2Fice", ""), http.StatusOK, `"subject":"al/ice"`)
+	if got := b.do(wire.RoleViewer, "GET", "/v1/users/corp%23al%2Fice", ""); strings.Contains(got.body, "lastLogin") {
 		t.Errorf("a user who never signed in has a lastLogin: %s", got.body)
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/users/corp%23bob", ""), http.StatusNotFound, `there is no user \"corp#bob\"`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/corp%23bob", ""), http.StatusNotFound, `there is no user \"corp#bob\"`)
 
 	// Issuing a token keeps the record of a user who has signed in.
 	b.apply(&raftfsm.PutUser{Time: 1, User: raftfsm.User{
@@ -126,17 +127,17 @@ func TestUsersAreCreatedByTokensAndListed(t *testing.T) {
 	}})
 	b.issue(`{"agent":"A","user":"corp#bob"}`)
 	b.issue(`{"agent":"A"}`)
-	var list List[User]
+	var list wire.List[wire.User]
 	b.read("/v1/users", &list)
 	if len(list.Items) != 2 || list.Items[1].Name != "Bob" || list.Items[1].Email != "bob@corp.example" || list.Items[1].LastLogin.IsZero() {
 		t.Errorf("users = %+v, want 2, with Bob's name, email and last sign-in", list.Items)
 	}
-	var tokens List[Token]
+	var tokens wire.List[wire.Token]
 	b.read("/v1/tokens?user=corp%23bob", &tokens)
 	if len(tokens.Items) != 1 || tokens.Items[0].User != "corp#bob" {
 		t.Errorf("the user's tokens = %+v, want one of corp#bob", tokens.Items)
 	}
-	b.wants(b.do(RoleViewer, "GET", "/v1/tokens", ""), http.StatusOK, `"user":"corp#al/ice"`)
+	b.wants(b.do(wire.RoleViewer, "GET", "/v1/tokens", ""), http.StatusOK, `"user":"corp#al/ice"`)
 }
 
 func TestTokensForInvalidUsersAreRefused(t *testing.T) {
@@ -152,13 +153,13 @@ func TestTokensForInvalidUsersAreRefused(t *testing.T) {
 		strings.Repeat("a", 321):           "validation failed",
 		"other#alice":                      `there is no identity provider \"other\"`,
 	} {
-		got := b.do(RoleOperator, "POST", "/v1/tokens", `{"agent":"A","user":"`+user+`"}`)
+		got := b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A","user":"`+user+`"}`)
 		if got.StatusCode < 400 || got.StatusCode >= 500 || !strings.Contains(got.body, want) {
 			t.Errorf("%s: %d %s, want %q", user, got.StatusCode, got.body, want)
 		}
 	}
 	b.store.before = func() { b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp"}) }
-	b.wants(b.do(RoleOperator, "POST", "/v1/tokens", `{"agent":"A","user":"corp#alice"}`), http.StatusConflict, "was deleted meanwhile")
+	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A","user":"corp#alice"}`), http.StatusConflict, "was deleted meanwhile")
 	for token := range b.store.Read().GatewayTokens() {
 		t.Errorf("token %s was issued for an invalid user", token.ID)
 	}
@@ -172,7 +173,7 @@ func TestRedactionRulesAreValidatedAndStored(t *testing.T) {
 		b.put(path, `{"agents":["A"],"upstreams":["crm"],"fields":["$..ssn"],"classes":["email"],"of":"results","action":"mask"}`), http.StatusOK,
 		`"outcome":"unchanged"`,
 	)
-	b.wants(b.do(RoleOperator, "PUT", path, document(path, `{"classes":["email"]}`)), http.StatusForbidden, "security")
+	b.wants(b.do(wire.RoleOperator, "PUT", path, document(path, `{"classes":["email"]}`)), http.StatusForbidden, "security")
 	for spec, want := range map[string]string{
 		`{}`:                       "hides nothing",
 		`{"fields":["$.a","ssn"]}`: `"location":"body.spec.fields.1"`,
@@ -205,12 +206,12 @@ func TestRedactionRulesAreValidatedAndStored(t *testing.T) {
 	if len(first) != 32 || key() != first {
 		t.Error("the rule's hash key is not 32 bytes, or changed with the rule")
 	}
-	b.wants(b.do(RoleSecurity, "DELETE", path, ""), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleSecurity, "DELETE", path, ""), http.StatusNoContent, "")
 }
 
 func TestUserWithTheLongestSubjectCanBeRevoked(t *testing.T) {
 	b := newBench(t)
 	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://login.example"}})
 	revoke := `{"kind":"user","id":"corp#` + strings.Repeat("s", maxSubject) + `"}`
-	b.wants(b.do(RoleOperator, "POST", PathRevocations, revoke), http.StatusCreated, "committed")
+	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, revoke), http.StatusCreated, "committed")
 }

@@ -10,28 +10,22 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// PathWarnings is the path of the warnings about the stored configuration.
-const PathWarnings = "/v1/warnings"
-
-// Warnings lists the probable mistakes in the stored configuration.
-type Warnings struct {
-	Items []references.Warning `json:"items" nullable:"false"`
-}
 
 func (a *api) registerWarnings(routes table) {
 	type warningsInput struct {
 		Kind manifest.Kind `query:"kind" maxLength:"63" doc:"Only resources of this kind, such as Redaction."`
 		Name string        `query:"name" maxLength:"63" doc:"Only resources of this name."`
 	}
-	list := operation(everyone.andTeams(), http.MethodGet, PathWarnings, "listWarnings", "List the parts of resources that have no effect")
-	handle(routes, list, func(ctx context.Context, in *warningsInput) (*Warnings, error) {
+	list := operation(everyone.andTeams(), http.MethodGet, wire.PathWarnings, "listWarnings",
+		"List the parts of resources that have no effect")
+	handle(routes, list, func(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
 		found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
 			return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
 		})
-		return &Warnings{Items: append([]references.Warning{}, found...)}, nil
+		return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -45,9 +46,9 @@ func NewAdmin(p *Peers, adminAPI http.Handler, listNodes http.HandlerFunc) *Admi
 	a := &Admin{Peers: p, api: confineReadDeadline(adminAPI), listNodes: listNodes}
 	a.stopping, a.endStreams = context.WithCancel(context.Background())
 	// These have no rate, because each request needs an admin token, and may be a revocation or a repair.
-	p.cluster.Handle(rpc.ForMembers("/v1/", api.MaxChangeBytes, rpc.Unlimited()), http.HandlerFunc(a.serveForwarded))
-	p.cluster.Handle(rpc.ForMembers("POST "+api.PathRestore, 2*backup.MaxBytes, rpc.Unlimited()), http.HandlerFunc(a.serveForwarded))
-	for _, path := range []string{api.PathAudit, api.PathUsage, api.PathMatrix, api.PathReach, api.PathRevocationProgress} {
+	p.cluster.Handle(rpc.ForMembers("/v1/", wire.MaxChangeBytes, rpc.Unlimited()), http.HandlerFunc(a.serveForwarded))
+	p.cluster.Handle(rpc.ForMembers("POST "+wire.PathRestore, 2*backup.MaxBytes, rpc.Unlimited()), http.HandlerFunc(a.serveForwarded))
+	for _, path := range []string{wire.PathAudit, wire.PathUsage, wire.PathMatrix, wire.PathReach, wire.PathRevocationProgress} {
 		p.cluster.Handle(rpc.ForMembers("GET "+path, 0, rpc.Unlimited()), http.HandlerFunc(a.serve))
 	}
 	return a
@@ -56,13 +57,13 @@ func NewAdmin(p *Peers, adminAPI http.Handler, listNodes http.HandlerFunc) *Admi
 // Route registers the admin API for clients.
 func (a *Admin) Route(mux *http.ServeMux) {
 	mux.HandleFunc("/v1/", a.serve)
-	mux.HandleFunc(api.PathRestore, a.serveRestore)
-	mux.HandleFunc("GET "+api.PathRevocationProgress, a.serveRevocationProgress)
-	mux.HandleFunc("GET "+api.PathAudit, a.untilStopping(a.serveAudit))
-	mux.HandleFunc("GET "+api.PathUsage, a.serveAudit)
-	mux.HandleFunc("GET "+api.PathMatrix, a.serveAudit)
-	mux.HandleFunc("GET "+api.PathReach, a.serveReach)
-	mux.HandleFunc("GET "+api.PathNodes, a.listNodes)
+	mux.HandleFunc(wire.PathRestore, a.serveRestore)
+	mux.HandleFunc("GET "+wire.PathRevocationProgress, a.serveRevocationProgress)
+	mux.HandleFunc("GET "+wire.PathAudit, a.untilStopping(a.serveAudit))
+	mux.HandleFunc("GET "+wire.PathUsage, a.serveAudit)
+	mux.HandleFunc("GET "+wire.PathMatrix, a.serveAudit)
+	mux.HandleFunc("GET "+wire.PathReach, a.serveReach)
+	mux.HandleFunc("GET "+wire.PathNodes, a.listNodes)
 }
 
 func (a *Admin) serve(w http.ResponseWriter, r *http.Request) {
@@ -79,9 +80,9 @@ func (a *Admin) serve(w http.ResponseWriter, r *http.Request) {
 // isServedHere reports whether a write needs no leader: it concerns this node itself, or it is a revocation, which any voter accepts.
 func (a *Admin) isServedHere(r *http.Request) bool {
 	switch r.URL.Path {
-	case api.PathLeave, api.PathPolicyCheck, api.PathRestore, api.PathRewrap:
+	case wire.PathLeave, wire.PathPolicyCheck, wire.PathRestore, wire.PathRewrap:
 		return true
-	case api.PathRevocations:
+	case wire.PathRevocations:
 		return a.IsVoter()
 	}
 	return false
@@ -175,7 +176,7 @@ type leaderWriter struct {
 
 // WriteHeader implements http.ResponseWriter.
 func (w *leaderWriter) WriteHeader(status int) {
-	w.notLeader = w.Header().Get(api.HeaderNotLeader) != ""
+	w.notLeader = w.Header().Get(wire.HeaderNotLeader) != ""
 	if !w.notLeader {
 		w.ResponseWriter.WriteHeader(status)
 	}
@@ -221,9 +222,9 @@ func (a *Admin) forwardWrite(w http.ResponseWriter, r *http.Request) {
 	setLocalUser(r.Context(), header)
 	send := a.cluster.Forward
 	switch r.URL.Path {
-	case api.PathRevocations:
+	case wire.PathRevocations:
 		send = a.cluster.ForwardToVoter
-	case api.PathTransfer: // a retry would reach the new leader and transfer leadership again
+	case wire.PathTransfer: // a retry would reach the new leader and transfer leadership again
 		send = a.cluster.ForwardOnce
 	}
 	resp, err := send(r.Context(), r.Method, r.URL.RequestURI(), header, body)
@@ -250,7 +251,7 @@ func (a *Admin) forwardWrite(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer resp.Body.Close()
-	if _, local := api.LocalOf(r.Context()); local && resp.StatusCode == http.StatusUnauthorized {
+	if _, local := wire.LocalOf(r.Context()); local && resp.StatusCode == http.StatusUnauthorized {
 		WriteProblem(w, resp.StatusCode, "the leader's version does not accept commands without a token: upgrade it, or use an admin token")
 		return
 	}
@@ -262,9 +263,9 @@ func (a *Admin) serveForwarded(w http.ResponseWriter, r *http.Request) {
 	r = a.withForwardedLocalUser(r)
 	r.RemoteAddr = r.Header.Get(HeaderClient)
 	switch {
-	case r.Method == http.MethodGet && r.URL.Path != api.PathRestore || r.URL.Path == api.PathLeave:
+	case r.Method == http.MethodGet && r.URL.Path != wire.PathRestore || r.URL.Path == wire.PathLeave:
 		WriteProblem(w, http.StatusNotFound, "this request cannot be forwarded between nodes: send it to the node itself")
-	case r.URL.Path == api.PathRevocations && a.isServedHere(r):
+	case r.URL.Path == wire.PathRevocations && a.isServedHere(r):
 		a.write(w, r)
 	case !a.cluster.Leads() || !a.writeAsLeader(w, r):
 		WriteProblem(w, http.StatusMisdirectedRequest, "the leader has changed, and nothing was done: repeat the request")

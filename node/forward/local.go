@@ -9,7 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -25,7 +25,7 @@ type localUserKey struct{}
 func (a *Admin) LocalServer() *http.Server {
 	forwarding, localOnly := http.NewServeMux(), http.NewServeMux()
 	a.Route(forwarding)
-	localOnly.HandleFunc("GET "+api.PathNodes, a.listNodes)
+	localOnly.HandleFunc("GET "+wire.PathNodes, a.listNodes)
 	localOnly.HandleFunc("GET /v1/", a.read)
 	localOnly.HandleFunc("/v1/", a.write)
 	serve := func(w http.ResponseWriter, r *http.Request) {
@@ -34,11 +34,11 @@ func (a *Admin) LocalServer() *http.Server {
 			return
 		}
 		user, _ := r.Context().Value(localUserKey{}).(string)
-		caller, mux := api.Local{Node: a.node, User: user, Role: api.RoleOwner}, forwarding
+		caller, mux := wire.Local{Node: a.node, User: user, Role: wire.RoleOwner}, forwarding
 		if !a.IsVoter() {
-			caller.Role, mux = api.RoleViewer, localOnly
+			caller.Role, mux = wire.RoleViewer, localOnly
 		}
-		mux.ServeHTTP(w, r.WithContext(api.WithLocal(r.Context(), caller)))
+		mux.ServeHTTP(w, r.WithContext(wire.WithLocal(r.Context(), caller)))
 	}
 	return &http.Server{
 		Handler: task.Handler(http.HandlerFunc(serve)), ReadHeaderTimeout: 10 * time.Second,
@@ -52,7 +52,7 @@ func (a *Admin) LocalServer() *http.Server {
 // setLocalUser sets headerLocal if the request came from the local socket. It always drops a value that the client sent.
 func setLocalUser(ctx context.Context, h http.Header) {
 	h.Del(headerLocal)
-	if caller, ok := api.LocalOf(ctx); ok {
+	if caller, ok := wire.LocalOf(ctx); ok {
 		h.Set(headerLocal, caller.User)
 	}
 }
@@ -64,5 +64,5 @@ func (a *Admin) withForwardedLocalUser(r *http.Request) *http.Request {
 	if !local || !from.IsVoter() {
 		return r
 	}
-	return r.WithContext(api.WithLocal(r.Context(), api.Local{Node: from.ID, User: user[0], Role: api.RoleOwner}))
+	return r.WithContext(wire.WithLocal(r.Context(), wire.Local{Node: from.ID, User: user[0], Role: wire.RoleOwner}))
 }

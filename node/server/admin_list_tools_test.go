@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -83,7 +83,7 @@ func TestToolListShowsARefusalOnlyToReadersOfTheAuditLog(t *testing.T) {
 	for terms, wantReason := range map[string]bool{
 		`{"role":"team","team":"fin"}`: false, `{"role":"operator"}`: false, `{"role":"security"}`: true, `{"role":"owner"}`: true,
 	} {
-		var token api.IssuedToken
+		var token wire.IssuedToken
 		if err := json.Unmarshal([]byte(n.admin(http.MethodPost, "/v1/admin-tokens", terms).body), &token); err != nil {
 			t.Fatal(err)
 		}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -48,7 +48,7 @@ func failsWith(t *testing.T, err error, text string) {
 }
 
 // adminLogin signs alice in as a device does.
-func (p *people) adminLogin(through *fixture) api.IssuedAdminToken {
+func (p *people) adminLogin(through *fixture) wire.IssuedAdminToken {
 	t := p.t
 	node := through.apiClient("")
 	verifier := client.NewVerifier()
@@ -72,7 +72,7 @@ func TestAdminTokenIsLimitedByItsUsersCurrentRole(t *testing.T) {
 	f, ctx := launch(t), t.Context()
 	edge := f.join("edge", raftfsm.RoleEdge, "default")
 	p := newPeople(t, onlyModernEra, f, edge)
-	has := func(token api.IssuedAdminToken, want api.Role) {
+	has := func(token wire.IssuedAdminToken, want wire.Role) {
 		t.Helper()
 		if self, err := edge.apiClient(token.Text).Self(ctx); self.Role != want || want != "" && self.User != "corp#alice" {
 			t.Errorf("the caller is %q with role %q (%v), want %q", self.User, self.Role, err, want)
@@ -81,33 +81,33 @@ func TestAdminTokenIsLimitedByItsUsersCurrentRole(t *testing.T) {
 	p.appoint("operator")
 	early := p.adminLogin(edge)
 	p.appoint("owner")
-	has(early, api.RoleOperator)
+	has(early, wire.RoleOperator)
 	succeeds(t, edge.apiClient(early.Text).Logout(ctx))
 	p.known()
 	has(early, "")
 
 	own := p.adminLogin(edge)
-	made, err := edge.apiClient(own.Text).IssueAdminToken(ctx, api.AdminTokenRequest{Role: api.RoleSecurity})
+	made, err := edge.apiClient(own.Text).IssueAdminToken(ctx, wire.AdminTokenRequest{Role: wire.RoleSecurity})
 	succeeds(t, err)
-	has(made, api.RoleSecurity)
+	has(made, wire.RoleSecurity)
 	found, err := f.apiClient(f.owner).SearchAudit(ctx, client.AuditQuery{User: "corp#alice", Token: own.ID})
 	if err != nil || len(found.Records) == 0 || found.Records[0].By != "user corp#alice" {
 		t.Errorf("audit records = %+v (err %v), want one by user corp#alice", found, err)
 	}
 	demote := func() { p.appoint("viewer") }
-	err = f.apiClient(own.Text).FollowAudit(ctx, client.AuditQuery{}, demote, func(api.AuditRecord) bool { return true })
+	err = f.apiClient(own.Text).FollowAudit(ctx, client.AuditQuery{}, demote, func(wire.AuditRecord) bool { return true })
 	failsWith(t, err, "ended the stream")
-	has(made, api.RoleViewer)
+	has(made, wire.RoleViewer)
 
-	p.changed(f.admin(http.MethodPost, api.PathRevocations, `{"kind":"user","id":"corp#alice"}`))
+	p.changed(f.admin(http.MethodPost, wire.PathRevocations, `{"kind":"user","id":"corp#alice"}`))
 	again := p.adminLogin(f)
-	has(again, api.RoleViewer)
+	has(again, wire.RoleViewer)
 	has(own, "")
 	has(made, "")
 
 	p.changed(f.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
 	p.appoint("owner")
-	has(p.adminLogin(f), api.RoleOwner)
+	has(p.adminLogin(f), wire.RoleOwner)
 	has(again, "")
 }
 
@@ -144,7 +144,7 @@ func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
 	t.Parallel()
 	f, ctx := launch(t), t.Context()
 	p, owner := newPeople(t, onlyModernEra, f), f.apiClient(f.owner)
-	token, err := owner.IssueAdminToken(ctx, api.AdminTokenRequest{Role: api.RoleSecurity})
+	token, err := owner.IssueAdminToken(ctx, wire.AdminTokenRequest{Role: wire.RoleSecurity})
 	succeeds(t, err)
 	security := f.apiClient(token.Text)
 	put := func(by *client.Client, k manifest.Kind, name, spec string) error {
@@ -164,10 +164,10 @@ func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
 	failsWith(t, provider(owner, "b", `"alice"`), "write user:SUBJECT")
 	succeeds(t, provider(owner, "b", entries))
 	remove := func(k manifest.Kind, name string) error {
-		_, err := security.Delete(ctx, api.ResourceName{Kind: k, Name: name}, false)
+		_, err := security.Delete(ctx, wire.ResourceName{Kind: k, Name: name}, false)
 		return err
 	}
-	_, admit := security.Admit(ctx, api.AdmissionRequest{Kind: "user", ID: "corp#alice"})
+	_, admit := security.Admit(ctx, wire.AdmissionRequest{Kind: "user", ID: "corp#alice"})
 	for name, err := range map[string]error{
 		"provisioning token": provider(security, "c", entries),
 		"drop admins":        provider(security, "b", ""),

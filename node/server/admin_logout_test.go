@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -60,7 +60,7 @@ func TestSuspendedAdminCanSignOut(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	p.appoint("owner")
 	shell := p.adminLogin(f)
-	issued, err := f.apiClient(shell.Text).IssueAdminToken(t.Context(), api.AdminTokenRequest{Role: api.RoleViewer})
+	issued, err := f.apiClient(shell.Text).IssueAdminToken(t.Context(), wire.AdminTokenRequest{Role: wire.RoleViewer})
 	succeeds(t, err)
 	if issued.IssuedBy != shell.ID || issued.SignIn == "" || issued.SignIn != shell.SignIn {
 		t.Errorf("the issued token records the parent %q and sign-in %q, want %q and %q", issued.IssuedBy, issued.SignIn, shell.ID, shell.SignIn)
@@ -68,7 +68,7 @@ func TestSuspendedAdminCanSignOut(t *testing.T) {
 	o, console := p.openConsole(f)
 	p.apply("IdentityProvider", "identityproviders/corp", p.providerSpec(`,"admins":{"owner":["user:bob"]}`))
 
-	_, err = f.apiClient(shell.Text).Revoke(t.Context(), api.RevocationRequest{Kind: "token", ID: issued.ID})
+	_, err = f.apiClient(shell.Text).Revoke(t.Context(), wire.RevocationRequest{Kind: "token", ID: issued.ID})
 	failsWith(t, err, "has no admin role")
 	succeeds(t, f.apiClient(shell.Text).Logout(t.Context()))
 	o.shows(o.open(o.base), http.StatusOK, "Your session has ended")
@@ -81,15 +81,15 @@ func TestChangeByARevokedAuthorIsAudited(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	owner := f.apiClient(f.owner)
-	gone, err := owner.IssueAdminToken(t.Context(), api.AdminTokenRequest{Role: api.RoleOperator})
+	gone, err := owner.IssueAdminToken(t.Context(), wire.AdminTokenRequest{Role: wire.RoleOperator})
 	succeeds(t, err)
-	answer, err := owner.Revoke(t.Context(), api.RevocationRequest{Kind: "token", ID: gone.ID})
+	answer, err := owner.Revoke(t.Context(), wire.RevocationRequest{Kind: "token", ID: gone.ID})
 	succeeds(t, err)
 	if r, _ := f.cluster.Read().Revocation(answer.ID); r.Author != gone.IssuedBy || r.Author == "" {
 		t.Errorf("the revocation has the author %q, want %q", r.Author, gone.IssuedBy)
 	}
 	_, err = f.clusterAPI.Revoke(cluster.WithAuthor(t.Context(), gone.ID),
-		api.RevokeRequest{Kind: raftfsm.RevokeEverything, Subject: raftfsm.Everything})
+		wire.RevokeRequest{Kind: raftfsm.RevokeEverything, Subject: raftfsm.Everything})
 	failsWith(t, err, raftfsm.ErrAuthorRevoked.Error())
 	f.reached("an audit record of the rejection", func() bool {
 		found, err := owner.SearchAudit(t.Context(), client.AuditQuery{Token: gone.ID, Decision: "denied"})

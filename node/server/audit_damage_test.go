@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -22,7 +22,7 @@ func TestAuditSearchNamesTheDamagedFilesOfEachNode(t *testing.T) {
 		succeeds(t, os.WriteFile(filepath.Join(n.audit.Dir, name), []byte("not gzip"), 0o600))
 		succeeds(t, n.audit.Append(t.Context(), audit.Record{ID: "later", Kind: audit.KindUse}))
 	}
-	var found api.AuditList
+	var found wire.AuditList
 	succeeds(t, json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit?id=later", "").body), &found))
 	for _, id := range []string{leader.ID(), edge.ID()} {
 		if len(found.Records) != 2 || found.Missing[id] == "" || !slices.Equal(found.Damaged[id], []string{name}) {

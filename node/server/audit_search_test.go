@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -49,7 +49,7 @@ func TestAuditSearchNamesNodesWithMissingRecords(t *testing.T) {
 			http.MethodPut, "/v1/agents/Later",
 			`{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"Later","labels":{"at":"`+time.Now().Format("150405.000")+`"}}}`,
 		)
-		var found api.AuditList
+		var found wire.AuditList
 		if err := json.Unmarshal([]byte(f.admin(http.MethodGet, "/v1/audit?"+query, "").body), &found); err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +70,7 @@ func TestAuditTailFollowsNodesThatJoinLater(t *testing.T) {
 	defer tail.Wait()
 	defer stop()
 	tail.Go(func() {
-		_ = f.apiClient(f.owner).FollowAudit(ctx, client.AuditQuery{Node: "late"}, func() { close(begun) }, func(api.AuditRecord) bool {
+		_ = f.apiClient(f.owner).FollowAudit(ctx, client.AuditQuery{Node: "late"}, func() { close(begun) }, func(wire.AuditRecord) bool {
 			heard.Store(true)
 			return false
 		})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -189,7 +190,7 @@ func TestEdgeCannotHaveTokensFetchedWithoutLimit(t *testing.T) {
 func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	leader, edge := withEdge(t)
 	verify := func(dir string) (api.AuditVerified, error) {
-		var heads api.List[api.AuditHead]
+		var heads wire.List[wire.AuditHead]
 		if err := json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit/heads", "").body), &heads); err != nil {
 			t.Fatal(err)
 		}
@@ -262,7 +263,7 @@ func TestDoctorListsEdgesThatCanPoseAsAnother(t *testing.T) {
 	leader.wants(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","sharedName":"gateway.example"}`), 422, "for edges")
 	leader.wants(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"edge","sharedName":"*.example"}`), 422, "not a host name")
 	for _, c := range [][2]string{{"early", `{"role":"edge"}`}, {"allowed", `{"role":"edge","sharedName":"gateway.example"}`}} {
-		var token api.IssuedJoinToken
+		var token wire.IssuedJoinToken
 		if err := json.Unmarshal([]byte(leader.admin(http.MethodPost, "/v1/join-tokens", c[1]).body), &token); err != nil {
 			t.Fatal(err)
 		}
@@ -277,8 +278,8 @@ func TestDoctorListsEdgesThatCanPoseAsAnother(t *testing.T) {
 		edge.restart()
 		leader.publish("gateway.example")
 	}
-	var found api.Health
-	if err := json.Unmarshal([]byte(leader.admin(http.MethodGet, api.PathHealth, "").body), &found); err != nil {
+	var found wire.Health
+	if err := json.Unmarshal([]byte(leader.admin(http.MethodGet, wire.PathHealth, "").body), &found); err != nil {
 		t.Fatal(err)
 	}
 	if len(found.Risks) != 1 || found.Risks[0].Subject != "node/early" || !strings.Contains(found.Risks[0].Message, "name of publicURL") {

@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -102,7 +103,7 @@ func (d *drill) goOn() {
 }
 
 // restore returns the preview's counts.
-func (d *drill) restore() []api.AccountSurvival {
+func (d *drill) restore() []wire.AccountSurvival {
 	source := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.archive.Bytes())), nil }
 	found, err := api.VerifyBackup(source, d.kek)
 	d.must(err)
@@ -117,7 +118,7 @@ func (d *drill) restore() []api.AccountSurvival {
 	return preview.Accounts
 }
 
-func (d *drill) restoreIntoRunningCluster() []api.AccountSurvival {
+func (d *drill) restoreIntoRunningCluster() []wire.AccountSurvival {
 	d.goOn()
 	release, held := make(chan struct{}), make(chan struct{}, 1)
 	defer close(release)
@@ -130,7 +131,7 @@ func (d *drill) restoreIntoRunningCluster() []api.AccountSurvival {
 }
 
 // loseAllNodes restores late: a pipeline has applied its files, and a user has made the new cluster register its own client at crm.
-func (d *drill) loseAllNodes() []api.AccountSurvival {
+func (d *drill) loseAllNodes() []wire.AccountSurvival {
 	d.goOn()
 	d.node().stop()
 	d.nodes[0] = inRegion(d.t, "a", "eu")
@@ -148,7 +149,7 @@ func (d *drill) loseAllNodes() []api.AccountSurvival {
 	return counts
 }
 
-func (d *drill) returnToDiskSnapshot() []api.AccountSurvival {
+func (d *drill) returnToDiskSnapshot() []wire.AccountSurvival {
 	f, snapshot := d.node(), d.t.TempDir()
 	f.cfg.Bootstrap = false
 	f.stop()
@@ -167,7 +168,7 @@ func (d *drill) returnToDiskSnapshot() []api.AccountSurvival {
 	return counts.Accounts
 }
 
-func (d *drill) recoverFromOneVoter() []api.AccountSurvival {
+func (d *drill) recoverFromOneVoter() []wire.AccountSurvival {
 	f := d.node()
 	d.goOn()
 	b, c := f.join("b", raftfsm.RoleVoter, "eu"), f.join("c", raftfsm.RoleVoter, "eu")
@@ -220,14 +221,14 @@ func (d *drill) survivors(upstream string) (count int) {
 func (d *drill) hasRisk(kind, says string) bool {
 	found, err := d.client().Health(d.t.Context())
 	d.must(err)
-	return slices.ContainsFunc(found.Risks, func(r api.Risk) bool { return r.Kind == kind && strings.Contains(r.Message, says) })
+	return slices.ContainsFunc(found.Risks, func(r wire.Risk) bool { return r.Kind == kind && strings.Contains(r.Message, says) })
 }
 
 // The table "Who keeps their accounts" of docs/backup.md states these results.
 func TestProceduresKeepAccountsAndShutOutLeavers(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		procedure func(*drill) []api.AccountSurvival
+		procedure func(*drill) []wire.AccountSurvival
 		// The counts are of single-use accounts: those announced as lost, and those of busy and idle that work before and after the choice.
 		announced, survive, afterChoice int
 		isStateCurrent                  bool

@@ -27,8 +27,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/acmetest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -241,7 +241,7 @@ func TestEveryJobReportsAndDoctorSeesAllNodes(t *testing.T) {
 	b := a.join("b", raftfsm.RoleVoter, "eu")
 	a.voters(2)
 	a.upstream("unused", nowhere)
-	var found api.Health
+	var found wire.Health
 	unexpected := func() (list []string) {
 		var err error
 		if found, err = b.apiClient(a.owner).Health(t.Context()); err != nil {
@@ -256,7 +256,7 @@ func TestEveryJobReportsAndDoctorSeesAllNodes(t *testing.T) {
 	}
 	var list []string
 	until(t, func() bool { list = unexpected(); return len(list) == 0 })
-	if len(list) > 0 || !slices.ContainsFunc(found.Risks, func(r api.Risk) bool { return r.Kind == "voters" }) {
+	if len(list) > 0 || !slices.ContainsFunc(found.Risks, func(r wire.Risk) bool { return r.Kind == "voters" }) {
 		t.Errorf("got the conditions %q and the risks %v, want both nodes OK except for the unused upstream, and two voters", list, found.Risks)
 	}
 }
@@ -372,7 +372,7 @@ func TestAuditTailDoesNotDelayAShutdown(t *testing.T) {
 		begun, ended := make(chan struct{}), make(chan error)
 		operator := f.apiClient(a.owner)
 		go func() {
-			ended <- operator.FollowAudit(t.Context(), client.AuditQuery{}, func() { close(begun) }, func(api.AuditRecord) bool { return true })
+			ended <- operator.FollowAudit(t.Context(), client.AuditQuery{}, func() { close(begun) }, func(wire.AuditRecord) bool { return true })
 		}()
 		select {
 		case <-begun:

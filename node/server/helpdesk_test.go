@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -34,7 +34,7 @@ func TestHelpdeskExplainsAUsersTroubleOnOnePage(t *testing.T) {
 		f.do(f.protocols()["HTTP/2.0"], f.modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
 	}
 
-	var auditor api.IssuedAdminToken
+	var auditor wire.IssuedAdminToken
 	succeeds(t, json.Unmarshal([]byte(f.admin(http.MethodPost, "/v1/admin-tokens", `{"role":"auditor"}`).body), &auditor))
 	o := p.operator(f)
 	o.post("signin", "token="+auditor.Text)

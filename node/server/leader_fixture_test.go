@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // A stall of the machine can cause an election at any moment, so no test with several voters may assume that the first still leads.
@@ -97,7 +97,7 @@ func (f *fixture) transfers(from, to *fixture) {
 	for range attempts {
 		from.lead()
 		term := from.cluster.Status().Term
-		got, err := f.ask(http.MethodPost, api.PathTransfer, fmt.Sprintf(`{"to":%q}`, to.ID()))
+		got, err := f.ask(http.MethodPost, wire.PathTransfer, fmt.Sprintf(`{"to":%q}`, to.ID()))
 		if err != nil {
 			f.t.Fatalf("transfer the leadership to %s: %v", to.ID(), err)
 		}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -13,7 +13,7 @@ func TestANodeThatMayNotLeaveKeepsItsStreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("u", openStreams(t, onlyModernEra).URL)
-	f.wants(f.admin(http.MethodPost, api.PathLeave, ""), http.StatusConflict, "last voter")
+	f.wants(f.admin(http.MethodPost, wire.PathLeave, ""), http.StatusConflict, "last voter")
 	const filter = `"notifications":{"resourceSubscriptions":["test://r"]}`
 	s := f.stream(f.protocols()["HTTP/2.0"], f.message("u", "1", "subscriptions/listen", filter))
 	hold(t, "the stream's first event", s.next() == note)

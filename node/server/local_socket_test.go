@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -110,7 +110,7 @@ func TestLocalSocketAdministersVotersButNotEdges(t *testing.T) {
 	leader.lead()
 	follower.wants(follower.locally("GET", "/v1/restore", ""), http.StatusOK, `"leader":"a","here":true`)
 
-	var tokens struct{ Items []api.AdminToken }
+	var tokens struct{ Items []wire.AdminToken }
 	if err := json.Unmarshal([]byte(follower.locally("GET", "/v1/admin-tokens", "").body), &tokens); err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestLocalSocketAdministersVotersButNotEdges(t *testing.T) {
 
 	// A token counts with its own role, on either kind of node.
 	viewer := leader.wants(leader.locally("POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusCreated, "")
-	var issued api.IssuedAdminToken
+	var issued wire.IssuedAdminToken
 	if err := json.Unmarshal([]byte(viewer.body), &issued); err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -78,10 +78,10 @@ func TestNodeOpensReleasedDataDirectory(t *testing.T) {
 		n := unwire(t, r, filepath.Join(dir, "n"), false)
 		owner := r.read(t, "owner.token")
 		n.holds(t, owner, "/v1/credentials", r.read(t, "credentials.json"))
-		n.holds(t, owner, api.PathAudit, `{"records":`+r.read(t, "audit.json")+`}`)
+		n.holds(t, owner, wire.PathAudit, `{"records":`+r.read(t, "audit.json")+`}`)
 		if history, err := os.ReadFile(r.path("history.json")); err == nil { // releases before 0.2.0 kept none
 			for _, revision := range decoded(t, history).(map[string]any)["items"].([]any) {
-				n.ask(t, http.MethodGet, api.PathRevisions+"/"+revision.(map[string]any)["id"].(string), owner, nil)
+				n.ask(t, http.MethodGet, wire.PathRevisions+"/"+revision.(map[string]any)["id"].(string), owner, nil)
 			}
 		}
 		n.holdsResources(t, r, owner)
@@ -99,7 +99,7 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 		n := unwire(t, r, t.TempDir(), true)
 		var body bytes.Buffer
 		form := multipart.NewWriter(&body)
-		part, err := form.CreateFormFile(api.PartArchive, "state.backup")
+		part, err := form.CreateFormFile(wire.PartArchive, "state.backup")
 		if err == nil {
 			_, err = part.Write([]byte(readFile(t, r.path("state.backup"))))
 		}
@@ -107,7 +107,7 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 		owner := strings.TrimSpace(readFile(t, n.AdminTokenPath()))
-		n.ask(t, http.MethodPost, api.PathRestore+"?keepTokens=true", owner, &body, "Content-Type", form.FormDataContentType())
+		n.ask(t, http.MethodPost, wire.PathRestore+"?keepTokens=true", owner, &body, "Content-Type", form.FormDataContentType())
 		n.holdsResources(t, r, r.read(t, "owner.token"), "modified") // by the restore
 		n.serves(t, r)
 	})

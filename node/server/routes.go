@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
@@ -39,7 +39,7 @@ func (n *Node) routePublic() {
 	n.assertionKeys.Route(mux)
 	routeHealth(mux, n.cluster)
 	if n.admin != nil { // otherwise the admin API registers this route on the same mux
-		mux.HandleFunc("GET "+api.PathNodes, n.clusterAPI.ServeNodes)
+		mux.HandleFunc("GET "+wire.PathNodes, n.clusterAPI.ServeNodes)
 	}
 	mux.HandleFunc("/", notFound)
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestMemberSignsInForATeamWhileTheyBelongToIt(t *testing.T) {
@@ -18,7 +18,7 @@ func TestMemberSignsInForATeamWhileTheyBelongToIt(t *testing.T) {
 	p.apply("Team", "teams/fin", `{"owns":["fin-*"],"admins":["corp#user:alice"]}`)
 	p.apply("Team", "teams/hr", `{"owns":["hr-*"],"admins":["corp#user:bob"]}`)
 	p.apply("Team", "teams/ops", `{"owns":["ops-*"],"admins":["corp#user:alice"]}`)
-	signIn := func(team string) (api.IssuedAdminToken, error) {
+	signIn := func(team string) (wire.IssuedAdminToken, error) {
 		node := f.apiClient("")
 		verifier := client.NewVerifier()
 		b := newBrowser(t, p.idp, f)
@@ -38,14 +38,14 @@ func TestMemberSignsInForATeamWhileTheyBelongToIt(t *testing.T) {
 		succeeds(t, err)
 		members[want] = f.apiClient(token.Text)
 		self, err := members[want].Self(ctx)
-		if self.Role != api.RoleTeam || self.Team != want || !slices.Equal(self.Teams, []string{"fin", "ops"}) {
+		if self.Role != wire.RoleTeam || self.Team != want || !slices.Equal(self.Teams, []string{"fin", "ops"}) {
 			t.Errorf("after signing in for %q: got %+v (err %v), want the team %s", asked, self, err, want)
 		}
 	}
 
 	// A stream of audit records ends when the team loses the name, and a token when its user leaves the team.
 	shrink := func() { p.apply("Team", "teams/ops", `{"owns":["ops-b*"],"admins":["corp#user:alice"]}`) }
-	err = members["ops"].FollowAudit(ctx, client.AuditQuery{Agent: "ops-a"}, shrink, func(api.AuditRecord) bool { return true })
+	err = members["ops"].FollowAudit(ctx, client.AuditQuery{Agent: "ops-a"}, shrink, func(wire.AuditRecord) bool { return true })
 	failsWith(t, err, "ended the stream")
 	p.apply("Team", "teams/fin", `{"owns":["fin-*"]}`)
 	_, err = members["fin"].Self(ctx)

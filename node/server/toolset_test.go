@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -130,7 +130,7 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 		switch s.Method {
 		case "tools/list":
 			tools := []string{fmt.Sprintf(`{"name":"grown_%t","inputSchema":{"type":"object"}}`, grown.Load())}
-			for i := range api.ManyTools {
+			for i := range wire.ManyTools {
 				tools = append(tools, fmt.Sprintf(`{"name":"t%d","inputSchema":{"type":"object"}}`, i))
 			}
 			reply(w, s, `{"resultType":"complete","tools":[`+strings.Join(tools, ",")+`]}`)
@@ -181,7 +181,7 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 		hold(t, "the real tool's Mcp-Name and parameter headers at the upstream",
 			call.Header.Get("Mcp-Name") == "sell" && call.Header.Get("Mcp-Param-To") == "Ada", call.Header)
 	}
-	f.wants(f.admin(http.MethodGet, api.PathAudit+"?upstream=shop", ""), http.StatusOK, `"item":"sell"`)
+	f.wants(f.admin(http.MethodGet, wire.PathAudit+"?upstream=shop", ""), http.StatusOK, `"item":"sell"`)
 	hold(t, "one tools/list for all searches", len(many.got("tools/list")) == 1)
 
 	ask := clients[0]

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestUnattendedNodeJoinsWithATokenFile(t *testing.T) {
@@ -26,8 +26,8 @@ func TestUnattendedNodeJoinsWithATokenFile(t *testing.T) {
 	f.wants(f.admin(http.MethodPost, "/v1/join-tokens", `{"role":"edge","uses":2,"ttl":"90d"}`), http.StatusCreated, `"uses":2`)
 
 	backup := []string{"Authorization", "Bearer " + create("/v1/admin-tokens", `{"role":"backup","name":"job"}`)}
-	f.wants(f.admin(http.MethodGet, api.PathBackup, "", backup...), http.StatusOK, "")
-	for _, path := range []string{"/v1/agents", "/v1/status", api.PathRestore, api.PathAudit} {
+	f.wants(f.admin(http.MethodGet, wire.PathBackup, "", backup...), http.StatusOK, "")
+	for _, path := range []string{"/v1/agents", "/v1/status", wire.PathRestore, wire.PathAudit} {
 		f.wants(f.admin(http.MethodGet, path, "", backup...), http.StatusForbidden, "")
 	}
 	f.wants(f.admin(http.MethodPut, "/v1/agents/A?dryRun=true", "{}", backup...), http.StatusForbidden, "")

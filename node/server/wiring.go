@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -292,19 +293,19 @@ func (n *Node) diskForecast() func() (*activity.Forecast, error) {
 // listTools adapts the gateway to api.Config.ListTools. It waits until the tools are stored, for the administrator's next command.
 func listTools(
 	g *gateway.Gateway, awaitStored func(ctx context.Context, upstream string),
-) func(ctx context.Context, name, token string) ([]api.ListedTool, error) {
-	return func(ctx context.Context, name, token string) (listed []api.ListedTool, err error) {
+) func(ctx context.Context, name, token string) ([]wire.ListedTool, error) {
+	return func(ctx context.Context, name, token string) (listed []wire.ListedTool, err error) {
 		tools, err := g.ListTools(ctx, name, token)
 		awaitStored(ctx, name)
 		for _, tool := range tools {
-			var t api.ListedTool
+			var t wire.ListedTool
 			t.Name, _ = tool.Text("name")
 			t.Description, _ = tool.Text("description")
 			t.ReadOnly, t.Destructive = mcp.Hints(tool)
 			listed = append(listed, t)
 		}
 		if failure, ok := errors.AsType[*pipeline.Error](err); ok && failure.Refusal != "" {
-			err = &api.RefusedListError{Err: err, Refusal: failure.Refusal}
+			err = &wire.RefusedListError{Err: err, Refusal: failure.Refusal}
 		}
 		return listed, err
 	}

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // resourceEdit is one row of TestEveryRouteWritesAlike.
@@ -95,7 +95,7 @@ func (n *writingNode) tokenOf(role string) string {
 		if role == "team" {
 			request = `{"role":"team","team":"sales"}`
 		}
-		var issued api.IssuedToken
+		var issued wire.IssuedToken
 		got := n.node.wants(n.node.admin(http.MethodPost, "/v1/admin-tokens", request), http.StatusCreated, "")
 		succeeds(n.t, json.Unmarshal([]byte(got.body), &issued))
 		n.tokens[role] = issued.Text
@@ -114,8 +114,8 @@ func (n *writingNode) send(e resourceEdit, method, path, body string) editReport
 		return editReport{isEmpty: true}
 	}
 	var whole struct {
-		api.AppliedDocument
-		Items []api.AppliedDocument
+		wire.AppliedDocument
+		Items []wire.AppliedDocument
 	}
 	succeeds(n.t, json.Unmarshal([]byte(got.body), &whole))
 	var report editReport

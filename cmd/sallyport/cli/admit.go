@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) admit() *cobra.Command {
@@ -22,7 +22,7 @@ someone who was blocked for sharing a name with a user who left. For an upstream
 "sallyport revoke" stopped. For a pod, lift the bar from "sallyport node remove --compromised".`,
 		Args: subjectArgs("agent", "user", "upstream", "pod"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
-		answer, err := node.Admit(ctx, api.AdmissionRequest{Kind: args[0], ID: args[len(args)-1]})
+		answer, err := node.Admit(ctx, wire.AdmissionRequest{Kind: args[0], ID: args[len(args)-1]})
 		if err != nil {
 			return err
 		}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) apply() *cobra.Command {
@@ -46,7 +46,7 @@ refused if a subdirectory has documents that were not read.`,
 			return err
 		}
 		for i, d := range wanted {
-			if u, ok := d.Resource.(*manifest.Upstream); ok && result.Items[i].Outcome != api.Unchanged && u.MaskingNote() != "" {
+			if u, ok := d.Resource.(*manifest.Upstream); ok && result.Items[i].Outcome != wire.Unchanged && u.MaskingNote() != "" {
 				note(c, "note: upstream/%s: %s", u.Metadata.Name, u.MaskingNote())
 			}
 		}
@@ -80,7 +80,7 @@ func strictFlag(c *cobra.Command, strict *bool) {
 // changeFiles sends a change with the documents in files. The result's first items belong to the returned documents.
 func changeFiles(
 	ctx context.Context, c *cobra.Command, node *client.Client, from *documents, change client.Change,
-) (wanted []*manifest.Document, result api.ChangeAnswer, err error) {
+) (wanted []*manifest.Document, result wire.ChangeAnswer, err error) {
 	if wanted, err = from.read(c.InOrStdin()); err == nil && change.Prune {
 		err = from.checkAllRead()
 	}
@@ -131,7 +131,7 @@ func changeFiles(
 		}
 	}
 	if isRefused {
-		err = errors.New(strings.Join(append([]string{api.MessageStrict}, result.AllWarnings()...), "\n  "))
+		err = errors.New(strings.Join(append([]string{wire.MessageStrict}, result.AllWarnings()...), "\n  "))
 	}
 	return wanted, result, err
 }

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // issuerPatience is how long apply waits for all issuers together.
@@ -16,13 +16,13 @@ const issuerPatience = 2 * time.Second
 
 // noteIssuerProblems prints a note for each identity provider that a change has written, and whose issuer the node cannot use. That is
 // no warning, because an outage at the provider must not fail a pipeline.
-func noteIssuerProblems(ctx context.Context, c *cobra.Command, node *client.Client, wanted []*manifest.Document, made api.ChangeAnswer) {
+func noteIssuerProblems(ctx context.Context, c *cobra.Command, node *client.Client, wanted []*manifest.Document, made wire.ChangeAnswer) {
 	if made.Revision == "" { // a dry run, or nothing has changed
 		return
 	}
 	var names []string
 	for i, d := range wanted {
-		if d.Head().Kind == manifest.KindIdentityProvider && made.Items[i].Outcome != api.Unchanged {
+		if d.Head().Kind == manifest.KindIdentityProvider && made.Items[i].Outcome != wire.Unchanged {
 			names = append(names, d.Head().Metadata.Name)
 		}
 	}

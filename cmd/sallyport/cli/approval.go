@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) approval() *cobra.Command {
@@ -48,7 +48,7 @@ run. Requests are deleted an hour after they lapse, and by a restore.`,
 	return a.group("approval", "List and withdraw the calls that need a user's approval", list, withdraw)
 }
 
-func approvalTable(t *table, list []*api.CallApproval) {
+func approvalTable(t *table, list []*wire.CallApproval) {
 	t.row("ID", "STATUS", "WHO", "USER", "TOOL", "APPROVERS", "DECIDED BY", "OUTCOME", "EXPIRES", "LINK")
 	for _, a := range list {
 		var deciders []string

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) audit() *cobra.Command {
@@ -210,7 +211,7 @@ that with "audit search".`,
 // tail prints the newest records, then streams new ones.
 func (a *app) tail(ctx context.Context, c *cobra.Command, node *client.Client, q client.AuditQuery, last int) error {
 	shown := map[string]bool{}
-	show := func(r api.AuditRecord) error {
+	show := func(r wire.AuditRecord) error {
 		if a.format == "table" {
 			return a.print(c, r, func(t *table) { recordRow(t, r) })
 		}
@@ -238,7 +239,7 @@ func (a *app) tail(ctx context.Context, c *cobra.Command, node *client.Client, q
 			failed = errors.Join(failed, show(r))
 		}
 	}
-	err := node.FollowAudit(ctx, q, begin, func(r api.AuditRecord) bool {
+	err := node.FollowAudit(ctx, q, begin, func(r wire.AuditRecord) bool {
 		if failed != nil {
 			return false
 		}
@@ -256,11 +257,11 @@ func (a *app) tail(ctx context.Context, c *cobra.Command, node *client.Client, q
 	return err
 }
 
-func auditRecordKey(r api.AuditRecord) string {
+func auditRecordKey(r wire.AuditRecord) string {
 	return string(r.Kind) + " " + r.ID + " " + r.Time.String() + " " + r.Status
 }
 
-func recordRow(t *table, r api.AuditRecord) {
+func recordRow(t *table, r wire.AuditRecord) {
 	who := cmp.Or(r.Caller, r.Agent)
 	what := subjectOfCall(r)
 	result := r.Decision
@@ -292,7 +293,7 @@ func recordRow(t *table, r api.AuditRecord) {
 }
 
 // subjectOfCall returns what a request was for, as UPSTREAM/ITEM, or else its method and upstream.
-func subjectOfCall(r api.AuditRecord) string {
+func subjectOfCall(r wire.AuditRecord) string {
 	if r.Item != "" {
 		return r.Upstream + "/" + r.Item
 	}

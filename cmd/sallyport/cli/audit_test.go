@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestTheAuditTableNamesApproverAndVerdict(t *testing.T) {
-	for want, r := range map[string]api.AuditRecord{
+	for want, r := range map[string]wire.AuditRecord{
 		"approval corp#grace crm/refund deny Too much.":   {Kind: "approval", By: "corp#grace", Change: "deny", Reason: "Too much."},
 		"use A crm/refund allowed approved by corp#grace": {Kind: "use", By: "corp#grace", Decision: "allowed"},
 	} {

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -29,7 +29,7 @@ func TestAuditVerifyReportsRecordsDeletedBeforeTheirTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	afterAWeek := audit.Deletion{Time: time.Now(), Before: time.Now().Add(-7 * 24 * time.Hour)}
-	answerWith(t, api.List[api.AuditHead]{Items: []*api.AuditHead{{Node: "e", Chain: chain.String(), YoungestDeletion: afterAWeek}}})
+	answerWith(t, wire.List[wire.AuditHead]{Items: []*wire.AuditHead{{Node: "e", Chain: chain.String(), YoungestDeletion: afterAWeek}}})
 	for _, c := range []struct {
 		flags  string
 		status int
@@ -64,7 +64,7 @@ func answerWith(t *testing.T, body any) {
 }
 
 func TestAuditVerifyTellsNamesakesApart(t *testing.T) {
-	var heads api.List[api.AuditHead]
+	var heads wire.List[wire.AuditHead]
 	// write leaves the log open, so that the next start is unclean.
 	write := func(dir, node string) string {
 		log, err := audit.Open(audit.Config{Dir: dir, Node: node})
@@ -81,7 +81,7 @@ func TestAuditVerifyTellsNamesakesApart(t *testing.T) {
 	}
 	report := func(node, cluster string) string {
 		dir := t.TempDir()
-		heads.Items = append(heads.Items, &api.AuditHead{Node: node, FormerCluster: cluster, Chain: write(dir, node)})
+		heads.Items = append(heads.Items, &wire.AuditHead{Node: node, FormerCluster: cluster, Chain: write(dir, node)})
 		return dir
 	}
 	present, former, unique, forged := report("a", ""), report("a", "lost"), report("b", "lost"), t.TempDir()
@@ -117,8 +117,8 @@ func TestAuditVerifyTellsNamesakesApart(t *testing.T) {
 }
 
 func TestAuditSearchPrintsTheRestAndFailsAfterDamage(t *testing.T) {
-	answerWith(t, api.AuditList{
-		Records: []api.AuditRecord{{Subject: "agent/newest"}},
+	answerWith(t, wire.AuditList{
+		Records: []wire.AuditRecord{{Subject: "agent/newest"}},
 		Missing: map[string]string{"a": "skipped old.jsonl.gz"}, Damaged: map[string][]string{"a": {"old.jsonl.gz"}},
 	})
 	status, out, errOut := sallyport(t, "", "audit", "search")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) backup() *cobra.Command {
@@ -86,7 +87,7 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 }
 
 // noteRestorePreview prints the dry run of a restore: the tokens, accounts, users, roles and rules that it would affect.
-func noteRestorePreview(c *cobra.Command, r api.Restored, keepTokens bool) {
+func noteRestorePreview(c *cobra.Command, r wire.Restored, keepTokens bool) {
 	f := r.Preview
 	if f == nil {
 		note(c, "the leader sent no preview of the effects of the restore")
@@ -94,12 +95,12 @@ func noteRestorePreview(c *cobra.Command, r api.Restored, keepTokens bool) {
 	}
 	note(c, "agents that lose their tokens: %d (gateway tokens that become invalid: %d, admin tokens: %d)",
 		f.Ends.Agents, f.Ends.Gateway, f.Ends.Admin)
-	if !keepTokens && f.Keepable != (api.Tokens{}) {
+	if !keepTokens && f.Keepable != (wire.Tokens{}) {
 		note(c, "--keep-tokens would keep valid: %d gateway tokens, %d admin tokens", f.Keepable.Gateway, f.Keepable.Admin)
 	}
 	noteSurvival(c, r.Accounts)
 	for _, n := range r.Unconfirmed {
-		note(c, "%s", api.DescribeUnconfirmed(n))
+		note(c, "%s", wire.DescribeUnconfirmed(n))
 	}
 	for _, who := range r.RolesLeftOut {
 		note(c, "removed since the backup and not restored: role %s", who)
@@ -109,7 +110,7 @@ func noteRestorePreview(c *cobra.Command, r api.Restored, keepTokens bool) {
 	}
 }
 
-func printRestored(t *table, r api.Restored, preview *api.Foreseen, keepTokens bool) {
+func printRestored(t *table, r wire.Restored, preview *wire.Foreseen, keepTokens bool) {
 	n := r.Records
 	t.line(fmt.Sprintf("restored cluster %s as of %s (index %d in the archive, %d now, incarnation %d)", r.Archive.Cluster,
 		r.Archive.Time.Local().Format(time.RFC3339), r.Archive.Index, r.Index, r.Incarnation))
@@ -144,6 +145,6 @@ func printRestored(t *table, r api.Restored, preview *api.Foreseen, keepTokens b
 		t.line(trialAdvice)
 	}
 	if len(r.Unconfirmed) > 0 {
-		t.line("users who left after the backup have access again. " + api.LeaverRemedy)
+		t.line("users who left after the backup have access again. " + wire.LeaverRemedy)
 	}
 }

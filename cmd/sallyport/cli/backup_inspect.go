@@ -17,6 +17,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 )
 
@@ -143,7 +144,7 @@ func checkSealedValues(i api.BackupInspection) error {
 }
 
 // archiveWarnings describes what was unsettled when an archive was saved.
-func archiveWarnings(m api.BackupMeta) (warnings []string) {
+func archiveWarnings(m wire.BackupMeta) (warnings []string) {
 	for _, node := range m.VotersLeftOut {
 		warnings = append(warnings, "the archive was not made for the key of node "+node+", which had not published it: "+
 			"save another while that node runs")

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
@@ -32,7 +33,7 @@ type backupSaver struct {
 }
 
 // archiveWriter writes a whole archive.
-type archiveWriter func(context.Context, io.Writer) (api.BackupMeta, error)
+type archiveWriter func(context.Context, io.Writer) (wire.BackupMeta, error)
 
 func (a *app) backupSave() *cobra.Command {
 	var recipients []string
@@ -56,7 +57,7 @@ cluster that were saved to the same directory with --keep.
 			if err = cmp.Or(err, s.checkFlags(args[0])); err != nil {
 				return err
 			}
-			var meta api.BackupMeta
+			var meta wire.BackupMeta
 			path := s.choosePath(args[0])
 			if s.stopped {
 				meta, err = s.saveStopped(c, path, a.version)
@@ -117,7 +118,7 @@ func (s *backupSaver) choosePath(target string) string {
 	return filepath.Join(target, name)
 }
 
-func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta api.BackupMeta, err error) {
+func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta wire.BackupMeta, err error) {
 	node, done, err := s.adminClient(c.Context())
 	if err != nil {
 		if id, runs := server.Resident(s.dataDir); s.dataDir != "" && id != "" && !runs {
@@ -143,7 +144,7 @@ func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta api.Backu
 
 // storeVerified is like store, but replaces an existing file only with an archive that --key opens. An archive that fails is kept too,
 // because the fault may lie with the key or its service.
-func (s *backupSaver) storeVerified(c *cobra.Command, path string, write archiveWriter) (meta api.BackupMeta, err error) {
+func (s *backupSaver) storeVerified(c *cobra.Command, path string, write archiveWriter) (meta wire.BackupMeta, err error) {
 	if s.key == "" {
 		return s.store(c, path, write)
 	}
@@ -178,7 +179,7 @@ func (s *backupSaver) verifyWithKey(ctx context.Context, path string) error {
 	return cmp.Or(err, checkSealedValues(found))
 }
 
-func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta api.BackupMeta, err error) {
+func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta wire.BackupMeta, err error) {
 	dir := cmp.Or(s.dataDir, os.Getenv("SALLYPORT_DATA_DIR"))
 	if dir == "" {
 		return meta, usagef("--stopped needs --data-dir: give the data directory of the stopped voter")
@@ -208,12 +209,12 @@ func (s *backupSaver) saveStopped(c *cobra.Command, path, version string) (meta 
 		note(c, "warning: node %s is marked as outdated or as having another history, so the archive may lack revocations: "+
 			"prefer another voter, even one with a shorter log", node.Node)
 	}
-	return s.store(c, path, func(_ context.Context, to io.Writer) (api.BackupMeta, error) {
+	return s.store(c, path, func(_ context.Context, to io.Writer) (wire.BackupMeta, error) {
 		return prepared.Meta(), prepared.Write(to)
 	})
 }
 
-func savedMessage(m api.BackupMeta) string {
+func savedMessage(m wire.BackupMeta) string {
 	return fmt.Sprintf("saved cluster %s at index %d; restoring it requires the key-encryption key %s", m.Cluster, m.Index, m.DescribeKeys())
 }
 
@@ -229,13 +230,13 @@ func parseRecipients(texts []string) (list []cipher.Recipient, err error) {
 }
 
 // encrypt writes an archive, encrypted for the recipients if there are any.
-func (s *backupSaver) encrypt(ctx context.Context, to io.Writer, write archiveWriter) (api.BackupMeta, error) {
+func (s *backupSaver) encrypt(ctx context.Context, to io.Writer, write archiveWriter) (wire.BackupMeta, error) {
 	if len(s.recipients) == 0 {
 		return write(ctx, to)
 	}
 	sealed, err := cipher.Encrypt(to, s.recipients...)
 	if err != nil {
-		return api.BackupMeta{}, fmt.Errorf("encrypt the archive: %w", err)
+		return wire.BackupMeta{}, fmt.Errorf("encrypt the archive: %w", err)
 	}
 	meta, err := write(ctx, sealed)
 	if err != nil {
@@ -245,7 +246,7 @@ func (s *backupSaver) encrypt(ctx context.Context, to io.Writer, write archiveWr
 }
 
 // store writes the archive atomically: an existing file at path is replaced only by a complete one.
-func (s *backupSaver) store(c *cobra.Command, path string, write archiveWriter) (meta api.BackupMeta, err error) {
+func (s *backupSaver) store(c *cobra.Command, path string, write archiveWriter) (meta wire.BackupMeta, err error) {
 	if path == "-" {
 		return s.encrypt(c.Context(), c.OutOrStdout(), write)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) tools() *cobra.Command {
@@ -42,7 +42,7 @@ calls one. -o json includes their schemas.`,
 			for _, upstream := range slices.Sorted(maps.Keys(failures.Outdated)) {
 				note(c, "warning: tools of %s may be outdated: %s", upstream, failures.Outdated[upstream])
 			}
-			if len(list) > api.ManyTools {
+			if len(list) > wire.ManyTools {
 				note(c, "%d tools may be too many for a model: /mcp?tools=search offers just two, which find and call the others", len(list))
 			}
 			return a.printTools(c, list)

@@ -8,15 +8,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // keptNames is the value of --keep-accounts.
-type keptNames []api.ResourceName
+type keptNames []wire.ResourceName
 
-func keepAccountsFlag(c *cobra.Command, terms *api.ChangeTerms) {
+func keepAccountsFlag(c *cobra.Command, terms *wire.ChangeTerms) {
 	c.Flags().Var((*keptNames)(&terms.KeepAccounts), "keep-accounts",
 		"as an owner, keep users' accounts at the new url, caCert or issuer of `KIND/NAME`; may be repeated")
 }
@@ -28,7 +28,7 @@ func (n *keptNames) Set(text string) error {
 	if err != nil || name == "" || k != manifest.KindUpstream && k != manifest.KindIdentityProvider {
 		return fmt.Errorf("%q cannot keep accounts: write upstream/NAME or identityprovider/NAME", text)
 	}
-	*n = append(*n, api.ResourceName{Kind: k, Name: name})
+	*n = append(*n, wire.ResourceName{Kind: k, Name: name})
 	return nil
 }
 
@@ -51,13 +51,13 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 	if len(removed) == 0 && !change.Prune && !mayCostAccounts(change) {
 		return false, nil
 	}
-	change.ChangeMode = api.ChangeMode{DryRun: true}
+	change.ChangeMode = wire.ChangeMode{DryRun: true}
 	planned, err := node.Change(ctx, change)
 	if err != nil {
 		return false, err
 	}
-	needsConsent := func(item api.ChangedResource) bool {
-		return item.Losses.HasAccountsOrUsers() || change.Prune && item.Outcome == api.Deleted && len(item.Losses) > 0
+	needsConsent := func(item wire.ChangedResource) bool {
+		return item.Losses.HasAccountsOrUsers() || change.Prune && item.Outcome == wire.Deleted && len(item.Losses) > 0
 	}
 	if len(removed) == 0 && !slices.ContainsFunc(planned.Items, needsConsent) {
 		return false, nil
@@ -71,13 +71,13 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 			note(c, "to keep them, add your fields to the output of `sallyport get cluster -o yaml`, and apply that")
 		case len(item.Losses) > 0:
 			note(c, "%s would be %s, which %s", item.ResourceName, item.Outcome, strings.Join(item.Losses.Effects(), " and "))
-		case item.Outcome == api.Deleted:
+		case item.Outcome == wire.Deleted:
 			note(c, "%s would be deleted", item.ResourceName)
 		default:
 			continue
 		}
 		listed++
-		if item.Outcome != api.Deleted {
+		if item.Outcome != wire.Deleted {
 			verb = "change "
 		}
 	}
@@ -88,11 +88,11 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 func mayCostAccounts(change client.Change) bool {
 	hasAccounts := func(k manifest.Kind) bool { return k == manifest.KindUpstream || k == manifest.KindIdentityProvider }
 	return slices.ContainsFunc(change.Documents, func(r manifest.Resource) bool { return hasAccounts(r.Head().Kind) }) ||
-		slices.ContainsFunc(change.Delete, func(name api.ResourceName) bool { return hasAccounts(name.Kind) })
+		slices.ContainsFunc(change.Delete, func(name wire.ResourceName) bool { return hasAccounts(name.Kind) })
 }
 
 // noteAccounts says what a change, or its dry run, does to users' accounts, and how to undo it.
-func noteAccounts(c *cobra.Command, change api.ChangeAnswer) {
+func noteAccounts(c *cobra.Command, change wire.ChangeAnswer) {
 	undo := "undoing the change"
 	if change.Revision != "" {
 		undo = "applying the earlier files, or `sallyport rollback " + change.Revision + "` if no secret was replaced,"
@@ -104,7 +104,7 @@ func noteAccounts(c *cobra.Command, change api.ChangeAnswer) {
 			}
 		}
 		say(item.Accounts.SetAside, "the change sets aside %s: "+undo+" within 7 days brings them back")
-		if item.Accounts.SetAside > 0 && item.Outcome == api.Changed {
+		if item.Accounts.SetAside > 0 && item.Outcome == wire.Changed {
 			note(c, "note: %s: if only its address has changed, an owner can make the change with --keep-accounts %[1]s instead", item.ResourceName)
 		}
 		say(item.Accounts.Restored, "the change brings back %s")

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // applyResult is the result of apply, diff, delete or rollback for one resource.
@@ -23,23 +23,23 @@ type applyResult struct {
 	Error    string        `json:"error,omitempty"`
 	Diff     string        `json:"diff,omitempty"`
 	// Destroys has one text for each of the Losses. NotRestored is what a rollback cannot bring back.
-	Destroys    []string   `json:"destroys,omitempty"`
-	Losses      api.Losses `json:"losses,omitempty"`
-	NotRestored []string   `json:"notRestored,omitempty"`
-	Warnings    []string   `json:"warnings,omitempty"`
+	Destroys    []string    `json:"destroys,omitempty"`
+	Losses      wire.Losses `json:"losses,omitempty"`
+	NotRestored []string    `json:"notRestored,omitempty"`
+	Warnings    []string    `json:"warnings,omitempty"`
 	// Accounts counts the users' accounts that are set aside, brought back or kept.
-	Accounts api.AccountChanges `json:"accounts,omitzero"`
+	Accounts wire.AccountChanges `json:"accounts,omitzero"`
 	// Calls and Unexamined are about the whole change. They are attached to its last changed policy, or else its last changed resource.
-	Calls      []api.CallChange `json:"calls,omitempty"`
-	Unexamined []string         `json:"unexamined,omitempty"`
+	Calls      []wire.CallChange `json:"calls,omitempty"`
+	Unexamined []string          `json:"unexamined,omitempty"`
 }
 
-func newApplyResult(item api.ChangedResource) applyResult {
+func newApplyResult(item wire.ChangedResource) applyResult {
 	r := applyResult{
 		Kind: item.Kind, Name: item.Name, Outcome: string(item.Outcome), Destroys: item.Destroys, NotRestored: item.NotRestored,
 		Warnings: item.Warnings, Accounts: item.Accounts, Losses: item.Losses,
 	}
-	if item.Outcome == api.Changed {
+	if item.Outcome == wire.Changed {
 		r.Outcome = "configured"
 	}
 	return r
@@ -47,8 +47,8 @@ func newApplyResult(item api.ChangedResource) applyResult {
 
 func putResult(answer client.Applied) applyResult {
 	head := answer.Resource.Head()
-	name := api.ResourceName{Kind: head.Kind, Name: head.Metadata.Name}
-	return newApplyResult(api.ChangedResource{ResourceName: name, Outcome: answer.Outcome, Warnings: answer.Warnings})
+	name := wire.ResourceName{Kind: head.Kind, Name: head.Metadata.Name}
+	return newApplyResult(wire.ChangedResource{ResourceName: name, Outcome: answer.Outcome, Warnings: answer.Warnings})
 }
 
 // notePut prints the outcome and the warnings of a single write to stderr.
@@ -59,12 +59,12 @@ func notePut(c *cobra.Command, r applyResult) {
 	}
 }
 
-func resultsOf(change api.ChangeAnswer) []applyResult {
+func resultsOf(change wire.ChangeAnswer) []applyResult {
 	results, last := make([]applyResult, len(change.Items)), &applyResult{}
 	for i, item := range change.Items {
 		r := &results[i]
 		*r = newApplyResult(item)
-		if item.Outcome != api.Unchanged {
+		if item.Outcome != wire.Unchanged {
 			r.Revision = change.Revision
 			if r.Kind == manifest.KindPolicy || last.Kind != manifest.KindPolicy {
 				last = r
@@ -75,7 +75,9 @@ func resultsOf(change api.ChangeAnswer) []applyResult {
 	return results
 }
 
-func (r applyResult) reference() string { return api.ResourceName{Kind: r.Kind, Name: r.Name}.String() }
+func (r applyResult) reference() string {
+	return wire.ResourceName{Kind: r.Kind, Name: r.Name}.String()
+}
 
 // lossLines returns one line each for what is set aside and what is destroyed, and one for each thing that is not restored.
 func (r applyResult) lossLines() (lines []string) {
@@ -106,7 +108,7 @@ func (r applyResult) printDetails(t *table) {
 }
 
 // printChange prints one line for each of a change's results.
-func (a *app) printChange(c *cobra.Command, change api.ChangeAnswer, results []applyResult, dryRun, strict bool) error {
+func (a *app) printChange(c *cobra.Command, change wire.ChangeAnswer, results []applyResult, dryRun, strict bool) error {
 	err := a.print(c, results, func(t *table) {
 		for _, r := range results {
 			if dryRun {
@@ -131,7 +133,7 @@ func joinFailures(results []applyResult, notDone string) error {
 }
 
 // noteChange prints to stderr what is to be said about a change as a whole. If strict is set, any warning is an error.
-func noteChange(c *cobra.Command, change api.ChangeAnswer, strict bool) error {
+func noteChange(c *cobra.Command, change wire.ChangeAnswer, strict bool) error {
 	warn(c, change.Items)
 	for _, warning := range change.Warnings {
 		level := "warning"
@@ -159,7 +161,7 @@ func noteChange(c *cobra.Command, change api.ChangeAnswer, strict bool) error {
 }
 
 // addDiffs sets the diffs of results from the items at the same positions. label returns the afterLabel of one item.
-func addDiffs(results []applyResult, items []api.ChangedResource, label func(i int) string) (err error) {
+func addDiffs(results []applyResult, items []wire.ChangedResource, label func(i int) string) (err error) {
 	for i := range results {
 		results[i].Diff, err = client.Diff(items[i], label(i))
 		if err != nil {
@@ -176,7 +178,7 @@ const maxRepeatedWarnings = 3
 var positionPrefix = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9-]*:\d+:\d+: `)
 
 // warn prints the warnings in results, summarizing those that repeat across many resources.
-func warn(c *cobra.Command, results []api.ChangedResource) {
+func warn(c *cobra.Command, results []wire.ChangedResource) {
 	var texts []string
 	about := map[string][]string{}
 	for _, r := range results {

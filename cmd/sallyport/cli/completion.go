@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -214,10 +214,10 @@ func namesOf(ctx context.Context, node *client.Client, what string) ([]cobra.Com
 	switch what {
 	case "join token":
 		tokens, err := node.JoinTokens(ctx)
-		return toCompletions(tokens, func(t *api.JoinToken) (string, string) { return t.ID, t.Role }), err
+		return toCompletions(tokens, func(t *wire.JoinToken) (string, string) { return t.ID, t.Role }), err
 	case "keyring":
 		rings, err := node.Keyrings(ctx)
-		return append(toCompletions(rings, func(r *api.Keyring) (string, string) { return r.Name, "" }), "ca"), err
+		return append(toCompletions(rings, func(r *wire.Keyring) (string, string) { return r.Name, "" }), "ca"), err
 	}
 	if r, ok := findRecordKind(what); ok {
 		all, err := r.find(ctx, node, "")
@@ -238,15 +238,15 @@ func namesOf(ctx context.Context, node *client.Client, what string) ([]cobra.Com
 // recordSummary returns a short description to show beside a record's id.
 func recordSummary(record any) string {
 	switch r := record.(type) {
-	case *api.User:
+	case *wire.User:
 		return r.Name
-	case *api.Token:
+	case *wire.Token:
 		return strings.Join(strings.Fields(r.Agent+" "+r.Name+" "+string(r.State)), ", ")
-	case *api.AdminToken:
+	case *wire.AdminToken:
 		return strings.Join(strings.Fields(string(r.Role)+" "+r.Name+" "+string(r.State)), ", ")
-	case *api.Credential:
+	case *wire.Credential:
 		return string(r.State)
-	case *api.Member:
+	case *wire.Member:
 		return r.Region + ", " + memberState(r)
 	}
 	return ""
@@ -259,7 +259,7 @@ func toolOfUpstream(ctx context.Context, at completionPoint) ([]cobra.Completion
 	}
 	defer hangUp()
 	tools, err := node.Tools(ctx, at.args[0])
-	return toCompletions(tools, func(t *api.Tool) (string, string) { return t.Name, "" }), err
+	return toCompletions(tools, func(t *wire.Tool) (string, string) { return t.Name, "" }), err
 }
 
 // toolToCall suggests upstreams, and after the slash their tools.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) credential() *cobra.Command {
@@ -37,7 +37,7 @@ func (a *app) credentialList() *cobra.Command {
 	return c
 }
 
-func credentialTable(t *table, list []*api.Credential) {
+func credentialTable(t *table, list []*wire.Credential) {
 	t.row("CREDENTIAL", "GRANT", "STATE", "GENERATION", "SCOPE", "EXPIRES", "NEXT ATTEMPT", "FAILURES", "PROBLEM", "NAME")
 	for _, c := range list {
 		t.row(
@@ -47,7 +47,7 @@ func credentialTable(t *table, list []*api.Credential) {
 	}
 }
 
-func credentialProblem(c *api.Credential) string {
+func credentialProblem(c *wire.Credential) string {
 	if c.Unrevoked == 0 {
 		return c.Problem
 	}
@@ -62,7 +62,7 @@ func credentialProblem(c *api.Credential) string {
 // activeState is the state of a usable credential.
 const activeState = "active"
 
-func expiry(c *api.Credential) string {
+func expiry(c *wire.Credential) string {
 	switch {
 	case !c.Expires.IsZero():
 		return formatTime(c.Expires)
@@ -73,7 +73,7 @@ func expiry(c *api.Credential) string {
 	}
 }
 
-func nextAttempt(c *api.Credential) string {
+func nextAttempt(c *wire.Credential) string {
 	switch {
 	case c.Attempt != nil && c.State == activeState:
 		return fmt.Sprintf("running on %s since %s", c.Attempt.Node, formatTime(c.Attempt.Began))
@@ -101,7 +101,7 @@ If refreshes are paused after an outage, this one is sent as a trial.`,
 			return err
 		}
 		err = a.print(c, answer, func(t *table) {
-			if answer.Outcome == api.RefreshRenewed {
+			if answer.Outcome == wire.RefreshRenewed {
 				t.line(fmt.Sprintf("refreshed %s: generation %d, expires %s", args[0], answer.Credential.Generation, expiry(answer.Credential)))
 			}
 		})
@@ -113,8 +113,8 @@ If refreshes are paused after an outage, this one is sent as a trial.`,
 }
 
 // notRefreshed returns an error that explains why a refresh produced no new token, or nil if it did.
-func notRefreshed(id string, answer api.RefreshAnswer) error {
-	if answer.Outcome == api.RefreshRenewed {
+func notRefreshed(id string, answer wire.RefreshAnswer) error {
+	if answer.Outcome == wire.RefreshRenewed {
 		return nil
 	}
 	why := ""
@@ -122,9 +122,9 @@ func notRefreshed(id string, answer api.RefreshAnswer) error {
 		why = ": " + answer.Credential.Problem
 	}
 	switch answer.Outcome {
-	case api.RefreshLost:
+	case wire.RefreshLost:
 		return fmt.Errorf("%s was not refreshed and is %s now%s; %s", id, answer.Credential.State, why, answer.Advice)
-	case api.RefreshPending:
+	case wire.RefreshPending:
 		return fmt.Errorf("%s is not refreshed yet; %s", id, answer.Advice)
 	default:
 		return fmt.Errorf("%s was not refreshed%s; %s", id, why, answer.Advice)
@@ -132,7 +132,7 @@ func notRefreshed(id string, answer api.RefreshAnswer) error {
 }
 
 func (a *app) credentialDelete() *cobra.Command {
-	r := api.RevocationRequest{Kind: "credential"}
+	r := wire.RevocationRequest{Kind: "credential"}
 	c := adminCommand(&cobra.Command{
 		Use:   "delete ID",
 		Short: "Revoke a credential, here and at its authorization server",

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) credentialSet() *cobra.Command {
@@ -33,7 +33,7 @@ The input has one line of the form "Header: value" for each header that users en
 		if !errors.Is(err, io.EOF) { // the error would quote the line, and so the key
 			return errors.New(`the input must have one line of the form "Header: value" for each key, and no empty lines`)
 		}
-		keys := api.PersonalKeys{Headers: map[string]string{}}
+		keys := wire.PersonalKeys{Headers: map[string]string{}}
 		for name := range header {
 			keys.Headers[name] = header.Get(name)
 		}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const trialPrice = "a provider that receives a spent token may raise a reuse alarm, and may end that user's other grants and sessions"
@@ -54,11 +54,11 @@ accounts and asks for confirmation. Without a terminal it needs --yes.`,
 	return c
 }
 
-func hasTriable(accounts []api.AccountSurvival) bool {
-	return slices.ContainsFunc(accounts, func(n api.AccountSurvival) bool { return n.Triable > 0 })
+func hasTriable(accounts []wire.AccountSurvival) bool {
+	return slices.ContainsFunc(accounts, func(n wire.AccountSurvival) bool { return n.Triable > 0 })
 }
 
-func noteTriable(c *cobra.Command, accounts []api.AccountSurvival) {
+func noteTriable(c *cobra.Command, accounts []wire.AccountSurvival) {
 	for _, n := range accounts {
 		holders := "accounts at " + n.Upstream
 		if provider, ok := strings.CutPrefix(n.Upstream, "@"); ok {
@@ -74,7 +74,7 @@ func noteTriable(c *cobra.Command, accounts []api.AccountSurvival) {
 const trialAdvice = "single-use refresh tokens may be spent, so none is sent unless an owner runs `sallyport credential try-once`"
 
 // noteSurvival prints a line for each upstream.
-func noteSurvival(c *cobra.Command, accounts []api.AccountSurvival) {
+func noteSurvival(c *cobra.Command, accounts []wire.AccountSurvival) {
 	for _, n := range accounts {
 		line := fmt.Sprintf("accounts at %s: %d continue, %d must reconnect", n.Upstream, n.Continue, n.Reconnect)
 		if provider, ok := strings.CutPrefix(n.Upstream, "@"); ok {

@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestTryOnceCountsOnlyTheTokensToTry(t *testing.T) {
-	answerWith(t, api.RefreshTrials{Accounts: []api.AccountSurvival{
+	answerWith(t, wire.RefreshTrials{Accounts: []wire.AccountSurvival{
 		{Upstream: "@corp", Reconnect: 1, Triable: 1}, {Upstream: "crm", Continue: 1, Reconnect: 2, Triable: 2}, {Upstream: "wiki", Continue: 3},
 	}})
 	want := "sign-ins at corp with a refresh token to try: 1\naccounts at crm with a refresh token to try: 2\n" + trialPrice

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) delete() *cobra.Command {
@@ -53,7 +53,7 @@ role security.`,
 		if err != nil {
 			return err
 		}
-		change.Delete = []api.ResourceName{{Kind: k, Name: args[1]}}
+		change.Delete = []wire.ResourceName{{Kind: k, Name: args[1]}}
 		result, err := deleteResources(ctx, c, node, change)
 		if err != nil {
 			return err
@@ -79,7 +79,7 @@ func (a *app) deleteFiles(ctx context.Context, c *cobra.Command, node *client.Cl
 		return err
 	}
 	for _, d := range slices.Backward(named) {
-		change.Delete = append(change.Delete, api.ResourceName{Kind: d.Head().Kind, Name: d.Head().Metadata.Name})
+		change.Delete = append(change.Delete, wire.ResourceName{Kind: d.Head().Kind, Name: d.Head().Metadata.Name})
 	}
 	result, err := deleteResources(ctx, c, node, change)
 	if err != nil {
@@ -94,17 +94,17 @@ func (a *app) deleteFiles(ctx context.Context, c *cobra.Command, node *client.Cl
 	return errors.Join(a.printChange(c, result, results, false, false), joinFailures(results, "deleted"))
 }
 
-func checkDeleted(item api.ChangedResource) error {
-	if item.Outcome == api.Unchanged {
+func checkDeleted(item wire.ChangedResource) error {
+	if item.Outcome == wire.Unchanged {
 		return fmt.Errorf("there is no %s %q", strings.ToLower(string(item.Kind)), item.Name)
 	}
 	return nil
 }
 
 // deleteResources makes a change that only deletes.
-func deleteResources(ctx context.Context, c *cobra.Command, node *client.Client, change client.Change) (api.ChangeAnswer, error) {
+func deleteResources(ctx context.Context, c *cobra.Command, node *client.Client, change client.Change) (wire.ChangeAnswer, error) {
 	if _, err := confirmLosses(ctx, c, node, change); err != nil {
-		return api.ChangeAnswer{}, err
+		return wire.ChangeAnswer{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -6,20 +6,20 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // description is a resource or record, together with its warnings, access, tokens and credentials.
 type description struct {
-	Resource    any               `json:"resource"`
-	Tokens      []*api.Token      `json:"tokens,omitempty"`
-	Credentials []*api.Credential `json:"credentials,omitempty"`
-	Warnings    []string          `json:"warnings,omitempty"`
-	Problems    *api.UserProblems `json:"problems,omitempty"`
-	Members     []*api.User       `json:"members,omitempty"`
+	Resource    any                `json:"resource"`
+	Tokens      []*wire.Token      `json:"tokens,omitempty"`
+	Credentials []*wire.Credential `json:"credentials,omitempty"`
+	Warnings    []string           `json:"warnings,omitempty"`
+	Problems    *wire.UserProblems `json:"problems,omitempty"`
+	Members     []*wire.User       `json:"members,omitempty"`
 	// Access is what an agent or user may use, or who may use an upstream.
 	Access *permissions.AccessReport `json:"access,omitempty"`
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // describeUser answers "my tool does not work". The long list of what the user may use comes last.
@@ -36,7 +36,7 @@ func (a *app) describeUser(ctx context.Context, c *cobra.Command, node *client.C
 	return a.print(c, d, func(t *table) { userReport(t, &user, d) })
 }
 
-func userReport(t *table, user *api.User, d description) {
+func userReport(t *table, user *wire.User, d description) {
 	section := func(title string) {
 		t.line("")
 		t.line(title)
@@ -74,7 +74,7 @@ func userReport(t *table, user *api.User, d description) {
 	}
 }
 
-func userSummary(t *table, u *api.User) {
+func userSummary(t *table, u *wire.User) {
 	t.row("user", u.ID)
 	for _, field := range [][2]string{{"name", u.Name}, {"email", u.Email}, {"login", u.Login}} {
 		if field[1] != "" {
@@ -95,7 +95,7 @@ func userSummary(t *table, u *api.User) {
 }
 
 // groupsText returns a user's groups with their source, or the reason why they are unknown.
-func groupsText(g *api.UserGroups) string {
+func groupsText(g *wire.UserGroups) string {
 	if g.Unknown != "" {
 		return "not known: " + g.Unknown
 	}
@@ -109,7 +109,7 @@ func groupsText(g *api.UserGroups) string {
 	return text + ")"
 }
 
-func findingLines(t *table, problems *api.UserProblems) {
+func findingLines(t *table, problems *wire.UserProblems) {
 	if len(problems.Findings) == 0 {
 		t.line("  nothing was found")
 	}
@@ -122,7 +122,7 @@ func findingLines(t *table, problems *api.UserProblems) {
 	}
 }
 
-func accountTable(t *table, list []*api.Credential) {
+func accountTable(t *table, list []*wire.Credential) {
 	t.row("CREDENTIAL", "STATE", "EXPIRES", "PROBLEM")
 	for _, c := range list {
 		t.row(c.ID, string(c.State), expiry(c), credentialProblem(c))
@@ -130,7 +130,7 @@ func accountTable(t *table, list []*api.Credential) {
 }
 
 // problemCallLines prints each reason on a line of its own, because a table would cut it short on a terminal.
-func problemCallLines(t *table, calls []api.ProblemCall) {
+func problemCallLines(t *table, calls []wire.ProblemCall) {
 	for _, call := range calls {
 		r := call.Latest
 		text := fmt.Sprintf("  %s  %s: %s", formatTime(r.Time), subjectOfCall(r), cmp.Or(r.Status, r.Decision))

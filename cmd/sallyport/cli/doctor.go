@@ -12,8 +12,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) doctor() *cobra.Command {
@@ -59,7 +59,7 @@ The warnings can name users. It needs the role security or owner.`,
 	return c
 }
 
-func worstSeverity(found api.Health) (worst int) {
+func worstSeverity(found wire.Health) (worst int) {
 	if len(found.Risks) > 0 {
 		worst = health.Warning.Severity()
 	}
@@ -71,8 +71,8 @@ func worstSeverity(found api.Health) (worst int) {
 
 // healthReport prints the conditions that need attention, and then the risks. It sums up the unknown conditions and those that are OK,
 // unless it is to list them.
-func healthReport(t *table, found api.Health, listUnknown, listOK bool) {
-	byState := map[health.State][]api.ClusterCondition{}
+func healthReport(t *table, found wire.Health, listUnknown, listOK bool) {
+	byState := map[health.State][]wire.ClusterCondition{}
 	for _, c := range found.Conditions {
 		byState[c.State] = append(byState[c.State], c)
 	}
@@ -112,7 +112,7 @@ func healthReport(t *table, found api.Health, listUnknown, listOK bool) {
 		len(found.Risks), len(byState[health.Unknown]), len(byState[health.OK])))
 }
 
-func graceNotes(t *table, counts []api.AccountsInGrace) {
+func graceNotes(t *table, counts []wire.AccountsInGrace) {
 	for _, n := range counts {
 		t.line("NOTE     identityprovider/" + n.Provider)
 		t.line(fmt.Sprintf("         provisioning.grace keeps %s, to be destroyed from %s",
@@ -123,7 +123,7 @@ func graceNotes(t *table, counts []api.AccountsInGrace) {
 }
 
 // sumUp names the conditions of each kind, or only counts them if there are more than a few.
-func sumUp(list []api.ClusterCondition) string {
+func sumUp(list []wire.ClusterCondition) string {
 	const mostNamed = 2
 	byKind := map[health.Kind][]string{}
 	for _, c := range list {
@@ -141,7 +141,7 @@ func sumUp(list []api.ClusterCondition) string {
 }
 
 // okNames lists conditions by name only, on as few lines as fit a terminal.
-func okNames(t *table, list []api.ClusterCondition) {
+func okNames(t *table, list []wire.ClusterCondition) {
 	const width = 100
 	line := "OK      "
 	for i, c := range list {
@@ -160,7 +160,7 @@ func okNames(t *table, list []api.ClusterCondition) {
 }
 
 // conditionRows adds a node's conditions to its status. It only counts those that are OK.
-func conditionRows(t *table, s api.Status) {
+func conditionRows(t *table, s wire.Status) {
 	ok := 0
 	for _, c := range s.Conditions {
 		switch {

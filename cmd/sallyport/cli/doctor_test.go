@@ -6,14 +6,14 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestDoctorLeadsWithWhatNeedsAttentionAndSumsUpTheRest(t *testing.T) {
-	var found api.Health
+	var found wire.Health
 	add := func(kind health.Kind, subject string, state health.State) {
 		c := health.Condition{Kind: kind, Subject: subject, State: state, Message: "message", Remedy: "remedy"}
-		found.Conditions = append(found.Conditions, api.ClusterCondition{Condition: c, Nodes: []string{"a"}})
+		found.Conditions = append(found.Conditions, wire.ClusterCondition{Condition: c, Nodes: []string{"a"}})
 	}
 	for i := range 400 {
 		add(health.Upstream, fmt.Sprint("idle", i), health.Unknown)
@@ -41,7 +41,7 @@ func TestDoctorLeadsWithWhatNeedsAttentionAndSumsUpTheRest(t *testing.T) {
 }
 
 func TestDoctorNotesAccountsInTheGraceWithoutFailing(t *testing.T) {
-	found := api.Health{Grace: []api.AccountsInGrace{{Provider: "corp", Accounts: 12}}}
+	found := wire.Health{Grace: []wire.AccountsInGrace{{Provider: "corp", Accounts: 12}}}
 	var out strings.Builder
 	lines := newTable(&out, screen{})
 	healthReport(lines, found, false, false)

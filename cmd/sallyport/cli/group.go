@@ -9,19 +9,19 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func readGroups(ctx context.Context, node *client.Client, name string) ([]*api.Group, error) {
+func readGroups(ctx context.Context, node *client.Client, name string) ([]*wire.Group, error) {
 	if name == "" {
 		return node.Groups(ctx)
 	}
 	group, err := node.Group(ctx, name)
-	return []*api.Group{&group}, err
+	return []*wire.Group{&group}, err
 }
 
-func groupTable(t *table, groups []*api.Group) {
+func groupTable(t *table, groups []*wire.Group) {
 	t.row("GROUP", "NAME", "SOURCE", "MEMBERS", "NAMED BY")
 	for _, g := range groups {
 		var names []string
@@ -52,7 +52,7 @@ func (a *app) describeGroup(ctx context.Context, c *cobra.Command, node *client.
 	return a.print(c, description{Resource: group, Members: members}, func(t *table) { groupReport(t, group, members) })
 }
 
-func groupReport(t *table, g api.Group, members []*api.User) {
+func groupReport(t *table, g wire.Group, members []*wire.User) {
 	t.row("group", g.ID)
 	t.row("name", g.Name)
 	t.row("in rules", strings.Join(g.Names, " or "))
@@ -67,7 +67,7 @@ func groupReport(t *table, g api.Group, members []*api.User) {
 		t.line("  none")
 	}
 	for _, rule := range g.Rules {
-		t.line("  " + api.ResourceName{Kind: rule.Kind, Name: rule.Name}.String() + " " + rule.Summary)
+		t.line("  " + wire.ResourceName{Kind: rule.Kind, Name: rule.Name}.String() + " " + rule.Summary)
 		if rule.Problem != "" {
 			t.line("    warning: " + rule.Problem)
 		}

@@ -9,14 +9,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // revision is a revision whose changes have diffs instead of documents.
 type revision struct {
-	api.Revision
+	wire.Revision
 	Changes []applyResult `json:"changes"`
 }
 
@@ -74,8 +74,8 @@ and with --diff, show the diffs too. They never contain secrets.`,
 	return c
 }
 
-func revisionOf(r *api.Revision, withDiffs bool) (revision, error) {
-	out := revision{Revision: *r, Changes: resultsOf(api.ChangeAnswer{Items: r.Changes})}
+func revisionOf(r *wire.Revision, withDiffs bool) (revision, error) {
+	out := revision{Revision: *r, Changes: resultsOf(wire.ChangeAnswer{Items: r.Changes})}
 	if !withDiffs {
 		return out, nil
 	}
@@ -135,7 +135,7 @@ func (r revision) reason() string {
 }
 
 func (a *app) rollback() *cobra.Command {
-	var terms api.ChangeTerms
+	var terms wire.ChangeTerms
 	var dryRun, yes bool
 	c := streamingCommand(&cobra.Command{
 		Use:   "rollback REVISION",
@@ -151,7 +151,7 @@ The command shows a preview that names what cannot come back, and asks for confi
 --yes.`,
 		Args: args(1, 1, "a revision, as `sallyport history` shows it"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) (err error) {
-		result, err := node.Rollback(ctx, args[0], terms, api.ChangeMode{DryRun: true, Preview: true})
+		result, err := node.Rollback(ctx, args[0], terms, wire.ChangeMode{DryRun: true, Preview: true})
 		if err != nil {
 			return err
 		}
@@ -166,7 +166,7 @@ The command shows a preview that names what cannot come back, and asks for confi
 				return err
 			}
 		}
-		if result, err = node.Rollback(ctx, args[0], terms, api.ChangeMode{}); err != nil {
+		if result, err = node.Rollback(ctx, args[0], terms, wire.ChangeMode{}); err != nil {
 			return explainChangeError(err, nil, false)
 		}
 		return a.printChange(c, result, resultsOf(result), false, false)
@@ -181,7 +181,7 @@ The command shows a preview that names what cannot come back, and asks for confi
 
 // previewRollback prints what a rollback would do: to stdout in a dry run, and otherwise to stderr. It returns an error if the rollback
 // cannot be made.
-func (a *app) previewRollback(c *cobra.Command, preview api.ChangeAnswer, dryRun, strict bool) error {
+func (a *app) previewRollback(c *cobra.Command, preview wire.ChangeAnswer, dryRun, strict bool) error {
 	results := resultsOf(preview)
 	err := addDiffs(results, preview.Items, func(int) string { return "after the rollback" })
 	if err == nil && dryRun {
@@ -196,7 +196,7 @@ func (a *app) previewRollback(c *cobra.Command, preview api.ChangeAnswer, dryRun
 	}
 	changes := false
 	for _, item := range preview.Items {
-		if changes = changes || item.Outcome != api.Unchanged; item.Forbidden != "" && !dryRun {
+		if changes = changes || item.Outcome != wire.Unchanged; item.Forbidden != "" && !dryRun {
 			return fmt.Errorf("%s was refused, because %s", item.ResourceName, item.Forbidden)
 		}
 	}

@@ -17,9 +17,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/importer"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/host"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // importResult is the result of import.
@@ -209,7 +209,7 @@ func createUpstreams(ctx context.Context, node *client.Client, result importer.R
 		} else {
 			done = putResult(answer)
 		}
-		if stored, ok := answer.Resource.(*manifest.Upstream); ok && answer.Outcome != api.Unchanged && u.Program == nil {
+		if stored, ok := answer.Resource.(*manifest.Upstream); ok && answer.Outcome != wire.Unchanged && u.Program == nil {
 			stored.Spec.URL = u.URL // the node hides the values of the query
 			for _, text := range describeMasking(stored) {
 				taken.Skipped = append(taken.Skipped, remark{u.Name, text})
@@ -263,10 +263,10 @@ func putImported(ctx context.Context, node *client.Client, u importer.Upstream) 
 			"rename the server in the file to have both, or change the upstream with apply")
 	}
 	if draft.Spec.Credential.Grant == "" { // keep the upstream's stored credential, because the imported file has none
-		return client.Applied{Outcome: api.Unchanged, Resource: old}, nil
+		return client.Applied{Outcome: wire.Unchanged, Resource: old}, nil
 	}
 	if u.Program != nil && old.Spec.Credential.EachUser { // the host's file has the same variables, and users enter their values
-		return client.Applied{Outcome: api.Unchanged, Resource: old}, nil
+		return client.Applied{Outcome: wire.Unchanged, Resource: old}, nil
 	}
 	if old.Spec.Credential.Grant != draft.Spec.Credential.Grant || !u.OAuth {
 		old.Spec.Credential = draft.Spec.Credential
@@ -276,7 +276,7 @@ func putImported(ctx context.Context, node *client.Client, u importer.Upstream) 
 	} else if !same {
 		return client.Applied{}, errOtherCredential
 	}
-	return client.Applied{Outcome: api.Unchanged, Resource: old}, nil
+	return client.Applied{Outcome: wire.Unchanged, Resource: old}, nil
 }
 
 var errOtherCredential = errors.New("an upstream with this name already exists with a different credential, " +
@@ -289,7 +289,7 @@ func isAsStored(ctx context.Context, node *client.Client, u *manifest.Upstream) 
 		// The stored secrets are bound to another URL.
 		return false, nil
 	}
-	return answer.Outcome == api.Unchanged, err
+	return answer.Outcome == wire.Unchanged, err
 }
 
 // credentialOf returns a credential that authenticates to the server in the same way as the client did.

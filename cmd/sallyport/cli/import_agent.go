@@ -11,9 +11,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // provisionAgent creates an agent and a policy that lets it use the upstreams, and stores its token in the profile. It returns the flags
@@ -47,7 +47,7 @@ func (n *connection) provisionAgent(
 		}
 		notePut(c, putResult(answer))
 	}
-	issued, err := node.IssueToken(ctx, api.TokenRequest{Agent: agent})
+	issued, err := node.IssueToken(ctx, wire.TokenRequest{Agent: agent})
 	if err != nil {
 		return nil, err
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) nodeToken() *cobra.Command {
@@ -30,7 +30,7 @@ func (a *app) nodeTokenCreate() *cobra.Command {
 		Short: "Create a join token; it is shown only once",
 		Args:  noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
-		issued, err := node.CreateJoinToken(ctx, api.JoinTokenRequest{
+		issued, err := node.CreateJoinToken(ctx, wire.JoinTokenRequest{
 			Role: role, TTL: manifest.Duration(ttl), Regions: regions, Uses: uses, SharedName: sharedName,
 		})
 		if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/signin"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -42,7 +42,7 @@ has its token, confirm again.`,
 	return c
 }
 
-func logIn(c *cobra.Command, address, team string, device bool) (none api.AdminToken, err error) {
+func logIn(c *cobra.Command, address, team string, device bool) (none wire.AdminToken, err error) {
 	p, err := profile.Load()
 	if err != nil {
 		return none, err

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) node() *cobra.Command {
@@ -77,7 +77,7 @@ for the lost voters after a recovery.`,
 	})
 }
 
-func memberTable(t *table, members []*api.Member) {
+func memberTable(t *table, members []*wire.Member) {
 	t.row("ID", "ROLE", "REGION", "STATE", "HEALTH", "INDEX", "LAG", "STALENESS", "VERSION", "CERTIFICATE", "URL", "SERVING")
 	for _, m := range members {
 		t.row(m.ID, m.Role, m.Region, memberState(m), m.Health, indexCell(m.Applied), lag(m), durationCell(m.Staleness), m.Version,
@@ -85,7 +85,7 @@ func memberTable(t *table, members []*api.Member) {
 	}
 }
 
-func memberState(m *api.Member) string {
+func memberState(m *wire.Member) string {
 	switch {
 	case m.Leader:
 		return "leader"
@@ -105,7 +105,7 @@ func indexCell(index uint64) string {
 	return fmt.Sprint(index)
 }
 
-func lag(m *api.Member) string {
+func lag(m *wire.Member) string {
 	if m.Applied == 0 {
 		return "-"
 	}
@@ -138,7 +138,7 @@ removed. Its id cannot be reused. To stop a node temporarily, stop its process i
 			return err
 		}
 		note(c, "the node has left the cluster and is stopping")
-		if retired := api.RetireBackupKey(s.BackupKeys, s.ID); retired != nil {
+		if retired := wire.RetireBackupKey(s.BackupKeys, s.ID); retired != nil {
 			note(c, "%s", retired.Notice())
 		}
 		return nil

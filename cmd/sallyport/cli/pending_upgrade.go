@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // pendingUpgradeNote adds an unfinished upgrade to the report of doctor. pending may be nil.
-func pendingUpgradeNote(t *table, pending *api.PendingUpgrade) {
+func pendingUpgradeNote(t *table, pending *wire.PendingUpgrade) {
 	if pending == nil {
 		return
 	}
@@ -21,7 +21,7 @@ func pendingUpgradeNote(t *table, pending *api.PendingUpgrade) {
 }
 
 // pendingUpgradeRows adds an unfinished upgrade to a node's status. pending may be nil.
-func pendingUpgradeRows(t *table, pending *api.PendingUpgrade) {
+func pendingUpgradeRows(t *table, pending *wire.PendingUpgrade) {
 	if pending == nil {
 		return
 	}
@@ -31,7 +31,7 @@ func pendingUpgradeRows(t *table, pending *api.PendingUpgrade) {
 	}
 }
 
-func describeHold(pending *api.PendingUpgrade) string {
+func describeHold(pending *wire.PendingUpgrade) string {
 	const mostNamed = 10
 	nodes := strings.Join(pending.HeldBy[:min(len(pending.HeldBy), mostNamed)], ", ")
 	if more := len(pending.HeldBy) - mostNamed; more > 0 {

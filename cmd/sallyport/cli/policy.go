@@ -15,8 +15,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // maxRequest limits the file that `policy check -f` reads, in bytes.
@@ -28,8 +28,8 @@ func (a *app) policy() *cobra.Command {
 
 // checkedRequest pairs a request with the decision of the policies.
 type checkedRequest struct {
-	Request api.PolicyRequest `json:"request"`
-	api.PolicyDecision
+	Request wire.PolicyRequest `json:"request"`
+	wire.PolicyDecision
 }
 
 func (a *app) policyCheck() *cobra.Command {
@@ -56,12 +56,12 @@ call comes from one of the user's own apps.
 A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
 		Args: args(0, -1, "arguments of the tool as NAME=VALUE"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
-		var questions []api.PolicyRequest
+		var questions []wire.PolicyRequest
 		var err error
 		if path != "" {
 			questions, err = readPolicyRequests(ctx, node, path, c.InOrStdin())
 		} else {
-			questions, err = requestFromFlags(ctx, node, api.PolicyRequest{Agent: agent, User: user, Groups: groups}, tool, given)
+			questions, err = requestFromFlags(ctx, node, wire.PolicyRequest{Agent: agent, User: user, Groups: groups}, tool, given)
 		}
 		if err == nil {
 			questions, err = expandToolPatterns(ctx, node, questions)
@@ -72,7 +72,7 @@ A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
 		results, denied := make([]checkedRequest, 0, len(questions)), false
 		for _, question := range questions {
 			if question.User != "" {
-				question.Agent = cmp.Or(question.Agent, api.AgentInteractive)
+				question.Agent = cmp.Or(question.Agent, wire.AgentInteractive)
 			}
 			d, err := node.CheckPolicy(ctx, question)
 			if err != nil {
@@ -108,7 +108,7 @@ A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
 }
 
 // expandToolPatterns replaces each request for a pattern with one for each listed tool that matches it.
-func expandToolPatterns(ctx context.Context, node *client.Client, questions []api.PolicyRequest) (all []api.PolicyRequest, err error) {
+func expandToolPatterns(ctx context.Context, node *client.Client, questions []wire.PolicyRequest) (all []wire.PolicyRequest, err error) {
 	for _, question := range questions {
 		pattern := question.Upstream + "/" + question.Item
 		if question.Action != "tools/call" || !toolname.IsPattern(pattern) {
@@ -119,7 +119,7 @@ func expandToolPatterns(ctx context.Context, node *client.Client, questions []ap
 		if err != nil {
 			return nil, err
 		}
-		tools = slices.DeleteFunc(tools, func(t *api.Tool) bool { return !toolname.Selects(pattern, t.Upstream, t.Name) })
+		tools = slices.DeleteFunc(tools, func(t *wire.Tool) bool { return !toolname.Selects(pattern, t.Upstream, t.Name) })
 		if len(tools) == 0 {
 			return nil, fmt.Errorf("no tool that has been listed so far matches %s: fetch them with sallyport tool list UPSTREAM", pattern)
 		}
@@ -148,7 +148,7 @@ func (a *app) printDecisions(c *cobra.Command, results []checkedRequest, mayOmit
 }
 
 // decisionLines prints a policy decision and the description of the request (about) on one line, and then the reasons on indented lines.
-func decisionLines(t *table, d api.PolicyDecision, about string) {
+func decisionLines(t *table, d wire.PolicyDecision, about string) {
 	t.line(d.Summary() + about)
 	for _, p := range d.Policies {
 		t.line("  by policy " + p)
@@ -189,18 +189,18 @@ func (a *app) policySchema() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.print(c, api.PolicySchema{Cedar: text}, func(t *table) { t.text(text) })
+		return a.print(c, wire.PolicySchema{Cedar: text}, func(t *table) { t.text(text) })
 	})
 }
 
 // defaultPolicyRequest returns a request for `policy check` with the default action and the default MCP protocol generation (era).
-func defaultPolicyRequest() api.PolicyRequest {
-	return api.PolicyRequest{Action: "tools/call", Era: "modern"}
+func defaultPolicyRequest() wire.PolicyRequest {
+	return wire.PolicyRequest{Action: "tools/call", Era: "modern"}
 }
 
 func requestFromFlags(
-	ctx context.Context, node *client.Client, caller api.PolicyRequest, tool string, pairs []string,
-) ([]api.PolicyRequest, error) {
+	ctx context.Context, node *client.Client, caller wire.PolicyRequest, tool string, pairs []string,
+) ([]wire.PolicyRequest, error) {
 	question := defaultPolicyRequest()
 	question.Agent, question.User = caller.Agent, caller.User
 	question.Groups = caller.Groups
@@ -214,16 +214,16 @@ func requestFromFlags(
 	}
 	arguments, err := toolArguments(pairs, "")
 	question.Arguments = []byte(arguments)
-	return []api.PolicyRequest{question}, err
+	return []wire.PolicyRequest{question}, err
 }
 
 // writtenRequest is a request in a file, where tool can replace upstream and item.
 type writtenRequest struct {
-	api.PolicyRequest
+	wire.PolicyRequest
 	Tool string `json:"tool"`
 }
 
-func readPolicyRequests(ctx context.Context, node *client.Client, path string, stdin io.Reader) ([]api.PolicyRequest, error) {
+func readPolicyRequests(ctx context.Context, node *client.Client, path string, stdin io.Reader) ([]wire.PolicyRequest, error) {
 	text, err := readInput(path, maxRequest, stdin)
 	if err != nil {
 		return nil, fmt.Errorf("read the request: %w", err)
@@ -232,7 +232,7 @@ func readPolicyRequests(ctx context.Context, node *client.Client, path string, s
 	if err != nil {
 		return nil, fmt.Errorf("read the request: %s:%w", path, err)
 	}
-	var questions []api.PolicyRequest
+	var questions []wire.PolicyRequest
 	for _, d := range documents {
 		question := writtenRequest{PolicyRequest: defaultPolicyRequest()}
 		if err := d.Decode(&question, jsonv2.RejectUnknownMembers(true), jsonv2.MatchCaseInsensitiveNames(true)); err != nil {
@@ -270,7 +270,7 @@ func locateDecodeError(path string, d *yamltext.Document, err error) error {
 	switch {
 	case errors.Is(err, jsonv2.ErrUnknownName):
 		var known []string
-		for field := range reflect.TypeFor[api.PolicyRequest]().Fields() {
+		for field := range reflect.TypeFor[wire.PolicyRequest]().Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			known = append(known, name)
 		}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // The node is killed repeatedly. Every call that reached the upstream must have exactly one audit record.
@@ -81,7 +81,7 @@ func TestAuditOfAnIdleEdgeIsVerified(t *testing.T) {
 	e := a.member("e", "edge")
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	known := func(h *api.AuditHead) bool { return h.Node == "e" }
+	known := func(h *wire.AuditHead) bool { return h.Node == "e" }
 	for limit := within(t); ; {
 		heads, err := a.admin().AuditHeads(limit)
 		if err != nil {

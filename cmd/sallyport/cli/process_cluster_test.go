@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // threeVoters starts the voters a, b and c and the edge e, whose addresses for each other stay.
@@ -272,7 +272,7 @@ func (n *node) revoked(id string) {
 			n.t.Fatal(err)
 		}
 		for _, token := range tokens {
-			if token.ID == id && token.State == api.TokenRevoked {
+			if token.ID == id && token.State == wire.TokenRevoked {
 				return
 			}
 		}

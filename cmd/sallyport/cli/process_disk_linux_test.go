@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // mounts reports whether the test may mount file systems. It gives this goroutine's thread and its child processes a mount namespace, so
@@ -198,7 +198,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 		refused.Status != http.StatusInsufficientStorage && refused.Status != http.StatusServiceUnavailable {
 		t.Errorf("change on a full disk = %v, want 507 or 503", err)
 	}
-	if _, err := admin.Revoke(within(t), api.RevocationRequest{Kind: "token", ID: second.ID}); err != nil {
+	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: second.ID}); err != nil {
 		t.Errorf("a revocation on a nearly full disk failed: %v", err)
 	}
 	if status, _, err := exchange(rt, n.message(t, second.Text, "tools/call", "echo", `{}`)); err != nil || status != http.StatusUnauthorized {
@@ -218,7 +218,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	full := n.announces("the disk is full")
 	waiting := make(chan error, 1)
 	go func() {
-		nobody := api.RevocationRequest{Kind: "agent", ID: "nobody", Reason: strings.Repeat("x", 250)}
+		nobody := wire.RevocationRequest{Kind: "agent", ID: "nobody", Reason: strings.Repeat("x", 250)}
 		for {
 			// Each fills the log, until one has to wait for room.
 			if _, err := admin.Revoke(within(t), nobody); !client.IsNotFound(err) {
@@ -243,7 +243,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	}
 	n.becomes(rt, http.StatusOK)
 	n.calls(t, rt, first, `"done"`)
-	if _, err := admin.Revoke(within(t), api.RevocationRequest{Kind: "token", ID: third.ID}); err != nil {
+	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: third.ID}); err != nil {
 		t.Errorf("a revocation failed after disk space was freed: %v", err)
 	}
 	if status, _, err := exchange(rt, n.message(t, third.Text, "tools/call", "echo", `{}`)); err != nil || status != http.StatusUnauthorized {
@@ -281,7 +281,7 @@ func TestNodeStartsOnAFullDiskAndAcceptsRevocations(t *testing.T) {
 			if _, err := admin.Put(within(t), agent("B", "r"), client.PutOptions{}); err == nil {
 				t.Error("a change was accepted into the disk space that is reserved for revocations")
 			}
-			if _, err := admin.Revoke(within(t), api.RevocationRequest{Kind: "token", ID: token.ID}); err != nil {
+			if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: token.ID}); err != nil {
 				t.Errorf("a revocation on a full disk failed: %v", err)
 			}
 			if err := os.Remove(ballast); err != nil {
@@ -304,7 +304,7 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly(t *testing.T) {
 			admin := n.admin()
 			go func() {
 				defer close(answered)
-				if _, err := admin.Revoke(asked, api.RevocationRequest{Kind: "agent", ID: "A"}); err == nil {
+				if _, err := admin.Revoke(asked, wire.RevocationRequest{Kind: "agent", ID: "A"}); err == nil {
 					n.t.Error("a revocation was acknowledged although the disk is read-only")
 				}
 			}()

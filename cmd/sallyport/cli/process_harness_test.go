@@ -16,9 +16,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // The tests in the files process_*_test.go run nodes as processes, and kill them, corrupt their files and remove their disks.
@@ -224,7 +224,7 @@ func (n *node) clusterAddr() string {
 // member starts a node that joins the cluster of n.
 func (n *node) member(id, role string, args ...string) *node {
 	n.t.Helper()
-	token, err := n.admin().CreateJoinToken(within(n.t), api.JoinTokenRequest{Role: role})
+	token, err := n.admin().CreateJoinToken(within(n.t), wire.JoinTokenRequest{Role: role})
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -297,9 +297,9 @@ func (n *node) put(r manifest.Resource) {
 }
 
 // issue issues a gateway token.
-func (n *node) issue(agentName string) api.IssuedToken {
+func (n *node) issue(agentName string) wire.IssuedToken {
 	n.t.Helper()
-	issued, err := n.admin().IssueToken(within(n.t), api.TokenRequest{Agent: agentName})
+	issued, err := n.admin().IssueToken(within(n.t), wire.TokenRequest{Agent: agentName})
 	if err != nil {
 		n.t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // parts splits a join token into its id, secret and pin.
@@ -71,7 +71,7 @@ func TestNodesJoin(t *testing.T) {
 			t.Errorf("line %d of the list is not %s:\n%s", i+1, want, strings.Join(lines, "\n"))
 		}
 	}
-	var list struct{ Items []*api.Member }
+	var list struct{ Items []*wire.Member }
 	if err := json.Unmarshal([]byte(e.does("node", "list", "-o", "json")), &list); err != nil || len(list.Items) != 3 ||
 		list.Items[1].Applied != 0 || list.Items[2].Applied == 0 {
 		t.Errorf("the edge lists %+v (err %v), want 3 nodes and an applied index only for itself", list.Items, err)
@@ -287,7 +287,7 @@ func TestInvalidJoinAttemptsAreRefused(t *testing.T) {
 		late.joins[1] = good
 		late.start()
 		late.adopt(a)
-		var list struct{ Items []*api.Member }
+		var list struct{ Items []*wire.Member }
 		if err := json.Unmarshal([]byte(a.does("node", "list", "-o", "json")), &list); err != nil {
 			t.Fatal(err)
 		}

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const (
@@ -103,7 +103,7 @@ func (w *writer) token(t testing.TB, admin *client.Client) error {
 	if w.ledger.resources["agent/"+name] == "" {
 		return nil
 	}
-	issued, err := admin.IssueToken(within(t), api.TokenRequest{Agent: name})
+	issued, err := admin.IssueToken(within(t), wire.TokenRequest{Agent: name})
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (w *writer) token(t testing.TB, admin *client.Client) error {
 	}
 	// From the request on it counts neither as live nor, until the answer, as revoked.
 	delete(w.ledger.live, issued.ID)
-	if _, err := admin.Revoke(within(t), api.RevocationRequest{Kind: "token", ID: issued.ID}); err != nil {
+	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: issued.ID}); err != nil {
 		return err
 	}
 	w.ledger.revoked[issued.ID] = issued.Text
@@ -156,7 +156,7 @@ func verify(t testing.TB, n *node, ledgers []ledger) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	states := map[string]api.TokenState{}
+	states := map[string]wire.TokenState{}
 	for _, token := range tokens {
 		states[token.ID] = token.State
 	}
@@ -168,12 +168,12 @@ func verify(t testing.TB, n *node, ledgers []ledger) {
 			}
 		}
 		for id := range l.live {
-			if states[id] != api.TokenActive {
+			if states[id] != wire.TokenActive {
 				t.Errorf("token %s is %q after the restart, it was issued and never revoked", id, states[id])
 			}
 		}
 		for id := range l.revoked {
-			if states[id] != api.TokenRevoked {
+			if states[id] != wire.TokenRevoked {
 				t.Errorf("token %s is %q after the restart, its revocation was acknowledged", id, states[id])
 			}
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // A dead node does not make a revocation fail. The command returns when that node can no longer be serving.
@@ -20,7 +20,7 @@ func TestRevokeWaitsForAKilledNode(t *testing.T) {
 	leads, others := leader(t, all)
 	killed := others[slices.IndexFunc(others, func(n *node) bool { return n.id() != "e" })]
 	left := slices.DeleteFunc(slices.Clone(all), func(n *node) bool { return n == killed })
-	issued := map[*node]api.IssuedToken{}
+	issued := map[*node]wire.IssuedToken{}
 	for _, n := range left {
 		issued[n] = leads.issue("A")
 	}
@@ -39,7 +39,7 @@ func TestRevokeWaitsForAKilledNode(t *testing.T) {
 			}
 		}
 	}
-	var answer api.RevocationAnswer
+	var answer wire.RevocationAnswer
 	out := leads.does("revoke", "token", inJSON.ID, "--wait", "-o", "json")
 	err := json.NewDecoder(strings.NewReader(out)).Decode(&answer)
 	if err != nil || !answer.Stopped || answer.StopsServing.After(time.Now()) || !slices.Equal(answer.Missing, []string{killed.id()}) {

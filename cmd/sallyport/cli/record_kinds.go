@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // recordKind describes a read-only kind that get and describe can show, such as users or nodes. Records cannot be applied.
@@ -53,31 +53,31 @@ func newRecordKind[T any](
 
 func recordKinds() []recordKind {
 	return []recordKind{
-		newRecordKind("users", func(ctx context.Context, node *client.Client, name string) ([]*api.User, error) {
+		newRecordKind("users", func(ctx context.Context, node *client.Client, name string) ([]*wire.User, error) {
 			if name == "" {
 				return node.Users(ctx)
 			}
 			user, err := node.User(ctx, name)
-			return []*api.User{&user}, err
-		}, func(u *api.User) string { return u.ID }, userTable),
-		newRecordKind("groups", readGroups, func(g *api.Group) string { return g.ID }, groupTable),
-		newRecordKind("tokens", func(ctx context.Context, node *client.Client, _ string) ([]*api.Token, error) {
+			return []*wire.User{&user}, err
+		}, func(u *wire.User) string { return u.ID }, userTable),
+		newRecordKind("groups", readGroups, func(g *wire.Group) string { return g.ID }, groupTable),
+		newRecordKind("tokens", func(ctx context.Context, node *client.Client, _ string) ([]*wire.Token, error) {
 			return node.Tokens(ctx, client.TokenQuery{})
-		}, func(t *api.Token) string { return t.ID }, tokenTable),
-		newRecordKind("admintokens", func(ctx context.Context, node *client.Client, _ string) ([]*api.AdminToken, error) {
+		}, func(t *wire.Token) string { return t.ID }, tokenTable),
+		newRecordKind("admintokens", func(ctx context.Context, node *client.Client, _ string) ([]*wire.AdminToken, error) {
 			return node.AdminTokens(ctx)
-		}, func(t *api.AdminToken) string { return t.ID }, adminTokenTable),
-		newRecordKind("credentials", func(ctx context.Context, node *client.Client, name string) ([]*api.Credential, error) {
+		}, func(t *wire.AdminToken) string { return t.ID }, adminTokenTable),
+		newRecordKind("credentials", func(ctx context.Context, node *client.Client, name string) ([]*wire.Credential, error) {
 			upstream, _, _ := strings.Cut(name, ":")
 			return node.Credentials(ctx, client.CredentialQuery{Upstream: upstream})
-		}, func(c *api.Credential) string { return c.ID }, credentialTable),
-		newRecordKind("tools", func(ctx context.Context, node *client.Client, name string) ([]*api.Tool, error) {
+		}, func(c *wire.Credential) string { return c.ID }, credentialTable),
+		newRecordKind("tools", func(ctx context.Context, node *client.Client, name string) ([]*wire.Tool, error) {
 			upstream, _, _ := strings.Cut(name, "/")
 			return node.Tools(ctx, upstream)
-		}, func(t *api.Tool) string { return t.Upstream + "/" + t.Name }, toolTable),
-		newRecordKind("nodes", func(ctx context.Context, node *client.Client, _ string) ([]*api.Member, error) {
+		}, func(t *wire.Tool) string { return t.Upstream + "/" + t.Name }, toolTable),
+		newRecordKind("nodes", func(ctx context.Context, node *client.Client, _ string) ([]*wire.Member, error) {
 			return node.Members(ctx)
-		}, func(m *api.Member) string { return m.ID }, memberTable),
+		}, func(m *wire.Member) string { return m.ID }, memberTable),
 	}
 }
 

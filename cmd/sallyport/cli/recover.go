@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
 
@@ -24,7 +24,7 @@ type logPosition struct {
 	Others    []string  `json:"others"`
 	Recovery  *recovery `json:"recovery,omitempty"`
 	// Accounts counts what a recovery from this node does to users' accounts.
-	Accounts []api.AccountSurvival `json:"accounts,omitempty"`
+	Accounts []wire.AccountSurvival `json:"accounts,omitempty"`
 	// FailedEntry is the entry at which the node stops, because its command panics.
 	FailedEntry *server.EntryError `json:"failedEntry,omitempty"`
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) revoke() *cobra.Command {
@@ -35,7 +35,7 @@ After a user is revoked, the access tokens that their identity provider issues i
 because its clock may be ahead.`,
 		Args: subjectArgs("agent", "token", "credential", "user", "upstream"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
-		request := api.RevocationRequest{Kind: args[0], ID: args[len(args)-1], Reason: reason, Wait: wait, Exact: exact, WithIssued: withIssued}
+		request := wire.RevocationRequest{Kind: args[0], ID: args[len(args)-1], Reason: reason, Wait: wait, Exact: exact, WithIssued: withIssued}
 		return a.submitRevocation(ctx, c, node, request)
 	})
 	revocationFlags(c, &reason, &wait)
@@ -58,7 +58,7 @@ func withIssuedFlag(c *cobra.Command, withIssued *bool) {
 }
 
 // submitRevocation submits a revocation and reports how far it has propagated.
-func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *client.Client, r api.RevocationRequest) error {
+func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *client.Client, r wire.RevocationRequest) error {
 	if r.Wait {
 		ctx = c.Context() // no client timeout: the node bounds the wait
 	}
@@ -75,7 +75,7 @@ func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *clie
 		note(c, "warning: the node could not write the revocation to its audit log yet; check its disk")
 	}
 	result := struct {
-		api.RevocationAnswer
+		wire.RevocationAnswer
 		Millis float64 `json:"millis"`
 	}{answer, float64(took.Microseconds()) / 1000}
 	err = a.print(c, result, func(t *table) {
@@ -99,7 +99,7 @@ func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *clie
 }
 
 // incomplete returns an error if the revocation is not yet in force on every node.
-func incomplete(answer api.RevocationAnswer, wait bool) error {
+func incomplete(answer wire.RevocationAnswer, wait bool) error {
 	missing := strings.Join(answer.Missing, ", ")
 	switch {
 	case answer.State == "superseded":

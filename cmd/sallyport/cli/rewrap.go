@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/kms"
 )
 
@@ -23,7 +23,7 @@ with awskms://, gcpkms://, azurekeyvault:// or hashivault://. The node calls the
 The key stays the same and the node keeps serving. A move to a service deletes the key file. Change --key before the next start.`,
 		Args: args(1, 1, "the URL of a key in a service, or a file"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) (err error) {
-		to := api.RewrapRequest{Key: args[0]}
+		to := wire.RewrapRequest{Key: args[0]}
 		if !kms.IsURL(to.Key) {
 			to.Key, err = crypto.KEKPath(to.Key)
 			if err != nil {

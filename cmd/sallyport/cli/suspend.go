@@ -5,12 +5,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) suspend() *cobra.Command {
-	request := api.RevocationRequest{Kind: "user", Suspend: true}
+	request := wire.RevocationRequest{Kind: "user", Suspend: true}
 	c := adminCommand(&cobra.Command{
 		Use:   "suspend user USER",
 		Short: "Block a user until they are admitted, and keep their connected accounts",

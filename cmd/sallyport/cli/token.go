@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) token() *cobra.Command {
@@ -36,7 +36,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if role != "" {
 			issued, err := node.IssueAdminToken(ctx,
-				api.AdminTokenRequest{Role: api.Role(role), Team: team, Name: name, TTL: manifest.Duration(ttl)})
+				wire.AdminTokenRequest{Role: wire.Role(role), Team: team, Name: name, TTL: manifest.Duration(ttl)})
 			if err != nil {
 				return err
 			}
@@ -44,7 +44,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 			return a.print(c, issued, func(t *table) { t.line(issued.Text) })
 		}
 		issued, err := node.IssueToken(ctx,
-			api.TokenRequest{Agent: agent, User: user, TTL: manifest.Duration(ttl), Upstreams: upstreams, Name: name})
+			wire.TokenRequest{Agent: agent, User: user, TTL: manifest.Duration(ttl), Upstreams: upstreams, Name: name})
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 			return usagef("--upstream requires --agent: admin tokens cannot call upstreams")
 		case role != "" && user != "":
 			return usagef("--user requires --agent: an admin token cannot act for a user")
-		case (role == string(api.RoleTeam)) != (team != ""):
+		case (role == string(wire.RoleTeam)) != (team != ""):
 			return usagef("give --admin team and --team NAME together")
 		case ttl < 0:
 			return usagef("--ttl %s must not be negative", ttl)
@@ -78,7 +78,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 	return c
 }
 
-func noteIssued(c *cobra.Command, t api.Token) {
+func noteIssued(c *cobra.Command, t wire.Token) {
 	whose := "agent " + t.Agent
 	if t.User != "" {
 		whose += " for user " + t.User
@@ -117,7 +117,7 @@ It has the same agent, user, upstreams, name and lifetime. The old token expires
 }
 
 func (a *app) tokenRevoke() *cobra.Command {
-	r := api.RevocationRequest{Kind: "token"}
+	r := wire.RevocationRequest{Kind: "token"}
 	c := adminCommand(&cobra.Command{
 		Use:   "revoke ID",
 		Short: `Revoke a token, like "revoke token ID"`,
@@ -137,7 +137,7 @@ func (a *app) tokenRevoke() *cobra.Command {
 
 // tokenReference converts a token's id, its name or the token itself into a reference that is safe to send to a node.
 func tokenReference(text string) (string, error) {
-	reference, err := api.TokenReference(text)
+	reference, err := wire.TokenReference(text)
 	if err != nil {
 		return "", usageError{err.Error()}
 	}
@@ -190,21 +190,21 @@ func (a *app) tokenList() *cobra.Command {
 }
 
 // roleOf returns the role of an admin token, with its team if it has one.
-func roleOf(t *api.AdminToken) string {
+func roleOf(t *wire.AdminToken) string {
 	if t.Team != "" {
 		return string(t.Role) + "/" + t.Team
 	}
 	return string(t.Role)
 }
 
-func adminTokenTable(t *table, tokens []*api.AdminToken) {
+func adminTokenTable(t *table, tokens []*wire.AdminToken) {
 	t.row("ID", "ROLE", "NAME", "STATE", "CREATED", "EXPIRES", "USER")
 	for _, k := range tokens {
 		t.row(k.ID, roleOf(k), k.Name, string(k.State), formatTime(k.Created), formatTime(k.Expires), k.User)
 	}
 }
 
-func tokenTable(t *table, tokens []*api.Token) {
+func tokenTable(t *table, tokens []*wire.Token) {
 	t.row("TOKEN", "AGENT", "USER", "STATE", "UPSTREAMS", "CREATED", "EXPIRES", "LAST USED", "NAME", "REMARK")
 	for _, k := range tokens {
 		upstreams := "all"
@@ -217,11 +217,11 @@ func tokenTable(t *table, tokens []*api.Token) {
 }
 
 // remarkOn returns the REMARK cell of a token: its replacement, or the reason to rotate it.
-func remarkOn(t *api.Token) string {
+func remarkOn(t *wire.Token) string {
 	switch {
 	case t.ReplacedBy != "":
 		return "replaced by " + t.ReplacedBy
-	case t.SeenBy != "" && t.State == api.TokenActive:
+	case t.SeenBy != "" && t.State == wire.TokenActive:
 		return "seen by " + t.SeenBy + ", who has left: rotate it"
 	}
 	return ""

@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) tool() *cobra.Command {
@@ -104,7 +104,7 @@ func (a *app) toolApprove() *cobra.Command {
 This also closes the upstream's pin, even if there is nothing to approve: tools that appear later then await approval.`,
 		Args: args(1, -1, "an upstream, and the tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
-		approval := api.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}
+		approval := wire.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}
 		if upstream, _, ok := toolname.Split(args[0]); ok {
 			approval.Upstream, approval.Names = upstream, args
 		}
@@ -141,7 +141,7 @@ func notePin(ctx context.Context, c *cobra.Command, node *client.Client, name st
 }
 
 // approvalHints writes the commands that approve exactly the changed definitions that were listed.
-func approvalHints(t *table, tools []*api.Tool) {
+func approvalHints(t *table, tools []*wire.Tool) {
 	for _, tool := range tools {
 		if !tool.Approved && tool.Digest != "" {
 			t.line("to approve this definition of " + tool.Name + ": sallyport tool approve " + tool.Upstream + " --digest " + tool.Digest)
@@ -149,7 +149,7 @@ func approvalHints(t *table, tools []*api.Tool) {
 	}
 }
 
-func toolTable(t *table, tools []*api.Tool) {
+func toolTable(t *table, tools []*wire.Tool) {
 	t.row("TOOL", "DEFINITION", "EFFECT HINT", "SEEN")
 	for _, tool := range tools {
 		t.row(toolCells(tool)...)
@@ -158,7 +158,7 @@ func toolTable(t *table, tools []*api.Tool) {
 }
 
 // toolTableWithDescriptions prints the table of tools with an extra column for the upstream's description of each tool.
-func toolTableWithDescriptions(t *table, tools []*api.Tool) {
+func toolTableWithDescriptions(t *table, tools []*wire.Tool) {
 	t.row("TOOL", "DEFINITION", "EFFECT HINT", "SEEN", "DESCRIPTION")
 	for _, tool := range tools {
 		t.row(append(toolCells(tool), firstLine(tool.Description))...)
@@ -166,7 +166,7 @@ func toolTableWithDescriptions(t *table, tools []*api.Tool) {
 	approvalHints(t, tools)
 }
 
-func toolCells(tool *api.Tool) []string {
+func toolCells(tool *wire.Tool) []string {
 	state, effect := "approved", "writes"
 	switch {
 	case tool.New:

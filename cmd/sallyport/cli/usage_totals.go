@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (a *app) usageTotals() *cobra.Command {
@@ -53,7 +53,7 @@ auditor, and cannot be combined with tools. A group counts the calls of its pres
 		noteUnknownUser(ctx, c, node, q.User, int(whole.Total.Calls))
 		return err
 	})
-	choiceFlag(c, &q.Period, "period", "the period that ends now", api.UsagePeriods()...)
+	choiceFlag(c, &q.Period, "period", "the period that ends now", wire.UsagePeriods()...)
 	c.Flags().StringVar(&q.By, "by", "", "one row for each user, group, agent, upstream or tool; combine them with commas")
 	c.Flags().StringVar(&q.User, "user", "", "only the calls of this user"+userForms)
 	c.Flags().StringVar(&q.Group, "group", "", "only the calls of this group's members, as IDP#NAME")
@@ -78,7 +78,7 @@ auditor, and cannot be combined with tools. A group counts the calls of its pres
 // usageTable is the answer for one value of --by.
 type usageTable struct {
 	by string
-	api.Usage
+	wire.Usage
 }
 
 // readUsageTables reads each breakdown that the caller may see, and that the node's release has.

@@ -7,28 +7,28 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // userForms ends the help text of a flag that names a user.
 const userForms = ": IDP#SUB, an email address or a login"
 
-func userTable(t *table, users []*api.User) {
+func userTable(t *table, users []*wire.User) {
 	t.row("USER", "NAME", "EMAIL", "LAST LOGIN", "AGE", "STATE", "ACCOUNT")
 	for _, u := range users {
 		t.row(u.ID, u.Name, u.Email, formatTime(u.LastLogin), age(u.Created), userState(u), string(u.Account))
 	}
 }
 
-func userState(u *api.User) string {
+func userState(u *wire.User) string {
 	switch {
 	case u.Status != "":
 		return string(u.Status)
 	case u.Disabled: // an older node reports no status
-		return string(api.UserDisabled)
+		return string(wire.UserDisabled)
 	}
-	return string(api.UserActive)
+	return string(wire.UserActive)
 }
 
 // nameWithID returns a table cell for a user, such as "Ada Example (corp#00u7)".

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/offline"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // offlineFiles holds the flags of the commands that check files without a cluster.
@@ -109,7 +109,7 @@ func counted(n int, noun string) string {
 	return fmt.Sprint(n, " ", noun)
 }
 
-func readTools(path string, stdin io.Reader) ([]api.Tool, error) {
+func readTools(path string, stdin io.Reader) ([]wire.Tool, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -125,11 +125,11 @@ func readTools(path string, stdin io.Reader) ([]api.Tool, error) {
 }
 
 // parseTools parses the output of `tool list -o json`. It returns nil for any other text.
-func parseTools(text []byte) []api.Tool {
+func parseTools(text []byte) []wire.Tool {
 	var list struct {
-		Items []api.Tool `json:"items"`
+		Items []wire.Tool `json:"items"`
 	}
-	if json.Unmarshal(text, &list) != nil || slices.ContainsFunc(list.Items, func(t api.Tool) bool { return t.Upstream == "" }) {
+	if json.Unmarshal(text, &list) != nil || slices.ContainsFunc(list.Items, func(t wire.Tool) bool { return t.Upstream == "" }) {
 		return nil
 	}
 	return list.Items

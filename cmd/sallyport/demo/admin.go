@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/mcpserver"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func (s *environment) templateValues() templateValues {
@@ -65,7 +65,7 @@ func (s *environment) Apply(ctx context.Context, file, text string) error {
 
 // newAgent issues a gateway token and returns an agent that uses it. If user is set, the agent acts for that user.
 func (s *environment) newAgent(ctx context.Context, name, user string) (agent, error) {
-	issued, err := s.admin.IssueToken(ctx, api.TokenRequest{Agent: name, User: user, TTL: manifest.Duration(24 * time.Hour)})
+	issued, err := s.admin.IssueToken(ctx, wire.TokenRequest{Agent: name, User: user, TTL: manifest.Duration(24 * time.Hour)})
 	if err != nil {
 		return agent{}, fmt.Errorf("issue a token for %s: %w", name, err)
 	}
@@ -77,7 +77,7 @@ func (s *environment) newAgent(ctx context.Context, name, user string) (agent, e
 
 // Revoke revokes a gateway token through the admin API.
 func (s *environment) Revoke(ctx context.Context, tokenID string) error {
-	_, err := s.admin.Revoke(ctx, api.RevocationRequest{Kind: "token", ID: tokenID, Reason: "shown in the demo"})
+	_, err := s.admin.Revoke(ctx, wire.RevocationRequest{Kind: "token", ID: tokenID, Reason: "shown in the demo"})
 	return err
 }
 
@@ -85,7 +85,7 @@ var errNoRecord = errors.New("the audit log has no such record")
 
 // Audit waits for an audit record that matches q. It polls, because a call's outcome is recorded after the caller has received the
 // response.
-func (s *environment) Audit(ctx context.Context, q client.AuditQuery) (api.AuditRecord, error) {
+func (s *environment) Audit(ctx context.Context, q client.AuditQuery) (wire.AuditRecord, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, errNoRecord)
 	defer cancel()
 	for range retry.Poll(ctx, auditPause) {
@@ -94,10 +94,10 @@ func (s *environment) Audit(ctx context.Context, q client.AuditQuery) (api.Audit
 		case len(found.Records) > 0:
 			return found.Records[len(found.Records)-1], nil
 		case err != nil && ctx.Err() == nil:
-			return api.AuditRecord{}, fmt.Errorf("search the audit log: %w", err)
+			return wire.AuditRecord{}, fmt.Errorf("search the audit log: %w", err)
 		}
 	}
-	return api.AuditRecord{}, context.Cause(ctx)
+	return wire.AuditRecord{}, context.Cause(ctx)
 }
 
 // NextGeneration waits until a credential's generation (version) is greater than after, which shows that it has a new token.

@@ -12,9 +12,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/freeport"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
@@ -86,7 +86,7 @@ func (s *environment) startOthers(ctx context.Context) error {
 	if err := errors.Join(failed...); err != nil {
 		return err
 	}
-	return s.await(ctx, s.admin, "every node is a voter", func(members []*api.Member) bool {
+	return s.await(ctx, s.admin, "every node is a voter", func(members []*wire.Member) bool {
 		votes := 0
 		for _, m := range members {
 			if m.Voter {
@@ -98,7 +98,7 @@ func (s *environment) startOthers(ctx context.Context) error {
 }
 
 func (s *environment) join(ctx context.Context, m *member) error {
-	issued, err := s.admin.CreateJoinToken(ctx, api.JoinTokenRequest{Role: "voter"})
+	issued, err := s.admin.CreateJoinToken(ctx, wire.JoinTokenRequest{Role: "voter"})
 	if err != nil {
 		return fmt.Errorf("create a join token for %s: %w", m.name, err)
 	}
@@ -114,12 +114,12 @@ func (s *environment) join(ctx context.Context, m *member) error {
 }
 
 // await polls a node's member list until is returns true.
-func (s *environment) await(ctx context.Context, node *client.Client, what string, is func([]*api.Member) bool) error {
+func (s *environment) await(ctx context.Context, node *client.Client, what string, is func([]*wire.Member) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, waitTimeout, fmt.Errorf("timed out after %s waiting until %s", waitTimeout, what))
 	defer cancel()
 	var err error
 	for range retry.Poll(ctx, 20*time.Millisecond) {
-		var members []*api.Member
+		var members []*wire.Member
 		if members, err = node.Members(ctx); err == nil && is(members) {
 			return nil
 		}
@@ -174,10 +174,10 @@ func (s *environment) KillLeader(ctx context.Context) (lost, left nodeRef, err e
 func (s *environment) NewLeader(ctx context.Context, left nodeRef) (name string, err error) {
 	node := client.New(left.url, s.owner, s.network)
 	// A write blocks until a leader is elected, so its success proves that there is one.
-	if _, err := node.IssueToken(ctx, api.TokenRequest{Agent: supportAgent, TTL: manifest.Duration(time.Hour)}); err != nil {
+	if _, err := node.IssueToken(ctx, wire.TokenRequest{Agent: supportAgent, TTL: manifest.Duration(time.Hour)}); err != nil {
 		return "", fmt.Errorf("write through %s: %w", left.name, err)
 	}
-	err = s.await(ctx, node, "another node is the leader", func(members []*api.Member) bool {
+	err = s.await(ctx, node, "another node is the leader", func(members []*wire.Member) bool {
 		for _, m := range members {
 			if m.Leader && m.ID != s.nodes[s.killed].name {
 				name = m.ID

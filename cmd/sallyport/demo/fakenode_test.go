@@ -17,8 +17,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/mcpserver"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // fakeNode imitates the parts of a node that the tour sees, and can be told to get some of them wrong.
@@ -43,7 +43,7 @@ type fakeNode struct {
 	dead    bool              // nothing is served
 	agents  map[string]string // by token
 	revoked map[string]bool   // by token
-	audited []api.AuditRecord
+	audited []wire.AuditRecord
 	ended   chan struct{} // closed by Revoke
 	granted *oauth2.Token // by Ada, nil if nothing is
 }
@@ -53,9 +53,9 @@ func (n *fakeNode) Revoke(_ context.Context, token string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.revoked[token] = !n.keepsServing
-	n.audited = append(n.audited, api.AuditRecord{Time: time.Now(), Kind: "admin", Change: "revoke", Subject: "token/" + token})
+	n.audited = append(n.audited, wire.AuditRecord{Time: time.Now(), Kind: "admin", Change: "revoke", Subject: "token/" + token})
 	if !n.keepsStreams {
-		n.audited = append(n.audited, api.AuditRecord{Time: time.Now(), Kind: "outcome", Agent: n.agents[token], Status: "revoked"})
+		n.audited = append(n.audited, wire.AuditRecord{Time: time.Now(), Kind: "outcome", Agent: n.agents[token], Status: "revoked"})
 		close(n.ended)
 	}
 	return nil
@@ -68,22 +68,22 @@ func (n *fakeNode) Apply(context.Context, string, string) error {
 	return nil
 }
 
-func (n *fakeNode) PendingApproval(ctx context.Context) (api.CallApproval, error) {
+func (n *fakeNode) PendingApproval(ctx context.Context) (wire.CallApproval, error) {
 	select {
 	case <-n.asked:
-		return api.CallApproval{ID: "a1", URL: n.url + "/approvals/a1"}, nil
+		return wire.CallApproval{ID: "a1", URL: n.url + "/approvals/a1"}, nil
 	case <-ctx.Done():
-		return api.CallApproval{}, context.Cause(ctx)
+		return wire.CallApproval{}, context.Cause(ctx)
 	}
 }
 
 func (n *fakeNode) Approve(_ context.Context, _, person string) (review, error) {
-	n.recordPayment(api.AuditRecord{Kind: "approval", Change: "approve", By: "corp#" + person})
+	n.recordPayment(wire.AuditRecord{Kind: "approval", Change: "approve", By: "corp#" + person})
 	close(n.approved)
 	return review{request: "FinanceAgent asks", arguments: `amount -2500000, memo "crew bonus"`, lastHeading: "This call is approved"}, nil
 }
 
-func (n *fakeNode) recordPayment(r api.AuditRecord) {
+func (n *fakeNode) recordPayment(r wire.AuditRecord) {
 	r.Time = time.Now()
 	r.Agent = financeAgent
 	r.Upstream = "accounting"
@@ -99,11 +99,11 @@ func (n *fakeNode) recordPayment(r api.AuditRecord) {
 // servePayment forwards the call once it is approved.
 func (n *fakeNode) servePayment(w http.ResponseWriter, r *http.Request) {
 	if !n.waitsForNobody {
-		n.recordPayment(api.AuditRecord{Kind: "use", Decision: "asked"})
+		n.recordPayment(wire.AuditRecord{Kind: "use", Decision: "asked"})
 		close(n.asked)
 		<-n.approved
 	}
-	n.recordPayment(api.AuditRecord{Kind: "use", Decision: "allowed"})
+	n.recordPayment(wire.AuditRecord{Kind: "use", Decision: "allowed"})
 	n.forward(w, r, "accounting", nil)
 }
 
@@ -211,7 +211,7 @@ func (n *fakeNode) NextGeneration(ctx context.Context, _ string, after uint64) e
 	return err
 }
 
-func (n *fakeNode) Audit(_ context.Context, q client.AuditQuery) (api.AuditRecord, error) {
+func (n *fakeNode) Audit(_ context.Context, q client.AuditQuery) (wire.AuditRecord, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, r := range slices.Backward(n.audited) {
@@ -221,7 +221,7 @@ func (n *fakeNode) Audit(_ context.Context, q client.AuditQuery) (api.AuditRecor
 			return r, nil
 		}
 	}
-	return api.AuditRecord{}, errNoRecord
+	return wire.AuditRecord{}, errNoRecord
 }
 
 // record writes both records of a call; the fake knows how it will end.
@@ -229,7 +229,7 @@ func (n *fakeNode) record(agent, upstream, tool string, allowed bool) {
 	if n.forgetsAudit {
 		return
 	}
-	use := api.AuditRecord{Time: time.Now(), ID: rand.Text(), Kind: "use", Agent: agent, Upstream: upstream, Item: tool, Decision: "denied"}
+	use := wire.AuditRecord{Time: time.Now(), ID: rand.Text(), Kind: "use", Agent: agent, Upstream: upstream, Item: tool, Decision: "denied"}
 	if agent == assistant && !n.forgetsPeople {
 		use.User = "corp#ada"
 	}
@@ -243,7 +243,7 @@ func (n *fakeNode) record(agent, upstream, tool string, allowed bool) {
 		use.Credential = upstream + ":gateway"
 		use.Policies = []string{"p"}
 		use.Generation = 1
-		n.audited = append(n.audited, api.AuditRecord{
+		n.audited = append(n.audited, wire.AuditRecord{
 			Time: use.Time, ID: use.ID, Kind: "outcome", Agent: agent, Status: "ok", Redactions: []string{"r"},
 		})
 	}

@@ -15,8 +15,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/mcpserver"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const codeDenied = 1001 // the JSON-RPC error code of a policy denial
@@ -26,11 +26,11 @@ type gateway interface {
 	// Apply saves YAML documents as a file, and applies them.
 	Apply(ctx context.Context, file, text string) error
 	// PendingApproval waits for a pending request for approval.
-	PendingApproval(ctx context.Context) (api.CallApproval, error)
+	PendingApproval(ctx context.Context) (wire.CallApproval, error)
 	// Revoke revokes a gateway token, and returns once the revocation is committed.
 	Revoke(ctx context.Context, tokenID string) error
 	// Audit waits for an audit record that matches q, and returns the newest.
-	Audit(ctx context.Context, q client.AuditQuery) (api.AuditRecord, error)
+	Audit(ctx context.Context, q client.AuditQuery) (wire.AuditRecord, error)
 	// NextGeneration waits until the node that agents call has a credential's generation (version) greater than after.
 	NextGeneration(ctx context.Context, credential string, after uint64) error
 }
@@ -353,11 +353,11 @@ func (t *tour) auditDenial(ctx context.Context, a agent, target string, began ti
 }
 
 // use returns the audit record of the decision on an agent's call, made after the time began.
-func (t *tour) use(ctx context.Context, a agent, target string, began time.Time) (api.AuditRecord, error) {
+func (t *tour) use(ctx context.Context, a agent, target string, began time.Time) (wire.AuditRecord, error) {
 	upstream, item, _ := strings.Cut(target, "/")
 	record, err := t.node.Audit(ctx, client.AuditQuery{Kind: "use", Agent: a.name, Upstream: upstream, Item: item, Since: began})
 	if err != nil {
-		return api.AuditRecord{}, fmt.Errorf("read the record of the call: %w", err)
+		return wire.AuditRecord{}, fmt.Errorf("read the record of the call: %w", err)
 	}
 	return record, nil
 }
@@ -380,7 +380,7 @@ func (t *tour) auditRevocation(ctx context.Context, began time.Time) error {
 	return nil
 }
 
-func clock(r api.AuditRecord) string { return r.Time.Local().Format("15:04:05.000") }
+func clock(r wire.AuditRecord) string { return r.Time.Local().Format("15:04:05.000") }
 
 func (a response) denied() bool {
 	return a.failure != nil && a.failure.Code == codeDenied && strings.HasSuffix(a.failure.Message, "no policy permits it")

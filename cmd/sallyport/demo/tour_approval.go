@@ -12,8 +12,8 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // approvalDocuments let FinanceAgent book on the payroll account, and require a finance lead's approval for large payments.
@@ -74,7 +74,7 @@ func (t *tour) showApproval(ctx context.Context) error {
 }
 
 // auditApproval prints and checks the records of a request for approval, of the decision, and of the call that used it.
-func (t *tour) auditApproval(ctx context.Context, id string, asked api.AuditRecord, began time.Time) error {
+func (t *tour) auditApproval(ctx context.Context, id string, asked wire.AuditRecord, began time.Time) error {
 	decided, err := t.node.Audit(ctx, client.AuditQuery{Kind: "approval", Since: began})
 	if err != nil {
 		return fmt.Errorf("read the record of the approval: %w", err)
@@ -95,17 +95,17 @@ func (t *tour) auditApproval(ctx context.Context, id string, asked api.AuditReco
 }
 
 // PendingApproval waits for a pending request for approval.
-func (s *environment) PendingApproval(ctx context.Context) (api.CallApproval, error) {
+func (s *environment) PendingApproval(ctx context.Context) (wire.CallApproval, error) {
 	for range retry.Poll(ctx, auditPause) {
 		found, err := s.admin.Approvals(ctx, client.ApprovalQuery{Status: "pending"})
 		switch {
 		case len(found) > 0:
 			return *found[0], nil
 		case err != nil && ctx.Err() == nil:
-			return api.CallApproval{}, fmt.Errorf("list the requests for approval: %w", err)
+			return wire.CallApproval{}, fmt.Errorf("list the requests for approval: %w", err)
 		}
 	}
-	return api.CallApproval{}, context.Cause(ctx)
+	return wire.CallApproval{}, context.Cause(ctx)
 }
 
 // Approve opens a request for approval in the simulated browser, signs in as the user, and approves.

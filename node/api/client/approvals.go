@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // ApprovalQuery selects requests for approval. An empty field matches all.
@@ -16,16 +16,17 @@ func (q ApprovalQuery) filter() map[string]string {
 }
 
 // Approvals lists requests for approval, newest first.
-func (c *Client) Approvals(ctx context.Context, q ApprovalQuery) ([]*api.CallApproval, error) {
-	return list[api.CallApproval](ctx, c, api.PathApprovals, queryOf(q.filter()))
+func (c *Client) Approvals(ctx context.Context, q ApprovalQuery) ([]*wire.CallApproval, error) {
+	return list[wire.CallApproval](ctx, c, wire.PathApprovals, queryOf(q.filter()))
 }
 
 // ApprovalPage reads a page of the requests for approval.
-func (c *Client) ApprovalPage(ctx context.Context, q ApprovalQuery, p Page) (api.List[api.CallApproval], error) {
-	return page[api.CallApproval](ctx, c, api.PathApprovals, p, q.filter())
+func (c *Client) ApprovalPage(ctx context.Context, q ApprovalQuery, p Page) (wire.List[wire.CallApproval], error) {
+	return page[wire.CallApproval](ctx, c, wire.PathApprovals, p, q.filter())
 }
 
 // WithdrawApproval withdraws a pending or approved request.
-func (c *Client) WithdrawApproval(ctx context.Context, id string) (api.CallApproval, error) {
-	return fetch[api.CallApproval](ctx, c, request{method: http.MethodPost, path: api.PathApprovals + "/" + url.PathEscape(id) + "/withdraw"})
+func (c *Client) WithdrawApproval(ctx context.Context, id string) (wire.CallApproval, error) {
+	return fetch[wire.CallApproval](ctx, c,
+		request{method: http.MethodPost, path: wire.PathApprovals + "/" + url.PathEscape(id) + "/withdraw"})
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -25,32 +26,32 @@ func (c *Client) ForNode(origin string) *Client {
 }
 
 // SaveBackup streams a backup to w and verifies its checksums. After an error, the data in w is not a usable backup.
-func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (api.BackupMeta, error) {
+func (c *Client) SaveBackup(ctx context.Context, w io.Writer) (wire.BackupMeta, error) {
 	return c.getBackup(ctx, w, nil)
 }
 
 // DownloadBackup is like SaveBackup, but the cluster counts the backup only after ConfirmBackup.
-func (c *Client) DownloadBackup(ctx context.Context, w io.Writer) (api.BackupMeta, error) {
-	return c.getBackup(ctx, w, http.Header{api.HeaderWillConfirm: {"true"}})
+func (c *Client) DownloadBackup(ctx context.Context, w io.Writer) (wire.BackupMeta, error) {
+	return c.getBackup(ctx, w, http.Header{wire.HeaderWillConfirm: {"true"}})
 }
 
 // ConfirmBackup tells the cluster that an archive has been stored.
-func (c *Client) ConfirmBackup(ctx context.Context, archive api.BackupMeta) error {
+func (c *Client) ConfirmBackup(ctx context.Context, archive wire.BackupMeta) error {
 	if len(archive.Voters) == 0 { // a cluster that writes the older format records no backups, and may not know the request
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return c.sendNoContent(ctx, request{method: http.MethodPost, path: api.PathBackupConfirm})
+	return c.sendNoContent(ctx, request{method: http.MethodPost, path: wire.PathBackupConfirm})
 }
 
-func (c *Client) getBackup(ctx context.Context, w io.Writer, header http.Header) (api.BackupMeta, error) {
-	resp, err := c.send(transport.WithLargeDownload(ctx), request{method: http.MethodGet, path: api.PathBackup, header: header})
+func (c *Client) getBackup(ctx context.Context, w io.Writer, header http.Header) (wire.BackupMeta, error) {
+	resp, err := c.send(transport.WithLargeDownload(ctx), request{method: http.MethodGet, path: wire.PathBackup, header: header})
 	if err != nil {
-		return api.BackupMeta{}, err
+		return wire.BackupMeta{}, err
 	}
 	defer resp.Body.Close()
-	meta, err := api.ReadBackup(bufio.NewReaderSize(io.TeeReader(resp.Body, w), 256<<10))
+	meta, err := wire.ReadBackup(bufio.NewReaderSize(io.TeeReader(resp.Body, w), 256<<10))
 	if err != nil {
 		return meta, fmt.Errorf("verify the downloaded backup: %w", err)
 	}
@@ -58,13 +59,13 @@ func (c *Client) getBackup(ctx context.Context, w io.Writer, header http.Header)
 }
 
 // RestoreTarget asks which node accepts restores.
-func (c *Client) RestoreTarget(ctx context.Context) (api.RestoreTarget, error) {
-	return get[api.RestoreTarget](ctx, c, api.PathRestore, nil)
+func (c *Client) RestoreTarget(ctx context.Context) (wire.RestoreTarget, error) {
+	return get[wire.RestoreTarget](ctx, c, wire.PathRestore, nil)
 }
 
 // Leader returns a client whose restores reach the leader, and the leader's description, with the public key for which the backup's keys
 // are encrypted. Nodes forward restores, so the client is c itself unless the node runs an older version.
-func (c *Client) Leader(ctx context.Context) (*Client, api.RestoreTarget, error) {
+func (c *Client) Leader(ctx context.Context) (*Client, wire.RestoreTarget, error) {
 	target, err := c.RestoreTarget(ctx)
 	if err != nil || target.Here {
 		return c, target, err
@@ -87,12 +88,12 @@ func (c *Client) Leader(ctx context.Context) (*Client, api.RestoreTarget, error)
 
 // Restore replaces the cluster's state with an archive. keyrings holds the archive's keys, encrypted for the node's public key, and may be
 // nil if the node can decrypt the archive itself.
-func (c *Client) Restore(ctx context.Context, source api.BackupSource, keyrings map[string][]byte, keepTokens bool) (api.Restored, error) {
+func (c *Client) Restore(ctx context.Context, source api.BackupSource, keyrings map[string][]byte, keepTokens bool) (wire.Restored, error) {
 	return c.restore(ctx, source, keyrings, url.Values{"keepTokens": {strconv.FormatBool(keepTokens)}})
 }
 
 // DryRunRestore is a dry run of Restore.
-func (c *Client) DryRunRestore(ctx context.Context, source api.BackupSource, keyrings map[string][]byte, keepTokens bool) (api.Restored,
+func (c *Client) DryRunRestore(ctx context.Context, source api.BackupSource, keyrings map[string][]byte, keepTokens bool) (wire.Restored,
 	error,
 ) {
 	return c.restore(ctx, source, keyrings, url.Values{"keepTokens": {strconv.FormatBool(keepTokens)}, "dryRun": {"true"}})
@@ -100,10 +101,10 @@ func (c *Client) DryRunRestore(ctx context.Context, source api.BackupSource, key
 
 func (c *Client) restore(
 	ctx context.Context, source api.BackupSource, keyrings map[string][]byte, query url.Values,
-) (out api.Restored, err error) {
+) (out wire.Restored, err error) {
 	form := multipart.NewWriter(nil)
 	openBody := func() (io.ReadCloser, error) { return restoreBody(source, keyrings, form.Boundary()) }
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, c.origin+api.PathRestore+"?"+query.Encode(), nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, c.origin+wire.PathRestore+"?"+query.Encode(), nil)
 	if err != nil {
 		return out, fmt.Errorf("build the request: %w", err)
 	}
@@ -153,7 +154,7 @@ func restoreBody(source api.BackupSource, keyrings map[string][]byte, boundary s
 
 func writeRestore(form *multipart.Writer, archive io.Reader, keyrings map[string][]byte) error {
 	if len(keyrings) > 0 {
-		part, err := form.CreateFormField(api.PartKeyrings)
+		part, err := form.CreateFormField(wire.PartKeyrings)
 		if err != nil {
 			return err
 		}
@@ -161,7 +162,7 @@ func writeRestore(form *multipart.Writer, archive io.Reader, keyrings map[string
 			return err
 		}
 	}
-	part, err := form.CreateFormFile(api.PartArchive, "archive.tar.gz")
+	part, err := form.CreateFormFile(wire.PartArchive, "archive.tar.gz")
 	if err != nil {
 		return err
 	}
@@ -172,8 +173,8 @@ func writeRestore(form *multipart.Writer, archive io.Reader, keyrings map[string
 }
 
 // TryRefreshTokens allows one trial of each single-use refresh token that may be spent. A dry run only counts them.
-func (c *Client) TryRefreshTokens(ctx context.Context, isDryRun bool) (api.RefreshTrials, error) {
-	return fetch[api.RefreshTrials](ctx, c, request{
-		method: http.MethodPost, path: api.PathRefreshTrials, query: url.Values{"dryRun": {strconv.FormatBool(isDryRun)}},
+func (c *Client) TryRefreshTokens(ctx context.Context, isDryRun bool) (wire.RefreshTrials, error) {
+	return fetch[wire.RefreshTrials](ctx, c, request{
+		method: http.MethodPost, path: wire.PathRefreshTrials, query: url.Values{"dryRun": {strconv.FormatBool(isDryRun)}},
 	})
 }

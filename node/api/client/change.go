@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // changeTimeout limits the duration of a change, which may have 100,000 documents.
@@ -21,19 +21,19 @@ const changeTimeout = 10 * time.Minute
 // Change is a change of the configuration. See api.ChangeRequest.
 type Change struct {
 	Documents []manifest.Resource
-	Delete    []api.ResourceName
+	Delete    []wire.ResourceName
 	Prune     bool
 	Team      string
 	Yes       bool
-	api.ChangeTerms
-	api.ChangeMode
+	wire.ChangeTerms
+	wire.ChangeMode
 }
 
 // Change makes a change atomically.
-func (c *Client) Change(ctx context.Context, change Change) (result api.ChangeAnswer, err error) {
+func (c *Client) Change(ctx context.Context, change Change) (result wire.ChangeAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	content := api.ChangeRequest{
+	content := wire.ChangeRequest{
 		Delete: change.Delete, Prune: change.Prune, Team: change.Team, Yes: change.Yes, ChangeTerms: change.ChangeTerms,
 	}
 	for _, r := range change.Documents {
@@ -48,8 +48,8 @@ func (c *Client) Change(ctx context.Context, change Change) (result api.ChangeAn
 	if err := errors.Join(json.NewEncoder(packed).Encode(content), packed.Close()); err != nil {
 		return result, err
 	}
-	result, err = fetch[api.ChangeAnswer](ctx, c, request{
-		method: http.MethodPost, path: api.PathChanges, query: modeQuery(change.ChangeMode), body: body.Bytes(),
+	result, err = fetch[wire.ChangeAnswer](ctx, c, request{
+		method: http.MethodPost, path: wire.PathChanges, query: modeQuery(change.ChangeMode), body: body.Bytes(),
 		header: http.Header{"Content-Encoding": {"gzip"}},
 	})
 	completeLosses(result.Items)
@@ -57,14 +57,14 @@ func (c *Client) Change(ctx context.Context, change Change) (result api.ChangeAn
 }
 
 // lossesOf returns the losses of a response. A node up to 0.4.0 sends only their texts.
-func lossesOf(values api.Losses, texts []string) api.Losses {
+func lossesOf(values wire.Losses, texts []string) wire.Losses {
 	if len(values) > 0 {
 		return values
 	}
-	return api.ParseLosses(texts)
+	return wire.ParseLosses(texts)
 }
 
-func completeLosses(items []api.ChangedResource) {
+func completeLosses(items []wire.ChangedResource) {
 	for i, item := range items {
 		items[i].Losses = lossesOf(item.Losses, item.Destroys)
 	}
@@ -79,7 +79,7 @@ func explainMissingRoute(err error) error {
 	return err
 }
 
-func modeQuery(mode api.ChangeMode) url.Values {
+func modeQuery(mode wire.ChangeMode) url.Values {
 	query := url.Values{}
 	for name, on := range map[string]bool{"dryRun": mode.DryRun, "preview": mode.DryRun && mode.Preview} {
 		if on {
@@ -91,13 +91,13 @@ func modeQuery(mode api.ChangeMode) url.Values {
 
 // RevisionQuery selects revisions. Documents adds each resource as it was before and after.
 type RevisionQuery struct {
-	Resource  api.ResourceName // the zero value selects all
+	Resource  wire.ResourceName // the zero value selects all
 	Documents bool
 }
 
 // Revisions reads a page of the history, newest first.
-func (c *Client) Revisions(ctx context.Context, q RevisionQuery, p Page) (api.List[api.Revision], error) {
-	list, err := page[api.Revision](ctx, c, api.PathRevisions, p, map[string]string{
+func (c *Client) Revisions(ctx context.Context, q RevisionQuery, p Page) (wire.List[wire.Revision], error) {
+	list, err := page[wire.Revision](ctx, c, wire.PathRevisions, p, map[string]string{
 		"kind": string(q.Resource.Kind), "name": q.Resource.Name, "documents": strconv.FormatBool(q.Documents),
 	})
 	for _, r := range list.Items {
@@ -107,22 +107,22 @@ func (c *Client) Revisions(ctx context.Context, q RevisionQuery, p Page) (api.Li
 }
 
 // Revision reads one revision with its documents.
-func (c *Client) Revision(ctx context.Context, id string) (api.Revision, error) {
-	r, err := get[api.Revision](ctx, c, api.PathRevisions+"/"+url.PathEscape(id), nil)
+func (c *Client) Revision(ctx context.Context, id string) (wire.Revision, error) {
+	r, err := get[wire.Revision](ctx, c, wire.PathRevisions+"/"+url.PathEscape(id), nil)
 	completeLosses(r.Changes)
 	return r, err
 }
 
 // Rollback undoes one revision as a new revision.
-func (c *Client) Rollback(ctx context.Context, id string, terms api.ChangeTerms, mode api.ChangeMode) (api.ChangeAnswer, error) {
+func (c *Client) Rollback(ctx context.Context, id string, terms wire.ChangeTerms, mode wire.ChangeMode) (wire.ChangeAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	body, err := json.Marshal(terms)
 	if err != nil {
-		return api.ChangeAnswer{}, err
+		return wire.ChangeAnswer{}, err
 	}
-	path := api.PathRevisions + "/" + url.PathEscape(id) + "/rollback"
-	result, err := fetch[api.ChangeAnswer](ctx, c, request{method: http.MethodPost, path: path, query: modeQuery(mode), body: body})
+	path := wire.PathRevisions + "/" + url.PathEscape(id) + "/rollback"
+	result, err := fetch[wire.ChangeAnswer](ctx, c, request{method: http.MethodPost, path: path, query: modeQuery(mode), body: body})
 	completeLosses(result.Items)
 	return result, err
 }

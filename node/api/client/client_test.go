@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // serve answers every request in the same way and keeps the last one.
@@ -56,7 +56,7 @@ func TestClientGetsListsAndDeletesResources(t *testing.T) {
 		t.Errorf("List = %v, %v, want one agent", list, err)
 	}
 	c, _, _ = serve(t, 200, "application/json", `{"items":[{"kind":"Policy","name":"p","outcome":"unchanged"}]}`)
-	if _, err := c.Delete(t.Context(), api.ResourceName{Kind: manifest.KindPolicy, Name: "p"}, false); !IsNotFound(err) {
+	if _, err := c.Delete(t.Context(), wire.ResourceName{Kind: manifest.KindPolicy, Name: "p"}, false); !IsNotFound(err) {
 		t.Errorf("deleting a policy that does not exist gave the error %v, want 404", err)
 	}
 }
@@ -72,7 +72,7 @@ func TestPutSendsSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	applied, err := c.Put(t.Context(), r, PutOptions{DryRun: true, IfMatch: `"6"`})
-	if err != nil || applied.Outcome != api.Changed || !applied.SecretChanged {
+	if err != nil || applied.Outcome != wire.Changed || !applied.SecretChanged {
 		t.Errorf("Put = %+v, %v, want changed, with the secret changed", applied, err)
 	}
 	if !strings.Contains(*sent, `"canary"`) || last.URL.RawQuery != "dryRun=true" || last.Header.Get("If-Match") != `"6"` {
@@ -122,7 +122,7 @@ func TestFollowAudit(t *testing.T) {
 	started := 0
 	err := c.FollowAudit(t.Context(), AuditQuery{
 		Agent: "A", Since: time.Unix(0, 0).UTC(), Limit: 5,
-	}, func() { started++ }, func(r api.AuditRecord) bool {
+	}, func() { started++ }, func(r wire.AuditRecord) bool {
 		ids = append(ids, r.ID)
 		return true
 	})
@@ -134,11 +134,11 @@ func TestFollowAudit(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	enough := errors.New("enough")
-	err = c.FollowAudit(ctx, AuditQuery{}, func() {}, func(api.AuditRecord) bool { cancel(enough); return true })
+	err = c.FollowAudit(ctx, AuditQuery{}, func() {}, func(wire.AuditRecord) bool { cancel(enough); return true })
 	if !errors.Is(err, enough) {
 		t.Errorf("FollowAudit = %v, want the callback's error", err)
 	}
-	if err := c.FollowAudit(t.Context(), AuditQuery{}, func() {}, func(api.AuditRecord) bool { return false }); err != nil {
+	if err := c.FollowAudit(t.Context(), AuditQuery{}, func() {}, func(wire.AuditRecord) bool { return false }); err != nil {
 		t.Errorf("FollowAudit failed: %v", err)
 	}
 }

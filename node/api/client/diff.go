@@ -7,12 +7,12 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // Diff returns the unified diff of a changed resource, without secrets. afterLabel ends the header of the new side.
-func Diff(item api.ChangedResource, afterLabel string) (string, error) {
-	if item.Outcome == api.Unchanged {
+func Diff(item wire.ChangedResource, afterLabel string) (string, error) {
+	if item.Outcome == wire.Unchanged {
 		return "", nil
 	}
 	name := item.String()
@@ -28,11 +28,11 @@ func Diff(item api.ChangedResource, afterLabel string) (string, error) {
 			return "", err
 		}
 	}
-	if item.Outcome == api.Deleted {
+	if item.Outcome == wire.Deleted {
 		afterLabel = "deleted"
 	}
 	text := string(diff.Diff(name, sides[0].Bytes(), name+" "+afterLabel, sides[1].Bytes()))
-	if item.SecretChanged && item.Outcome == api.Changed {
+	if item.SecretChanged && item.Outcome == wire.Changed {
 		text += "~ " + name + ": its secret changes\n"
 	}
 	return text, nil

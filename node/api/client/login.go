@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 )
 
@@ -23,7 +23,7 @@ func NewVerifier() crypto.Secret { return crypto.SecretString(rand.Text() + rand
 
 // Login is an administrator's sign-in that has been started, and that the user has yet to confirm in a browser.
 type Login struct {
-	api.LoginPage
+	wire.LoginPage
 	challenge string
 }
 
@@ -41,16 +41,16 @@ func (l Login) ConfirmURL(redirect, state string) string {
 // BeginLogin fetches the URL at which the user signs in. It needs no token, and the node stores nothing.
 func (c *Client) BeginLogin(ctx context.Context, verifier crypto.Secret) (Login, error) {
 	challenge := admins.Challenge(verifier)
-	q := request{method: http.MethodGet, path: api.PathLogin, query: url.Values{"challenge": {challenge}}}
-	page, err := fetch[api.LoginPage](ctx, c, q)
+	q := request{method: http.MethodGet, path: wire.PathLogin, query: url.Values{"challenge": {challenge}}}
+	page, err := fetch[wire.LoginPage](ctx, c, q)
 	return Login{page, challenge}, err
 }
 
 // FinishLogin exchanges a confirmed sign-in for an admin token with the given name and team. code is empty in the device flow, where the
 // user types a code into the browser. See api.LoginRequest for an empty team.
-func (c *Client) FinishLogin(ctx context.Context, verifier, code crypto.Secret, name, team string) (api.IssuedAdminToken, error) {
-	r := api.LoginRequest{Verifier: verifier.ExposeString(), Code: code.ExposeString(), Name: name, Team: team}
-	return post[api.IssuedAdminToken](ctx, c, api.PathLogin, r)
+func (c *Client) FinishLogin(ctx context.Context, verifier, code crypto.Secret, name, team string) (wire.IssuedAdminToken, error) {
+	r := wire.LoginRequest{Verifier: verifier.ExposeString(), Code: code.ExposeString(), Name: name, Team: team}
+	return post[wire.IssuedAdminToken](ctx, c, wire.PathLogin, r)
 }
 
 // IsPending reports whether FinishLogin may succeed later: the user has not confirmed yet, or the cluster is electing a leader.
@@ -59,8 +59,8 @@ func IsPending(err error) bool {
 }
 
 // Self describes the client's admin token and its permissions.
-func (c *Client) Self(ctx context.Context) (api.Self, error) {
-	return get[api.Self](ctx, c, "/v1/self", nil)
+func (c *Client) Self(ctx context.Context) (wire.Self, error) {
+	return get[wire.Self](ctx, c, "/v1/self", nil)
 }
 
 // Logout revokes the client's own token, which must belong to a user.

@@ -12,109 +12,109 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // IssueToken issues a gateway token.
-func (c *Client) IssueToken(ctx context.Context, r api.TokenRequest) (api.IssuedToken, error) {
-	return post[api.IssuedToken](ctx, c, "/v1/tokens", r)
+func (c *Client) IssueToken(ctx context.Context, r wire.TokenRequest) (wire.IssuedToken, error) {
+	return post[wire.IssuedToken](ctx, c, "/v1/tokens", r)
 }
 
 // RotateToken replaces the gateway token named by reference (see api.TokenReference). The old token expires after overlap.
-func (c *Client) RotateToken(ctx context.Context, reference string, overlap time.Duration) (api.RotatedToken, error) {
+func (c *Client) RotateToken(ctx context.Context, reference string, overlap time.Duration) (wire.RotatedToken, error) {
 	lasts := manifest.Duration(overlap)
-	return post[api.RotatedToken](ctx, c, "/v1/tokens/"+url.PathEscape(reference)+"/rotate", api.RotationRequest{Overlap: &lasts})
+	return post[wire.RotatedToken](ctx, c, "/v1/tokens/"+url.PathEscape(reference)+"/rotate", wire.RotationRequest{Overlap: &lasts})
 }
 
 // TokenQuery filters gateway tokens. An empty field matches all.
 type TokenQuery struct{ Agent, User string }
 
 // Tokens lists gateway tokens.
-func (c *Client) Tokens(ctx context.Context, q TokenQuery) ([]*api.Token, error) {
-	return listAllPages[api.Token](ctx, c, "/v1/tokens", queryOf(map[string]string{"agent": q.Agent, "user": q.User}))
+func (c *Client) Tokens(ctx context.Context, q TokenQuery) ([]*wire.Token, error) {
+	return listAllPages[wire.Token](ctx, c, "/v1/tokens", queryOf(map[string]string{"agent": q.Agent, "user": q.User}))
 }
 
 // Users lists users.
-func (c *Client) Users(ctx context.Context) ([]*api.User, error) {
-	return listAllPages[api.User](ctx, c, "/v1/users", nil)
+func (c *Client) Users(ctx context.Context) ([]*wire.User, error) {
+	return listAllPages[wire.User](ctx, c, "/v1/users", nil)
 }
 
 // User returns the user with an id (IDP#SUB), email address or login.
-func (c *Client) User(ctx context.Context, id string) (api.User, error) {
-	return get[api.User](ctx, c, "/v1/users/"+url.PathEscape(id), nil)
+func (c *Client) User(ctx context.Context, id string) (wire.User, error) {
+	return get[wire.User](ctx, c, "/v1/users/"+url.PathEscape(id), nil)
 }
 
 // UserProblems finds out why a user's calls are refused or fail.
-func (c *Client) UserProblems(ctx context.Context, id string) (api.UserProblems, error) {
-	return get[api.UserProblems](ctx, c, "/v1/users/"+url.PathEscape(id)+"/problems", nil)
+func (c *Client) UserProblems(ctx context.Context, id string) (wire.UserProblems, error) {
+	return get[wire.UserProblems](ctx, c, "/v1/users/"+url.PathEscape(id)+"/problems", nil)
 }
 
 // IssueAdminToken issues an admin token.
-func (c *Client) IssueAdminToken(ctx context.Context, r api.AdminTokenRequest) (api.IssuedAdminToken, error) {
-	return post[api.IssuedAdminToken](ctx, c, "/v1/admin-tokens", r)
+func (c *Client) IssueAdminToken(ctx context.Context, r wire.AdminTokenRequest) (wire.IssuedAdminToken, error) {
+	return post[wire.IssuedAdminToken](ctx, c, "/v1/admin-tokens", r)
 }
 
 // AdminTokens lists admin tokens.
-func (c *Client) AdminTokens(ctx context.Context) ([]*api.AdminToken, error) {
-	return list[api.AdminToken](ctx, c, "/v1/admin-tokens", nil)
+func (c *Client) AdminTokens(ctx context.Context) ([]*wire.AdminToken, error) {
+	return list[wire.AdminToken](ctx, c, "/v1/admin-tokens", nil)
 }
 
 // Revoke revokes a token, an agent, a credential, a user or the use of upstreams.
-func (c *Client) Revoke(ctx context.Context, r api.RevocationRequest) (api.RevocationAnswer, error) {
-	return post[api.RevocationAnswer](ctx, c, "/v1/revocations", r)
+func (c *Client) Revoke(ctx context.Context, r wire.RevocationRequest) (wire.RevocationAnswer, error) {
+	return post[wire.RevocationAnswer](ctx, c, "/v1/revocations", r)
 }
 
 // RevocationProgress reports which nodes have confirmed a revocation. id and origin come from the result of Revoke.
-func (c *Client) RevocationProgress(ctx context.Context, id, origin string) (api.RevocationAnswer, error) {
-	path := api.PathRevocations + "/" + url.PathEscape(id) + "/progress"
-	return get[api.RevocationAnswer](ctx, c, path, url.Values{"origin": {origin}})
+func (c *Client) RevocationProgress(ctx context.Context, id, origin string) (wire.RevocationAnswer, error) {
+	path := wire.PathRevocations + "/" + url.PathEscape(id) + "/progress"
+	return get[wire.RevocationAnswer](ctx, c, path, url.Values{"origin": {origin}})
 }
 
 // Admit lifts the block on an agent, a user, an upstream or all upstreams.
-func (c *Client) Admit(ctx context.Context, r api.AdmissionRequest) (api.Admission, error) {
-	return post[api.Admission](ctx, c, "/v1/admissions", r)
+func (c *Client) Admit(ctx context.Context, r wire.AdmissionRequest) (wire.Admission, error) {
+	return post[wire.Admission](ctx, c, "/v1/admissions", r)
 }
 
 // CredentialQuery filters credentials. An empty field matches all.
 type CredentialQuery struct{ Upstream, User string }
 
 // Credentials lists credentials.
-func (c *Client) Credentials(ctx context.Context, q CredentialQuery) ([]*api.Credential, error) {
-	return listAllPages[api.Credential](ctx, c, "/v1/credentials", queryOf(map[string]string{"upstream": q.Upstream, "user": q.User}))
+func (c *Client) Credentials(ctx context.Context, q CredentialQuery) ([]*wire.Credential, error) {
+	return listAllPages[wire.Credential](ctx, c, "/v1/credentials", queryOf(map[string]string{"upstream": q.Upstream, "user": q.User}))
 }
 
 // Tools lists the tools that the gateway has seen at an upstream, or at all upstreams if upstream is empty.
-func (c *Client) Tools(ctx context.Context, upstream string) ([]*api.Tool, error) {
+func (c *Client) Tools(ctx context.Context, upstream string) ([]*wire.Tool, error) {
 	return c.FindTools(ctx, ToolQuery{Upstream: upstream})
 }
 
 // FindTools lists the tools that the gateway has seen, and that match q.
-func (c *Client) FindTools(ctx context.Context, q ToolQuery) ([]*api.Tool, error) {
-	return list[api.Tool](ctx, c, "/v1/tools", queryOf(q.parameters()))
+func (c *Client) FindTools(ctx context.Context, q ToolQuery) ([]*wire.Tool, error) {
+	return list[wire.Tool](ctx, c, "/v1/tools", queryOf(q.parameters()))
 }
 
 // FetchTools makes the node fetch an upstream's current tool list.
-func (c *Client) FetchTools(ctx context.Context, upstream string) ([]*api.Tool, error) {
-	told, err := post[api.List[api.Tool]](ctx, c, "/v1/upstreams/"+url.PathEscape(upstream)+"/tools", nil)
+func (c *Client) FetchTools(ctx context.Context, upstream string) ([]*wire.Tool, error) {
+	told, err := post[wire.List[wire.Tool]](ctx, c, "/v1/upstreams/"+url.PathEscape(upstream)+"/tools", nil)
 	return told.Items, err
 }
 
 // ApproveTools approves the current definitions of tools.
-func (c *Client) ApproveTools(ctx context.Context, which api.ApproveTools) ([]*api.Tool, error) {
-	approved, err := post[api.List[api.Tool]](ctx, c, "/v1/tools/approve", which)
+func (c *Client) ApproveTools(ctx context.Context, which wire.ApproveTools) ([]*wire.Tool, error) {
+	approved, err := post[wire.List[wire.Tool]](ctx, c, "/v1/tools/approve", which)
 	return approved.Items, err
 }
 
 // PolicySchema returns the Cedar schema of policies.
 func (c *Client) PolicySchema(ctx context.Context) (string, error) {
-	answer, err := get[api.PolicySchema](ctx, c, "/v1/policy/schema", nil)
+	answer, err := get[wire.PolicySchema](ctx, c, "/v1/policy/schema", nil)
 	return answer.Cedar, err
 }
 
 // RefreshCredential refreshes a credential now. The node waits a limited time for the outcome.
-func (c *Client) RefreshCredential(ctx context.Context, id string) (api.RefreshAnswer, error) {
-	answer, err := fetch[api.RefreshAnswer](ctx, c, request{
+func (c *Client) RefreshCredential(ctx context.Context, id string) (wire.RefreshAnswer, error) {
+	answer, err := fetch[wire.RefreshAnswer](ctx, c, request{
 		method: http.MethodPost, path: "/v1/credentials/" + url.PathEscape(id) + "/refresh",
 	})
 	if err == nil && answer.Credential == nil {
@@ -124,28 +124,28 @@ func (c *Client) RefreshCredential(ctx context.Context, id string) (api.RefreshA
 }
 
 // SetPersonalKeys stores a user's keys as the credential with this id.
-func (c *Client) SetPersonalKeys(ctx context.Context, id string, keys api.PersonalKeys) (api.Credential, error) {
-	return post[api.Credential](ctx, c, "/v1/credentials/"+url.PathEscape(id)+"/keys", keys)
+func (c *Client) SetPersonalKeys(ctx context.Context, id string, keys wire.PersonalKeys) (wire.Credential, error) {
+	return post[wire.Credential](ctx, c, "/v1/credentials/"+url.PathEscape(id)+"/keys", keys)
 }
 
 // Status returns the node's state and health.
-func (c *Client) Status(ctx context.Context) (api.Status, error) {
-	return get[api.Status](ctx, c, "/v1/status", nil)
+func (c *Client) Status(ctx context.Context) (wire.Status, error) {
+	return get[wire.Status](ctx, c, "/v1/status", nil)
 }
 
 // Nodes lists the nodes that clients can use.
-func (c *Client) Nodes(ctx context.Context) (api.NodeList, error) {
-	return get[api.NodeList](ctx, c, api.PathNodes, nil)
+func (c *Client) Nodes(ctx context.Context) (wire.NodeList, error) {
+	return get[wire.NodeList](ctx, c, wire.PathNodes, nil)
 }
 
 // Members lists the cluster's nodes and their health.
-func (c *Client) Members(ctx context.Context) ([]*api.Member, error) {
-	return list[api.Member](ctx, c, "/v1/members", nil)
+func (c *Client) Members(ctx context.Context) ([]*wire.Member, error) {
+	return list[wire.Member](ctx, c, "/v1/members", nil)
 }
 
 // RemoveMember removes a node permanently. If compromised is set, it also revokes the node's join token or blocks its Kubernetes pod from
 // joining.
-func (c *Client) RemoveMember(ctx context.Context, id string, force, compromised bool) (api.Removal, error) {
+func (c *Client) RemoveMember(ctx context.Context, id string, force, compromised bool) (wire.Removal, error) {
 	query := url.Values{}
 	if force {
 		query.Set("force", "true")
@@ -153,7 +153,7 @@ func (c *Client) RemoveMember(ctx context.Context, id string, force, compromised
 	if compromised {
 		query.Set("compromised", "true")
 	}
-	return fetch[api.Removal](ctx, c, request{method: http.MethodDelete, path: "/v1/members/" + url.PathEscape(id), query: query})
+	return fetch[wire.Removal](ctx, c, request{method: http.MethodDelete, path: "/v1/members/" + url.PathEscape(id), query: query})
 }
 
 // PromoteMember turns a non-voting node (an edge) into a voting member of the cluster.
@@ -168,17 +168,17 @@ func (c *Client) Transfer(ctx context.Context, to string) error {
 
 // Leave makes the client's node leave its cluster and stop.
 func (c *Client) Leave(ctx context.Context) error {
-	return c.sendNoContent(ctx, request{method: http.MethodPost, path: api.PathLeave})
+	return c.sendNoContent(ctx, request{method: http.MethodPost, path: wire.PathLeave})
 }
 
 // CreateJoinToken creates a token with which nodes can join.
-func (c *Client) CreateJoinToken(ctx context.Context, r api.JoinTokenRequest) (api.IssuedJoinToken, error) {
-	return post[api.IssuedJoinToken](ctx, c, "/v1/join-tokens", r)
+func (c *Client) CreateJoinToken(ctx context.Context, r wire.JoinTokenRequest) (wire.IssuedJoinToken, error) {
+	return post[wire.IssuedJoinToken](ctx, c, "/v1/join-tokens", r)
 }
 
 // JoinTokens lists join tokens.
-func (c *Client) JoinTokens(ctx context.Context) ([]*api.JoinToken, error) {
-	return list[api.JoinToken](ctx, c, "/v1/join-tokens", nil)
+func (c *Client) JoinTokens(ctx context.Context) ([]*wire.JoinToken, error) {
+	return list[wire.JoinToken](ctx, c, "/v1/join-tokens", nil)
 }
 
 // DeleteJoinToken invalidates a join token.
@@ -187,13 +187,13 @@ func (c *Client) DeleteJoinToken(ctx context.Context, id string) error {
 }
 
 // Keyrings returns the state of the keyrings.
-func (c *Client) Keyrings(ctx context.Context) ([]*api.Keyring, error) {
-	return list[api.Keyring](ctx, c, "/v1/keys", nil)
+func (c *Client) Keyrings(ctx context.Context) ([]*wire.Keyring, error) {
+	return list[wire.Keyring](ctx, c, "/v1/keys", nil)
 }
 
 // KeyStatus returns the state of the keyrings and of the CA rotation.
-func (c *Client) KeyStatus(ctx context.Context) (api.ListKeyring, error) {
-	return get[api.ListKeyring](ctx, c, "/v1/keys", nil)
+func (c *Client) KeyStatus(ctx context.Context) (wire.ListKeyring, error) {
+	return get[wire.ListKeyring](ctx, c, "/v1/keys", nil)
 }
 
 // RotateKeys starts a key rotation for the named keyrings, or for all if names is empty.
@@ -202,12 +202,12 @@ func (c *Client) RotateKeys(ctx context.Context, names []string) error {
 }
 
 // RotateCA takes the next step of replacing the cluster's certificate authority.
-func (c *Client) RotateCA(ctx context.Context, force bool) (api.CARotation, error) {
+func (c *Client) RotateCA(ctx context.Context, force bool) (wire.CARotation, error) {
 	query := url.Values{}
 	if force {
 		query.Set("force", "true")
 	}
-	return fetch[api.CARotation](ctx, c, request{method: http.MethodPost, path: "/v1/keys/rotate-ca", query: query})
+	return fetch[wire.CARotation](ctx, c, request{method: http.MethodPost, path: "/v1/keys/rotate-ca", query: query})
 }
 
 // sendNoContent sends a request whose response has no body.
@@ -220,8 +220,8 @@ func (c *Client) sendNoContent(ctx context.Context, q request) error {
 }
 
 // CheckPolicy evaluates a hypothetical call against the policies and explains the decision.
-func (c *Client) CheckPolicy(ctx context.Context, r api.PolicyRequest) (api.PolicyDecision, error) {
-	return post[api.PolicyDecision](ctx, c, "/v1/policy/check", r)
+func (c *Client) CheckPolicy(ctx context.Context, r wire.PolicyRequest) (wire.PolicyDecision, error) {
+	return post[wire.PolicyDecision](ctx, c, "/v1/policy/check", r)
 }
 
 // AuditQuery filters audit records. An empty field matches all.
@@ -256,13 +256,13 @@ func (q AuditQuery) values() url.Values {
 }
 
 // SearchAudit finds audit records, oldest first.
-func (c *Client) SearchAudit(ctx context.Context, q AuditQuery) (api.AuditList, error) {
-	return get[api.AuditList](ctx, c, api.PathAudit, q.values())
+func (c *Client) SearchAudit(ctx context.Context, q AuditQuery) (wire.AuditList, error) {
+	return get[wire.AuditList](ctx, c, wire.PathAudit, q.values())
 }
 
 // AuditHeads lists the cluster's checkpoints of each node's audit log.
-func (c *Client) AuditHeads(ctx context.Context) ([]*api.AuditHead, error) {
-	list, err := get[api.List[api.AuditHead]](ctx, c, "/v1/audit/heads", nil)
+func (c *Client) AuditHeads(ctx context.Context) ([]*wire.AuditHead, error) {
+	list, err := get[wire.List[wire.AuditHead]](ctx, c, "/v1/audit/heads", nil)
 	return list.Items, err
 }
 
@@ -270,7 +270,7 @@ func (c *Client) AuditHeads(ctx context.Context) ([]*api.AuditHead, error) {
 const maxRecord = 1 << 20
 
 // FollowAudit yields new audit records until ctx ends or yield returns false. It calls started once the stream is established.
-func (c *Client) FollowAudit(ctx context.Context, q AuditQuery, started func(), yield func(api.AuditRecord) bool) error {
+func (c *Client) FollowAudit(ctx context.Context, q AuditQuery, started func(), yield func(wire.AuditRecord) bool) error {
 	query := q.values()
 	query.Set("follow", "true")
 	resp, err := c.send(ctx, request{method: http.MethodGet, path: "/v1/audit", query: query})
@@ -282,7 +282,7 @@ func (c *Client) FollowAudit(ctx context.Context, q AuditQuery, started func(), 
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, maxRecord)
 	for lines.Scan() {
-		var r api.AuditRecord
+		var r wire.AuditRecord
 		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
 			return fmt.Errorf("read an audit record: %w", err)
 		}
@@ -311,7 +311,7 @@ func queryOf(fields map[string]string) url.Values {
 }
 
 func list[T any](ctx context.Context, c *Client, path string, query url.Values) ([]*T, error) {
-	answer, err := get[api.List[T]](ctx, c, path, query)
+	answer, err := get[wire.List[T]](ctx, c, path, query)
 	return answer.Items, err
 }
 
@@ -320,7 +320,7 @@ func listAllPages[T any](ctx context.Context, c *Client, path string, query url.
 	paged := url.Values{"limit": {"5000"}}
 	maps.Copy(paged, query)
 	for {
-		answer, err := get[api.List[T]](ctx, c, path, paged)
+		answer, err := get[wire.List[T]](ctx, c, path, paged)
 		all = append(all, answer.Items...)
 		if err != nil || answer.Next == "" {
 			return all, err

@@ -9,18 +9,18 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 )
 
 // DiscoverIssuer tests whether users could sign in at an issuer.
-func (c *Client) DiscoverIssuer(ctx context.Context, r api.IssuerRequest) (api.IssuerDiscovery, error) {
-	return post[api.IssuerDiscovery](ctx, c, api.PathIssuerDiscovery, r)
+func (c *Client) DiscoverIssuer(ctx context.Context, r wire.IssuerRequest) (wire.IssuerDiscovery, error) {
+	return post[wire.IssuerDiscovery](ctx, c, wire.PathIssuerDiscovery, r)
 }
 
 // LatestSignIns returns the users of an identity provider who signed in last.
-func (c *Client) LatestSignIns(ctx context.Context, provider string) ([]*api.User, error) {
-	list, err := get[api.List[api.User]](ctx, c, api.PathSignIns, url.Values{"identityProvider": {provider}})
+func (c *Client) LatestSignIns(ctx context.Context, provider string) ([]*wire.User, error) {
+	list, err := get[wire.List[wire.User]](ctx, c, wire.PathSignIns, url.Values{"identityProvider": {provider}})
 	return list.Items, err
 }
 
@@ -33,7 +33,7 @@ func (c *Client) IssuerProblems(ctx context.Context, providers []string, patienc
 	reason := fmt.Sprintf("there was no result within %s", patience)
 	for backoff := (retry.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}); len(pending) > 0; {
 		// A follower that lags would otherwise report on the provider's previous issuer.
-		status, err := get[api.Status](ctx, c, "/v1/status", url.Values{"consistency": {"linearizable"}})
+		status, err := get[wire.Status](ctx, c, "/v1/status", url.Values{"consistency": {"linearizable"}})
 		if err != nil && ctx.Err() == nil {
 			reason = err.Error()
 			break
@@ -56,7 +56,7 @@ func (c *Client) IssuerProblems(ctx context.Context, providers []string, patienc
 }
 
 // IssuerCondition returns the result of a node's last attempt to fetch an identity provider's metadata and keys.
-func IssuerCondition(node api.Status, provider string) health.Condition {
+func IssuerCondition(node wire.Status, provider string) health.Condition {
 	for _, c := range node.Conditions {
 		if c.Kind == health.IdentityProvider && c.Subject == provider+"/"+string(issuer.PartKeys) {
 			return c

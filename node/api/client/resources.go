@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // PutOptions holds the options of Client.Put.
@@ -25,11 +25,11 @@ type PutOptions struct {
 
 // Applied is the result of writing one resource.
 type Applied struct {
-	Outcome       api.Outcome
+	Outcome       wire.Outcome
 	SecretChanged bool
 	Warnings      []string
-	Calls         []api.CallChange
-	Losses        api.Losses
+	Calls         []wire.CallChange
+	Losses        wire.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
 
 	// RemovedSettings is set in the dry run of a Cluster.
@@ -54,7 +54,7 @@ func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (
 	if how.IfMatch != "" {
 		q.header.Set("If-Match", how.IfMatch)
 	}
-	answer, err := fetch[api.Applied[json.RawMessage]](ctx, c, q)
+	answer, err := fetch[wire.Applied[json.RawMessage]](ctx, c, q)
 	if err != nil {
 		return Applied{}, err
 	}
@@ -83,7 +83,7 @@ func (c *Client) Get(ctx context.Context, k manifest.Kind, name string) (manifes
 
 // List reads all resources of a kind, sorted by name.
 func (c *Client) List(ctx context.Context, k manifest.Kind) ([]manifest.Resource, error) {
-	answer, err := get[api.List[json.RawMessage]](ctx, c, "/v1/"+k.Plural(), nil)
+	answer, err := get[wire.List[json.RawMessage]](ctx, c, "/v1/"+k.Plural(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -104,16 +104,16 @@ func (c *Client) AdmitAgent(ctx context.Context, name string) (manifest.Agent, e
 }
 
 // Delete deletes a resource. It does so in a change, because the response to a DELETE has no body for the losses and warnings.
-func (c *Client) Delete(ctx context.Context, name api.ResourceName, dryRun bool) (Applied, error) {
-	answer, err := c.Change(ctx, Change{Delete: []api.ResourceName{name}, ChangeMode: api.ChangeMode{DryRun: dryRun, Preview: dryRun}})
+func (c *Client) Delete(ctx context.Context, name wire.ResourceName, dryRun bool) (Applied, error) {
+	answer, err := c.Change(ctx, Change{Delete: []wire.ResourceName{name}, ChangeMode: wire.ChangeMode{DryRun: dryRun, Preview: dryRun}})
 	if err != nil {
 		return Applied{}, err
 	}
-	if len(answer.Items) == 0 || answer.Items[0].Outcome != api.Deleted {
+	if len(answer.Items) == 0 || answer.Items[0].Outcome != wire.Deleted {
 		return Applied{}, &Error{Status: http.StatusNotFound, Detail: "there is no " + name.String()}
 	}
 	warnings := slices.Concat(answer.Items[0].Warnings, answer.Warnings, answer.Unexamined)
-	return Applied{Outcome: api.Deleted, Warnings: warnings, Calls: answer.Calls, Losses: answer.Items[0].Losses}, nil
+	return Applied{Outcome: wire.Deleted, Warnings: warnings, Calls: answer.Calls, Losses: answer.Items[0].Losses}, nil
 }
 
 // EraseUser erases the personal data of a disabled user. block disables the user first.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // UsageQuery selects and groups calls. An empty filter matches all.
@@ -28,8 +28,8 @@ func (q UsageQuery) Breakdowns() []string {
 }
 
 // Usage returns the cluster's totals of calls, denials, failures and latency.
-func (c *Client) Usage(ctx context.Context, q UsageQuery) (api.Usage, error) {
-	return get[api.Usage](ctx, c, api.PathUsage, queryOf(map[string]string{
+func (c *Client) Usage(ctx context.Context, q UsageQuery) (wire.Usage, error) {
+	return get[wire.Usage](ctx, c, wire.PathUsage, queryOf(map[string]string{
 		"period": q.Period, "agent": q.Agent, "upstream": q.Upstream, "tool": q.Tool, "by": q.By, "limit": strconv.Itoa(q.Limit),
 		"user": q.User, "group": q.Group,
 	}))

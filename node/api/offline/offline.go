@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -33,7 +34,7 @@ type Configuration struct {
 
 // Load checks documents. others are the rest of the configuration, and get no warnings. tools are the known tools of the upstreams. If
 // documents are invalid, the error is a manifest.Problems.
-func Load(ctx context.Context, documents, others []*manifest.Document, tools []api.Tool) (*Configuration, error) {
+func Load(ctx context.Context, documents, others []*manifest.Document, tools []wire.Tool) (*Configuration, error) {
 	empty, err := raftfsm.New()
 	if err != nil {
 		return nil, err
@@ -66,7 +67,7 @@ func Load(ctx context.Context, documents, others []*manifest.Document, tools []a
 }
 
 // add stores a document without its secrets, on which neither decisions nor references depend.
-func (c *Configuration) add(d *manifest.Document, tools []api.Tool) error {
+func (c *Configuration) add(d *manifest.Document, tools []wire.Tool) error {
 	if !c.isChecked[d] {
 		defer func(n int) { c.Warnings = c.Warnings[:n] }(len(c.Warnings))
 	}
@@ -112,7 +113,7 @@ func (c *Configuration) add(d *manifest.Document, tools []api.Tool) error {
 	return c.state.Apply(command)
 }
 
-func (c *Configuration) addUpstream(u raftfsm.Upstream, tools []api.Tool, isChecked bool) error {
+func (c *Configuration) addUpstream(u raftfsm.Upstream, tools []wire.Tool, isChecked bool) error {
 	err := c.state.Apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: u.Name, Labels: u.Labels, ActAsUser: u.ActAsUser, PassHeaders: u.PassHeaders, ToolLimits: u.ToolLimits, Grant: raftfsm.GrantNone,
 	}})

@@ -12,7 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -37,10 +37,10 @@ type Revoker struct {
 }
 
 // Revoke audits and submits a revocation, and returns its progress.
-func (n *Revoker) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, error) {
+func (n *Revoker) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
 	r := raftfsm.Revocation{ID: "rv-" + strings.ToLower(rand.Text()[:16]), Kind: e.Kind, Subject: e.Subject, Reason: e.Reason, By: e.By}
 	r.SignOut, r.AsideUntil, r.Suspends = e.SignOut, e.AsideUntil, e.Suspends
-	out := api.Ended{ID: r.ID, Recorded: true}
+	out := wire.Ended{ID: r.ID, Recorded: true}
 	e.Record.ID = "ad-" + strings.ToLower(rand.Text()[:16])
 	e.Record.Kind = audit.KindAdmin
 	e.Record.Decision = audit.Allowed
@@ -74,7 +74,7 @@ func (n *Revoker) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, e
 
 // RevokeAndWait revokes access like Revoke, for callers that can react to a failure only by retrying. It returns nil only once no node
 // serves the revoked subject.
-func (n *Revoker) RevokeAndWait(ctx context.Context, e api.RevokeRequest) error {
+func (n *Revoker) RevokeAndWait(ctx context.Context, e wire.RevokeRequest) error {
 	e.Wait = true
 	ended, err := n.Revoke(ctx, e)
 	if err != nil {
@@ -92,19 +92,19 @@ func (n *Revoker) RevokeAndWait(ctx context.Context, e api.RevokeRequest) error 
 
 // User revokes all access of a user at their identity provider's request. asideUntil is as in raftfsm.Revocation.
 func (n *Revoker) User(ctx context.Context, user, reason string, asideUntil int64) error {
-	return n.RevokeAndWait(ctx, api.RevokeRequest{
+	return n.RevokeAndWait(ctx, wire.RevokeRequest{
 		Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider", AsideUntil: asideUntil,
 	})
 }
 
 // Session revokes a session that has been logged out at its identity provider.
 func (n *Revoker) Session(ctx context.Context, session, reason string) error {
-	return n.RevokeAndWait(ctx, api.RevokeRequest{Kind: raftfsm.RevokeSession, Subject: session, Reason: reason, By: "identity provider"})
+	return n.RevokeAndWait(ctx, wire.RevokeRequest{Kind: raftfsm.RevokeSession, Subject: session, Reason: reason, By: "identity provider"})
 }
 
 // SignOut ends an admin token whose sign-in has been logged out at its identity provider.
 func (n *Revoker) SignOut(ctx context.Context, token, reason string) error {
-	return n.RevokeAndWait(ctx, api.RevokeRequest{
+	return n.RevokeAndWait(ctx, wire.RevokeRequest{
 		Kind: raftfsm.RevokeToken, Subject: token, SignOut: true, Reason: reason,
 		By: "identity provider",
 	})
@@ -112,5 +112,5 @@ func (n *Revoker) SignOut(ctx context.Context, token, reason string) error {
 
 // Authorization revokes a user's grant to an OAuth client.
 func (n *Revoker) Authorization(ctx context.Context, id, reason string) error {
-	return n.RevokeAndWait(ctx, api.RevokeRequest{Kind: raftfsm.RevokeToken, Subject: id, Reason: reason, By: "authorization server"})
+	return n.RevokeAndWait(ctx, wire.RevokeRequest{Kind: raftfsm.RevokeToken, Subject: id, Reason: reason, By: "authorization server"})
 }

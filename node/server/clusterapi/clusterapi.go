@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -37,9 +37,9 @@ type Cluster struct {
 func New(c Config) *Cluster { return &Cluster{c} }
 
 // Status implements api.Cluster.
-func (c *Cluster) Status(context.Context) api.Status {
+func (c *Cluster) Status(context.Context) wire.Status {
 	s := c.Node.Status()
-	out := api.Status{
+	out := wire.Status{
 		ID: s.ID, Version: c.Self.Version, Region: c.Node.Region(), URL: c.Self.URL, Voter: c.Node.HasVote(), State: raftState(s.State),
 		Leader: s.Leader, Ready: len(c.Node.Problems()) == 0,
 		Term: s.Term, CommitIndex: s.CommitIndex, AppliedIndex: s.AppliedIndex, MaxStaleness: manifest.Duration(c.Node.Freshness().Bound()),
@@ -51,7 +51,7 @@ func (c *Cluster) Status(context.Context) api.Status {
 		}
 	}
 	view := c.Node.Read()
-	out.PendingUpgrade = api.PendingUpgradeOf(view)
+	out.PendingUpgrade = wire.PendingUpgradeOf(view)
 	if record, ok := view.Cluster(); ok {
 		out.ClusterID = record.ID
 	}
@@ -79,12 +79,12 @@ func (c *Cluster) Fresh() error { return c.Node.Freshness().Check() }
 
 // ServeNodes lists the nodes that clients may use. It needs no token: the list holds no secret, and the addresses are signed.
 func (c *Cluster) ServeNodes(w http.ResponseWriter, _ *http.Request) {
-	out := api.NodeList{Items: []api.Node{}}
+	out := wire.NodeList{Items: []wire.Node{}}
 	if record, ok := c.Node.Read().Cluster(); ok {
 		out.Cluster, out.Authority = record.ID, string(record.Trusted())
 	}
 	for _, m := range c.Node.Members() {
-		out.Items = append(out.Items, api.Node{
+		out.Items = append(out.Items, wire.Node{
 			ID: m.Record.ID, Region: m.Record.Region, URL: m.Record.URL, Role: string(m.Record.Role), Leader: m.Leader, Healthy: m.Healthy(),
 			Serving: m.Serving, Problems: m.Problems,
 			Index: m.Record.SignedIndex, Signature: m.Record.Signature,
@@ -97,10 +97,10 @@ func (c *Cluster) ServeNodes(w http.ResponseWriter, _ *http.Request) {
 }
 
 // Members implements api.Cluster.
-func (c *Cluster) Members(context.Context) []api.Member {
-	out := []api.Member{}
+func (c *Cluster) Members(context.Context) []wire.Member {
+	out := []wire.Member{}
 	for _, m := range c.Node.Members() {
-		member := api.Member{
+		member := wire.Member{
 			ID: m.Record.ID, URL: m.Record.URL, Region: m.Record.Region, Role: string(m.Record.Role), Voter: m.Voter, Leader: m.Leader,
 			Health: m.Health, Serving: m.Serving, Problems: m.Problems,
 			ClusterAddr: m.Record.ClusterAddr, Version: m.Version, CertificateExpires: m.CertExpires.UTC(),
@@ -173,9 +173,9 @@ func (c *Cluster) RotateCA(ctx context.Context, force bool) (cluster.CAStep, err
 func (c *Cluster) CatchUp(ctx context.Context) error { return c.Node.CatchUpBriefly(ctx) }
 
 // Backups implements api.Cluster.
-func (c *Cluster) Backups() api.Backups { return c.Node }
+func (c *Cluster) Backups() wire.Backups { return c.Node }
 
 // Revoke implements api.Cluster.
-func (c *Cluster) Revoke(ctx context.Context, e api.RevokeRequest) (api.Ended, error) {
+func (c *Cluster) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
 	return c.Revoker.Revoke(ctx, e)
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -38,14 +38,14 @@ func (a Access) LastUses(ctx context.Context, user string) map[string]audit.Reco
 
 // End implements userpages.Access.
 func (a Access) End(ctx context.Context, user, token string) error {
-	return a.Revoker.RevokeAndWait(ctx, api.RevokeRequest{
+	return a.Revoker.RevokeAndWait(ctx, wire.RevokeRequest{
 		Kind: raftfsm.RevokeToken, Subject: token, Reason: "ended by the user", By: "user " + user, Record: audit.Record{User: user},
 	})
 }
 
 // EndAll implements userpages.Access.
 func (a Access) EndAll(ctx context.Context, user string) error {
-	return a.Revoker.RevokeAndWait(ctx, api.RevokeRequest{
+	return a.Revoker.RevokeAndWait(ctx, wire.RevokeRequest{
 		Kind: raftfsm.RevokeUser, Subject: user, Reason: "ended by the user", By: "user " + user, Record: audit.Record{User: user},
 	})
 }
@@ -64,7 +64,7 @@ func (a Access) SignOutConsole(r *http.Request, session *raftfsm.Session) error 
 		if t.RevokedIndex != 0 || t.User == "" || !fromSession && t.Hash != inCookie {
 			continue
 		}
-		err := a.Revoker.RevokeAndWait(r.Context(), api.RevokeRequest{
+		err := a.Revoker.RevokeAndWait(r.Context(), wire.RevokeRequest{
 			Kind: raftfsm.RevokeToken, Subject: t.ID, SignOut: true, Reason: "signed out", By: "user " + session.User,
 			Record: audit.Record{User: session.User},
 		})
@@ -77,7 +77,7 @@ func (a Access) SignOutConsole(r *http.Request, session *raftfsm.Session) error 
 
 // Disconnect implements userpages.Access. The leader later revokes the tokens at their authorization server.
 func (a Access) Disconnect(ctx context.Context, user, name string) error {
-	return a.Revoker.RevokeAndWait(ctx, api.RevokeRequest{
+	return a.Revoker.RevokeAndWait(ctx, wire.RevokeRequest{
 		Kind: raftfsm.RevokeCredential, Subject: raftfsm.CredentialID(name, raftfsm.UserSubject(user)),
 		Reason: "disconnected by the user", By: "user " + user,
 		Record: audit.Record{User: user, Change: "disconnect"},

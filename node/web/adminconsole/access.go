@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/url"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // addAccess adds what an agent or user may use, or who may use an upstream. A failure is shown in place of the answer, so that the rest of
@@ -48,8 +48,8 @@ func granteeLink(g permissions.Grantee, upstream string) string {
 	return link("agents/show", "name", g.Agent, "only", upstream)
 }
 
-func withdrawalOf(q *request) api.WithdrawalRequest {
-	return api.WithdrawalRequest{
+func withdrawalOf(q *request) wire.WithdrawalRequest {
+	return wire.WithdrawalRequest{
 		Withdrawal: permissions.Withdrawal{
 			Grantee:  permissions.Grantee{Agent: q.Value("agent"), User: q.Value("user")},
 			Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), Method: q.Value("method"),

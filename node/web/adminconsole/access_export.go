@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const unusedFor = 90 * 24 * time.Hour
@@ -19,8 +19,8 @@ func exportReach(q *request) error {
 		row("type", "id", "owner or mail address", "upstreams", "last seen (UTC)", "groups unknown",
 			"name", "addresses", "status", "groups", "admin roles", "last seen uncertain")
 		for _, of := range []string{"agent", "user"} {
-			read := func(p client.Page) (api.List[api.Reach], error) { return q.api.ReachPage(q.ctx, of+"s", p) }
-			err := eachItem(read, func(r *api.Reach) error {
+			read := func(p client.Page) (wire.List[wire.Reach], error) { return q.api.ReachPage(q.ctx, of+"s", p) }
+			err := eachItem(read, func(r *wire.Reach) error {
 				row(of, r.ID, r.Detail, strings.Join(r.Upstreams, " "), moment(r.LastSeen), r.GroupsUnknown,
 					r.Name, listCell(r.Addresses), string(r.Status), listCell(r.Groups), listCell(r.AdminRoles), r.LastSeenUncertain)
 				return nil
@@ -49,11 +49,11 @@ func listCell(names []string) string {
 // their last use; for the others it searches the audit log.
 func exportUnused(q *request) error {
 	since := time.Now().Add(-unusedFor)
-	tokens := func(p client.Page) (api.List[api.Token], error) {
+	tokens := func(p client.Page) (wire.List[wire.Token], error) {
 		return q.api.TokenPage(q.ctx, client.TokenQuery{}, p)
 	}
-	tools := func(p client.Page) (api.List[api.Tool], error) { return q.api.ToolPage(q.ctx, client.ToolQuery{}, p) }
-	upstreams := func(p client.Page) (api.List[manifest.Envelope], error) {
+	tools := func(p client.Page) (wire.List[wire.Tool], error) { return q.api.ToolPage(q.ctx, client.ToolQuery{}, p) }
+	upstreams := func(p client.Page) (wire.List[manifest.Envelope], error) {
 		return client.ResourcePage[manifest.Envelope](q.ctx, q.api, manifest.KindUpstream, p)
 	}
 	return q.downloadTable("unused.csv", func(row func(...string)) error {
@@ -75,11 +75,11 @@ func exportUnused(q *request) error {
 			eachItem(upstreams, func(u *manifest.Envelope) error {
 				return rowIfUnused(u.Metadata.Name, "", u.Metadata.Created, "upstream", u.Metadata.Name, "")
 			}),
-			eachItem(tools, func(t *api.Tool) error {
+			eachItem(tools, func(t *wire.Tool) error {
 				return rowIfUnused(t.Upstream, t.Name, t.Seen, "tool", t.Name, t.Upstream)
 			}),
-			eachItem(tokens, func(t *api.Token) error {
-				if t.State == api.TokenActive && t.Created.Before(since) && t.LastUsed.Before(since) {
+			eachItem(tokens, func(t *wire.Token) error {
+				if t.State == wire.TokenActive && t.Created.Before(since) && t.LastUsed.Before(since) {
 					row("token", t.ID, t.Agent, moment(t.Created))
 				}
 				return nil

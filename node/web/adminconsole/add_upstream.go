@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // discover probes a URL, and shows its name, its tools, the credential that it needs, and the form to add it as an upstream.
@@ -20,7 +20,7 @@ func discover(q *request) error {
 	if isCommand(q.Value("url")) {
 		return stdioPage(q)
 	}
-	probe := api.DiscoveryRequest{URL: q.Value("url"), Insecure: q.Value("insecure") != ""}
+	probe := wire.DiscoveryRequest{URL: q.Value("url"), Insecure: q.Value("insecure") != ""}
 	switch q.Value("grant") {
 	case "static":
 		probe.Header, probe.Secret = q.Value("header"), q.secret("value")
@@ -30,7 +30,7 @@ func discover(q *request) error {
 		probe.Scopes = q.words("scopes")
 	}
 	if probe.Header+probe.ClientID == "" || !probe.Secret.Given() {
-		probe = api.DiscoveryRequest{URL: probe.URL, Insecure: probe.Insecure}
+		probe = wire.DiscoveryRequest{URL: probe.URL, Insecure: probe.Insecure}
 	}
 	found, err := q.api.Discover(q.ctx, probe)
 	if err != nil {

@@ -4,9 +4,9 @@ import (
 	"cmp"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/clientsetup"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func agentsPage(q *request) error {
@@ -74,7 +74,7 @@ func issueToken(q *request) error {
 	if err != nil {
 		return err
 	}
-	issued, err := q.api.IssueToken(q.ctx, api.TokenRequest{
+	issued, err := q.api.IssueToken(q.ctx, wire.TokenRequest{
 		Agent: q.Value("name"), User: q.Value("user"), Name: q.Value("label"), TTL: ttl, Upstreams: only,
 	})
 	if err != nil {

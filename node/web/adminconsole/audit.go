@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // auditQuery parses the search form, and also returns the equivalent `sallyport audit search` command. Field names match its flags.
@@ -60,7 +60,7 @@ func auditPage(q *request) error {
 	if !q.r.Form.Has("only") && q.Value("id")+q.Value("approval")+q.Value("kind") == "" {
 		q.r.Form.Set("only", "activity") // editors send many lists and notifications for each call
 	}
-	var found api.AuditList
+	var found wire.AuditList
 	query, command, err := q.auditQuery()
 	isOffered := q.teamCan("GET audit", q.r.Form)
 	if !isOffered {
@@ -80,7 +80,7 @@ func auditPage(q *request) error {
 	})
 }
 
-func recordLink(r api.AuditRecord) string {
+func recordLink(r wire.AuditRecord) string {
 	return link("audit/record", "id", r.ID, "node", r.Node, "agent", r.Agent, "upstream", r.Upstream)
 }
 
@@ -105,7 +105,7 @@ func recordPage(q *request) error {
 	}
 	isCall := r.Item != "" && slices.Contains([]string{"tools/call", "prompts/get", "resources/read"}, r.Method)
 	if r.Decision == "denied" && isCall && q.team == nil {
-		question := api.PolicyRequest{
+		question := wire.PolicyRequest{
 			Agent: r.Agent, User: r.User, ActualGroups: true, Action: r.Method, Upstream: r.Upstream, Item: r.Item, Era: r.Era,
 		}
 		_ = question.Network.UnmarshalText([]byte(r.Address)) // some records have no address
@@ -149,7 +149,7 @@ func exportAudit(q *request) error {
 }
 
 // searchAllNodes fails if any node's records are missing, except for those in damaged files, which a later attempt would lack too.
-func (q *request) searchAllNodes(query client.AuditQuery) (api.AuditList, error) {
+func (q *request) searchAllNodes(query client.AuditQuery) (wire.AuditList, error) {
 	found, err := q.api.SearchAudit(q.ctx, query)
 	maps.DeleteFunc(found.Missing, func(node, _ string) bool { return len(found.Damaged[node]) > 0 })
 	if err == nil && len(found.Missing) > 0 {

@@ -6,8 +6,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func credentialsPage(q *request) error {
@@ -21,7 +21,7 @@ func credentialsPage(q *request) error {
 }
 
 // userOf returns the id of the credential's user, or "" for a shared credential.
-func userOf(c *api.Credential) string {
+func userOf(c *wire.Credential) string {
 	if user, ok := strings.CutPrefix(c.Subject, "user/"); ok {
 		return user
 	}
@@ -29,7 +29,7 @@ func userOf(c *api.Credential) string {
 }
 
 // connectPath returns the page at which a user renews a credential: the sign-in page if the credential is, or derives from, their sign-in.
-func connectPath(c *api.Credential) string {
+func connectPath(c *wire.Credential) string {
 	if c.Grant.OnBehalf() || strings.HasPrefix(c.Upstream, "@") {
 		idp, _, _ := strings.Cut(userOf(c), "#")
 		return "/login?idp=" + url.QueryEscape(idp)

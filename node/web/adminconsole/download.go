@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const exportPage = 2000
@@ -69,7 +69,7 @@ func noFormula(cell string) string {
 }
 
 // eachItem calls take for every item on every page of a list.
-func eachItem[T any](read func(client.Page) (api.List[T], error), take func(*T) error) error {
+func eachItem[T any](read func(client.Page) (wire.List[T], error), take func(*T) error) error {
 	for p := (client.Page{Limit: exportPage}); ; {
 		list, err := read(p)
 		if err != nil {

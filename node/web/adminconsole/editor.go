@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // editor lists and edits the resources of any kind as YAML.
@@ -121,7 +121,7 @@ func (e editor) check(q *request) error {
 		if !json.Valid(sample) {
 			return e.refused(q, invalid("The sample is not JSON. Put plain text in double quotes."))
 		}
-		d["Redacted"], err = q.api.CheckRedaction(q.ctx, api.RedactionRequest{Spec: r.Spec, Sample: sample})
+		d["Redacted"], err = q.api.CheckRedaction(q.ctx, wire.RedactionRequest{Spec: r.Spec, Sample: sample})
 		if err != nil {
 			return e.refused(q, err)
 		}
@@ -140,7 +140,7 @@ func (e editor) refused(q *request, err error) error {
 }
 
 func (e editor) delete(q *request) error {
-	deleted, err := q.api.Delete(q.ctx, api.ResourceName{Kind: e.Kind, Name: q.Value("id")}, false)
+	deleted, err := q.api.Delete(q.ctx, wire.ResourceName{Kind: e.Kind, Name: q.Value("id")}, false)
 	if err != nil {
 		return err
 	}

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // withCode escapes a remedy, and formats its commands, which are in backquotes.
@@ -19,7 +19,7 @@ func withCode(text string) template.HTML {
 }
 
 // took returns the duration of a call, or "" if the record has none.
-func took(r api.AuditRecord) string {
+func took(r wire.AuditRecord) string {
 	if r.Micros == 0 {
 		return ""
 	}
@@ -27,7 +27,7 @@ func took(r api.AuditRecord) string {
 }
 
 // nextStep returns what an operator can do about a failed call, or "".
-func nextStep(r api.AuditRecord) string {
+func nextStep(r wire.AuditRecord) string {
 	switch r.Status {
 	case "tool_error", "error":
 		return "The caller received the upstream's message. The audit log never holds responses: to read it, repeat the call under Try a call."

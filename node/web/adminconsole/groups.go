@@ -2,16 +2,16 @@ package adminconsole
 
 import (
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // groupRow is a group in the list of groups.
 type groupRow struct {
-	*api.Group
+	*wire.Group
 	Size string
 	// Resources are the first resources that name the group, and More counts the others.
-	Resources []api.ResourceName
+	Resources []wire.ResourceName
 	More      int
 }
 
@@ -33,7 +33,7 @@ func groupsPage(q *request) error {
 // groupRuleRow is a rule on the page of a group.
 type groupRuleRow struct {
 	references.GroupRule
-	Resource api.ResourceName
+	Resource wire.ResourceName
 }
 
 func groupPage(q *request) error {
@@ -47,7 +47,7 @@ func groupPage(q *request) error {
 	}
 	var rules []groupRuleRow
 	for _, rule := range group.Rules {
-		rules = append(rules, groupRuleRow{rule, api.ResourceName{Kind: rule.Kind, Name: rule.Name}})
+		rules = append(rules, groupRuleRow{rule, wire.ResourceName{Kind: rule.Kind, Name: rule.Name}})
 	}
 	d := data{"Group": group, "Size": number(uint64(group.Members)), "Rules": rules}
 	if role, isRefused := q.Self.Needs["listGroupMembers"]; isRefused {

@@ -6,15 +6,15 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // historyPage lists all revisions, or those of one resource with their diffs.
 func historyPage(q *request) error {
 	const limit = 20
-	of := api.ResourceName{Kind: manifest.Kind(q.Value("kind")), Name: q.Value("name")}
+	of := wire.ResourceName{Kind: manifest.Kind(q.Value("kind")), Name: q.Value("name")}
 	query := client.RevisionQuery{Resource: of, Documents: of.Name != ""}
 	list, err := q.api.Revisions(q.ctx, query, client.Page{Limit: limit, After: q.Value("after")})
 	if err != nil {
@@ -38,15 +38,15 @@ func revisionPage(q *request) error {
 // rollbackPage asks for confirmation.
 func rollbackPage(q *request) error {
 	id := q.Value("id")
-	preview, err := q.api.Rollback(q.ctx, id, api.ChangeTerms{}, api.ChangeMode{DryRun: true, Preview: true})
+	preview, err := q.api.Rollback(q.ctx, id, wire.ChangeTerms{}, wire.ChangeMode{DryRun: true, Preview: true})
 	if err != nil {
 		return err
 	}
 	refusal := "no part of the revision can be rolled back"
-	if slices.ContainsFunc(preview.Items, func(r api.ChangedResource) bool { return r.Outcome != api.Unchanged }) {
+	if slices.ContainsFunc(preview.Items, func(r wire.ChangedResource) bool { return r.Outcome != wire.Unchanged }) {
 		refusal = ""
 	}
-	if i := slices.IndexFunc(preview.Items, func(r api.ChangedResource) bool { return r.Forbidden != "" }); i >= 0 {
+	if i := slices.IndexFunc(preview.Items, func(r wire.ChangedResource) bool { return r.Forbidden != "" }); i >= 0 {
 		refusal = preview.Items[i].Forbidden
 	}
 	q.Here = link("history/rollback", "id", id)
@@ -54,7 +54,7 @@ func rollbackPage(q *request) error {
 }
 
 func rollBack(q *request) error {
-	answer, err := q.api.Rollback(q.ctx, q.Value("id"), api.ChangeTerms{Message: q.Value("message")}, api.ChangeMode{})
+	answer, err := q.api.Rollback(q.ctx, q.Value("id"), wire.ChangeTerms{Message: q.Value("message")}, wire.ChangeMode{})
 	if err != nil {
 		return err
 	}
@@ -65,20 +65,20 @@ func rollBack(q *request) error {
 }
 
 // LastChange returns the newest revision that changed a resource, or nil if the history has none or cannot be read.
-func (q *request) LastChange(kind manifest.Kind, name string) *api.Revision {
-	return q.findRecentChange(kind, name, func(*api.Revision) bool { return true })
+func (q *request) LastChange(kind manifest.Kind, name string) *wire.Revision {
+	return q.findRecentChange(kind, name, func(*wire.Revision) bool { return true })
 }
 
 // PipelineChange returns a recent change of a resource that a pipeline may have made, or nil. The history does not record which program
 // wrote, so the sign of a pipeline is an admin token that belongs neither to a user nor to this session.
-func (q *request) PipelineChange(kind manifest.Kind, name string) *api.Revision {
-	return q.findRecentChange(kind, name, func(r *api.Revision) bool { return r.ByServiceToken && r.Token != q.Self.Token })
+func (q *request) PipelineChange(kind manifest.Kind, name string) *wire.Revision {
+	return q.findRecentChange(kind, name, func(r *wire.Revision) bool { return r.ByServiceToken && r.Token != q.Self.Token })
 }
 
-func (q *request) findRecentChange(kind manifest.Kind, name string, matches func(*api.Revision) bool) *api.Revision {
+func (q *request) findRecentChange(kind manifest.Kind, name string, matches func(*wire.Revision) bool) *wire.Revision {
 	const limit = 10 // restores of backups are listed too
-	list, _ := q.api.Revisions(q.ctx, client.RevisionQuery{Resource: api.ResourceName{Kind: kind, Name: name}}, client.Page{Limit: limit})
-	if i := slices.IndexFunc(list.Items, func(r *api.Revision) bool { return len(r.Changes) > 0 && matches(r) }); i >= 0 {
+	list, _ := q.api.Revisions(q.ctx, client.RevisionQuery{Resource: wire.ResourceName{Kind: kind, Name: name}}, client.Page{Limit: limit})
+	if i := slices.IndexFunc(list.Items, func(r *wire.Revision) bool { return len(r.Changes) > 0 && matches(r) }); i >= 0 {
 		return list.Items[i]
 	}
 	return nil
@@ -87,7 +87,7 @@ func (q *request) findRecentChange(kind manifest.Kind, name string, matches func
 type diffLine struct{ Class, Text string }
 
 // diffLines returns the diff of a resource without its header.
-func diffLines(r api.ChangedResource) (lines []diffLine, err error) {
+func diffLines(r wire.ChangedResource) (lines []diffLine, err error) {
 	text, err := client.Diff(r, "")
 	if _, hunks, ok := strings.Cut(text, "\n@@"); ok {
 		text = "@@" + hunks
@@ -100,7 +100,7 @@ func diffLines(r api.ChangedResource) (lines []diffLine, err error) {
 }
 
 // resourceLink returns the page of a resource.
-func resourceLink(r api.ResourceName) string {
+func resourceLink(r wire.ResourceName) string {
 	if r.Kind == manifest.KindAgent || r.Kind == manifest.KindUpstream {
 		return link(r.Kind.Plural()+"/show", "name", r.Name)
 	}

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // The orders of a list. sortByLabel is followed by the label's key.
@@ -22,7 +22,7 @@ const (
 
 // listing is one page of a filtered and sorted list of resources.
 type listing[D any] struct {
-	api.List[D]
+	wire.List[D]
 	// Orders are the ways in which the list can be sorted.
 	Orders []string
 	// IsFiltered says that an empty list does not mean that there are no such resources.

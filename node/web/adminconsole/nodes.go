@@ -5,12 +5,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // members lists the cluster's nodes, completed with each node's own report, because a node other than the leader knows only whether the
 // others are reachable.
-func (q *request) members() ([]*api.Member, api.Overview, error) {
+func (q *request) members() ([]*wire.Member, wire.Overview, error) {
 	o, err := q.api.Overview(q.ctx)
 	if err != nil || q.team != nil {
 		return nil, o, err
@@ -37,7 +37,7 @@ func nodesPage(q *request) (err error) {
 	}
 	// A node that is cut off from the leader refuses to list join tokens, but the page must still show the cluster's nodes.
 	tokens, err := q.api.JoinTokens(q.ctx)
-	d["JoinProblem"], d["JoinTokens"] = err, slices.DeleteFunc(tokens, func(t *api.JoinToken) bool {
+	d["JoinProblem"], d["JoinTokens"] = err, slices.DeleteFunc(tokens, func(t *wire.JoinToken) bool {
 		return t.UsedBy != "" || t.Expires.Before(time.Now())
 	})
 	q.Here = link("nodes")
@@ -59,7 +59,7 @@ func createJoinToken(q *request) error {
 			addresses = append(addresses, m.ClusterAddr)
 		}
 	}
-	issued, err := q.api.CreateJoinToken(q.ctx, api.JoinTokenRequest{Role: q.Value("role"), TTL: ttl, Regions: q.words("regions")})
+	issued, err := q.api.CreateJoinToken(q.ctx, wire.JoinTokenRequest{Role: q.Value("role"), TTL: ttl, Regions: q.words("regions")})
 	if err != nil {
 		return err
 	}

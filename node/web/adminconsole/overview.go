@@ -9,9 +9,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // overviewPage tolerates partial failures, because the overview is needed most on a node that is cut off from its cluster. Its queries run
@@ -22,8 +22,8 @@ func overviewPage(q *request) error {
 	var asking task.WaitGroup
 	defer asking.Wait()
 	defer cancel()
-	var examined api.Health
-	var denials, failures api.AuditList
+	var examined wire.Health
+	var denials, failures wire.AuditList
 	var usageErr, risksErr, denialsErr, failuresErr error
 	usage := usageView{Query: client.UsageQuery{Period: "1h", By: "upstream"}}
 	asking.Go(func() { usage.Usage, usageErr = q.api.Usage(ctx, usage.Query) })
@@ -68,7 +68,7 @@ type upstreamHealth struct {
 	Stopped bool
 	State   health.State
 	// Conditions has those that need attention, or else the unknown ones that explain State.
-	Conditions []api.ClusterCondition
+	Conditions []wire.ClusterCondition
 }
 
 // Since returns when the upstream's worst condition began, or nil if none needs attention.
@@ -86,9 +86,9 @@ func isAboutUpstream(kind health.Kind) bool {
 // HealthOf returns the health of an upstream. It is OK if a call has succeeded on some node and nothing needs attention. The page's data
 // must contain an Overview.
 func (q *request) HealthOf(upstream string) upstreamHealth {
-	o, _ := q.Data["Overview"].(api.Overview)
+	o, _ := q.Data["Overview"].(wire.Overview)
 	h := upstreamHealth{Stopped: slices.Contains(o.Stopped, upstream), State: health.Unknown}
-	var unknown []api.ClusterCondition
+	var unknown []wire.ClusterCondition
 	for _, c := range o.Conditions {
 		switch name, _, _ := strings.Cut(c.Subject, "/"); {
 		case name != upstream || !isAboutUpstream(c.Kind):
@@ -109,7 +109,7 @@ func (q *request) HealthOf(upstream string) upstreamHealth {
 }
 
 // sortConditions returns the conditions that need attention, the unknown ones, and the upstreams that the former are about.
-func sortConditions(all []api.ClusterCondition) (attention, unknown []api.ClusterCondition, upstreams []string) {
+func sortConditions(all []wire.ClusterCondition) (attention, unknown []wire.ClusterCondition, upstreams []string) {
 	for _, c := range all {
 		if c.State == health.Unknown {
 			unknown = append(unknown, c)

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // permitPage lets the user choose among the known tools for an agent. No tool is chosen at first.
@@ -27,7 +27,7 @@ func permitPage(q *request) error {
 	if err != nil {
 		return err
 	}
-	tools.Items = slices.DeleteFunc(tools.Items, func(t *api.Tool) bool { return !q.isOwn(manifest.KindUpstream, t.Upstream) })
+	tools.Items = slices.DeleteFunc(tools.Items, func(t *wire.Tool) bool { return !q.isOwn(manifest.KindUpstream, t.Upstream) })
 	q.Here = link("agents/permit", "name", name, "search", q.Value("search"), "after", q.Value("after"))
 	return q.render("permit", "Permit tools for "+name, data{"Tools": tools, "Chosen": q.checkedTools()})
 }

@@ -7,9 +7,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // shadowWindow is how many of the newest calls are searched for those that a shadow (trial) policy would decide differently.
@@ -28,9 +28,9 @@ func checkPolicy(q *request) error {
 	}
 	agent := q.Value("agent")
 	if agent == "" && q.Value("user") != "" {
-		agent = api.AgentInteractive
+		agent = wire.AgentInteractive
 	}
-	decision, err := q.api.CheckPolicy(q.ctx, api.PolicyRequest{
+	decision, err := q.api.CheckPolicy(q.ctx, wire.PolicyRequest{
 		Agent: agent, User: q.Value("user"), ActualGroups: true, Upstream: upstream, Item: tool,
 		Arguments: json.RawMessage(arguments),
 	})
@@ -50,7 +50,7 @@ func showPolicies(q *request, d data) error {
 	}
 	if q.WhyNotAllRecords() == "" && slices.ContainsFunc(list.Items, func(p *manifest.Policy) bool { return p.Spec.Shadow }) {
 		found, err := q.api.SearchAudit(q.ctx, client.AuditQuery{Kind: "use", Limit: shadowWindow})
-		differing := slices.DeleteFunc(found.Records, func(r api.AuditRecord) bool { return r.Shadow == "" })
+		differing := slices.DeleteFunc(found.Records, func(r wire.AuditRecord) bool { return r.Shadow == "" })
 		slices.Reverse(differing)
 		found.Records = differing[:min(len(differing), pageSize)]
 		d["Audit"] = found

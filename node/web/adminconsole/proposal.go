@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // proposal is a resource that a form wants to write. The form's POST handler builds it and ends with
@@ -99,7 +99,7 @@ func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 // deleteVersion deletes r if it still has the ETag how.IfMatch. The API has no conditional deletion, so an edit in the moment between the
 // two requests is deleted too. The history can bring it back.
 func (q *request) deleteVersion(ctx context.Context, r manifest.Resource, how client.PutOptions) (client.Applied, error) {
-	name := api.ResourceName{Kind: r.Head().Kind, Name: r.Head().Metadata.Name}
+	name := wire.ResourceName{Kind: r.Head().Kind, Name: r.Head().Metadata.Name}
 	_, etag, err := q.api.Get(ctx, name.Kind, name.Name)
 	if err != nil {
 		return client.Applied{}, err
@@ -139,7 +139,7 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 	apply := action{Path: link(path), Label: "Apply", CSRF: q.CSRF(), Back: q.Back(), Fields: map[string]string{"previewed": sealed}}
 	q.Here = q.Back()
 	return q.render("proposal", p.Title, data{
-		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == api.Unchanged,
+		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == wire.Unchanged,
 		"HasForm": q.console.routes["POST "+path].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "", "IsDeletion": p.IsDeletion,
 	})
 }

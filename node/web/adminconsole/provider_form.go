@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // editedProvider returns what the form starts from: the stored provider that "edit" names, or else a new one that follows "recipe".
@@ -24,7 +24,7 @@ func (q *request) editedProvider() (_ *manifest.IdentityProvider, etag string, _
 
 func providerFormPage(q *request) error { return q.showProviderForm(nil) }
 
-func (q *request) showProviderForm(tested *api.IssuerDiscovery) error {
+func (q *request) showProviderForm(tested *wire.IssuerDiscovery) error {
 	settings, _, err := q.clusterSettings()
 	if err != nil {
 		return err
@@ -51,8 +51,8 @@ func (q *request) showProviderForm(tested *api.IssuerDiscovery) error {
 	return q.render("provider_form", title, data{"Recipe": recipe, "Spec": s, "Address": settings.Spec.PublicURL, "Tested": tested})
 }
 
-func (q *request) enteredIssuer() api.IssuerRequest {
-	return api.IssuerRequest{Issuer: q.Value("issuer"), CACert: strings.ReplaceAll(q.Value("ca"), "\r\n", "\n")}
+func (q *request) enteredIssuer() wire.IssuerRequest {
+	return wire.IssuerRequest{Issuer: q.Value("issuer"), CACert: strings.ReplaceAll(q.Value("ca"), "\r\n", "\n")}
 }
 
 func testIssuer(q *request) error {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // recipient is the group, person or agent who is given access.
@@ -107,7 +107,7 @@ func (q *request) groupRecipient(text string) (recipient, error) {
 	}
 	plain := strings.TrimSpace(text)
 	var ids []string
-	var known []api.Group
+	var known []wire.Group
 	for _, idp := range providers {
 		ids = append(ids, idp+"#"+plain)
 		// Spaces around a name are usually pasted by accident, but some directories' names have them.

@@ -14,9 +14,9 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // request is the state of one browser request. It is also the root value of the templates, which use its exported fields and methods.
@@ -35,8 +35,8 @@ type request struct {
 	// previewed is set if the request confirms a preview. See propose.
 	previewed *previewed
 
-	Self api.Self // the signed-in administrator and their role; zero before sign-in
-	Node api.Status
+	Self wire.Self // the signed-in administrator and their role; zero before sign-in
+	Node wire.Status
 	// Here is the URL that reloads this page with a GET.
 	Here                   string
 	Title, Notice, Problem string

@@ -3,21 +3,21 @@ package adminconsole
 import (
 	"net/http"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // revoke submits a revocation and redirects to its progress page. A user who revokes their own session could not load that page, so the
 // request waits for the result instead. So does one by a token's value, which may be the session's, and one for several tokens.
 func revoke(q *request) error {
 	kind, id := q.Value("kind"), q.Value("id")
-	withIssued, isValue := q.Value("withIssued") != "", kind == "token" && api.ContainsToken(id)
+	withIssued, isValue := q.Value("withIssued") != "", kind == "token" && wire.ContainsToken(id)
 	own := kind == "token" && id == q.Self.Token || kind == "user" && id == q.Self.User
 	suspend := q.Value("suspend")
 	waits := own || isValue || withIssued
 	if isValue {
 		q.r.Form.Set("id", "TOKEN") // keep the secret out of the page
 	}
-	answer, err := q.api.Revoke(q.ctx, api.RevocationRequest{
+	answer, err := q.api.Revoke(q.ctx, wire.RevocationRequest{
 		Kind: kind, ID: id, Reason: q.Value("reason"), Wait: waits, WithIssued: withIssued, Suspend: suspend != "",
 	})
 	if err != nil {
@@ -49,7 +49,7 @@ func revocationPage(q *request) error {
 }
 
 func admit(q *request) error {
-	answer, err := q.api.Admit(q.ctx, api.AdmissionRequest{Kind: q.Value("kind"), ID: q.Value("id")})
+	answer, err := q.api.Admit(q.ctx, wire.AdmissionRequest{Kind: q.Value("kind"), ID: q.Value("id")})
 	if err != nil {
 		return err
 	}

@@ -1,8 +1,8 @@
 package adminconsole
 
 import (
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // settingsRoutes returns the routes of the settings pages.
@@ -36,8 +36,8 @@ func issueAdminToken(q *request) error {
 	if err != nil {
 		return err
 	}
-	issued, err := q.api.IssueAdminToken(q.ctx, api.AdminTokenRequest{
-		Role: api.Role(q.Value("role")), Team: q.Value("team"), Name: q.Value("label"), TTL: ttl,
+	issued, err := q.api.IssueAdminToken(q.ctx, wire.AdminTokenRequest{
+		Role: wire.Role(q.Value("role")), Team: q.Value("team"), Name: q.Value("label"), TTL: ttl,
 	})
 	if err != nil {
 		return err

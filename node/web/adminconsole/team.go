@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // teamRule reports whether the signed-in team can use a route with these parameters. It only hides controls: the API enforces access.
@@ -156,13 +156,13 @@ func (q *request) ownResources(k manifest.Kind, limit int) (names []string, err 
 
 // offeredRevision is a revision with the link that rolls it back, which is empty if there is nothing that the caller could roll back.
 type offeredRevision struct {
-	api.Revision
+	wire.Revision
 	Rollback string
 }
 
 // WithRollback adds to a revision the link that rolls it back.
-func (q *request) WithRollback(r api.Revision) offeredRevision {
-	if len(r.Changes) == 0 || slices.ContainsFunc(r.Changes, func(c api.ChangedResource) bool { return !q.isOwn(c.Kind, c.Name) }) {
+func (q *request) WithRollback(r wire.Revision) offeredRevision {
+	if len(r.Changes) == 0 || slices.ContainsFunc(r.Changes, func(c wire.ChangedResource) bool { return !q.isOwn(c.Kind, c.Name) }) {
 		return offeredRevision{Revision: r}
 	}
 	return offeredRevision{r, link("history/rollback", "id", r.ID)}

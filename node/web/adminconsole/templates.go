@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // parseTemplates parses each page together with the shared templates in pages/shared.
@@ -18,7 +18,7 @@ func parseTemplates() map[string]*template.Template {
 		"link": link, "join": strings.Join, "moment": moment, "number": number, "millis": millis, "latency": latency,
 		"json": indented, "sh": shellWord, "list": func(items ...string) []string { return items },
 		"recordLink": recordLink, "userOf": userOf, "connectPath": connectPath, "visible": textfile.Visible,
-		"nodesByReason": nodesByReason, "explanation": api.AuditRecord.Explanation, "took": took, "withCode": withCode,
+		"nodesByReason": nodesByReason, "explanation": wire.AuditRecord.Explanation, "took": took, "withCode": withCode,
 		"required": func(f field) field { f.Required = true; return f },
 		"secret":   func(f field) field { f.Secret, f.Value = true, ""; return f },
 		"rows":     func(n int, f field) field { f.Rows = n; return f },

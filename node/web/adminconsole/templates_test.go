@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestOnlyANodeThatIsNotReadyHasABanner(t *testing.T) {
@@ -14,7 +14,7 @@ func TestOnlyANodeThatIsNotReadyHasABanner(t *testing.T) {
 		w := httptest.NewRecorder()
 		q := &request{
 			console: New(Config{}).(*console), w: w, r: httptest.NewRequest(http.MethodGet, Path, nil), status: http.StatusOK,
-			Self: api.Self{Role: api.RoleViewer}, Node: api.Status{Ready: isReady, Problems: []string{"one", "two", "three"}},
+			Self: wire.Self{Role: wire.RoleViewer}, Node: wire.Status{Ready: isReady, Problems: []string{"one", "two", "three"}},
 		}
 		if err := q.render("problem", "Any page", nil); err != nil {
 			t.Fatal(err)

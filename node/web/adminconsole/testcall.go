@@ -11,10 +11,10 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // tryTime is the timeout of a test call, and the lifetime of its token in case revoking that fails.
@@ -22,7 +22,7 @@ const tryTime = time.Minute
 
 // callForm is the form for a call of one tool.
 type callForm struct {
-	tool *api.Tool // nil if the gateway has not seen the tool
+	tool *wire.Tool // nil if the gateway has not seen the tool
 	// fields is nil if a form cannot express the tool's schema.
 	fields *argument
 	// isJSON is set if the arguments are entered as JSON instead of in fields.
@@ -119,7 +119,7 @@ func tryCall(q *request) error {
 	if err != nil {
 		return err
 	}
-	issued, err := q.api.IssueToken(q.ctx, api.TokenRequest{
+	issued, err := q.api.IssueToken(q.ctx, wire.TokenRequest{
 		Agent: q.Value("agent"), User: q.Value("user"), Upstreams: []string{upstream}, TTL: manifest.Duration(tryTime), Name: "console test call",
 	})
 	if err != nil {
@@ -134,7 +134,7 @@ func tryCall(q *request) error {
 	result, failure := agent.CallTool(ctx, tool, arguments)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(q.ctx), tryTime) // revoke even if the browser has disconnected
 	defer cancel()
-	if _, err := q.api.Revoke(ctx, api.RevocationRequest{Kind: "token", ID: issued.ID, Reason: "end of a test call"}); err != nil {
+	if _, err := q.api.Revoke(ctx, wire.RevocationRequest{Kind: "token", ID: issued.ID, Reason: "end of a test call"}); err != nil {
 		q.console.Logger.Warn("cannot revoke the token of a test call: it will expire", "token", issued.ID, "error", err)
 	}
 	d := data{"Tried": true, "Result": json.RawMessage(result), "Failure": failure}

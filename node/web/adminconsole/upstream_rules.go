@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // ruleTable is one page of the rules that concern an upstream.
@@ -89,12 +89,12 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 }
 
 // groupsByRuleName reads the groups only if the rules name any, because counting claimed groups reads every user.
-func (q *request) groupsByRuleName(rules permissions.AccessRules) (map[string]*api.Group, error) {
+func (q *request) groupsByRuleName(rules permissions.AccessRules) (map[string]*wire.Group, error) {
 	if len(rules.Groups()) == 0 {
 		return nil, nil
 	}
 	list, err := q.api.GroupPage(q.ctx, client.Page{})
-	groups := map[string]*api.Group{}
+	groups := map[string]*wire.Group{}
 	for _, g := range list.Items {
 		for _, name := range g.Names {
 			groups[name] = g
@@ -104,13 +104,13 @@ func (q *request) groupsByRuleName(rules permissions.AccessRules) (map[string]*a
 }
 
 // groupHolder describes the group that a rule calls id. g is nil if the gateway does not know the group, or the reader may not.
-func (q *request) groupHolder(id string, g *api.Group) holder {
+func (q *request) groupHolder(id string, g *wire.Group) holder {
 	if g == nil {
 		_, name, _ := strings.Cut(id, "#")
 		return holder{Name: cmp.Or(name, id), Size: "members not known", Detail: "group " + id}
 	}
 	h := holder{Name: g.Name, Size: headcount(g.Members), Detail: "group " + id, Link: q.Offered("groups/show", "id", g.ID)}
-	if g.Source == api.GroupsFromClaim {
+	if g.Source == wire.GroupsFromClaim {
 		h.Detail += ", counted at sign-in"
 	}
 	return h
@@ -120,7 +120,7 @@ func agentHolder(name, upstream string) holder {
 	return holder{Name: name, Detail: "agent", Link: granteeLink(permissions.Grantee{Agent: name}, upstream)}
 }
 
-func (q *request) roleMembers(role permissions.RoleMembers, groups map[string]*api.Group, upstream string) (members []holder) {
+func (q *request) roleMembers(role permissions.RoleMembers, groups map[string]*wire.Group, upstream string) (members []holder) {
 	const most = 6
 	for _, id := range role.Groups {
 		members = append(members, q.groupHolder(id, groups[id]))

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // upstreamRoutes returns the routes of the pages about upstreams, their tools and who may use them.
@@ -93,7 +93,7 @@ func toolsPage(q *request) error {
 }
 
 func approveTool(q *request) error {
-	shown := api.ApproveTools{Upstream: q.Value("upstream"), Names: []string{q.r.Form.Get("id")}, Digests: []string{q.Value("digest")}}
+	shown := wire.ApproveTools{Upstream: q.Value("upstream"), Names: []string{q.r.Form.Get("id")}, Digests: []string{q.Value("digest")}}
 	if _, err := q.api.ApproveTools(q.ctx, shown); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func approveTool(q *request) error {
 
 func closePin(q *request) error {
 	name := q.Value("upstream")
-	if _, err := q.api.ApproveTools(q.ctx, api.ApproveTools{Upstream: name, CloseOnly: true}); err != nil {
+	if _, err := q.api.ApproveTools(q.ctx, wire.ApproveTools{Upstream: name, CloseOnly: true}); err != nil {
 		return err
 	}
 	u, _, err := q.api.Get(q.ctx, manifest.KindUpstream, name)

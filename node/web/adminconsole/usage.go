@@ -10,13 +10,13 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // usageRow holds figures with the filters and the times that select their audit records.
 type usageRow struct {
-	api.UsageGroup
+	wire.UsageGroup
 	Since, Until time.Time
 }
 
@@ -55,7 +55,7 @@ func (r usageRow) Figure(figure string, count uint64) linkedFigure {
 
 // usageView is the result of a usage query, for display.
 type usageView struct {
-	api.Usage
+	wire.Usage
 	Query client.UsageQuery
 	// Refusal says why the caller may not see a table of people, and Problem why it could not be read.
 	Refusal, Problem string
@@ -67,7 +67,7 @@ func (v usageView) IsOfPeople() bool {
 }
 
 // row returns the row of a group for the whole period. The query's filters fill in the names that the group lacks.
-func (v usageView) row(g api.UsageGroup) usageRow {
+func (v usageView) row(g wire.UsageGroup) usageRow {
 	g.Agent = cmp.Or(g.Agent, v.Query.Agent)
 	g.Upstream = cmp.Or(g.Upstream, v.Query.Upstream)
 	g.Tool = cmp.Or(g.Tool, v.Query.Tool)
@@ -77,7 +77,7 @@ func (v usageView) row(g api.UsageGroup) usageRow {
 }
 
 // Whole returns the row of the totals.
-func (v usageView) Whole() usageRow { return v.row(api.UsageGroup{UsageFigures: v.Total}) }
+func (v usageView) Whole() usageRow { return v.row(wire.UsageGroup{UsageFigures: v.Total}) }
 
 // Rows returns a row for each group.
 func (v usageView) Rows() (rows []usageRow) {
@@ -89,17 +89,17 @@ func (v usageView) Rows() (rows []usageRow) {
 
 // OfUpstream returns the row of an upstream, if the query groups by upstream.
 func (v usageView) OfUpstream(name string) usageRow {
-	if i := slices.IndexFunc(v.Groups, func(g api.UsageGroup) bool { return g.Upstream == name }); i >= 0 {
+	if i := slices.IndexFunc(v.Groups, func(g wire.UsageGroup) bool { return g.Upstream == name }); i >= 0 {
 		return v.row(v.Groups[i])
 	}
-	return v.row(api.UsageGroup{Upstream: name})
+	return v.row(wire.UsageGroup{Upstream: name})
 }
 
 // Intervals returns a row for each interval, the oldest first.
 func (v usageView) Intervals() (rows []usageRow) {
 	step := time.Duration(v.Step)
 	for i, f := range v.Series {
-		r := v.row(api.UsageGroup{UsageFigures: f})
+		r := v.row(wire.UsageGroup{UsageFigures: f})
 		r.Since = v.Since.Add(time.Duration(i) * step)
 		r.Until = r.Since.Add(step)
 		rows = append(rows, r)
@@ -122,8 +122,8 @@ func usagePage(q *request) error {
 		Period: cmp.Or(q.Value("period"), "24h"), Agent: q.Value("agent"), Upstream: q.Value("upstream"), Tool: q.Value("tool"), Limit: few,
 		User: q.Value("user"), Group: q.Value("group"),
 	}
-	if !slices.Contains(api.UsagePeriods(), query.Period) {
-		return invalid("%q is not a period. Choose one of %s.", query.Period, strings.Join(api.UsagePeriods(), ", "))
+	if !slices.Contains(wire.UsagePeriods(), query.Period) {
+		return invalid("%q is not a period. Choose one of %s.", query.Period, strings.Join(wire.UsagePeriods(), ", "))
 	}
 	breakdowns := query.Breakdowns()
 	if q.isLiveUpdate() { // a table of people makes every node go through all of its users

@@ -5,15 +5,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 func TestChartHasAxesAndLeadsToRecords(t *testing.T) {
-	v := usageView{Query: client.UsageQuery{Agent: "a"}, Usage: api.Usage{
+	v := usageView{Query: client.UsageQuery{Agent: "a"}, Usage: wire.Usage{
 		Since: time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC), Step: manifest.Duration(time.Hour),
-		Series: []api.UsageFigures{{}, {Failed: 1500}},
+		Series: []wire.UsageFigures{{}, {Failed: 1500}},
 	}}
 	c := v.Chart("failed")
 	if got := c.Levels[0].Label + " " + c.Levels[1].Label + " " + c.Times[0].Label; got != "2k 1k 09:00" {
@@ -32,7 +32,7 @@ func TestGroupLeadsToRecordsOnlyThroughItsUsers(t *testing.T) {
 	if got := v.Whole().Records("calls"); got != "" {
 		t.Errorf("a group's calls lead to %s, want no link", got)
 	}
-	if got := v.row(api.UsageGroup{User: "corp#ada"}).Records("calls"); !strings.Contains(got, "user=corp%23ada") {
+	if got := v.row(wire.UsageGroup{User: "corp#ada"}).Records("calls"); !strings.Contains(got, "user=corp%23ada") {
 		t.Errorf("a member's calls lead to %q, want their records", got)
 	}
 }

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // UserActions returns the buttons that admit, suspend and erase a user, as far as the user's state gives them a purpose.
-func (q *request) UserActions(u api.User) (actions []action, err error) {
+func (q *request) UserActions(u wire.User) (actions []action, err error) {
 	add := func(path, label, question, why string, pairs ...string) {
 		a, failure := q.Action(path, label, append(pairs, "kind", "user", "id", u.ID)...)
 		a.Question, a.Destructive, a.Why = question, path != "admit", cmp.Or(why, a.Why)
@@ -19,7 +19,7 @@ func (q *request) UserActions(u api.User) (actions []action, err error) {
 	switch {
 	case u.Suspended, u.BarredBy != "":
 		add("admit", "Admit", "", whyNot)
-	case u.Disabled && u.Account != api.AccountProvisioned: // only the identity provider can reactivate a user's own SCIM account
+	case u.Disabled && u.Account != wire.AccountProvisioned: // only the identity provider can reactivate a user's own SCIM account
 		add("admit", "Admit", "This user was blocked as a leaver, and can sign in again if you admit them.", whyNot)
 	}
 	if !u.Suspended {
@@ -30,7 +30,7 @@ func (q *request) UserActions(u api.User) (actions []action, err error) {
 	switch {
 	case isLeaver(u):
 		add("users/erase", "Erase", erasure, "")
-	case u.Account == api.AccountProvisioned:
+	case u.Account == wire.AccountProvisioned:
 		add("users/erase", "Erase", erasure, cmp.Or(whyNot, "still active in SCIM"))
 	default:
 		add("users/erase", "Block and erase", erasure+" They cannot sign in until they are admitted.", "", "block", "true")
@@ -38,10 +38,10 @@ func (q *request) UserActions(u api.User) (actions []action, err error) {
 	return actions, err
 }
 
-func isLeaver(u api.User) bool { return u.Disabled || u.Status == api.UserDisabled }
+func isLeaver(u wire.User) bool { return u.Disabled || u.Status == wire.UserDisabled }
 
 // UserRowActions selects the UserActions for a row of a list, in which a leaver is erased and any other user is suspended.
-func (q *request) UserRowActions(u api.User) ([]action, error) {
+func (q *request) UserRowActions(u wire.User) ([]action, error) {
 	omitted := link("users/erase")
 	if isLeaver(u) {
 		omitted = link("revoke")

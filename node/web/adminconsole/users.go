@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // peopleRoutes returns the routes of the pages about people, their usage and reviews.
@@ -62,12 +62,12 @@ func userPage(q *request) error {
 }
 
 // checkCallOf asks the policies whether a user's own apps may call the tool in the request.
-func (q *request) checkCallOf(user string) (api.PolicyDecision, error) {
+func (q *request) checkCallOf(user string) (wire.PolicyDecision, error) {
 	upstream, tool, err := q.tool()
 	if err != nil {
-		return api.PolicyDecision{}, err
+		return wire.PolicyDecision{}, err
 	}
-	return q.api.CheckPolicy(q.ctx, api.PolicyRequest{Agent: api.AgentInteractive, User: user, Upstream: upstream, Item: tool})
+	return q.api.CheckPolicy(q.ctx, wire.PolicyRequest{Agent: wire.AgentInteractive, User: user, Upstream: upstream, Item: tool})
 }
 
 // noteUnknownUser explains an empty result for a filter that matches no user. The API accepts such an id, since its user may be deleted.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 // receives the code to enter there; otherwise the browser is redirected to a loopback port. team may be empty.
 func Admin(
 	ctx context.Context, node *client.Client, team string, device bool, show func(page, code string),
-) (none api.IssuedAdminToken, err error) {
+) (none wire.IssuedAdminToken, err error) {
 	verifier := client.NewVerifier()
 	login, err := node.BeginLogin(ctx, verifier)
 	if err != nil {
@@ -51,7 +51,7 @@ func Admin(
 	return node.FinishLogin(ctx, verifier, crypto.SecretString(code), adminTokenName, team)
 }
 
-func awaitConfirmation(ctx context.Context, node *client.Client, team string, verifier crypto.Secret) (api.IssuedAdminToken, error) {
+func awaitConfirmation(ctx context.Context, node *client.Client, team string, verifier crypto.Secret) (wire.IssuedAdminToken, error) {
 	for {
 		issued, err := node.FinishLogin(ctx, verifier, crypto.Secret{}, adminTokenName, team)
 		if !client.IsPending(err) {

@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"github.com/sallyport-gateway/sallyport/node/config"

@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"slices"
@@ -38,16 +38,16 @@ type Loss struct {
 // decide by it whether to ask.
 func (l Loss) String() string {
 	if l.SetAside {
-		return l.amount() + afterAsidePeriod
+		return l.Amount() + afterAsidePeriod
 	}
-	return l.amount()
+	return l.Amount()
 }
 
-func (l Loss) amount() string {
+func (l Loss) Amount() string {
 	if l.Count == 0 { // see ParseLosses
 		return string(l.Kind)
 	}
-	return count(l.Count, strings.ReplaceAll(string(l.Kind), "_", " "))
+	return Count(l.Count, strings.ReplaceAll(string(l.Kind), "_", " "))
 }
 
 // Losses lists what a change of one resource costs.
@@ -80,7 +80,7 @@ func (all Losses) Join(separator string) string { return strings.Join(all.Texts(
 func (all Losses) Effects() (phrases []string) {
 	for _, l := range all {
 		if l.SetAside {
-			phrases = append(phrases, "sets aside "+l.amount()+" for 7 days")
+			phrases = append(phrases, "sets aside "+l.Amount()+" for 7 days")
 		}
 	}
 	if permanent := all.Permanent(); len(permanent) > 0 {

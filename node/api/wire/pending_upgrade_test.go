@@ -1,4 +1,4 @@
-package api
+package wire
 
 import (
 	"maps"
@@ -9,7 +9,7 @@ import (
 )
 
 func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
-	page, err := os.ReadFile("../../docs/upgrade.md")
+	page, err := os.ReadFile("../../../docs/upgrade.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,63 @@
+package wire
+
+import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// The paths of the operations that say who may use what.
+const (
+	PathAccess     = "/v1/access"
+	PathMatrix     = PathAccess + "/matrix"
+	PathWithdrawal = PathAccess + "/withdrawal"
+)
+
+// WithdrawalRequest asks to take a permit back.
+type WithdrawalRequest struct {
+	permissions.Withdrawal
+	Digest  string `json:"digest,omitempty" maxLength:"64" doc:"From a dry run. Nothing is changed if the edits would now be others."`
+	Message string `json:"message,omitempty" maxLength:"1024" doc:"The reason, for the history and the audit log."`
+}
+
+// WithdrawalAnswer is the change of policies that takes a permit back. Losses and Notes are set only in a dry run.
+type WithdrawalAnswer struct {
+	ChangeAnswer
+	Method string                   `json:"method" enum:"edit,forbid"`
+	Digest string                   `json:"digest"`
+	Losses []permissions.AccessLoss `json:"losses,omitempty" nullable:"false"`
+	Notes  []string                 `json:"notes,omitempty" nullable:"false" doc:"Who may lose access without being in losses."`
+}
+
+// PathReach is the path of the list for access reviews.
+const PathReach = "/v1/reach"
+
+// Reach lists the upstreams that policies let one agent or user use.
+type Reach struct {
+	ID            string    `json:"id"`
+	Detail        string    `json:"detail,omitempty" doc:"An agent's owner, or a user's email address."`
+	Upstreams     []string  `json:"upstreams" nullable:"false" doc:"The upstreams on which policies may permit something."`
+	GroupsUnknown string    `json:"groupsUnknown,omitempty" doc:"Why the user's groups are unknown. They could grant more access."`
+	LastSeen      time.Time `json:"lastSeen,omitzero" doc:"The last sign-in, allowed call within 90 days, or use of a stored gateway token."`
+
+	LastSeenUncertain string `json:"lastSeenUncertain,omitempty" doc:"Why there may have been a later call."`
+
+	// Only users have the following.
+	Name       string     `json:"name,omitempty"`
+	Addresses  []string   `json:"addresses,omitempty" nullable:"false" doc:"The email address of the last sign-in, and SCIM's if it differs."`
+	Status     UserStatus `json:"status,omitempty" enum:"active,paused,revoked,suspended,disabled"`
+	Groups     []string   `json:"groups,omitempty" nullable:"false" doc:"As IDP#NAME."`
+	AdminRoles []string   `json:"adminRoles,omitempty" nullable:"false" doc:"The roles with which the user can sign in; a team as team NAME."`
+}
+
+// The paths of the operations that help to read and write the rules of an upstream.
+const (
+	PathAccessRules = PathAccess + "/rules"
+	PathAccessUser  = PathAccess + "/user"
+)
+
+// RuleUser is a user as a rule must name them.
+type RuleUser struct {
+	ID   string `json:"id" doc:"IDP#SUB."`
+	Name string `json:"name,omitempty" doc:"Omitted for teams, and if the user is not known yet."`
+}

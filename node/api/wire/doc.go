@@ -1,0 +1,6 @@
+// Package wire has the paths, requests and responses of the admin API, and the few types that a node exchanges with its API. Clients
+// need nothing else of the API.
+//
+// The OpenAPI description is generated from these types, and takes the names of its schemas from them. So renaming one breaks generated
+// clients.
+package wire

@@ -1,0 +1,32 @@
+package wire
+
+import "time"
+
+// LoginPage is the page on which a user confirms an administrator sign-in.
+type LoginPage struct {
+	URL      string `json:"url" doc:"Redirects if given the query parameters challenge, state and redirect; otherwise asks for userCode."`
+	UserCode string `json:"userCode"`
+}
+
+// LoginRequest redeems a confirmed sign-in for an admin token.
+type LoginRequest struct {
+	Verifier string `json:"verifier" minLength:"43" maxLength:"128" doc:"The PKCE verifier of the challenge (RFC 7636, S256)."`
+	Code     string `json:"code,omitempty" maxLength:"128" doc:"The code from the redirect. Omit it if the user typed the user code."`
+	Name     string `json:"name,omitempty" maxLength:"63" pattern:"^[A-Za-z0-9@._ -]*$" doc:"A label for the token's purpose."`
+	Team     string `json:"team,omitempty" maxLength:"63" doc:"Sign in for this team. A user without an admin role gets their first team."`
+}
+
+// PathLogin is the path at which users sign in to get admin tokens.
+const PathLogin = "/v1/login"
+
+// Self describes the caller and their permissions.
+type Self struct {
+	Token   string          `json:"token,omitempty" doc:"The id of the admin token."`
+	Role    Role            `json:"role" enum:"viewer,auditor,operator,security,owner,team" doc:"The role that is in effect now."`
+	Team    string          `json:"team,omitempty" doc:"The team of a token with the role team."`
+	Teams   []string        `json:"teams,omitempty" nullable:"false" doc:"The teams for which the user can sign in."`
+	User    string          `json:"user,omitempty" doc:"The user that the token belongs to, as IDP#SUB."`
+	Name    string          `json:"name,omitempty" doc:"The user's name, or else the token's."`
+	Expires time.Time       `json:"expires,omitzero"`
+	Needs   map[string]Role `json:"needs" doc:"The operations that the role may not use, by id, each with the lowest role that may."`
+}

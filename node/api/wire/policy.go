@@ -1,0 +1,92 @@
+package wire
+
+import (
+	"encoding/json"
+	"net/netip"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// AgentInteractive is the built-in agent as which users' own apps call.
+const AgentInteractive = raftfsm.AgentInteractive
+
+// PolicyRequest describes a hypothetical call to evaluate against the policies.
+type PolicyRequest struct {
+	Agent string `json:"agent" minLength:"1" maxLength:"63"`
+	// Roles overrides the agent's roles. If omitted, its actual roles are used.
+	Roles []string `json:"roles,omitempty" maxItems:"64" nullable:"false"`
+	// User is the user that the agent acts for: IDP#SUB, an email address or a login. Groups, as IDP#NAME, replace that user's actual
+	// groups if they are given, even as an empty list.
+	User      string          `json:"user,omitempty" maxLength:"320"`
+	Groups    []string        `json:"groups,omitzero" maxItems:"1024" nullable:"false"`
+	Action    string          `json:"action,omitempty" enum:"tools/call,prompts/get,resources/read" default:"tools/call"`
+	Upstream  string          `json:"upstream" minLength:"1" maxLength:"31"`
+	Item      string          `json:"item" minLength:"1" maxLength:"2048" doc:"Name of the tool or prompt, or URI of the resource."`
+	Arguments json.RawMessage `json:"arguments,omitempty" doc:"Arguments of the call, an object."`
+	Era       string          `json:"era,omitempty" enum:"modern,legacy" default:"modern" doc:"Modern is MCP 2026-07-28."`
+	Network   netip.Addr      `json:"network,omitzero" doc:"Address of the client."`
+	// Headers are the client's headers that would be forwarded to the upstream.
+	Headers      map[string]string `json:"headers,omitempty" maxProperties:"16"`
+	ActualGroups bool              `json:"actualGroups,omitempty" doc:"Use the user's actual groups even if groups is given."`
+}
+
+// PolicyDecision is the decision on a PolicyRequest, with its explanation.
+type PolicyDecision struct {
+	Allowed   bool     `json:"allowed"`
+	Approvers []string `json:"approvers,omitempty" nullable:"false" doc:"Roles, or user, that must all approve the call. Allowed is false."`
+	// Policies names the policies that determined the decision.
+	Policies []string `json:"policies,omitempty" nullable:"false"`
+	// Errors holds the errors of policies that could not be evaluated.
+	Errors []string `json:"errors,omitempty" nullable:"false"`
+	// Missing is a suggested policy that would permit the call.
+	Missing string `json:"missing,omitempty"`
+	// Unmet lists the policies that would permit the call if their conditions were true.
+	Unmet []string `json:"unmet,omitempty" nullable:"false"`
+	// Causes says which arguments are missing, have the wrong type or are over a limit.
+	Causes []string `json:"causes,omitempty" nullable:"false"`
+	// Shadow describes how the decision would differ if the policies in trial mode (shadow policies) were enforced.
+	Shadow string `json:"shadow,omitempty"`
+	// User is the id of the request's user, and Groups are the groups with which the request was decided.
+	User   string      `json:"user,omitempty"`
+	Groups *UserGroups `json:"groups,omitempty"`
+	// MissingGroups lists groups of which each would permit the call.
+	MissingGroups []string `json:"missingGroups,omitempty" nullable:"false"`
+	// Note says why a real call of this user would be refused whatever the policies decide, or that the user is not known.
+	Note string `json:"note,omitempty"`
+}
+
+// Summary returns "allowed", "denied", or a text such as "needs approval by role leads".
+func (d PolicyDecision) Summary() string {
+	return policy.Decision{Allowed: d.Allowed, Approvers: d.Approvers}.Summary()
+}
+
+// PolicySchema is the schema of the entities and actions that policies can refer to.
+type PolicySchema struct {
+	Cedar string `json:"cedar" doc:"In the schema syntax of Cedar."`
+}
+
+// CallChange is an audited call, possibly repeated, that would or might be decided differently after a change.
+type CallChange struct {
+	Agent    string `json:"agent"`
+	User     string `json:"user,omitempty"`
+	Upstream string `json:"upstream"`
+	Method   string `json:"method"`
+	Item     string `json:"item"`
+	Times    int    `json:"times"`
+	Now      string `json:"now" doc:"allowed, denied, the approvals that it needs, or what it depends on that is not recorded."`
+	Then     string `json:"then"`
+}
+
+// RedactionRequest asks for a trial run of a redaction on sample data. The redaction need not be applied.
+type RedactionRequest struct {
+	Spec   manifest.RedactionSpec `json:"spec"`
+	Sample json.RawMessage        `json:"sample" doc:"A tool's structured result, or its arguments."`
+}
+
+// RedactedSample is the sample after redaction.
+type RedactedSample struct {
+	Result   json.RawMessage `json:"result,omitempty" doc:"Hashes are shown as masks."`
+	Withheld string          `json:"withheld,omitempty" doc:"The reason, if the whole message would be refused."`
+}
