@@ -14,6 +14,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -28,7 +29,7 @@ type accessInput struct {
 	Agent    string `query:"agent" maxLength:"63" doc:"Give an agent or a user, an upstream, or both."`
 	User     string `query:"user" maxLength:"320" doc:"Needs the role auditor."`
 	Upstream string `query:"upstream" maxLength:"63"`
-	Page
+	route.Page
 }
 
 type matrixInput struct {
@@ -49,16 +50,16 @@ type withdrawalInput struct {
 }
 
 // registerAccess serves the answers of the package permissions. Those about users need the role auditor, because they reveal groups.
-func (a *api) registerAccess(routes table) {
-	readers := everyone.andTeams()
-	handle(routes, operation(readers, http.MethodGet, wire.PathAccess, "getAccess",
+func (a *api) registerAccess(routes route.Table) {
+	readers := route.Everyone.AndTeams()
+	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathAccess, "getAccess",
 		"List what an agent or user may use, or who may use an upstream"), a.report)
-	handle(routes, operation(readers, http.MethodGet, wire.PathMatrix, "getAccessMatrix",
+	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathMatrix, "getAccessMatrix",
 		"Get a page of the matrix of agents or users and upstreams"), a.matrix)
 }
 
-func (a *api) registerAccessWithdrawal(routes table) {
-	handle(routes, operation(security, http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
+func (a *api) registerAccessWithdrawal(routes route.Table) {
+	route.Handle(routes, route.Operation(route.Security, http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
 		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), a.withdraw)
 }
 
@@ -68,8 +69,6 @@ func (a *api) inspector() permissions.Inspector {
 }
 
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
-
-func maySeeUsers(ctx context.Context) bool { return caller(ctx).may(auditors) }
 
 // resolveGrantee checks that a grantee exists, and replaces a user's email address or login with their id.
 func resolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
@@ -92,7 +91,7 @@ func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessR
 	inspector, page := a.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
 	switch {
-	case in.User != "" && !maySeeUsers(ctx):
+	case in.User != "" && !route.MaySeeUsers(ctx):
 		return nil, huma.Error403Forbidden(usersNeedSecurity)
 	case in.Upstream == "" || grantee != permissions.Grantee{}:
 		if err := resolveGrantee(inspector.View, &grantee); err != nil {
@@ -102,10 +101,10 @@ func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessR
 	}
 	u, ok := inspector.View.Upstream(in.Upstream)
 	if !ok {
-		return nil, errNoResource(manifest.KindUpstream, in.Upstream)
+		return nil, route.ErrNoResource(manifest.KindUpstream, in.Upstream)
 	}
-	report, err := inspector.At(ctx, u, maySeeUsers(ctx), page)
-	if maySeeUsers(ctx) {
+	report, err := inspector.At(ctx, u, route.MaySeeUsers(ctx), page)
+	if route.MaySeeUsers(ctx) {
 		report.Notes = append(report.Notes, "Users appear here after their first sign-in.")
 	} else {
 		report.Notes = append(report.Notes, "Users are left out: "+usersNeedSecurity+".")
@@ -118,7 +117,7 @@ func (a *api) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessM
 		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},
 	}
-	if q.OfUsers && !maySeeUsers(ctx) {
+	if q.OfUsers && !route.MaySeeUsers(ctx) {
 		return nil, huma.Error403Forbidden(usersNeedSecurity)
 	}
 	notes := a.addUsage(ctx, &q, in.Period)

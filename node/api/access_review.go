@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
@@ -17,18 +18,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerReview(routes table) {
+func (a *api) registerReview(routes route.Table) {
 	type reachInput struct {
 		Of string `query:"of" enum:"agents,users" default:"agents"`
-		Page
+		route.Page
 	}
-	handle(routes, operation(auditors, http.MethodGet, wire.PathReach, "listReach", "List who can use which upstreams"),
+	route.Handle(routes, route.Operation(route.Auditors, http.MethodGet, wire.PathReach, "listReach", "List who can use which upstreams"),
 		func(ctx context.Context, in *reachInput) (*wire.List[wire.Reach], error) {
 			inspector := a.inspector()
 			v := inspector.View
 			var list *wire.List[wire.Reach]
 			if in.Of == "users" {
-				list = pageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *wire.Reach {
+				list = route.PageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *wire.Reach {
 					r := &wire.Reach{ID: u.ID, Detail: u.Email, LastSeen: wire.Time(u.LoginTime), Upstreams: []string{}}
 					addPerson(r, v, u, inspector.Now)
 					addTokenUse(r, v.GatewayTokensFor(u.ID))
@@ -38,7 +39,7 @@ func (a *api) registerReview(routes table) {
 					return r
 				})
 			} else {
-				list = pageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), nameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
+				list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), nameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
 					upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
 					r := &wire.Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
 					addTokenUse(r, v.GatewayTokensOf(agent.Name))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
@@ -16,7 +17,7 @@ func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map
 	for _, id := range ids {
 		switch fate, remedy := references.FormerGroup(v, id); {
 		case fate == "":
-		case caller(ctx).role == wire.RoleTeam: // the remedy has the new name, which may not be among the team's callers
+		case route.Caller(ctx).Role == wire.RoleTeam: // the remedy has the new name, which may not be among the team's callers
 			former[id] = fate
 		default:
 			former[id] = fate + ": " + remedy
@@ -25,19 +26,19 @@ func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map
 	return former
 }
 
-func (a *api) registerAccessRules(routes table) {
-	readers := everyone.andTeams()
+func (a *api) registerAccessRules(routes route.Table) {
+	readers := route.Everyone.AndTeams()
 
 	type rulesInput struct {
 		Upstream string `query:"upstream" required:"true" maxLength:"63"`
 	}
-	list := operation(readers, http.MethodGet, wire.PathAccessRules, "listAccessRules",
+	list := route.Operation(readers, http.MethodGet, wire.PathAccessRules, "listAccessRules",
 		"List the permits and forbids that concern an upstream")
-	handle(routes, list, func(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
+	route.Handle(routes, list, func(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
 		inspector := a.inspector()
 		u, ok := inspector.View.Upstream(in.Upstream)
 		if !ok {
-			return nil, errNoResource(manifest.KindUpstream, in.Upstream)
+			return nil, route.ErrNoResource(manifest.KindUpstream, in.Upstream)
 		}
 		rules := inspector.RulesAt(u)
 		for _, r := range rules.Items {
@@ -52,8 +53,8 @@ func (a *api) registerAccessRules(routes table) {
 	type ruleUserInput struct {
 		Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
 	}
-	find := operation(readers, http.MethodGet, wire.PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
-	handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*wire.RuleUser, error) {
+	find := route.Operation(readers, http.MethodGet, wire.PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
+	route.Handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*wire.RuleUser, error) {
 		v := a.Store.Read()
 		id, err := findGrantee(ctx, v, in.Name)
 		if err != nil {

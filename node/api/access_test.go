@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -164,7 +165,7 @@ func TestRevocationsNeedAKnownSubjectAndAreListed(t *testing.T) {
 		t.Errorf("revocations = %+v, want \"left\" by at-security, then \"agent deleted\"", list.Items)
 	}
 	var rest wire.List[wire.Revocation]
-	b.read("/v1/revocations?after="+strings.Trim(etag(list.Items[0].Index), `"`), &rest)
+	b.read("/v1/revocations?after="+strings.Trim(route.ETag(list.Items[0].Index), `"`), &rest)
 	if len(rest.Items) != 1 || rest.Items[0].ID != list.Items[1].ID {
 		t.Errorf("revocations after the first = %+v, want only the second", rest.Items)
 	}

@@ -8,16 +8,17 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerAdminTokens(routes table) {
-	handle(routes, operation(ownerOnly, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
-		func(_ context.Context, in *Page) (*wire.List[wire.AdminToken], error) {
+func (a *api) registerAdminTokens(routes route.Table) {
+	route.Handle(routes, route.Operation(route.OwnerOnly, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
+		func(_ context.Context, in *route.Page) (*wire.List[wire.AdminToken], error) {
 			view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
-			return pageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
+			return route.PageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
 				return &wire.AdminToken{
 					ID: t.ID, Role: wire.Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,
 					State:   tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock()),
@@ -27,25 +28,25 @@ func (a *api) registerAdminTokens(routes table) {
 		})
 
 	type issueInput struct{ Body wire.AdminTokenRequest }
-	issue := operation(ownerOnly, http.MethodPost, "/v1/admin-tokens", "issueAdminToken", "Issue an admin token")
+	issue := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/admin-tokens", "issueAdminToken", "Issue an admin token")
 	issue.DefaultStatus = http.StatusCreated
-	handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedAdminToken, error) {
+	route.Handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedAdminToken, error) {
 		return a.issueAdminToken(ctx, in.Body)
 	})
 }
 
 func (a *api) issueAdminToken(ctx context.Context, in wire.AdminTokenRequest) (*wire.IssuedAdminToken, error) {
 	if (in.Role == wire.RoleTeam) != (in.Team != "") {
-		return nil, invalid(manifest.Problems{{Pointer: "/team", Message: "must be given for the role team, and for no other role"}})
+		return nil, route.Invalid(manifest.Problems{{Pointer: "/team", Message: "must be given for the role team, and for no other role"}})
 	}
 	if _, ok := a.Store.Read().Team(in.Team); !ok && in.Team != "" {
-		return nil, errNoResource(manifest.KindTeam, in.Team)
+		return nil, route.ErrNoResource(manifest.KindTeam, in.Team)
 	}
 	defaultTTL := defaultAdminTTL
-	if caller(ctx).local != "" {
+	if route.Caller(ctx).Local != "" {
 		defaultTTL = localAdminTTL
 	}
-	ttl, err := lifetime(in.TTL, defaultTTL, maxAdminTTL)
+	ttl, err := route.Lifetime(in.TTL, defaultTTL, maxAdminTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -53,18 +54,20 @@ func (a *api) issueAdminToken(ctx context.Context, in wire.AdminTokenRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	record := raftfsm.AdminToken{ID: newID("at"), Hash: hash, Role: string(in.Role), Name: in.Name, ExpireTime: a.Clock().Add(ttl).UnixMilli()}
-	who := caller(ctx)
+	record := raftfsm.AdminToken{
+		ID: route.NewID("at"), Hash: hash, Role: string(in.Role), Name: in.Name, ExpireTime: a.Clock().Add(ttl).UnixMilli(),
+	}
+	who := route.Caller(ctx)
 	record.Team = in.Team
-	record.User = who.user
-	record.Session = who.session
-	record.SignIn = who.signIn
-	record.IssuedBy = who.tokenID
-	command := &raftfsm.PutAdminToken{Time: a.now(), Token: record, CheckedIndex: who.checked}
-	what := action{method: "issue", kind: "admin token", name: record.ID + " (" + wire.RoleText(in.Role, in.Team) + ")"}
-	if _, err := a.commit(ctx, what, command); err != nil {
+	record.User = who.User
+	record.Session = who.Session
+	record.SignIn = who.SignIn
+	record.IssuedBy = who.TokenID
+	command := &raftfsm.PutAdminToken{Time: a.Now(), Token: record, CheckedIndex: who.Checked}
+	what := route.Action{Method: "issue", Kind: "admin token", Name: record.ID + " (" + wire.RoleText(in.Role, in.Team) + ")"}
+	if _, err := a.Commit(ctx, what, command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
-			return nil, huma.Error403Forbidden("the access of " + who.user + " has just been revoked or signed out: sign in again")
+			return nil, huma.Error403Forbidden("the access of " + who.User + " has just been revoked or signed out: sign in again")
 		}
 		return nil, err
 	}

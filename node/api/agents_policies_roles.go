@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -17,10 +18,10 @@ import (
 func (a *api) agents() resource[manifest.Agent] {
 	return resource[manifest.Agent]{
 		kind:    manifest.KindAgent,
-		writers: operators,
-		list: func(v raftfsm.View, p SearchPage) *wire.List[manifest.Agent] {
+		writers: route.Operators,
+		list: func(v raftfsm.View, p route.SearchPage) *wire.List[manifest.Agent] {
 			agents := raftfsm.From[raftfsm.Agent](v, p.After)
-			return searchOf(p, agents, nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
+			return route.SearchOf(p, agents, nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
 		},
 		find: func(v raftfsm.View, name string) (*manifest.Agent, uint64, bool) {
 			r, ok := v.Agent(name)
@@ -45,7 +46,7 @@ func (a *api) agents() resource[manifest.Agent] {
 			return warnings
 		},
 		delete: func(name, by string) raftfsm.Command {
-			return &raftfsm.DeleteAgent{Time: a.now(), Name: name, RevocationID: newID("rv"), By: by}
+			return &raftfsm.DeleteAgent{Time: a.Now(), Name: name, RevocationID: route.NewID("rv"), By: by}
 		},
 		checkDelete: func(v raftfsm.View, name string) error {
 			if r, ok := v.Agent(name); ok && len(r.Clients) > 0 {
@@ -60,14 +61,14 @@ func (a *api) agents() resource[manifest.Agent] {
 func (a *api) policies() resource[manifest.Policy] {
 	return resource[manifest.Policy]{
 		kind:    manifest.KindPolicy,
-		writers: security,
+		writers: route.Security,
 		plan: func(_ context.Context, v raftfsm.View, d *manifest.Policy) (plan[manifest.Policy], error) {
 			// A client that has read the policy and edited its rules sends back the translation of the stored rules.
 			if stored, ok := v.Policy(d.Metadata.Name); ok && len(stored.Rules) > 0 && stored.Cedar == d.Spec.Cedar {
 				manifest.DropTranslation(d)
 			}
 			next, found, invalid := CompilePolicy(v, d)
-			p, err := planned(v, manifest.PolicyOf(&next), &raftfsm.PutPolicy{Time: a.now(), Policy: next})
+			p, err := planned(v, manifest.PolicyOf(&next), &raftfsm.PutPolicy{Time: a.Now(), Policy: next})
 			p.warnings, p.notes = slices.Concat(found.Notes, found.Warnings), found.Notes
 			if p.command != nil || !hasTeams(v) {
 				return p, cmp.Or(invalid, err)
@@ -116,9 +117,9 @@ func CompilePolicy(v raftfsm.View, d *manifest.Policy) (next raftfsm.Policy, fou
 func (a *api) roles() resource[manifest.Role] {
 	return resource[manifest.Role]{
 		kind:    manifest.KindRole,
-		writers: security,
+		writers: route.Security,
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Role) (p plan[manifest.Role], err error) {
-			command := &raftfsm.PutRole{Time: a.now(), Role: d.Record()}
+			command := &raftfsm.PutRole{Time: a.Now(), Role: d.Record()}
 			next, hook := &command.Role, webhook{secretID: raftfsm.RoleWebhookSecret(d.Metadata.Name)}
 			if old, exists := v.Role(next.Name); exists {
 				hook.generation = old.WebhookGeneration

@@ -21,7 +21,6 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"log/slog"
 	"net/http"
 	"reflect"
@@ -29,7 +28,6 @@ import (
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
-	jsonv2 "github.com/go-json-experiment/json"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
@@ -37,6 +35,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -47,33 +46,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// Store reads and writes the replicated state.
-type Store interface {
-	Read() raftfsm.View
-	// Apply commits a command and returns when this node's replica reflects it.
-	Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error)
-}
-
-// Sealer encrypts secrets before they enter a Raft command, and decrypts stored ones for comparison or re-encryption.
-type Sealer interface {
-	Seal(secret crypto.Secret, b crypto.Binding) ([]byte, error)
-	Open(sealed []byte, b crypto.Binding) (crypto.Secret, error)
-}
-
-// DataSealer encrypts static credentials separately for each region that may use them.
-type DataSealer interface {
-	SealFor(regions []string, secret crypto.Secret, b crypto.Binding) (map[string][]byte, error)
-	OpenHere(sealed map[string][]byte, b crypto.Binding) (crypto.Secret, error)
-}
-
-// Replica says how current this node's copy of the state is.
-type Replica interface {
-	// Fresh returns nil if this node has confirmed that its copy of the state is recent enough to serve requests.
-	Fresh() error
-	// CatchUp waits until the replica contains everything that was committed before the call. It returns an error on timeout.
-	CatchUp(ctx context.Context) error
-}
 
 // Revoker ends access throughout the cluster.
 type Revoker interface {
@@ -102,19 +74,19 @@ type Membership interface {
 
 // Cluster is the API's view of this node and its cluster.
 type Cluster interface {
-	Replica
+	route.Replica
 	Revoker
 	Membership
 }
 
 // Config holds the API's dependencies. All fields except Clock and Denials are required.
 type Config struct {
-	Store    Store
-	Control  Sealer // encrypts client secrets and private keys
-	Data     DataSealer
-	Session  Sealer // encrypts the HMAC keys of redactions that hash
+	Store    route.Store
+	Control  route.Sealer // encrypts client secrets and private keys
+	Data     route.DataSealer
+	Session  route.Sealer // encrypts the HMAC keys of redactions that hash
 	Policies Policies
-	Audit    Audit
+	Audit    route.Audit
 	Denials  *audit.Denials
 	// Monitor closes audit streams when their reader's access is revoked or expires.
 	Monitor *access.Monitor
@@ -145,13 +117,10 @@ type Config struct {
 // api implements the admin API's operations.
 type api struct {
 	Config
-	Replica  Replica
+	*route.Server
 	followed *lru.Cache[string, followed] // recent revocations accepted by this node, by id
 	kinds    map[manifest.Kind]resourceKind
 }
-
-// maxBody is the maximum size of a request body.
-const maxBody = manifest.MaxBytes
 
 func newAPI(cfg Config) *api {
 	if cfg.Clock == nil {
@@ -160,7 +129,10 @@ func newAPI(cfg Config) *api {
 	if cfg.Denials == nil {
 		cfg.Denials = audit.NewDenials()
 	}
-	return &api{Config: cfg, Replica: cfg.Cluster, kinds: map[manifest.Kind]resourceKind{}}
+	shared := route.Config{Store: cfg.Store, Replica: cfg.Cluster, Audit: cfg.Audit, Denials: cfg.Denials, Log: cfg.Log, Clock: cfg.Clock}
+	a := &api{Config: cfg, kinds: map[manifest.Kind]resourceKind{}}
+	a.Server = route.New(shared, a.protect)
+	return a
 }
 
 // CountRisks exports the counts of what `sallyport doctor` would report, until ctx ends. Only the leader runs it.
@@ -177,7 +149,7 @@ func RenewSecrets(ctx context.Context, cfg Config, conditions *health.Registry) 
 func New(cfg Config) http.Handler {
 	a := newAPI(cfg)
 	mux := http.NewServeMux()
-	routes := a.newTable(mux, humaConfig(cfg.Version))
+	routes := a.NewTable(mux, humaConfig(cfg.Version))
 
 	a.registerResources(routes)
 	a.registerCredentialRoutes(routes)
@@ -215,7 +187,7 @@ func humaConfig(version string) huma.Config {
 	cfg.DocsPath = ""
 	cfg.SchemasPath = ""
 	cfg.CreateHooks = nil // the default hook adds $schema to every body
-	format := huma.Format{Marshal: writeJSON, Unmarshal: readJSON}
+	format := huma.Format{Marshal: route.WriteJSON, Unmarshal: route.ReadJSON}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format} // "json" covers media types that end in +json
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Info.Description = "Resources, tokens, revocations, status and audit of a Sallyport gateway. Errors are problem documents (RFC 9457)."
@@ -289,11 +261,6 @@ func (grantSchema) Schema(huma.Registry) *huma.Schema {
 	return s
 }
 
-// readJSON decodes strictly. It rejects duplicate member names, which two parsers could interpret differently.
-func readJSON(data []byte, v any) error { return jsonv2.Unmarshal(data, v) }
-
-func writeJSON(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }
-
 // noStore forbids caching of responses, because some of them contain tokens.
 func noStore(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -304,7 +271,7 @@ func noStore(next http.Handler) http.Handler {
 }
 
 // registerResources adds the operations.
-func (a *api) registerResources(routes table) {
+func (a *api) registerResources(routes route.Table) {
 	a.registerKinds(routes)
 	a.registerApply(routes)
 	a.registerChanges(routes)
@@ -315,7 +282,7 @@ func (a *api) registerResources(routes table) {
 }
 
 // registerCredentialRoutes adds the operations.
-func (a *api) registerCredentialRoutes(routes table) {
+func (a *api) registerCredentialRoutes(routes route.Table) {
 	a.registerCredentials(routes)
 	a.registerRefresh(routes)
 	a.registerPersonalKeys(routes)
@@ -324,7 +291,7 @@ func (a *api) registerCredentialRoutes(routes table) {
 }
 
 // registerOperations adds the operations.
-func (a *api) registerOperations(routes table) {
+func (a *api) registerOperations(routes route.Table) {
 	a.registerStatus(routes)
 	a.registerOverview(routes)
 	a.registerHealth(routes)
@@ -336,7 +303,7 @@ func (a *api) registerOperations(routes table) {
 }
 
 // registerTokenRoutes adds the operations.
-func (a *api) registerTokenRoutes(routes table) {
+func (a *api) registerTokenRoutes(routes route.Table) {
 	a.followed = lru.New[string, followed](lru.Limits{Entries: maxFollowed})
 	a.registerTokens(routes)
 	a.registerAdminTokens(routes)
@@ -348,7 +315,7 @@ func (a *api) registerTokenRoutes(routes table) {
 }
 
 // registerPeople adds the operations.
-func (a *api) registerPeople(routes table) {
+func (a *api) registerPeople(routes route.Table) {
 	a.registerUsers(routes)
 	a.registerUserErasure(routes)
 	a.registerSignIns(routes)

@@ -10,18 +10,20 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerApply(routes table) {
+func (a *api) registerApply(routes route.Table) {
 	type applyInput struct {
 		DryRun  bool `query:"dryRun" doc:"Report the result without changing anything."`
 		Preview bool `query:"preview" doc:"With dryRun: list audited calls that the new policies would decide differently."`
 		Body    wire.ApplyRequest
 	}
-	apply := operation(everyone.andTeams(), http.MethodPost, wire.PathApply, "apply", "Create or replace many resources, authorizing each one")
-	handle(routes, apply, func(ctx context.Context, in *applyInput) (*wire.ApplyAnswer, error) {
+	apply := route.Operation(route.Everyone.AndTeams(), http.MethodPost, wire.PathApply, "apply",
+		"Create or replace many resources, authorizing each one")
+	route.Handle(routes, apply, func(ctx context.Context, in *applyInput) (*wire.ApplyAnswer, error) {
 		answer, err := a.answerApply(ctx, in.Body.Documents, wire.ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
 		return &answer, err
 	})
@@ -30,7 +32,7 @@ func (a *api) registerApply(routes table) {
 // itemError converts err to the problem document of one item. It strips quoted values, which may be secrets.
 func (a *api) itemError(ctx context.Context, err error) *huma.ErrorModel {
 	refused := &huma.ErrorModel{Status: http.StatusServiceUnavailable}
-	err = a.problem(ctx, err)
+	err = a.Problem(ctx, err)
 	if !errors.As(err, &refused) {
 		refused.Detail = err.Error()
 	}
@@ -55,7 +57,7 @@ func (a *api) answerApply(ctx context.Context, documents []json.RawMessage, mode
 		if e.err != nil {
 			item.Error = a.itemError(ctx, e.err)
 			if item.Error.Status == http.StatusForbidden {
-				a.auditRefusal(ctx, "apply", "/v1/"+e.Kind.Plural()+"/"+e.Name, item.Error.Detail)
+				a.AuditRefusal(ctx, "apply", "/v1/"+e.Kind.Plural()+"/"+e.Name, item.Error.Detail)
 			}
 			continue
 		}

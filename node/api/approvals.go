@@ -10,6 +10,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -23,15 +24,16 @@ func removeNames(c *wire.CallApproval) {
 	}
 }
 
-func (a *api) registerApprovals(routes table) {
+func (a *api) registerApprovals(routes route.Table) {
 	type input struct {
-		Page
+		route.Page
 		Status string `query:"status" enum:"pending,approved,denied,used,expired,void,withdrawn" doc:"Only requests with this status."`
 		Agent  string `query:"agent" maxLength:"63" doc:"Only requests of this agent."`
 		User   string `query:"user" maxLength:"320" doc:"Only requests for this user: IDP#SUB, an email address or a login."`
 	}
-	op := operation(everyone.andTeams(), http.MethodGet, wire.PathApprovals, "listApprovals", "List requests for approval, newest first")
-	handle(routes, op, func(ctx context.Context, in *input) (*wire.List[wire.CallApproval], error) {
+	op := route.Operation(route.Everyone.AndTeams(), http.MethodGet, wire.PathApprovals, "listApprovals",
+		"List requests for approval, newest first")
+	route.Handle(routes, op, func(ctx context.Context, in *input) (*wire.List[wire.CallApproval], error) {
 		view, now := a.Store.Read(), a.Clock()
 		user, err := findUser(ctx, view, in.User)
 		if err != nil {
@@ -43,7 +45,7 @@ func (a *api) registerApprovals(routes table) {
 			requests = view.ApprovalsFor(user)
 		}
 		all := slices.SortedFunc(requests, func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
-		return pageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *wire.CallApproval {
+		return route.PageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *wire.CallApproval {
 			if in.Agent != "" && in.Agent != a.Agent {
 				return nil
 			}
@@ -51,7 +53,7 @@ func (a *api) registerApprovals(routes table) {
 			if in.Status != "" && in.Status != string(one.Status) {
 				return nil
 			}
-			if caller(ctx).role == wire.RoleTeam {
+			if route.Caller(ctx).Role == wire.RoleTeam {
 				removeNames(&one)
 			}
 			return &one
@@ -59,13 +61,13 @@ func (a *api) registerApprovals(routes table) {
 	})
 }
 
-func (a *api) registerWithdrawal(routes table) {
+func (a *api) registerWithdrawal(routes route.Table) {
 	type input struct {
 		ID string `path:"id" maxLength:"64"`
 	}
-	op := operation(operators, http.MethodPost, wire.PathApprovals+"/{id}/withdraw", "withdrawApproval",
+	op := route.Operation(route.Operators, http.MethodPost, wire.PathApprovals+"/{id}/withdraw", "withdrawApproval",
 		"Withdraw a pending or approved request")
-	handle(routes, op, func(ctx context.Context, in *input) (*wire.CallApproval, error) {
+	route.Handle(routes, op, func(ctx context.Context, in *input) (*wire.CallApproval, error) {
 		view, now := a.Store.Read(), a.Clock()
 		stored, ok := view.Approval(in.ID)
 		if !ok {
@@ -76,8 +78,8 @@ func (a *api) registerWithdrawal(routes table) {
 			return nil, huma.Error409Conflict(fmt.Sprintf("request %s is %s: only pending and approved requests can be withdrawn", in.ID, status))
 		}
 		if err == nil {
-			c := action{method: "withdraw", kind: "approval", name: in.ID, agent: next.Agent, user: next.User, approval: in.ID}
-			if _, err := a.commit(ctx, c, &raftfsm.PutApproval{Time: now.UnixMilli(), Approval: next, Expect: stored.ModifyIndex}); err != nil {
+			c := route.Action{Method: "withdraw", Kind: "approval", Name: in.ID, Agent: next.Agent, User: next.User, Approval: in.ID}
+			if _, err := a.Commit(ctx, c, &raftfsm.PutApproval{Time: now.UnixMilli(), Approval: next, Expect: stored.ModifyIndex}); err != nil {
 				return nil, err
 			}
 		}

@@ -13,19 +13,12 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// Audit appends to this node's audit log, and searches or follows the logs of all nodes.
-type Audit interface {
-	Append(ctx context.Context, r audit.Record) error
-	AppendOrHold(ctx context.Context, r audit.Record) error
-	Search(ctx context.Context, f audit.Filter, yield func(audit.Record) bool) error
-	Follow(ctx context.Context, f audit.Filter, begun func(), yield func(audit.Record) bool) error
-}
 
 type auditInput struct {
 	Node     string    `query:"node" maxLength:"63" doc:"Only this node's records. The default is all nodes."`
@@ -115,7 +108,7 @@ func (a *api) checkToken(ctx context.Context, reference string) error {
 	if ids, _ := resolveTokens(a.Store.Read(), reference); len(ids) > 0 {
 		return nil
 	}
-	if err := a.catchUp(ctx); err != nil {
+	if err := a.CatchUp(ctx); err != nil {
 		return err
 	}
 	if ids, _ := resolveTokens(a.Store.Read(), reference); len(ids) > 0 {
@@ -126,8 +119,8 @@ func (a *api) checkToken(ctx context.Context, reference string) error {
 	)
 }
 
-func (a *api) registerAudit(routes table) {
-	search := operation(auditors.andTeams(), http.MethodGet, wire.PathAudit, "searchAudit", "Search the audit log, or follow it")
+func (a *api) registerAudit(routes route.Table) {
+	search := route.Operation(route.Auditors.AndTeams(), http.MethodGet, wire.PathAudit, "searchAudit", "Search the audit log, or follow it")
 	search.Responses = map[string]*huma.Response{
 		"200": {
 			Description: "The newest records that match, oldest first; with follow=true a stream of new ones.",
@@ -137,9 +130,9 @@ func (a *api) registerAudit(routes table) {
 			},
 		},
 	}
-	handleRaw(routes, search, func(ctx context.Context, in *auditInput) (*huma.StreamResponse, error) {
+	route.HandleRaw(routes, search, func(ctx context.Context, in *auditInput) (*huma.StreamResponse, error) {
 		filter, err := in.filter(ctx, a.Store.Read())
-		if err = cmp.Or(err, caller(ctx).checkAuditSearch(a.Store.Read(), filter)); err != nil {
+		if err = cmp.Or(err, route.Caller(ctx).CheckAuditSearch(a.Store.Read(), filter)); err != nil {
 			return nil, err
 		}
 		if in.Follow {
@@ -156,7 +149,7 @@ func (a *api) registerAudit(routes table) {
 		}
 		return &huma.StreamResponse{Body: func(out huma.Context) {
 			out.SetHeader("Content-Type", "application/json")
-			if err := writeJSON(out.BodyWriter(), list); err != nil {
+			if err := route.WriteJSON(out.BodyWriter(), list); err != nil {
 				a.Log.DebugContext(ctx, "cannot write the response", "error", err)
 			}
 		}}, nil
@@ -186,7 +179,7 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 	found := list.Records
 	list.Records = found[:0]
 	for _, r := range found { // after the cursor is set, so that hidden records cannot end the paging
-		if r, ok := caller(ctx).visibleRecord(r); ok && (f.Only != audit.OnlyActivity || !r.IsProtocolTraffic()) { // older nodes send it
+		if r, ok := route.Caller(ctx).VisibleRecord(r); ok && (f.Only != audit.OnlyActivity || !r.IsProtocolTraffic()) { // older nodes send it
 			list.Records = append(list.Records, r)
 		}
 	}
@@ -197,10 +190,10 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 	return list, err
 }
 
-func (a *api) registerAuditHeads(routes table) {
-	heads := operation(auditors, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
+func (a *api) registerAuditHeads(routes route.Table) {
+	heads := route.Operation(route.Auditors, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
 		"List the cluster's checkpoints of each node's audit log")
-	handle(routes, heads, func(context.Context, *struct{}) (*wire.List[wire.AuditHead], error) {
+	route.Handle(routes, heads, func(context.Context, *struct{}) (*wire.List[wire.AuditHead], error) {
 		list := wire.List[wire.AuditHead]{Items: []*wire.AuditHead{}}
 		for h := range a.Store.Read().AuditHeads() {
 			head := &wire.AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: wire.Time(h.Time), Since: wire.Time(h.StartTime)}
@@ -226,7 +219,7 @@ func (a *api) registerAuditHeads(routes table) {
 
 // follow streams new audit records until the client disconnects or loses its access.
 func (a *api) follow(stream huma.Context, f audit.Filter) {
-	who := caller(stream.Context())
+	who := route.Caller(stream.Context())
 	guard := a.Monitor.Guard(stream.Context(), &auditReader{a, who, f}, access.Terms{Kind: access.Stream})
 	defer guard.Close()
 	ctx := guard.Context()
@@ -246,7 +239,7 @@ func (a *api) follow(stream huma.Context, f audit.Filter) {
 		flush()
 	}
 	err := a.Audit.Follow(ctx, f, begun, func(r audit.Record) bool {
-		r, isVisible := who.visibleRecord(r)
+		r, isVisible := who.VisibleRecord(r)
 		named := []audit.Record{r}
 		addNames(ctx, a.Store.Read(), named)
 		if guard.Wait() != nil || isVisible && encoder.Encode(named[0]) != nil {
@@ -264,30 +257,30 @@ func (a *api) follow(stream huma.Context, f audit.Filter) {
 // no token.
 type auditReader struct {
 	api    *api
-	who    principal
+	who    route.Principal
 	filter audit.Filter
 }
 
 // CheckAccess implements access.Holder.
 func (r *auditReader) CheckAccess(time.Duration) (validUntil time.Time, err error) {
-	if r.who.tokenID == "" {
+	if r.who.TokenID == "" {
 		return validUntil, nil
 	}
-	token, ok := r.api.validToken(r.who.tokenID)
+	token, ok := r.api.ValidToken(r.who.TokenID)
 	if !ok {
 		return validUntil, errors.New("the admin token has expired or was revoked")
 	}
-	role, _ := r.api.effectiveRole(token)
-	if now := (principal{role: role, audits: r.api.alsoAudits(token)}); !now.may(auditors.andTeams()) {
+	role, _ := r.api.EffectiveRole(token)
+	if now := (route.Principal{Role: role, Audits: r.api.AlsoAudits(token)}); !now.May(route.Auditors.AndTeams()) {
 		return validUntil, errors.New("the admin token's role may no longer read the audit log")
 	}
-	if err := r.who.checkAuditSearch(r.api.Store.Read(), r.filter); err != nil {
+	if err := r.who.CheckAuditSearch(r.api.Store.Read(), r.filter); err != nil {
 		return validUntil, err
 	}
 	// Check again in a second: a token can expire and a user's role can lapse without any change to the replicated state.
 	return time.Now().Add(time.Second), nil
 }
 
-func schemaOf[T any](routes table) *huma.Schema {
+func schemaOf[T any](routes route.Table) *huma.Schema {
 	return routes.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[T](), true, "")
 }

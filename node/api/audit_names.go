@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -27,11 +28,11 @@ func addNames(ctx context.Context, v raftfsm.View, records []audit.Record) {
 		if r.UserName != "" && isShared[r.UserName] {
 			name += " (" + r.User + ")"
 		}
-		if caller(ctx).role == wire.RoleTeam {
+		if route.Caller(ctx).Role == wire.RoleTeam {
 			token = "" // a user's apps are listed only with the user
 		}
 		r.Caller = ""
-		if isAboutCall(r.Kind) {
+		if route.IsAboutCall(r.Kind) {
 			r.Caller = identity.DescribeCaller(v, r.Agent, name, token)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -38,18 +39,19 @@ func (in *restoreInput) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
-func (a *api) registerBackup(routes table) {
+func (a *api) registerBackup(routes route.Table) {
 	a.registerBackupSave(routes)
 
-	handle(routes, operation(ownerOnly, http.MethodGet, wire.PathRestore, "restoreTarget", "Find the node to restore at"),
+	route.Handle(routes, route.Operation(route.OwnerOnly, http.MethodGet, wire.PathRestore, "restoreTarget", "Find the node to restore at"),
 		func(ctx context.Context, _ *struct{}) (*wire.RestoreTarget, error) {
 			t, err := a.Cluster.Backups().RestoreTarget()
 			return new(wire.RestoreTarget(t)), err
 		})
 
-	restore := operation(ownerOnly, http.MethodPost, wire.PathRestore, "restoreBackup", "Replace the cluster's state with a backup")
+	restore := route.Operation(route.OwnerOnly, http.MethodPost, wire.PathRestore, "restoreBackup",
+		"Replace the cluster's state with a backup")
 	var one sync.Mutex // one restore at a time: each needs memory and disk space for the whole state
-	handle(routes, restore, func(ctx context.Context, in *restoreInput) (*wire.Restored, error) {
+	route.Handle(routes, restore, func(ctx context.Context, in *restoreInput) (*wire.Restored, error) {
 		if !one.TryLock() {
 			return nil, huma.Error409Conflict("another restore is under way: wait for it to finish, then check the cluster's state")
 		}
@@ -76,8 +78,8 @@ func describeRestore(restore *huma.Operation) {
 	}
 }
 
-func (a *api) recordFailure(ctx context.Context, c action, failed error) {
-	if err := a.audit(context.WithoutCancel(ctx), c, failed); err != nil {
+func (a *api) recordFailure(ctx context.Context, c route.Action, failed error) {
+	if err := a.WriteRecord(context.WithoutCancel(ctx), c, failed); err != nil {
 		a.Log.WarnContext(ctx, "cannot audit a failed backup or restore", "error", err)
 	}
 }
@@ -88,7 +90,7 @@ func (a *api) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 		return out, err
 	}
 	var got cluster.Restored
-	c := action{method: "restore", kind: "backup", name: "state", reason: map[bool]string{true: "tokens are kept"}[in.KeepTokens]}
+	c := route.Action{Method: "restore", Kind: "backup", Name: "state", Reason: map[bool]string{true: "tokens are kept"}[in.KeepTokens]}
 	options := cluster.RestoreOptions{Keyrings: sent, KeepTokens: in.KeepTokens, DryRun: in.DryRun}
 	options.Inspect = func(before, archive, after raftfsm.View) {
 		out.Accounts, out.Unconfirmed = countPeople(before, archive, after, a.Clock())
@@ -98,7 +100,7 @@ func (a *api) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 		return err
 	}
 	if !in.DryRun {
-		err = a.auditAndRun(ctx, c, do)
+		err = a.AuditAndRun(ctx, c, do)
 	} else if err = do(); err != nil { // audit the failed dry run, since the real restore will not be attempted
 		a.recordFailure(ctx, c, err)
 	}
@@ -143,7 +145,7 @@ func (in *restoreInput) parts() (sent map[string][]byte, archive io.Reader, err 
 				err = fmt.Errorf("it has more than %d bytes", maxSentKeyrings)
 			}
 			if err == nil {
-				err = readJSON(text, &sent)
+				err = route.ReadJSON(text, &sent)
 			}
 			if err != nil || len(sent) == 0 {
 				return nil, nil, huma.Error422UnprocessableEntity("the part keyrings must be a JSON object of names and wrapped keyrings in base64")
@@ -180,5 +182,5 @@ func (a *api) backupProblem(ctx context.Context, err error) error {
 		}
 		return huma.NewError(http.StatusMisdirectedRequest, text)
 	}
-	return a.problem(ctx, err)
+	return a.Problem(ctx, err)
 }

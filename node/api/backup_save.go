@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -15,28 +16,29 @@ type saveInput struct {
 	WillConfirm bool `header:"Sallyport-Will-Confirm" doc:"Count the backup only when it is confirmed, instead of when it has been sent."`
 }
 
-func (a *api) registerBackupSave(routes table) {
-	access := authz{roles: []wire.Role{wire.RoleBackup}}
-	save := operation(access, http.MethodGet, wire.PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
+func (a *api) registerBackupSave(routes route.Table) {
+	access := route.Access{Roles: []wire.Role{wire.RoleBackup}}
+	save := route.Operation(access, http.MethodGet, wire.PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
 	save.Responses = map[string]*huma.Response{"200": {
 		Description: "The archive, a tar.gz.",
 		Content:     map[string]*huma.MediaType{"application/gzip": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
 	}}
-	handleRaw(routes, save, a.saveBackup)
+	route.HandleRaw(routes, save, a.saveBackup)
 
 	// A node cannot tell from sending an archive that it was stored: the client's disk may be full.
-	confirm := operation(access, http.MethodPost, wire.PathBackupConfirm, "confirmBackup", "Record that a downloaded backup has been stored")
+	confirm := route.Operation(access, http.MethodPost, wire.PathBackupConfirm, "confirmBackup",
+		"Record that a downloaded backup has been stored")
 	confirm.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
-		c := action{method: "confirm", kind: "backup", name: "state"}
-		return nil, a.auditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) })
+	route.HandleRaw(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+		c := route.Action{Method: "confirm", Kind: "backup", Name: "state"}
+		return nil, a.AuditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) })
 	})
 }
 
 func (a *api) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamResponse, error) {
 	var archive *backup.Writer
-	c := action{method: "save", kind: "backup", name: "state"}
-	err := a.auditAndRun(ctx, c, func() (err error) {
+	c := route.Action{Method: "save", Kind: "backup", Name: "state"}
+	err := a.AuditAndRun(ctx, c, func() (err error) {
 		archive, err = a.Cluster.Backups().Backup(ctx)
 		return err
 	})
@@ -49,7 +51,7 @@ func (a *api) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamRespon
 			"Content-Disposition", fmt.Sprintf(`attachment; filename="sallyport-%s-%d.tar.gz"`, archive.Meta().Cluster, archive.Meta().Index),
 		)
 		if err := archive.Write(out.BodyWriter()); err != nil {
-			a.Log.WarnContext(ctx, "sending a backup failed", "by", caller(ctx).short(), "error", err)
+			a.Log.WarnContext(ctx, "sending a backup failed", "by", route.Caller(ctx).Short(), "error", err)
 			a.recordFailure(ctx, c, err)
 			panic(http.ErrAbortHandler) // abort the connection so that the client cannot mistake a partial archive for a complete one
 		}

@@ -7,21 +7,22 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerCARotation(routes table) {
+func (a *api) registerCARotation(routes route.Table) {
 	type rotateInput struct {
 		Force bool `query:"force" doc:"Switch even though clients may still trust only the old CA."`
 	}
-	rotate := operation(ownerOnly, http.MethodPost, "/v1/keys/rotate-ca", "rotateCA",
+	rotate := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/keys/rotate-ca", "rotateCA",
 		"Take the next step of replacing the cluster's certificate authority")
-	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.CARotation, error) {
-		out, what := &wire.CARotation{}, action{method: "rotate", kind: "ca"}
+	route.Handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.CARotation, error) {
+		out, what := &wire.CARotation{}, route.Action{Method: "rotate", Kind: "ca"}
 		if in.Force {
-			what.reason = "forced"
+			what.Reason = "forced"
 		}
-		err := a.auditAndRun(ctx, what, func() error {
+		err := a.AuditAndRun(ctx, what, func() error {
 			step, err := a.Cluster.RotateCA(ctx, in.Force)
 			status := cluster.CAStatusOf(a.Store.Read())
 			status.Step = step

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -24,7 +25,7 @@ import (
 // known admin token, or on the local socket, may send a large change.
 func BodyLimit(r *http.Request, v raftfsm.View) int64 {
 	if r.URL.Path != wire.PathChanges {
-		return maxBody
+		return route.MaxBody
 	}
 	_, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	_, hash, _ := crypto.ParseToken(strings.TrimSpace(text)) // no token has the zero hash
@@ -32,19 +33,19 @@ func BodyLimit(r *http.Request, v raftfsm.View) int64 {
 	if _, local := wire.LocalOf(r.Context()); local || known && !v.AdminTokenRevoked(token) {
 		return wire.MaxChangeBytes
 	}
-	return maxBody
+	return route.MaxBody
 }
 
-func (a *api) registerChanges(routes table) {
+func (a *api) registerChanges(routes route.Table) {
 	type changeInput struct {
 		wire.ChangeMode
 		Body wire.ChangeRequest
 	}
-	op := operation(everyone.andTeams(), http.MethodPost, wire.PathChanges, "change",
+	op := route.Operation(route.Everyone.AndTeams(), http.MethodPost, wire.PathChanges, "change",
 		"Create, replace and delete many resources atomically, authorizing each one.")
 	op.MaxBodyBytes, op.BodyReadTimeout = wire.MaxChangeBytes, 2*time.Minute
-	handle(routes, op, func(ctx context.Context, in *changeInput) (*wire.ChangeAnswer, error) {
-		own := caller(ctx).team
+	route.Handle(routes, op, func(ctx context.Context, in *changeInput) (*wire.ChangeAnswer, error) {
+		own := route.Caller(ctx).Team
 		in.Body.Team = cmp.Or(in.Body.Team, own)
 		if own != "" && own != in.Body.Team {
 			return nil, huma.Error403Forbidden(fmt.Sprintf("this token belongs to team %s: use a token of team %s", own, in.Body.Team))
@@ -112,9 +113,6 @@ type change struct {
 	list func(raftfsm.View) ([]*edit, error)
 }
 
-// maxAttempts limits how often a write is retried after a conflicting write.
-const maxAttempts = 8
-
 // runChange plans a change and commits it as one revision. After a conflicting write it starts again.
 //
 // Every route that writes or deletes a resource calls it, and only translates the request and the answer. So no route can have refusals,
@@ -141,7 +139,7 @@ func (a *api) runChange(ctx context.Context, c change) (*changePlan, error) {
 		}
 		result, err := a.commitRevision(ctx, revision, p.steps, p.preconditions())
 		switch {
-		case errors.Is(err, raftfsm.ErrConflict) && attempt < maxAttempts:
+		case errors.Is(err, raftfsm.ErrConflict) && attempt < route.MaxAttempts:
 			continue
 		case err == nil && result.Repeated:
 			return c.recall(a.Store.Read(), result.Index)

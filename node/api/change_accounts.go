@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -18,11 +19,11 @@ func (a *api) spareAccounts(c raftfsm.Command) {
 	until := a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
 	switch c := c.(type) {
 	case *raftfsm.PutUpstream:
-		c.Time, c.AsideUntil = a.now(), until
+		c.Time, c.AsideUntil = a.Now(), until
 	case *raftfsm.DeleteUpstream:
-		c.Time, c.AsideUntil = a.now(), until
+		c.Time, c.AsideUntil = a.Now(), until
 	case *raftfsm.PutIdentityProvider:
-		c.Time, c.AsideUntil = a.now(), until
+		c.Time, c.AsideUntil = a.Now(), until
 	case *raftfsm.DeleteIdentityProvider:
 		c.AsideUntil = until
 	}
@@ -115,7 +116,7 @@ func (e *edit) countAccounts(before, after raftfsm.View) {
 
 // markKept marks the edits whose accounts are to be kept. A name that matches no edit is an error, because its accounts would be set aside.
 func markKept(ctx context.Context, edits []*edit, names []wire.ResourceName) error {
-	if len(names) > 0 && caller(ctx).role != wire.RoleOwner {
+	if len(names) > 0 && route.Caller(ctx).Role != wire.RoleOwner {
 		return errOwnersOnly("the address to which users' accounts are sent")
 	}
 	var problems manifest.Problems

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -27,15 +28,15 @@ const (
 )
 
 func (a *api) newRevision(ctx context.Context, message, undoes string) raftfsm.Revision {
-	who, id := caller(ctx), "rev-"+strings.ToLower(rand.Text()[:8])
-	return raftfsm.Revision{ID: id, Author: who.by(), Token: who.tokenID, Message: message, Undoes: undoes}
+	who, id := route.Caller(ctx), "rev-"+strings.ToLower(rand.Text()[:8])
+	return raftfsm.Revision{ID: id, Author: who.By(), Token: who.TokenID, Message: message, Undoes: undoes}
 }
 
 // action describes the edit for the audit log.
-func (e *edit) action(r raftfsm.Revision) action {
-	c := action{method: "put", kind: strings.ToLower(string(e.Kind)), name: e.Name, reason: r.Message, revision: r.ID}
+func (e *edit) action(r raftfsm.Revision) route.Action {
+	c := route.Action{Method: "put", Kind: strings.ToLower(string(e.Kind)), Name: e.Name, Reason: r.Message, Revision: r.ID}
 	if e.Outcome == wire.Deleted {
-		c.method = "delete"
+		c.Method = "delete"
 	}
 	return c
 }
@@ -59,22 +60,22 @@ func (a *api) commitRevision(
 	if err := eachStep(steps, func(e *edit) error { return a.protect(ctx, e.command) }); err != nil {
 		return result, err
 	}
-	if err := eachStep(steps, func(e *edit) error { return a.auditIntent(ctx, e.action(r)) }); err != nil {
+	if err := eachStep(steps, func(e *edit) error { return a.AuditIntent(ctx, e.action(r)) }); err != nil {
 		return result, err
 	}
 	if err := eachStep(steps, func(e *edit) error { return a.auditKeeping(ctx, e, r) }); err != nil {
 		return result, err
 	}
-	command.Revision.Time = a.now()
+	command.Revision.Time = a.Now()
 	if result, err = a.Store.Apply(ctx, command); err != nil {
-		failed := eachStep(steps, func(e *edit) error { return a.auditFailure(ctx, e.action(r), err) })
+		failed := eachStep(steps, func(e *edit) error { return a.AuditFailure(ctx, e.action(r), err) })
 		if errors.Is(err, raftfsm.ErrExpired) {
 			return result, huma.Error503ServiceUnavailable("nothing was changed, because the staged change expired: repeat the request")
 		}
 		return result, failed
 	}
 	first := steps[0].action(r)
-	a.Log.InfoContext(ctx, "admin change", "method", first.method, "kind", first.kind, "name", first.name, "by", caller(ctx).short(),
+	a.Log.InfoContext(ctx, "admin change", "method", first.Method, "kind", first.Kind, "name", first.Name, "by", route.Caller(ctx).Short(),
 		"index", result.Index, "revision", r.ID, "resources", len(steps))
 	return result, nil
 }
@@ -85,8 +86,8 @@ func (a *api) auditKeeping(ctx context.Context, e *edit, r raftfsm.Revision) err
 		return nil
 	}
 	c := e.action(r)
-	c.method = "keep-accounts"
-	return a.auditIntent(ctx, c)
+	c.Method = "keep-accounts"
+	return a.AuditIntent(ctx, c)
 }
 
 // eachStep calls do for all steps concurrently, and returns the first error.
@@ -104,7 +105,7 @@ func (a *api) stage(ctx context.Context, revision string, parts []raftfsm.Part) 
 	ctx = cluster.WithRequest(ctx, rand.Text())
 	for i, part := range parts {
 		staged := raftfsm.StagedPart{Revision: revision, Number: uint64(i), ExpireTime: a.Clock().Add(stagedTTL).UnixMilli(), Part: part}
-		_, err := a.Store.Apply(ctx, &raftfsm.StageChange{Time: a.now(), Staged: staged})
+		_, err := a.Store.Apply(ctx, &raftfsm.StageChange{Time: a.Now(), Staged: staged})
 		if errors.Is(err, cluster.ErrUnknownOutcome) { // a staged part has no effect, so the next leader can safely start again
 			err = cmp.Or(ctx.Err(), cluster.ErrNotLeader)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -63,8 +64,8 @@ type resourceKind interface {
 
 // forbidden returns why the caller's role may not write this kind, or "".
 func (r resource[D]) forbidden(ctx context.Context) string {
-	if may := r.writeAccess(); !may.permits(caller(ctx).role) {
-		return fmt.Sprintf("the role %s may not do this: use a token of the role %s", caller(ctx).role, roleList(may))
+	if may := r.writeAccess(); !may.Permits(route.Caller(ctx).Role) {
+		return fmt.Sprintf("the role %s may not do this: use a token of the role %s", route.Caller(ctx).Role, route.RoleList(may))
 	}
 	return ""
 }
@@ -77,7 +78,7 @@ func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) erro
 		if !exists && !(e.isFinal && hasAnythingAside(v, e.ResourceName)) {
 			return nil
 		}
-		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, caller(ctx).String())
+		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, route.Caller(ctx).String())
 		if r.checkDelete != nil {
 			return r.checkDelete(v, e.Name)
 		}
@@ -120,7 +121,7 @@ func (r resource[D]) declared(v raftfsm.View, name string) ([]byte, error) {
 func declaredJSON(r manifest.Resource) ([]byte, error) { return json.Marshal(manifest.Declared(r)) }
 
 func (r resource[D]) names(v raftfsm.View) (names []string) {
-	for _, document := range r.list(v, SearchPage{}).Items {
+	for _, document := range r.list(v, route.SearchPage{}).Items {
 		names = append(names, any(document).(manifest.Resource).Head().Metadata.Name)
 	}
 	return names
@@ -161,7 +162,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 	}
 	p := &changePlan{api: a, before: v, draft: v.Draft(), edits: edits, isDryRun: c.DryRun}
 	// Only an owner can list more Vault paths, so other callers must not have them read, even in a dry run.
-	if caller(ctx).role != wire.RoleOwner {
+	if route.Caller(ctx).Role != wire.RoleOwner {
 		settings, _ := v.Settings()
 		ctx = context.WithValue(ctx, plannedSettingsKey{}, settings)
 	}
@@ -199,7 +200,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 			e.Warnings = append(e.Warnings, a.leftoverWarnings(v, after, e.Name)...)
 		}
 	}
-	return p, cmp.Or(ctx.Err(), p.refusal(ctx), p.checkTeamTotals(caller(ctx).teamIn(v)))
+	return p, cmp.Or(ctx.Err(), p.refusal(ctx), p.checkTeamTotals(route.Caller(ctx).TeamIn(v)))
 }
 
 // planTogether plans edits concurrently against the draft, and then applies them to it.
@@ -240,7 +241,7 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 		_, err := manifest.Decode(e.document)
 		return cmp.Or(err, error(manifest.Problems{{Pointer: "/kind", Message: "is missing"}}))
 	}
-	if err := p.api.requireOwn(ctx, e.Kind, e.Name); err != nil || keepReadOnly(v, e) {
+	if err := p.api.RequireOwn(ctx, e.Kind, e.Name); err != nil || keepReadOnly(v, e) {
 		return err
 	}
 	err := kind.planEdit(ctx, v, e)
@@ -277,10 +278,10 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 // checkForTeam makes somebody else's preview of a team's change show what the team's own token would be refused. For a caller who may make
 // the edit, that is only a note.
 func (p *changePlan) checkForTeam(ctx context.Context, e *edit) error {
-	if e.team == nil || caller(ctx).role == wire.RoleTeam || !p.isDryRun {
+	if e.team == nil || route.Caller(ctx).Role == wire.RoleTeam || !p.isDryRun {
 		return nil
 	}
-	err := p.api.protect(withCaller(ctx, principal{role: wire.RoleTeam, team: e.team.Name}), e.command)
+	err := p.api.protect(route.WithCaller(ctx, route.Principal{Role: wire.RoleTeam, Team: e.team.Name}), e.command)
 	if err != nil && e.Forbidden == "" {
 		e.addNotes("the team's own token would be refused: " + err.Error())
 		return nil

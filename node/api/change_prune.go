@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -42,7 +43,7 @@ func hasTeams(v raftfsm.View) bool {
 func (s *changeScope) refuseForeign(edits []*edit) error {
 	for _, e := range edits {
 		if s.team != nil && !manifest.Owns(s.team, e.Kind, e.Name) {
-			return errNotOwned(s.team, e.ResourceName)
+			return route.ErrNotOwned(s.team, e.ResourceName)
 		}
 	}
 	return nil

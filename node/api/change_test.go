@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -218,7 +219,7 @@ func TestDryRunCountsAnApprovedCallOnce(t *testing.T) {
 	}
 }
 
-type incompleteAudit struct{ Audit }
+type incompleteAudit struct{ route.Audit }
 
 func (incompleteAudit) Search(context.Context, audit.Filter, func(audit.Record) bool) error {
 	return audit.MissingError{"n2": context.DeadlineExceeded}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -8,7 +9,7 @@ import (
 func checks() resource[manifest.Check] {
 	return resource[manifest.Check]{
 		kind:    manifest.KindCheck,
-		writers: security,
+		writers: route.Security,
 		delete:  func(name, _ string) raftfsm.Command { return &raftfsm.DeleteCheck{Name: name} },
 		warnings: func(v raftfsm.View, _ *manifest.Check) []string {
 			if v.AssertionIssuer() == "" {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
@@ -110,7 +111,7 @@ func (a *api) addPendingRevocations(
 		pending = v.PendingTokenRevocationsOf(raftfsm.UserSubject(user))
 	}
 	for d := range pending {
-		other, waits := provider.BlockingCredential(v, d, a.now())
+		other, waits := provider.BlockingCredential(v, d, a.Now())
 		id := d.Credential()
 		_, subject, _ := strings.Cut(id, ":")
 		if !waits && d.Failures == 0 || !chosen(d.Upstream, subject) {
@@ -131,41 +132,42 @@ func (a *api) addPendingRevocations(
 	return list
 }
 
-func (a *api) registerCredentials(routes table) {
+func (a *api) registerCredentials(routes route.Table) {
 	type listInput struct {
 		Upstream string `query:"upstream" maxLength:"63"`
 		User     string `query:"user" maxLength:"320" doc:"Only this user's credentials: IDP#SUB, an email address or a login."`
 		Needs    string `query:"needs" enum:"user,operator,anybody" doc:"Only credentials that need action by a user, an operator or either."`
-		Page
+		route.Page
 	}
-	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/credentials", "listCredentials",
+	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/credentials", "listCredentials",
 		"List credentials, without their secret values"),
 		func(ctx context.Context, in *listInput) (*wire.List[wire.Credential], error) {
-			v, now := a.Store.Read(), a.now()
+			v, now := a.Store.Read(), a.Now()
 			user, err := findUser(ctx, v, in.User)
 			if err != nil {
 				return nil, err
 			}
 			chosen := func(upstream, subject string) bool {
-				if c, ok := v.Credential(raftfsm.CredentialID(upstream, subject)); ok && !caller(ctx).maySeeCredential(c) {
+				if c, ok := v.Credential(raftfsm.CredentialID(upstream, subject)); ok && !route.Caller(ctx).MaySeeCredential(c) {
 					return false
 				}
 				return (in.Upstream == "" || in.Upstream == upstream) && (user == "" || raftfsm.UserSubject(user) == subject)
 			}
 			credentials := withWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
-			list := pageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID }, func(c *raftfsm.Credential) *wire.Credential {
-				needs := repairedBy(c, now)
-				wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
-				if !wanted || !chosen(c.Upstream, c.Subject) {
-					return nil
-				}
-				out := newCredential(c)
-				out.Needs = needs
-				out.UserName = userName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
-				return out
-			})
+			list := route.PageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID },
+				func(c *raftfsm.Credential) *wire.Credential {
+					needs := repairedBy(c, now)
+					wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
+					if !wanted || !chosen(c.Upstream, c.Subject) {
+						return nil
+					}
+					out := newCredential(c)
+					out.Needs = needs
+					out.UserName = userName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
+					return out
+				})
 			list.Items = a.addPendingRevocations(v, list.Items, user, func(upstream, subject string) bool {
-				return in.Needs == "" && chosen(upstream, subject) && in.has(raftfsm.CredentialID(upstream, subject), list.Next)
+				return in.Needs == "" && chosen(upstream, subject) && in.Has(raftfsm.CredentialID(upstream, subject), list.Next)
 			})
 			return list, nil
 		})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -15,12 +16,12 @@ import (
 )
 
 // registerDiscovery adds the operation that probes a URL. It allows the same roles and URLs as applying an upstream does.
-func (a *api) registerDiscovery(routes table) {
+func (a *api) registerDiscovery(routes route.Table) {
 	type discoverInput struct{ Body wire.DiscoveryRequest }
-	discover := operation(operators.andTeams(), http.MethodPost, "/v1/discovery", "discover", "Preview an MCP server by its URL")
-	handle(routes, discover, func(ctx context.Context, in *discoverInput) (*wire.Discovery, error) {
+	discover := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/discovery", "discover", "Preview an MCP server by its URL")
+	route.Handle(routes, discover, func(ctx context.Context, in *discoverInput) (*wire.Discovery, error) {
 		address, _, _ := strings.Cut(in.Body.URL, "?") // a query may hold a key, which errors would quote
-		if t := caller(ctx).teamIn(a.Store.Read()); t != nil && !manifest.CoversURL(t.URLs, address) {
+		if t := route.Caller(ctx).TeamIn(a.Store.Read()); t != nil && !manifest.CoversURL(t.URLs, address) {
 			return nil, huma.Error403Forbidden("the URL is not in spec.urls of team " + t.Name + ": ask an owner to add it")
 		}
 		d := manifest.Upstream{Spec: manifest.UpstreamSpec{URL: address, Insecure: in.Body.Insecure}}
@@ -28,16 +29,18 @@ func (a *api) registerDiscovery(routes table) {
 		d.Kind = manifest.KindUpstream
 		d.Metadata.Name = "preview"
 		if problems := d.Validate(); len(problems) > 0 {
-			return nil, invalid(problems)
+			return nil, route.Invalid(problems)
 		}
 		c := upstream.PreviewCredential{
 			Header: in.Body.Header, ClientID: in.Body.ClientID, Secret: in.Body.Secret.Value(), Scopes: in.Body.Scopes,
 		}
 		if c.Header != "" && c.ClientID != "" || (c.Header+c.ClientID == "") != c.Secret.Empty() {
-			return nil, invalid(manifest.Problems{{Pointer: "/secret", Message: "must be given inline, together with either header or clientID"}})
+			return nil, route.Invalid(manifest.Problems{{
+				Pointer: "/secret", Message: "must be given inline, together with either header or clientID",
+			}})
 		}
-		if a.Audit.Append(ctx, a.auditRecord(ctx, action{method: "discover", kind: "server", name: raftfsm.Origin(address)}, nil)) != nil {
-			return nil, errUnrecorded()
+		if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "server", Name: raftfsm.Origin(address)}, nil)) != nil {
+			return nil, route.ErrUnrecorded()
 		}
 		record := d.Record()
 		found, err := a.Discover(ctx, &record, c)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -89,7 +90,7 @@ func visibleGroups(ctx context.Context, v raftfsm.View) (groups []group) {
 			groups = append(groups, claimedGroups(v, p)...)
 		}
 	}
-	team := caller(ctx).teamIn(v)
+	team := route.Caller(ctx).TeamIn(v)
 	if team == nil {
 		return groups
 	}
@@ -155,25 +156,26 @@ func membersOf(v raftfsm.View, g group) (users []*raftfsm.User) {
 	return users
 }
 
-func (a *api) registerGroups(routes table) {
-	readers := everyone.andTeams()
-	handle(routes, operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
-		func(ctx context.Context, in *SearchPage) (*wire.List[wire.Group], error) {
-			v, search := a.Store.Read(), SearchPage{Search: withoutAccents(in.Search)}
-			var found []sortedItem[group]
+func (a *api) registerGroups(routes route.Table) {
+	readers := route.Everyone.AndTeams()
+	route.Handle(routes, route.Operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
+		func(ctx context.Context, in *route.SearchPage) (*wire.List[wire.Group], error) {
+			v, search := a.Store.Read(), route.SearchPage{Search: route.WithoutAccents(in.Search)}
+			var found []route.SortedItem[group]
 			for _, g := range visibleGroups(ctx, v) {
-				if in.matches(g.Names...) || search.matches(withoutAccents(g.Name)) {
+				if in.Matches(g.Names...) || search.Matches(route.WithoutAccents(g.Name)) {
 					// The id of a claimed group can be too long for Page.After.
-					found = append(found, sortedItem[group]{key: nameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), record: g})
+					found = append(found,
+						route.SortedItem[group]{Key: route.NameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), Record: g})
 				}
 			}
-			return sortedPageOf(in.Page, found, a.ruleAdder(v)), nil
+			return route.SortedPageOf(in.Page, found, a.ruleAdder(v)), nil
 		})
 
 	type GroupInput struct {
 		ID string `path:"id" maxLength:"2048" doc:"IDP#NAME, or a NAME that only one identity provider has, percent-encoded."`
 	}
-	handle(routes, operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
+	route.Handle(routes, route.Operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
 		func(ctx context.Context, in *GroupInput) (*wire.Group, error) {
 			v := a.Store.Read()
 			g, err := findGroup(ctx, v, in.ID)
@@ -188,10 +190,10 @@ func (a *api) registerGroups(routes table) {
 
 	type membersInput struct {
 		GroupInput
-		SearchPage
+		route.SearchPage
 	}
-	members := operation(auditors, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
-	handle(routes, members, func(ctx context.Context, in *membersInput) (*wire.List[wire.User], error) {
+	members := route.Operation(route.Auditors, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
+	route.Handle(routes, members, func(ctx context.Context, in *membersInput) (*wire.List[wire.User], error) {
 		v := a.Store.Read()
 		g, err := findGroup(ctx, v, in.ID)
 		if err != nil {

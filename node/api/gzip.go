@@ -7,13 +7,14 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // decompressApply decompresses gzipped requests with many documents. Clients compress them because a large body takes many round trips on
 // a slow link. Gzip is detected from the body, because nodes forward it to the leader without its Content-Encoding.
 func decompressApply(next http.Handler) http.Handler {
-	limits := map[string]int64{wire.PathApply: maxBody, wire.PathChanges: wire.MaxChangeBytes}
+	limits := map[string]int64{wire.PathApply: route.MaxBody, wire.PathChanges: wire.MaxChangeBytes}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if limit, ok := limits[r.URL.Path]; ok && r.Method == http.MethodPost {
 			r.Body = &gzipBody{ReadCloser: r.Body, limit: limit}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -32,7 +33,7 @@ func TestGzipBodiesAreAcceptedUnlessCorruptOrTooLarge(t *testing.T) {
 		"whole":     {whole, http.StatusOK, `"created"`},
 		"cut off":   {whole[:len(whole)/2], http.StatusBadRequest, ""},
 		"corrupt":   {whole[:2] + "\x00" + whole[3:], http.StatusBadRequest, ""},
-		"too large": {packed(`{"documents":["` + strings.Repeat("a", maxBody) + `"]}`), http.StatusRequestEntityTooLarge, "too large"},
+		"too large": {packed(`{"documents":["` + strings.Repeat("a", route.MaxBody) + `"]}`), http.StatusRequestEntityTooLarge, "too large"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathApply+"?dryRun=true", test.body), test.status, test.says)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -22,9 +23,10 @@ import (
 // diskHorizon is the number of days beyond which a disk that fills up is not a risk.
 const diskHorizon = 180
 
-func (a *api) registerHealth(routes table) {
-	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, wire.PathHealth, "getHealth", "Conditions of all nodes, and risks")
-	handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Health, error) {
+func (a *api) registerHealth(routes route.Table) {
+	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathHealth, "getHealth",
+		"Conditions of all nodes, and risks")
+	route.Handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Health, error) {
 		return new(a.examine(ctx)), nil
 	})
 }

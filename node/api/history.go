@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -16,12 +17,12 @@ type historyInput struct {
 	Kind      manifest.Kind `query:"kind" enum:"KIND" doc:"Needs name."`
 	Name      string        `query:"name" maxLength:"63" doc:"Only the changes of this resource, and restores of backups."`
 	Documents bool          `query:"documents" doc:"Include each resource as it was before and after."`
-	Page
+	route.Page
 }
 
-func (a *api) registerHistory(routes table) {
-	readers := everyone.andTeams()
-	handle(routes, operation(readers, http.MethodGet, wire.PathRevisions, "listRevisions", "List the revisions, newest first"),
+func (a *api) registerHistory(routes route.Table) {
+	readers := route.Everyone.AndTeams()
+	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathRevisions, "listRevisions", "List the revisions, newest first"),
 		func(_ context.Context, in *historyInput) (*wire.List[wire.Revision], error) {
 			if (in.Kind == "") != (in.Name == "") {
 				return nil, huma.Error400BadRequest("give both kind and name, or neither")
@@ -32,7 +33,8 @@ func (a *api) registerHistory(routes table) {
 	type revisionInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	handle(routes, operation(readers, http.MethodGet, wire.PathRevisions+"/{id}", "getRevision", "Get one revision with its documents"),
+	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathRevisions+"/{id}", "getRevision",
+		"Get one revision with its documents"),
 		func(_ context.Context, in *revisionInput) (*wire.Revision, error) {
 			v := a.Store.Read()
 			r, ok := v.Revision(in.ID)

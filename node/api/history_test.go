@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -19,7 +20,7 @@ func (b *bench) lastRollback() string {
 }
 
 func (b *bench) revokeDirectly(kind raftfsm.SubjectKind, subject string) {
-	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: newID("rv"), Kind: kind, Subject: subject}})
+	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: route.NewID("rv"), Kind: kind, Subject: subject}})
 }
 
 func TestHistoryAndAuditNameTheAuthorAndKeepNoSecret(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -20,8 +21,8 @@ const (
 	maxReusableTTL = 365 * 24 * time.Hour
 )
 
-func (a *api) registerJoinTokens(routes table) {
-	handle(routes, operation(everyone, http.MethodGet, "/v1/join-tokens", "listJoinTokens", "List join tokens"),
+func (a *api) registerJoinTokens(routes route.Table) {
+	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/join-tokens", "listJoinTokens", "List join tokens"),
 		func(context.Context, *struct{}) (*wire.List[wire.JoinToken], error) {
 			out := &wire.List[wire.JoinToken]{Items: []*wire.JoinToken{}}
 			for t := range a.Store.Read().JoinTokens() {
@@ -34,9 +35,9 @@ func (a *api) registerJoinTokens(routes table) {
 		})
 
 	type createInput struct{ Body wire.JoinTokenRequest }
-	create := operation(ownerOnly, http.MethodPost, "/v1/join-tokens", "createJoinToken", "Create a token with which nodes join")
+	create := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/join-tokens", "createJoinToken", "Create a token with which nodes join")
 	create.DefaultStatus = http.StatusCreated
-	handle(routes, create, func(ctx context.Context, in *createInput) (*wire.IssuedJoinToken, error) {
+	route.Handle(routes, create, func(ctx context.Context, in *createInput) (*wire.IssuedJoinToken, error) {
 		role, longest := raftfsm.NodeRole(in.Body.Role), maxJoinTTL
 		if in.Body.Uses > 1 {
 			if role != raftfsm.RoleEdge {
@@ -50,21 +51,21 @@ func (a *api) registerJoinTokens(routes table) {
 		if in.Body.SharedName != "" && role != raftfsm.RoleEdge {
 			return nil, huma.Error422UnprocessableEntity("only tokens for edges take a shared name, because a voter may advertise any name")
 		}
-		ttl, err := lifetime(in.Body.TTL, defaultJoinTTL, longest)
+		ttl, err := route.Lifetime(in.Body.TTL, defaultJoinTTL, longest)
 		if err != nil {
 			return nil, err
 		}
 		out := &wire.IssuedJoinToken{}
 		regions := slices.Compact(slices.Sorted(slices.Values(in.Body.Regions)))
-		err = a.auditAndRun(ctx, action{method: "issue", kind: "join-token", name: in.Body.Role}, func() error {
+		err = a.AuditAndRun(ctx, route.Action{Method: "issue", Kind: "join-token", Name: in.Body.Role}, func() error {
 			text, t, err := a.Cluster.NewJoinToken(ctx, cluster.JoinTerms{
-				Role: role, Regions: regions, Uses: in.Body.Uses, TTL: ttl, By: caller(ctx).String(), SharedName: in.Body.SharedName,
+				Role: role, Regions: regions, Uses: in.Body.Uses, TTL: ttl, By: route.Caller(ctx).String(), SharedName: in.Body.SharedName,
 			})
 			if err != nil {
 				return err
 			}
 			if _, ok := a.Store.Read().JoinToken(t.ID); !ok {
-				return errIssuedBefore()
+				return route.ErrIssuedBefore()
 			}
 			*out = wire.IssuedJoinToken{JoinToken: *joinToken(t), Text: text.ExposeString()}
 			if in.Body.Uses > 1 && len(regions) == 0 {
@@ -79,10 +80,11 @@ func (a *api) registerJoinTokens(routes table) {
 	type deleteInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	remove := operation(ownerOnly, http.MethodDelete, "/v1/join-tokens/{id}", "deleteJoinToken", "Delete a join token that is still usable")
+	remove := route.Operation(route.OwnerOnly, http.MethodDelete, "/v1/join-tokens/{id}", "deleteJoinToken",
+		"Delete a join token that is still usable")
 	remove.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
-		_, err := a.commit(ctx, action{method: "delete", kind: "join-token", name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
+	route.HandleRaw(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
+		_, err := a.Commit(ctx, route.Action{Method: "delete", Kind: "join-token", Name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
 		return nil, err
 	})
 }

@@ -7,11 +7,12 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerKeys(routes table) {
-	handle(routes, operation(everyone.evenIfStale(), http.MethodGet, "/v1/keys", "listKeyrings",
+func (a *api) registerKeys(routes route.Table) {
+	route.Handle(routes, route.Operation(route.Everyone.EvenIfStale(), http.MethodGet, "/v1/keys", "listKeyrings",
 		"The state of the keyrings and of the certificate authority"),
 		func(context.Context, *struct{}) (*wire.ListKeyring, error) {
 			out := &wire.ListKeyring{Items: []*wire.Keyring{}, Authority: new(caRotation(cluster.CAStatusOf(a.Store.Read())))}
@@ -26,12 +27,12 @@ func (a *api) registerKeys(routes table) {
 			Keyrings []string `json:"keyrings,omitempty" maxItems:"64" nullable:"false" doc:"The default is all keyrings."`
 		}
 	}
-	rotate := operation(security, http.MethodPost, "/v1/keys/rotate", "rotateKeys",
+	rotate := route.Operation(route.Security, http.MethodPost, "/v1/keys/rotate", "rotateKeys",
 		"Start a key rotation, which the leader continues in the background")
 	rotate.DefaultStatus = http.StatusAccepted
-	handleRaw(routes, rotate, func(ctx context.Context, in *rotateInput) (*struct{}, error) {
-		return nil, a.auditAndRun(
-			ctx, action{method: "rotate", kind: "keys", name: fmt.Sprint(in.Body.Keyrings)},
+	route.HandleRaw(routes, rotate, func(ctx context.Context, in *rotateInput) (*struct{}, error) {
+		return nil, a.AuditAndRun(
+			ctx, route.Action{Method: "rotate", Kind: "keys", Name: fmt.Sprint(in.Body.Keyrings)},
 			func() error { return a.Cluster.RotateKeys(ctx, in.Body.Keyrings) },
 		)
 	})

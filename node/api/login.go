@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
@@ -18,11 +19,11 @@ import (
 
 const loginTTL = 8 * time.Hour
 
-func (a *api) registerLogin(routes table) {
+func (a *api) registerLogin(routes route.Table) {
 	type beginInput struct {
 		Challenge string `query:"challenge" required:"true" pattern:"^[A-Za-z0-9_-]{43}$" doc:"RFC 7636, S256."`
 	}
-	handle(routes, anonymous(http.MethodGet, wire.PathLogin, "beginLogin", "Get the URL at which administrators sign in"),
+	route.Handle(routes, route.Anonymous(http.MethodGet, wire.PathLogin, "beginLogin", "Get the URL at which administrators sign in"),
 		func(_ context.Context, in *beginInput) (*wire.LoginPage, error) {
 			v := a.Store.Read()
 			s, ok := v.Settings()
@@ -34,21 +35,12 @@ func (a *api) registerLogin(routes table) {
 		})
 
 	type finishInput struct{ Body wire.LoginRequest }
-	finish := anonymous(http.MethodPost, wire.PathLogin, "finishLogin",
+	finish := route.Anonymous(http.MethodPost, wire.PathLogin, "finishLogin",
 		"Redeem a confirmed sign-in for an admin token; 428 until it is confirmed")
 	finish.DefaultStatus = http.StatusCreated
-	handle(routes, finish, func(ctx context.Context, in *finishInput) (*wire.IssuedAdminToken, error) {
+	route.Handle(routes, finish, func(ctx context.Context, in *finishInput) (*wire.IssuedAdminToken, error) {
 		return a.finishLogin(ctx, in.Body)
 	})
-}
-
-// anonymous describes an operation that needs no token.
-func anonymous(method, path, id, summary string) huma.Operation {
-	o := operation(authz{anonymous: true}, method, path, id, summary)
-	o.Description = "Needs no token."
-	o.Security = []map[string][]string{{}}
-	o.MaxBodyBytes = 1 << 10
-	return o
 }
 
 func (a *api) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.IssuedAdminToken, error) {
@@ -57,11 +49,11 @@ func (a *api) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.Issu
 		return nil, huma.NewError(http.StatusPreconditionRequired,
 			"this sign-in is not confirmed, was used, or was confirmed more than two minutes ago: confirm it in the browser")
 	}
-	who := caller(ctx)
-	who.user = confirmation.User
-	who.session = confirmation.Session
-	who.signIn = confirmation.SignIn
-	who.checked = confirmation.Index
+	who := route.Caller(ctx)
+	who.User = confirmation.User
+	who.Session = confirmation.Session
+	who.SignIn = confirmation.SignIn
+	who.Checked = confirmation.Index
 	request := wire.AdminTokenRequest{Role: wire.Role(confirmation.Role), Name: in.Name, TTL: manifest.Duration(loginTTL)}
 	switch {
 	case in.Team == "" && request.Role == wire.RoleTeam && len(confirmation.Teams) > 0:
@@ -70,12 +62,12 @@ func (a *api) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.Issu
 	case request.Role == wire.RoleOwner || slices.Contains(confirmation.Teams, in.Team):
 		request.Role, request.Team = wire.RoleTeam, in.Team
 	default:
-		return nil, huma.Error403Forbidden(who.user + " is not a member of team " + in.Team + ": ask an owner to add them to its spec.admins")
+		return nil, huma.Error403Forbidden(who.User + " is not a member of team " + in.Team + ": ask an owner to add them to its spec.admins")
 	}
-	issued, err := a.issueAdminToken(withCaller(ctx, who), request)
+	issued, err := a.issueAdminToken(route.WithCaller(ctx, who), request)
 	// The user's confirmation has been consumed, so a retry cannot succeed. Return 409, because a polling client would keep retrying after a
 	// 503.
-	if failed, ok := errors.AsType[huma.StatusError](a.problem(ctx, err)); ok && failed.GetStatus() == http.StatusServiceUnavailable {
+	if failed, ok := errors.AsType[huma.StatusError](a.Problem(ctx, err)); ok && failed.GetStatus() == http.StatusServiceUnavailable {
 		return nil, huma.Error409Conflict("the sign-in was confirmed, but no token could be issued (" + failed.Error() + "): sign in again")
 	}
 	return issued, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/nodeid"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
@@ -23,15 +24,16 @@ import (
 // exposureTimeout limits how long a compromised node can delay its removal by being slow to return its audit log.
 const exposureTimeout = 5 * time.Second
 
-func (a *api) registerRemoval(routes table) {
+func (a *api) registerRemoval(routes route.Table) {
 	type removeInput struct {
 		ID          string `path:"id" maxLength:"63"`
 		Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
 		Compromised bool   `query:"compromised" doc:"Also block its join token or pod, withdraw a voter's signing keys, and list tokens."`
 	}
 	type removed struct{ Body struct{ wire.Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
-	remove := operation(ownerOnly.evenIfStale(), http.MethodDelete, "/v1/members/{id}", "removeMember", "Remove a node permanently")
-	handleRaw(routes, remove, func(ctx context.Context, in *removeInput) (*removed, error) {
+	remove := route.Operation(route.OwnerOnly.EvenIfStale(), http.MethodDelete, "/v1/members/{id}", "removeMember",
+		"Remove a node permanently")
+	route.HandleRaw(routes, remove, func(ctx context.Context, in *removeInput) (*removed, error) {
 		removal, err := a.removeMember(ctx, in.ID, in.Force, in.Compromised)
 		if errors.Is(err, cluster.ErrNotLeader) { // respond with 421, which makes a forwarding node retry at the new leader
 			return nil, huma.NewError(
@@ -53,7 +55,7 @@ func (a *api) removeMember(ctx context.Context, id string, force, compromised bo
 	}
 	m, known := view.Node(id)
 	if known {
-		findWaysBack(&r, view, m, a.now())
+		findWaysBack(&r, view, m, a.Now())
 	}
 	if compromised = compromised && known; compromised {
 		if m.JoinToken == "" && r.JoinToken == "" { // without a record of how the node joined, assume that it ran in a pod
@@ -65,11 +67,11 @@ func (a *api) removeMember(ctx context.Context, id string, force, compromised bo
 		a.findExposedTokens(ctx, id, &r)
 		findConfinedUpstreams(&r, view, m)
 	}
-	c := action{method: "remove", kind: "node", name: id}
+	c := route.Action{Method: "remove", Kind: "node", Name: id}
 	if compromised {
-		c.reason = "compromised"
+		c.Reason = "compromised"
 	}
-	err := a.auditAndRun(ctx, c, func() error { return a.Cluster.RemoveNode(ctx, id, caller(ctx).String(), force) })
+	err := a.AuditAndRun(ctx, c, func() error { return a.Cluster.RemoveNode(ctx, id, route.Caller(ctx).String(), force) })
 	if err == nil && compromised { // try again, because the node may have prevented those writes by running an old version
 		if err := a.closeWaysBack(ctx, id, &r); err != nil {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the node is removed, but can still join again (%v): run the command again", err))
@@ -128,15 +130,15 @@ func findConfinedUpstreams(r *wire.Removal, v raftfsm.View, m *raftfsm.Node) {
 func (a *api) closeWaysBack(ctx context.Context, node string, r *wire.Removal) error {
 	reason := "node " + node + " is compromised"
 	if r.JoinToken != "" {
-		c := action{method: "delete", kind: "join-token", name: r.JoinToken, reason: reason}
-		if _, err := a.commit(ctx, c, &raftfsm.DeleteJoinToken{ID: r.JoinToken}); err != nil {
+		c := route.Action{Method: "delete", Kind: "join-token", Name: r.JoinToken, Reason: reason}
+		if _, err := a.Commit(ctx, c, &raftfsm.DeleteJoinToken{ID: r.JoinToken}); err != nil {
 			return err
 		}
 		r.JoinToken, r.RevokedJoinToken = "", r.JoinToken
 	}
 	if r.Pod != "" {
-		c := action{method: "bar", kind: "pod", name: r.Pod, reason: reason}
-		if _, err := a.commit(ctx, c, &raftfsm.BarPod{Node: node, Pod: r.Pod}); err != nil {
+		c := route.Action{Method: "bar", Kind: "pod", Name: r.Pod, Reason: reason}
+		if _, err := a.Commit(ctx, c, &raftfsm.BarPod{Node: node, Pod: r.Pod}); err != nil {
 			return err
 		}
 		r.Pod, r.BarredPod = "", r.Pod
@@ -145,16 +147,16 @@ func (a *api) closeWaysBack(ctx context.Context, node string, r *wire.Removal) e
 }
 
 // admitPod lets a Kubernetes pod join again after it was blocked as compromised.
-func (a *api) admitPod(ctx context.Context, c action) error {
+func (a *api) admitPod(ctx context.Context, c route.Action) error {
 	view := a.Store.Read()
-	if !view.PodBarred(c.name) {
-		return huma.Error404NotFound(fmt.Sprintf("pod %s is not barred", c.name))
+	if !view.PodBarred(c.Name) {
+		return huma.Error404NotFound(fmt.Sprintf("pod %s is not barred", c.Name))
 	}
 	for m := range view.Nodes() {
-		if m.BarredPod != c.name {
+		if m.BarredPod != c.Name {
 			continue
 		}
-		if _, err := a.commit(ctx, c, &raftfsm.BarPod{Node: m.ID}); err != nil {
+		if _, err := a.Commit(ctx, c, &raftfsm.BarPod{Node: m.ID}); err != nil {
 			return err
 		}
 	}
@@ -181,7 +183,7 @@ func (a *api) findExposedTokens(ctx context.Context, node string, r *wire.Remova
 		r.Warnings = append(r.Warnings, "the list of tokens comes from the node's own audit log, which an intruder can alter")
 	}
 	for t := range view.AdminTokens() {
-		if _, valid := a.validToken(t.ID); valid {
+		if _, valid := a.ValidToken(t.ID); valid {
 			r.AdminTokens = append(r.AdminTokens, t.ID)
 		}
 	}

@@ -6,11 +6,12 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerMembers(routes table) {
-	handle(routes, operation(everyone.evenIfStale(), http.MethodGet, "/v1/members", "listMembers",
+func (a *api) registerMembers(routes route.Table) {
+	route.Handle(routes, route.Operation(route.Everyone.EvenIfStale(), http.MethodGet, "/v1/members", "listMembers",
 		"List the cluster's nodes and their health"),
 		func(ctx context.Context, _ *struct{}) (*wire.List[wire.Member], error) {
 			out := &wire.List[wire.Member]{Items: []*wire.Member{}}
@@ -25,10 +26,10 @@ func (a *api) registerMembers(routes table) {
 	type promoteInput struct {
 		ID string `path:"id" maxLength:"63"`
 	}
-	promote := operation(ownerOnly, http.MethodPost, "/v1/members/{id}/promote", "promoteMember", "Promote an edge to a voter")
+	promote := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/members/{id}/promote", "promoteMember", "Promote an edge to a voter")
 	promote.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, promote, func(ctx context.Context, in *promoteInput) (*struct{}, error) {
-		return nil, a.auditAndRun(ctx, action{method: "promote", kind: "node", name: in.ID},
+	route.HandleRaw(routes, promote, func(ctx context.Context, in *promoteInput) (*struct{}, error) {
+		return nil, a.AuditAndRun(ctx, route.Action{Method: "promote", Kind: "node", Name: in.ID},
 			func() error { return a.Cluster.PromoteNode(ctx, in.ID) })
 	})
 
@@ -37,23 +38,23 @@ func (a *api) registerMembers(routes table) {
 			To string `json:"to,omitempty" maxLength:"63" doc:"The voter to become leader. The default is the most up-to-date one."`
 		}
 	}
-	transfer := operation(operators, http.MethodPost, wire.PathTransfer, "transferLeadership", "Hand leadership to another voter")
+	transfer := route.Operation(route.Operators, http.MethodPost, wire.PathTransfer, "transferLeadership", "Hand leadership to another voter")
 	transfer.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, transfer, func(ctx context.Context, in *transferInput) (*struct{}, error) {
+	route.HandleRaw(routes, transfer, func(ctx context.Context, in *transferInput) (*struct{}, error) {
 		if err := a.checkTransferTarget(ctx, in.Body.To); err != nil {
 			return nil, err
 		}
-		return nil, a.auditAndRun(
-			ctx, action{method: "transfer", kind: "leadership", name: in.Body.To}, func() error { return a.Cluster.Transfer(ctx, in.Body.To) },
+		return nil, a.AuditAndRun(
+			ctx, route.Action{Method: "transfer", Kind: "leadership", Name: in.Body.To}, func() error { return a.Cluster.Transfer(ctx, in.Body.To) },
 		)
 	})
 
-	leave := operation(authz{local: true}.evenIfStale(), http.MethodPost, wire.PathLeave, "leave",
+	leave := route.Operation(route.Access{Local: true}.EvenIfStale(), http.MethodPost, wire.PathLeave, "leave",
 		"Make the responding node leave the cluster permanently and stop")
 	leave.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, leave, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
-		c := action{method: "leave", kind: "node", name: a.Cluster.Status(ctx).ID}
-		return nil, a.auditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) })
+	route.HandleRaw(routes, leave, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
+		c := route.Action{Method: "leave", Kind: "node", Name: a.Cluster.Status(ctx).ID}
+		return nil, a.AuditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) })
 	})
 	a.registerJoinTokens(routes)
 	a.registerKeys(routes)

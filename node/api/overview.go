@@ -7,20 +7,22 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerOverview(routes table) {
-	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, "/v1/overview", "getOverview", "Activity and open problems")
-	handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Overview, error) {
+func (a *api) registerOverview(routes route.Table) {
+	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, "/v1/overview", "getOverview",
+		"Activity and open problems")
+	route.Handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Overview, error) {
 		o, v := &wire.Overview{Nodes: map[string]*wire.NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
 		reports := a.Activity(ctx, activity.Query{})
 		o.Conditions = mergeConditions(a.Cluster.Members(ctx), reports)
 		addActivity(o, v, reports)
-		addState(o, v, a.now())
+		addState(o, v, a.Now())
 		return o, nil
 	})
 }

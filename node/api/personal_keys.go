@@ -10,20 +10,21 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerPersonalKeys(routes table) {
+func (a *api) registerPersonalKeys(routes route.Table) {
 	type setKeysInput struct {
 		ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
 		Body wire.PersonalKeys
 	}
-	op := operation(operators, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
+	op := route.Operation(route.Operators, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
 		"Store a user's keys for an upstream with eachUser")
-	handle(routes, op, func(ctx context.Context, in *setKeysInput) (*wire.Credential, error) {
+	route.Handle(routes, op, func(ctx context.Context, in *setKeysInput) (*wire.Credential, error) {
 		return a.setPersonalKeys(ctx, in.ID, in.Body)
 	})
 }
@@ -50,7 +51,7 @@ func (a *api) setPersonalKeys(ctx context.Context, id string, keys wire.Personal
 	for _, header := range u.UserHeaders() {
 		values = append(values, crypto.SecretString(given.Get(header)))
 	}
-	command, err := upstream.SealPersonalKeys(a.Data, v, u, user, values, a.now())
+	command, err := upstream.SealPersonalKeys(a.Data, v, u, user, values, a.Now())
 	if errors.Is(err, upstream.ErrValue) || len(keys.Headers) != len(values) {
 		wanted := fmt.Sprintf("must have exactly these headers, each with one line of at most 8 KiB: %s", strings.Join(u.UserHeaders(), ", "))
 		return nil, manifest.Problems{{Pointer: "/headers", Message: wanted}}
@@ -58,6 +59,6 @@ func (a *api) setPersonalKeys(ctx context.Context, id string, keys wire.Personal
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.commit(ctx, action{method: "connect", kind: "credential", name: id, user: user}, command)
+	_, err = a.Commit(ctx, route.Action{Method: "connect", Kind: "credential", Name: id, User: user}, command)
 	return newCredential(&command.Credential), err
 }

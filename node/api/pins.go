@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -67,7 +68,7 @@ func pinRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 
 // MaintainPins runs on the leader. It closes the pins whose time has come, and stores copies of approved tool definitions, so that changes
 // can be compared with them. It copies only for upstreams with spec.pin: copying all schemas would double their size in snapshots.
-func MaintainPins(ctx context.Context, store Store) {
+func MaintainPins(ctx context.Context, store route.Store) {
 	const again = 5 * time.Second // poll interval, to notice newly pinned upstreams and to retry failures
 	for ctx.Err() == nil {
 		v := store.Read()
@@ -78,7 +79,7 @@ func MaintainPins(ctx context.Context, store Store) {
 	}
 }
 
-func maintainPins(ctx context.Context, store Store, v raftfsm.View, now time.Time) error {
+func maintainPins(ctx context.Context, store route.Store, v raftfsm.View, now time.Time) error {
 	var failures []error
 	for u := range v.Upstreams() {
 		if closes := pinStatus(v, u).Closes; !closes.IsZero() && !now.Before(closes) {

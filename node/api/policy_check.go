@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -26,9 +27,9 @@ type Policies interface {
 	Preview(before, after raftfsm.View) *policy.Preview
 }
 
-func (a *api) registerPolicyCheck(routes table) {
+func (a *api) registerPolicyCheck(routes route.Table) {
 	type checkInput struct{ Body wire.PolicyRequest }
-	handle(routes, operation(auditors, http.MethodPost, "/v1/policy/check", "checkPolicy",
+	route.Handle(routes, route.Operation(route.Auditors, http.MethodPost, "/v1/policy/check", "checkPolicy",
 		"Evaluate a call against the policies and explain the decision"),
 		func(ctx context.Context, in *checkInput) (*wire.PolicyDecision, error) {
 			question, err := a.policyRequest(ctx, in.Body)
@@ -45,7 +46,7 @@ func (a *api) registerPolicyCheck(routes table) {
 			}
 			return &decision, nil
 		})
-	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/policy/schema", "getPolicySchema",
+	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/policy/schema", "getPolicySchema",
 		"The Cedar schema of policies"),
 		func(context.Context, *struct{}) (*wire.PolicySchema, error) {
 			return &wire.PolicySchema{policy.Schema}, nil
@@ -83,7 +84,7 @@ func (a *api) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ polic
 	}
 	arguments := jsontext.Value(in.Arguments)
 	if len(arguments) > 0 && arguments.Kind() != '{' {
-		return policy.Request{}, invalid(manifest.Problems{{Pointer: "/arguments", Message: "must be an object"}})
+		return policy.Request{}, route.Invalid(manifest.Problems{{Pointer: "/arguments", Message: "must be an object"}})
 	}
 	in.User, err = findUser(ctx, view, in.User)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -71,8 +72,9 @@ func (a *api) previewChange(ctx context.Context, plan *changePlan) (calls []wire
 
 // previewRefusal says why the caller may not have audited calls replayed, or returns nil.
 func previewRefusal(ctx context.Context) []string {
-	if !security.permits(caller(ctx).role) {
-		return []string{"recorded calls were not examined: only administrators with the role " + roleList(security) + " can preview them"}
+	if !route.Security.Permits(route.Caller(ctx).Role) {
+		return []string{"recorded calls were not examined: only administrators with the role " + route.RoleList(route.Security) +
+			" can preview them"}
 	}
 	return nil
 }

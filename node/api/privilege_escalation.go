@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -20,26 +21,26 @@ import (
 // that a Role or the Cluster marks as protected. A team gets only what TeamMay permits. Every admin write passes through it
 // (see api.commit).
 func (a *api) protect(ctx context.Context, c raftfsm.Command) error {
-	may, who := security, caller(ctx)
-	if field := ownerOnlyField(a.Store.Read(), c); field != "" && who.role != wire.RoleOwner {
+	may, who := route.Security, route.Caller(ctx)
+	if field := ownerOnlyField(a.Store.Read(), c); field != "" && who.Role != wire.RoleOwner {
 		return errOwnersOnly(field)
 	}
-	if v := a.Store.Read(); who.role == wire.RoleTeam {
-		err := TeamMay(v, who.teamIn(v), c)
+	if v := a.Store.Read(); who.Role == wire.RoleTeam {
+		err := TeamMay(v, who.TeamIn(v), c)
 		if put, ok := c.(*raftfsm.PutUpstream); ok && err == nil {
-			return a.refuseRevokedValues(v, who.teamIn(v), put)
+			return a.refuseRevokedValues(v, who.TeamIn(v), put)
 		}
 		return err
 	}
-	if may.permits(who.role) {
+	if may.Permits(who.Role) {
 		return nil
 	}
 	what := protectedBy(a.Store.Read(), c)
 	if what == "" {
 		return nil
 	}
-	a.Log.WarnContext(ctx, "admin change denied", "by", who.short(), "role", who.role, "protected", what)
-	return huma.Error403Forbidden(fmt.Sprintf("%s is protected: use a token of the role %s", what, roleList(may)))
+	a.Log.WarnContext(ctx, "admin change denied", "by", who.Short(), "role", who.Role, "protected", what)
+	return huma.Error403Forbidden(fmt.Sprintf("%s is protected: use a token of the role %s", what, route.RoleList(may)))
 }
 
 func errOwnersOnly(field string) error {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
@@ -19,16 +20,17 @@ const issuerProbeTimeout = 5 * time.Second
 const maxLatestSignIns = 5
 
 // registerIssuerDiscovery adds the test of an issuer. It allows the same roles and URLs as applying an identity provider does.
-func (a *api) registerIssuerDiscovery(routes table) {
+func (a *api) registerIssuerDiscovery(routes route.Table) {
 	type issuerInput struct{ Body wire.IssuerRequest }
-	discover := operation(security, http.MethodPost, wire.PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
-	handle(routes, discover, func(ctx context.Context, in *issuerInput) (*wire.IssuerDiscovery, error) {
+	discover := route.Operation(route.Security, http.MethodPost, wire.PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
+	route.Handle(routes, discover, func(ctx context.Context, in *issuerInput) (*wire.IssuerDiscovery, error) {
 		record := raftfsm.IdentityProvider{Name: "preview", ClientID: "preview", Issuer: in.Body.Issuer, CACert: []byte(in.Body.CACert)}
 		if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
-			return nil, invalid(problems)
+			return nil, route.Invalid(problems)
 		}
-		if a.Audit.Append(ctx, a.auditRecord(ctx, action{method: "discover", kind: "issuer", name: raftfsm.Origin(record.Issuer)}, nil)) != nil {
-			return nil, errUnrecorded()
+		if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "issuer", Name: raftfsm.Origin(record.Issuer)},
+			nil)) != nil {
+			return nil, route.ErrUnrecorded()
 		}
 		ctx, cancel := context.WithTimeout(ctx, issuerProbeTimeout)
 		defer cancel()
@@ -43,16 +45,16 @@ func (a *api) registerIssuerDiscovery(routes table) {
 	})
 }
 
-func (a *api) registerSignIns(routes table) {
+func (a *api) registerSignIns(routes route.Table) {
 	type signInsInput struct {
 		Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
 	}
-	list := operation(everyone, http.MethodGet, wire.PathSignIns, "listSignIns", "List the five users who signed in last")
-	handle(routes, list, func(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
+	list := route.Operation(route.Everyone, http.MethodGet, wire.PathSignIns, "listSignIns", "List the five users who signed in last")
+	route.Handle(routes, list, func(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
 		v, users := a.Store.Read(), []*wire.User{}
 		for _, r := range latestSignIns(v, in.Provider) {
 			user := newUser(v, r, a.Clock())
-			if maySeeUsers(ctx) {
+			if route.MaySeeUsers(ctx) {
 				user.Groups = groupsOfUser(v, r.ID, a.Clock())
 			}
 			users = append(users, user)

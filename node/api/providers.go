@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -18,7 +19,7 @@ import (
 func (a *api) identityProviders() resource[manifest.IdentityProvider] {
 	return resource[manifest.IdentityProvider]{
 		kind:    manifest.KindIdentityProvider,
-		writers: security,
+		writers: route.Security,
 		find: func(v raftfsm.View, name string) (*manifest.IdentityProvider, uint64, bool) {
 			r, ok := v.IdentityProvider(name)
 			if !ok {
@@ -31,7 +32,7 @@ func (a *api) identityProviders() resource[manifest.IdentityProvider] {
 		},
 		plan: a.planProvider,
 		delete: func(name, _ string) raftfsm.Command {
-			return &raftfsm.DeleteIdentityProvider{Name: name, Time: a.now()}
+			return &raftfsm.DeleteIdentityProvider{Name: name, Time: a.Now()}
 		},
 	}
 }
@@ -56,13 +57,13 @@ func previewProvider(v raftfsm.View, d *manifest.IdentityProvider) (p plan[manif
 // planProvider prepares the write of an identity provider. It encrypts new secrets, keeps the stored ones where the document has {set:
 // true}, and detects whether anything changes.
 func (a *api) planProvider(ctx context.Context, v raftfsm.View, d *manifest.IdentityProvider) (plan[manifest.IdentityProvider], error) {
-	if may := security; !may.permits(caller(ctx).role) {
+	if may := route.Security; !may.Permits(route.Caller(ctx).Role) {
 		return previewProvider(v, d)
 	}
 	next := d.Record()
 	old, exists := v.IdentityProvider(next.Name)
 	p := plan[manifest.IdentityProvider]{}
-	command := &raftfsm.PutIdentityProvider{Time: a.now(), Expect: &p.current}
+	command := &raftfsm.PutIdentityProvider{Time: a.Now(), Expect: &p.current}
 	if d.Spec.ClientSecret.Given() || d.Spec.PrivateKey.Given() {
 		var err error
 		command.Secret, p.secretChanged, err = a.sealProviderSecret(v, d, &next, old)
@@ -102,7 +103,7 @@ func (a *api) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	}
 	p.warnings = slices.Concat(p.warnings, warnings, ofDormant)
 	isReturn := exists && slices.Contains(old.FormerIssuers, next.Issuer) && old.UserClaim == next.UserClaim
-	command.KeepAccounts = isReturn && caller(ctx).role == wire.RoleOwner // an owner has vouched that both issuers have the same people
+	command.KeepAccounts = isReturn && route.Caller(ctx).Role == wire.RoleOwner // an owner has vouched that both issuers have the same people
 	next.NamedClients = namesClients(&next, old)
 	command.Provider = next
 	p.command = command

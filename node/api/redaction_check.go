@@ -7,22 +7,23 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
 
-func (a *api) registerRedactionCheck(routes table) {
+func (a *api) registerRedactionCheck(routes route.Table) {
 	type checkInput struct{ Body wire.RedactionRequest }
-	check := operation(security, http.MethodPost, "/v1/redaction/check", "checkRedaction", "Try a redaction on a sample")
-	handle(routes, check, func(_ context.Context, in *checkInput) (*wire.RedactedSample, error) {
+	check := route.Operation(route.Security, http.MethodPost, "/v1/redaction/check", "checkRedaction", "Try a redaction on a sample")
+	route.Handle(routes, check, func(_ context.Context, in *checkInput) (*wire.RedactedSample, error) {
 		d := manifest.Redaction{Spec: in.Body.Spec}
 		d.APIVersion = manifest.APIVersion
 		d.Kind = manifest.KindRedaction
 		d.Metadata.Name = "sample"
 		record := d.Record()
 		if problems := append(d.Validate(), CheckRedaction(nil, &record)...); len(problems) > 0 {
-			return nil, invalid(problems)
+			return nil, route.Invalid(problems)
 		}
 		result, err := redaction.Try(record, jsontext.Value(in.Body.Sample))
 		if err != nil {

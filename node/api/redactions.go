@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -18,7 +19,7 @@ import (
 func (a *api) redactions() resource[manifest.Redaction] {
 	return resource[manifest.Redaction]{
 		kind:    manifest.KindRedaction,
-		writers: security,
+		writers: route.Security,
 		plan: func(_ context.Context, v raftfsm.View, d *manifest.Redaction) (plan[manifest.Redaction], error) {
 			next := d.Record()
 			old, _ := v.Redaction(next.Name)
@@ -28,7 +29,7 @@ func (a *api) redactions() resource[manifest.Redaction] {
 			if err := a.keepHashKey(old, &next); err != nil {
 				return plan[manifest.Redaction]{}, err
 			}
-			return planned(v, manifest.RedactionOf(&next), &raftfsm.PutRedaction{Time: a.now(), Redaction: next})
+			return planned(v, manifest.RedactionOf(&next), &raftfsm.PutRedaction{Time: a.Now(), Redaction: next})
 		},
 		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteRedaction{Name: name} },
 	}

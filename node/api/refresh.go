@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -25,7 +26,7 @@ type Refresher interface {
 // refreshTimeout is how long the API waits for the outcome of a refresh.
 const refreshTimeout = 30 * time.Second
 
-func (a *api) registerRefresh(routes table) {
+func (a *api) registerRefresh(routes route.Table) {
 	type refreshInput struct {
 		ID string `path:"id" maxLength:"512" doc:"Percent-encoded."`
 	}
@@ -33,9 +34,9 @@ func (a *api) registerRefresh(routes table) {
 		Status int
 		Body   wire.RefreshAnswer
 	}
-	refresh := operation(operators.andTeams(), http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
+	refresh := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
 		"Refresh a credential now and wait for the outcome")
-	handleRaw(routes, refresh, func(ctx context.Context, in *refreshInput) (*refreshOutput, error) {
+	route.HandleRaw(routes, refresh, func(ctx context.Context, in *refreshInput) (*refreshOutput, error) {
 		answer, err := a.refresh(ctx, in.ID)
 		if err != nil {
 			return nil, err
@@ -49,7 +50,7 @@ func (a *api) registerRefresh(routes table) {
 }
 
 func (a *api) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, error) {
-	if err := a.requireOwnCredential(ctx, id); err != nil {
+	if err := a.RequireOwnCredential(ctx, id); err != nil {
 		return nil, err
 	}
 	v := a.Store.Read()
@@ -79,7 +80,7 @@ func canFetchAgain(v raftfsm.View, c *raftfsm.Credential) bool {
 
 func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.RefreshAnswer, error) {
 	var failure error
-	err := a.auditAndRun(ctx, action{method: "refresh", kind: "credential", name: c.ID}, func() error {
+	err := a.AuditAndRun(ctx, route.Action{Method: "refresh", Kind: "credential", Name: c.ID}, func() error {
 		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
 		defer cancel()
 		failure = a.Refresher.FetchAgain(bounded, c)
@@ -118,7 +119,7 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 		if !ok && attempt == 1 && a.Replica.CatchUp(ctx) == nil {
 			continue // the user may have just connected it through another node
 		}
-		if !ok || !caller(ctx).maySeeCredential(c) {
+		if !ok || !route.Caller(ctx).MaySeeCredential(c) {
 			return 0, huma.Error404NotFound(fmt.Sprintf("there is no credential %q: list the credentials to find its id", id))
 		}
 		if problem := notRefreshable(v, c); problem != "" {
@@ -127,9 +128,9 @@ func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err 
 		if c.Attempt != nil {
 			return c.Attempt.BeginIndex, nil
 		}
-		command := &raftfsm.RequestRefresh{Time: a.now(), Credential: id, Generation: c.Generation}
-		since, err = a.commit(ctx, action{method: "refresh", kind: "credential", name: id}, command)
-		if !errors.Is(err, raftfsm.ErrConflict) || attempt >= maxAttempts {
+		command := &raftfsm.RequestRefresh{Time: a.Now(), Credential: id, Generation: c.Generation}
+		since, err = a.Commit(ctx, route.Action{Method: "refresh", Kind: "credential", Name: id}, command)
+		if !errors.Is(err, raftfsm.ErrConflict) || attempt >= route.MaxAttempts {
 			return since, err
 		}
 	}

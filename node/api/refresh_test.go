@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -38,7 +39,7 @@ func (b *bench) connectAs(clientID, refreshToken string) {
 		b.apply(&raftfsm.PutUser{Time: 1, User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
 	}
 	u, _ := b.store.Read().Upstream("u")
-	flow := newID("f")
+	flow := route.NewID("f")
 	b.apply(&raftfsm.PutFlow{Time: 1, Sealed: b.sealed(raftfsm.FlowSecret(flow), 1, "verifier"), Flow: raftfsm.Flow{
 		ID: flow, Kind: raftfsm.FlowConnect, User: "corp#alice", Upstream: "u", UpstreamIndex: u.BindingIndex, Issuer: "https://login.example",
 		TokenURL: "https://login.example/token", RevocationURL: "https://login.example/revoke", ClientID: clientID,
@@ -87,7 +88,7 @@ func (b *bench) access(generation uint64) map[string][]byte {
 func (b *bench) begin() string {
 	b.t.Helper()
 	c, _ := b.store.Read().Credential(alices)
-	attempt := newID("r")
+	attempt := route.NewID("r")
 	b.apply(&raftfsm.BeginRefresh{
 		Time: b.now.UnixMilli(), Credential: alices, Generation: c.Generation, Attempt: attempt, Node: "n1",
 		Deadline: b.now.Add(time.Minute).UnixMilli(),

@@ -6,6 +6,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -21,9 +22,9 @@ type documentPointer[D any] interface {
 func setDefaults[D any, P documentPointer[D]](a *api, r *resource[D]) {
 	info := r.kind.Info()
 	if r.list == nil {
-		r.list = func(v raftfsm.View, p SearchPage) *wire.List[D] {
+		r.list = func(v raftfsm.View, p route.SearchPage) *wire.List[D] {
 			nameOf := func(d manifest.Resource) string { return d.Head().Metadata.Name }
-			return searchOf(p, info.All(v), nameOf, func(d manifest.Resource) *D { return d.(P) })
+			return route.SearchOf(p, info.All(v), nameOf, func(d manifest.Resource) *D { return d.(P) })
 		}
 	}
 	if r.find == nil {
@@ -35,7 +36,7 @@ func setDefaults[D any, P documentPointer[D]](a *api, r *resource[D]) {
 	}
 	if r.plan == nil {
 		r.plan = func(_ context.Context, v raftfsm.View, d *D) (plan[D], error) {
-			command, result := info.Put(P(d), a.now())
+			command, result := info.Put(P(d), a.Now())
 			p, err := planned[D](v, result.(P), command)
 			if r.warnings != nil {
 				p.warnings = r.warnings(v, d)

@@ -4,10 +4,10 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"strconv"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -31,12 +31,12 @@ func (r resource[D]) put(ctx context.Context, a *api, in *putInput) (*putOutput[
 	}}
 	switch {
 	case p.index != 0:
-		out.ETag = etag(p.index)
+		out.ETag = route.ETag(p.index)
 		if item.Outcome == wire.Created {
 			out.Status = http.StatusCreated
 		}
 	case item.Outcome == wire.Unchanged:
-		out.ETag = etag(e.version)
+		out.ETag = route.ETag(e.version)
 	case r.kind == manifest.KindPolicy: // a dry run
 		var preview callPreview
 		preview, err = a.previewPolicies(ctx, p)
@@ -49,7 +49,7 @@ func (r resource[D]) put(ctx context.Context, a *api, in *putInput) (*putOutput[
 func (a *api) deleteResource(ctx context.Context, name wire.ResourceName) error {
 	p, err := a.changeOne(ctx, false, edit{ChangedResource: wire.ChangedResource{ResourceName: name}, isFinal: true})
 	if err == nil && p.index == 0 {
-		return errNoResource(name.Kind, name.Name)
+		return route.ErrNoResource(name.Kind, name.Name)
 	}
 	return err
 }
@@ -73,8 +73,6 @@ func (a *api) changeOne(ctx context.Context, dryRun bool, wanted edit) (*changeP
 	return p, nil
 }
 
-func etag(index uint64) string { return strconv.Quote(strconv.FormatUint(index, 10)) }
-
 // condition holds the headers If-Match and If-None-Match (RFC 9110, section 13.1). The zero value always holds.
 type condition struct {
 	ifMatch   string
@@ -88,8 +86,8 @@ func (c condition) check(version uint64) error {
 		return huma.Error412PreconditionFailed("the resource exists already")
 	case c.ifMatch != "" && version == 0:
 		return huma.Error412PreconditionFailed("the resource does not exist")
-	case c.ifMatch != "" && c.ifMatch != "*" && c.ifMatch != etag(version):
-		return huma.Error412PreconditionFailed("the resource was changed meanwhile, its ETag is " + etag(version) + ": read it again")
+	case c.ifMatch != "" && c.ifMatch != "*" && c.ifMatch != route.ETag(version):
+		return huma.Error412PreconditionFailed("the resource was changed meanwhile, its ETag is " + route.ETag(version) + ": read it again")
 	}
 	return nil
 }

@@ -7,11 +7,11 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 	jsonv2 "github.com/go-json-experiment/json"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -41,7 +41,7 @@ func (p plan[D]) outcome() wire.Outcome {
 // resource supplies the kind-specific parts of the generic list, get, put and delete operations. D is the kind's document type.
 type resource[D any] struct {
 	kind    manifest.Kind
-	writers authz
+	writers route.Access
 	delete  func(name, by string) raftfsm.Command
 	// checkDelete, if set, returns an error if the resource must not be deleted in its current state.
 	checkDelete func(v raftfsm.View, name string) error
@@ -49,19 +49,19 @@ type resource[D any] struct {
 	warnings func(v raftfsm.View, document *D) []string
 
 	// The following default to what manifest.KindInfo provides, which suits a kind without secrets and status.
-	list func(raftfsm.View, SearchPage) *wire.List[D]
+	list func(raftfsm.View, route.SearchPage) *wire.List[D]
 	find func(v raftfsm.View, name string) (document *D, index uint64, ok bool)
 	plan func(ctx context.Context, v raftfsm.View, document *D) (plan[D], error)
 }
 
-func (r resource[D]) writeAccess() authz {
+func (r resource[D]) writeAccess() route.Access {
 	if slices.Contains(manifest.TeamKinds(), r.kind) {
-		return r.writers.andTeams()
+		return r.writers.AndTeams()
 	}
 	return r.writers
 }
 
-func (a *api) registerKinds(routes table) {
+func (a *api) registerKinds(routes route.Table) {
 	routes.OpenAPI().OnAddOperation = append(routes.OpenAPI().OnAddOperation, listKinds)
 	register(a, routes, a.settings())
 	register(a, routes, a.identityProviders())
@@ -75,21 +75,12 @@ func (a *api) registerKinds(routes table) {
 	register(a, routes, a.upstreams())
 }
 
-type nameInput struct {
-	Name string `path:"name" maxLength:"63"`
-}
-
 type putInput struct {
 	Name        string `path:"name" maxLength:"63"`
 	DryRun      bool   `query:"dryRun" doc:"Report the result without changing anything."`
 	IfMatch     string `header:"If-Match" maxLength:"32" doc:"The ETag that the resource must have, or *."`
 	IfNoneMatch string `header:"If-None-Match" maxLength:"1" enum:"*" doc:"* refuses to replace a resource."`
 	RawBody     []byte `contentType:"application/json"`
-}
-
-type getOutput[D any] struct {
-	ETag string `header:"ETag"`
-	Body *D
 }
 
 type putOutput[D any] struct {
@@ -99,40 +90,40 @@ type putOutput[D any] struct {
 }
 
 // register adds the list, get, put and delete operations of one kind.
-func register[D any, P documentPointer[D]](a *api, routes table, r resource[D]) {
+func register[D any, P documentPointer[D]](a *api, routes route.Table, r resource[D]) {
 	setDefaults[D, P](a, &r)
 	path, name := "/v1/"+r.kind.Plural(), string(r.kind)
-	readers, writers := everyone.andTeams(), r.writeAccess()
+	readers, writers := route.Everyone.AndTeams(), r.writeAccess()
 
-	handle(routes, operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),
-		func(_ context.Context, in *SearchPage) (*wire.List[D], error) {
+	route.Handle(routes, route.Operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),
+		func(_ context.Context, in *route.SearchPage) (*wire.List[D], error) {
 			return r.list(a.Store.Read(), *in), nil
 		})
 
-	handleRaw(routes, operation(readers, http.MethodGet, path+"/{name}", "get"+name, "Get one "+name),
-		func(_ context.Context, in *nameInput) (*getOutput[D], error) {
+	route.HandleRaw(routes, route.Operation(readers, http.MethodGet, path+"/{name}", "get"+name, "Get one "+name),
+		func(_ context.Context, in *route.NameInput) (*route.GetOutput[D], error) {
 			d, index, ok := r.find(a.Store.Read(), in.Name)
 			if !ok {
-				return nil, errNoResource(r.kind, in.Name)
+				return nil, route.ErrNoResource(r.kind, in.Name)
 			}
-			return &getOutput[D]{ETag: etag(index), Body: d}, nil
+			return &route.GetOutput[D]{ETag: route.ETag(index), Body: d}, nil
 		})
 
 	previewers := writers
-	previewers.previews = true
-	put := operation(previewers, http.MethodPut, path+"/{name}", "put"+name, "Create or replace one "+name)
+	previewers.Previews = true
+	put := route.Operation(previewers, http.MethodPut, path+"/{name}", "put"+name, "Create or replace one "+name)
 	put.SkipValidateBody = true // manifest.Decode gives better errors, and never quotes a value
 	put.RequestBody = &huma.RequestBody{}
-	handleRaw(routes, put, func(ctx context.Context, in *putInput) (*putOutput[D], error) {
+	route.HandleRaw(routes, put, func(ctx context.Context, in *putInput) (*putOutput[D], error) {
 		return r.put(ctx, a, in)
 	})
 	a.kinds[r.kind] = r
 	schema := routes.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[D](), true, name)
 	put.RequestBody.Content["application/json"].Schema = schema
 
-	remove := operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
+	remove := route.Operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
 	remove.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, remove, func(ctx context.Context, in *nameInput) (*struct{}, error) {
+	route.HandleRaw(routes, remove, func(ctx context.Context, in *route.NameInput) (*struct{}, error) {
 		return nil, a.deleteResource(ctx, wire.ResourceName{Kind: r.kind, Name: in.Name})
 	})
 }
@@ -160,10 +151,6 @@ func (r resource[D]) decode(e *edit) (*D, error) {
 		return nil, problems
 	}
 	return document, nil
-}
-
-func errNoResource(k manifest.Kind, name string) error {
-	return huma.Error404NotFound(fmt.Sprintf("there is no %s %q", strings.ToLower(string(k)), name))
 }
 
 // equalDocuments reports whether two documents have the same JSON encoding. Callers clear the timestamps first.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -80,7 +81,7 @@ func TestInvalidDocumentsAreRefused(t *testing.T) {
 			document("/v1/upstreams/u", `{"url":"https://u","credential":{"grant":"static","header":{"name":"X",`+
 				`"value":{"valueFrom":{"file":"/etc/shadow"}}}}}`), "valueFrom is read by the command-line client",
 		},
-		"large": {"/v1/agents/A", `"` + strings.Repeat("x", maxBody) + `"`, "request body is too large"},
+		"large": {"/v1/agents/A", `"` + strings.Repeat("x", route.MaxBody) + `"`, "request body is too large"},
 		"secret": {
 			"/v1/upstreams/u", document("/v1/upstreams/u", `{"url":"https://u","credential":{"clientSecert":"canary","grant":["canary"]}}`),
 			"unknown field",

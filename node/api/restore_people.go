@@ -9,6 +9,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -19,13 +20,13 @@ import (
 // nothing about an unchanged user, so the risks would otherwise never end.
 const disasterHorizon = 30 * 24 * time.Hour
 
-func (a *api) registerRefreshTrials(routes table) {
+func (a *api) registerRefreshTrials(routes route.Table) {
 	type trialsInput struct {
 		DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
 	}
-	try := operation(ownerOnly, http.MethodPost, wire.PathRefreshTrials, "tryRefreshTokens",
+	try := route.Operation(route.OwnerOnly, http.MethodPost, wire.PathRefreshTrials, "tryRefreshTokens",
 		"After a restore or recovery, try each single-use refresh token once, at the risk of a reuse alarm")
-	handle(routes, try, func(ctx context.Context, in *trialsInput) (*wire.RefreshTrials, error) {
+	route.Handle(routes, try, func(ctx context.Context, in *trialsInput) (*wire.RefreshTrials, error) {
 		accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
 		return &wire.RefreshTrials{accounts}, err
 	})
@@ -45,12 +46,12 @@ func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.Accou
 		return accounts, nil
 	}
 	cluster, _ := v.Cluster()
-	c := action{
-		method: "try", kind: "credential", name: "*",
-		reason: fmt.Sprintf("single-use refresh tokens that may be spent, in incarnation %d: %d", cluster.Incarnation, triable),
+	c := route.Action{
+		Method: "try", Kind: "credential", Name: "*",
+		Reason: fmt.Sprintf("single-use refresh tokens that may be spent, in incarnation %d: %d", cluster.Incarnation, triable),
 	}
-	command := &raftfsm.TryRefreshTokens{Time: a.now(), Incarnation: cluster.Incarnation, RecoveredIndex: cluster.RecoveredIndex}
-	if _, err := a.commit(ctx, c, command); err != nil {
+	command := &raftfsm.TryRefreshTokens{Time: a.Now(), Incarnation: cluster.Incarnation, RecoveredIndex: cluster.RecoveredIndex}
+	if _, err := a.Commit(ctx, c, command); err != nil {
 		return nil, err
 	}
 	return upstream.CountSurvival(a.Store.Read()), nil

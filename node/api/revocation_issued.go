@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -55,23 +56,23 @@ func (a *api) validIssuedWith(id string) []*raftfsm.AdminToken {
 //
 // A revoked token can revoke nothing more. The caller's token is therefore spared, or revoked last if it is the subject.
 func (a *api) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wire.Ended, issued []string, _ error) {
-	who := caller(ctx)
+	who := route.Caller(ctx)
 	if _, ok := a.Store.Read().AdminToken(r.Subject); !ok {
 		return wire.Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
 	}
-	if who.suspended || !security.permits(who.role) {
+	if who.Suspended || !route.Security.Permits(who.Role) {
 		return wire.Ended{}, nil, huma.Error403Forbidden("this admin token may revoke no other: use a token of the role owner or security")
 	}
 	done := map[string]wire.Ended{}
 	for round := 0; ; round++ {
 		var batch []string
 		for _, t := range a.validIssuedWith(r.Subject) {
-			if _, isDone := done[t.ID]; !isDone && t.ID != who.tokenID {
+			if _, isDone := done[t.ID]; !isDone && t.ID != who.TokenID {
 				batch = append(batch, t.ID)
 			}
 		}
 		issued = append(issued, batch...)
-		if _, isDone := done[r.Subject]; !isDone && (r.Subject != who.tokenID || len(batch) == 0 || round == maxIssuedRounds-1) {
+		if _, isDone := done[r.Subject]; !isDone && (r.Subject != who.TokenID || len(batch) == 0 || round == maxIssuedRounds-1) {
 			batch = slices.Insert(batch, 0, r.Subject)
 		}
 		if len(batch) == 0 {
@@ -152,7 +153,7 @@ func (a *api) reportIssued(ctx context.Context, answer *wire.RevocationAnswer, i
 			continue
 		}
 		details := strings.TrimSuffix(wire.RoleText(wire.Role(t.Role), t.Team)+", "+t.Name, ", ")
-		if t.ID == caller(ctx).tokenID {
+		if t.ID == route.Caller(ctx).TokenID {
 			details += ", which you are using"
 		} else {
 			remedy = fmt.Sprintf("; if it has leaked, run `sallyport revoke token %s --with-issued`", id)

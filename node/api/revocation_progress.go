@@ -7,6 +7,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -21,16 +22,16 @@ type followed struct {
 	description string
 }
 
-func (a *api) registerRevocationProgress(routes table) {
+func (a *api) registerRevocationProgress(routes route.Table) {
 	type progressInput struct {
 		ID     string `path:"id" maxLength:"64"`
 		Origin string `query:"origin" maxLength:"63" doc:"The origin in the revocation's response. The default is this node."`
 	}
-	progress := operation(everyone.andTeams().evenIfStale(), http.MethodGet, wire.PathRevocationProgress, "getRevocationProgress",
+	progress := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathRevocationProgress, "getRevocationProgress",
 		"Report which nodes have confirmed a recent revocation")
-	handle(routes, progress, func(ctx context.Context, in *progressInput) (*wire.RevocationAnswer, error) {
+	route.Handle(routes, progress, func(ctx context.Context, in *progressInput) (*wire.RevocationAnswer, error) {
 		r, ok := a.followed.Get(in.ID)
-		if !ok || r.Again == nil || !caller(ctx).maySeeRevocation(r.kind) {
+		if !ok || r.Again == nil || !route.Caller(ctx).MaySeeRevocation(r.kind) {
 			return nil, huma.Error404NotFound(
 				"the progress of this revocation is not known: only its origin keeps it, briefly. Revoke again to have every node confirm",
 			)

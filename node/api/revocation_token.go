@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -26,9 +27,9 @@ func (a *api) knownToken(ctx context.Context, v raftfsm.View, text string) (id, 
 		return id, t.Agent, fmt.Sprintf("authorization %s of client %s for user %s", id, t.Client, t.User), nil
 	}
 	if t, ok := v.AdminToken(id); ok {
-		if who := caller(ctx); who.tokenID != id && !security.permits(who.role) {
+		if who := route.Caller(ctx); who.TokenID != id && !route.Security.Permits(who.Role) {
 			return "", "", "", huma.Error403Forbidden(
-				"the role " + string(who.role) + " may revoke gateway tokens and its own admin token: use a token of the role owner or security",
+				"the role " + string(who.Role) + " may revoke gateway tokens and its own admin token: use a token of the role owner or security",
 			)
 		}
 		return id, "", fmt.Sprintf("admin token %s (%s)", id, t.Role), nil

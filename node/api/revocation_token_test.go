@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -57,7 +58,8 @@ func TestWithIssuedNeedsTheRoleAndSparesTheCaller(t *testing.T) {
 	}
 	b.wants(revoke(wire.RoleViewer, "at-viewer"), 403, "may revoke no other")
 	var replacement wire.IssuedAdminToken
-	if err := readJSON([]byte(b.do(wire.RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":"owner"}`).body), &replacement); err != nil {
+	if err := route.ReadJSON([]byte(b.do(wire.RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":"owner"}`).body),
+		&replacement); err != nil {
 		t.Fatal(err)
 	}
 	b.tokens[wire.RoleOwner] = replacement.Text

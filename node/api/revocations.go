@@ -12,8 +12,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -39,17 +39,17 @@ func validateRevocation(in wire.RevocationRequest) error {
 	return nil
 }
 
-func (a *api) registerRevocations(routes table) {
+func (a *api) registerRevocations(routes route.Table) {
 	type listInput struct {
 		After uint64 `query:"after" doc:"Only those after this index."`
 		Limit int    `query:"limit" minimum:"1" maximum:"10000" default:"1000"`
 	}
-	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/revocations", "listRevocations",
+	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/revocations", "listRevocations",
 		"List revocations, oldest first"),
 		func(ctx context.Context, in *listInput) (*wire.List[wire.Revocation], error) {
 			out := &wire.List[wire.Revocation]{Items: []*wire.Revocation{}}
 			for r := range a.Store.Read().RevocationsAfter(in.After) {
-				if !caller(ctx).maySeeRevocation(r.Kind) {
+				if !route.Caller(ctx).MaySeeRevocation(r.Kind) {
 					continue
 				}
 				// One change can revoke several agents at the same index. Keep them on one page, since the next page starts after an index.
@@ -71,16 +71,16 @@ func (a *api) registerRevocations(routes table) {
 		Status int
 		Body   wire.RevocationAnswer
 	}
-	revokers := operators.andTeams().evenIfStale()
-	revokers.endsOwnToken = revokesOwnToken
-	revoke := operation(revokers, http.MethodPost, wire.PathRevocations, "revoke",
+	revokers := route.Operators.AndTeams().EvenIfStale()
+	revokers.EndsOwnToken = revokesOwnToken
+	revoke := route.Operation(revokers, http.MethodPost, wire.PathRevocations, "revoke",
 		"Revoke a token, an agent, a credential or all access of a user")
 	revoke.Description += " Any admin token may revoke itself." +
 		" The kinds upstream and everything stop calls until they are admitted again." +
 		" State committed: every node whose state is fresh enforces the revocation." +
 		" State pending: the confirmed nodes enforce it, and the others will once a majority of voters has committed it." +
 		" State superseded: the subject was granted access again before the commit, so nothing was revoked."
-	handleRaw(routes, revoke, func(ctx context.Context, in *revokeInput) (*revokeOutput, error) {
+	route.HandleRaw(routes, revoke, func(ctx context.Context, in *revokeInput) (*revokeOutput, error) {
 		answer, err := a.revoke(ctx, in.Body, false)
 		if err != nil {
 			return nil, err
@@ -105,8 +105,8 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 		if d.Credential() != credential {
 			continue
 		}
-		command := &raftfsm.PutPendingTokenRevocation{Time: a.now(), ID: d.ID, Now: true}
-		at, failed := a.commit(ctx, action{method: "revoke", kind: "credential", name: credential, reason: reason}, command)
+		command := &raftfsm.PutPendingTokenRevocation{Time: a.Now(), ID: d.ID, Now: true}
+		at, failed := a.Commit(ctx, route.Action{Method: "revoke", Kind: "credential", Name: credential, Reason: reason}, command)
 		switch {
 		case failed == nil:
 			index, err = at, nil
@@ -136,10 +136,10 @@ func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	if in.Kind == string(raftfsm.RevokeUser) {
 		ended, warning = revokedUser(a.Store.Read(), subject)
 	}
-	who, before := caller(ctx), a.Store.Read()
+	who, before := route.Caller(ctx), a.Store.Read()
 	request := wire.RevokeRequest{
 		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: isSignOut,
-		Record: audit.Record{Token: who.tokenID, By: who.by(), User: who.user, Address: who.address, Agent: agent},
+		Record: audit.Record{Token: who.TokenID, By: who.By(), User: who.User, Address: who.Address, Agent: agent},
 	}
 	if in.Suspend {
 		request.Suspends, request.AsideUntil = true, a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
@@ -182,7 +182,7 @@ func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 // followRevocation logs a submitted revocation, keeps it for queries about its progress, and returns the first answer.
 func (a *api) followRevocation(ctx context.Context, r wire.RevokeRequest, p wire.Ended, ended string) *wire.RevocationAnswer {
 	a.Log.InfoContext(ctx, "admin change",
-		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", caller(ctx).short(), "state", p.State, "index", p.Index)
+		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", route.Caller(ctx).Short(), "state", p.State, "index", p.Index)
 	a.followed.Put(p.ID, followed{p, r.Kind, ended})
 	return a.revocationAnswer(p, ended)
 }
@@ -220,19 +220,10 @@ func (a *api) resolveSubject(ctx context.Context, in wire.RevocationRequest) (id
 	if !errors.As(err, &answer) || answer.GetStatus() != http.StatusNotFound {
 		return id, agent, ended, err
 	}
-	if err := a.catchUp(ctx); err != nil {
+	if err := a.CatchUp(ctx); err != nil {
 		return "", "", "", err
 	}
 	return a.knownSubject(ctx, in)
-}
-
-// catchUp waits until this node's state has caught up with the leader's. Call it before reporting that something does not exist, since
-// another node may have just created it.
-func (a *api) catchUp(ctx context.Context) error {
-	if err := a.Replica.CatchUp(ctx); err != nil {
-		return fmt.Errorf("%w: %w", cluster.ErrStale, err)
-	}
-	return nil
 }
 
 func (a *api) knownSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {

@@ -12,20 +12,21 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerRollback(routes table) {
+func (a *api) registerRollback(routes route.Table) {
 	type rollbackInput struct {
 		ID string `path:"id" maxLength:"63"`
 		wire.ChangeMode
 		Body wire.ChangeTerms
 	}
-	op := operation(everyone.andTeams(), http.MethodPost, wire.PathRevisions+"/{id}/rollback", "rollback",
+	op := route.Operation(route.Everyone.AndTeams(), http.MethodPost, wire.PathRevisions+"/{id}/rollback", "rollback",
 		"Undo one revision as a new revision, authorizing each resource")
-	handle(routes, op, func(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
+	route.Handle(routes, op, func(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
 		list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
 		return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -77,7 +78,7 @@ func reportRenewals(conditions *health.Registry, previous map[string]health.Chec
 func (a *api) renewSecrets(ctx context.Context) map[string]error {
 	var mu sync.Mutex
 	results := map[string]error{}
-	ctx = withCaller(ctx, principal{local: "renewal of secrets from Vault", role: wire.RoleOperator})
+	ctx = route.WithCaller(ctx, route.Principal{Local: "renewal of secrets from Vault", Role: wire.RoleOperator})
 	var running task.ErrGroup
 	running.SetLimit(renewConcurrency)
 	for u := range a.Store.Read().Upstreams() {
@@ -105,7 +106,7 @@ func (a *api) renewUpstream(ctx context.Context, old *raftfsm.Upstream) error {
 	if old.Grant == raftfsm.GrantStatic && !old.HasOriginSecrets() && credentialRevoked(v, old.Name) {
 		return nil // a revoked credential has no stored copy, and only apply may create a new one
 	}
-	command := &raftfsm.PutUpstream{Time: a.now(), Upstream: *old, Expect: new(old.ModifyIndex), Renewal: true}
+	command := &raftfsm.PutUpstream{Time: a.Now(), Upstream: *old, Expect: new(old.ModifyIndex), Renewal: true}
 	next := &command.Upstream
 	next.SecretRefs = slices.Clone(old.SecretRefs)
 	withdrawn, unread := a.reread(ctx, v, d, next.SecretRefs)
@@ -114,12 +115,12 @@ func (a *api) renewUpstream(ctx context.Context, old *raftfsm.Upstream) error {
 	if err != nil || !changed && slices.Equal(old.SecretRefs, next.SecretRefs) {
 		return cmp.Or(err, unread)
 	}
-	c := action{method: "renew", kind: "upstream", name: old.Name, reason: strings.Join(withdrawn, "; ")}
+	c := route.Action{Method: "renew", Kind: "upstream", Name: old.Name, Reason: strings.Join(withdrawn, "; ")}
 	if len(withdrawn) > 0 {
-		c.method = "withdraw"
-		a.Log.WarnContext(ctx, "a secret from Vault is withdrawn: calls to the upstream are refused", "upstream", old.Name, "reason", c.reason)
+		c.Method = "withdraw"
+		a.Log.WarnContext(ctx, "a secret from Vault is withdrawn: calls to the upstream are refused", "upstream", old.Name, "reason", c.Reason)
 	}
-	_, err = a.commit(ctx, c, command)
+	_, err = a.Commit(ctx, c, command)
 	return cmp.Or(err, unread)
 }
 

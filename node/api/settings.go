@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -13,15 +14,17 @@ import (
 func (a *api) settings() resource[manifest.Cluster] {
 	return resource[manifest.Cluster]{
 		kind:    manifest.KindCluster,
-		writers: security,
+		writers: route.Security,
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Cluster) (plan[manifest.Cluster], error) {
-			return planSettings(ctx, a.Control, a.now(), v, d)
+			return planSettings(ctx, a.Control, a.Now(), v, d)
 		},
 		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteSettings{Name: name} },
 	}
 }
 
-func planSettings(ctx context.Context, control Sealer, now int64, v raftfsm.View, d *manifest.Cluster) (plan[manifest.Cluster], error) {
+func planSettings(
+	ctx context.Context, control route.Sealer, now int64, v raftfsm.View, d *manifest.Cluster,
+) (plan[manifest.Cluster], error) {
 	command := &raftfsm.PutSettings{Time: now, Settings: d.Record()}
 	hook := webhook{secretID: raftfsm.ApprovalWebhookSecret}
 	if old, exists := v.Settings(); exists {
@@ -49,8 +52,10 @@ type webhook struct {
 
 // seal returns the generation of the given URL, and the sealed URL if it is new. For callers who may only do a dry run it never compares
 // the URL with the stored one, so that they cannot test guesses.
-func (w webhook) seal(ctx context.Context, control Sealer, v raftfsm.View, given manifest.Secret) (generation uint64, _ []byte, _ error) {
-	address, mayCompare := given.Value(), security.permits(caller(ctx).role)
+func (w webhook) seal(
+	ctx context.Context, control route.Sealer, v raftfsm.View, given manifest.Secret,
+) (generation uint64, _ []byte, _ error) {
+	address, mayCompare := given.Value(), route.Security.Permits(route.Caller(ctx).Role)
 	switch {
 	case !given.Given():
 		return 0, nil, nil

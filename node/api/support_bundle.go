@@ -8,18 +8,19 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/bundle"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // registerBundle requires the role that may read the audit log, because the node's log names users.
-func (a *api) registerBundle(routes table) {
+func (a *api) registerBundle(routes route.Table) {
 	type bundleOutput struct {
 		ContentType string `header:"Content-Type"`
 		Body        []byte
 	}
-	get := operation(security.evenIfStale(), http.MethodGet, wire.PathBundle, "getBundle", "Get a tar.gz file for a bug report")
-	handleRaw(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
+	get := route.Operation(route.Security.EvenIfStale(), http.MethodGet, wire.PathBundle, "getBundle", "Get a tar.gz file for a bug report")
+	route.HandleRaw(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
 		var archive bytes.Buffer
 		files, err := a.bundleFiles(ctx)
 		if err == nil {

@@ -3,60 +3,15 @@ package api
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// checkTeamToken returns why a token of the role team has no effect at the moment, or nil.
-func (a *api) checkTeamToken(t *raftfsm.AdminToken) error {
-	v := a.Store.Read()
-	if team, ok := v.Team(t.Team); !ok || team.CreateIndex > t.CreateIndex { // a restore can remove a team without revoking its tokens
-		return fmt.Errorf("the team %s of this token was deleted: ask an owner for a new token", t.Team)
-	}
-	if t.User == "" || slices.Contains(admins.TeamsOf(v, t.User, a.Clock()), t.Team) {
-		return nil
-	}
-	if role, _ := admins.RoleOf(v, t.User, a.Clock()); wire.Role(role) == wire.RoleOwner {
-		return nil
-	}
-	return fmt.Errorf("%s is no longer known as a member of team %s: sign in again, or ask an owner to check its spec.admins", t.User, t.Team)
-}
-
-// teamIn returns the caller's team, or nil if the caller has another role. A team that has just been deleted owns nothing.
-func (p principal) teamIn(v raftfsm.View) *raftfsm.Team {
-	if p.role != wire.RoleTeam {
-		return nil
-	}
-	if t, ok := v.Team(p.team); ok {
-		return t
-	}
-	return &raftfsm.Team{Name: p.team}
-}
-
-// requireOwn refuses a team a name that is not its own. Call it before planning, which would tell whether a guessed secret is right.
-func (a *api) requireOwn(ctx context.Context, k manifest.Kind, name string) error {
-	if t := caller(ctx).teamIn(a.Store.Read()); t != nil && !manifest.Owns(t, k, name) {
-		return errNotOwned(t, wire.ResourceName{Kind: k, Name: name})
-	}
-	return nil
-}
-
-func errNotOwned(t *raftfsm.Team, name wire.ResourceName) error {
-	return huma.Error403Forbidden(fmt.Sprintf("team %s does not own %s: `sallyport get team %[1]s` shows its names", t.Name, name))
-}
-
-// requireOwnCredential is requireOwn for the upstream of a credential.
-func (a *api) requireOwnCredential(ctx context.Context, id string) error {
-	upstream, _, _ := strings.Cut(id, ":")
-	return a.requireOwn(ctx, manifest.KindUpstream, upstream)
-}
 
 // TeamMay is the one rule for teams: a team may change or delete a resource only if it could have created both the stored version and
 // the new one, apart from the callers that the stored one names. Every command that is not listed here is refused.
@@ -123,7 +78,7 @@ func teamMayIssue(v raftfsm.View, t *raftfsm.Team, token *raftfsm.GatewayToken) 
 // teamMayChange checks the name and the stored version of a resource. next is the result of manifest.Fits for the new version.
 func teamMayChange(v raftfsm.View, t *raftfsm.Team, name wire.ResourceName, next manifest.Problems) error {
 	if !manifest.Owns(t, name.Kind, name.Name) {
-		return errNotOwned(t, name)
+		return route.ErrNotOwned(t, name)
 	}
 	if why := readOnlyReason(v, t, name); why != "" {
 		return huma.Error403Forbidden(fmt.Sprintf("%s is read-only to team %s, because %s: ask an administrator", name, t.Name, why))
@@ -167,16 +122,16 @@ func planReadOnlyUpstream(v raftfsm.View, d *manifest.Upstream, refusal error) (
 // agent of the subject, if it has one.
 func (a *api) checkTeamRevocation(ctx context.Context, in wire.RevocationRequest, subject, agent string) error {
 	switch kind := raftfsm.SubjectKind(in.Kind); {
-	case caller(ctx).role != wire.RoleTeam, kind == raftfsm.RevokeToken && subject == caller(ctx).tokenID:
+	case route.Caller(ctx).Role != wire.RoleTeam, kind == raftfsm.RevokeToken && subject == route.Caller(ctx).TokenID:
 		return nil
 	case in.Now:
 		return huma.Error403Forbidden("a team cannot revoke with now, which may end the user's other connections: omit it")
 	case kind == raftfsm.RevokeToken, kind == raftfsm.RevokeAgent:
-		return a.requireOwn(ctx, manifest.KindAgent, agent)
+		return a.RequireOwn(ctx, manifest.KindAgent, agent)
 	case kind == raftfsm.RevokeUpstream:
-		return a.requireOwn(ctx, manifest.KindUpstream, subject)
+		return a.RequireOwn(ctx, manifest.KindUpstream, subject)
 	case kind == raftfsm.RevokeCredential:
-		return a.requireOwnCredential(ctx, subject)
+		return a.RequireOwnCredential(ctx, subject)
 	}
 	return huma.Error403Forbidden("a team revokes only its agents and upstreams, and their tokens and credentials: ask an operator")
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -16,12 +17,12 @@ import (
 func (a *api) teams() resource[manifest.Team] {
 	return resource[manifest.Team]{
 		kind:    manifest.KindTeam,
-		writers: ownerOnly,
+		writers: route.OwnerOnly,
 		plan: func(_ context.Context, v raftfsm.View, d *manifest.Team) (plan[manifest.Team], error) {
-			command := &raftfsm.PutTeam{Time: a.now(), Team: d.Record(), ExactNamesWin: true}
+			command := &raftfsm.PutTeam{Time: a.Now(), Team: d.Record(), ExactNamesWin: true}
 			return planned(v, manifest.TeamOf(&command.Team), command)
 		},
-		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteTeam{Time: a.now(), Name: name} },
+		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteTeam{Time: a.Now(), Name: name} },
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -19,15 +20,15 @@ import (
 
 const defaultOverlap = 24 * time.Hour
 
-func (a *api) registerRotation(routes table) {
+func (a *api) registerRotation(routes route.Table) {
 	type rotateInput struct {
 		ID   string `path:"id" maxLength:"128" doc:"The token's id, its name if that is unique, or sha256: and its SHA-256 in hex."`
 		Body wire.RotationRequest
 	}
-	rotate := operation(operators.andTeams(), http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken",
+	rotate := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken",
 		"Replace a gateway token with a new one")
 	rotate.DefaultStatus = http.StatusCreated
-	handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.RotatedToken, error) {
+	route.Handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.RotatedToken, error) {
 		return a.rotateToken(ctx, in.ID, in.Body)
 	})
 }
@@ -38,7 +39,7 @@ func (a *api) rotateToken(ctx context.Context, reference string, in wire.Rotatio
 		overlap = time.Duration(*in.Overlap)
 	}
 	if overlap < 0 || overlap > maxTTL {
-		return nil, invalid(manifest.Problems{{Pointer: "/overlap", Message: fmt.Sprintf("%s is not between 0s and %s", overlap, maxTTL)}})
+		return nil, route.Invalid(manifest.Problems{{Pointer: "/overlap", Message: fmt.Sprintf("%s is not between 0s and %s", overlap, maxTTL)}})
 	}
 	old, err := a.rotatableToken(ctx, reference)
 	if err != nil {
@@ -50,13 +51,15 @@ func (a *api) rotateToken(ctx context.Context, reference string, in wire.Rotatio
 	}
 	now := a.Clock()
 	command := &raftfsm.RotateGatewayToken{
-		Time: now.UnixMilli(), Old: old.ID, EndTime: now.Add(overlap).UnixMilli(), ID: newID("gt"), Hash: hash,
+		Time: now.UnixMilli(), Old: old.ID, EndTime: now.Add(overlap).UnixMilli(), ID: route.NewID("gt"), Hash: hash,
 	}
 	if old.ExpireTime != 0 { // give the new token the same lifetime as the old one
 		command.ExpireTime = command.Time + old.ExpireTime - old.CreateTime
 	}
-	what := action{method: "rotate", kind: "token", name: command.ID, agent: old.Agent, user: old.User, reason: "in the place of " + old.ID}
-	switch _, err := a.commit(ctx, what, command); {
+	what := route.Action{
+		Method: "rotate", Kind: "token", Name: command.ID, Agent: old.Agent, User: old.User, Reason: "in the place of " + old.ID,
+	}
+	switch _, err := a.Commit(ctx, what, command); {
 	case errors.Is(err, raftfsm.ErrConflict), errors.Is(err, raftfsm.ErrRevoked), errors.Is(err, raftfsm.ErrExpired),
 		errors.Is(err, raftfsm.ErrNotFound):
 		return nil, huma.Error409Conflict("token " + old.ID + " has just been replaced or revoked: list the tokens to check")
@@ -79,7 +82,7 @@ func (a *api) rotatableToken(ctx context.Context, reference string) (*raftfsm.Ga
 	if err != nil {
 		return nil, err
 	}
-	if t := caller(ctx).teamIn(v); t != nil && len(ids) > 1 { // another team may have given a token the same name
+	if t := route.Caller(ctx).TeamIn(v); t != nil && len(ids) > 1 { // another team may have given a token the same name
 		ids = slices.DeleteFunc(ids, func(id string) bool {
 			token, ok := v.GatewayToken(id)
 			return !ok || !manifest.Owns(t, manifest.KindAgent, token.Agent)

@@ -11,7 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -35,13 +35,13 @@ const (
 	maxAdminTTL     = 365 * 24 * time.Hour
 )
 
-func (a *api) registerTokens(routes table) {
+func (a *api) registerTokens(routes route.Table) {
 	type listInput struct {
 		Agent string `query:"agent" maxLength:"63"`
 		User  string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
-		Page
+		route.Page
 	}
-	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
+	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
 		func(ctx context.Context, in *listInput) (*wire.List[wire.Token], error) {
 			v := a.Store.Read()
 			user, err := findUser(ctx, v, in.User)
@@ -54,7 +54,7 @@ func (a *api) registerTokens(routes table) {
 			} else if in.Agent != "" {
 				tokens = v.GatewayTokensOf(in.Agent)
 			}
-			return pageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
+			return route.PageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
 				func(t *raftfsm.GatewayToken) *wire.Token {
 					if in.Agent != "" && in.Agent != t.Agent {
 						return nil
@@ -66,9 +66,9 @@ func (a *api) registerTokens(routes table) {
 		})
 
 	type issueInput struct{ Body wire.TokenRequest }
-	issue := operation(operators.andTeams(), http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
+	issue := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
 	issue.DefaultStatus = http.StatusCreated
-	handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedToken, error) {
+	route.Handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedToken, error) {
 		return a.issueToken(ctx, in.Body)
 	})
 	a.registerRotation(routes)
@@ -102,7 +102,7 @@ func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 	if _, ok := v.Agent(in.Agent); !ok {
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply one first", in.Agent))
 	}
-	ttl, err := lifetime(in.TTL, defaultTTL, maxTTL)
+	ttl, err := route.Lifetime(in.TTL, defaultTTL, maxTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -121,17 +121,18 @@ func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 		return nil, err
 	}
 	record := raftfsm.GatewayToken{
-		ID: newID("gt"), Hash: hash, Agent: in.Agent, User: in.User, Upstreams: upstreams, ExpireTime: a.Clock().Add(ttl).UnixMilli(),
+		ID: route.NewID("gt"), Hash: hash, Agent: in.Agent, User: in.User, Upstreams: upstreams, ExpireTime: a.Clock().Add(ttl).UnixMilli(),
 		Name: in.Name,
 	}
-	command := &raftfsm.PutGatewayToken{Time: a.now(), Token: record}
-	if err := a.protect(ctx, command); err != nil {
+	command := &raftfsm.PutGatewayToken{Time: a.Now(), Token: record}
+	if err := a.Protect(ctx, command); err != nil {
 		return nil, err // checked early, so that a refused request creates no user record
 	}
 	if err := a.ensureUser(ctx, v, in.User); err != nil {
 		return nil, err
 	}
-	if _, err := a.commit(ctx, action{method: "issue", kind: "token", name: record.ID, agent: in.Agent, user: in.User}, command); err != nil {
+	if _, err := a.Commit(ctx, route.Action{Method: "issue", Kind: "token", Name: record.ID, Agent: in.Agent, User: in.User},
+		command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
 			return nil, huma.Error409Conflict("user " + in.User + " has no access: they are suspended, or deactivated at their identity provider")
 		}
@@ -148,15 +149,4 @@ func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 		},
 		Text: text.ExposeString(),
 	}, nil
-}
-
-func lifetime(asked manifest.Duration, usual, most time.Duration) (time.Duration, error) {
-	ttl := time.Duration(asked)
-	if ttl == 0 {
-		return usual, nil
-	}
-	if ttl < time.Second || ttl > most {
-		return 0, invalid(manifest.Problems{{Pointer: "/ttl", Message: fmt.Sprintf("%s is not between 1s and %s", ttl, most)}})
-	}
-	return ttl, nil
 }

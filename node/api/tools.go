@@ -12,18 +12,19 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // describeListFailure tells an administrator no more about a failed list than its audit record would.
-func describeListFailure(p principal, err error) string {
+func describeListFailure(p route.Principal, err error) string {
 	refused, ok := errors.AsType[*wire.RefusedListError](err)
 	switch {
 	case !ok:
 		return err.Error()
-	case p.mayReadRefusals():
+	case p.MayReadRefusals():
 		return err.Error() + "; refusal: " + refused.Refusal
 	}
 	return err.Error() + "; the server's reason is in the audit log, for the roles auditor, security and owner"
@@ -36,14 +37,14 @@ func newTool(t *raftfsm.Tool) *wire.Tool {
 	}
 }
 
-func (a *api) registerTools(routes table) {
+func (a *api) registerTools(routes route.Table) {
 	type listInput struct {
 		Upstream string `query:"upstream" maxLength:"63"`
 		Changed  bool   `query:"changed" doc:"Only tools that are not approved."`
 		Schemas  bool   `query:"schemas" doc:"Add the input schemas and descriptions."`
-		SearchPage
+		route.SearchPage
 	}
-	handle(routes, operation(everyone.andTeams(), http.MethodGet, "/v1/tools", "listTools",
+	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/tools", "listTools",
 		"List the tools that the gateway has seen at upstreams"),
 		func(_ context.Context, in *listInput) (*wire.List[wire.Tool], error) {
 			idOf := func(t *raftfsm.Tool) string { return raftfsm.ToolID(t.Upstream, t.Name) }
@@ -52,7 +53,7 @@ func (a *api) registerTools(routes table) {
 			if in.Upstream != "" {
 				tools = view.Tools(in.Upstream)
 			}
-			return searchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *wire.Tool {
+			return route.SearchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *wire.Tool {
 				if in.Changed && !t.Changed() {
 					return nil
 				}
@@ -69,19 +70,19 @@ func (a *api) registerTools(routes table) {
 	type askInput struct {
 		Name string `path:"name" maxLength:"31"`
 	}
-	ask := operation(operators.andTeams(), http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
+	ask := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
 		"Fetch an upstream's tool list with the gateway's own credential")
-	handle(routes, ask, func(ctx context.Context, in *askInput) (*wire.List[wire.Tool], error) {
-		if err := a.requireOwn(ctx, manifest.KindUpstream, in.Name); err != nil {
+	route.Handle(routes, ask, func(ctx context.Context, in *askInput) (*wire.List[wire.Tool], error) {
+		if err := a.RequireOwn(ctx, manifest.KindUpstream, in.Name); err != nil {
 			return nil, err
 		}
 		if _, ok := a.Store.Read().Upstream(in.Name); !ok {
-			return nil, errNoResource(manifest.KindUpstream, in.Name)
+			return nil, route.ErrNoResource(manifest.KindUpstream, in.Name)
 		}
 		// Detach the call from the admin token: a token refresh that it triggers must be stored even if that admin token is revoked meanwhile.
-		listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, caller(ctx).tokenID)
+		listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, route.Caller(ctx).TokenID)
 		if err != nil {
-			return nil, huma.Error502BadGateway(describeListFailure(caller(ctx), err))
+			return nil, huma.Error502BadGateway(describeListFailure(route.Caller(ctx), err))
 		}
 		out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
 		for _, t := range listed {
@@ -105,14 +106,15 @@ func (a *api) registerTools(routes table) {
 	})
 
 	type approveInput struct{ Body wire.ApproveTools }
-	approve := operation(security, http.MethodPost, "/v1/tools/approve", "approveTools", "Approve the current definitions of tools")
-	handle(routes, approve, func(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
+	approve := route.Operation(route.Security, http.MethodPost, "/v1/tools/approve", "approveTools",
+		"Approve the current definitions of tools")
+	route.Handle(routes, approve, func(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
 		out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
-		command, err := approvalCommand(in.Body, view, a.now())
+		command, err := approvalCommand(in.Body, view, a.Now())
 		if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
 			return out, err
 		}
-		_, err = a.commit(ctx, action{method: "approve", kind: "tools of", name: in.Body.Upstream}, command)
+		_, err = a.Commit(ctx, route.Action{Method: "approve", Kind: "tools of", Name: in.Body.Upstream}, command)
 		if errors.Is(err, raftfsm.ErrConflict) {
 			err = errNotReviewed()
 		}

@@ -3,6 +3,7 @@ package api
 import (
 	"fmt"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -12,7 +13,7 @@ import (
 func toolsets() resource[manifest.Toolset] {
 	return resource[manifest.Toolset]{
 		kind:    manifest.KindToolset,
-		writers: operators,
+		writers: route.Operators,
 		delete:  func(name, _ string) raftfsm.Command { return &raftfsm.DeleteToolset{Name: name} },
 	}
 }

@@ -3,6 +3,7 @@ package api
 import (
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -10,15 +11,15 @@ import (
 // checkAssertionChange refuses to let an operator choose who receives identity assertions. Operators can issue gateway tokens for any user,
 // so they could otherwise obtain any user's assertion for any server. old is nil for a new upstream.
 func checkAssertionChange(role wire.Role, old, next *raftfsm.Upstream, queryChanged bool) error {
-	may := security
-	if !next.Assertion.Enabled || may.permits(role) {
+	may := route.Security
+	if !next.Assertion.Enabled || may.Permits(role) {
 		return nil
 	}
 	if old != nil && raftfsm.FirstChange(old, next, raftfsm.AffectsClaims) == "" && isSameServer(old, next) && !queryChanged {
 		return nil
 	}
 	return huma.Error403Forbidden("upstream " + next.Name + " receives identity assertions: enabling them, or changing their claims or " +
-		"its url, caCert or insecure, needs a token of the role " + roleList(may))
+		"its url, caCert or insecure, needs a token of the role " + route.RoleList(may))
 }
 
 func isSameServer(old, next *raftfsm.Upstream) bool {

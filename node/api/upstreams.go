@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -21,10 +22,10 @@ import (
 func (a *api) upstreams() resource[manifest.Upstream] {
 	return resource[manifest.Upstream]{
 		kind:    manifest.KindUpstream,
-		writers: operators,
-		list: func(v raftfsm.View, p SearchPage) *wire.List[manifest.Upstream] {
+		writers: route.Operators,
+		list: func(v raftfsm.View, p route.SearchPage) *wire.List[manifest.Upstream] {
 			nameOf := func(r *raftfsm.Upstream) string { return r.Name }
-			return searchOf(p, v.Upstreams(), nameOf, func(r *raftfsm.Upstream) *manifest.Upstream { return upstreamDocument(v, r) })
+			return route.SearchOf(p, v.Upstreams(), nameOf, func(r *raftfsm.Upstream) *manifest.Upstream { return upstreamDocument(v, r) })
 		},
 		find: func(v raftfsm.View, name string) (*manifest.Upstream, uint64, bool) {
 			r, ok := v.Upstream(name)
@@ -94,10 +95,10 @@ func previewUpstream(v raftfsm.View, d *manifest.Upstream) (p plan[manifest.Upst
 // planUpstream prepares the write of an upstream. It encrypts new secrets, keeps the stored ones where the document has {set: true}, and
 // detects whether anything changes.
 func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
-	if may := operators.andTeams(); !may.permits(caller(ctx).role) {
+	if may := route.Operators.AndTeams(); !may.Permits(route.Caller(ctx).Role) {
 		return previewUpstream(v, d)
 	}
-	if t := caller(ctx).teamIn(v); t != nil {
+	if t := route.Caller(ctx).TeamIn(v); t != nil {
 		if err := teamMayChange(v, t, wire.ResourceName{Kind: d.Kind, Name: d.Metadata.Name}, manifest.DocumentFits(t, d)); err != nil {
 			return planReadOnlyUpstream(v, d, err)
 		}
@@ -108,7 +109,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	next := d.Record()
 	old, exists := v.Upstream(next.Name)
 	p := plan[manifest.Upstream]{}
-	command := &raftfsm.PutUpstream{Time: a.now(), Expect: &p.current}
+	command := &raftfsm.PutUpstream{Time: a.Now(), Expect: &p.current}
 	var before manifest.Resource
 	if exists {
 		p.current, next.SecretGeneration = old.ModifyIndex, old.SecretGeneration
@@ -120,12 +121,12 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	// Admins with the role "operator" may not change spec.passHeaders. Nor may they redirect a grant that exchanges users' sign-in tokens:
 	// they can issue gateway tokens for any user, so they could have those sign-in tokens sent to their own server.
 	passed := exists && slices.Equal(old.PassHeaders, next.PassHeaders) || len(next.PassHeaders) == 0
-	if may := security; !passed && !may.permits(caller(ctx).role) {
+	if may := route.Security; !passed && !may.Permits(route.Caller(ctx).Role) {
 		return plan[manifest.Upstream]{}, huma.Error403Forbidden(
-			"changing spec.passHeaders needs a token of the role " + roleList(may),
+			"changing spec.passHeaders needs a token of the role " + route.RoleList(may),
 		)
 	}
-	if next.Grant.OnBehalf() && caller(ctx).role != wire.RoleOwner && (!exists || redirectsSignIns(old, &next)) {
+	if next.Grant.OnBehalf() && route.Caller(ctx).Role != wire.RoleOwner && (!exists || redirectsSignIns(old, &next)) {
 		return plan[manifest.Upstream]{}, errRedirectsSignIns(next.Name)
 	}
 	var queryChanged bool
@@ -134,7 +135,7 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	if err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
-	if err := checkAssertionChange(caller(ctx).role, old, &next, queryChanged); err != nil {
+	if err := checkAssertionChange(route.Caller(ctx).Role, old, &next, queryChanged); err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
 	var headersChanged bool
@@ -142,13 +143,13 @@ func (a *api) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	if err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
-	if caller(ctx).role != wire.RoleOwner && next.Grant.IsCloud() && headersChanged { // api.protect sees only the names of the headers
+	if route.Caller(ctx).Role != wire.RoleOwner && next.Grant.IsCloud() && headersChanged { // api.protect sees only the names of the headers
 		return plan[manifest.Upstream]{}, errOwnersOnly(cloudIdentityFields)
 	}
-	if caller(ctx).role != wire.RoleOwner && next.Grant.OnBehalf() && headersChanged {
+	if route.Caller(ctx).Role != wire.RoleOwner && next.Grant.OnBehalf() && headersChanged {
 		return plan[manifest.Upstream]{}, errRedirectsSignIns(next.Name)
 	}
-	if caller(ctx).role != wire.RoleOwner && reroutesRefs(old, &next, p.secretChanged) {
+	if route.Caller(ctx).Role != wire.RoleOwner && reroutesRefs(old, &next, p.secretChanged) {
 		return plan[manifest.Upstream]{}, huma.Error403Forbidden(
 			"only owners change the headers and parameters that go with secrets from Vault: use a token of the role owner",
 		)

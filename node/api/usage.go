@@ -6,12 +6,13 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
-func (a *api) registerUsage(routes table) {
+func (a *api) registerUsage(routes route.Table) {
 	type usageInput struct {
 		Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
 		Agent    string `query:"agent" maxLength:"63"`
@@ -22,10 +23,11 @@ func (a *api) registerUsage(routes table) {
 		By       string `query:"by" pattern:"^(agent|upstream|tool|user|group)(,(agent|upstream|tool|user|group))*$" doc:"What to group by."`
 		Limit    int    `query:"limit" minimum:"0" doc:"The maximum number of groups; 0 for all."`
 	}
-	get := operation(everyone.andTeams().evenIfStale(), http.MethodGet, wire.PathUsage, "getUsage", "Calls, denials, failures and latency")
+	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathUsage, "getUsage",
+		"Calls, denials, failures and latency")
 	get.Description += " Users and groups need the role auditor; a team may see the users of its own agent or upstream." +
 		" With either, the figures cover only calls for users, and have neither tools nor latency."
-	handle(routes, get, func(ctx context.Context, in *usageInput) (*wire.Usage, error) {
+	route.Handle(routes, get, func(ctx context.Context, in *usageInput) (*wire.Usage, error) {
 		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
 		v, q := a.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
 		if err := resolveUsagePeople(ctx, v, &q); err != nil {

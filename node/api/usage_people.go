@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
@@ -18,14 +19,14 @@ import (
 // resolveUsagePeople checks that the caller may ask a query about people, and rewrites its user and group as the totals name them. The
 // counts per user summarize the audit log, so they have the same readers.
 func resolveUsagePeople(ctx context.Context, v raftfsm.View, q *usage.Query) (err error) {
-	switch who := caller(ctx); {
+	switch who := route.Caller(ctx); {
 	case !q.UsesPeople():
 		return nil
-	case who.role == wire.RoleTeam && !q.UsesGroups():
-		if err := who.checkAuditSearch(v, audit.Filter{Agent: q.Filter.Agent, Upstream: q.Filter.Upstream}); err != nil {
+	case who.Role == wire.RoleTeam && !q.UsesGroups():
+		if err := who.CheckAuditSearch(v, audit.Filter{Agent: q.Filter.Agent, Upstream: q.Filter.Upstream}); err != nil {
 			return err
 		}
-	case !maySeeUsers(ctx):
+	case !route.MaySeeUsers(ctx):
 		return huma.Error403Forbidden("the usage of users and groups is shown only to the roles auditor, security and owner")
 	}
 	if q.UsesTools() {

@@ -4,13 +4,14 @@ import (
 	"context"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // findLeaver is findUser for operations that end access. If no live user has the name, it also finds a dormant one.
 func findLeaver(ctx context.Context, v raftfsm.View, text string) (string, error) {
-	if _, isExact := v.User(text); isExact || caller(ctx).role == wire.RoleTeam {
+	if _, isExact := v.User(text); isExact || route.Caller(ctx).Role == wire.RoleTeam {
 		return findUser(ctx, v, text)
 	}
 	if v.HasDormantUser(text) {

@@ -8,19 +8,20 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerUserErasure(routes table) {
+func (a *api) registerUserErasure(routes route.Table) {
 	type eraseInput struct {
 		ID     string `path:"id" maxLength:"320" doc:"IDP#SUB, an email address or a login, percent-encoded."`
 		Block  bool   `query:"block" doc:"Disable the user first, for an identity provider that does not report leavers."`
 		Reason string `query:"reason" maxLength:"1024" doc:"For the audit log."`
 	}
-	erase := operation(security, http.MethodDelete, "/v1/users/{id}", "eraseUser",
+	erase := route.Operation(route.Security, http.MethodDelete, "/v1/users/{id}", "eraseUser",
 		"Erase the name, email address, login and claims of a disabled user, who stays blocked")
 	erase.DefaultStatus = http.StatusNoContent
-	handleRaw(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
+	route.HandleRaw(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
 		v := a.Store.Read()
 		id, err := findLeaver(ctx, v, in.ID)
 		if err != nil {
@@ -29,30 +30,30 @@ func (a *api) registerUserErasure(routes table) {
 		if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
 			return nil, errNoUser(in.ID)
 		}
-		return nil, a.eraseUser(ctx, action{kind: "user", name: id, user: id, reason: in.Reason}, in.Block)
+		return nil, a.eraseUser(ctx, route.Action{Kind: "user", Name: id, User: id, Reason: in.Reason}, in.Block)
 	})
 }
 
-func (a *api) eraseUser(ctx context.Context, c action, block bool) error {
-	erase := &raftfsm.EraseUser{Time: a.now(), User: c.user}
+func (a *api) eraseUser(ctx context.Context, c route.Action, block bool) error {
+	erase := &raftfsm.EraseUser{Time: a.Now(), User: c.User}
 	if err := a.Store.Read().RequireLevel(raftfsm.LevelOf(erase)); err != nil { // before the block, which alone is not what was asked for
 		return huma.Error409Conflict(err.Error())
 	}
 	if block {
-		c.method = "bar"
-		_, err := a.commit(ctx, c, &raftfsm.PutAccess{Time: a.now(), User: c.user, Barred: true})
+		c.Method = "bar"
+		_, err := a.Commit(ctx, c, &raftfsm.PutAccess{Time: a.Now(), User: c.User, Barred: true})
 		if errors.Is(err, raftfsm.ErrConflict) {
-			return huma.Error409Conflict(fmt.Sprintf("user %s is active at the identity provider: deactivate them there", c.user))
+			return huma.Error409Conflict(fmt.Sprintf("user %s is active at the identity provider: deactivate them there", c.User))
 		}
 		if err != nil {
 			return err
 		}
 	}
-	c.method = "delete"
-	_, err := a.commit(ctx, c, erase)
+	c.Method = "delete"
+	_, err := a.Commit(ctx, c, erase)
 	if errors.Is(err, raftfsm.ErrConflict) {
 		return huma.Error409Conflict(fmt.Sprintf("user %s is not disabled: deactivate them at the identity provider, or add --block "+
-			"if it does not report leavers", c.user))
+			"if it does not report leavers", c.User))
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	jsonv2 "github.com/go-json-experiment/json"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -60,17 +61,17 @@ func nameInSCIMUser(a *raftfsm.SCIMUser) string {
 }
 
 // userFilter returns a function that reports whether a user matches a search.
-func userFilter(v raftfsm.View, p SearchPage) func(id string, l userLabels) bool {
-	named, plain := matchUsers(v, p.Search), SearchPage{Search: withoutAccents(p.Search)}
+func userFilter(v raftfsm.View, p route.SearchPage) func(id string, l userLabels) bool {
+	named, plain := matchUsers(v, p.Search), route.SearchPage{Search: route.WithoutAccents(p.Search)}
 	return func(id string, l userLabels) bool {
 		_, isNamed := named[id]
-		return isNamed || p.matches(id, l.email, l.login) || plain.matches(withoutAccents(l.name))
+		return isNamed || p.Matches(id, l.email, l.login) || plain.Matches(route.WithoutAccents(l.name))
 	}
 }
 
-func usersByID(v raftfsm.View, p SearchPage, now time.Time) *wire.List[wire.User] {
+func usersByID(v raftfsm.View, p route.SearchPage, now time.Time) *wire.List[wire.User] {
 	matches := userFilter(v, p)
-	return pageOf(p.Page, raftfsm.From[raftfsm.User](v, p.After), idOfUser, func(u *raftfsm.User) *wire.User {
+	return route.PageOf(p.Page, raftfsm.From[raftfsm.User](v, p.After), idOfUser, func(u *raftfsm.User) *wire.User {
 		if p.Search != "" && !matches(u.ID, labelsOfUser(v, u)) {
 			return nil
 		}
@@ -79,13 +80,13 @@ func usersByID(v raftfsm.View, p SearchPage, now time.Time) *wire.List[wire.User
 }
 
 // usersByName sorts a user without a name by their address or login. Users who have only an id, as erased ones do, come last.
-func usersByName(v raftfsm.View, p SearchPage, users iter.Seq[*raftfsm.User], now time.Time) *wire.List[wire.User] {
-	var found []sortedItem[*raftfsm.User]
+func usersByName(v raftfsm.View, p route.SearchPage, users iter.Seq[*raftfsm.User], now time.Time) *wire.List[wire.User] {
+	var found []route.SortedItem[*raftfsm.User]
 	matches := userFilter(v, p)
 	for u := range users {
 		if l := labelsOfUser(v, u); matches(u.ID, l) {
-			found = append(found, sortedItem[*raftfsm.User]{key: nameKey(cmp.Or(l.name, l.email, l.login), u.ID), record: u})
+			found = append(found, route.SortedItem[*raftfsm.User]{Key: route.NameKey(cmp.Or(l.name, l.email, l.login), u.ID), Record: u})
 		}
 	}
-	return sortedPageOf(p.Page, found, func(u *raftfsm.User) *wire.User { return newUser(v, u, now) })
+	return route.SortedPageOf(p.Page, found, func(u *raftfsm.User) *wire.User { return newUser(v, u, now) })
 }

@@ -7,11 +7,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/danielgtaylor/huma/v2"
-	"golang.org/x/text/unicode/norm"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -103,7 +102,7 @@ func errNoUser(text string) error {
 // findUser is resolveUser for the caller of an operation. Teams cannot list users, so they cannot look them up either.
 func findUser(ctx context.Context, v raftfsm.View, text string) (string, error) {
 	switch {
-	case caller(ctx).role != wire.RoleTeam:
+	case route.Caller(ctx).Role != wire.RoleTeam:
 		return resolveUser(v, text)
 	case text != "" && !strings.Contains(text, "#"):
 		return "", huma.Error403Forbidden("a team cannot look up users: give the user as IDP#SUB")
@@ -127,7 +126,7 @@ func findKnownUser(ctx context.Context, v raftfsm.View, text string) (*raftfsm.U
 // findGrantee is findUser for operations that give a user access. It follows only names that the identity provider vouches for, so that
 // nobody gains access by taking a colleague's address.
 func findGrantee(ctx context.Context, v raftfsm.View, text string) (string, error) {
-	if _, isExact := v.User(text); isExact || caller(ctx).role == wire.RoleTeam {
+	if _, isExact := v.User(text); isExact || route.Caller(ctx).Role == wire.RoleTeam {
 		return findUser(ctx, v, text)
 	}
 	found := matchUsers(v, text)
@@ -207,19 +206,9 @@ func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 	return ended, warning
 }
 
-// withoutAccents lets a search for "Erdos" find "Erdős", since a helpdesk often hears a name rather than reads it.
-func withoutAccents(text string) string {
-	return strings.Map(func(c rune) rune {
-		if unicode.Is(unicode.Mn, c) {
-			return -1
-		}
-		return c
-	}, norm.NFD.String(text))
-}
-
 // userName returns the name of a user, or "" if none is known. Teams see only ids, since they cannot list users.
 func userName(ctx context.Context, v raftfsm.View, id string) string {
-	if caller(ctx).role == wire.RoleTeam {
+	if route.Caller(ctx).Role == wire.RoleTeam {
 		return ""
 	}
 	return displayName(v, id)

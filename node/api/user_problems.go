@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
@@ -30,9 +31,10 @@ const (
 	maxProblemCalls = 10
 )
 
-func (a *api) registerUserProblems(routes table) {
-	op := operation(everyone, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems", "Find out why a user's calls are refused or fail")
-	handle(routes, op, func(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
+func (a *api) registerUserProblems(routes route.Table) {
+	op := route.Operation(route.Everyone, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems",
+		"Find out why a user's calls are refused or fail")
+	route.Handle(routes, op, func(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
 		v := a.Store.Read()
 		u, err := findKnownUser(ctx, v, in.ID)
 		if err != nil {
@@ -43,7 +45,7 @@ func (a *api) registerUserProblems(routes table) {
 		addAccounts(&found, v, u, a.Clock())
 		addCaps(&found, v, u)
 		addApprovals(&found, v, u, a.Clock())
-		if !maySeeUsers(ctx) {
+		if !route.MaySeeUsers(ctx) {
 			found.Notes = []string{"The user's groups, upstreams and calls are shown only to the roles auditor, security and owner."}
 			return &found, nil
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -74,7 +75,7 @@ func TestCredentialsDoNotTellTeamsWhoIsSuspended(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials", ""), http.StatusOK, "the user's access ended")
 	b.wants(b.do("sales", "GET", "/v1/credentials", ""), http.StatusOK, `"items":[]`)
 	b.wants(b.do("sales", "POST", "/v1/credentials/"+url.PathEscape(alices)+"/refresh", ""), http.StatusNotFound, "no credential")
-	if (principal{role: wire.RoleTeam}).maySeeCredential(&raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp")}) {
+	if (route.Principal{Role: wire.RoleTeam}).MaySeeCredential(&raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp")}) {
 		t.Error("a team sees sign-ins, whose state and problem say whose access has ended")
 	}
 }

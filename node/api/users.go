@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -93,12 +94,12 @@ type userInput struct {
 
 func idOfUser(u *raftfsm.User) string { return u.ID }
 
-func (a *api) registerUsers(routes table) {
+func (a *api) registerUsers(routes route.Table) {
 	type listInput struct {
-		SearchPage
+		route.SearchPage
 		Sort string `query:"sort" enum:"id,name" doc:"The default is id. Keep the same order for all pages."`
 	}
-	handle(routes, operation(everyone, http.MethodGet, "/v1/users", "listUsers", "List users"),
+	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/users", "listUsers", "List users"),
 		func(_ context.Context, in *listInput) (*wire.List[wire.User], error) {
 			v := a.Store.Read()
 			if in.Sort == "name" {
@@ -107,7 +108,7 @@ func (a *api) registerUsers(routes table) {
 			return usersByID(v, in.SearchPage, a.Clock()), nil
 		})
 
-	handle(routes, operation(everyone, http.MethodGet, "/v1/users/{id}", "getUser", "Get one user"),
+	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/users/{id}", "getUser", "Get one user"),
 		func(ctx context.Context, in *userInput) (*wire.User, error) {
 			v := a.Store.Read()
 			r, err := findKnownUser(ctx, v, in.ID)
@@ -116,7 +117,7 @@ func (a *api) registerUsers(routes table) {
 			}
 			user := newUser(v, r, a.Clock())
 			user.Clients = authorizationsOf(v, r.ID)
-			if maySeeUsers(ctx) {
+			if route.MaySeeUsers(ctx) {
 				user.Groups = groupsOfUser(v, r.ID, a.Clock())
 			}
 			return user, nil
@@ -131,21 +132,21 @@ func (a *api) ensureUser(ctx context.Context, v raftfsm.View, id string) error {
 	}
 	idp, subject, ok := strings.Cut(id, "#")
 	if !ok || idp == "" || !isSubject(subject) {
-		return invalid(manifest.Problems{{
+		return route.Invalid(manifest.Problems{{
 			Pointer: "/user", Message: fmt.Sprintf("%q is not a valid user id: write IDENTITY-PROVIDER#SUBJECT, such as corp#248289761001", id),
 		}})
 	}
 	if _, ok := v.IdentityProvider(idp); !ok {
 		return huma.Error404NotFound(fmt.Sprintf("there is no identity provider %q: apply it first, or give one that exists", idp))
 	}
-	command := &raftfsm.PutUser{Time: a.now(), User: raftfsm.User{ID: id, IdP: idp, Subject: subject}}
+	command := &raftfsm.PutUser{Time: a.Now(), User: raftfsm.User{ID: id, IdP: idp, Subject: subject}}
 	// A retried request must submit the same Raft commands in the same order, because duplicates are recognized by their position in the
 	// request.
 	_, repeated := v.Repeated(cluster.RequestOf(ctx, command))
 	if _, known := v.User(id); known && !repeated {
 		return nil
 	}
-	_, err := a.commit(ctx, action{method: "put", kind: "user", name: id}, command)
+	_, err := a.Commit(ctx, route.Action{Method: "put", Kind: "user", Name: id}, command)
 	if errors.Is(err, raftfsm.ErrNotFound) {
 		return huma.Error409Conflict(fmt.Sprintf("identity provider %q was deleted meanwhile: apply it again, then repeat", idp))
 	}

@@ -8,20 +8,21 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerWarnings(routes table) {
+func (a *api) registerWarnings(routes route.Table) {
 	type warningsInput struct {
 		Kind manifest.Kind `query:"kind" maxLength:"63" doc:"Only resources of this kind, such as Redaction."`
 		Name string        `query:"name" maxLength:"63" doc:"Only resources of this name."`
 	}
-	list := operation(everyone.andTeams(), http.MethodGet, wire.PathWarnings, "listWarnings",
+	list := route.Operation(route.Everyone.AndTeams(), http.MethodGet, wire.PathWarnings, "listWarnings",
 		"List the parts of resources that have no effect")
-	handle(routes, list, func(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
+	route.Handle(routes, list, func(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
 		found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
 			return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
 		})

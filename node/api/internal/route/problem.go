@@ -1,11 +1,13 @@
-package api
+package route
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -30,8 +32,8 @@ func withoutValues(_ huma.Context, _ string, v any) (any, error) {
 	return problem, nil
 }
 
-// invalid returns a 422 error that lists all validation problems.
-func invalid(problems manifest.Problems) error {
+// Invalid returns a 422 error that lists all validation problems.
+func Invalid(problems manifest.Problems) error {
 	details := make([]error, len(problems))
 	for i, p := range problems {
 		location := "body"
@@ -45,15 +47,15 @@ func invalid(problems manifest.Problems) error {
 
 const msgStale = "this node cannot confirm that its state is fresh, so it refuses the request: check /v1/status, or use another node"
 
-// problem maps an internal error to an HTTP error. It returns nil and huma's status errors unchanged.
-func (a *api) problem(ctx context.Context, err error) error {
+// Problem maps an internal error to an HTTP error. It returns nil and huma's status errors unchanged.
+func (s *Server) Problem(ctx context.Context, err error) error {
 	var answer huma.StatusError
 	var problems manifest.Problems
 	switch {
 	case err == nil || errors.As(err, &answer):
 		return err
 	case errors.As(err, &problems):
-		return invalid(problems)
+		return Invalid(problems)
 	case errors.Is(err, raftfsm.ErrAuthorRevoked):
 		return huma.Error403Forbidden("the change was rejected because this admin token has been revoked: use another token")
 	case errors.Is(err, raftfsm.ErrPanicked):
@@ -88,12 +90,12 @@ func (a *api) problem(ctx context.Context, err error) error {
 	case errors.Is(err, context.Canceled):
 		return huma.Error503ServiceUnavailable("the request was cancelled: read the state before repeating it")
 	}
-	a.Log.ErrorContext(ctx, "admin request failed", "error", err)
+	s.Log.ErrorContext(ctx, "admin request failed", "error", err)
 	return huma.Error500InternalServerError("internal error: see the node's log for the cause")
 }
 
 // unknownPath handles requests that match no operation: 405 if the path exists with other methods, and 404 otherwise.
-func (a *api) unknownPath(mux *http.ServeMux) http.HandlerFunc {
+func (s *Server) unknownPath(mux *http.ServeMux) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var allowed []string
 		for _, method := range []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete} {
@@ -112,7 +114,22 @@ func (a *api) unknownPath(mux *http.ServeMux) http.HandlerFunc {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(answer.Status)
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
-			a.Log.DebugContext(r.Context(), "cannot write the response", "error", err)
+			s.Log.DebugContext(r.Context(), "cannot write the response", "error", err)
 		}
 	}
+}
+
+func ErrNoResource(k manifest.Kind, name string) error {
+	return huma.Error404NotFound(fmt.Sprintf("there is no %s %q", strings.ToLower(string(k)), name))
+}
+
+func Lifetime(asked manifest.Duration, usual, most time.Duration) (time.Duration, error) {
+	ttl := time.Duration(asked)
+	if ttl == 0 {
+		return usual, nil
+	}
+	if ttl < time.Second || ttl > most {
+		return 0, Invalid(manifest.Problems{{Pointer: "/ttl", Message: fmt.Sprintf("%s is not between 1s and %s", ttl, most)}})
+	}
+	return ttl, nil
 }

@@ -1,0 +1,92 @@
+package route
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
+
+// Access is the authorization rule of one operation. The role owner is always permitted.
+type Access struct {
+	Roles []wire.Role
+	teams bool
+	stale bool
+	Local bool // affects only this node, so any caller on the local socket may use it
+	// Previews lets all roles except backup and team do a dry run (?dryRun=true). For secrets, the response reveals only whether they are set.
+	Previews bool
+	// anonymous operations need no token. They are the steps of signing in.
+	anonymous bool
+	// EndsOwnToken, if set, reports whether a request only revokes the caller's own token. That is allowed even if the token's user has no
+	// admin role.
+	EndsOwnToken func(ctx huma.Context, tokenID string) bool
+}
+
+func (c Access) Permits(r wire.Role) bool {
+	return r == wire.RoleOwner || r == wire.RoleTeam && c.teams || slices.Contains(c.Roles, r)
+}
+
+// The usual rules.
+var (
+	Everyone  = Access{Roles: []wire.Role{wire.RoleViewer, wire.RoleAuditor, wire.RoleOperator, wire.RoleSecurity}}
+	Auditors  = Access{Roles: []wire.Role{wire.RoleAuditor, wire.RoleSecurity}}
+	Operators = Access{Roles: []wire.Role{wire.RoleOperator, wire.RoleSecurity}}
+	Security  = Access{Roles: []wire.Role{wire.RoleSecurity}}
+	OwnerOnly = Access{}
+)
+
+// AndTeams opens an operation to the role team. Unless it only reads what a viewer may, it must write through protect, or check the name
+// that it acts on with RequireOwn.
+func (c Access) AndTeams() Access {
+	c.teams = true
+	return c
+}
+
+// EvenIfStale has an operation served while the node is cut off from the leader, for diagnosis or repair.
+func (c Access) EvenIfStale() Access {
+	c.stale = true
+	return c
+}
+
+const accessKey = "access" // the key under which huma.Operation.Metadata holds an operation's access rule
+
+// Operation builds the OpenAPI description of an operation, and attaches the access rule that authenticate enforces.
+func Operation(c Access, method, path, id, summary string) huma.Operation {
+	names := []string{string(wire.RoleOwner)}
+	for _, r := range c.Roles {
+		names = append(names, string(r))
+	}
+	if c.teams {
+		names = append(names, string(wire.RoleTeam))
+	}
+	return huma.Operation{
+		OperationID:   id,
+		Method:        method,
+		Path:          path,
+		Summary:       summary,
+		Description:   "Roles: " + strings.Join(names, ", ") + ".",
+		MaxBodyBytes:  MaxBody,
+		Metadata:      map[string]any{accessKey: c},
+		DefaultStatus: http.StatusOK,
+	}
+}
+
+func RoleList(c Access) string {
+	text := string(wire.RoleOwner)
+	for _, r := range c.Roles {
+		text += " or " + string(r)
+	}
+	return text
+}
+
+// Anonymous describes an operation that needs no token.
+func Anonymous(method, path, id, summary string) huma.Operation {
+	o := Operation(Access{anonymous: true}, method, path, id, summary)
+	o.Description = "Needs no token."
+	o.Security = []map[string][]string{{}}
+	o.MaxBodyBytes = 1 << 10
+	return o
+}

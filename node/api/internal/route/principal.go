@@ -1,0 +1,77 @@
+package route
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
+
+func MaySeeUsers(ctx context.Context) bool { return Caller(ctx).May(Auditors) }
+
+// Principal is the authenticated caller: the holder of an admin token, or a caller on the local socket.
+type Principal struct {
+	TokenID   string
+	tokenName string
+	Local     string
+	Role      wire.Role
+	Team      string // set for the role team
+	Address   string // the client's address, as reported by the node that received the request
+	// User is the user that the token belongs to. checked is a Raft index at which that user was verified to have access.
+	User    string
+	Checked uint64
+	// Session is the user's session at the identity provider. It is set while a sign-in is exchanged for an admin token, so that a logout at
+	// the provider revokes that token.
+	Session string
+	// SignIn is the id of the browser session that confirmed the sign-in from which the caller's token came.
+	SignIn string
+	// Suspended is true if the token is valid, but its user has no admin role at the moment.
+	Suspended bool
+	// Audits is true for a signed-in operator who is also an auditor, since neither role includes the other.
+	Audits bool
+}
+
+// May reports whether the caller may use operations with this rule.
+func (p Principal) May(c Access) bool {
+	return c.Permits(p.Role) || p.Audits && c.Permits(wire.RoleAuditor)
+}
+
+func (p Principal) String() string {
+	if p.Local != "" {
+		return p.Local
+	}
+	if p.User != "" {
+		return fmt.Sprintf("user %s with admin token %s (%s)", p.User, p.TokenID, wire.RoleText(p.Role, p.Team))
+	}
+	return fmt.Sprintf("admin token %s (%s)", p.TokenID, wire.RoleText(p.Role, p.Team))
+}
+
+// By returns the caller's name for the audit log. It omits the token id, which has its own field there.
+func (p Principal) By() string {
+	if p.User != "" {
+		return "user " + p.User
+	}
+	return cmp.Or(p.Local, p.tokenName)
+}
+
+// Short returns the caller's name for log lines.
+func (p Principal) Short() string {
+	if p.User == "" && p.Local == "" {
+		return p.TokenID
+	}
+	return p.By()
+}
+
+type principalKey struct{}
+
+// WithCaller returns a context in which who is the caller.
+func WithCaller(ctx context.Context, who Principal) context.Context {
+	return context.WithValue(ctx, principalKey{}, who)
+}
+
+// Caller returns the principal that authenticate stored in ctx.
+func Caller(ctx context.Context) Principal {
+	p, _ := ctx.Value(principalKey{}).(Principal)
+	return p
+}
