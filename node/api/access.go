@@ -14,6 +14,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -70,23 +71,6 @@ func (a *api) inspector() permissions.Inspector {
 
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
 
-// resolveGrantee checks that a grantee exists, and replaces a user's email address or login with their id.
-func resolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
-	g.User, err = resolveUser(v, g.User)
-	if err != nil {
-		return err
-	}
-	_, isAgent := v.Agent(g.Agent)
-	_, isUser := v.User(g.User)
-	switch {
-	case (g.Agent == "") == (g.User == ""):
-		return huma.Error400BadRequest("give either an agent or a user")
-	case !isAgent && !isUser:
-		return huma.Error404NotFound("there is no " + g.String())
-	}
-	return nil
-}
-
 func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
 	inspector, page := a.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
@@ -94,7 +78,7 @@ func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessR
 	case in.User != "" && !route.MaySeeUsers(ctx):
 		return nil, huma.Error403Forbidden(usersNeedSecurity)
 	case in.Upstream == "" || grantee != permissions.Grantee{}:
-		if err := resolveGrantee(inspector.View, &grantee); err != nil {
+		if err := lookup.ResolveGrantee(inspector.View, &grantee); err != nil {
 			return nil, err
 		}
 		return new(inspector.Of(grantee, in.Upstream, page)), nil
@@ -157,7 +141,7 @@ func (a *api) withdraw(ctx context.Context, in *withdrawalInput) (*wire.Withdraw
 	inspector := permissions.Inspector{Policies: version, Now: a.Clock()}
 	terms := wire.ChangeTerms{Message: cmp.Or(in.Body.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))}
 	list := func(v raftfsm.View) (edits []*edit, err error) {
-		if err := resolveGrantee(v, &w.Grantee); err != nil {
+		if err := lookup.ResolveGrantee(v, &w.Grantee); err != nil {
 			return nil, err
 		}
 		inspector.View, inspector.Policies = v, inspector.Policies.At(v)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -39,7 +40,7 @@ func (a *api) registerReview(routes route.Table) {
 					return r
 				})
 			} else {
-				list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), nameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
+				list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), lookup.NameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
 					upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
 					r := &wire.Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
 					addTokenUse(r, v.GatewayTokensOf(agent.Name))
@@ -49,8 +50,6 @@ func (a *api) registerReview(routes route.Table) {
 			return list, a.addLastCalls(ctx, list.Items, in.Of == "users")
 		})
 }
-
-func nameOfAgent(r *raftfsm.Agent) string { return r.Name }
 
 func addTokenUse(r *wire.Reach, tokens iter.Seq[*raftfsm.GatewayToken]) {
 	for t := range tokens {
@@ -62,9 +61,9 @@ func addTokenUse(r *wire.Reach, tokens iter.Seq[*raftfsm.GatewayToken]) {
 
 func addPerson(r *wire.Reach, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	facts := identity.FactsOf(v, u.ID, now)
-	r.Name = displayName(v, u.ID)
+	r.Name = lookup.DisplayName(v, u.ID)
 	r.Status = statusOf(v, u, now)
-	r.Groups = mainGroupNames(v, facts.Groups)
+	r.Groups = lookup.MainGroupNames(v, facts.Groups)
 	r.GroupsUnknown = facts.GroupsUnknown
 	if facts.Email != "" {
 		r.Addresses = append(r.Addresses, facts.Email)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -43,7 +44,7 @@ func (a *api) registerAccessRules(routes route.Table) {
 		rules := inspector.RulesAt(u)
 		for _, r := range rules.Items {
 			if kind, id := r.Principal(); kind == "user" {
-				r.UserName = userName(ctx, inspector.View, id)
+				r.UserName = lookup.UserName(ctx, inspector.View, id)
 			}
 		}
 		rules.FormerGroups = describeFormerGroups(ctx, inspector.View, rules.Groups())
@@ -56,10 +57,10 @@ func (a *api) registerAccessRules(routes route.Table) {
 	find := route.Operation(readers, http.MethodGet, wire.PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
 	route.Handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*wire.RuleUser, error) {
 		v := a.Store.Read()
-		id, err := findGrantee(ctx, v, in.Name)
+		id, err := lookup.FindGrantee(ctx, v, in.Name)
 		if err != nil {
 			return nil, err
 		}
-		return &wire.RuleUser{ID: id, Name: userName(ctx, v, id)}, nil
+		return &wire.RuleUser{ID: id, Name: lookup.UserName(ctx, v, id)}, nil
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -38,7 +39,7 @@ func (a *api) admitAgain(ctx context.Context, in wire.AdmissionRequest) (admitte
 		if !route.Security.Permits(route.Caller(ctx).Role) {
 			return "", huma.Error403Forbidden("admitting a user needs a token of the role " + route.RoleList(route.Security))
 		}
-		c.User, err = findGrantee(ctx, a.Store.Read(), in.ID)
+		c.User, err = lookup.FindGrantee(ctx, a.Store.Read(), in.ID)
 		if err != nil {
 			return "", err
 		}

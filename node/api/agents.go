@@ -9,6 +9,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -33,7 +34,7 @@ func (a *api) registerAgentAdmission(routes route.Table) {
 func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
 	agent := manifest.AgentOf(r)
 	agent.Status.OwnerLeft = wire.Time(v.OwnerLeft(r))
-	agent.Status.Today = dailyUse(v, raftfsm.CapAgent, r.Name)
+	agent.Status.Today = lookup.DailyUse(v, raftfsm.CapAgent, r.Name)
 	if r.IsBlocked() {
 		agent.Status.Revoked = wire.Time(r.RevokedTime)
 	}

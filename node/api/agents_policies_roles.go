@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -21,7 +22,7 @@ func (a *api) agents() resource[manifest.Agent] {
 		writers: route.Operators,
 		list: func(v raftfsm.View, p route.SearchPage) *wire.List[manifest.Agent] {
 			agents := raftfsm.From[raftfsm.Agent](v, p.After)
-			return route.SearchOf(p, agents, nameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
+			return route.SearchOf(p, agents, lookup.NameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
 		},
 		find: func(v raftfsm.View, name string) (*manifest.Agent, uint64, bool) {
 			r, ok := v.Agent(name)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
@@ -35,7 +36,7 @@ func (a *api) registerApprovals(routes route.Table) {
 		"List requests for approval, newest first")
 	route.Handle(routes, op, func(ctx context.Context, in *input) (*wire.List[wire.CallApproval], error) {
 		view, now := a.Store.Read(), a.Clock()
-		user, err := findUser(ctx, view, in.User)
+		user, err := lookup.FindUser(ctx, view, in.User)
 		if err != nil {
 			return nil, err
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -50,12 +51,12 @@ func (in *auditInput) filter(ctx context.Context, v raftfsm.View) (f audit.Filte
 	if err := resolveItem(v, &f); err != nil {
 		return f, err
 	}
-	f.User, err = findUser(ctx, v, in.User)
+	f.User, err = lookup.FindUser(ctx, v, in.User)
 	if err != nil {
 		return f, err
 	}
 	if in.Token != "" {
-		f.Tokens, err = resolveTokens(v, in.Token)
+		f.Tokens, err = lookup.ResolveTokens(v, in.Token)
 		if err != nil {
 			return f, err
 		}
@@ -105,13 +106,13 @@ func isToolName(v raftfsm.View, name string) bool {
 
 // checkToken returns 404 if reference names no known token. It explains an empty search result that is due to a typo.
 func (a *api) checkToken(ctx context.Context, reference string) error {
-	if ids, _ := resolveTokens(a.Store.Read(), reference); len(ids) > 0 {
+	if ids, _ := lookup.ResolveTokens(a.Store.Read(), reference); len(ids) > 0 {
 		return nil
 	}
 	if err := a.CatchUp(ctx); err != nil {
 		return err
 	}
-	if ids, _ := resolveTokens(a.Store.Read(), reference); len(ids) > 0 {
+	if ids, _ := lookup.ResolveTokens(a.Store.Read(), reference); len(ids) > 0 {
 		return nil
 	}
 	return huma.Error404NotFound(

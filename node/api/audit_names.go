@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -16,7 +17,7 @@ func addNames(ctx context.Context, v raftfsm.View, records []audit.Record) {
 	bearer, isShared := map[string]string{}, map[string]bool{}
 	for i := range records {
 		r := &records[i]
-		r.UserName = userName(ctx, v, r.User)
+		r.UserName = lookup.UserName(ctx, v, r.User)
 		if other, isTaken := bearer[r.UserName]; isTaken && other != r.User {
 			isShared[r.UserName] = true
 		}

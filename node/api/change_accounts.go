@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -73,10 +74,8 @@ func hasAnythingAside(v raftfsm.View, name wire.ResourceName) bool {
 }
 
 func hasAccountsAside(v raftfsm.View, name wire.ResourceName) bool {
-	return countIf(accountsOf(v, name), func(c *raftfsm.Credential) bool { return c.Aside != nil }) > 0
+	return lookup.CountIf(accountsOf(v, name), func(c *raftfsm.Credential) bool { return c.Aside != nil }) > 0
 }
-
-func isAsideByEdit(c *raftfsm.Credential) bool { return c.Aside != nil && !c.AwaitsUser() }
 
 // compareAccounts counts what an edit does to users' accounts, from the states before and after it.
 func compareAccounts(e *edit, before, after raftfsm.View) (changes wire.AccountChanges, destroyed int) {
@@ -178,7 +177,7 @@ func publicURLNotes(v raftfsm.View, next *raftfsm.Settings) []string {
 	if !ok || old.PublicURL == "" || old.PublicURL == next.PublicURL {
 		return nil
 	}
-	n := countIf(v.Credentials(), func(c *raftfsm.Credential) bool {
+	n := lookup.CountIf(v.Credentials(), func(c *raftfsm.Credential) bool {
 		return isConnectedAccount(c) && upstream.DocumentBase(c.ClientID) == old.PublicURL
 	})
 	if n == 0 {

@@ -2,9 +2,9 @@ package api
 
 import (
 	"bytes"
-	"iter"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -21,15 +21,15 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost wire.
 		}
 	}
 	isActive := func(v raftfsm.View) func(*raftfsm.GatewayToken) bool {
-		return func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == wire.TokenActive }
+		return func(t *raftfsm.GatewayToken) bool { return lookup.GatewayTokenState(v, t, now) == wire.TokenActive }
 	}
 	switch {
 	case e.Kind == manifest.KindAgent && e.Outcome == wire.Deleted:
-		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokensOf(e.Name), isActive(v)) })
+		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return lookup.CountIf(v.GatewayTokensOf(e.Name), isActive(v)) })
 	case e.Kind == manifest.KindUpstream:
 		compare(wire.LostToolApproval, func(v raftfsm.View) int {
 			u, _ := before.Upstream(e.Name)
-			return countIf(v.Tools(e.Name), func(t *raftfsm.Tool) bool { return u.Pin && len(t.Approved) > 0 })
+			return lookup.CountIf(v.Tools(e.Name), func(t *raftfsm.Tool) bool { return u.Pin && len(t.Approved) > 0 })
 		})
 	case e.Kind == manifest.KindIdentityProvider:
 		comparePeople := func(kind wire.LossKind, number func(raftfsm.View, string) int) {
@@ -39,15 +39,17 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost wire.
 		}
 		comparePeople(wire.LostUser, countUsers)
 		comparePeople(wire.LostUserBlock, countBlocks)
-		compare(wire.LostSession, func(v raftfsm.View) int { return countIf(v.Sessions(), func(*raftfsm.Session) bool { return true }) })
-		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return countIf(v.GatewayTokens(), isActive(v)) })
+		compare(wire.LostSession, func(v raftfsm.View) int {
+			return lookup.CountIf(v.Sessions(), func(*raftfsm.Session) bool { return true })
+		})
+		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return lookup.CountIf(v.GatewayTokens(), isActive(v)) })
 		compare(wire.LostAdminToken, func(v raftfsm.View) int {
-			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.RevokedIndex == 0 })
+			return lookup.CountIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.RevokedIndex == 0 })
 		})
 		comparePeople(wire.LostProvisionedAccount, countProvisioned)
 	case e.Kind == manifest.KindTeam:
 		compare(wire.LostAdminToken, func(v raftfsm.View) int {
-			return countIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.Team == e.Name && t.RevokedIndex == 0 })
+			return lookup.CountIf(v.AdminTokens(), func(t *raftfsm.AdminToken) bool { return t.Team == e.Name && t.RevokedIndex == 0 })
 		})
 	case e.Kind == manifest.KindRedaction:
 		compare(wire.LostHashKey, func(v raftfsm.View) int {
@@ -86,15 +88,6 @@ func countSecrets(k manifest.Kind, document []byte) int {
 	return n
 }
 
-func countIf[T any](all iter.Seq[*T], wanted func(*T) bool) (n int) {
-	for one := range all {
-		if wanted(one) {
-			n++
-		}
-	}
-	return n
-}
-
 // erasesRevocation reports whether an edit deletes a blocked agent, a revoked credential of the gateway, or blocked users.
 func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 	switch e.Kind {
@@ -110,19 +103,19 @@ func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 
 // countUsers counts the live and dormant users of an identity provider.
 func countUsers(v raftfsm.View, idp string) int {
-	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).Users
+	return lookup.CountIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).Users
 }
 
 // countBlocks counts the disabled users of an identity provider, with those whose blocks are set aside.
 func countBlocks(v raftfsm.View, idp string) int {
-	return countIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.HasOwnBlock() }) +
-		countIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser) + v.CountDormant(v.DormantAt(idp)).BlockedUsers
+	return lookup.CountIf(v.Users(), func(u *raftfsm.User) bool { return u.IdP == idp && u.HasOwnBlock() }) +
+		lookup.CountIf(v.BlocksAsideAt(idp), (*raftfsm.BlockAside).IsOfDisabledUser) + v.CountDormant(v.DormantAt(idp)).BlockedUsers
 }
 
 // countProvisioned counts the SCIM records of an identity provider, with those that are set aside.
 func countProvisioned(v raftfsm.View, idp string) int {
-	return countIf(v.SCIMUsers(), func(a *raftfsm.SCIMUser) bool { return a.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).SCIMUsers +
-		countIf(v.BlocksAsideAt(idp), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil })
+	return lookup.CountIf(v.SCIMUsers(), func(a *raftfsm.SCIMUser) bool { return a.IdP == idp }) + v.CountDormant(v.DormantAt(idp)).SCIMUsers +
+		lookup.CountIf(v.BlocksAsideAt(idp), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil })
 }
 
 // noteBlocksEnd says that blocks stop applying, because the new issuer or name may let the same people sign in.
@@ -141,8 +134,9 @@ func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	for b := range before.BlocksAsideAt(e.Name) {
 		known[b.ID] = true
 	}
-	e.noteBlocksEnd(countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }))
-	if n := countIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil && !known[b.ID] }); n > 0 {
+	e.noteBlocksEnd(lookup.CountIf(after.BlocksAsideAt(e.Name),
+		func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }))
+	if n := lookup.CountIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil && !known[b.ID] }); n > 0 {
 		e.addNotes("the change sets aside " + wire.Count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
 	}
 }

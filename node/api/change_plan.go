@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
@@ -183,7 +184,7 @@ func (a *api) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 		queue = queue[n:]
 	}
 	for _, e := range edits {
-		if e.keepsAccounts && countIf(accountsOf(p.draft.Read(), e.ResourceName), isAsideByEdit) > 0 {
+		if e.keepsAccounts && lookup.CountIf(accountsOf(p.draft.Read(), e.ResourceName), lookup.IsAsideByEdit) > 0 {
 			e.addNotes("accounts that an earlier change has set aside are not kept: undo that change, then repeat this one")
 		}
 	}

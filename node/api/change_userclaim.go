@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -25,7 +26,7 @@ func (e *edit) noteUserClaim(before, after raftfsm.View) {
 		if u.IdP != e.Name {
 			continue
 		}
-		if countIf(after.CredentialsOf(raftfsm.UserSubject(u.ID)), isConnected) > 0 {
+		if lookup.CountIf(after.CredentialsOf(raftfsm.UserSubject(u.ID)), isConnected) > 0 {
 			connected++
 		}
 		hasKnownSub := oldClaim == "sub" || u.Sub != "" || u.LoginTime != 0

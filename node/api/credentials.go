@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -143,7 +144,7 @@ func (a *api) registerCredentials(routes route.Table) {
 		"List credentials, without their secret values"),
 		func(ctx context.Context, in *listInput) (*wire.List[wire.Credential], error) {
 			v, now := a.Store.Read(), a.Now()
-			user, err := findUser(ctx, v, in.User)
+			user, err := lookup.FindUser(ctx, v, in.User)
 			if err != nil {
 				return nil, err
 			}
@@ -156,14 +157,14 @@ func (a *api) registerCredentials(routes route.Table) {
 			credentials := withWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
 			list := route.PageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID },
 				func(c *raftfsm.Credential) *wire.Credential {
-					needs := repairedBy(c, now)
+					needs := lookup.RepairedBy(c, now)
 					wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
 					if !wanted || !chosen(c.Upstream, c.Subject) {
 						return nil
 					}
 					out := newCredential(c)
 					out.Needs = needs
-					out.UserName = userName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
+					out.UserName = lookup.UserName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
 					return out
 				})
 			list.Items = a.addPendingRevocations(v, list.Items, user, func(upstream, subject string) bool {

@@ -7,19 +7,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// dailyUse returns today's use of a cap, or the zero value if there is no cap.
-func dailyUse(v raftfsm.View, kind raftfsm.CapKind, name string) manifest.DailyUse {
-	key, day := raftfsm.CapKey{Kind: kind, Name: name}, raftfsm.DayOf(time.Now())
-	perDay := dailycap.PerDay(v, key)
-	if perDay == 0 {
-		return manifest.DailyUse{}
-	}
-	return manifest.DailyUse{Reserved: v.DailyCount(key, day).Reserved, PerDay: perDay, Resets: day.End()}
-}
 
 // dailyUseOfTools returns today's use of an upstream's capped tools, by their names in toolLimits.
 func dailyUseOfTools(v raftfsm.View, u *raftfsm.Upstream) map[string]manifest.DailyUse {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -54,7 +55,7 @@ func expiresSoon(createTime, expireTime int64, now time.Time) bool {
 func tokenRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	for t := range v.GatewayTokens() {
 		isInUse := now.Sub(time.UnixMilli(t.UseTime)) < recentUse && t.ReplacedBy == ""
-		if isInUse && expiresSoon(t.CreateTime, t.ExpireTime, now) && gatewayTokenState(v, t, now) == wire.TokenActive {
+		if isInUse && expiresSoon(t.CreateTime, t.ExpireTime, now) && lookup.GatewayTokenState(v, t, now) == wire.TokenActive {
 			risks = append(risks, wire.Risk{
 				Kind: "expiry", Subject: "token/" + t.ID,
 				Message: fmt.Sprintf("this token of agent %s is in use, and expires at %s", t.Agent, wire.FormatTime(t.ExpireTime)),
@@ -116,7 +117,7 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 func asideRisks(v raftfsm.View) (risks []wire.Risk) {
 	byUpstream := map[string][]*raftfsm.Credential{}
 	for c := range v.AccountsAside() {
-		if isAsideByEdit(c) { // password changes and departures are routine
+		if lookup.IsAsideByEdit(c) { // password changes and departures are routine
 			byUpstream[c.Upstream] = append(byUpstream[c.Upstream], c)
 		}
 	}

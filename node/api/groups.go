@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
@@ -109,7 +110,7 @@ func visibleGroups(ctx context.Context, v raftfsm.View) (groups []group) {
 func findGroup(ctx context.Context, v raftfsm.View, text string) (group, error) {
 	var found group
 	var ids []string
-	_, _, isQualified := splitUserID(v, text)
+	_, _, isQualified := lookup.SplitUserID(v, text)
 	for _, g := range visibleGroups(ctx, v) {
 		id := text
 		if !isQualified {

@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -27,7 +28,8 @@ func (a *api) registerLogin(routes route.Table) {
 		func(_ context.Context, in *beginInput) (*wire.LoginPage, error) {
 			v := a.Store.Read()
 			s, ok := v.Settings()
-			if !ok || s.PublicURL == "" || !v.HasAdmins() && countIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0 {
+			if !ok || s.PublicURL == "" ||
+				!v.HasAdmins() && lookup.CountIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0 {
 				return nil, huma.Error409Conflict("users cannot sign in as administrators here: use an admin token, " +
 					"or ask an owner to set spec.admins of an IdentityProvider or a Team, and spec.publicURL of the Cluster")
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/nodeid"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -171,7 +172,7 @@ func (a *api) findExposedTokens(ctx context.Context, node string, r *wire.Remova
 	defer cancel()
 	err := a.Audit.Search(ctx, audit.Filter{Node: node, Kind: string(audit.KindUse)}, func(record audit.Record) bool {
 		t, issued := view.GatewayToken(record.Token)
-		if _, granted := view.Authorization(record.Token); granted || issued && gatewayTokenState(view, t, a.Clock()) == wire.TokenActive {
+		if _, granted := view.Authorization(record.Token); granted || issued && lookup.GatewayTokenState(view, t, a.Clock()) == wire.TokenActive {
 			seen[record.Token] = true
 		}
 		return true

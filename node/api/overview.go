@@ -5,8 +5,8 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -48,7 +48,7 @@ func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.
 
 func addState(o *wire.Overview, v raftfsm.View, now int64) {
 	for c := range withWithdrawn(v, v.Credentials()) {
-		switch repairedBy(c, now) {
+		switch lookup.RepairedBy(c, now) {
 		case wire.NeedsUser:
 			o.NeedUser++
 		case wire.NeedsOperator:
@@ -65,22 +65,4 @@ func addState(o *wire.Overview, v raftfsm.View, now int64) {
 			o.Stopped = append(o.Stopped, u.Name)
 		}
 	}
-}
-
-// repairedBy returns NeedsUser or NeedsOperator if the credential needs repair, and "" otherwise. A user's revoked credential needs none,
-// because the revocation was deliberate.
-func repairedBy(c *raftfsm.Credential, now int64) string {
-	lost := c.State == raftfsm.CredentialEnded || c.State == raftfsm.CredentialUncertain
-	if strings.HasPrefix(c.Subject, raftfsm.UserSubject("")) {
-		expired := c.ExpireTime != 0 && c.ExpireTime <= now && len(c.RefreshHash) == 0
-		if lost || c.IsRejected() ||
-			expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity() {
-			return wire.NeedsUser
-		}
-		return ""
-	}
-	if lost || c.FailureReason != "" || c.State == raftfsm.CredentialRevoked {
-		return wire.NeedsOperator
-	}
-	return ""
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -31,7 +32,7 @@ func (a *api) registerPersonalKeys(routes route.Table) {
 
 func (a *api) setPersonalKeys(ctx context.Context, id string, keys wire.PersonalKeys) (*wire.Credential, error) {
 	v := a.Store.Read()
-	id, err := findCredential(ctx, v, id, findGrantee)
+	id, err := lookup.FindCredential(ctx, v, id, lookup.FindGrantee)
 	if err != nil {
 		return nil, err
 	}

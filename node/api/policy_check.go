@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -86,7 +87,7 @@ func (a *api) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ polic
 	if len(arguments) > 0 && arguments.Kind() != '{' {
 		return policy.Request{}, route.Invalid(manifest.Problems{{Pointer: "/arguments", Message: "must be an object"}})
 	}
-	in.User, err = findUser(ctx, view, in.User)
+	in.User, err = lookup.FindUser(ctx, view, in.User)
 	if err != nil {
 		return policy.Request{}, err
 	}

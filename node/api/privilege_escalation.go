@@ -12,6 +12,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -119,7 +120,7 @@ func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 // operator, would then act as a protected agent.
 func (a *api) earlierAccessWarnings(v raftfsm.View, name string) []string {
 	agent := v.AgentOrEmpty(name)
-	tokens, clients := activeTokens(v, name, a.Clock()), len(agent.Clients)
+	tokens, clients := lookup.ActiveTokens(v, name, a.Clock()), len(agent.Clients)
 	if tokens+clients == 0 || protectedAgent(v, agent) != "" {
 		return nil
 	}

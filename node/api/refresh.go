@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -54,7 +55,7 @@ func (a *api) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, erro
 		return nil, err
 	}
 	v := a.Store.Read()
-	id, err := findCredential(ctx, v, id, findUser)
+	id, err := lookup.FindCredential(ctx, v, id, lookup.FindUser)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
@@ -40,7 +41,7 @@ func (a *api) knownToken(ctx context.Context, v raftfsm.View, text string) (id, 
 // revocableID returns the id of the record whose revocation ends the token with this value. It returns any other text unchanged.
 func (a *api) revocableID(v raftfsm.View, text string) (string, error) {
 	if _, hash, err := crypto.ParseToken(text); err == nil {
-		return cmp.Or(tokensWithHash(v, hash.String())...), nil
+		return cmp.Or(lookup.TokensWithHash(v, hash.String())...), nil
 	}
 	if granted, ok := authserver.AuthorizationOfRefreshToken(v, text); ok {
 		return granted.ID, nil

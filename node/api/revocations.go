@@ -13,6 +13,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -134,7 +135,7 @@ func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	}
 	var warning string
 	if in.Kind == string(raftfsm.RevokeUser) {
-		ended, warning = revokedUser(a.Store.Read(), subject)
+		ended, warning = lookup.RevokedUser(a.Store.Read(), subject)
 	}
 	who, before := route.Caller(ctx), a.Store.Read()
 	request := wire.RevokeRequest{
@@ -233,12 +234,12 @@ func (a *api) knownSubject(ctx context.Context, in wire.RevocationRequest) (id, 
 		if in.Exact {
 			return in.ID, "", "", nil
 		}
-		id, err = findLeaver(ctx, v, in.ID)
+		id, err = lookup.FindLeaver(ctx, v, in.ID)
 		return id, "", "", err
 	case string(raftfsm.RevokeAgent):
-		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, wire.Count(activeTokens(v, in.ID, a.Clock()), "active token")), nil
+		return in.ID, in.ID, fmt.Sprintf("agent %s with %s", in.ID, wire.Count(lookup.ActiveTokens(v, in.ID, a.Clock()), "active token")), nil
 	case string(raftfsm.RevokeCredential):
-		id, err = findCredential(ctx, v, in.ID, findUser)
+		id, err = lookup.FindCredential(ctx, v, in.ID, lookup.FindUser)
 		return id, "", "credential " + id, err
 	case string(raftfsm.RevokeUpstream):
 		return in.ID, "", fmt.Sprintf("the use of upstream %s, until `sallyport admit upstream %[1]s`", in.ID) + otherNames(v, in.ID), nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -163,7 +164,7 @@ func (a *api) leftoverWarnings(before, after raftfsm.View, name string) (warning
 		if !manifest.Owns(old, manifest.KindAgent, agent.Name) || next != nil && manifest.Owns(next, manifest.KindAgent, agent.Name) {
 			continue
 		}
-		if tokens := activeTokens(after, agent.Name, a.Clock()); tokens > 0 {
+		if tokens := lookup.ActiveTokens(after, agent.Name, a.Clock()); tokens > 0 {
 			moved = append(moved, fmt.Sprintf("agent/%s (%s)", agent.Name, wire.Count(tokens, "active token")))
 		}
 	}

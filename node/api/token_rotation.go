@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -78,7 +79,7 @@ func (a *api) rotateToken(ctx context.Context, reference string, in wire.Rotatio
 // rotatableToken resolves reference to exactly one active gateway token that has not been rotated yet.
 func (a *api) rotatableToken(ctx context.Context, reference string) (*raftfsm.GatewayToken, error) {
 	v := a.Store.Read()
-	ids, err := resolveTokens(v, reference)
+	ids, err := lookup.ResolveTokens(v, reference)
 	if err != nil {
 		return nil, err
 	}

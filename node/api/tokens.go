@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -44,7 +45,7 @@ func (a *api) registerTokens(routes route.Table) {
 	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
 		func(ctx context.Context, in *listInput) (*wire.List[wire.Token], error) {
 			v := a.Store.Read()
-			user, err := findUser(ctx, v, in.User)
+			user, err := lookup.FindUser(ctx, v, in.User)
 			if err != nil {
 				return nil, err
 			}
@@ -60,7 +61,7 @@ func (a *api) registerTokens(routes route.Table) {
 						return nil
 					}
 					token := a.token(v, t)
-					token.UserName = userName(ctx, v, t.User)
+					token.UserName = lookup.UserName(ctx, v, t.User)
 					return token
 				}), nil
 		})
@@ -76,25 +77,10 @@ func (a *api) registerTokens(routes route.Table) {
 
 func (a *api) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
 	return &wire.Token{
-		ID: t.ID, Agent: t.Agent, User: t.User, Upstreams: t.Upstreams, State: gatewayTokenState(v, t, a.Clock()),
+		ID: t.ID, Agent: t.Agent, User: t.User, Upstreams: t.Upstreams, State: lookup.GatewayTokenState(v, t, a.Clock()),
 		Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime), Name: t.Name, LastUsed: wire.Time(t.UseTime), SeenBy: t.SeenBy,
 		ReplacedBy: t.ReplacedBy,
 	}
-}
-
-func gatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) wire.TokenState {
-	switch err := v.CheckGatewayToken(t, now.UnixMilli()); {
-	case err == nil:
-		return wire.TokenActive
-	case errors.Is(err, raftfsm.ErrExpired):
-		return wire.TokenExpired
-	}
-	return wire.TokenRevoked
-}
-
-// activeTokens counts the gateway tokens of an agent that are neither expired nor revoked.
-func activeTokens(v raftfsm.View, agent string, now time.Time) int {
-	return countIf(v.GatewayTokensOf(agent), func(t *raftfsm.GatewayToken) bool { return gatewayTokenState(v, t, now) == wire.TokenActive })
 }
 
 func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.IssuedToken, error) {
@@ -106,7 +92,7 @@ func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 	if err != nil {
 		return nil, err
 	}
-	in.User, err = findGrantee(ctx, v, in.User)
+	in.User, err = lookup.FindGrantee(ctx, v, in.User)
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -36,7 +37,7 @@ func (a *api) upstreams() resource[manifest.Upstream] {
 			d.Status.Pin = pinStatus(v, r)
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
 			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
-			d.Status.Today, d.Status.ToolsToday = dailyUse(v, raftfsm.CapUpstream, name), dailyUseOfTools(v, r)
+			d.Status.Today, d.Status.ToolsToday = lookup.DailyUse(v, raftfsm.CapUpstream, name), dailyUseOfTools(v, r)
 			return d, r.ModifyIndex, true
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -38,7 +39,7 @@ func (a *api) registerUsage(routes route.Table) {
 			u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
 		}
 		for i, g := range u.Groups {
-			u.Groups[i].UserName = userName(ctx, v, g.User)
+			u.Groups[i].UserName = lookup.UserName(ctx, v, g.User)
 		}
 		return &u, err
 	})

@@ -2,12 +2,11 @@ package api
 
 import (
 	"context"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -37,9 +36,9 @@ func resolveUsagePeople(ctx context.Context, v raftfsm.View, q *usage.Query) (er
 		if err != nil {
 			return err
 		}
-		q.Filter.Group = mainGroupName(v, group.ID)
+		q.Filter.Group = lookup.MainGroupName(v, group.ID)
 	}
-	q.Filter.User, err = findUser(ctx, v, q.Filter.User)
+	q.Filter.User, err = lookup.FindUser(ctx, v, q.Filter.User)
 	return err
 }
 
@@ -48,24 +47,6 @@ func UsageGroupsOf(read func() raftfsm.View) usage.GroupsOf {
 	return func(user string, now time.Time) ([]string, bool) {
 		v := read()
 		facts := identity.FactsOf(v, user, now)
-		return mainGroupNames(v, facts.Groups), facts.GroupsUnknown == ""
+		return lookup.MainGroupNames(v, facts.Groups), facts.GroupsUnknown == ""
 	}
-}
-
-// mainGroupNames names each group once, in order. A user's facts list a SCIM group under both its display name and its external id.
-func mainGroupNames(v raftfsm.View, groups []string) []string {
-	names := make([]string, len(groups))
-	for i, group := range groups {
-		names[i] = mainGroupName(v, group)
-	}
-	slices.Sort(names)
-	return slices.Compact(names)
-}
-
-func mainGroupName(v raftfsm.View, group string) string {
-	idp, name, _ := strings.Cut(group, "#")
-	if g, ok := v.GroupByExternalID(idp, name); ok {
-		return idp + "#" + v.GroupNames(g)[0]
-	}
-	return group
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -44,7 +45,7 @@ func TestUsageOfPeopleHasTheReadersOfTheAuditLog(t *testing.T) {
 func TestGroupWithAnExternalIDIsNamedOnce(t *testing.T) {
 	b := newOffice(t)
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "eng", ExternalID: "00g1"}})
-	got, want := mainGroupNames(b.store.Read(), []string{"corp#eng", "corp#staff", "corp#00g1"}), []string{"corp#eng", "corp#staff"}
+	got, want := lookup.MainGroupNames(b.store.Read(), []string{"corp#eng", "corp#staff", "corp#00g1"}), []string{"corp#eng", "corp#staff"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got the groups %q, want %q", got, want)
 	}

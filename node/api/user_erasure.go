@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -23,12 +24,12 @@ func (a *api) registerUserErasure(routes route.Table) {
 	erase.DefaultStatus = http.StatusNoContent
 	route.HandleRaw(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
 		v := a.Store.Read()
-		id, err := findLeaver(ctx, v, in.ID)
+		id, err := lookup.FindLeaver(ctx, v, in.ID)
 		if err != nil {
 			return nil, err
 		}
 		if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
-			return nil, errNoUser(in.ID)
+			return nil, lookup.ErrNoUser(in.ID)
 		}
 		return nil, a.eraseUser(ctx, route.Action{Kind: "user", Name: id, User: id, Reason: in.Reason}, in.Block)
 	})

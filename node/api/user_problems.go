@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -36,7 +37,7 @@ func (a *api) registerUserProblems(routes route.Table) {
 		"Find out why a user's calls are refused or fail")
 	route.Handle(routes, op, func(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
 		v := a.Store.Read()
-		u, err := findKnownUser(ctx, v, in.ID)
+		u, err := lookup.FindKnownUser(ctx, v, in.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -72,7 +73,7 @@ func addAccess(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.T
 	case status == wire.UserDisabled:
 		add(p, "access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")
 		return
-	case status == wire.UserRevoked && countIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
+	case status == wire.UserRevoked && lookup.CountIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
 		add(p, "access", "", "The user's tokens and apps were revoked on "+wire.Time(u.RevokedTime).Format(time.DateTime)+" UTC.",
 			"The user signs in again from their app.")
 		return
@@ -120,7 +121,7 @@ func signInURL(v raftfsm.View, u *raftfsm.User) string {
 func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for c := range v.CredentialsOf(raftfsm.UserSubject(u.ID)) {
 		isLostByEdit := c.State == raftfsm.CredentialEmpty || c.State == raftfsm.CredentialAside
-		if repairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit || u.HasOwnBlock() {
+		if lookup.RepairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit || u.HasOwnBlock() {
 			continue
 		}
 		cause := cmp.Or(newCredential(c).Problem, "it is "+string(c.State))
@@ -153,7 +154,7 @@ func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time
 // addCaps reports the user's own daily cap, and those of the agents as which the user's apps act.
 func addCaps(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User) {
 	check := func(kind raftfsm.CapKind, name, whose, field string) {
-		if use := dailyUse(v, kind, name); use.PerDay > 0 && use.Reserved >= use.PerDay {
+		if use := lookup.DailyUse(v, kind, name); use.PerDay > 0 && use.Reserved >= use.PerDay {
 			add(p, "cap", "", fmt.Sprintf("%s daily cap is spent: all %d calls are used or reserved.", whose, use.PerDay),
 				"Wait until 00:00 UTC, or raise "+field+".")
 		}

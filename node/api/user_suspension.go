@@ -5,6 +5,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -25,7 +26,7 @@ func checkSuspension(v raftfsm.View, in wire.RevocationRequest) error {
 
 // suspendedUser describes what suspending an id ends.
 func suspendedUser(v raftfsm.View, id string) string {
-	return fmt.Sprintf("the access of user %s until `sallyport admit user '%s'`", describeUser(v, id), id)
+	return fmt.Sprintf("the access of user %s until `sallyport admit user '%s'`", lookup.DescribeUser(v, id), id)
 }
 
 // awaitedSignIn explains an account that was set aside when its user's access ended.

@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -74,18 +75,15 @@ func authorizationsOf(v raftfsm.View, user string) (list []*wire.Authorization) 
 }
 
 func newUser(v raftfsm.View, r *raftfsm.User, now time.Time) *wire.User {
-	status, l := statusOf(v, r, now), labelsOfUser(v, r)
+	status, l := statusOf(v, r, now), lookup.LabelsOfUser(v, r)
 	return &wire.User{
-		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: l.name, Email: l.email, Created: wire.Time(r.CreateTime),
+		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: l.Name, Email: l.Email, Created: wire.Time(r.CreateTime),
 		LastLogin: wire.Time(r.LoginTime),
 		Disabled:  r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: identity.PauseTime(v, r),
-		Today: dailyUse(v, raftfsm.CapUser, r.ID), Login: l.login, EmailVerified: r.EmailVerified, Status: status,
+		Today: lookup.DailyUse(v, raftfsm.CapUser, r.ID), Login: l.Login, EmailVerified: r.EmailVerified, Status: status,
 		Suspended: r.Suspended || status == wire.UserSuspended, RefusedAt: wire.Time(v.RefusedTime(r)),
 	}
 }
-
-// maxSubject is the maximum length of a user's subject (the sub claim), in bytes (OpenID Connect Core, section 2).
-const maxSubject = 255
 
 // userInput names one user in a path.
 type userInput struct {
@@ -111,7 +109,7 @@ func (a *api) registerUsers(routes route.Table) {
 	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/users/{id}", "getUser", "Get one user"),
 		func(ctx context.Context, in *userInput) (*wire.User, error) {
 			v := a.Store.Read()
-			r, err := findKnownUser(ctx, v, in.ID)
+			r, err := lookup.FindKnownUser(ctx, v, in.ID)
 			if err != nil {
 				return nil, err
 			}
@@ -131,7 +129,7 @@ func (a *api) ensureUser(ctx context.Context, v raftfsm.View, id string) error {
 		return nil
 	}
 	idp, subject, ok := strings.Cut(id, "#")
-	if !ok || idp == "" || !isSubject(subject) {
+	if !ok || idp == "" || !lookup.IsSubject(subject) {
 		return route.Invalid(manifest.Problems{{
 			Pointer: "/user", Message: fmt.Sprintf("%q is not a valid user id: write IDENTITY-PROVIDER#SUBJECT, such as corp#248289761001", id),
 		}})
@@ -151,8 +149,4 @@ func (a *api) ensureUser(ctx context.Context, v raftfsm.View, id string) error {
 		return huma.Error409Conflict(fmt.Sprintf("identity provider %q was deleted meanwhile: apply it again, then repeat", idp))
 	}
 	return err
-}
-
-func isSubject(s string) bool {
-	return s != "" && len(s) <= maxSubject && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\uFFFD' })
 }

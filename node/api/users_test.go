@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -212,6 +213,6 @@ func TestRedactionRulesAreValidatedAndStored(t *testing.T) {
 func TestUserWithTheLongestSubjectCanBeRevoked(t *testing.T) {
 	b := newBench(t)
 	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://login.example"}})
-	revoke := `{"kind":"user","id":"corp#` + strings.Repeat("s", maxSubject) + `"}`
+	revoke := `{"kind":"user","id":"corp#` + strings.Repeat("s", lookup.MaxSubject) + `"}`
 	b.wants(b.do(wire.RoleOperator, "POST", wire.PathRevocations, revoke), http.StatusCreated, "committed")
 }

@@ -1,9 +1,11 @@
-package api
+package lookup
 
 import (
 	"encoding/hex"
+	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -12,15 +14,30 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// resolveTokens resolves a token reference to the ids of all matching tokens and OAuth authorizations.
-func resolveTokens(v raftfsm.View, reference string) (ids []string, err error) {
+func GatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) wire.TokenState {
+	switch err := v.CheckGatewayToken(t, now.UnixMilli()); {
+	case err == nil:
+		return wire.TokenActive
+	case errors.Is(err, raftfsm.ErrExpired):
+		return wire.TokenExpired
+	}
+	return wire.TokenRevoked
+}
+
+// ActiveTokens counts the gateway tokens of an agent that are neither expired nor revoked.
+func ActiveTokens(v raftfsm.View, agent string, now time.Time) int {
+	return CountIf(v.GatewayTokensOf(agent), func(t *raftfsm.GatewayToken) bool { return GatewayTokenState(v, t, now) == wire.TokenActive })
+}
+
+// ResolveTokens resolves a token reference to the ids of all matching tokens and OAuth authorizations.
+func ResolveTokens(v raftfsm.View, reference string) (ids []string, err error) {
 	if wire.BeginsLikeToken(reference) || wire.ContainsToken(reference) {
 		return nil, huma.Error422UnprocessableEntity(
 			"do not send the token itself: give its id, its name, or " + wire.HashPrefix + " followed by its SHA-256 in hex",
 		)
 	}
 	if hash, byHash := strings.CutPrefix(reference, wire.HashPrefix); byHash {
-		return tokensWithHash(v, hash), nil
+		return TokensWithHash(v, hash), nil
 	}
 	for t := range v.GatewayTokensNamed(reference) {
 		ids = append(ids, t.ID)
@@ -37,8 +54,8 @@ func resolveTokens(v raftfsm.View, reference string) (ids []string, err error) {
 	return ids, nil
 }
 
-// tokensWithHash returns the ids of the tokens whose SHA-256 is given in hex.
-func tokensWithHash(v raftfsm.View, text string) (ids []string) {
+// TokensWithHash returns the ids of the tokens whose SHA-256 is given in hex.
+func TokensWithHash(v raftfsm.View, text string) (ids []string) {
 	hash, err := hex.DecodeString(text)
 	if err != nil || len(hash) != len(crypto.TokenHash{}) {
 		return nil

@@ -1,4 +1,4 @@
-package api
+package lookup
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,10 +25,10 @@ type userMatches map[string]bool
 
 func (m userMatches) ids() []string { return slices.Sorted(maps.Keys(m)) }
 
-// matchUsers finds the users with a subject, email address or login. The prefix IDP# limits the search to one identity provider.
-func matchUsers(v raftfsm.View, text string) userMatches {
+// MatchUsers finds the users with a subject, email address or login. The prefix IDP# limits the search to one identity provider.
+func MatchUsers(v raftfsm.View, text string) userMatches {
 	found := userMatches{}
-	if idp, name, ok := splitUserID(v, text); ok {
+	if idp, name, ok := SplitUserID(v, text); ok {
 		found.add(v, idp, name)
 		return found
 	}
@@ -38,9 +38,9 @@ func matchUsers(v raftfsm.View, text string) userMatches {
 	return found
 }
 
-// splitUserID splits text of the form IDP#NAME. It checks that the provider exists, because the logins of Microsoft Entra's guests
+// SplitUserID splits text of the form IDP#NAME. It checks that the provider exists, because the logins of Microsoft Entra's guests
 // contain "#" too.
-func splitUserID(v raftfsm.View, text string) (idp, name string, ok bool) {
+func SplitUserID(v raftfsm.View, text string) (idp, name string, ok bool) {
 	idp, name, ok = strings.Cut(text, "#")
 	_, exists := v.IdentityProvider(idp)
 	return idp, name, ok && exists
@@ -78,7 +78,7 @@ func resolveUser(v raftfsm.View, text string) (string, error) {
 	if _, isExact := v.User(text); isExact || text == "" {
 		return text, nil
 	}
-	return matchUsers(v, text).only(v, text)
+	return MatchUsers(v, text).only(v, text)
 }
 
 // only returns the one user whom text has matched.
@@ -91,16 +91,16 @@ func (m userMatches) only(v raftfsm.View, text string) (string, error) {
 	case strings.Contains(text, "#"):
 		return text, nil
 	}
-	return "", errNoUser(text)
+	return "", ErrNoUser(text)
 }
 
-func errNoUser(text string) error {
+func ErrNoUser(text string) error {
 	return huma.Error404NotFound(fmt.Sprintf("there is no user %q: no known user has this id (IDP#SUB), email address or login. "+
 		"Users are known after their first sign-in, and `sallyport get users` lists them", text))
 }
 
-// findUser is resolveUser for the caller of an operation. Teams cannot list users, so they cannot look them up either.
-func findUser(ctx context.Context, v raftfsm.View, text string) (string, error) {
+// FindUser is resolveUser for the caller of an operation. Teams cannot list users, so they cannot look them up either.
+func FindUser(ctx context.Context, v raftfsm.View, text string) (string, error) {
 	switch {
 	case route.Caller(ctx).Role != wire.RoleTeam:
 		return resolveUser(v, text)
@@ -110,38 +110,38 @@ func findUser(ctx context.Context, v raftfsm.View, text string) (string, error) 
 	return text, nil
 }
 
-// findKnownUser returns the record of the user with an id, email address or login.
-func findKnownUser(ctx context.Context, v raftfsm.View, text string) (*raftfsm.User, error) {
-	id, err := findUser(ctx, v, text)
+// FindKnownUser returns the record of the user with an id, email address or login.
+func FindKnownUser(ctx context.Context, v raftfsm.View, text string) (*raftfsm.User, error) {
+	id, err := FindUser(ctx, v, text)
 	if err != nil {
 		return nil, err
 	}
 	u, ok := v.User(id)
 	if !ok {
-		return nil, errNoUser(text)
+		return nil, ErrNoUser(text)
 	}
 	return u, nil
 }
 
-// findGrantee is findUser for operations that give a user access. It follows only names that the identity provider vouches for, so that
+// FindGrantee is FindUser for operations that give a user access. It follows only names that the identity provider vouches for, so that
 // nobody gains access by taking a colleague's address.
-func findGrantee(ctx context.Context, v raftfsm.View, text string) (string, error) {
+func FindGrantee(ctx context.Context, v raftfsm.View, text string) (string, error) {
 	if _, isExact := v.User(text); isExact || route.Caller(ctx).Role == wire.RoleTeam {
-		return findUser(ctx, v, text)
+		return FindUser(ctx, v, text)
 	}
-	found := matchUsers(v, text)
+	found := MatchUsers(v, text)
 	if slices.Contains(slices.Collect(maps.Values(found)), true) || len(found) == 0 {
-		return findUser(ctx, v, text)
+		return FindUser(ctx, v, text)
 	}
-	if _, _, isID := splitUserID(v, text); isID { // the id of a user who has not signed in yet, which another user's login must not capture
+	if _, _, isID := SplitUserID(v, text); isID { // the id of a user who has not signed in yet, which another user's login must not capture
 		return text, nil
 	}
 	return "", huma.Error409Conflict(fmt.Sprintf("the identity provider has not verified that %q belongs to %s: "+
 		"make sure that this is the right person, and give their id", text, listUsers(v, found.ids())))
 }
 
-// findCredential replaces the user in a credential's id, UPSTREAM:user/USER, with the id that find returns.
-func findCredential(
+// FindCredential replaces the user in a credential's id, UPSTREAM:user/USER, with the id that find returns.
+func FindCredential(
 	ctx context.Context, v raftfsm.View, id string, find func(context.Context, raftfsm.View, string) (string, error),
 ) (string, error) {
 	upstream, user, isPersonal := strings.Cut(id, ":"+raftfsm.UserSubject(""))
@@ -152,36 +152,9 @@ func findCredential(
 	return raftfsm.CredentialID(upstream, raftfsm.UserSubject(user)), err
 }
 
-// listUsers describes users so that an administrator can tell them apart.
-func listUsers(v raftfsm.View, ids []string) string {
-	var list []string
-	for _, id := range ids[:min(len(ids), maxNamedUsers)] {
-		list = append(list, describeUser(v, id))
-	}
-	if more := len(ids) - len(list); more > 0 {
-		list = append(list, fmt.Sprintf("and %d more", more))
-	}
-	return strings.Join(list, ", ")
-}
-
-// describeUser returns a user's id, followed by their name and by whether they are blocked.
-func describeUser(v raftfsm.View, id string) string {
-	var details []string
-	if name := identity.UserName(v, id); name != "" {
-		details = append(details, name)
-	}
-	if u, ok := v.User(id); ok && u.HasOwnBlock() {
-		details = append(details, "blocked")
-	}
-	if len(details) == 0 {
-		return id
-	}
-	return id + " (" + strings.Join(details, ", ") + ")"
-}
-
-// revokedUser describes what revoking an id ends. The warning is set if that is probably not what the administrator meant.
-func revokedUser(v raftfsm.View, id string) (ended, warning string) {
-	ended = "user " + describeUser(v, id) + " with all their tokens and connections"
+// RevokedUser describes what revoking an id ends. The warning is set if that is probably not what the administrator meant.
+func RevokedUser(v raftfsm.View, id string) (ended, warning string) {
+	ended = "user " + DescribeUser(v, id) + " with all their tokens and connections"
 	u, isStored := v.User(id)
 	if isStored && u.LoginTime != 0 || !isStored && v.HasDormantUser(id) {
 		return ended, ""
@@ -196,7 +169,7 @@ func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 		ended = "the tokens that the identity provider has issued so far for the id " + id
 		warning = "nobody has signed in with the id " + id + ", so no known user's access has ended"
 	}
-	others := matchUsers(v, id)
+	others := MatchUsers(v, id)
 	for _, other := range revoked {
 		delete(others, other)
 	}
@@ -206,10 +179,26 @@ func revokedUser(v raftfsm.View, id string) (ended, warning string) {
 	return ended, warning
 }
 
-// userName returns the name of a user, or "" if none is known. Teams see only ids, since they cannot list users.
-func userName(ctx context.Context, v raftfsm.View, id string) string {
-	if route.Caller(ctx).Role == wire.RoleTeam {
-		return ""
+// ResolveGrantee checks that a grantee exists, and replaces a user's email address or login with their id.
+func ResolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
+	g.User, err = resolveUser(v, g.User)
+	if err != nil {
+		return err
 	}
-	return displayName(v, id)
+	_, isAgent := v.Agent(g.Agent)
+	_, isUser := v.User(g.User)
+	switch {
+	case (g.Agent == "") == (g.User == ""):
+		return huma.Error400BadRequest("give either an agent or a user")
+	case !isAgent && !isUser:
+		return huma.Error404NotFound("there is no " + g.String())
+	}
+	return nil
+}
+
+// MaxSubject is the maximum length of a user's subject (the sub claim), in bytes (OpenID Connect Core, section 2).
+const MaxSubject = 255
+
+func IsSubject(s string) bool {
+	return s != "" && len(s) <= MaxSubject && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\uFFFD' })
 }

@@ -1,4 +1,4 @@
-package api
+package lookup
 
 import (
 	"context"
@@ -9,15 +9,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// findLeaver is findUser for operations that end access. If no live user has the name, it also finds a dormant one.
-func findLeaver(ctx context.Context, v raftfsm.View, text string) (string, error) {
+// FindLeaver is FindUser for operations that end access. If no live user has the name, it also finds a dormant one.
+func FindLeaver(ctx context.Context, v raftfsm.View, text string) (string, error) {
 	if _, isExact := v.User(text); isExact || route.Caller(ctx).Role == wire.RoleTeam {
-		return findUser(ctx, v, text)
+		return FindUser(ctx, v, text)
 	}
 	if v.HasDormantUser(text) {
 		return text, nil
 	}
-	found := matchUsers(v, text)
+	found := MatchUsers(v, text)
 	if len(found) == 0 {
 		for _, d := range v.DormantDirectories() {
 			name := strings.TrimPrefix(text, raftfsm.UserID(d.Provider.Name, ""))

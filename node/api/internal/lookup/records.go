@@ -1,0 +1,72 @@
+package lookup
+
+import (
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/dailycap"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func NameOfAgent(r *raftfsm.Agent) string { return r.Name }
+
+func IsAsideByEdit(c *raftfsm.Credential) bool { return c.Aside != nil && !c.AwaitsUser() }
+
+func CountIf[T any](all iter.Seq[*T], wanted func(*T) bool) (n int) {
+	for one := range all {
+		if wanted(one) {
+			n++
+		}
+	}
+	return n
+}
+
+// DailyUse returns today's use of a cap, or the zero value if there is no cap.
+func DailyUse(v raftfsm.View, kind raftfsm.CapKind, name string) manifest.DailyUse {
+	key, day := raftfsm.CapKey{Kind: kind, Name: name}, raftfsm.DayOf(time.Now())
+	perDay := dailycap.PerDay(v, key)
+	if perDay == 0 {
+		return manifest.DailyUse{}
+	}
+	return manifest.DailyUse{Reserved: v.DailyCount(key, day).Reserved, PerDay: perDay, Resets: day.End()}
+}
+
+// RepairedBy returns NeedsUser or NeedsOperator if the credential needs repair, and "" otherwise. A user's revoked credential needs none,
+// because the revocation was deliberate.
+func RepairedBy(c *raftfsm.Credential, now int64) string {
+	lost := c.State == raftfsm.CredentialEnded || c.State == raftfsm.CredentialUncertain
+	if strings.HasPrefix(c.Subject, raftfsm.UserSubject("")) {
+		expired := c.ExpireTime != 0 && c.ExpireTime <= now && len(c.RefreshHash) == 0
+		if lost || c.IsRejected() ||
+			expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity() {
+			return wire.NeedsUser
+		}
+		return ""
+	}
+	if lost || c.FailureReason != "" || c.State == raftfsm.CredentialRevoked {
+		return wire.NeedsOperator
+	}
+	return ""
+}
+
+// MainGroupNames names each group once, in order. A user's facts list a SCIM group under both its display name and its external id.
+func MainGroupNames(v raftfsm.View, groups []string) []string {
+	names := make([]string, len(groups))
+	for i, group := range groups {
+		names[i] = MainGroupName(v, group)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func MainGroupName(v raftfsm.View, group string) string {
+	idp, name, _ := strings.Cut(group, "#")
+	if g, ok := v.GroupByExternalID(idp, name); ok {
+		return idp + "#" + v.GroupNames(g)[0]
+	}
+	return group
+}
