@@ -9,10 +9,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -28,25 +26,6 @@ func (a *api) registerAgentAdmission(routes route.Table) {
 		}
 		return &route.GetOutput[manifest.Agent]{ETag: route.ETag(agent.ModifyIndex), Body: manifest.AgentOf(agent)}, nil
 	})
-}
-
-// agentOf converts a stored agent to a document, including its status.
-func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
-	agent := manifest.AgentOf(r)
-	agent.Status.OwnerLeft = wire.Time(v.OwnerLeft(r))
-	agent.Status.Today = lookup.DailyUse(v, raftfsm.CapAgent, r.Name)
-	if r.IsBlocked() {
-		agent.Status.Revoked = wire.Time(r.RevokedTime)
-	}
-	return agent
-}
-
-// ownerWarnings warns if the agent's owner has left.
-func ownerWarnings(v raftfsm.View, agent *raftfsm.Agent) []string {
-	if v.OwnerLeft(agent) != 0 {
-		return []string{fmt.Sprintf("the agent's owner %s has left: name another in spec.owner", agent.Owner)}
-	}
-	return nil
 }
 
 func (a *api) admitAgent(ctx context.Context, name string) (*raftfsm.Agent, error) {

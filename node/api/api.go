@@ -35,6 +35,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -85,13 +86,13 @@ type Config struct {
 	Control  route.Sealer // encrypts client secrets and private keys
 	Data     route.DataSealer
 	Session  route.Sealer // encrypts the HMAC keys of redactions that hash
-	Policies Policies
+	Policies resources.Policies
 	Audit    route.Audit
 	Denials  *audit.Denials
 	// Monitor closes audit streams when their reader's access is revoked or expires.
 	Monitor *access.Monitor
 	Cluster Cluster
-	Vault   Vault
+	Vault   resources.Vault
 	// Rewrap moves the key that encrypts this node's other keys to a key management service or a file.
 	Rewrap func(ctx context.Context, to string) error
 	// ParseAccessToken checks the signature of an access token that the gateway issued.
@@ -117,9 +118,8 @@ type Config struct {
 // api implements the admin API's operations.
 type api struct {
 	Config
-	*route.Server
+	*resources.API
 	followed *lru.Cache[string, followed] // recent revocations accepted by this node, by id
-	kinds    map[manifest.Kind]resourceKind
 }
 
 func newAPI(cfg Config) *api {
@@ -130,9 +130,9 @@ func newAPI(cfg Config) *api {
 		cfg.Denials = audit.NewDenials()
 	}
 	shared := route.Config{Store: cfg.Store, Replica: cfg.Cluster, Audit: cfg.Audit, Denials: cfg.Denials, Log: cfg.Log, Clock: cfg.Clock}
-	a := &api{Config: cfg, kinds: map[manifest.Kind]resourceKind{}}
-	a.Server = route.New(shared, a.protect)
-	return a
+	return &api{Config: cfg, API: resources.New(shared, resources.Config{
+		Control: cfg.Control, Session: cfg.Session, Data: cfg.Data, Policies: cfg.Policies, Vault: cfg.Vault,
+	})}
 }
 
 // CountRisks exports the counts of what `sallyport doctor` would report, until ctx ends. Only the leader runs it.
@@ -142,7 +142,7 @@ func CountRisks(ctx context.Context, cfg Config, metrics RiskMetrics) {
 
 // RenewSecrets keeps the stored copies of Vault secrets current, until ctx ends. Only the leader runs it.
 func RenewSecrets(ctx context.Context, cfg Config, conditions *health.Registry) {
-	newAPI(cfg).keepSecrets(ctx, conditions)
+	newAPI(cfg).KeepSecrets(ctx, conditions)
 }
 
 // New returns the handler for all paths under /v1/.
@@ -151,7 +151,7 @@ func New(cfg Config) http.Handler {
 	mux := http.NewServeMux()
 	routes := a.NewTable(mux, humaConfig(cfg.Version))
 
-	a.registerResources(routes)
+	a.Register(routes)
 	a.registerCredentialRoutes(routes)
 	a.registerOperations(routes)
 	a.registerTokenRoutes(routes)
@@ -268,17 +268,6 @@ func noStore(next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		next.ServeHTTP(w, r)
 	})
-}
-
-// registerResources adds the operations.
-func (a *api) registerResources(routes route.Table) {
-	a.registerKinds(routes)
-	a.registerApply(routes)
-	a.registerChanges(routes)
-	a.registerHistory(routes)
-	a.registerRollback(routes)
-	a.registerAccessWithdrawal(routes)
-	a.registerWarnings(routes)
 }
 
 // registerCredentialRoutes adds the operations.

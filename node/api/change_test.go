@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -10,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -216,20 +213,6 @@ func TestDryRunCountsAnApprovedCallOnce(t *testing.T) {
 	}
 	if !slices.Equal(got, []wire.CallChange{want}) {
 		t.Errorf("got the calls %+v, want only %+v", got, want)
-	}
-}
-
-type incompleteAudit struct{ route.Audit }
-
-func (incompleteAudit) Search(context.Context, audit.Filter, func(audit.Record) bool) error {
-	return audit.MissingError{"n2": context.DeadlineExceeded}
-}
-
-func TestDryRunNamesNodesWhoseCallsItCouldNotRead(t *testing.T) {
-	a := newAPI(Config{Audit: incompleteAudit{}, Clock: time.Now})
-	view := statetest.New(t, "").Read()
-	if p, err := a.replayCalls(t.Context(), view, view); err != nil || len(p.unexamined) != 1 || !strings.Contains(p.unexamined[0], "n2") {
-		t.Errorf("got the gaps %q and the error %v, want one gap that names n2", p.unexamined, err)
 	}
 }
 

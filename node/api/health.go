@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -127,7 +128,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, repor
 		})
 	}
 	risks = append(risks, groupRisks(v)...)
-	risks = append(risks, pinRisks(v, time.Now())...)
+	risks = append(risks, resources.PinRisks(v, time.Now())...)
 	risks = append(risks, expiryRisks(v, time.Now())...)
 	slices.SortStableFunc(risks, func(a, b wire.Risk) int { return cmp.Compare(a.Kind, b.Kind) })
 	return risks

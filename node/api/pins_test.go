@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -50,7 +51,7 @@ func TestPinClosesByItselfOrIsARisk(t *testing.T) {
 			if got := b.store.Read().IsPinClosed("wiki"); got != c.isClosed {
 				t.Errorf("the pin is closed: %v, want %v", got, c.isClosed)
 			}
-			risks := pinRisks(b.store.Read(), start.Add(c.after))
+			risks := resources.PinRisks(b.store.Read(), start.Add(c.after))
 			if (len(risks) > 0) != (c.risk != "") || len(risks) > 0 && !strings.Contains(risks[0].Message, c.risk) {
 				t.Errorf("the risks are %v, want %q", risks, c.risk)
 			}

@@ -17,17 +17,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Policies is the policy engine, which decides what agents may do.
-type Policies interface {
-	MayUse(policy.Request) bool
-	MayList(policy.Request) bool
-	Current() (policy.Version, raftfsm.View)
-	Check(r policy.Request) policy.Decision
-	MissingGroups(policy.Request) []string
-	// Preview prepares a comparison of the decisions in two states.
-	Preview(before, after raftfsm.View) *policy.Preview
-}
-
 func (a *api) registerPolicyCheck(routes route.Table) {
 	type checkInput struct{ Body wire.PolicyRequest }
 	route.Handle(routes, route.Operation(route.Auditors, http.MethodPost, "/v1/policy/check", "checkPolicy",

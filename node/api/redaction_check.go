@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -22,7 +23,7 @@ func (a *api) registerRedactionCheck(routes route.Table) {
 		d.Kind = manifest.KindRedaction
 		d.Metadata.Name = "sample"
 		record := d.Record()
-		if problems := append(d.Validate(), CheckRedaction(nil, &record)...); len(problems) > 0 {
+		if problems := append(d.Validate(), resources.CheckRedaction(nil, &record)...); len(problems) > 0 {
 			return nil, route.Invalid(problems)
 		}
 		result, err := redaction.Try(record, jsontext.Value(in.Body.Sample))

@@ -152,7 +152,7 @@ func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	}
 	p, err := a.Cluster.Revoke(ctx, request)
 	if err == nil && p.State == revocation.StateCommitted && in.Kind == string(raftfsm.RevokeCredential) {
-		if err := a.rememberRevoked(ctx, before, subject); err != nil {
+		if err := a.RememberRevoked(ctx, before, subject); err != nil {
 			a.Log.WarnContext(ctx, "cannot remember a revoked value, so only an operator can replace it", "credential", subject, "error", err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -109,7 +110,7 @@ func TestSecretRefFollowsVault(t *testing.T) {
 		} {
 			step.do()
 			before := b.store.index
-			checks = reportRenewals(conditions, checks, newAPI(b.config).renewSecrets(t.Context()))
+			checks = resources.ReportRenewals(conditions, checks, newAPI(b.config).RenewSecrets(t.Context()))
 			stale := slices.Contains([]string{"unusable value", "outage", "expired token", "outage after deletion"}, step.name)
 			if all := conditions.Conditions(); len(all) != 1 || all[0].NeedsAttention() != stale || strings.Contains(all[0].Message, "canary") {
 				t.Errorf("%s: got the conditions %v, want one with a warning: %t", step.name, all, stale)
@@ -135,7 +136,7 @@ func TestSecretRefRenewalKeepsRevocation(t *testing.T) {
 	}
 	for _, token := range []string{"canary-2", "canary-3"} {
 		b.inVault(token)
-		newAPI(b.config).renewSecrets(t.Context())
+		newAPI(b.config).RenewSecrets(t.Context())
 		if !b.isCredentialRevoked() {
 			t.Fatalf("renewing the secret to %s undid the revocation", token)
 		}
@@ -194,7 +195,7 @@ func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 		b := newRefBench(t)
 		b.wants(b.putUpstream(wire.RoleOwner, spec), 201, "")
 		b.vault.Put("kv/data/crm", nil)
-		newAPI(b.config).renewSecrets(t.Context())
+		newAPI(b.config).RenewSecrets(t.Context())
 		var o wire.Overview
 		if addState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/bundle"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -39,7 +40,7 @@ func (a *api) bundleFiles(ctx context.Context) (map[string][]byte, error) {
 	v := a.Store.Read()
 	var upstreams []*manifest.Upstream
 	for u := range v.Upstreams() {
-		upstreams = append(upstreams, upstreamDocument(v, u))
+		upstreams = append(upstreams, resources.UpstreamDocument(v, u))
 	}
 	for name, content := range map[string]any{
 		"status.json": a.Cluster.Status(ctx), "nodes.json": a.Cluster.Members(ctx), "health.json": a.examine(ctx),

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -81,7 +81,7 @@ func (c *Configuration) add(d *manifest.Document, tools []wire.Tool) error {
 	command, _ := d.Head().Kind.Info().Put(d.Resource, 0)
 	switch r := d.Resource.(type) {
 	case *manifest.IdentityProvider:
-		if problems := api.CheckIssuer(c.state.Read(), r); len(problems) > 0 {
+		if problems := resources.CheckIssuer(c.state.Read(), r); len(problems) > 0 {
 			return problems
 		}
 	case *manifest.Team:
@@ -99,14 +99,14 @@ func (c *Configuration) add(d *manifest.Document, tools []wire.Tool) error {
 		}
 		return err
 	case *manifest.Policy:
-		record, found, err := api.CompilePolicy(c.state.Read(), r)
+		record, found, err := resources.CompilePolicy(c.state.Read(), r)
 		if err != nil {
 			return err
 		}
 		c.warnTexts(d, found.Warnings)
 		command = &raftfsm.PutPolicy{Policy: record}
 	case *manifest.Redaction:
-		if problems := api.CheckRedaction(nil, new(r.Record())); len(problems) > 0 {
+		if problems := resources.CheckRedaction(nil, new(r.Record())); len(problems) > 0 {
 			return problems
 		}
 	}

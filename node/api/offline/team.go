@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
@@ -26,7 +26,7 @@ func CheckTeam(ctx context.Context, name string, documents, others []*manifest.D
 			return refused
 		}
 		command, _ := d.Head().Kind.Info().Put(d.Resource, 0)
-		if err := api.TeamMay(stored.state.Read(), team, command); err != nil {
+		if err := resources.TeamMay(stored.state.Read(), team, command); err != nil {
 			return manifest.Problems{{Pointer: "/metadata/name", Message: err.Error()}}
 		}
 		return nil

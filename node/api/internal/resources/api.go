@@ -1,0 +1,63 @@
+// Package resources serves the configuration: reading resources, changing them, and the history of those changes.
+//
+// Every write takes one path, which is runChange in change.go. A kind has a file of its own name, and the others are grouped by prefix:
+//
+//	resource, apply      the routes that all kinds share, and that translate their requests into changes
+//	change               planning and committing an atomic change
+//	history, rollback    the revisions that changes leave, and undoing one
+//	policy, withdrawal   previewing a change of the rules, and the change that takes access away
+//	privilege, team      refusing a write that would give its author more authority
+//	upstream, secret     upstreams, their secrets, and references to secrets in Vault
+package resources
+
+import (
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Config holds the dependencies besides those of route.Config.
+type Config struct {
+	Control  route.Sealer
+	Session  route.Sealer
+	Data     route.DataSealer
+	Policies Policies
+	Vault    Vault
+}
+
+// API serves the operations on resources.
+type API struct {
+	*route.Server
+	Config
+	kinds map[manifest.Kind]resourceKind
+}
+
+// New returns the API. The other subjects share its Server, because resources decide what is protected from their writes too.
+func New(shared route.Config, cfg Config) *API {
+	a := &API{Config: cfg, kinds: map[manifest.Kind]resourceKind{}}
+	a.Server = route.New(shared, a.protect)
+	return a
+}
+
+// Register adds the operations.
+func (a *API) Register(routes route.Table) {
+	a.registerKinds(routes)
+	a.registerApply(routes)
+	a.registerChanges(routes)
+	a.registerHistory(routes)
+	a.registerRollback(routes)
+	a.registerAccessWithdrawal(routes)
+	a.registerWarnings(routes)
+}
+
+// Policies is the policy engine, which decides what agents may do.
+type Policies interface {
+	MayUse(policy.Request) bool
+	MayList(policy.Request) bool
+	Current() (policy.Version, raftfsm.View)
+	Check(r policy.Request) policy.Decision
+	MissingGroups(policy.Request) []string
+	// Preview prepares a comparison of the decisions in two states.
+	Preview(before, after raftfsm.View) *policy.Preview
+}

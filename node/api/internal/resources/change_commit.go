@@ -1,0 +1,152 @@
+package resources
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const (
+	// stagedTTL is how long the parts of a large change wait for their commit.
+	stagedTTL = 10 * time.Minute
+	// auditConcurrency is how many audit records of one change are appended at once, so that they share writes to the disk.
+	auditConcurrency = 256
+	// stepOverhead is an upper bound for the encoding of a raftfsm.Step around its command, and of a precondition around its name.
+	stepOverhead = 32
+)
+
+func (a *API) newRevision(ctx context.Context, message, undoes string) raftfsm.Revision {
+	who, id := route.Caller(ctx), "rev-"+strings.ToLower(rand.Text()[:8])
+	return raftfsm.Revision{ID: id, Author: who.By(), Token: who.TokenID, Message: message, Undoes: undoes}
+}
+
+// action describes the edit for the audit log.
+func (e *edit) action(r raftfsm.Revision) route.Action {
+	c := route.Action{Method: "put", Kind: strings.ToLower(string(e.Kind)), Name: e.Name, Reason: r.Message, Revision: r.ID}
+	if e.Outcome == wire.Deleted {
+		c.Method = "delete"
+	}
+	return c
+}
+
+// commitRevision stages the steps if they exceed one log entry, audits each of them, and commits them together.
+func (a *API) commitRevision(
+	ctx context.Context, r raftfsm.Revision, steps []*edit, preconditions []raftfsm.Precondition,
+) (result raftfsm.Result, err error) {
+	parts, err := splitIntoParts(steps, preconditions)
+	if err != nil {
+		return result, err
+	}
+	command := &raftfsm.CommitChange{Revision: r, Part: parts[0]}
+	if len(parts) > 1 {
+		command.Part, command.StagedParts = raftfsm.Part{}, uint64(len(parts))
+		if err := a.stage(ctx, r.ID, parts); err != nil {
+			return result, err
+		}
+	}
+	// Planning and staging take time, in which a role or label may have become protected.
+	if err := eachStep(steps, func(e *edit) error { return a.protect(ctx, e.command) }); err != nil {
+		return result, err
+	}
+	if err := eachStep(steps, func(e *edit) error { return a.AuditIntent(ctx, e.action(r)) }); err != nil {
+		return result, err
+	}
+	if err := eachStep(steps, func(e *edit) error { return a.auditKeeping(ctx, e, r) }); err != nil {
+		return result, err
+	}
+	command.Revision.Time = a.Now()
+	if result, err = a.Store.Apply(ctx, command); err != nil {
+		failed := eachStep(steps, func(e *edit) error { return a.AuditFailure(ctx, e.action(r), err) })
+		if errors.Is(err, raftfsm.ErrExpired) {
+			return result, huma.Error503ServiceUnavailable("nothing was changed, because the staged change expired: repeat the request")
+		}
+		return result, failed
+	}
+	first := steps[0].action(r)
+	a.Log.InfoContext(ctx, "admin change", "method", first.Method, "kind", first.Kind, "name", first.Name, "by", route.Caller(ctx).Short(),
+		"index", result.Index, "revision", r.ID, "resources", len(steps))
+	return result, nil
+}
+
+// auditKeeping records that an owner vouches for the new address of a resource, if the edit keeps its accounts.
+func (a *API) auditKeeping(ctx context.Context, e *edit, r raftfsm.Revision) error {
+	if !keepsAccounts(e.command) {
+		return nil
+	}
+	c := e.action(r)
+	c.Method = "keep-accounts"
+	return a.AuditIntent(ctx, c)
+}
+
+// eachStep calls do for all steps concurrently, and returns the first error.
+func eachStep(steps []*edit, do func(*edit) error) error {
+	var running task.ErrGroup
+	running.SetLimit(auditConcurrency)
+	for _, e := range steps {
+		running.Go(func() error { return do(e) })
+	}
+	return running.Wait()
+}
+
+func (a *API) stage(ctx context.Context, revision string, parts []raftfsm.Part) error {
+	// A retry of the request has another revision id, so its parts must not count as duplicates of these.
+	ctx = cluster.WithRequest(ctx, rand.Text())
+	for i, part := range parts {
+		staged := raftfsm.StagedPart{Revision: revision, Number: uint64(i), ExpireTime: a.Clock().Add(stagedTTL).UnixMilli(), Part: part}
+		_, err := a.Store.Apply(ctx, &raftfsm.StageChange{Time: a.Now(), Staged: staged})
+		if errors.Is(err, cluster.ErrUnknownOutcome) { // a staged part has no effect, so the next leader can safely start again
+			err = cmp.Or(ctx.Err(), cluster.ErrNotLeader)
+		}
+		if err != nil {
+			return fmt.Errorf("stage part %d of %d of the change: %w", i+1, len(parts), err)
+		}
+		a.Log.InfoContext(ctx, "staged a part of a change", "revision", revision, "part", i+1, "parts", len(parts))
+	}
+	return nil
+}
+
+// splitIntoParts encodes the steps, their history and the preconditions in at least one part.
+func splitIntoParts(steps []*edit, preconditions []raftfsm.Precondition) ([]raftfsm.Part, error) {
+	parts, filled := make([]raftfsm.Part, 1), 0
+	partFor := func(size int) *raftfsm.Part {
+		if filled > 0 && filled+size > raftfsm.MaxPartBytes {
+			parts, filled = append(parts, raftfsm.Part{}), 0
+		}
+		filled += size
+		return &parts[len(parts)-1]
+	}
+	for _, p := range preconditions {
+		part := partFor(len(p.Name) + stepOverhead)
+		part.Preconditions = append(part.Preconditions, p)
+	}
+	for _, e := range steps {
+		command, err := raftfsm.Encode(e.command, raftfsm.RequestID{})
+		if err != nil {
+			return nil, err
+		}
+		part := partFor(len(command) + stepOverhead)
+		part.Steps = append(part.Steps, raftfsm.Step{Command: command, Version: e.version})
+		record := raftfsm.Edit{
+			Kind: string(e.Kind), Name: e.Name, Outcome: string(e.Outcome), Before: e.Before, After: e.After, SecretChanged: e.SecretChanged,
+			Destroyed: e.Losses.Texts(), Revoked: e.revoked,
+		}
+		if record.Size() > raftfsm.MaxPartBytes {
+			record.Before, record.After = nil, nil
+		}
+		part = partFor(record.Size())
+		part.Edits = append(part.Edits, record)
+	}
+	return parts, nil
+}

@@ -1,0 +1,403 @@
+package resources
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// edit is the write or deletion of one resource within a change.
+type edit struct {
+	wire.ChangedResource
+	pointer   string        // the edit's position in the request, or empty if the request is a single edit
+	document  []byte        // nil for a deletion
+	undoes    *raftfsm.Edit // set in a rollback
+	condition condition
+	// coversKind says that the change has an edit for every resource of this kind, as with prune.
+	coversKind bool
+	// isUnconfirmed says that the edit must destroy nothing, because the request lacks ChangeRequest.Yes.
+	isUnconfirmed bool
+	// isPostponed says that a prune only announces the deletion.
+	isPostponed bool
+	// isFinal says that the deletion was asked for by name, and so destroys users' accounts instead of setting them aside.
+	isFinal       bool
+	keepsAccounts bool          // the resource is in ChangeTerms.KeepAccounts
+	team          *raftfsm.Team // the team for which the change is made, or nil
+
+	command raftfsm.Command   // nil if nothing changes
+	result  manifest.Resource // the resource after the edit, or nil for a deletion
+	version uint64            // the ModifyIndex of the resource that the plan is based on
+	revoked bool              // see raftfsm.Edit.Revoked
+	woken   raftfsm.PeopleCount
+	err     error
+}
+
+// addNotes adds warnings that a strict change may have.
+func (e *edit) addNotes(notes ...string) {
+	e.Warnings, e.Notes = append(e.Warnings, notes...), append(e.Notes, notes...)
+}
+
+// resourceKind is the part of resource[D] that does not depend on the document type.
+type resourceKind interface {
+	// planEdit fills in the outcome, command and version of e.
+	planEdit(ctx context.Context, v raftfsm.View, e *edit) error
+	// stored returns a resource as a GET does, or nil if it does not exist.
+	stored(v raftfsm.View, name string) manifest.Resource
+	// declared returns a stored resource in the form of ChangedResource.Before, or nil if it does not exist.
+	declared(v raftfsm.View, name string) ([]byte, error)
+	names(v raftfsm.View) []string
+	// deletion returns a command that identifies the resource in a raftfsm.Precondition.
+	deletion(name string) raftfsm.Command
+}
+
+// forbidden returns why the caller's role may not write this kind, or "".
+func (r resource[D]) forbidden(ctx context.Context) string {
+	if may := r.writeAccess(); !may.Permits(route.Caller(ctx).Role) {
+		return fmt.Sprintf("the role %s may not do this: use a token of the role %s", route.Caller(ctx).Role, route.RoleList(may))
+	}
+	return ""
+}
+
+func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) error {
+	e.Forbidden, e.Outcome = r.forbidden(ctx), wire.Unchanged
+	if e.document == nil {
+		var exists bool
+		_, e.version, exists = r.find(v, e.Name)
+		if !exists && !(e.isFinal && hasAnythingAside(v, e.ResourceName)) {
+			return nil
+		}
+		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, route.Caller(ctx).String())
+		if r.checkDelete != nil {
+			return r.checkDelete(v, e.Name)
+		}
+		return nil
+	}
+	document, err := r.decode(e)
+	if err != nil {
+		return err
+	}
+	p, err := r.plan(ctx, v, document)
+	if err != nil {
+		return err
+	}
+	e.Outcome = p.outcome()
+	e.command = p.command
+	e.result = any(p.result).(manifest.Resource)
+	e.version = p.current
+	e.SecretChanged = p.secretChanged
+	e.Warnings, e.Notes = append(p.warnings, manifest.TextWarnings(e.document)...), p.notes
+	if e.Forbidden != "" && e.command != nil { // the plan has no secrets then, so the draft will not show them as set
+		e.After, err = declaredJSON(e.result)
+	}
+	return cmp.Or(err, e.condition.check(e.version))
+}
+
+func (r resource[D]) stored(v raftfsm.View, name string) manifest.Resource {
+	if document, _, ok := r.find(v, name); ok {
+		return any(document).(manifest.Resource)
+	}
+	return nil
+}
+
+func (r resource[D]) declared(v raftfsm.View, name string) ([]byte, error) {
+	if document := r.stored(v, name); document != nil {
+		return declaredJSON(document)
+	}
+	return nil, nil
+}
+
+func declaredJSON(r manifest.Resource) ([]byte, error) { return json.Marshal(manifest.Declared(r)) }
+
+func (r resource[D]) names(v raftfsm.View) (names []string) {
+	for _, document := range r.list(v, route.SearchPage{}).Items {
+		names = append(names, any(document).(manifest.Resource).Head().Metadata.Name)
+	}
+	return names
+}
+
+func (r resource[D]) deletion(name string) raftfsm.Command { return r.delete(name, "") }
+
+// changePlan works out a change on a private copy of the state.
+type changePlan struct {
+	api    *API
+	before raftfsm.View
+	draft  *raftfsm.Draft
+	edits  []*edit // in the order of the request
+	steps  []*edit // the edits that change something, in the order in which they were applied to the draft
+
+	isDryRun bool
+
+	// These are set once the change is committed.
+	revision string
+	index    uint64
+	isRepeat bool // an earlier attempt of the request has committed it
+}
+
+// changes reports whether a step writes or deletes a resource of a kind.
+func (p *changePlan) changes(k manifest.Kind) bool {
+	return slices.ContainsFunc(p.steps, func(e *edit) bool { return e.Kind == k })
+}
+
+// planChange plans all edits. Deletions come first, so that a renamed resource can take over a unique value such as an issuer. The kinds
+// follow in the order in which they refer to each other, so that each edit is validated against the results of the earlier ones.
+func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*changePlan, error) {
+	edits, err := c.list(v)
+	if err != nil {
+		return nil, err
+	}
+	if err := markKept(ctx, edits, c.KeepAccounts); err != nil {
+		return nil, err
+	}
+	p := &changePlan{api: a, before: v, draft: v.Draft(), edits: edits, isDryRun: c.DryRun}
+	// Only an owner can list more Vault paths, so other callers must not have them read, even in a dry run.
+	if route.Caller(ctx).Role != wire.RoleOwner {
+		settings, _ := v.Settings()
+		ctx = context.WithValue(ctx, plannedSettingsKey{}, settings)
+	}
+	kinds := manifest.Kinds()
+	rank := func(e *edit) int {
+		if e.document == nil {
+			return -1
+		}
+		return slices.Index(kinds, e.Kind)
+	}
+	queue := slices.SortedStableFunc(slices.Values(edits), func(x, y *edit) int { return rank(x) - rank(y) })
+	for len(queue) > 0 {
+		n := 1 // each identity provider is validated against the others, so they cannot be planned together
+		for n < len(queue) && queue[0].Kind != manifest.KindIdentityProvider && rank(queue[n]) == rank(queue[0]) {
+			n++
+		}
+		p.planTogether(ctx, queue[:n])
+		queue = queue[n:]
+	}
+	for _, e := range edits {
+		if e.keepsAccounts && lookup.CountIf(accountsOf(p.draft.Read(), e.ResourceName), lookup.IsAsideByEdit) > 0 {
+			e.addNotes("accounts that an earlier change has set aside are not kept: undo that change, then repeat this one")
+		}
+	}
+	after := p.draft.Read()
+	for _, e := range p.steps {
+		if p.isDryRun && e.isUnconfirmed && len(e.Losses) > 0 {
+			e.addNotes("pruning it needs --yes, because that destroys " + e.Losses.Join(" and "))
+		}
+		e.addNotes(noteCapsUnderAllowance(after, e.command)...)
+		if e.Kind == manifest.KindTeam && e.err == nil {
+			var notes []string
+			notes, e.err = reviewTeam(v, after, e.Name)
+			e.addNotes(notes...)
+			e.Warnings = append(e.Warnings, a.leftoverWarnings(v, after, e.Name)...)
+		}
+	}
+	return p, cmp.Or(ctx.Err(), p.refusal(ctx), p.checkTeamTotals(route.Caller(ctx).TeamIn(v)))
+}
+
+// planTogether plans edits concurrently against the draft, and then applies them to it.
+func (p *changePlan) planTogether(ctx context.Context, edits []*edit) {
+	var running task.ErrGroup
+	running.SetLimit(applyConcurrency)
+	view := p.draft.Read()
+	for _, e := range edits {
+		running.Go(func() error {
+			e.err = ctx.Err()
+			if e.err == nil {
+				e.err = task.Run(func() error { return p.plan(ctx, view, e) })
+			}
+			return nil
+		})
+	}
+	_ = running.Wait() // the errors are in the edits
+	// An agent can take over a client, or a team a name, only after the former holder has been written, so repeat while any edit succeeds.
+	pending := slices.DeleteFunc(slices.Clone(edits), func(e *edit) bool { return e.err != nil || e.command == nil })
+	for last := -1; len(pending) != last && ctx.Err() == nil; {
+		last = len(pending)
+		pending = slices.DeleteFunc(pending, func(e *edit) bool {
+			e.err = p.try(e)
+			return !errors.Is(e.err, raftfsm.ErrExists)
+		})
+	}
+	for _, e := range pending {
+		e.err = manifest.Problems{{Pointer: "/spec/clients", Message: "lists a client that belongs to another agent"}}
+		if put, ok := e.command.(*raftfsm.PutTeam); ok {
+			e.err = manifest.OverlapProblems(p.draft.Read(), put)
+		}
+	}
+}
+
+func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
+	kind, known := p.api.kinds[e.Kind]
+	if !known {
+		_, err := manifest.Decode(e.document)
+		return cmp.Or(err, error(manifest.Problems{{Pointer: "/kind", Message: "is missing"}}))
+	}
+	if err := p.api.RequireOwn(ctx, e.Kind, e.Name); err != nil || keepReadOnly(v, e) {
+		return err
+	}
+	err := kind.planEdit(ctx, v, e)
+	if e.undoes != nil {
+		err = limitRollback(v, e, err)
+	}
+	if !e.isFinal {
+		p.api.spareAccounts(e.command)
+	}
+	if e.isPostponed && e.command != nil {
+		p.postponePrune(v, e)
+		return nil
+	}
+	if err != nil && e.Outcome == wire.Deleted && e.Forbidden == "" { // advice on how to delete is useless to a caller who may not
+		return cmp.Or(p.api.protect(ctx, e.command), err)
+	}
+	if err != nil || e.command == nil {
+		return err
+	}
+	if e.keepsAccounts {
+		if err := e.keepAccounts(v); err != nil {
+			return err
+		}
+	}
+	if err := v.RequireLevel(raftfsm.LevelOf(e.command)); err != nil { // checked here too, so that a dry run reports it
+		return huma.Error409Conflict(err.Error())
+	}
+	if err := p.checkForTeam(ctx, e); err != nil || e.Forbidden != "" {
+		return err
+	}
+	return p.api.protect(ctx, e.command)
+}
+
+// checkForTeam makes somebody else's preview of a team's change show what the team's own token would be refused. For a caller who may make
+// the edit, that is only a note.
+func (p *changePlan) checkForTeam(ctx context.Context, e *edit) error {
+	if e.team == nil || route.Caller(ctx).Role == wire.RoleTeam || !p.isDryRun {
+		return nil
+	}
+	err := p.api.Protect(route.WithCaller(ctx, route.Principal{Role: wire.RoleTeam, Team: e.team.Name}), e.command)
+	if err != nil && e.Forbidden == "" {
+		e.addNotes("the team's own token would be refused: " + err.Error())
+		return nil
+	}
+	return err
+}
+
+// try applies an edit to the draft, and fills in its documents and what it destroys.
+func (p *changePlan) try(e *edit) (err error) {
+	kind, before := p.api.kinds[e.Kind], p.draft.Read()
+	if err := p.draft.Apply(e.command); err != nil {
+		return err
+	}
+	after := p.draft.Read()
+	e.Before, err = kind.declared(before, e.Name)
+	if err == nil && e.After == nil {
+		e.After, err = kind.declared(after, e.Name)
+	}
+	e.Losses, e.revoked = destroyedBy(e, before, after, p.api.Clock()), erasesRevocation(e, before, after)
+	e.countAccounts(before, after)
+	e.countDormant(before, after)
+	e.noteBlocksAside(before, after)
+	e.noteUserClaim(before, after)
+	e.noteRetiredSecret(before, after)
+	p.steps = append(p.steps, e)
+	return err
+}
+
+// refusal returns why the change cannot be made: the first error that is not about a document's content, or else the problems of all
+// documents.
+func (p *changePlan) refusal(ctx context.Context) error {
+	var all manifest.Problems
+	for _, e := range p.edits {
+		err := e.err
+		if e.Forbidden != "" && !p.isDryRun {
+			err = huma.Error403Forbidden(e.Forbidden)
+		}
+		if err != nil && e.pointer == "" {
+			return err
+		}
+		if problems, ok := errors.AsType[manifest.Problems](err); ok {
+			for _, problem := range problems {
+				problem.Pointer = e.pointer + problem.Pointer
+				all = append(all, problem)
+			}
+		} else if err != nil {
+			refused := p.api.itemError(ctx, err)
+			return huma.NewError(refused.Status, e.String()+" was refused, because "+refused.Detail)
+		}
+	}
+	if len(all) > 0 {
+		return all
+	}
+	return nil
+}
+
+// preconditions returns what the commit must check besides the versions of the steps, so that a concurrent change cannot mix with this
+// one: that the resources without a step are still as planned, and, with prune, that no resource has been added to the kinds.
+func (p *changePlan) preconditions() (all []raftfsm.Precondition) {
+	counted := map[manifest.Kind]bool{}
+	for _, e := range p.edits {
+		target := p.api.kinds[e.Kind].deletion(e.Name)
+		if e.command == nil {
+			all = append(all, p.before.Unchanged(target))
+		}
+		if e.coversKind && !counted[e.Kind] {
+			all, counted[e.Kind] = append(all, p.before.SameCount(target)), true
+		}
+	}
+	return all
+}
+
+// answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
+func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
+	answer := &wire.ChangeAnswer{Revision: p.revision, Items: make([]wire.ChangedResource, len(p.edits))}
+	written := map[wire.ResourceName]*wire.ChangedResource{}
+	for i, e := range p.edits {
+		written[e.ResourceName] = &answer.Items[i]
+		answer.Items[i] = e.ChangedResource
+		answer.Items[i].Destroys = e.Losses.Texts()
+		answer.Items[i].NotRestored = append(e.describeUnrestoredLosses(), e.NotRestored...)
+		if !p.isDryRun {
+			answer.Items[i].Before, answer.Items[i].After = nil, nil
+		}
+	}
+	isWritten := func(k manifest.Kind, name string) bool { return written[wire.ResourceName{Kind: k, Name: name}] != nil }
+	for _, w := range references.OfChange(ctx, p.before, p.draft.Read(), isWritten) {
+		item := written[wire.ResourceName{Kind: w.Kind, Name: w.Name}]
+		if item == nil {
+			answer.Warnings = append(answer.Warnings, w.String())
+			if w.IsNote || p.concernsOtherTeam(w) {
+				answer.Notes = append(answer.Notes, w.String())
+			}
+			continue
+		}
+		item.Warnings = append(item.Warnings, w.Text())
+		if w.IsNote || item.Outcome == wire.Unchanged && p.mayBeCausedByOthers(ctx, w) {
+			item.Notes = append(item.Notes, w.Text())
+		}
+	}
+	return answer
+}
+
+// concernsOtherTeam reports whether a team's change gets a warning about a resource that only another team can correct.
+func (p *changePlan) concernsOtherTeam(w references.Warning) bool {
+	if len(p.edits) == 0 || p.edits[0].team == nil {
+		return false
+	}
+	owner := manifest.Owner(p.before, w.Kind, w.Name)
+	return owner != nil && owner.Name != p.edits[0].team.Name
+}
+
+// mayBeCausedByOthers reports whether a warning about an unchanged resource is older than the change, in a cluster that teams share. Such a
+// warning must not stop a pipeline whose files were in order when they were deployed.
+func (p *changePlan) mayBeCausedByOthers(ctx context.Context, w references.Warning) bool {
+	stored, _ := w.Kind.Info().Find(p.before, w.Name)
+	return stored != nil && hasTeams(p.before) && slices.Contains(references.Of(ctx, p.before, stored), w)
+}

@@ -1,0 +1,26 @@
+package resources
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+)
+
+type incompleteAudit struct{ route.Audit }
+
+func (incompleteAudit) Search(context.Context, audit.Filter, func(audit.Record) bool) error {
+	return audit.MissingError{"n2": context.DeadlineExceeded}
+}
+
+func TestDryRunNamesNodesWhoseCallsItCouldNotRead(t *testing.T) {
+	a := New(route.Config{Audit: incompleteAudit{}, Clock: time.Now}, Config{})
+	view := statetest.New(t, "").Read()
+	if p, err := a.replayCalls(t.Context(), view, view); err != nil || len(p.unexamined) != 1 || !strings.Contains(p.unexamined[0], "n2") {
+		t.Errorf("got the gaps %q and the error %v, want one gap that names n2", p.unexamined, err)
+	}
+}

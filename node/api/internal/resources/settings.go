@@ -1,0 +1,74 @@
+package resources
+
+import (
+	"context"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// settings defines the singleton Cluster resource. Writing it needs the admin role "security", because it sets the public URL and what is
+// protected from operators.
+func (a *API) settings() resource[manifest.Cluster] {
+	return resource[manifest.Cluster]{
+		kind:    manifest.KindCluster,
+		writers: route.Security,
+		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Cluster) (plan[manifest.Cluster], error) {
+			return planSettings(ctx, a.Control, a.Now(), v, d)
+		},
+		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteSettings{Name: name} },
+	}
+}
+
+func planSettings(
+	ctx context.Context, control route.Sealer, now int64, v raftfsm.View, d *manifest.Cluster,
+) (plan[manifest.Cluster], error) {
+	command := &raftfsm.PutSettings{Time: now, Settings: d.Record()}
+	hook := webhook{secretID: raftfsm.ApprovalWebhookSecret}
+	if old, exists := v.Settings(); exists {
+		hook.generation = old.WebhookGeneration
+	}
+	var err error
+	command.Settings.WebhookGeneration, command.Webhook, err = hook.seal(ctx, control, v, d.Spec.ApprovalWebhook)
+	if err != nil {
+		return plan[manifest.Cluster]{}, err
+	}
+	p, err := planned(v, manifest.ClusterOf(&command.Settings), command)
+	if command.Webhook != nil {
+		p.command, p.secretChanged = command, true
+	}
+	p.notes = publicURLNotes(v, &command.Settings)
+	p.warnings = slices.Concat(d.Warnings(), longerAllowanceWarnings(v, &command.Settings), p.notes)
+	return p, err
+}
+
+// webhook is the stored URL of a webhook for approvals. Generation 0 means that there is none.
+type webhook struct {
+	secretID   string
+	generation uint64
+}
+
+// seal returns the generation of the given URL, and the sealed URL if it is new. For callers who may only do a dry run it never compares
+// the URL with the stored one, so that they cannot test guesses.
+func (w webhook) seal(
+	ctx context.Context, control route.Sealer, v raftfsm.View, given manifest.Secret,
+) (generation uint64, _ []byte, _ error) {
+	address, mayCompare := given.Value(), route.Security.Permits(route.Caller(ctx).Role)
+	switch {
+	case !given.Given():
+		return 0, nil, nil
+	case address.Empty() && w.generation == 0:
+		return 0, nil, secretNeeded("/spec/approvalWebhook", "none is stored")
+	case address.Empty(), w.generation != 0 && !mayCompare:
+		return w.generation, nil, nil
+	}
+	if stored, ok := v.Secret(w.secretID); ok {
+		if kept, err := control.Open(stored.Sealed, controlBinding(w.secretID, stored.Generation)); err == nil && kept.Equal(address) {
+			return w.generation, nil, nil
+		}
+	}
+	sealed, err := control.Seal(address, controlBinding(w.secretID, w.generation+1))
+	return w.generation + 1, sealed, err
+}

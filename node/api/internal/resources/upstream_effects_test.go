@@ -1,0 +1,101 @@
+package resources
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// upstreamVerdicts names the rules that react to a change from old to next. The view has old.
+func upstreamVerdicts(v raftfsm.View, old, next *raftfsm.Upstream) map[string]bool {
+	put, draft := &raftfsm.PutUpstream{Upstream: *next}, v.Draft()
+	err := draft.Apply(put)
+	stored, _ := draft.Read().Upstream(old.Name)
+	return map[string]bool{
+		"endpoint":    endpointChange(old, next) != "",
+		"destination": destinationChange(old, next) != "",
+		"signIns":     old.Grant.OnBehalf() && redirectsSignIns(old, next),
+		"assertions":  checkAssertionChange(wire.RoleOperator, old, next, false) != nil,
+		"cloud":       redirectsCloudIdentity(v, put),
+		"vault":       redirectsRefs(v, put),
+		"vaultRoute":  reroutesRefs(old, next, false),
+		"protected":   protectedUpstream(v, put) != "",
+		"rebind":      needsRebind(old, next),
+		"binding":     err == nil && next.Grant == old.Grant && stored.BindingIndex != old.BindingIndex,
+	}
+}
+
+// changeValue gives v another value.
+func changeValue(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString("https://other.example/mcp")
+	case reflect.Bool:
+		v.SetBool(!v.Bool())
+	case reflect.Struct:
+		changeValue(v.Field(v.NumField() - 1))
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+		changeValue(v.Index(0))
+	case reflect.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(reflect.ValueOf("other"), reflect.Zero(v.Type().Elem()))
+	default:
+		v.Set(reflect.ValueOf('a').Convert(v.Type()))
+	}
+}
+
+// TestRulesThatReactToEachUpstreamField changes each field under every grant that has it. A difference from the recorded verdicts changes
+// who may do what, and belongs in the changelog. The verdict "binding" is the state machine's, and must never change for a released field.
+func TestRulesThatReactToEachUpstreamField(t *testing.T) {
+	s, reacts := statetest.New(t, ""), map[string]map[string]bool{}
+	s.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
+	for _, grant := range []raftfsm.Grant{
+		"none", "static", "client_credentials", "authorization_code", "token_exchange", "aws_sigv4", "google_id_token",
+	} {
+		name := strings.ReplaceAll(string(grant), "_", "-")
+		s.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
+			Name: name, URL: "https://a.example/mcp", Grant: grant, Labels: map[string]string{"team": "finance"}, Pin: true,
+			Assertion: raftfsm.Assertion{Enabled: true, Email: true}, SecretRefs: []raftfsm.SecretRef{{Field: "clientKey"}},
+		}})
+		old, _ := s.Read().Upstream(name)
+		for field := range reflect.TypeFor[raftfsm.Upstream]().Fields() {
+			next := *old
+			changeValue(reflect.ValueOf(&next).Elem().FieldByIndex(field.Index))
+			d := manifest.UpstreamOf(&next, true)
+			if field.Name == "Name" || strings.Contains(d.Validate().Error(), "belongs to grant") ||
+				reflect.DeepEqual(manifest.UpstreamOf(old, true).Record(), d.Record()) {
+				continue // no document makes this change
+			}
+			for rule, verdict := range upstreamVerdicts(s.Read(), old, &next) {
+				if reacts[field.Name] == nil {
+					reacts[field.Name] = map[string]bool{}
+				}
+				if verdict {
+					reacts[field.Name][rule] = true
+				}
+			}
+		}
+	}
+	var got strings.Builder
+	for _, field := range slices.Sorted(maps.Keys(reacts)) {
+		if len(reacts[field]) > 0 {
+			fmt.Fprintf(&got, "%s: %s\n", field, strings.Join(slices.Sorted(maps.Keys(reacts[field])), " "))
+		}
+	}
+	const path = "testdata/upstream-verdicts.txt"
+	if want, err := os.ReadFile(path); err != nil || got.String() != strings.ReplaceAll(string(want), "\r", "") {
+		t.Errorf("the verdicts differ from %s (err %v). They are:\n%s", path, err, &got)
+	}
+}

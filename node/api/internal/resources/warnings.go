@@ -1,0 +1,77 @@
+package resources
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func (a *API) registerWarnings(routes route.Table) {
+	type warningsInput struct {
+		Kind manifest.Kind `query:"kind" maxLength:"63" doc:"Only resources of this kind, such as Redaction."`
+		Name string        `query:"name" maxLength:"63" doc:"Only resources of this name."`
+	}
+	list := route.Operation(route.Everyone.AndTeams(), http.MethodGet, wire.PathWarnings, "listWarnings",
+		"List the parts of resources that have no effect")
+	route.Handle(routes, list, func(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
+		found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
+			return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
+		})
+		return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
+	})
+}
+
+// warnings returns the reference check's warnings about v, and those about stored secrets.
+func (a *API) warnings(ctx context.Context, v raftfsm.View) []references.Warning {
+	warnings := references.Check(ctx, v)
+	check := func(kind manifest.Kind, name string, secrets map[string]crypto.Secret) {
+		for _, pointer := range slices.Sorted(maps.Keys(secrets)) {
+			if manifest.HasVariable(secrets[pointer].Expose()) {
+				warnings = append(warnings, references.Warning{Kind: kind, Name: name, Pointer: pointer, Message: manifest.UnexpandedVariable})
+			}
+		}
+	}
+	for u := range v.Upstreams() {
+		check(manifest.KindUpstream, u.Name, a.storedSecrets(v, u))
+	}
+	for p := range v.IdentityProviders() {
+		id := raftfsm.IdentityProviderSecret(p.Name)
+		if stored, ok := v.Secret(id); ok {
+			secret, _ := a.Control.Open(stored.Sealed, controlBinding(id, stored.Generation)) // see storedSecrets
+			check(manifest.KindIdentityProvider, p.Name, map[string]crypto.Secret{"/spec/clientSecret": secret})
+		}
+	}
+	return warnings
+}
+
+// storedSecrets returns an upstream's secrets by the JSON pointers of their fields. A secret that this node cannot decrypt is empty.
+func (a *API) storedSecrets(v raftfsm.View, u *raftfsm.Upstream) map[string]crypto.Secret {
+	const at = "/spec/credential/"
+	query, _ := a.storedQuery(v, u)
+	secrets := map[string]crypto.Secret{"/spec/url": crypto.SecretString(query)}
+	if len(u.ClientSecret) > 0 {
+		secrets[at+"clientSecret"], _ = a.Control.Open(u.ClientSecret, crypto.ClientSecretBinding(u.Name, u.SecretGeneration))
+	}
+	for _, subject := range []string{raftfsm.SubjectHeaders, raftfsm.SubjectGateway} {
+		c, ok := v.Credential(raftfsm.CredentialID(u.Name, subject))
+		if !ok || c.Grant != raftfsm.GrantStatic || c.State != raftfsm.CredentialActive {
+			continue
+		}
+		values, _ := a.open(c)
+		parameters, _ := url.QueryUnescape(values.Query)
+		secrets[at+"header/value"], secrets[at+"query"] = crypto.SecretString(values.Main), crypto.SecretString(parameters)
+		for name, value := range values.Headers {
+			secrets[at+"headers/"+name] = crypto.SecretString(value)
+		}
+	}
+	return secrets
+}
