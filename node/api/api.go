@@ -35,6 +35,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -107,7 +108,7 @@ type Config struct {
 	NodeFiles func() (map[string][]byte, error)
 	// Discover probes an MCP server that has not been applied as an upstream yet.
 	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)
-	Refresher Refresher
+	Refresher credentials.Refresher
 	// ListTools fetches an upstream's tool list. token is the id of the admin token that requested it.
 	ListTools func(ctx context.Context, upstream, token string) ([]wire.ListedTool, error)
 	Log       *slog.Logger
@@ -152,7 +153,9 @@ func New(cfg Config) http.Handler {
 	routes := a.NewTable(mux, humaConfig(cfg.Version))
 
 	a.Register(routes)
-	a.registerCredentialRoutes(routes)
+	(&credentials.API{
+		Server: a.Server, Data: cfg.Data, Refresher: cfg.Refresher, Discover: cfg.Discover, ListTools: cfg.ListTools,
+	}).Register(routes)
 	a.registerOperations(routes)
 	a.registerTokenRoutes(routes)
 	a.registerPeople(routes)
@@ -268,15 +271,6 @@ func noStore(next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		next.ServeHTTP(w, r)
 	})
-}
-
-// registerCredentialRoutes adds the operations.
-func (a *api) registerCredentialRoutes(routes route.Table) {
-	a.registerCredentials(routes)
-	a.registerRefresh(routes)
-	a.registerPersonalKeys(routes)
-	a.registerTools(routes)
-	a.registerDiscovery(routes)
 }
 
 // registerOperations adds the operations.

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -47,7 +48,7 @@ func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.
 }
 
 func addState(o *wire.Overview, v raftfsm.View, now int64) {
-	for c := range withWithdrawn(v, v.Credentials()) {
+	for c := range credentials.WithWithdrawn(v, v.Credentials()) {
 		switch lookup.RepairedBy(c, now) {
 		case wire.NeedsUser:
 			o.NeedUser++

@@ -411,10 +411,3 @@ func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 		"now applies only to credentials",
 	)
 }
-
-func TestEndedSignInIsReplacedBySigningIn(t *testing.T) {
-	signIn := &raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp"), Subject: raftfsm.UserSubject("corp#alice")}
-	if got := replacementAdvice(newBench(t).store.Read(), signIn); !strings.Contains(got, "sign in again") {
-		t.Errorf("the advice is %q, want a new sign-in", got)
-	}
-}

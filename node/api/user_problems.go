@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -124,7 +125,7 @@ func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time
 		if lookup.RepairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit || u.HasOwnBlock() {
 			continue
 		}
-		cause := cmp.Or(newCredential(c).Problem, "it is "+string(c.State))
+		cause := cmp.Or(credentials.NewCredential(c).Problem, "it is "+string(c.State))
 		switch {
 		case c.State == raftfsm.CredentialActive && !c.IsRejected():
 			cause = "it has expired"

@@ -28,8 +28,3 @@ func checkSuspension(v raftfsm.View, in wire.RevocationRequest) error {
 func suspendedUser(v raftfsm.View, id string) string {
 	return fmt.Sprintf("the access of user %s until `sallyport admit user '%s'`", lookup.DescribeUser(v, id), id)
 }
-
-// awaitedSignIn explains an account that was set aside when its user's access ended.
-func awaitedSignIn(c *raftfsm.Credential) string {
-	return "the account was set aside when the user's access ended, and returns if they sign in before " + wire.FormatTime(c.Aside.Until)
-}

@@ -1,4 +1,4 @@
-package api
+package credentials
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 )
 
 // registerDiscovery adds the operation that probes a URL. It allows the same roles and URLs as applying an upstream does.
-func (a *api) registerDiscovery(routes route.Table) {
+func (a *API) registerDiscovery(routes route.Table) {
 	type discoverInput struct{ Body wire.DiscoveryRequest }
 	discover := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/discovery", "discover", "Preview an MCP server by its URL")
 	route.Handle(routes, discover, func(ctx context.Context, in *discoverInput) (*wire.Discovery, error) {

@@ -1,4 +1,4 @@
-package api
+package credentials
 
 import (
 	"context"
@@ -27,7 +27,7 @@ type Refresher interface {
 // refreshTimeout is how long the API waits for the outcome of a refresh.
 const refreshTimeout = 30 * time.Second
 
-func (a *api) registerRefresh(routes route.Table) {
+func (a *API) registerRefresh(routes route.Table) {
 	type refreshInput struct {
 		ID string `path:"id" maxLength:"512" doc:"Percent-encoded."`
 	}
@@ -50,7 +50,7 @@ func (a *api) registerRefresh(routes route.Table) {
 	})
 }
 
-func (a *api) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, error) {
+func (a *API) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, error) {
 	if err := a.RequireOwnCredential(ctx, id); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func canFetchAgain(v raftfsm.View, c *raftfsm.Credential) bool {
 		(u.Grant.IsFetched() && c.Subject == raftfsm.SubjectGateway || u.Grant.OnBehalf() && !c.Shared())
 }
 
-func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.RefreshAnswer, error) {
+func (a *API) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.RefreshAnswer, error) {
 	var failure error
 	err := a.AuditAndRun(ctx, route.Action{Method: "refresh", Kind: "credential", Name: c.ID}, func() error {
 		bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
@@ -94,7 +94,7 @@ func (a *api) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.Refr
 	if !ok {
 		return nil, errCredentialDeleted(c.ID)
 	}
-	answer := &wire.RefreshAnswer{Outcome: wire.RefreshRenewed, Credential: newCredential(now)}
+	answer := &wire.RefreshAnswer{Outcome: wire.RefreshRenewed, Credential: NewCredential(now)}
 	if failure != nil {
 		answer.Credential.Problem = failure.Error()
 	}
@@ -110,7 +110,7 @@ func errCredentialDeleted(id string) error {
 
 // requestRefresh marks a credential as due for a refresh, unless one is already in flight. It returns a Raft index after which the outcome
 // will be stored.
-func (a *api) requestRefresh(ctx context.Context, id string) (since uint64, err error) {
+func (a *API) requestRefresh(ctx context.Context, id string) (since uint64, err error) {
 	for attempt := 1; ; attempt++ {
 		v := a.Store.Read()
 		if first, ok := v.Repeated(cluster.RequestOf(ctx, (*raftfsm.RequestRefresh)(nil))); ok && first.Err == nil {
@@ -182,7 +182,7 @@ func applyAgain(c *raftfsm.Credential) string {
 }
 
 // awaitRefresh waits, for at most refreshTimeout, until the outcome of a refresh is stored after the Raft index since.
-func (a *api) awaitRefresh(ctx context.Context, id string, since uint64) (*wire.RefreshAnswer, error) {
+func (a *API) awaitRefresh(ctx context.Context, id string, since uint64) (*wire.RefreshAnswer, error) {
 	bounded, cancel := context.WithTimeout(ctx, refreshTimeout)
 	defer cancel()
 	for {
@@ -200,7 +200,7 @@ func (a *api) awaitRefresh(ctx context.Context, id string, since uint64) (*wire.
 
 // outcomeOf derives the outcome of a refresh that was requested or begun at the Raft index since.
 func outcomeOf(v raftfsm.View, c *raftfsm.Credential, since uint64) *wire.RefreshAnswer {
-	answer := &wire.RefreshAnswer{Credential: newCredential(c)}
+	answer := &wire.RefreshAnswer{Credential: NewCredential(c)}
 	switch {
 	case c.State != raftfsm.CredentialActive:
 		answer.Outcome, answer.Advice = wire.RefreshLost, replacementAdvice(v, c)

@@ -1,4 +1,4 @@
-package api
+package credentials
 
 import (
 	"context"
@@ -37,7 +37,7 @@ func newTool(t *raftfsm.Tool) *wire.Tool {
 	}
 }
 
-func (a *api) registerTools(routes route.Table) {
+func (a *API) registerTools(routes route.Table) {
 	type listInput struct {
 		Upstream string `query:"upstream" maxLength:"63"`
 		Changed  bool   `query:"changed" doc:"Only tools that are not approved."`

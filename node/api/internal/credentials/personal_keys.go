@@ -1,4 +1,4 @@
-package api
+package credentials
 
 import (
 	"context"
@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerPersonalKeys(routes route.Table) {
+func (a *API) registerPersonalKeys(routes route.Table) {
 	type setKeysInput struct {
 		ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
 		Body wire.PersonalKeys
@@ -30,7 +30,7 @@ func (a *api) registerPersonalKeys(routes route.Table) {
 	})
 }
 
-func (a *api) setPersonalKeys(ctx context.Context, id string, keys wire.PersonalKeys) (*wire.Credential, error) {
+func (a *API) setPersonalKeys(ctx context.Context, id string, keys wire.PersonalKeys) (*wire.Credential, error) {
 	v := a.Store.Read()
 	id, err := lookup.FindCredential(ctx, v, id, lookup.FindGrantee)
 	if err != nil {
@@ -61,5 +61,5 @@ func (a *api) setPersonalKeys(ctx context.Context, id string, keys wire.Personal
 		return nil, err
 	}
 	_, err = a.Commit(ctx, route.Action{Method: "connect", Kind: "credential", Name: id, User: user}, command)
-	return newCredential(&command.Credential), err
+	return NewCredential(&command.Credential), err
 }

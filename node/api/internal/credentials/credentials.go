@@ -1,4 +1,4 @@
-package api
+package credentials
 
 import (
 	"cmp"
@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func newCredential(c *raftfsm.Credential) *wire.Credential {
+func NewCredential(c *raftfsm.Credential) *wire.Credential {
 	out := &wire.Credential{
 		ID: c.ID, Upstream: c.Upstream, Subject: c.Subject, Grant: c.Grant, State: c.State, Generation: c.Generation, Header: c.Header,
 		Scope:  c.Scope,
@@ -62,9 +62,9 @@ func storedCredentials(v raftfsm.View, after, upstream, user string) iter.Seq[*r
 	}
 }
 
-// withWithdrawn completes credentials that are in id order. If an upstream's Vault secret was withdrawn, its shared credential is shown as
+// WithWithdrawn completes credentials that are in id order. If an upstream's Vault secret was withdrawn, its shared credential is shown as
 // failing, and is synthesized if none is stored, because the state marks only the upstream.
-func withWithdrawn(v raftfsm.View, credentials iter.Seq[*raftfsm.Credential]) iter.Seq[*raftfsm.Credential] {
+func WithWithdrawn(v raftfsm.View, credentials iter.Seq[*raftfsm.Credential]) iter.Seq[*raftfsm.Credential] {
 	var failing []*raftfsm.Credential
 	for u := range v.Upstreams() {
 		if !u.SecretWithdrawn() {
@@ -100,7 +100,7 @@ func withWithdrawn(v raftfsm.View, credentials iter.Seq[*raftfsm.Credential]) it
 
 // addPendingRevocations adds the counts of tokens that await revocation at their authorization server to list. It appends an entry for each
 // deleted credential that still has such tokens. If user is not empty, it reads only that user's tokens.
-func (a *api) addPendingRevocations(
+func (a *API) addPendingRevocations(
 	v raftfsm.View, list []*wire.Credential, user string, chosen func(upstream, subject string) bool,
 ) []*wire.Credential {
 	known := map[string]*wire.Credential{}
@@ -133,7 +133,7 @@ func (a *api) addPendingRevocations(
 	return list
 }
 
-func (a *api) registerCredentials(routes route.Table) {
+func (a *API) registerCredentials(routes route.Table) {
 	type listInput struct {
 		Upstream string `query:"upstream" maxLength:"63"`
 		User     string `query:"user" maxLength:"320" doc:"Only this user's credentials: IDP#SUB, an email address or a login."`
@@ -154,7 +154,7 @@ func (a *api) registerCredentials(routes route.Table) {
 				}
 				return (in.Upstream == "" || in.Upstream == upstream) && (user == "" || raftfsm.UserSubject(user) == subject)
 			}
-			credentials := withWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
+			credentials := WithWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
 			list := route.PageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID },
 				func(c *raftfsm.Credential) *wire.Credential {
 					needs := lookup.RepairedBy(c, now)
@@ -162,7 +162,7 @@ func (a *api) registerCredentials(routes route.Table) {
 					if !wanted || !chosen(c.Upstream, c.Subject) {
 						return nil
 					}
-					out := newCredential(c)
+					out := NewCredential(c)
 					out.Needs = needs
 					out.UserName = lookup.UserName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
 					return out
@@ -172,4 +172,9 @@ func (a *api) registerCredentials(routes route.Table) {
 			})
 			return list, nil
 		})
+}
+
+// awaitedSignIn explains an account that was set aside when its user's access ended.
+func awaitedSignIn(c *raftfsm.Credential) string {
+	return "the account was set aside when the user's access ended, and returns if they sign in before " + wire.FormatTime(c.Aside.Until)
 }

@@ -1,4 +1,4 @@
-package api
+package credentials
 
 import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
