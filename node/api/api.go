@@ -29,13 +29,11 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -58,27 +56,11 @@ type Revoker interface {
 	Revoke(context.Context, wire.RevokeRequest) (wire.Ended, error)
 }
 
-// Membership manages the cluster's nodes, keys and backups.
-type Membership interface {
-	Status(ctx context.Context) wire.Status
-	Members(ctx context.Context) []wire.Member
-	NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (crypto.Secret, *raftfsm.JoinToken, error)
-	RemoveNode(ctx context.Context, id, by string, force bool) error
-	PromoteNode(ctx context.Context, id string) error
-	Transfer(ctx context.Context, to string) error
-	// Leave removes this node from the cluster and stops it.
-	Leave(ctx context.Context) error
-	Keyrings() []keyrings.KeyringStatus
-	RotateKeys(ctx context.Context, names []string) error
-	RotateCA(ctx context.Context, force bool) (cluster.CAStep, error)
-	Backups() wire.Backups
-}
-
 // Cluster is the API's view of this node and its cluster.
 type Cluster interface {
 	route.Replica
 	Revoker
-	Membership
+	operations.Membership
 }
 
 // Config holds the API's dependencies. All fields except Clock and Denials are required.
@@ -137,8 +119,8 @@ func newAPI(cfg Config) *api {
 }
 
 // CountRisks exports the counts of what `sallyport doctor` would report, until ctx ends. Only the leader runs it.
-func CountRisks(ctx context.Context, cfg Config, metrics RiskMetrics) {
-	newAPI(cfg).countRisks(ctx, metrics)
+func CountRisks(ctx context.Context, cfg Config, metrics operations.RiskMetrics) {
+	cfg.operations(newAPI(cfg).Server).CountRisks(ctx, metrics)
 }
 
 // RenewSecrets keeps the stored copies of Vault secrets current, until ctx ends. Only the leader runs it.
@@ -156,7 +138,7 @@ func New(cfg Config) http.Handler {
 	(&credentials.API{
 		Server: a.Server, Data: cfg.Data, Refresher: cfg.Refresher, Discover: cfg.Discover, ListTools: cfg.ListTools,
 	}).Register(routes)
-	a.registerOperations(routes)
+	cfg.operations(a.Server).Register(routes)
 	a.registerTokenRoutes(routes)
 	a.registerPeople(routes)
 
@@ -273,18 +255,6 @@ func noStore(next http.Handler) http.Handler {
 	})
 }
 
-// registerOperations adds the operations.
-func (a *api) registerOperations(routes route.Table) {
-	a.registerStatus(routes)
-	a.registerOverview(routes)
-	a.registerHealth(routes)
-	a.registerBundle(routes)
-	a.registerMembers(routes)
-	a.registerBackup(routes)
-	a.registerRefreshTrials(routes)
-	a.registerRewrap(routes)
-}
-
 // registerTokenRoutes adds the operations.
 func (a *api) registerTokenRoutes(routes route.Table) {
 	a.followed = lru.New[string, followed](lru.Limits{Entries: maxFollowed})
@@ -313,4 +283,10 @@ func (a *api) registerPeople(routes route.Table) {
 	a.registerUsage(routes)
 	a.registerAudit(routes)
 	a.registerAuditHeads(routes)
+}
+
+func (cfg Config) operations(server *route.Server) *operations.API {
+	return &operations.API{
+		Server: server, Cluster: cfg.Cluster, Control: cfg.Control, Activity: cfg.Activity, Rewrap: cfg.Rewrap, NodeFiles: cfg.NodeFiles,
+	}
 }

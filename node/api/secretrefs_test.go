@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
@@ -197,7 +198,7 @@ func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 		b.vault.Put("kv/data/crm", nil)
 		newAPI(b.config).RenewSecrets(t.Context())
 		var o wire.Overview
-		if addState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
+		if operations.AddState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)
 		}
 		b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials?needs=operator", ""), 200, "deleted in Vault")

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -52,7 +53,7 @@ func (a *api) registerUserProblems(routes route.Table) {
 			return &found, nil
 		}
 		usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
-		addUpstreams(&found, v, u, usable, mergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
+		addUpstreams(&found, v, u, usable, operations.MergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
 		a.addProblemCalls(ctx, u, &found)
 		return &found, nil
 	})

@@ -1,10 +1,11 @@
-package api
+package operations
 
 import (
 	"context"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -16,10 +17,11 @@ type keptCounts struct {
 }
 
 func (k *keptCounts) Set(byKind map[string]int, unexamined int) { *k = keptCounts{byKind, unexamined} }
-func (k *keptCounts) Clear()                                    { *k = keptCounts{} }
+
+func (k *keptCounts) Clear() { *k = keptCounts{} }
 
 type listedMembers struct {
-	Cluster
+	Membership
 	members []wire.Member
 }
 
@@ -28,15 +30,16 @@ func (l listedMembers) Members(context.Context) []wire.Member { return l.members
 func TestFailedCountIsNotZeroRisks(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
-	a := newAPI(Config{
-		Store: s, Cluster: listedMembers{members: []wire.Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
+	a := &API{
+		Server:  route.New(route.Config{Store: s}, nil),
+		Cluster: listedMembers{members: []wire.Member{{ID: "a"}, {ID: "silent"}, {ID: "old"}, {ID: "unreadable"}}},
 		Activity: func(context.Context, activity.Query) map[string]*activity.Report {
 			return map[string]*activity.Report{
 				"a": {Conditions: []health.Condition{{Kind: health.Disk, State: health.OK}}}, "old": {},
 				"unreadable": {Conditions: []health.Condition{{Kind: health.Disk, Subject: "forecast", State: health.Unknown}}},
 			}
 		},
-	})
+	}
 	var counts keptCounts
 	_, err := a.countRisksOnce(t.Context(), &counts)
 	if voters, ok := counts.byKind["voters"]; err != nil || counts.byKind["guard"] != 1 || !ok || voters != 0 || counts.unexamined != 3 {

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"cmp"
@@ -24,7 +24,7 @@ import (
 // diskHorizon is the number of days beyond which a disk that fills up is not a risk.
 const diskHorizon = 180
 
-func (a *api) registerHealth(routes route.Table) {
+func (a *API) registerHealth(routes route.Table) {
 	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathHealth, "getHealth",
 		"Conditions of all nodes, and risks")
 	route.Handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Health, error) {
@@ -32,17 +32,17 @@ func (a *api) registerHealth(routes route.Table) {
 	})
 }
 
-func (a *api) examine(ctx context.Context) wire.Health {
+func (a *API) examine(ctx context.Context) wire.Health {
 	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
 	view := a.Store.Read()
 	return wire.Health{
-		Conditions: mergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: wire.PendingUpgradeOf(view),
+		Conditions: MergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: wire.PendingUpgradeOf(view),
 		Grace: countAccountsInGrace(view),
 	}
 }
 
-// mergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.
-func mergeConditions(members []wire.Member, reports map[string]*activity.Report) []wire.ClusterCondition {
+// MergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.
+func MergeConditions(members []wire.Member, reports map[string]*activity.Report) []wire.ClusterCondition {
 	type key struct {
 		name  string
 		state health.State

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -21,7 +21,7 @@ const (
 	maxReusableTTL = 365 * 24 * time.Hour
 )
 
-func (a *api) registerJoinTokens(routes route.Table) {
+func (a *API) registerJoinTokens(routes route.Table) {
 	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/join-tokens", "listJoinTokens", "List join tokens"),
 		func(context.Context, *struct{}) (*wire.List[wire.JoinToken], error) {
 			out := &wire.List[wire.JoinToken]{Items: []*wire.JoinToken{}}

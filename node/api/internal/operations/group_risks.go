@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"github.com/sallyport-gateway/sallyport/node/api/references"

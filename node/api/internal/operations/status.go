@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerStatus(routes route.Table) {
+func (a *API) registerStatus(routes route.Table) {
 	route.Handle(routes, route.Operation(route.Everyone.EvenIfStale(), http.MethodGet, "/v1/status", "status", "Get this node's status"),
 		func(ctx context.Context, _ *struct{}) (*wire.Status, error) {
 			s := a.Cluster.Status(ctx)

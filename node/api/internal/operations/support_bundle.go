@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"bytes"
@@ -15,7 +15,7 @@ import (
 )
 
 // registerBundle requires the role that may read the audit log, because the node's log names users.
-func (a *api) registerBundle(routes route.Table) {
+func (a *API) registerBundle(routes route.Table) {
 	type bundleOutput struct {
 		ContentType string `header:"Content-Type"`
 		Body        []byte
@@ -32,7 +32,7 @@ func (a *api) registerBundle(routes route.Table) {
 }
 
 // bundleFiles omits policies, agents, redactions and users, which describe people and their data.
-func (a *api) bundleFiles(ctx context.Context) (map[string][]byte, error) {
+func (a *API) bundleFiles(ctx context.Context) (map[string][]byte, error) {
 	files, err := a.NodeFiles()
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerMembers(routes route.Table) {
+func (a *API) registerMembers(routes route.Table) {
 	route.Handle(routes, route.Operation(route.Everyone.EvenIfStale(), http.MethodGet, "/v1/members", "listMembers",
 		"List the cluster's nodes and their health"),
 		func(ctx context.Context, _ *struct{}) (*wire.List[wire.Member], error) {
@@ -62,7 +62,7 @@ func (a *api) registerMembers(routes route.Table) {
 }
 
 // checkTransferTarget returns an error if leadership cannot be transferred to the node "to", or to any node if "to" is empty.
-func (a *api) checkTransferTarget(ctx context.Context, to string) error {
+func (a *API) checkTransferTarget(ctx context.Context, to string) error {
 	known := to == ""
 	for _, m := range a.Cluster.Members(ctx) {
 		known = known || m.ID == to

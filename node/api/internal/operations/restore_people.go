@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 // nothing about an unchanged user, so the risks would otherwise never end.
 const disasterHorizon = 30 * 24 * time.Hour
 
-func (a *api) registerRefreshTrials(routes route.Table) {
+func (a *API) registerRefreshTrials(routes route.Table) {
 	type trialsInput struct {
 		DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
 	}
@@ -32,7 +32,7 @@ func (a *api) registerRefreshTrials(routes route.Table) {
 	})
 }
 
-func (a *api) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {
+func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {
 	v := a.Store.Read()
 	accounts, triable := upstream.CountSurvival(v), 0
 	for _, n := range accounts {

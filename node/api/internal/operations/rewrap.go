@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerRewrap(routes route.Table) {
+func (a *API) registerRewrap(routes route.Table) {
 	type rewrapInput struct{ Body wire.RewrapRequest }
 	rewrap := route.Operation(route.Access{Local: true}.EvenIfStale(), http.MethodPost, wire.PathRewrap, "rewrapKey",
 		"Move this node's key-encryption key; only on the socket in its data directory, without a token")

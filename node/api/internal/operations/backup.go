@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -39,7 +39,7 @@ func (in *restoreInput) Resolve(ctx huma.Context) []error {
 	return nil
 }
 
-func (a *api) registerBackup(routes route.Table) {
+func (a *API) registerBackup(routes route.Table) {
 	a.registerBackupSave(routes)
 
 	route.Handle(routes, route.Operation(route.OwnerOnly, http.MethodGet, wire.PathRestore, "restoreTarget", "Find the node to restore at"),
@@ -78,13 +78,13 @@ func describeRestore(restore *huma.Operation) {
 	}
 }
 
-func (a *api) recordFailure(ctx context.Context, c route.Action, failed error) {
+func (a *API) recordFailure(ctx context.Context, c route.Action, failed error) {
 	if err := a.WriteRecord(context.WithoutCancel(ctx), c, failed); err != nil {
 		a.Log.WarnContext(ctx, "cannot audit a failed backup or restore", "error", err)
 	}
 }
 
-func (a *api) restore(ctx context.Context, in *restoreInput) (out wire.Restored, err error) {
+func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored, err error) {
 	sent, archive, err := in.parts()
 	if err != nil {
 		return out, err
@@ -159,7 +159,7 @@ func (in *restoreInput) parts() (sent map[string][]byte, archive io.Reader, err 
 }
 
 // backupProblem maps errors about a bad archive, or about asking the wrong node, to HTTP errors.
-func (a *api) backupProblem(ctx context.Context, err error) error {
+func (a *API) backupProblem(ctx context.Context, err error) error {
 	for _, wrong := range []error{
 		backup.ErrDamaged, backup.ErrNoBackup, backup.ErrForged, format.ErrVersion, crypto.ErrWrongKEK, crypto.ErrDamagedKeyring,
 		crypto.ErrWrongWrapKey, raftfsm.ErrNewerArchive,

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -15,15 +15,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerOverview(routes route.Table) {
+func (a *API) registerOverview(routes route.Table) {
 	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, "/v1/overview", "getOverview",
 		"Activity and open problems")
 	route.Handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Overview, error) {
 		o, v := &wire.Overview{Nodes: map[string]*wire.NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
 		reports := a.Activity(ctx, activity.Query{})
-		o.Conditions = mergeConditions(a.Cluster.Members(ctx), reports)
+		o.Conditions = MergeConditions(a.Cluster.Members(ctx), reports)
 		addActivity(o, v, reports)
-		addState(o, v, a.Now())
+		AddState(o, v, a.Now())
 		return o, nil
 	})
 }
@@ -47,7 +47,7 @@ func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.
 	o.AddedP50, o.AddedP99 = manifest.Duration(all.Added.Quantile(.5)), manifest.Duration(all.Added.Quantile(.99))
 }
 
-func addState(o *wire.Overview, v raftfsm.View, now int64) {
+func AddState(o *wire.Overview, v raftfsm.View, now int64) {
 	for c := range credentials.WithWithdrawn(v, v.Credentials()) {
 		switch lookup.RepairedBy(c, now) {
 		case wire.NeedsUser:

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -31,9 +31,9 @@ type RiskMetrics interface {
 	Clear()
 }
 
-// countRisks runs on the leader, and counts what `sallyport doctor` would report: at once, after each change of the configuration, and
+// CountRisks runs on the leader, and counts what `sallyport doctor` would report: at once, after each change of the configuration, and
 // every riskInterval. There are no counts after a failure, or once it has returned.
-func (a *api) countRisks(ctx context.Context, metrics RiskMetrics) {
+func (a *API) CountRisks(ctx context.Context, metrics RiskMetrics) {
 	defer metrics.Clear()
 	for ctx.Err() == nil {
 		before := a.Store.Read()
@@ -52,7 +52,7 @@ func (a *api) countRisks(ctx context.Context, metrics RiskMetrics) {
 }
 
 // countRisksOnce returns how long it has worked, without the wait for other nodes.
-func (a *api) countRisksOnce(ctx context.Context, metrics RiskMetrics) (time.Duration, error) {
+func (a *API) countRisksOnce(ctx context.Context, metrics RiskMetrics) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, riskTimeout)
 	defer cancel()
 	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -16,7 +16,7 @@ type saveInput struct {
 	WillConfirm bool `header:"Sallyport-Will-Confirm" doc:"Count the backup only when it is confirmed, instead of when it has been sent."`
 }
 
-func (a *api) registerBackupSave(routes route.Table) {
+func (a *API) registerBackupSave(routes route.Table) {
 	access := route.Access{Roles: []wire.Role{wire.RoleBackup}}
 	save := route.Operation(access, http.MethodGet, wire.PathBackup, "saveBackup", "Download a backup of the cluster's state from a voter")
 	save.Responses = map[string]*huma.Response{"200": {
@@ -35,7 +35,7 @@ func (a *api) registerBackupSave(routes route.Table) {
 	})
 }
 
-func (a *api) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamResponse, error) {
+func (a *API) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamResponse, error) {
 	var archive *backup.Writer
 	c := route.Action{Method: "save", Kind: "backup", Name: "state"}
 	err := a.AuditAndRun(ctx, c, func() (err error) {

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerKeys(routes route.Table) {
+func (a *API) registerKeys(routes route.Table) {
 	route.Handle(routes, route.Operation(route.Everyone.EvenIfStale(), http.MethodGet, "/v1/keys", "listKeyrings",
 		"The state of the keyrings and of the certificate authority"),
 		func(context.Context, *struct{}) (*wire.ListKeyring, error) {

@@ -1,4 +1,4 @@
-package api
+package operations
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *api) registerCARotation(routes route.Table) {
+func (a *API) registerCARotation(routes route.Table) {
 	type rotateInput struct {
 		Force bool `query:"force" doc:"Switch even though clients may still trust only the old CA."`
 	}
