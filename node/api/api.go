@@ -30,12 +30,12 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/tokens"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -47,19 +47,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Revoker ends access throughout the cluster.
-type Revoker interface {
-	MaxStaleness() time.Duration
-	// LongestAllowance returns for how long a node that is cut off from the leader may serve any upstream under spec.onStale.
-	LongestAllowance() time.Duration
-	// Revoke revokes access on every node.
-	Revoke(context.Context, wire.RevokeRequest) (wire.Ended, error)
-}
-
 // Cluster is the API's view of this node and its cluster.
 type Cluster interface {
 	route.Replica
-	Revoker
+	tokens.Revoker
 	operations.Membership
 }
 
@@ -102,7 +93,6 @@ type Config struct {
 type api struct {
 	Config
 	*resources.API
-	followed *lru.Cache[string, followed] // recent revocations accepted by this node, by id
 }
 
 func newAPI(cfg Config) *api {
@@ -139,7 +129,10 @@ func New(cfg Config) http.Handler {
 		Server: a.Server, Data: cfg.Data, Refresher: cfg.Refresher, Discover: cfg.Discover, ListTools: cfg.ListTools,
 	}).Register(routes)
 	cfg.operations(a.Server).Register(routes)
-	a.registerTokenRoutes(routes)
+	(&tokens.API{
+		Server: a.Server, Cluster: cfg.Cluster, Confirmations: cfg.Confirmations, ParseAccessToken: cfg.ParseAccessToken,
+		RememberRevoked: a.RememberRevoked,
+	}).Register(routes)
 	a.registerPeople(routes)
 
 	mux.HandleFunc("GET /v1/openapi.json", serveOpenAPI(routes, cfg.Log))
@@ -253,18 +246,6 @@ func noStore(next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		next.ServeHTTP(w, r)
 	})
-}
-
-// registerTokenRoutes adds the operations.
-func (a *api) registerTokenRoutes(routes route.Table) {
-	a.followed = lru.New[string, followed](lru.Limits{Entries: maxFollowed})
-	a.registerTokens(routes)
-	a.registerAdminTokens(routes)
-	a.registerLogin(routes)
-	a.registerSelf(routes)
-	a.registerRevocations(routes)
-	a.registerAdmissions(routes)
-	a.registerAgentAdmission(routes)
 }
 
 // registerPeople adds the operations.

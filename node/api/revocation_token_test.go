@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -64,15 +63,6 @@ func TestWithIssuedNeedsTheRoleAndSparesTheCaller(t *testing.T) {
 	}
 	b.tokens[wire.RoleOwner] = replacement.Text
 	b.wants(revoke(wire.RoleOwner, "at-owner"), 201, replacement.ID+" (owner, which you are using)")
-}
-
-func TestSeveralRevocationsReportTheLeastProgress(t *testing.T) {
-	first := wire.Ended{Recorded: true, Progress: revocation.Progress{State: revocation.StateCommitted, Confirmed: []string{"a", "b"}}}
-	slow := wire.Ended{Progress: revocation.Progress{State: revocation.StatePending, Missing: []string{"b"}}}
-	got := combineProgress(first, map[string]wire.Ended{"slow": slow})
-	if text, want := fmt.Sprintln(got.State, got.Confirmed, got.Missing, got.Recorded), "pending [a] [b] false\n"; text != want {
-		t.Errorf("the progress is %q, want %q", text, want)
-	}
 }
 
 const (

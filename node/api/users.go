@@ -2,19 +2,12 @@ package api
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/danielgtaylor/huma/v2"
-
-	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -121,32 +114,4 @@ func (a *api) registerUsers(routes route.Table) {
 			return user, nil
 		})
 	a.registerUserProblems(routes)
-}
-
-// ensureUser creates the record of a user who has never signed in, so that a token can be issued for them. It ignores an empty id.
-func (a *api) ensureUser(ctx context.Context, v raftfsm.View, id string) error {
-	if id == "" {
-		return nil
-	}
-	idp, subject, ok := strings.Cut(id, "#")
-	if !ok || idp == "" || !lookup.IsSubject(subject) {
-		return route.Invalid(manifest.Problems{{
-			Pointer: "/user", Message: fmt.Sprintf("%q is not a valid user id: write IDENTITY-PROVIDER#SUBJECT, such as corp#248289761001", id),
-		}})
-	}
-	if _, ok := v.IdentityProvider(idp); !ok {
-		return huma.Error404NotFound(fmt.Sprintf("there is no identity provider %q: apply it first, or give one that exists", idp))
-	}
-	command := &raftfsm.PutUser{Time: a.Now(), User: raftfsm.User{ID: id, IdP: idp, Subject: subject}}
-	// A retried request must submit the same Raft commands in the same order, because duplicates are recognized by their position in the
-	// request.
-	_, repeated := v.Repeated(cluster.RequestOf(ctx, command))
-	if _, known := v.User(id); known && !repeated {
-		return nil
-	}
-	_, err := a.Commit(ctx, route.Action{Method: "put", Kind: "user", Name: id}, command)
-	if errors.Is(err, raftfsm.ErrNotFound) {
-		return huma.Error409Conflict(fmt.Sprintf("identity provider %q was deleted meanwhile: apply it again, then repeat", idp))
-	}
-	return err
 }

@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"cmp"
@@ -16,7 +16,7 @@ import (
 )
 
 // knownToken is knownSubject for a token's id or value. No result quotes the value.
-func (a *api) knownToken(ctx context.Context, v raftfsm.View, text string) (id, agent, ended string, err error) {
+func (a *API) knownToken(ctx context.Context, v raftfsm.View, text string) (id, agent, ended string, err error) {
 	id, err = a.revocableID(v, text)
 	if err != nil {
 		return "", "", "", err
@@ -39,7 +39,7 @@ func (a *api) knownToken(ctx context.Context, v raftfsm.View, text string) (id, 
 }
 
 // revocableID returns the id of the record whose revocation ends the token with this value. It returns any other text unchanged.
-func (a *api) revocableID(v raftfsm.View, text string) (string, error) {
+func (a *API) revocableID(v raftfsm.View, text string) (string, error) {
 	if _, hash, err := crypto.ParseToken(text); err == nil {
 		return cmp.Or(lookup.TokensWithHash(v, hash.String())...), nil
 	}

@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -20,7 +20,7 @@ import (
 
 const loginTTL = 8 * time.Hour
 
-func (a *api) registerLogin(routes route.Table) {
+func (a *API) registerLogin(routes route.Table) {
 	type beginInput struct {
 		Challenge string `query:"challenge" required:"true" pattern:"^[A-Za-z0-9_-]{43}$" doc:"RFC 7636, S256."`
 	}
@@ -45,7 +45,7 @@ func (a *api) registerLogin(routes route.Table) {
 	})
 }
 
-func (a *api) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.IssuedAdminToken, error) {
+func (a *API) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.IssuedAdminToken, error) {
 	confirmation, ok := a.Confirmations.Take(crypto.SecretString(in.Verifier), crypto.SecretString(in.Code), a.Clock())
 	if !ok {
 		return nil, huma.NewError(http.StatusPreconditionRequired,

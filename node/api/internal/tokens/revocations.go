@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -13,8 +13,10 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -40,7 +42,7 @@ func validateRevocation(in wire.RevocationRequest) error {
 	return nil
 }
 
-func (a *api) registerRevocations(routes route.Table) {
+func (a *API) registerRevocations(routes route.Table) {
 	type listInput struct {
 		After uint64 `query:"after" doc:"Only those after this index."`
 		Limit int    `query:"limit" minimum:"1" maximum:"10000" default:"1000"`
@@ -96,7 +98,7 @@ func (a *api) registerRevocations(routes route.Table) {
 
 // revokeNow releases the credential's deferred token revocations, so that they are sent to the authorization server immediately. It returns
 // raftfsm.ErrNotFound if there are none.
-func (a *api) revokeNow(ctx context.Context, credential, reason string) (index uint64, err error) {
+func (a *API) revokeNow(ctx context.Context, credential, reason string) (index uint64, err error) {
 	if err := a.Replica.CatchUp(ctx); err != nil {
 		return 0, err
 	}
@@ -119,7 +121,7 @@ func (a *api) revokeNow(ctx context.Context, credential, reason string) (index u
 }
 
 // revoke carries out a request. isSignOut is as RevokeRequest.SignOut.
-func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut bool) (*wire.RevocationAnswer, error) {
+func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut bool) (*wire.RevocationAnswer, error) {
 	if err := validateRevocation(in); err != nil {
 		return nil, err
 	}
@@ -181,14 +183,14 @@ func (a *api) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 }
 
 // followRevocation logs a submitted revocation, keeps it for queries about its progress, and returns the first answer.
-func (a *api) followRevocation(ctx context.Context, r wire.RevokeRequest, p wire.Ended, ended string) *wire.RevocationAnswer {
+func (a *API) followRevocation(ctx context.Context, r wire.RevokeRequest, p wire.Ended, ended string) *wire.RevocationAnswer {
 	a.Log.InfoContext(ctx, "admin change",
 		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", route.Caller(ctx).Short(), "state", p.State, "index", p.Index)
 	a.followed.Put(p.ID, followed{p, r.Kind, ended})
 	return a.revocationAnswer(p, ended)
 }
 
-func (a *api) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswer {
+func (a *API) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswer {
 	out := &wire.RevocationAnswer{
 		ID: p.ID, Origin: p.Origin, State: p.State, Index: p.Index, Confirmed: p.Confirmed, Missing: p.Missing,
 		Ended: ended, Recorded: p.Recorded,
@@ -215,7 +217,7 @@ func (a *api) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswe
 
 // resolveSubject resolves the request to the subject's id, the affected agent and a readable description. This replica may lag, so an
 // unknown agent or credential is left for the Raft command to check, and an unknown token is looked up again after catching up.
-func (a *api) resolveSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {
+func (a *API) resolveSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {
 	id, agent, ended, err = a.knownSubject(ctx, in)
 	var answer huma.StatusError
 	if !errors.As(err, &answer) || answer.GetStatus() != http.StatusNotFound {
@@ -227,7 +229,7 @@ func (a *api) resolveSubject(ctx context.Context, in wire.RevocationRequest) (id
 	return a.knownSubject(ctx, in)
 }
 
-func (a *api) knownSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {
+func (a *API) knownSubject(ctx context.Context, in wire.RevocationRequest) (id, agent, ended string, err error) {
 	v := a.Store.Read()
 	switch in.Kind {
 	case string(raftfsm.RevokeUser):
@@ -269,7 +271,7 @@ func otherNames(v raftfsm.View, stopped string) string {
 }
 
 // noSubjectToRevoke is nothingToRevoke, but explains that the access through presented tokens has no stored credential.
-func (a *api) noSubjectToRevoke(kind, subject string) error {
+func (a *API) noSubjectToRevoke(kind, subject string) error {
 	name, user, isOfUser := strings.Cut(subject, ":"+raftfsm.UserSubject(""))
 	if u, ok := a.Store.Read().Upstream(name); kind == string(raftfsm.RevokeCredential) && isOfUser && ok && u.PresentedToken {
 		return huma.Error404NotFound(fmt.Sprintf(
@@ -281,4 +283,32 @@ func (a *api) noSubjectToRevoke(kind, subject string) error {
 
 func nothingToRevoke(kind string) error {
 	return huma.Error404NotFound("there is no such " + kind + ": list them to find the id")
+}
+
+// servedStale returns the upstreams that a node keeps serving while it is cut off from the leader, and so may serve despite a revocation.
+func servedStale(v raftfsm.View, maxStaleness time.Duration) (names []string) {
+	for u := range v.Upstreams() {
+		if access.Allowance(v, u) > maxStaleness {
+			names = append(names, u.Name)
+		}
+	}
+	return names
+}
+
+// checkTeamRevocation limits a team to its agents and upstreams, their tokens and credentials, and the admin token in use. agent is the
+// agent of the subject, if it has one.
+func (a *API) checkTeamRevocation(ctx context.Context, in wire.RevocationRequest, subject, agent string) error {
+	switch kind := raftfsm.SubjectKind(in.Kind); {
+	case route.Caller(ctx).Role != wire.RoleTeam, kind == raftfsm.RevokeToken && subject == route.Caller(ctx).TokenID:
+		return nil
+	case in.Now:
+		return huma.Error403Forbidden("a team cannot revoke with now, which may end the user's other connections: omit it")
+	case kind == raftfsm.RevokeToken, kind == raftfsm.RevokeAgent:
+		return a.RequireOwn(ctx, manifest.KindAgent, agent)
+	case kind == raftfsm.RevokeUpstream:
+		return a.RequireOwn(ctx, manifest.KindUpstream, subject)
+	case kind == raftfsm.RevokeCredential:
+		return a.RequireOwnCredential(ctx, subject)
+	}
+	return huma.Error403Forbidden("a team revokes only its agents and upstreams, and their tokens and credentials: ask an operator")
 }

@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerAdminTokens(routes route.Table) {
+func (a *API) registerAdminTokens(routes route.Table) {
 	route.Handle(routes, route.Operation(route.OwnerOnly, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
 		func(_ context.Context, in *route.Page) (*wire.List[wire.AdminToken], error) {
 			view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
@@ -35,7 +35,7 @@ func (a *api) registerAdminTokens(routes route.Table) {
 	})
 }
 
-func (a *api) issueAdminToken(ctx context.Context, in wire.AdminTokenRequest) (*wire.IssuedAdminToken, error) {
+func (a *API) issueAdminToken(ctx context.Context, in wire.AdminTokenRequest) (*wire.IssuedAdminToken, error) {
 	if (in.Role == wire.RoleTeam) != (in.Team != "") {
 		return nil, route.Invalid(manifest.Problems{{Pointer: "/team", Message: "must be given for the role team, and for no other role"}})
 	}

@@ -1,6 +1,7 @@
-package api
+package tokens
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +11,14 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // registerAdmissions adds the operation that lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
 // suspended or mistaken for a deactivated account, and on a stopped upstream.
-func (a *api) registerAdmissions(routes route.Table) {
+func (a *API) registerAdmissions(routes route.Table) {
 	type admitInput struct{ Body wire.AdmissionRequest }
 	admit := route.Operation(route.Operators, http.MethodPost, "/v1/admissions", "admit",
 		"Lift the block on an agent, a user, an upstream or all upstreams")
@@ -29,7 +31,7 @@ func (a *api) registerAdmissions(routes route.Table) {
 	})
 }
 
-func (a *api) admitAgain(ctx context.Context, in wire.AdmissionRequest) (admitted string, err error) {
+func (a *API) admitAgain(ctx context.Context, in wire.AdmissionRequest) (admitted string, err error) {
 	c := route.Action{Method: "admit", Kind: in.Kind, Name: in.ID}
 	switch in.Kind {
 	case string(raftfsm.RevokeAgent):
@@ -65,7 +67,7 @@ func describeStopped(in wire.AdmissionRequest) string {
 }
 
 // admitUser unblocks a user who was suspended, or disabled because their email or login matched someone else's inactive SCIM account.
-func (a *api) admitUser(ctx context.Context, c route.Action) (admitted string, err error) {
+func (a *API) admitUser(ctx context.Context, c route.Action) (admitted string, err error) {
 	command := &raftfsm.PutAccess{Time: a.Now(), User: c.User, LiftsSuspension: a.Store.Read().UsesLevel(raftfsm.RecoveryLevel)}
 	_, err = a.Commit(ctx, c, command)
 	switch {
@@ -77,4 +79,60 @@ func (a *api) admitUser(ctx context.Context, c route.Action) (admitted string, e
 		return "", huma.Error404NotFound(fmt.Sprintf("%q is not a valid user id: write IDENTITY-PROVIDER#SUBJECT", c.User))
 	}
 	return "user " + c.User + ", who must sign in again", err
+}
+
+// registerAgentAdmission adds the operation that unblocks a revoked agent. Applying the agent's document deliberately does not unblock it,
+// because a pipeline that applies documents automatically would then undo every revocation.
+func (a *API) registerAgentAdmission(routes route.Table) {
+	admit := route.Operation(route.Operators, http.MethodPost, "/v1/agents/{name}/admit", "admitAgent",
+		"Unblock the clients of a revoked agent")
+	route.HandleRaw(routes, admit, func(ctx context.Context, in *route.NameInput) (*route.GetOutput[manifest.Agent], error) {
+		agent, err := a.admitAgent(ctx, in.Name)
+		if err != nil {
+			return nil, err
+		}
+		return &route.GetOutput[manifest.Agent]{ETag: route.ETag(agent.ModifyIndex), Body: manifest.AgentOf(agent)}, nil
+	})
+}
+
+func (a *API) admitAgent(ctx context.Context, name string) (*raftfsm.Agent, error) {
+	var revoked uint64
+	for attempt := 1; ; attempt++ {
+		agent, ok := a.Store.Read().Agent(name)
+		if !ok {
+			return nil, route.ErrNoResource(manifest.KindAgent, name)
+		}
+		if !agent.IsBlocked() {
+			return agent, nil
+		}
+		if revoked = cmp.Or(revoked, agent.RevokedIndex); agent.RevokedIndex != revoked {
+			return nil, huma.Error409Conflict(fmt.Sprintf("the agent %q has just been revoked again: find out why, then repeat the request", name))
+		}
+		command := &raftfsm.PutAgent{Time: a.Now(), Agent: *agent, Expect: &agent.ModifyIndex, Admit: true}
+		_, err := a.Commit(ctx, route.Action{Method: "admit", Kind: "agent", Name: name, Agent: name}, command)
+		if errors.Is(err, raftfsm.ErrConflict) && attempt < route.MaxAttempts {
+			continue
+		}
+		if now, ok := a.Store.Read().Agent(name); ok {
+			agent = now
+		}
+		return agent, err
+	}
+}
+
+// admitPod lets a Kubernetes pod join again after it was blocked as compromised.
+func (a *API) admitPod(ctx context.Context, c route.Action) error {
+	view := a.Store.Read()
+	if !view.PodBarred(c.Name) {
+		return huma.Error404NotFound(fmt.Sprintf("pod %s is not barred", c.Name))
+	}
+	for m := range view.Nodes() {
+		if m.BarredPod != c.Name {
+			continue
+		}
+		if _, err := a.Commit(ctx, c, &raftfsm.BarPod{Node: m.ID}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

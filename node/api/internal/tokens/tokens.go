@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -36,7 +39,7 @@ const (
 	maxAdminTTL     = 365 * 24 * time.Hour
 )
 
-func (a *api) registerTokens(routes route.Table) {
+func (a *API) registerTokens(routes route.Table) {
 	type listInput struct {
 		Agent string `query:"agent" maxLength:"63"`
 		User  string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
@@ -75,7 +78,7 @@ func (a *api) registerTokens(routes route.Table) {
 	a.registerRotation(routes)
 }
 
-func (a *api) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
+func (a *API) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
 	return &wire.Token{
 		ID: t.ID, Agent: t.Agent, User: t.User, Upstreams: t.Upstreams, State: lookup.GatewayTokenState(v, t, a.Clock()),
 		Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime), Name: t.Name, LastUsed: wire.Time(t.UseTime), SeenBy: t.SeenBy,
@@ -83,7 +86,7 @@ func (a *api) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
 	}
 }
 
-func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.IssuedToken, error) {
+func (a *API) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.IssuedToken, error) {
 	v := a.Store.Read()
 	if _, ok := v.Agent(in.Agent); !ok {
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply one first", in.Agent))
@@ -135,4 +138,32 @@ func (a *api) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 		},
 		Text: text.ExposeString(),
 	}, nil
+}
+
+// ensureUser creates the record of a user who has never signed in, so that a token can be issued for them. It ignores an empty id.
+func (a *API) ensureUser(ctx context.Context, v raftfsm.View, id string) error {
+	if id == "" {
+		return nil
+	}
+	idp, subject, ok := strings.Cut(id, "#")
+	if !ok || idp == "" || !lookup.IsSubject(subject) {
+		return route.Invalid(manifest.Problems{{
+			Pointer: "/user", Message: fmt.Sprintf("%q is not a valid user id: write IDENTITY-PROVIDER#SUBJECT, such as corp#248289761001", id),
+		}})
+	}
+	if _, ok := v.IdentityProvider(idp); !ok {
+		return huma.Error404NotFound(fmt.Sprintf("there is no identity provider %q: apply it first, or give one that exists", idp))
+	}
+	command := &raftfsm.PutUser{Time: a.Now(), User: raftfsm.User{ID: id, IdP: idp, Subject: subject}}
+	// A retried request must submit the same Raft commands in the same order, because duplicates are recognized by their position in the
+	// request.
+	_, repeated := v.Repeated(cluster.RequestOf(ctx, command))
+	if _, known := v.User(id); known && !repeated {
+		return nil
+	}
+	_, err := a.Commit(ctx, route.Action{Method: "put", Kind: "user", Name: id}, command)
+	if errors.Is(err, raftfsm.ErrNotFound) {
+		return huma.Error409Conflict(fmt.Sprintf("identity provider %q was deleted meanwhile: apply it again, then repeat", idp))
+	}
+	return err
 }

@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 
 const defaultOverlap = 24 * time.Hour
 
-func (a *api) registerRotation(routes route.Table) {
+func (a *API) registerRotation(routes route.Table) {
 	type rotateInput struct {
 		ID   string `path:"id" maxLength:"128" doc:"The token's id, its name if that is unique, or sha256: and its SHA-256 in hex."`
 		Body wire.RotationRequest
@@ -34,7 +34,7 @@ func (a *api) registerRotation(routes route.Table) {
 	})
 }
 
-func (a *api) rotateToken(ctx context.Context, reference string, in wire.RotationRequest) (*wire.RotatedToken, error) {
+func (a *API) rotateToken(ctx context.Context, reference string, in wire.RotationRequest) (*wire.RotatedToken, error) {
 	overlap := defaultOverlap
 	if in.Overlap != nil {
 		overlap = time.Duration(*in.Overlap)
@@ -77,7 +77,7 @@ func (a *api) rotateToken(ctx context.Context, reference string, in wire.Rotatio
 }
 
 // rotatableToken resolves reference to exactly one active gateway token that has not been rotated yet.
-func (a *api) rotatableToken(ctx context.Context, reference string) (*raftfsm.GatewayToken, error) {
+func (a *API) rotatableToken(ctx context.Context, reference string) (*raftfsm.GatewayToken, error) {
 	v := a.Store.Read()
 	ids, err := lookup.ResolveTokens(v, reference)
 	if err != nil {

@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerSelf(routes route.Table) {
+func (a *API) registerSelf(routes route.Table) {
 	anyRole := route.Everyone.AndTeams().EvenIfStale()
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, "/v1/self", "getSelf", "Describe the caller and their permissions"),
 		func(ctx context.Context, _ *struct{}) (*wire.Self, error) {

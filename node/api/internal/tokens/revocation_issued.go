@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -24,7 +24,7 @@ const (
 
 // revokeAdminToken revokes an admin token, and either names or revokes those that derive from it. They stay valid by default, because a
 // rotation issues the new token with the old one.
-func (a *api) revokeAdminToken(
+func (a *API) revokeAdminToken(
 	ctx context.Context, r wire.RevokeRequest, ended string, withIssued bool,
 ) (_ *wire.RevocationAnswer, err error) {
 	var p wire.Ended
@@ -44,7 +44,7 @@ func (a *api) revokeAdminToken(
 }
 
 // validIssuedWith returns the valid admin tokens that derive from a token.
-func (a *api) validIssuedWith(id string) []*raftfsm.AdminToken {
+func (a *API) validIssuedWith(id string) []*raftfsm.AdminToken {
 	v := a.Store.Read()
 	return slices.DeleteFunc(v.AdminTokensIssuedWith(id), func(t *raftfsm.AdminToken) bool {
 		return tokenState(v.AdminTokenRevoked(t), t.ExpireTime, a.Clock()) != wire.TokenActive
@@ -55,7 +55,7 @@ func (a *api) validIssuedWith(id string) []*raftfsm.AdminToken {
 // so that it is audited and takes effect without a majority too.
 //
 // A revoked token can revoke nothing more. The caller's token is therefore spared, or revoked last if it is the subject.
-func (a *api) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wire.Ended, issued []string, _ error) {
+func (a *API) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wire.Ended, issued []string, _ error) {
 	who := route.Caller(ctx)
 	if _, ok := a.Store.Read().AdminToken(r.Subject); !ok {
 		return wire.Ended{}, nil, huma.Error422UnprocessableEntity(msgOnlyAdminTokensIssue)
@@ -95,7 +95,7 @@ func (a *api) revokeWithIssued(ctx context.Context, r wire.RevokeRequest) (_ wir
 const msgOnlyAdminTokensIssue = "withIssued (--with-issued) applies only to admin tokens: omit it"
 
 // revokeTokens submits r for each token, even if some fail.
-func (a *api) revokeTokens(ctx context.Context, r wire.RevokeRequest, ids []string) ([]wire.Ended, error) {
+func (a *API) revokeTokens(ctx context.Context, r wire.RevokeRequest, ids []string) ([]wire.Ended, error) {
 	results := make([]wire.Ended, len(ids))
 	var work task.ErrGroup
 	work.SetLimit(maxParallelRevocations)
@@ -112,7 +112,7 @@ func (a *api) revokeTokens(ctx context.Context, r wire.RevokeRequest, ids []stri
 
 // catchUpAfter lets this replica see the tokens that were issued just before a committed revocation. A failure does not undo that
 // revocation, so it is only logged.
-func (a *api) catchUpAfter(ctx context.Context, p wire.Ended) {
+func (a *API) catchUpAfter(ctx context.Context, p wire.Ended) {
 	if p.State != revocation.StateCommitted {
 		return
 	}
@@ -141,7 +141,7 @@ func combineProgress(first wire.Ended, all map[string]wire.Ended) wire.Ended {
 }
 
 // reportIssued adds to the answer for an admin token's revocation which of the tokens that derive from it were revoked, and which are left.
-func (a *api) reportIssued(ctx context.Context, answer *wire.RevocationAnswer, id string, revoked []string) {
+func (a *API) reportIssued(ctx context.Context, answer *wire.RevocationAnswer, id string, revoked []string) {
 	answer.AdminToken, answer.IssuedRevoked = id, revoked
 	if len(revoked) > 0 {
 		answer.Ended += fmt.Sprintf(" and %s issued with it (%s)", wire.Count(len(revoked), "admin token"), wire.ShortList(revoked))

@@ -1,4 +1,4 @@
-package api
+package tokens
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type followed struct {
 	description string
 }
 
-func (a *api) registerRevocationProgress(routes route.Table) {
+func (a *API) registerRevocationProgress(routes route.Table) {
 	type progressInput struct {
 		ID     string `path:"id" maxLength:"64"`
 		Origin string `query:"origin" maxLength:"63" doc:"The origin in the revocation's response. The default is this node."`
