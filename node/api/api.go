@@ -33,6 +33,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/people"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/tokens"
@@ -133,7 +134,9 @@ func New(cfg Config) http.Handler {
 		Server: a.Server, Cluster: cfg.Cluster, Confirmations: cfg.Confirmations, ParseAccessToken: cfg.ParseAccessToken,
 		RememberRevoked: a.RememberRevoked,
 	}).Register(routes)
-	a.registerPeople(routes)
+	(&people.API{
+		Server: a.Server, Policies: cfg.Policies, Monitor: cfg.Monitor, Usage: cfg.Usage, Cluster: cfg.Cluster, Activity: cfg.Activity,
+	}).Register(routes)
 
 	mux.HandleFunc("GET /v1/openapi.json", serveOpenAPI(routes, cfg.Log))
 	return noStore(decompressApply(mux))
@@ -246,24 +249,6 @@ func noStore(next http.Handler) http.Handler {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		next.ServeHTTP(w, r)
 	})
-}
-
-// registerPeople adds the operations.
-func (a *api) registerPeople(routes route.Table) {
-	a.registerUsers(routes)
-	a.registerUserErasure(routes)
-	a.registerSignIns(routes)
-	a.registerGroups(routes)
-	a.registerAccess(routes)
-	a.registerAccessRules(routes)
-	a.registerReview(routes)
-	a.registerPolicyCheck(routes)
-	a.registerRedactionCheck(routes)
-	a.registerApprovals(routes)
-	a.registerWithdrawal(routes)
-	a.registerUsage(routes)
-	a.registerAudit(routes)
-	a.registerAuditHeads(routes)
 }
 
 func (cfg Config) operations(server *route.Server) *operations.API {

@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerPolicyCheck(routes route.Table) {
+func (a *API) registerPolicyCheck(routes route.Table) {
 	type checkInput struct{ Body wire.PolicyRequest }
 	route.Handle(routes, route.Operation(route.Auditors, http.MethodPost, "/v1/policy/check", "checkPolicy",
 		"Evaluate a call against the policies and explain the decision"),
@@ -46,7 +46,7 @@ func (a *api) registerPolicyCheck(routes route.Table) {
 func assumesGroups(in wire.PolicyRequest) bool { return in.Groups != nil && !in.ActualGroups }
 
 // explainUser adds to a decision what it knows about the request's user.
-func (a *api) explainUser(d *wire.PolicyDecision, question policy.Request, assumesGroups bool) {
+func (a *API) explainUser(d *wire.PolicyDecision, question policy.Request, assumesGroups bool) {
 	view := a.Store.Read()
 	d.User, d.MissingGroups = question.User, a.Policies.MissingGroups(question)
 	d.Groups = &wire.UserGroups{Names: question.Groups, Source: "request"}
@@ -67,7 +67,7 @@ func (a *api) explainUser(d *wire.PolicyDecision, question policy.Request, assum
 	}
 }
 
-func (a *api) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ policy.Request, err error) {
+func (a *API) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ policy.Request, err error) {
 	view := a.Store.Read()
 	if _, ok := view.Agent(in.Agent); !ok && in.Roles == nil && in.Agent != raftfsm.AgentInteractive {
 		return policy.Request{}, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply it, or give the roles to assume", in.Agent))

@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"cmp"
@@ -131,7 +131,7 @@ func findGroup(ctx context.Context, v raftfsm.View, text string) (group, error) 
 }
 
 // ruleAdder returns a function that completes a group with the rules that name it.
-func (a *api) ruleAdder(v raftfsm.View) func(group) *wire.Group {
+func (a *API) ruleAdder(v raftfsm.View) func(group) *wire.Group {
 	rules := references.FindGroupRules(v)
 	return func(g group) *wire.Group {
 		g.Rules = rules.Of(g.record)
@@ -157,7 +157,7 @@ func membersOf(v raftfsm.View, g group) (users []*raftfsm.User) {
 	return users
 }
 
-func (a *api) registerGroups(routes route.Table) {
+func (a *API) registerGroups(routes route.Table) {
 	readers := route.Everyone.AndTeams()
 	route.Handle(routes, route.Operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
 		func(ctx context.Context, in *route.SearchPage) (*wire.List[wire.Group], error) {

@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -85,7 +85,7 @@ type userInput struct {
 
 func idOfUser(u *raftfsm.User) string { return u.ID }
 
-func (a *api) registerUsers(routes route.Table) {
+func (a *API) registerUsers(routes route.Table) {
 	type listInput struct {
 		route.SearchPage
 		Sort string `query:"sort" enum:"id,name" doc:"The default is id. Keep the same order for all pages."`

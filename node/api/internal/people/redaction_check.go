@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
 
-func (a *api) registerRedactionCheck(routes route.Table) {
+func (a *API) registerRedactionCheck(routes route.Table) {
 	type checkInput struct{ Body wire.RedactionRequest }
 	check := route.Operation(route.Security, http.MethodPost, "/v1/redaction/check", "checkRedaction", "Try a redaction on a sample")
 	route.Handle(routes, check, func(_ context.Context, in *checkInput) (*wire.RedactedSample, error) {

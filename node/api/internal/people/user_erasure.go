@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerUserErasure(routes route.Table) {
+func (a *API) registerUserErasure(routes route.Table) {
 	type eraseInput struct {
 		ID     string `path:"id" maxLength:"320" doc:"IDP#SUB, an email address or a login, percent-encoded."`
 		Block  bool   `query:"block" doc:"Disable the user first, for an identity provider that does not report leavers."`
@@ -35,7 +35,7 @@ func (a *api) registerUserErasure(routes route.Table) {
 	})
 }
 
-func (a *api) eraseUser(ctx context.Context, c route.Action, block bool) error {
+func (a *API) eraseUser(ctx context.Context, c route.Action, block bool) error {
 	erase := &raftfsm.EraseUser{Time: a.Now(), User: c.User}
 	if err := a.Store.Read().RequireLevel(raftfsm.LevelOf(erase)); err != nil { // before the block, which alone is not what was asked for
 		return huma.Error409Conflict(err.Error())

@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -27,7 +27,7 @@ func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map
 	return former
 }
 
-func (a *api) registerAccessRules(routes route.Table) {
+func (a *API) registerAccessRules(routes route.Table) {
 	readers := route.Everyone.AndTeams()
 
 	type rulesInput struct {

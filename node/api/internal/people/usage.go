@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
-func (a *api) registerUsage(routes route.Table) {
+func (a *API) registerUsage(routes route.Table) {
 	type usageInput struct {
 		Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
 		Agent    string `query:"agent" maxLength:"63"`
@@ -46,7 +46,7 @@ func (a *api) registerUsage(routes route.Table) {
 }
 
 // readUsage collects the totals of all nodes for the period that ends now.
-func (a *api) readUsage(ctx context.Context, q usage.Query) (wire.Usage, error) {
+func (a *API) readUsage(ctx context.Context, q usage.Query) (wire.Usage, error) {
 	q.Now = a.Clock()
 	m, err := a.Usage(ctx, q)
 	if err != nil {

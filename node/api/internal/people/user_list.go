@@ -1,8 +1,11 @@
-package api
+package people
 
 import (
 	"cmp"
+	"context"
 	"iter"
+	"net/http"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
@@ -40,4 +43,37 @@ func usersByName(v raftfsm.View, p route.SearchPage, users iter.Seq[*raftfsm.Use
 		}
 	}
 	return route.SortedPageOf(p.Page, found, func(u *raftfsm.User) *wire.User { return newUser(v, u, now) })
+}
+
+const maxLatestSignIns = 5
+
+func (a *API) registerSignIns(routes route.Table) {
+	type signInsInput struct {
+		Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
+	}
+	list := route.Operation(route.Everyone, http.MethodGet, wire.PathSignIns, "listSignIns", "List the five users who signed in last")
+	route.Handle(routes, list, func(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
+		v, users := a.Store.Read(), []*wire.User{}
+		for _, r := range latestSignIns(v, in.Provider) {
+			user := newUser(v, r, a.Clock())
+			if route.MaySeeUsers(ctx) {
+				user.Groups = groupsOfUser(v, r.ID, a.Clock())
+			}
+			users = append(users, user)
+		}
+		return &wire.List[wire.User]{Items: users}, nil
+	})
+}
+
+// latestSignIns returns the users who signed in last, with the latest first. An empty provider means all.
+func latestSignIns(v raftfsm.View, provider string) (latest []*raftfsm.User) {
+	for u := range v.Users() {
+		if u.LoginTime == 0 || provider != "" && u.IdP != provider {
+			continue
+		}
+		i, _ := slices.BinarySearchFunc(latest, u, func(a, b *raftfsm.User) int { return cmp.Compare(b.LoginTime, a.LoginTime) })
+		latest = slices.Insert(latest, i, u)
+		latest = latest[:min(len(latest), maxLatestSignIns)]
+	}
+	return latest
 }

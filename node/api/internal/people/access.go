@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -36,7 +36,7 @@ type matrixInput struct {
 }
 
 // registerAccess serves the answers of the package permissions. Those about users need the role auditor, because they reveal groups.
-func (a *api) registerAccess(routes route.Table) {
+func (a *API) registerAccess(routes route.Table) {
 	readers := route.Everyone.AndTeams()
 	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathAccess, "getAccess",
 		"List what an agent or user may use, or who may use an upstream"), a.report)
@@ -44,14 +44,14 @@ func (a *api) registerAccess(routes route.Table) {
 		"Get a page of the matrix of agents or users and upstreams"), a.matrix)
 }
 
-func (a *api) inspector() permissions.Inspector {
+func (a *API) inspector() permissions.Inspector {
 	version, view := a.Policies.Current()
 	return permissions.Inspector{View: view, Policies: version, Now: a.Clock()}
 }
 
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
 
-func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
+func (a *API) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
 	inspector, page := a.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
 	switch {
@@ -76,7 +76,7 @@ func (a *api) report(ctx context.Context, in *accessInput) (*permissions.AccessR
 	return &report, err
 }
 
-func (a *api) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
+func (a *API) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
 	q := permissions.MatrixQuery{
 		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},
@@ -91,7 +91,7 @@ func (a *api) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessM
 }
 
 // addUsage fills in the calls of the period, and returns what they do not cover.
-func (a *api) addUsage(ctx context.Context, q *permissions.MatrixQuery, period string) (notes []string) {
+func (a *API) addUsage(ctx context.Context, q *permissions.MatrixQuery, period string) (notes []string) {
 	const unmarked = "No permit is marked as unused, because "
 	if q.OfUsers {
 		return []string{unmarked + "the matrix compares only agents' permits with their calls."}

@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"cmp"
@@ -25,7 +25,7 @@ func removeNames(c *wire.CallApproval) {
 	}
 }
 
-func (a *api) registerApprovals(routes route.Table) {
+func (a *API) registerApprovals(routes route.Table) {
 	type input struct {
 		route.Page
 		Status string `query:"status" enum:"pending,approved,denied,used,expired,void,withdrawn" doc:"Only requests with this status."`
@@ -62,7 +62,7 @@ func (a *api) registerApprovals(routes route.Table) {
 	})
 }
 
-func (a *api) registerWithdrawal(routes route.Table) {
+func (a *API) registerWithdrawal(routes route.Table) {
 	type input struct {
 		ID string `path:"id" maxLength:"64"`
 	}

@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *api) registerReview(routes route.Table) {
+func (a *API) registerReview(routes route.Table) {
 	type reachInput struct {
 		Of string `query:"of" enum:"agents,users" default:"agents"`
 		route.Page
@@ -86,7 +86,7 @@ func addPerson(r *wire.Reach, v raftfsm.View, u *raftfsm.User, now time.Time) {
 
 // addLastCalls raises LastSeen to the last calls in the usage totals, because the replicated state does not record the use of editors'
 // and identity providers' tokens. The list must be sorted by id.
-func (a *api) addLastCalls(ctx context.Context, list []*wire.Reach, areUsers bool) error {
+func (a *API) addLastCalls(ctx context.Context, list []*wire.Reach, areUsers bool) error {
 	const fitsInAMessage = 5000
 	for part := range slices.Chunk(list, fitsInAMessage) {
 		callers := &usage.Callers{AreUsers: areUsers, First: part[0].ID, Last: part[len(part)-1].ID}

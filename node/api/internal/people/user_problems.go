@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"cmp"
@@ -34,7 +34,7 @@ const (
 	maxProblemCalls = 10
 )
 
-func (a *api) registerUserProblems(routes route.Table) {
+func (a *API) registerUserProblems(routes route.Table) {
 	op := route.Operation(route.Everyone, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems",
 		"Find out why a user's calls are refused or fail")
 	route.Handle(routes, op, func(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
@@ -217,7 +217,7 @@ func upstreamOf(c health.Condition) string {
 }
 
 // addProblemCalls adds the user's latest denials and failures, each kind of them once.
-func (a *api) addProblemCalls(ctx context.Context, u *raftfsm.User, p *wire.UserProblems) {
+func (a *API) addProblemCalls(ctx context.Context, u *raftfsm.User, p *wire.UserProblems) {
 	denials := audit.Filter{User: u.ID, Since: a.Clock().Add(-problemPeriod), Limit: problemRecords}
 	failures := denials
 	denials.Kind, denials.Decision = string(audit.KindUse), audit.Denied

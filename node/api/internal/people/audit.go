@@ -1,4 +1,4 @@
-package api
+package people
 
 import (
 	"cmp"
@@ -105,7 +105,7 @@ func isToolName(v raftfsm.View, name string) bool {
 }
 
 // checkToken returns 404 if reference names no known token. It explains an empty search result that is due to a typo.
-func (a *api) checkToken(ctx context.Context, reference string) error {
+func (a *API) checkToken(ctx context.Context, reference string) error {
 	if ids, _ := lookup.ResolveTokens(a.Store.Read(), reference); len(ids) > 0 {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (a *api) checkToken(ctx context.Context, reference string) error {
 	)
 }
 
-func (a *api) registerAudit(routes route.Table) {
+func (a *API) registerAudit(routes route.Table) {
 	search := route.Operation(route.Auditors.AndTeams(), http.MethodGet, wire.PathAudit, "searchAudit", "Search the audit log, or follow it")
 	search.Responses = map[string]*huma.Response{
 		"200": {
@@ -157,7 +157,7 @@ func (a *api) registerAudit(routes route.Table) {
 	})
 }
 
-func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditList, err error) {
+func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditList, err error) {
 	list.Records = []audit.Record{}
 	f.Limit++ // fetch one extra record to learn whether there is another page
 	err = a.Audit.Search(ctx, f, func(r audit.Record) bool {
@@ -191,7 +191,7 @@ func (a *api) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 	return list, err
 }
 
-func (a *api) registerAuditHeads(routes route.Table) {
+func (a *API) registerAuditHeads(routes route.Table) {
 	heads := route.Operation(route.Auditors, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
 		"List the cluster's checkpoints of each node's audit log")
 	route.Handle(routes, heads, func(context.Context, *struct{}) (*wire.List[wire.AuditHead], error) {
@@ -219,7 +219,7 @@ func (a *api) registerAuditHeads(routes route.Table) {
 }
 
 // follow streams new audit records until the client disconnects or loses its access.
-func (a *api) follow(stream huma.Context, f audit.Filter) {
+func (a *API) follow(stream huma.Context, f audit.Filter) {
 	who := route.Caller(stream.Context())
 	guard := a.Monitor.Guard(stream.Context(), &auditReader{a, who, f}, access.Terms{Kind: access.Stream})
 	defer guard.Close()
@@ -257,7 +257,7 @@ func (a *api) follow(stream huma.Context, f audit.Filter) {
 // auditReader identifies who reads a stream of audit records, so that the stream ends with their access. A caller on the local socket has
 // no token.
 type auditReader struct {
-	api    *api
+	api    *API
 	who    route.Principal
 	filter audit.Filter
 }
