@@ -53,6 +53,12 @@ var partsAndBelow = slices.Concat(parts, belowParts)
 var belowCommands = with(leaves,
 	"node/server", "node/api", "cmd/sallyport/host", "crypto", "transport", "internal/pemfile", "internal/durable")
 
+// apiParts orders the packages of the admin API. Each may import only those before it.
+var apiParts = []string{
+	"node/api/wire", "node/api/client", "node/api/internal/route", "node/api/internal/lookup", "node/api/internal/resources",
+	"node/api/internal/credentials", "node/api/internal/operations", "node/api/internal/tokens", "node/api/internal/people", "node/api",
+}
+
 // allowed maps each folder to the other folders that its packages may import. The longest matching folder applies. A package without
 // a rule is a violation, so that adding a folder requires a deliberate entry here.
 var allowed = map[string][]string{
@@ -277,6 +283,9 @@ func fileViolations(name string, file *ast.File) []string {
 		if ok && inModule && !mayImport(folder, imported, isTest) {
 			found = append(found, fmt.Sprintf("%s: %s may not import %s", name, folder, imported))
 		}
+		if own := slices.Index(apiParts, dir); own >= 0 && inModule && !isTest && slices.Index(apiParts, imported) > own {
+			found = append(found, fmt.Sprintf("%s: %s may not import %s, which comes later in apiParts", name, dir, imported))
+		}
 	}
 	for _, decl := range file.Decls {
 		if f, isFunc := decl.(*ast.FuncDecl); isFunc && f.Recv == nil && f.Name.Name == "init" {
@@ -358,6 +367,7 @@ func TestLayoutFindsViolations(t *testing.T) {
 		"policy test imports identity":      {"node/policy/a_test.go", imports("sallyport/node/identity"), ""},
 		"policy imports leaf and cluster":   {"node/policy/a.go", imports("sallyport/internal/mcp", "sallyport/cluster"), ""},
 		"longest folder applies":            {"cmd/sallyport/cli/a.go", imports("sallyport/node/server"), ""},
+		"a later part of the API":           {"node/api/wire/a.go", imports("sallyport/node/api/internal/route"), "comes later in apiParts"},
 		"mechanisms are free":               {"crypto/a.go", imports("sallyport/internal/lru"), ""},
 		"folder without a rule":             {"node/webhooks/a.go", imports(), "no import rule for this folder"},
 		"test in a folder without a rule":   {"extras/a_test.go", imports(), "no import rule for this folder"},

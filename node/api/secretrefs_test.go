@@ -111,7 +111,7 @@ func TestSecretRefFollowsVault(t *testing.T) {
 		} {
 			step.do()
 			before := b.store.index
-			checks = resources.ReportRenewals(conditions, checks, newAPI(b.config).RenewSecrets(t.Context()))
+			checks = resources.ReportRenewals(conditions, checks, b.config.resources().RenewSecrets(t.Context()))
 			stale := slices.Contains([]string{"unusable value", "outage", "expired token", "outage after deletion"}, step.name)
 			if all := conditions.Conditions(); len(all) != 1 || all[0].NeedsAttention() != stale || strings.Contains(all[0].Message, "canary") {
 				t.Errorf("%s: got the conditions %v, want one with a warning: %t", step.name, all, stale)
@@ -137,7 +137,7 @@ func TestSecretRefRenewalKeepsRevocation(t *testing.T) {
 	}
 	for _, token := range []string{"canary-2", "canary-3"} {
 		b.inVault(token)
-		newAPI(b.config).RenewSecrets(t.Context())
+		b.config.resources().RenewSecrets(t.Context())
 		if !b.isCredentialRevoked() {
 			t.Fatalf("renewing the secret to %s undid the revocation", token)
 		}
@@ -196,7 +196,7 @@ func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 		b := newRefBench(t)
 		b.wants(b.putUpstream(wire.RoleOwner, spec), 201, "")
 		b.vault.Put("kv/data/crm", nil)
-		newAPI(b.config).RenewSecrets(t.Context())
+		b.config.resources().RenewSecrets(t.Context())
 		var o wire.Overview
 		if operations.AddState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)

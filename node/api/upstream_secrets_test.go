@@ -113,7 +113,8 @@ func TestFixedHeadersFollowVaultUntilRevoked(t *testing.T) {
 	renew := func(value, want string) {
 		t.Helper()
 		b.inVault(value)
-		if err, got := newAPI(b.config).RenewSecrets(t.Context())["u"], b.storedParts("u:headers").Headers["X-Gate"]; err != nil || got != want {
+		if err, got := b.config.resources().RenewSecrets(t.Context())["u"], b.storedParts("u:headers").Headers["X-Gate"]; err != nil ||
+			got != want {
 			t.Errorf("with %s in Vault, the stored value is %q (err %v), want %q", value, got, err, want)
 		}
 	}

@@ -3,11 +3,57 @@ package resources
 import (
 	"fmt"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+func (a *API) agents() resource[manifest.Agent] {
+	return resource[manifest.Agent]{
+		kind:    manifest.KindAgent,
+		writers: route.Operators,
+		list: func(v raftfsm.View, p route.SearchPage) *wire.List[manifest.Agent] {
+			agents := raftfsm.From[raftfsm.Agent](v, p.After)
+			return route.SearchOf(p, agents, lookup.NameOfAgent, func(r *raftfsm.Agent) *manifest.Agent { return agentOf(v, r) })
+		},
+		find: func(v raftfsm.View, name string) (*manifest.Agent, uint64, bool) {
+			r, ok := v.Agent(name)
+			if !ok {
+				return nil, 0, false
+			}
+			return agentOf(v, r), r.ModifyIndex, true
+		},
+		warnings: func(v raftfsm.View, d *manifest.Agent) (warnings []string) {
+			next := d.Record()
+			old, exists := v.Agent(next.Name)
+			if exists && old.IsBlocked() && len(next.Clients) > 0 {
+				warnings = append(warnings, "the agent has been revoked: its clients stay blocked until `sallyport admit agent "+next.Name+"`")
+			}
+			warnings = append(warnings, ownerWarnings(v, &next)...)
+			if !exists {
+				warnings = append(warnings, a.adviseSearch(v, &next)...)
+			}
+			if protectedAgent(v, &next) != "" {
+				warnings = append(warnings, a.earlierAccessWarnings(v, next.Name)...)
+			}
+			return warnings
+		},
+		delete: func(name, by string) raftfsm.Command {
+			return &raftfsm.DeleteAgent{Time: a.Now(), Name: name, RevocationID: route.NewID("rv"), By: by}
+		},
+		checkDelete: func(v raftfsm.View, name string) error {
+			if r, ok := v.Agent(name); ok && len(r.Clients) > 0 {
+				return huma.Error409Conflict("deleting agent " + name + " would let its clients act with the full rights of their users: " +
+					"to block them, apply the agent without roles; to release them, apply it without spec.clients first")
+			}
+			return nil
+		},
+	}
+}
 
 // agentOf converts a stored agent to a document, including its status.
 func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {

@@ -3,9 +3,7 @@ package resources
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -14,121 +12,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// edit is the write or deletion of one resource within a change.
-type edit struct {
-	wire.ChangedResource
-	pointer   string        // the edit's position in the request, or empty if the request is a single edit
-	document  []byte        // nil for a deletion
-	undoes    *raftfsm.Edit // set in a rollback
-	condition condition
-	// coversKind says that the change has an edit for every resource of this kind, as with prune.
-	coversKind bool
-	// isUnconfirmed says that the edit must destroy nothing, because the request lacks ChangeRequest.Yes.
-	isUnconfirmed bool
-	// isPostponed says that a prune only announces the deletion.
-	isPostponed bool
-	// isFinal says that the deletion was asked for by name, and so destroys users' accounts instead of setting them aside.
-	isFinal       bool
-	keepsAccounts bool          // the resource is in ChangeTerms.KeepAccounts
-	team          *raftfsm.Team // the team for which the change is made, or nil
-
-	command raftfsm.Command   // nil if nothing changes
-	result  manifest.Resource // the resource after the edit, or nil for a deletion
-	version uint64            // the ModifyIndex of the resource that the plan is based on
-	revoked bool              // see raftfsm.Edit.Revoked
-	woken   raftfsm.PeopleCount
-	err     error
-}
-
-// addNotes adds warnings that a strict change may have.
-func (e *edit) addNotes(notes ...string) {
-	e.Warnings, e.Notes = append(e.Warnings, notes...), append(e.Notes, notes...)
-}
-
-// resourceKind is the part of resource[D] that does not depend on the document type.
-type resourceKind interface {
-	// planEdit fills in the outcome, command and version of e.
-	planEdit(ctx context.Context, v raftfsm.View, e *edit) error
-	// stored returns a resource as a GET does, or nil if it does not exist.
-	stored(v raftfsm.View, name string) manifest.Resource
-	// declared returns a stored resource in the form of ChangedResource.Before, or nil if it does not exist.
-	declared(v raftfsm.View, name string) ([]byte, error)
-	names(v raftfsm.View) []string
-	// deletion returns a command that identifies the resource in a raftfsm.Precondition.
-	deletion(name string) raftfsm.Command
-}
-
-// forbidden returns why the caller's role may not write this kind, or "".
-func (r resource[D]) forbidden(ctx context.Context) string {
-	if may := r.writeAccess(); !may.Permits(route.Caller(ctx).Role) {
-		return fmt.Sprintf("the role %s may not do this: use a token of the role %s", route.Caller(ctx).Role, route.RoleList(may))
-	}
-	return ""
-}
-
-func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) error {
-	e.Forbidden, e.Outcome = r.forbidden(ctx), wire.Unchanged
-	if e.document == nil {
-		var exists bool
-		_, e.version, exists = r.find(v, e.Name)
-		if !exists && !(e.isFinal && hasAnythingAside(v, e.ResourceName)) {
-			return nil
-		}
-		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, route.Caller(ctx).String())
-		if r.checkDelete != nil {
-			return r.checkDelete(v, e.Name)
-		}
-		return nil
-	}
-	document, err := r.decode(e)
-	if err != nil {
-		return err
-	}
-	p, err := r.plan(ctx, v, document)
-	if err != nil {
-		return err
-	}
-	e.Outcome = p.outcome()
-	e.command = p.command
-	e.result = any(p.result).(manifest.Resource)
-	e.version = p.current
-	e.SecretChanged = p.secretChanged
-	e.Warnings, e.Notes = append(p.warnings, manifest.TextWarnings(e.document)...), p.notes
-	if e.Forbidden != "" && e.command != nil { // the plan has no secrets then, so the draft will not show them as set
-		e.After, err = declaredJSON(e.result)
-	}
-	return cmp.Or(err, e.condition.check(e.version))
-}
-
-func (r resource[D]) stored(v raftfsm.View, name string) manifest.Resource {
-	if document, _, ok := r.find(v, name); ok {
-		return any(document).(manifest.Resource)
-	}
-	return nil
-}
-
-func (r resource[D]) declared(v raftfsm.View, name string) ([]byte, error) {
-	if document := r.stored(v, name); document != nil {
-		return declaredJSON(document)
-	}
-	return nil, nil
-}
-
-func declaredJSON(r manifest.Resource) ([]byte, error) { return json.Marshal(manifest.Declared(r)) }
-
-func (r resource[D]) names(v raftfsm.View) (names []string) {
-	for _, document := range r.list(v, route.SearchPage{}).Items {
-		names = append(names, any(document).(manifest.Resource).Head().Metadata.Name)
-	}
-	return names
-}
-
-func (r resource[D]) deletion(name string) raftfsm.Command { return r.delete(name, "") }
 
 // changePlan works out a change on a private copy of the state.
 type changePlan struct {
@@ -353,51 +239,4 @@ func (p *changePlan) preconditions() (all []raftfsm.Precondition) {
 		}
 	}
 	return all
-}
-
-// answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
-func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
-	answer := &wire.ChangeAnswer{Revision: p.revision, Items: make([]wire.ChangedResource, len(p.edits))}
-	written := map[wire.ResourceName]*wire.ChangedResource{}
-	for i, e := range p.edits {
-		written[e.ResourceName] = &answer.Items[i]
-		answer.Items[i] = e.ChangedResource
-		answer.Items[i].Destroys = e.Losses.Texts()
-		answer.Items[i].NotRestored = append(e.describeUnrestoredLosses(), e.NotRestored...)
-		if !p.isDryRun {
-			answer.Items[i].Before, answer.Items[i].After = nil, nil
-		}
-	}
-	isWritten := func(k manifest.Kind, name string) bool { return written[wire.ResourceName{Kind: k, Name: name}] != nil }
-	for _, w := range references.OfChange(ctx, p.before, p.draft.Read(), isWritten) {
-		item := written[wire.ResourceName{Kind: w.Kind, Name: w.Name}]
-		if item == nil {
-			answer.Warnings = append(answer.Warnings, w.String())
-			if w.IsNote || p.concernsOtherTeam(w) {
-				answer.Notes = append(answer.Notes, w.String())
-			}
-			continue
-		}
-		item.Warnings = append(item.Warnings, w.Text())
-		if w.IsNote || item.Outcome == wire.Unchanged && p.mayBeCausedByOthers(ctx, w) {
-			item.Notes = append(item.Notes, w.Text())
-		}
-	}
-	return answer
-}
-
-// concernsOtherTeam reports whether a team's change gets a warning about a resource that only another team can correct.
-func (p *changePlan) concernsOtherTeam(w references.Warning) bool {
-	if len(p.edits) == 0 || p.edits[0].team == nil {
-		return false
-	}
-	owner := manifest.Owner(p.before, w.Kind, w.Name)
-	return owner != nil && owner.Name != p.edits[0].team.Name
-}
-
-// mayBeCausedByOthers reports whether a warning about an unchanged resource is older than the change, in a cluster that teams share. Such a
-// warning must not stop a pipeline whose files were in order when they were deployed.
-func (p *changePlan) mayBeCausedByOthers(ctx context.Context, w references.Warning) bool {
-	stored, _ := w.Kind.Info().Find(p.before, w.Name)
-	return stored != nil && hasTeams(p.before) && slices.Contains(references.Of(ctx, p.before, stored), w)
 }

@@ -8,10 +8,31 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+// CountRisks exports the counts of what `sallyport doctor` would report, until ctx ends. Only the leader runs it.
+func CountRisks(ctx context.Context, cfg Config, metrics operations.RiskMetrics) {
+	cfg.operations(cfg.resources().Server).CountRisks(ctx, metrics)
+}
+
+// RenewSecrets keeps the stored copies of Vault secrets current, until ctx ends. Only the leader runs it.
+func RenewSecrets(ctx context.Context, cfg Config, conditions *health.Registry) {
+	cfg.resources().KeepSecrets(ctx, conditions)
+}
+
+// UsesVault reports whether any upstream refers to a secret in Vault.
+func UsesVault(v raftfsm.View) bool {
+	for u := range v.Upstreams() {
+		if len(u.SecretRefs) > 0 {
+			return true
+		}
+	}
+	return false
+}
 
 // MaintainPins runs on the leader. It closes the pins whose time has come, and stores copies of approved tool definitions, so that changes
 // can be compared with them. It copies only for upstreams with spec.pin: copying all schemas would double their size in snapshots.

@@ -1,0 +1,57 @@
+package resources
+
+import (
+	"context"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
+
+// answer describes the change. It may check the references of all stored resources, so do not call it for each of many edits.
+func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
+	answer := &wire.ChangeAnswer{Revision: p.revision, Items: make([]wire.ChangedResource, len(p.edits))}
+	written := map[wire.ResourceName]*wire.ChangedResource{}
+	for i, e := range p.edits {
+		written[e.ResourceName] = &answer.Items[i]
+		answer.Items[i] = e.ChangedResource
+		answer.Items[i].Destroys = e.Losses.Texts()
+		answer.Items[i].NotRestored = append(e.describeUnrestoredLosses(), e.NotRestored...)
+		if !p.isDryRun {
+			answer.Items[i].Before, answer.Items[i].After = nil, nil
+		}
+	}
+	isWritten := func(k manifest.Kind, name string) bool { return written[wire.ResourceName{Kind: k, Name: name}] != nil }
+	for _, w := range references.OfChange(ctx, p.before, p.draft.Read(), isWritten) {
+		item := written[wire.ResourceName{Kind: w.Kind, Name: w.Name}]
+		if item == nil {
+			answer.Warnings = append(answer.Warnings, w.String())
+			if w.IsNote || p.concernsOtherTeam(w) {
+				answer.Notes = append(answer.Notes, w.String())
+			}
+			continue
+		}
+		item.Warnings = append(item.Warnings, w.Text())
+		if w.IsNote || item.Outcome == wire.Unchanged && p.mayBeCausedByOthers(ctx, w) {
+			item.Notes = append(item.Notes, w.Text())
+		}
+	}
+	return answer
+}
+
+// concernsOtherTeam reports whether a team's change gets a warning about a resource that only another team can correct.
+func (p *changePlan) concernsOtherTeam(w references.Warning) bool {
+	if len(p.edits) == 0 || p.edits[0].team == nil {
+		return false
+	}
+	owner := manifest.Owner(p.before, w.Kind, w.Name)
+	return owner != nil && owner.Name != p.edits[0].team.Name
+}
+
+// mayBeCausedByOthers reports whether a warning about an unchanged resource is older than the change, in a cluster that teams share. Such a
+// warning must not stop a pipeline whose files were in order when they were deployed.
+func (p *changePlan) mayBeCausedByOthers(ctx context.Context, w references.Warning) bool {
+	stored, _ := w.Kind.Info().Find(p.before, w.Name)
+	return stored != nil && hasTeams(p.before) && slices.Contains(references.Of(ctx, p.before, stored), w)
+}

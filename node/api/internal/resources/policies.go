@@ -1,0 +1,69 @@
+package resources
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func (a *API) policies() resource[manifest.Policy] {
+	return resource[manifest.Policy]{
+		kind:    manifest.KindPolicy,
+		writers: route.Security,
+		plan: func(_ context.Context, v raftfsm.View, d *manifest.Policy) (plan[manifest.Policy], error) {
+			// A client that has read the policy and edited its rules sends back the translation of the stored rules.
+			if stored, ok := v.Policy(d.Metadata.Name); ok && len(stored.Rules) > 0 && stored.Cedar == d.Spec.Cedar {
+				manifest.DropTranslation(d)
+			}
+			next, found, invalid := CompilePolicy(v, d)
+			p, err := planned(v, manifest.PolicyOf(&next), &raftfsm.PutPolicy{Time: a.Now(), Policy: next})
+			p.warnings, p.notes = slices.Concat(found.Notes, found.Warnings), found.Notes
+			if p.command != nil || !hasTeams(v) {
+				return p, cmp.Or(invalid, err)
+			}
+			// The stored policy is in force either way, and a tool of another team may have changed its schema since.
+			if invalid != nil {
+				p.warnings = append(p.warnings, "the stored policy is no longer valid: "+invalid.Error())
+			}
+			p.notes = slices.Clone(p.warnings)
+			return p, err
+		},
+		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeletePolicy{Name: name} },
+	}
+}
+
+// CompilePolicy returns the stored form of a policy, with its rules translated to Cedar and the Cedar text checked against v. The error is
+// a manifest.Problems.
+func CompilePolicy(v raftfsm.View, d *manifest.Policy) (next raftfsm.Policy, found policy.Findings, err error) {
+	next = d.Record()
+	for i, rule := range next.Rules {
+		next.Rules[i].Tools = slices.Clone(rule.Tools)
+		for j, id := range rule.Tools {
+			upstream, tool, _ := strings.Cut(id, "/")
+			next.Rules[i].Tools[j] = raftfsm.ToolID(upstream, policy.FullToolName(v, upstream, tool))
+		}
+	}
+	if len(next.Rules) > 0 {
+		written := policy.RulesToCedar(next.Rules)
+		if next.Cedar != "" && next.Cedar != written {
+			return next, found, manifest.Problems{{
+				Pointer: "/spec/cedar", Message: "differs from the translation of spec.allow: remove one of the two",
+			}}
+		}
+		next.Cedar = written
+	}
+	if found, err = policy.Validate(v, next.Name, next.Cedar); err != nil {
+		if len(next.Rules) > 0 {
+			pointer, problem := policy.ExplainRules(v, next.Rules)
+			return next, found, manifest.Problems{{Pointer: "/spec/allow" + pointer, Message: problem}}
+		}
+		return next, found, manifest.Problems{{Pointer: "/spec/cedar", Message: err.Error()}}
+	}
+	return next, found, nil
+}

@@ -1,0 +1,39 @@
+package resources
+
+import (
+	"context"
+
+	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func (a *API) roles() resource[manifest.Role] {
+	return resource[manifest.Role]{
+		kind:    manifest.KindRole,
+		writers: route.Security,
+		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Role) (p plan[manifest.Role], err error) {
+			command := &raftfsm.PutRole{Time: a.Now(), Role: d.Record()}
+			next, hook := &command.Role, webhook{secretID: raftfsm.RoleWebhookSecret(d.Metadata.Name)}
+			if old, exists := v.Role(next.Name); exists {
+				hook.generation = old.WebhookGeneration
+			}
+			next.WebhookGeneration, command.Webhook, err = hook.seal(ctx, a.Control, v, d.Spec.ApprovalWebhook)
+			if err != nil {
+				return p, err
+			}
+			p, err = planned(v, manifest.RoleOf(next), command)
+			p.warnings = d.Warnings()
+			if command.Webhook != nil {
+				p.command, p.secretChanged = command, true
+			}
+			for agent := range v.Agents() {
+				if protectedByRole(next, agent) {
+					p.warnings = append(p.warnings, a.earlierAccessWarnings(v, agent.Name)...)
+				}
+			}
+			return p, err
+		},
+		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteRole{Name: name} },
+	}
+}
