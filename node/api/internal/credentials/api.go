@@ -4,6 +4,7 @@ package credentials
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -22,9 +23,27 @@ type API struct {
 
 // Register adds the operations.
 func (a *API) Register(routes route.Table) {
-	a.registerCredentials(routes)
-	a.registerRefresh(routes)
-	a.registerPersonalKeys(routes)
-	a.registerTools(routes)
-	a.registerDiscovery(routes)
+	anyRole := route.Everyone.AndTeams()
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, "/v1/credentials", "listCredentials",
+		"List credentials, without their secret values"), a.serveListCredentials)
+
+	route.HandleRaw(routes, route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
+		"Refresh a credential now and wait for the outcome"), a.serveRefreshCredential)
+
+	route.Handle(routes, route.Operation(route.Operators, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
+		"Store a user's keys for an upstream with eachUser"), a.serveSetPersonalKeys)
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, "/v1/tools", "listTools",
+		"List the tools that the gateway has seen at upstreams"), a.serveListTools)
+	route.Handle(routes, route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
+		"Fetch an upstream's tool list with the gateway's own credential"), a.serveAskTools)
+	route.Handle(routes, route.Operation(route.Security, http.MethodPost, "/v1/tools/approve", "approveTools",
+		"Approve the current definitions of tools"), a.serveApproveTools)
+
+	route.Handle(routes, route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/discovery", "discover",
+		"Preview an MCP server by its URL"), a.serveDiscover)
+
+	route.Handle(routes, route.Operation(route.Security, http.MethodPost, wire.PathIssuerDiscovery, "discoverIssuer",
+		"Test an OpenID Connect issuer"), a.serveDiscoverIssuer)
 }

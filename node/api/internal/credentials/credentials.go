@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -133,45 +132,42 @@ func (a *API) addPendingRevocations(
 	return list
 }
 
-func (a *API) registerCredentials(routes route.Table) {
-	type listInput struct {
-		Upstream string `query:"upstream" maxLength:"63"`
-		User     string `query:"user" maxLength:"320" doc:"Only this user's credentials: IDP#SUB, an email address or a login."`
-		Needs    string `query:"needs" enum:"user,operator,anybody" doc:"Only credentials that need action by a user, an operator or either."`
-		route.Page
+type listCredentialsInput struct {
+	Upstream string `query:"upstream" maxLength:"63"`
+	User     string `query:"user" maxLength:"320" doc:"Only this user's credentials: IDP#SUB, an email address or a login."`
+	Needs    string `query:"needs" enum:"user,operator,anybody" doc:"Only credentials that need action by a user, an operator or either."`
+	route.Page
+}
+
+func (a *API) serveListCredentials(ctx context.Context, in *listCredentialsInput) (*wire.List[wire.Credential], error) {
+	v, now := a.Store.Read(), a.Now()
+	user, err := lookup.FindUser(ctx, v, in.User)
+	if err != nil {
+		return nil, err
 	}
-	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/credentials", "listCredentials",
-		"List credentials, without their secret values"),
-		func(ctx context.Context, in *listInput) (*wire.List[wire.Credential], error) {
-			v, now := a.Store.Read(), a.Now()
-			user, err := lookup.FindUser(ctx, v, in.User)
-			if err != nil {
-				return nil, err
+	chosen := func(upstream, subject string) bool {
+		if c, ok := v.Credential(raftfsm.CredentialID(upstream, subject)); ok && !route.Caller(ctx).MaySeeCredential(c) {
+			return false
+		}
+		return (in.Upstream == "" || in.Upstream == upstream) && (user == "" || raftfsm.UserSubject(user) == subject)
+	}
+	credentials := WithWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
+	list := route.PageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID },
+		func(c *raftfsm.Credential) *wire.Credential {
+			needs := lookup.RepairedBy(c, now)
+			wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
+			if !wanted || !chosen(c.Upstream, c.Subject) {
+				return nil
 			}
-			chosen := func(upstream, subject string) bool {
-				if c, ok := v.Credential(raftfsm.CredentialID(upstream, subject)); ok && !route.Caller(ctx).MaySeeCredential(c) {
-					return false
-				}
-				return (in.Upstream == "" || in.Upstream == upstream) && (user == "" || raftfsm.UserSubject(user) == subject)
-			}
-			credentials := WithWithdrawn(v, storedCredentials(v, in.After, in.Upstream, user))
-			list := route.PageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID },
-				func(c *raftfsm.Credential) *wire.Credential {
-					needs := lookup.RepairedBy(c, now)
-					wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
-					if !wanted || !chosen(c.Upstream, c.Subject) {
-						return nil
-					}
-					out := NewCredential(c)
-					out.Needs = needs
-					out.UserName = lookup.UserName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
-					return out
-				})
-			list.Items = a.addPendingRevocations(v, list.Items, user, func(upstream, subject string) bool {
-				return in.Needs == "" && chosen(upstream, subject) && in.Has(raftfsm.CredentialID(upstream, subject), list.Next)
-			})
-			return list, nil
+			out := NewCredential(c)
+			out.Needs = needs
+			out.UserName = lookup.UserName(ctx, v, strings.TrimPrefix(c.Subject, raftfsm.UserSubject("")))
+			return out
 		})
+	list.Items = a.addPendingRevocations(v, list.Items, user, func(upstream, subject string) bool {
+		return in.Needs == "" && chosen(upstream, subject) && in.Has(raftfsm.CredentialID(upstream, subject), list.Next)
+	})
+	return list, nil
 }
 
 // awaitedSignIn explains an account that was set aside when its user's access ended.

@@ -3,7 +3,6 @@ package credentials
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -15,46 +14,43 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// registerDiscovery adds the operation that probes a URL. It allows the same roles and URLs as applying an upstream does.
-func (a *API) registerDiscovery(routes route.Table) {
-	type discoverInput struct{ Body wire.DiscoveryRequest }
-	discover := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/discovery", "discover", "Preview an MCP server by its URL")
-	route.Handle(routes, discover, func(ctx context.Context, in *discoverInput) (*wire.Discovery, error) {
-		address, _, _ := strings.Cut(in.Body.URL, "?") // a query may hold a key, which errors would quote
-		if t := route.Caller(ctx).TeamIn(a.Store.Read()); t != nil && !manifest.CoversURL(t.URLs, address) {
-			return nil, huma.Error403Forbidden("the URL is not in spec.urls of team " + t.Name + ": ask an owner to add it")
-		}
-		d := manifest.Upstream{Spec: manifest.UpstreamSpec{URL: address, Insecure: in.Body.Insecure}}
-		d.APIVersion = manifest.APIVersion
-		d.Kind = manifest.KindUpstream
-		d.Metadata.Name = "preview"
-		if problems := d.Validate(); len(problems) > 0 {
-			return nil, route.Invalid(problems)
-		}
-		c := upstream.PreviewCredential{
-			Header: in.Body.Header, ClientID: in.Body.ClientID, Secret: in.Body.Secret.Value(), Scopes: in.Body.Scopes,
-		}
-		if c.Header != "" && c.ClientID != "" || (c.Header+c.ClientID == "") != c.Secret.Empty() {
-			return nil, route.Invalid(manifest.Problems{{
-				Pointer: "/secret", Message: "must be given inline, together with either header or clientID",
-			}})
-		}
-		if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "server", Name: raftfsm.Origin(address)}, nil)) != nil {
-			return nil, route.ErrUnrecorded()
-		}
-		record := d.Record()
-		found, err := a.Discover(ctx, &record, c)
-		if err != nil {
-			return nil, huma.Error502BadGateway(fmt.Sprintf("the upstream does not respond (%v): check the URL", err))
-		}
-		out := wire.Discovery{
-			Status: found.Status, Issuer: found.Issuer, Problem: found.Problem, Scopes: found.Scopes, Registers: found.Registers,
-			Name: found.Name, MoreTools: found.MoreTools, ToolsProblem: found.ToolsProblem,
-		}
-		for _, t := range found.Tools {
-			out.Tools = append(out.Tools, wire.DiscoveredTool(t))
-		}
-		return &out, nil
-	})
-	a.registerIssuerDiscovery(routes)
+type discoverInput struct{ Body wire.DiscoveryRequest }
+
+// serveDiscover probes a URL. It allows the same roles and URLs as applying an upstream does.
+func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Discovery, error) {
+	address, _, _ := strings.Cut(in.Body.URL, "?") // a query may hold a key, which errors would quote
+	if t := route.Caller(ctx).TeamIn(a.Store.Read()); t != nil && !manifest.CoversURL(t.URLs, address) {
+		return nil, huma.Error403Forbidden("the URL is not in spec.urls of team " + t.Name + ": ask an owner to add it")
+	}
+	d := manifest.Upstream{Spec: manifest.UpstreamSpec{URL: address, Insecure: in.Body.Insecure}}
+	d.APIVersion = manifest.APIVersion
+	d.Kind = manifest.KindUpstream
+	d.Metadata.Name = "preview"
+	if problems := d.Validate(); len(problems) > 0 {
+		return nil, route.Invalid(problems)
+	}
+	c := upstream.PreviewCredential{
+		Header: in.Body.Header, ClientID: in.Body.ClientID, Secret: in.Body.Secret.Value(), Scopes: in.Body.Scopes,
+	}
+	if c.Header != "" && c.ClientID != "" || (c.Header+c.ClientID == "") != c.Secret.Empty() {
+		return nil, route.Invalid(manifest.Problems{{
+			Pointer: "/secret", Message: "must be given inline, together with either header or clientID",
+		}})
+	}
+	if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "server", Name: raftfsm.Origin(address)}, nil)) != nil {
+		return nil, route.ErrUnrecorded()
+	}
+	record := d.Record()
+	found, err := a.Discover(ctx, &record, c)
+	if err != nil {
+		return nil, huma.Error502BadGateway(fmt.Sprintf("the upstream does not respond (%v): check the URL", err))
+	}
+	out := wire.Discovery{
+		Status: found.Status, Issuer: found.Issuer, Problem: found.Problem, Scopes: found.Scopes, Registers: found.Registers,
+		Name: found.Name, MoreTools: found.MoreTools, ToolsProblem: found.ToolsProblem,
+	}
+	for _, t := range found.Tools {
+		out.Tools = append(out.Tools, wire.DiscoveredTool(t))
+	}
+	return &out, nil
 }

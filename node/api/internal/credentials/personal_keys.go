@@ -18,16 +18,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerPersonalKeys(routes route.Table) {
-	type setKeysInput struct {
-		ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
-		Body wire.PersonalKeys
-	}
-	op := route.Operation(route.Operators, http.MethodPost, "/v1/credentials/{id}/keys", "setPersonalKeys",
-		"Store a user's keys for an upstream with eachUser")
-	route.Handle(routes, op, func(ctx context.Context, in *setKeysInput) (*wire.Credential, error) {
-		return a.setPersonalKeys(ctx, in.ID, in.Body)
-	})
+type setKeysInput struct {
+	ID   string `path:"id" maxLength:"512" doc:"UPSTREAM:user/IDP#SUB, percent-encoded."`
+	Body wire.PersonalKeys
+}
+
+func (a *API) serveSetPersonalKeys(ctx context.Context, in *setKeysInput) (*wire.Credential, error) {
+	return a.setPersonalKeys(ctx, in.ID, in.Body)
 }
 
 func (a *API) setPersonalKeys(ctx context.Context, id string, keys wire.PersonalKeys) (*wire.Credential, error) {

@@ -3,7 +3,6 @@ package credentials
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
@@ -15,28 +14,26 @@ import (
 
 const issuerProbeTimeout = 5 * time.Second
 
-// registerIssuerDiscovery adds the test of an issuer. It allows the same roles and URLs as applying an identity provider does.
-func (a *API) registerIssuerDiscovery(routes route.Table) {
-	type issuerInput struct{ Body wire.IssuerRequest }
-	discover := route.Operation(route.Security, http.MethodPost, wire.PathIssuerDiscovery, "discoverIssuer", "Test an OpenID Connect issuer")
-	route.Handle(routes, discover, func(ctx context.Context, in *issuerInput) (*wire.IssuerDiscovery, error) {
-		record := raftfsm.IdentityProvider{Name: "preview", ClientID: "preview", Issuer: in.Body.Issuer, CACert: []byte(in.Body.CACert)}
-		if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
-			return nil, route.Invalid(problems)
-		}
-		if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "issuer", Name: raftfsm.Origin(record.Issuer)},
-			nil)) != nil {
-			return nil, route.ErrUnrecorded()
-		}
-		ctx, cancel := context.WithTimeout(ctx, issuerProbeTimeout)
-		defer cancel()
-		address, err := login.Probe(ctx, &record)
-		switch {
-		case err == nil:
-			return &wire.IssuerDiscovery{SignInURL: address}, nil
-		case ctx.Err() != nil:
-			return &wire.IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}, nil
-		}
-		return &wire.IssuerDiscovery{Problem: err.Error()}, nil
-	})
+type issuerInput struct{ Body wire.IssuerRequest }
+
+// serveDiscoverIssuer tests an issuer. It allows the same roles and URLs as applying an identity provider does.
+func (a *API) serveDiscoverIssuer(ctx context.Context, in *issuerInput) (*wire.IssuerDiscovery, error) {
+	record := raftfsm.IdentityProvider{Name: "preview", ClientID: "preview", Issuer: in.Body.Issuer, CACert: []byte(in.Body.CACert)}
+	if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
+		return nil, route.Invalid(problems)
+	}
+	if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "issuer", Name: raftfsm.Origin(record.Issuer)},
+		nil)) != nil {
+		return nil, route.ErrUnrecorded()
+	}
+	ctx, cancel := context.WithTimeout(ctx, issuerProbeTimeout)
+	defer cancel()
+	address, err := login.Probe(ctx, &record)
+	switch {
+	case err == nil:
+		return &wire.IssuerDiscovery{SignInURL: address}, nil
+	case ctx.Err() != nil:
+		return &wire.IssuerDiscovery{Problem: fmt.Sprintf("the issuer did not respond within %s", issuerProbeTimeout)}, nil
+	}
+	return &wire.IssuerDiscovery{Problem: err.Error()}, nil
 }

@@ -27,27 +27,25 @@ type Refresher interface {
 // refreshTimeout is how long the API waits for the outcome of a refresh.
 const refreshTimeout = 30 * time.Second
 
-func (a *API) registerRefresh(routes route.Table) {
-	type refreshInput struct {
-		ID string `path:"id" maxLength:"512" doc:"Percent-encoded."`
+type refreshInput struct {
+	ID string `path:"id" maxLength:"512" doc:"Percent-encoded."`
+}
+
+type refreshOutput struct {
+	Status int
+	Body   wire.RefreshAnswer
+}
+
+func (a *API) serveRefreshCredential(ctx context.Context, in *refreshInput) (*refreshOutput, error) {
+	answer, err := a.refresh(ctx, in.ID)
+	if err != nil {
+		return nil, err
 	}
-	type refreshOutput struct {
-		Status int
-		Body   wire.RefreshAnswer
+	out := &refreshOutput{Status: http.StatusOK, Body: *answer}
+	if answer.Outcome == wire.RefreshPending {
+		out.Status = http.StatusAccepted
 	}
-	refresh := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/credentials/{id}/refresh", "refreshCredential",
-		"Refresh a credential now and wait for the outcome")
-	route.HandleRaw(routes, refresh, func(ctx context.Context, in *refreshInput) (*refreshOutput, error) {
-		answer, err := a.refresh(ctx, in.ID)
-		if err != nil {
-			return nil, err
-		}
-		out := &refreshOutput{Status: http.StatusOK, Body: *answer}
-		if answer.Outcome == wire.RefreshPending {
-			out.Status = http.StatusAccepted
-		}
-		return out, nil
-	})
+	return out, nil
 }
 
 func (a *API) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, error) {

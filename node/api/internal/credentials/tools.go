@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -37,97 +36,92 @@ func newTool(t *raftfsm.Tool) *wire.Tool {
 	}
 }
 
-func (a *API) registerTools(routes route.Table) {
-	type listInput struct {
-		Upstream string `query:"upstream" maxLength:"63"`
-		Changed  bool   `query:"changed" doc:"Only tools that are not approved."`
-		Schemas  bool   `query:"schemas" doc:"Add the input schemas and descriptions."`
-		route.SearchPage
-	}
-	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/tools", "listTools",
-		"List the tools that the gateway has seen at upstreams"),
-		func(_ context.Context, in *listInput) (*wire.List[wire.Tool], error) {
-			idOf := func(t *raftfsm.Tool) string { return raftfsm.ToolID(t.Upstream, t.Name) }
-			view := a.Store.Read()
-			tools := raftfsm.From[raftfsm.Tool](view, in.After)
-			if in.Upstream != "" {
-				tools = view.Tools(in.Upstream)
-			}
-			return route.SearchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *wire.Tool {
-				if in.Changed && !t.Changed() {
-					return nil
-				}
-				tool := newTool(t)
-				if in.Schemas {
-					tool.Description = t.Description
-					tool.InputSchema = t.InputSchema
-					tool.ApprovedVersion = approvedVersion(t)
-				}
-				return tool
-			}), nil
-		})
+type listToolsInput struct {
+	Upstream string `query:"upstream" maxLength:"63"`
+	Changed  bool   `query:"changed" doc:"Only tools that are not approved."`
+	Schemas  bool   `query:"schemas" doc:"Add the input schemas and descriptions."`
+	route.SearchPage
+}
 
-	type askInput struct {
-		Name string `path:"name" maxLength:"31"`
+func (a *API) serveListTools(_ context.Context, in *listToolsInput) (*wire.List[wire.Tool], error) {
+	idOf := func(t *raftfsm.Tool) string { return raftfsm.ToolID(t.Upstream, t.Name) }
+	view := a.Store.Read()
+	tools := raftfsm.From[raftfsm.Tool](view, in.After)
+	if in.Upstream != "" {
+		tools = view.Tools(in.Upstream)
 	}
-	ask := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
-		"Fetch an upstream's tool list with the gateway's own credential")
-	route.Handle(routes, ask, func(ctx context.Context, in *askInput) (*wire.List[wire.Tool], error) {
-		if err := a.RequireOwn(ctx, manifest.KindUpstream, in.Name); err != nil {
-			return nil, err
+	return route.SearchOf(in.SearchPage, tools, idOf, func(t *raftfsm.Tool) *wire.Tool {
+		if in.Changed && !t.Changed() {
+			return nil
 		}
-		if _, ok := a.Store.Read().Upstream(in.Name); !ok {
-			return nil, route.ErrNoResource(manifest.KindUpstream, in.Name)
+		tool := newTool(t)
+		if in.Schemas {
+			tool.Description = t.Description
+			tool.InputSchema = t.InputSchema
+			tool.ApprovedVersion = approvedVersion(t)
 		}
-		// Detach the call from the admin token: a token refresh that it triggers must be stored even if that admin token is revoked meanwhile.
-		listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, route.Caller(ctx).TokenID)
-		if err != nil {
-			return nil, huma.Error502BadGateway(describeListFailure(route.Caller(ctx), err))
+		return tool
+	}), nil
+}
+
+type askInput struct {
+	Name string `path:"name" maxLength:"31"`
+}
+
+func (a *API) serveAskTools(ctx context.Context, in *askInput) (*wire.List[wire.Tool], error) {
+	if err := a.RequireOwn(ctx, manifest.KindUpstream, in.Name); err != nil {
+		return nil, err
+	}
+	if _, ok := a.Store.Read().Upstream(in.Name); !ok {
+		return nil, route.ErrNoResource(manifest.KindUpstream, in.Name)
+	}
+	// Detach the call from the admin token: a token refresh that it triggers must be stored even if that admin token is revoked meanwhile.
+	listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, route.Caller(ctx).TokenID)
+	if err != nil {
+		return nil, huma.Error502BadGateway(describeListFailure(route.Caller(ctx), err))
+	}
+	out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
+	for _, t := range listed {
+		tool := &wire.Tool{
+			Upstream: in.Name, Name: t.Name, Approved: true, Seen: a.Clock().UTC(), ReadOnly: t.ReadOnly, Destructive: t.Destructive,
 		}
-		out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
-		for _, t := range listed {
-			tool := &wire.Tool{
-				Upstream: in.Name, Name: t.Name, Approved: true, Seen: a.Clock().UTC(), ReadOnly: t.ReadOnly, Destructive: t.Destructive,
-			}
-			if known, ok := view.Tool(in.Name, t.Name); ok {
-				tool = newTool(known)
-			}
+		if known, ok := view.Tool(in.Name, t.Name); ok {
+			tool = newTool(known)
+		}
+		tool.Description = t.Description
+		out.Items = append(out.Items, tool)
+	}
+	for t := range view.Tools(in.Name) { // add the unapproved tools, which the gateway hides from the list of an upstream with spec.pin
+		if t.Changed() && !slices.ContainsFunc(listed, func(l wire.ListedTool) bool { return l.Name == t.Name }) {
+			tool := newTool(t)
 			tool.Description = t.Description
 			out.Items = append(out.Items, tool)
 		}
-		for t := range view.Tools(in.Name) { // add the unapproved tools, which the gateway hides from the list of an upstream with spec.pin
-			if t.Changed() && !slices.ContainsFunc(listed, func(l wire.ListedTool) bool { return l.Name == t.Name }) {
-				tool := newTool(t)
-				tool.Description = t.Description
-				out.Items = append(out.Items, tool)
-			}
-		}
-		return out, nil
-	})
+	}
+	return out, nil
+}
 
-	type approveInput struct{ Body wire.ApproveTools }
-	approve := route.Operation(route.Security, http.MethodPost, "/v1/tools/approve", "approveTools",
-		"Approve the current definitions of tools")
-	route.Handle(routes, approve, func(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
-		out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
-		command, err := approvalCommand(in.Body, view, a.Now())
-		if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
-			return out, err
+type approveInput struct{ Body wire.ApproveTools }
+
+func (a *API) serveApproveTools(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
+	out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
+	command, err := approvalCommand(in.Body, view, a.Now())
+	if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
+		return out, err
+	}
+	_, err = a.Commit(ctx, route.Action{Method: "approve", Kind: "tools of", Name: in.Body.Upstream}, command)
+	if errors.Is(err, raftfsm.ErrConflict) {
+		err = errNotReviewed()
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range command.Names {
+		if t, ok := a.Store.Read().Tool(in.Body.Upstream, name); ok {
+			out.Items = append(out.Items, newTool(t))
 		}
-		_, err = a.Commit(ctx, route.Action{Method: "approve", Kind: "tools of", Name: in.Body.Upstream}, command)
-		if errors.Is(err, raftfsm.ErrConflict) {
-			err = errNotReviewed()
-		}
-		if err != nil {
-			return nil, err
-		}
-		for _, name := range command.Names {
-			if t, ok := a.Store.Read().Tool(in.Body.Upstream, name); ok {
-				out.Items = append(out.Items, newTool(t))
-			}
-		}
-		return out, nil
-	})
+	}
+	return out, nil
 }
 
 // approvalCommand selects the tools to approve. If the request has digests, they must be exactly those of the selected tools.

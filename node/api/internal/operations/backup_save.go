@@ -28,7 +28,6 @@ func (a *API) registerBackupSave(routes route.Table) {
 	// A node cannot tell from sending an archive that it was stored: the client's disk may be full.
 	confirm := route.Operation(access, http.MethodPost, wire.PathBackupConfirm, "confirmBackup",
 		"Record that a downloaded backup has been stored")
-	confirm.DefaultStatus = http.StatusNoContent
 	route.HandleRaw(routes, confirm, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
 		c := route.Action{Method: "confirm", Kind: "backup", Name: "state"}
 		return nil, a.AuditAndRun(ctx, c, func() error { return a.Cluster.Backups().RecordBackup(ctx) })

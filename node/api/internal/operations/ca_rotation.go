@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"net/http"
 	"strings"
 	"time"
 
@@ -11,29 +10,26 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *API) registerCARotation(routes route.Table) {
-	type rotateInput struct {
-		Force bool `query:"force" doc:"Switch even though clients may still trust only the old CA."`
+type rotateCAInput struct {
+	Force bool `query:"force" doc:"Switch even though clients may still trust only the old CA."`
+}
+
+func (a *API) serveRotateCA(ctx context.Context, in *rotateCAInput) (*wire.CARotation, error) {
+	out, what := &wire.CARotation{}, route.Action{Method: "rotate", Kind: "ca"}
+	if in.Force {
+		what.Reason = "forced"
 	}
-	rotate := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/keys/rotate-ca", "rotateCA",
-		"Take the next step of replacing the cluster's certificate authority")
-	route.Handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.CARotation, error) {
-		out, what := &wire.CARotation{}, route.Action{Method: "rotate", Kind: "ca"}
-		if in.Force {
-			what.Reason = "forced"
+	err := a.AuditAndRun(ctx, what, func() error {
+		step, err := a.Cluster.RotateCA(ctx, in.Force)
+		status := cluster.CAStatusOf(a.Store.Read())
+		status.Step = step
+		*out = caRotation(status)
+		if step == cluster.CASettled {
+			out.Next = "the old CA is no longer trusted: remove its certificate from clients"
 		}
-		err := a.AuditAndRun(ctx, what, func() error {
-			step, err := a.Cluster.RotateCA(ctx, in.Force)
-			status := cluster.CAStatusOf(a.Store.Read())
-			status.Step = step
-			*out = caRotation(status)
-			if step == cluster.CASettled {
-				out.Next = "the old CA is no longer trusted: remove its certificate from clients"
-			}
-			return err
-		})
-		return out, err
+		return err
 	})
+	return out, err
 }
 
 func caRotation(s cluster.CAStatus) wire.CARotation {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -13,7 +12,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -24,12 +22,8 @@ import (
 // diskHorizon is the number of days beyond which a disk that fills up is not a risk.
 const diskHorizon = 180
 
-func (a *API) registerHealth(routes route.Table) {
-	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathHealth, "getHealth",
-		"Conditions of all nodes, and risks")
-	route.Handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Health, error) {
-		return new(a.examine(ctx)), nil
-	})
+func (a *API) serveGetHealth(ctx context.Context, _ *struct{}) (*wire.Health, error) {
+	return new(a.examine(ctx)), nil
 }
 
 func (a *API) examine(ctx context.Context) wire.Health {

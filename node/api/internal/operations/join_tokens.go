@@ -2,7 +2,6 @@ package operations
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
@@ -21,72 +20,66 @@ const (
 	maxReusableTTL = 365 * 24 * time.Hour
 )
 
-func (a *API) registerJoinTokens(routes route.Table) {
-	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/join-tokens", "listJoinTokens", "List join tokens"),
-		func(context.Context, *struct{}) (*wire.List[wire.JoinToken], error) {
-			out := &wire.List[wire.JoinToken]{Items: []*wire.JoinToken{}}
-			for t := range a.Store.Read().JoinTokens() {
-				if t.UsedIndex != 0 && t.UsedBy == "" {
-					continue // the token was deleted
-				}
-				out.Items = append(out.Items, joinToken(t))
-			}
-			return out, nil
-		})
-
-	type createInput struct{ Body wire.JoinTokenRequest }
-	create := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/join-tokens", "createJoinToken", "Create a token with which nodes join")
-	create.DefaultStatus = http.StatusCreated
-	route.Handle(routes, create, func(ctx context.Context, in *createInput) (*wire.IssuedJoinToken, error) {
-		role, longest := raftfsm.NodeRole(in.Body.Role), maxJoinTTL
-		if in.Body.Uses > 1 {
-			if role != raftfsm.RoleEdge {
-				return nil, huma.Error422UnprocessableEntity("only tokens for edges are reusable, because a voter holds all keys: create one per voter")
-			}
-			longest = maxReusableTTL
+func (a *API) serveListJoinTokens(context.Context, *struct{}) (*wire.List[wire.JoinToken], error) {
+	out := &wire.List[wire.JoinToken]{Items: []*wire.JoinToken{}}
+	for t := range a.Store.Read().JoinTokens() {
+		if t.UsedIndex != 0 && t.UsedBy == "" {
+			continue // the token was deleted
 		}
-		if err := pki.CheckSharedName(in.Body.SharedName); err != nil {
-			return nil, huma.Error422UnprocessableEntity("sharedName: " + err.Error())
-		}
-		if in.Body.SharedName != "" && role != raftfsm.RoleEdge {
-			return nil, huma.Error422UnprocessableEntity("only tokens for edges take a shared name, because a voter may advertise any name")
-		}
-		ttl, err := route.Lifetime(in.Body.TTL, defaultJoinTTL, longest)
-		if err != nil {
-			return nil, err
-		}
-		out := &wire.IssuedJoinToken{}
-		regions := slices.Compact(slices.Sorted(slices.Values(in.Body.Regions)))
-		err = a.AuditAndRun(ctx, route.Action{Method: "issue", Kind: "join-token", Name: in.Body.Role}, func() error {
-			text, t, err := a.Cluster.NewJoinToken(ctx, cluster.JoinTerms{
-				Role: role, Regions: regions, Uses: in.Body.Uses, TTL: ttl, By: route.Caller(ctx).String(), SharedName: in.Body.SharedName,
-			})
-			if err != nil {
-				return err
-			}
-			if _, ok := a.Store.Read().JoinToken(t.ID); !ok {
-				return route.ErrIssuedBefore()
-			}
-			*out = wire.IssuedJoinToken{JoinToken: *joinToken(t), Text: text.ExposeString()}
-			if in.Body.Uses > 1 && len(regions) == 0 {
-				out.Warnings = []string{"this reusable token has no region, so any edge that holds it can get the keys of every region: " +
-					"create one token per region with --region"}
-			}
-			return nil
-		})
-		return out, err
-	})
-
-	type deleteInput struct {
-		ID string `path:"id" maxLength:"63"`
+		out.Items = append(out.Items, joinToken(t))
 	}
-	remove := route.Operation(route.OwnerOnly, http.MethodDelete, "/v1/join-tokens/{id}", "deleteJoinToken",
-		"Delete a join token that is still usable")
-	remove.DefaultStatus = http.StatusNoContent
-	route.HandleRaw(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
-		_, err := a.Commit(ctx, route.Action{Method: "delete", Kind: "join-token", Name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
+	return out, nil
+}
+
+type createJoinTokenInput struct{ Body wire.JoinTokenRequest }
+
+func (a *API) serveCreateJoinToken(ctx context.Context, in *createJoinTokenInput) (*wire.IssuedJoinToken, error) {
+	role, longest := raftfsm.NodeRole(in.Body.Role), maxJoinTTL
+	if in.Body.Uses > 1 {
+		if role != raftfsm.RoleEdge {
+			return nil, huma.Error422UnprocessableEntity("only tokens for edges are reusable, because a voter holds all keys: create one per voter")
+		}
+		longest = maxReusableTTL
+	}
+	if err := pki.CheckSharedName(in.Body.SharedName); err != nil {
+		return nil, huma.Error422UnprocessableEntity("sharedName: " + err.Error())
+	}
+	if in.Body.SharedName != "" && role != raftfsm.RoleEdge {
+		return nil, huma.Error422UnprocessableEntity("only tokens for edges take a shared name, because a voter may advertise any name")
+	}
+	ttl, err := route.Lifetime(in.Body.TTL, defaultJoinTTL, longest)
+	if err != nil {
 		return nil, err
+	}
+	out := &wire.IssuedJoinToken{}
+	regions := slices.Compact(slices.Sorted(slices.Values(in.Body.Regions)))
+	err = a.AuditAndRun(ctx, route.Action{Method: "issue", Kind: "join-token", Name: in.Body.Role}, func() error {
+		text, t, err := a.Cluster.NewJoinToken(ctx, cluster.JoinTerms{
+			Role: role, Regions: regions, Uses: in.Body.Uses, TTL: ttl, By: route.Caller(ctx).String(), SharedName: in.Body.SharedName,
+		})
+		if err != nil {
+			return err
+		}
+		if _, ok := a.Store.Read().JoinToken(t.ID); !ok {
+			return route.ErrIssuedBefore()
+		}
+		*out = wire.IssuedJoinToken{JoinToken: *joinToken(t), Text: text.ExposeString()}
+		if in.Body.Uses > 1 && len(regions) == 0 {
+			out.Warnings = []string{"this reusable token has no region, so any edge that holds it can get the keys of every region: " +
+				"create one token per region with --region"}
+		}
+		return nil
 	})
+	return out, err
+}
+
+type deleteJoinTokenInput struct {
+	ID string `path:"id" maxLength:"63"`
+}
+
+func (a *API) serveDeleteJoinToken(ctx context.Context, in *deleteJoinTokenInput) (*struct{}, error) {
+	_, err := a.Commit(ctx, route.Action{Method: "delete", Kind: "join-token", Name: in.ID}, &raftfsm.DeleteJoinToken{ID: in.ID})
+	return nil, err
 }
 
 func joinToken(t *raftfsm.JoinToken) *wire.JoinToken {

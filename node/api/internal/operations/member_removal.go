@@ -25,25 +25,23 @@ import (
 // exposureTimeout limits how long a compromised node can delay its removal by being slow to return its audit log.
 const exposureTimeout = 5 * time.Second
 
-func (a *API) registerRemoval(routes route.Table) {
-	type removeInput struct {
-		ID          string `path:"id" maxLength:"63"`
-		Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
-		Compromised bool   `query:"compromised" doc:"Also block its join token or pod, withdraw a voter's signing keys, and list tokens."`
+type removeMemberInput struct {
+	ID          string `path:"id" maxLength:"63"`
+	Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
+	Compromised bool   `query:"compromised" doc:"Also block its join token or pod, withdraw a voter's signing keys, and list tokens."`
+}
+
+type removed struct{ Body struct{ wire.Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
+
+func (a *API) serveRemoveMember(ctx context.Context, in *removeMemberInput) (*removed, error) {
+	removal, err := a.removeMember(ctx, in.ID, in.Force, in.Compromised)
+	if errors.Is(err, cluster.ErrNotLeader) { // respond with 421, which makes a forwarding node retry at the new leader
+		return nil, huma.NewError(
+			http.StatusMisdirectedRequest,
+			"the leader has changed and nothing was removed: repeat the request, at a node other than the one to remove",
+		)
 	}
-	type removed struct{ Body struct{ wire.Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
-	remove := route.Operation(route.OwnerOnly.EvenIfStale(), http.MethodDelete, "/v1/members/{id}", "removeMember",
-		"Remove a node permanently")
-	route.HandleRaw(routes, remove, func(ctx context.Context, in *removeInput) (*removed, error) {
-		removal, err := a.removeMember(ctx, in.ID, in.Force, in.Compromised)
-		if errors.Is(err, cluster.ErrNotLeader) { // respond with 421, which makes a forwarding node retry at the new leader
-			return nil, huma.NewError(
-				http.StatusMisdirectedRequest,
-				"the leader has changed and nothing was removed: repeat the request, at a node other than the one to remove",
-			)
-		}
-		return &removed{Body: struct{ wire.Removal }{removal}}, err
-	})
+	return &removed{Body: struct{ wire.Removal }{removal}}, err
 }
 
 // removeMember removes a node. If it is compromised, its join token or pod is blocked first, or it could rejoin in time to get the rotated

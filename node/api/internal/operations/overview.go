@@ -3,29 +3,23 @@ package operations
 import (
 	"context"
 	"maps"
-	"net/http"
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerOverview(routes route.Table) {
-	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, "/v1/overview", "getOverview",
-		"Activity and open problems")
-	route.Handle(routes, get, func(ctx context.Context, _ *struct{}) (*wire.Overview, error) {
-		o, v := &wire.Overview{Nodes: map[string]*wire.NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
-		reports := a.Activity(ctx, activity.Query{})
-		o.Conditions = MergeConditions(a.Cluster.Members(ctx), reports)
-		addActivity(o, v, reports)
-		AddState(o, v, a.Now())
-		return o, nil
-	})
+func (a *API) serveGetOverview(ctx context.Context, _ *struct{}) (*wire.Overview, error) {
+	o, v := &wire.Overview{Nodes: map[string]*wire.NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
+	reports := a.Activity(ctx, activity.Query{})
+	o.Conditions = MergeConditions(a.Cluster.Members(ctx), reports)
+	addActivity(o, v, reports)
+	AddState(o, v, a.Now())
+	return o, nil
 }
 
 func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.Report) {

@@ -3,7 +3,6 @@ package operations
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"time"
 
@@ -20,16 +19,13 @@ import (
 // nothing about an unchanged user, so the risks would otherwise never end.
 const disasterHorizon = 30 * 24 * time.Hour
 
-func (a *API) registerRefreshTrials(routes route.Table) {
-	type trialsInput struct {
-		DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
-	}
-	try := route.Operation(route.OwnerOnly, http.MethodPost, wire.PathRefreshTrials, "tryRefreshTokens",
-		"After a restore or recovery, try each single-use refresh token once, at the risk of a reuse alarm")
-	route.Handle(routes, try, func(ctx context.Context, in *trialsInput) (*wire.RefreshTrials, error) {
-		accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
-		return &wire.RefreshTrials{accounts}, err
-	})
+type trialsInput struct {
+	DryRun bool `query:"dryRun" doc:"Count the accounts without changing anything."`
+}
+
+func (a *API) serveTryRefreshTokens(ctx context.Context, in *trialsInput) (*wire.RefreshTrials, error) {
+	accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
+	return &wire.RefreshTrials{accounts}, err
 }
 
 func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {

@@ -4,31 +4,26 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"net/http"
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/bundle"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// registerBundle requires the role that may read the audit log, because the node's log names users.
-func (a *API) registerBundle(routes route.Table) {
-	type bundleOutput struct {
-		ContentType string `header:"Content-Type"`
-		Body        []byte
+type bundleOutput struct {
+	ContentType string `header:"Content-Type"`
+	Body        []byte
+}
+
+// serveGetBundle requires the role that may read the audit log, because the node's log names users.
+func (a *API) serveGetBundle(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
+	var archive bytes.Buffer
+	files, err := a.bundleFiles(ctx)
+	if err == nil {
+		err = bundle.Write(&archive, files)
 	}
-	get := route.Operation(route.Security.EvenIfStale(), http.MethodGet, wire.PathBundle, "getBundle", "Get a tar.gz file for a bug report")
-	route.HandleRaw(routes, get, func(ctx context.Context, _ *struct{}) (*bundleOutput, error) {
-		var archive bytes.Buffer
-		files, err := a.bundleFiles(ctx)
-		if err == nil {
-			err = bundle.Write(&archive, files)
-		}
-		return &bundleOutput{"application/gzip", archive.Bytes()}, err
-	})
+	return &bundleOutput{"application/gzip", archive.Bytes()}, err
 }
 
 // bundleFiles omits policies, agents, redactions and users, which describe people and their data.

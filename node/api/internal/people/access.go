@@ -3,7 +3,6 @@ package people
 import (
 	"context"
 	"maps"
-	"net/http"
 	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -12,7 +11,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
@@ -35,15 +33,6 @@ type matrixInput struct {
 	AfterUpstream string `query:"afterUpstream" maxLength:"63"`
 }
 
-// registerAccess serves the answers of the package permissions. Those about users need the role auditor, because they reveal groups.
-func (a *API) registerAccess(routes route.Table) {
-	readers := route.Everyone.AndTeams()
-	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathAccess, "getAccess",
-		"List what an agent or user may use, or who may use an upstream"), a.report)
-	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathMatrix, "getAccessMatrix",
-		"Get a page of the matrix of agents or users and upstreams"), a.matrix)
-}
-
 func (a *API) inspector() permissions.Inspector {
 	version, view := a.Policies.Current()
 	return permissions.Inspector{View: view, Policies: version, Now: a.Clock()}
@@ -51,7 +40,7 @@ func (a *API) inspector() permissions.Inspector {
 
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
 
-func (a *API) report(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
+func (a *API) serveGetAccess(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
 	inspector, page := a.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
 	switch {
@@ -76,7 +65,7 @@ func (a *API) report(ctx context.Context, in *accessInput) (*permissions.AccessR
 	return &report, err
 }
 
-func (a *API) matrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
+func (a *API) serveGetAccessMatrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
 	q := permissions.MatrixQuery{
 		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},

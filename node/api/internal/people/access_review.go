@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -19,36 +18,34 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerReview(routes route.Table) {
-	type reachInput struct {
-		Of string `query:"of" enum:"agents,users" default:"agents"`
-		route.Page
-	}
-	route.Handle(routes, route.Operation(route.Auditors, http.MethodGet, wire.PathReach, "listReach", "List who can use which upstreams"),
-		func(ctx context.Context, in *reachInput) (*wire.List[wire.Reach], error) {
-			inspector := a.inspector()
-			v := inspector.View
-			var list *wire.List[wire.Reach]
-			if in.Of == "users" {
-				list = route.PageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *wire.Reach {
-					r := &wire.Reach{ID: u.ID, Detail: u.Email, LastSeen: wire.Time(u.LoginTime), Upstreams: []string{}}
-					addPerson(r, v, u, inspector.Now)
-					addTokenUse(r, v.GatewayTokensFor(u.ID))
-					if !v.StandingOf(u).IsBlocked {
-						r.Upstreams, _ = inspector.Upstreams(permissions.Grantee{User: u.ID})
-					}
-					return r
-				})
-			} else {
-				list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), lookup.NameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
-					upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
-					r := &wire.Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
-					addTokenUse(r, v.GatewayTokensOf(agent.Name))
-					return r
-				})
+type reachInput struct {
+	Of string `query:"of" enum:"agents,users" default:"agents"`
+	route.Page
+}
+
+func (a *API) serveListReach(ctx context.Context, in *reachInput) (*wire.List[wire.Reach], error) {
+	inspector := a.inspector()
+	v := inspector.View
+	var list *wire.List[wire.Reach]
+	if in.Of == "users" {
+		list = route.PageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *wire.Reach {
+			r := &wire.Reach{ID: u.ID, Detail: u.Email, LastSeen: wire.Time(u.LoginTime), Upstreams: []string{}}
+			addPerson(r, v, u, inspector.Now)
+			addTokenUse(r, v.GatewayTokensFor(u.ID))
+			if !v.StandingOf(u).IsBlocked {
+				r.Upstreams, _ = inspector.Upstreams(permissions.Grantee{User: u.ID})
 			}
-			return list, a.addLastCalls(ctx, list.Items, in.Of == "users")
+			return r
 		})
+	} else {
+		list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), lookup.NameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
+			upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
+			r := &wire.Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
+			addTokenUse(r, v.GatewayTokensOf(agent.Name))
+			return r
+		})
+	}
+	return list, a.addLastCalls(ctx, list.Items, in.Of == "users")
 }
 
 func addTokenUse(r *wire.Reach, tokens iter.Seq[*raftfsm.GatewayToken]) {

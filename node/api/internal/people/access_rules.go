@@ -2,7 +2,6 @@ package people
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
@@ -27,40 +26,35 @@ func describeFormerGroups(ctx context.Context, v raftfsm.View, ids []string) map
 	return former
 }
 
-func (a *API) registerAccessRules(routes route.Table) {
-	readers := route.Everyone.AndTeams()
+type rulesInput struct {
+	Upstream string `query:"upstream" required:"true" maxLength:"63"`
+}
 
-	type rulesInput struct {
-		Upstream string `query:"upstream" required:"true" maxLength:"63"`
+func (a *API) serveListAccessRules(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
+	inspector := a.inspector()
+	u, ok := inspector.View.Upstream(in.Upstream)
+	if !ok {
+		return nil, route.ErrNoResource(manifest.KindUpstream, in.Upstream)
 	}
-	list := route.Operation(readers, http.MethodGet, wire.PathAccessRules, "listAccessRules",
-		"List the permits and forbids that concern an upstream")
-	route.Handle(routes, list, func(ctx context.Context, in *rulesInput) (*permissions.AccessRules, error) {
-		inspector := a.inspector()
-		u, ok := inspector.View.Upstream(in.Upstream)
-		if !ok {
-			return nil, route.ErrNoResource(manifest.KindUpstream, in.Upstream)
+	rules := inspector.RulesAt(u)
+	for _, r := range rules.Items {
+		if kind, id := r.Principal(); kind == "user" {
+			r.UserName = lookup.UserName(ctx, inspector.View, id)
 		}
-		rules := inspector.RulesAt(u)
-		for _, r := range rules.Items {
-			if kind, id := r.Principal(); kind == "user" {
-				r.UserName = lookup.UserName(ctx, inspector.View, id)
-			}
-		}
-		rules.FormerGroups = describeFormerGroups(ctx, inspector.View, rules.Groups())
-		return &rules, nil
-	})
+	}
+	rules.FormerGroups = describeFormerGroups(ctx, inspector.View, rules.Groups())
+	return &rules, nil
+}
 
-	type ruleUserInput struct {
-		Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
+type ruleUserInput struct {
+	Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
+}
+
+func (a *API) serveFindRuleUser(ctx context.Context, in *ruleUserInput) (*wire.RuleUser, error) {
+	v := a.Store.Read()
+	id, err := lookup.FindGrantee(ctx, v, in.Name)
+	if err != nil {
+		return nil, err
 	}
-	find := route.Operation(readers, http.MethodGet, wire.PathAccessUser, "findRuleUser", "Find the id by which a rule gives a user access")
-	route.Handle(routes, find, func(ctx context.Context, in *ruleUserInput) (*wire.RuleUser, error) {
-		v := a.Store.Read()
-		id, err := lookup.FindGrantee(ctx, v, in.Name)
-		if err != nil {
-			return nil, err
-		}
-		return &wire.RuleUser{ID: id, Name: lookup.UserName(ctx, v, id)}, nil
-	})
+	return &wire.RuleUser{ID: id, Name: lookup.UserName(ctx, v, id)}, nil
 }

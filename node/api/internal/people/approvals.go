@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"net/http"
 	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -25,65 +24,59 @@ func removeNames(c *wire.CallApproval) {
 	}
 }
 
-func (a *API) registerApprovals(routes route.Table) {
-	type input struct {
-		route.Page
-		Status string `query:"status" enum:"pending,approved,denied,used,expired,void,withdrawn" doc:"Only requests with this status."`
-		Agent  string `query:"agent" maxLength:"63" doc:"Only requests of this agent."`
-		User   string `query:"user" maxLength:"320" doc:"Only requests for this user: IDP#SUB, an email address or a login."`
-	}
-	op := route.Operation(route.Everyone.AndTeams(), http.MethodGet, wire.PathApprovals, "listApprovals",
-		"List requests for approval, newest first")
-	route.Handle(routes, op, func(ctx context.Context, in *input) (*wire.List[wire.CallApproval], error) {
-		view, now := a.Store.Read(), a.Clock()
-		user, err := lookup.FindUser(ctx, view, in.User)
-		if err != nil {
-			return nil, err
-		}
-		position := func(a *raftfsm.Approval) string { return fmt.Sprintf("%020d", math.MaxUint64-a.CreateIndex) }
-		requests := view.Approvals()
-		if user != "" {
-			requests = view.ApprovalsFor(user)
-		}
-		all := slices.SortedFunc(requests, func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
-		return route.PageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *wire.CallApproval {
-			if in.Agent != "" && in.Agent != a.Agent {
-				return nil
-			}
-			one := wire.CallApproval(approval.Summarize(view, a, now))
-			if in.Status != "" && in.Status != string(one.Status) {
-				return nil
-			}
-			if route.Caller(ctx).Role == wire.RoleTeam {
-				removeNames(&one)
-			}
-			return &one
-		}), nil
-	})
+type listApprovalsInput struct {
+	route.Page
+	Status string `query:"status" enum:"pending,approved,denied,used,expired,void,withdrawn" doc:"Only requests with this status."`
+	Agent  string `query:"agent" maxLength:"63" doc:"Only requests of this agent."`
+	User   string `query:"user" maxLength:"320" doc:"Only requests for this user: IDP#SUB, an email address or a login."`
 }
 
-func (a *API) registerWithdrawal(routes route.Table) {
-	type input struct {
-		ID string `path:"id" maxLength:"64"`
+func (a *API) serveListApprovals(ctx context.Context, in *listApprovalsInput) (*wire.List[wire.CallApproval], error) {
+	view, now := a.Store.Read(), a.Clock()
+	user, err := lookup.FindUser(ctx, view, in.User)
+	if err != nil {
+		return nil, err
 	}
-	op := route.Operation(route.Operators, http.MethodPost, wire.PathApprovals+"/{id}/withdraw", "withdrawApproval",
-		"Withdraw a pending or approved request")
-	route.Handle(routes, op, func(ctx context.Context, in *input) (*wire.CallApproval, error) {
-		view, now := a.Store.Read(), a.Clock()
-		stored, ok := view.Approval(in.ID)
-		if !ok {
-			return nil, huma.Error404NotFound(fmt.Sprintf("there is no request for approval %q: `sallyport approval list` shows the ids", in.ID))
+	position := func(a *raftfsm.Approval) string { return fmt.Sprintf("%020d", math.MaxUint64-a.CreateIndex) }
+	requests := view.Approvals()
+	if user != "" {
+		requests = view.ApprovalsFor(user)
+	}
+	all := slices.SortedFunc(requests, func(a, b *raftfsm.Approval) int { return cmp.Compare(b.CreateIndex, a.CreateIndex) })
+	return route.PageOf(in.Page, slices.Values(all), position, func(a *raftfsm.Approval) *wire.CallApproval {
+		if in.Agent != "" && in.Agent != a.Agent {
+			return nil
 		}
-		next, err := approval.Withdrawal(view, *stored, now)
-		if status := approval.StatusOf(view, stored, now); err != nil && status != approval.Withdrawn {
-			return nil, huma.Error409Conflict(fmt.Sprintf("request %s is %s: only pending and approved requests can be withdrawn", in.ID, status))
+		one := wire.CallApproval(approval.Summarize(view, a, now))
+		if in.Status != "" && in.Status != string(one.Status) {
+			return nil
 		}
-		if err == nil {
-			c := route.Action{Method: "withdraw", Kind: "approval", Name: in.ID, Agent: next.Agent, User: next.User, Approval: in.ID}
-			if _, err := a.Commit(ctx, c, &raftfsm.PutApproval{Time: now.UnixMilli(), Approval: next, Expect: stored.ModifyIndex}); err != nil {
-				return nil, err
-			}
+		if route.Caller(ctx).Role == wire.RoleTeam {
+			removeNames(&one)
 		}
-		return new(wire.CallApproval(approval.Summarize(view, &next, now))), nil
-	})
+		return &one
+	}), nil
+}
+
+type withdrawApprovalInput struct {
+	ID string `path:"id" maxLength:"64"`
+}
+
+func (a *API) serveWithdrawApproval(ctx context.Context, in *withdrawApprovalInput) (*wire.CallApproval, error) {
+	view, now := a.Store.Read(), a.Clock()
+	stored, ok := view.Approval(in.ID)
+	if !ok {
+		return nil, huma.Error404NotFound(fmt.Sprintf("there is no request for approval %q: `sallyport approval list` shows the ids", in.ID))
+	}
+	next, err := approval.Withdrawal(view, *stored, now)
+	if status := approval.StatusOf(view, stored, now); err != nil && status != approval.Withdrawn {
+		return nil, huma.Error409Conflict(fmt.Sprintf("request %s is %s: only pending and approved requests can be withdrawn", in.ID, status))
+	}
+	if err == nil {
+		c := route.Action{Method: "withdraw", Kind: "approval", Name: in.ID, Agent: next.Agent, User: next.User, Approval: in.ID}
+		if _, err := a.Commit(ctx, c, &raftfsm.PutApproval{Time: now.UnixMilli(), Approval: next, Expect: stored.ModifyIndex}); err != nil {
+			return nil, err
+		}
+	}
+	return new(wire.CallApproval(approval.Summarize(view, &next, now))), nil
 }

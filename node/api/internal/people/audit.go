@@ -191,31 +191,27 @@ func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 	return list, err
 }
 
-func (a *API) registerAuditHeads(routes route.Table) {
-	heads := route.Operation(route.Auditors, http.MethodGet, "/v1/audit/heads", "listAuditHeads",
-		"List the cluster's checkpoints of each node's audit log")
-	route.Handle(routes, heads, func(context.Context, *struct{}) (*wire.List[wire.AuditHead], error) {
-		list := wire.List[wire.AuditHead]{Items: []*wire.AuditHead{}}
-		for h := range a.Store.Read().AuditHeads() {
-			head := &wire.AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: wire.Time(h.Time), Since: wire.Time(h.StartTime)}
-			head.FormerCluster = h.FormerCluster
-			if len(h.Start) > 0 {
-				head.Start = audit.Chain(h.Start).String()
-			}
-			for _, past := range h.Past {
-				checkpoint := wire.PastAuditHead{audit.Chain(past.Chain).String(), wire.Time(past.Time)}
-				if audit.MayBeDeleted(checkpoint.Time, head.Since) {
-					head.Deleted = append(head.Deleted, checkpoint)
-				} else {
-					head.Past = append(head.Past, checkpoint)
-				}
-			}
-			youngest := h.YoungestDeletion()
-			head.YoungestDeletion = audit.Deletion{Time: wire.Time(youngest.Time), Before: wire.Time(youngest.Before)}
-			list.Items = append(list.Items, head)
+func (a *API) serveListAuditHeads(context.Context, *struct{}) (*wire.List[wire.AuditHead], error) {
+	list := wire.List[wire.AuditHead]{Items: []*wire.AuditHead{}}
+	for h := range a.Store.Read().AuditHeads() {
+		head := &wire.AuditHead{Node: h.Node, Chain: audit.Chain(h.Chain).String(), Time: wire.Time(h.Time), Since: wire.Time(h.StartTime)}
+		head.FormerCluster = h.FormerCluster
+		if len(h.Start) > 0 {
+			head.Start = audit.Chain(h.Start).String()
 		}
-		return &list, nil
-	})
+		for _, past := range h.Past {
+			checkpoint := wire.PastAuditHead{audit.Chain(past.Chain).String(), wire.Time(past.Time)}
+			if audit.MayBeDeleted(checkpoint.Time, head.Since) {
+				head.Deleted = append(head.Deleted, checkpoint)
+			} else {
+				head.Past = append(head.Past, checkpoint)
+			}
+		}
+		youngest := h.YoungestDeletion()
+		head.YoungestDeletion = audit.Deletion{Time: wire.Time(youngest.Time), Before: wire.Time(youngest.Before)}
+		list.Items = append(list.Items, head)
+	}
+	return &list, nil
 }
 
 // follow streams new audit records until the client disconnects or loses its access.

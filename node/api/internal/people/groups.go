@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"iter"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -157,49 +156,45 @@ func membersOf(v raftfsm.View, g group) (users []*raftfsm.User) {
 	return users
 }
 
-func (a *API) registerGroups(routes route.Table) {
-	readers := route.Everyone.AndTeams()
-	route.Handle(routes, route.Operation(readers, http.MethodGet, "/v1/groups", "listGroups", "List groups by name"),
-		func(ctx context.Context, in *route.SearchPage) (*wire.List[wire.Group], error) {
-			v, search := a.Store.Read(), route.SearchPage{Search: route.WithoutAccents(in.Search)}
-			var found []route.SortedItem[group]
-			for _, g := range visibleGroups(ctx, v) {
-				if in.Matches(g.Names...) || search.Matches(route.WithoutAccents(g.Name)) {
-					// The id of a claimed group can be too long for Page.After.
-					found = append(found,
-						route.SortedItem[group]{Key: route.NameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), Record: g})
-				}
-			}
-			return route.SortedPageOf(in.Page, found, a.ruleAdder(v)), nil
-		})
-
-	type GroupInput struct {
-		ID string `path:"id" maxLength:"2048" doc:"IDP#NAME, or a NAME that only one identity provider has, percent-encoded."`
-	}
-	route.Handle(routes, route.Operation(readers, http.MethodGet, "/v1/groups/{id}", "getGroup", "Get one group"),
-		func(ctx context.Context, in *GroupInput) (*wire.Group, error) {
-			v := a.Store.Read()
-			g, err := findGroup(ctx, v, in.ID)
-			if err != nil {
-				return nil, err
-			}
-			if g.Source == wire.GroupsFromSCIM {
-				g.Unlinked = g.Members - len(membersOf(v, g))
-			}
-			return a.ruleAdder(v)(g), nil
-		})
-
-	type membersInput struct {
-		GroupInput
-		route.SearchPage
-	}
-	members := route.Operation(route.Auditors, http.MethodGet, "/v1/groups/{id}/members", "listGroupMembers", "List members by name")
-	route.Handle(routes, members, func(ctx context.Context, in *membersInput) (*wire.List[wire.User], error) {
-		v := a.Store.Read()
-		g, err := findGroup(ctx, v, in.ID)
-		if err != nil {
-			return nil, err
+func (a *API) serveListGroups(ctx context.Context, in *route.SearchPage) (*wire.List[wire.Group], error) {
+	v, search := a.Store.Read(), route.SearchPage{Search: route.WithoutAccents(in.Search)}
+	var found []route.SortedItem[group]
+	for _, g := range visibleGroups(ctx, v) {
+		if in.Matches(g.Names...) || search.Matches(route.WithoutAccents(g.Name)) {
+			// The id of a claimed group can be too long for Page.After.
+			found = append(found,
+				route.SortedItem[group]{Key: route.NameKey(g.Name, fmt.Sprintf("%s#%.8x", g.IdP, sha256.Sum256([]byte(g.ID)))), Record: g})
 		}
-		return usersByName(v, in.SearchPage, slices.Values(membersOf(v, g)), a.Clock()), nil
-	})
+	}
+	return route.SortedPageOf(in.Page, found, a.ruleAdder(v)), nil
+}
+
+type GroupInput struct {
+	ID string `path:"id" maxLength:"2048" doc:"IDP#NAME, or a NAME that only one identity provider has, percent-encoded."`
+}
+
+func (a *API) serveGetGroup(ctx context.Context, in *GroupInput) (*wire.Group, error) {
+	v := a.Store.Read()
+	g, err := findGroup(ctx, v, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	if g.Source == wire.GroupsFromSCIM {
+		g.Unlinked = g.Members - len(membersOf(v, g))
+	}
+	return a.ruleAdder(v)(g), nil
+}
+
+type membersInput struct {
+	GroupInput
+	route.SearchPage
+}
+
+func (a *API) serveListGroupMembers(ctx context.Context, in *membersInput) (*wire.List[wire.User], error) {
+	v := a.Store.Read()
+	g, err := findGroup(ctx, v, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	return usersByName(v, in.SearchPage, slices.Values(membersOf(v, g)), a.Clock()), nil
 }

@@ -3,7 +3,6 @@ package people
 import (
 	"context"
 	"fmt"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
@@ -17,30 +16,26 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerPolicyCheck(routes route.Table) {
-	type checkInput struct{ Body wire.PolicyRequest }
-	route.Handle(routes, route.Operation(route.Auditors, http.MethodPost, "/v1/policy/check", "checkPolicy",
-		"Evaluate a call against the policies and explain the decision"),
-		func(ctx context.Context, in *checkInput) (*wire.PolicyDecision, error) {
-			question, err := a.policyRequest(ctx, in.Body)
-			if err != nil {
-				return nil, err
-			}
-			_, d := policy.CheckAllForms(a.Policies.Check, question)
-			decision := wire.PolicyDecision{
-				Allowed: d.Allowed, Policies: d.Policies, Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet, Shadow: d.Shadow,
-				Causes: d.Causes, Approvers: d.Approvers,
-			}
-			if question.User != "" {
-				a.explainUser(&decision, question, assumesGroups(in.Body))
-			}
-			return &decision, nil
-		})
-	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/policy/schema", "getPolicySchema",
-		"The Cedar schema of policies"),
-		func(context.Context, *struct{}) (*wire.PolicySchema, error) {
-			return &wire.PolicySchema{policy.Schema}, nil
-		})
+type checkPolicyInput struct{ Body wire.PolicyRequest }
+
+func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire.PolicyDecision, error) {
+	question, err := a.policyRequest(ctx, in.Body)
+	if err != nil {
+		return nil, err
+	}
+	_, d := policy.CheckAllForms(a.Policies.Check, question)
+	decision := wire.PolicyDecision{
+		Allowed: d.Allowed, Policies: d.Policies, Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet, Shadow: d.Shadow,
+		Causes: d.Causes, Approvers: d.Approvers,
+	}
+	if question.User != "" {
+		a.explainUser(&decision, question, assumesGroups(in.Body))
+	}
+	return &decision, nil
+}
+
+func (a *API) serveGetPolicySchema(context.Context, *struct{}) (*wire.PolicySchema, error) {
+	return &wire.PolicySchema{policy.Schema}, nil
 }
 
 func assumesGroups(in wire.PolicyRequest) bool { return in.Groups != nil && !in.ActualGroups }

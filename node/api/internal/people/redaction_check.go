@@ -3,7 +3,6 @@ package people
 import (
 	"context"
 	"encoding/json"
-	"net/http"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -14,22 +13,20 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
 
-func (a *API) registerRedactionCheck(routes route.Table) {
-	type checkInput struct{ Body wire.RedactionRequest }
-	check := route.Operation(route.Security, http.MethodPost, "/v1/redaction/check", "checkRedaction", "Try a redaction on a sample")
-	route.Handle(routes, check, func(_ context.Context, in *checkInput) (*wire.RedactedSample, error) {
-		d := manifest.Redaction{Spec: in.Body.Spec}
-		d.APIVersion = manifest.APIVersion
-		d.Kind = manifest.KindRedaction
-		d.Metadata.Name = "sample"
-		record := d.Record()
-		if problems := append(d.Validate(), resources.CheckRedaction(nil, &record)...); len(problems) > 0 {
-			return nil, route.Invalid(problems)
-		}
-		result, err := redaction.Try(record, jsontext.Value(in.Body.Sample))
-		if err != nil {
-			return &wire.RedactedSample{Withheld: err.Error()}, nil
-		}
-		return &wire.RedactedSample{Result: json.RawMessage(result)}, nil
-	})
+type checkRedactionInput struct{ Body wire.RedactionRequest }
+
+func (a *API) serveCheckRedaction(_ context.Context, in *checkRedactionInput) (*wire.RedactedSample, error) {
+	d := manifest.Redaction{Spec: in.Body.Spec}
+	d.APIVersion = manifest.APIVersion
+	d.Kind = manifest.KindRedaction
+	d.Metadata.Name = "sample"
+	record := d.Record()
+	if problems := append(d.Validate(), resources.CheckRedaction(nil, &record)...); len(problems) > 0 {
+		return nil, route.Invalid(problems)
+	}
+	result, err := redaction.Try(record, jsontext.Value(in.Body.Sample))
+	if err != nil {
+		return &wire.RedactedSample{Withheld: err.Error()}, nil
+	}
+	return &wire.RedactedSample{Result: json.RawMessage(result)}, nil
 }

@@ -2,47 +2,40 @@ package people
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
-func (a *API) registerUsage(routes route.Table) {
-	type usageInput struct {
-		Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
-		Agent    string `query:"agent" maxLength:"63"`
-		Upstream string `query:"upstream" maxLength:"63"`
-		Tool     string `query:"tool" maxLength:"128" doc:"A tool's name at its upstream."`
-		User     string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
-		Group    string `query:"group" maxLength:"1024" doc:"Only the calls of this group's present members, as IDP#NAME."`
-		By       string `query:"by" pattern:"^(agent|upstream|tool|user|group)(,(agent|upstream|tool|user|group))*$" doc:"What to group by."`
-		Limit    int    `query:"limit" minimum:"0" doc:"The maximum number of groups; 0 for all."`
+type usageInput struct {
+	Period   string `query:"period" enum:"1h,24h,30d" default:"24h"`
+	Agent    string `query:"agent" maxLength:"63"`
+	Upstream string `query:"upstream" maxLength:"63"`
+	Tool     string `query:"tool" maxLength:"128" doc:"A tool's name at its upstream."`
+	User     string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
+	Group    string `query:"group" maxLength:"1024" doc:"Only the calls of this group's present members, as IDP#NAME."`
+	By       string `query:"by" pattern:"^(agent|upstream|tool|user|group)(,(agent|upstream|tool|user|group))*$" doc:"What to group by."`
+	Limit    int    `query:"limit" minimum:"0" doc:"The maximum number of groups; 0 for all."`
+}
+
+func (a *API) serveGetUsage(ctx context.Context, in *usageInput) (*wire.Usage, error) {
+	filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
+	v, q := a.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
+	if err := resolveUsagePeople(ctx, v, &q); err != nil {
+		return nil, err
 	}
-	get := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathUsage, "getUsage",
-		"Calls, denials, failures and latency")
-	get.Description += " Users and groups need the role auditor; a team may see the users of its own agent or upstream." +
-		" With either, the figures cover only calls for users, and have neither tools nor latency."
-	route.Handle(routes, get, func(ctx context.Context, in *usageInput) (*wire.Usage, error) {
-		filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
-		v, q := a.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
-		if err := resolveUsagePeople(ctx, v, &q); err != nil {
-			return nil, err
-		}
-		u, err := a.readUsage(ctx, q)
-		if in.Limit > 0 && len(u.Groups) > in.Limit {
-			u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
-		}
-		for i, g := range u.Groups {
-			u.Groups[i].UserName = lookup.UserName(ctx, v, g.User)
-		}
-		return &u, err
-	})
+	u, err := a.readUsage(ctx, q)
+	if in.Limit > 0 && len(u.Groups) > in.Limit {
+		u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
+	}
+	for i, g := range u.Groups {
+		u.Groups[i].UserName = lookup.UserName(ctx, v, g.User)
+	}
+	return &u, err
 }
 
 // readUsage collects the totals of all nodes for the period that ends now.

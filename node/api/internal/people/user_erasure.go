@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -13,26 +12,22 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerUserErasure(routes route.Table) {
-	type eraseInput struct {
-		ID     string `path:"id" maxLength:"320" doc:"IDP#SUB, an email address or a login, percent-encoded."`
-		Block  bool   `query:"block" doc:"Disable the user first, for an identity provider that does not report leavers."`
-		Reason string `query:"reason" maxLength:"1024" doc:"For the audit log."`
+type eraseInput struct {
+	ID     string `path:"id" maxLength:"320" doc:"IDP#SUB, an email address or a login, percent-encoded."`
+	Block  bool   `query:"block" doc:"Disable the user first, for an identity provider that does not report leavers."`
+	Reason string `query:"reason" maxLength:"1024" doc:"For the audit log."`
+}
+
+func (a *API) serveEraseUser(ctx context.Context, in *eraseInput) (*struct{}, error) {
+	v := a.Store.Read()
+	id, err := lookup.FindLeaver(ctx, v, in.ID)
+	if err != nil {
+		return nil, err
 	}
-	erase := route.Operation(route.Security, http.MethodDelete, "/v1/users/{id}", "eraseUser",
-		"Erase the name, email address, login and claims of a disabled user, who stays blocked")
-	erase.DefaultStatus = http.StatusNoContent
-	route.HandleRaw(routes, erase, func(ctx context.Context, in *eraseInput) (*struct{}, error) {
-		v := a.Store.Read()
-		id, err := lookup.FindLeaver(ctx, v, in.ID)
-		if err != nil {
-			return nil, err
-		}
-		if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
-			return nil, lookup.ErrNoUser(in.ID)
-		}
-		return nil, a.eraseUser(ctx, route.Action{Kind: "user", Name: id, User: id, Reason: in.Reason}, in.Block)
-	})
+	if _, isLive := v.User(id); !isLive && !v.HasDormantUser(id) {
+		return nil, lookup.ErrNoUser(in.ID)
+	}
+	return nil, a.eraseUser(ctx, route.Action{Kind: "user", Name: id, User: id, Reason: in.Reason}, in.Block)
 }
 
 func (a *API) eraseUser(ctx context.Context, c route.Action, block bool) error {

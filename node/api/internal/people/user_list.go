@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"net/http"
 	"slices"
 	"time"
 
@@ -47,22 +46,20 @@ func usersByName(v raftfsm.View, p route.SearchPage, users iter.Seq[*raftfsm.Use
 
 const maxLatestSignIns = 5
 
-func (a *API) registerSignIns(routes route.Table) {
-	type signInsInput struct {
-		Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
-	}
-	list := route.Operation(route.Everyone, http.MethodGet, wire.PathSignIns, "listSignIns", "List the five users who signed in last")
-	route.Handle(routes, list, func(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
-		v, users := a.Store.Read(), []*wire.User{}
-		for _, r := range latestSignIns(v, in.Provider) {
-			user := newUser(v, r, a.Clock())
-			if route.MaySeeUsers(ctx) {
-				user.Groups = groupsOfUser(v, r.ID, a.Clock())
-			}
-			users = append(users, user)
+type signInsInput struct {
+	Provider string `query:"identityProvider" maxLength:"63" doc:"Only users of this identity provider."`
+}
+
+func (a *API) serveListSignIns(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
+	v, users := a.Store.Read(), []*wire.User{}
+	for _, r := range latestSignIns(v, in.Provider) {
+		user := newUser(v, r, a.Clock())
+		if route.MaySeeUsers(ctx) {
+			user.Groups = groupsOfUser(v, r.ID, a.Clock())
 		}
-		return &wire.List[wire.User]{Items: users}, nil
-	})
+		users = append(users, user)
+	}
+	return &wire.List[wire.User]{Items: users}, nil
 }
 
 // latestSignIns returns the users who signed in last, with the latest first. An empty provider means all.

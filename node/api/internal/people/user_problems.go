@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -34,29 +33,25 @@ const (
 	maxProblemCalls = 10
 )
 
-func (a *API) registerUserProblems(routes route.Table) {
-	op := route.Operation(route.Everyone, http.MethodGet, "/v1/users/{id}/problems", "getUserProblems",
-		"Find out why a user's calls are refused or fail")
-	route.Handle(routes, op, func(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
-		v := a.Store.Read()
-		u, err := lookup.FindKnownUser(ctx, v, in.ID)
-		if err != nil {
-			return nil, err
-		}
-		found := wire.UserProblems{Findings: []wire.UserFinding{}}
-		addAccess(&found, v, u, a.Clock())
-		addAccounts(&found, v, u, a.Clock())
-		addCaps(&found, v, u)
-		addApprovals(&found, v, u, a.Clock())
-		if !route.MaySeeUsers(ctx) {
-			found.Notes = []string{"The user's groups, upstreams and calls are shown only to the roles auditor, security and owner."}
-			return &found, nil
-		}
-		usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
-		addUpstreams(&found, v, u, usable, operations.MergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
-		a.addProblemCalls(ctx, u, &found)
+func (a *API) serveGetUserProblems(ctx context.Context, in *userInput) (*wire.UserProblems, error) {
+	v := a.Store.Read()
+	u, err := lookup.FindKnownUser(ctx, v, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	found := wire.UserProblems{Findings: []wire.UserFinding{}}
+	addAccess(&found, v, u, a.Clock())
+	addAccounts(&found, v, u, a.Clock())
+	addCaps(&found, v, u)
+	addApprovals(&found, v, u, a.Clock())
+	if !route.MaySeeUsers(ctx) {
+		found.Notes = []string{"The user's groups, upstreams and calls are shown only to the roles auditor, security and owner."}
 		return &found, nil
-	})
+	}
+	usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
+	addUpstreams(&found, v, u, usable, operations.MergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
+	a.addProblemCalls(ctx, u, &found)
+	return &found, nil
 }
 
 func add(p *wire.UserProblems, kind, upstream, message, remedy string) {

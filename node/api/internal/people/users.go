@@ -2,7 +2,6 @@ package people
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
@@ -85,33 +84,29 @@ type userInput struct {
 
 func idOfUser(u *raftfsm.User) string { return u.ID }
 
-func (a *API) registerUsers(routes route.Table) {
-	type listInput struct {
-		route.SearchPage
-		Sort string `query:"sort" enum:"id,name" doc:"The default is id. Keep the same order for all pages."`
-	}
-	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/users", "listUsers", "List users"),
-		func(_ context.Context, in *listInput) (*wire.List[wire.User], error) {
-			v := a.Store.Read()
-			if in.Sort == "name" {
-				return usersByName(v, in.SearchPage, v.Users(), a.Clock()), nil
-			}
-			return usersByID(v, in.SearchPage, a.Clock()), nil
-		})
+type listUsersInput struct {
+	route.SearchPage
+	Sort string `query:"sort" enum:"id,name" doc:"The default is id. Keep the same order for all pages."`
+}
 
-	route.Handle(routes, route.Operation(route.Everyone, http.MethodGet, "/v1/users/{id}", "getUser", "Get one user"),
-		func(ctx context.Context, in *userInput) (*wire.User, error) {
-			v := a.Store.Read()
-			r, err := lookup.FindKnownUser(ctx, v, in.ID)
-			if err != nil {
-				return nil, err
-			}
-			user := newUser(v, r, a.Clock())
-			user.Clients = authorizationsOf(v, r.ID)
-			if route.MaySeeUsers(ctx) {
-				user.Groups = groupsOfUser(v, r.ID, a.Clock())
-			}
-			return user, nil
-		})
-	a.registerUserProblems(routes)
+func (a *API) serveListUsers(_ context.Context, in *listUsersInput) (*wire.List[wire.User], error) {
+	v := a.Store.Read()
+	if in.Sort == "name" {
+		return usersByName(v, in.SearchPage, v.Users(), a.Clock()), nil
+	}
+	return usersByID(v, in.SearchPage, a.Clock()), nil
+}
+
+func (a *API) serveGetUser(ctx context.Context, in *userInput) (*wire.User, error) {
+	v := a.Store.Read()
+	r, err := lookup.FindKnownUser(ctx, v, in.ID)
+	if err != nil {
+		return nil, err
+	}
+	user := newUser(v, r, a.Clock())
+	user.Clients = authorizationsOf(v, r.ID)
+	if route.MaySeeUsers(ctx) {
+		user.Groups = groupsOfUser(v, r.ID, a.Clock())
+	}
+	return user, nil
 }

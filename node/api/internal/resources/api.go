@@ -11,8 +11,12 @@
 package resources
 
 import (
+	"net/http"
+	"time"
+
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -42,13 +46,30 @@ func New(shared route.Config, cfg Config) *API {
 
 // Register adds the operations.
 func (a *API) Register(routes route.Table) {
+	anyRole := route.Everyone.AndTeams()
 	a.registerKinds(routes)
-	a.registerApply(routes)
-	a.registerChanges(routes)
-	a.registerHistory(routes)
-	a.registerRollback(routes)
-	a.registerAccessWithdrawal(routes)
-	a.registerWarnings(routes)
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodPost, wire.PathApply, "apply",
+		"Create or replace many resources, authorizing each one"), a.serveApply)
+
+	op := route.Operation(anyRole, http.MethodPost, wire.PathChanges, "change",
+		"Create, replace and delete many resources atomically, authorizing each one.")
+	op.MaxBodyBytes, op.BodyReadTimeout = wire.MaxChangeBytes, 2*time.Minute
+	route.Handle(routes, op, a.serveChange)
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathRevisions, "listRevisions",
+		"List the revisions, newest first"), a.serveListRevisions)
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathRevisions+"/{id}", "getRevision",
+		"Get one revision with its documents"), a.serveGetRevision)
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodPost, wire.PathRevisions+"/{id}/rollback", "rollback",
+		"Undo one revision as a new revision, authorizing each resource"), a.serveRollback)
+
+	route.Handle(routes, route.Operation(route.Security, http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
+		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), a.serveWithdrawAccess)
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathWarnings, "listWarnings",
+		"List the parts of resources that have no effect"), a.serveListWarnings)
 }
 
 // Policies is the policy engine, which decides what agents may do.

@@ -10,23 +10,19 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func (a *API) registerApply(routes route.Table) {
-	type applyInput struct {
-		DryRun  bool `query:"dryRun" doc:"Report the result without changing anything."`
-		Preview bool `query:"preview" doc:"With dryRun: list audited calls that the new policies would decide differently."`
-		Body    wire.ApplyRequest
-	}
-	apply := route.Operation(route.Everyone.AndTeams(), http.MethodPost, wire.PathApply, "apply",
-		"Create or replace many resources, authorizing each one")
-	route.Handle(routes, apply, func(ctx context.Context, in *applyInput) (*wire.ApplyAnswer, error) {
-		answer, err := a.answerApply(ctx, in.Body.Documents, wire.ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
-		return &answer, err
-	})
+type applyInput struct {
+	DryRun  bool `query:"dryRun" doc:"Report the result without changing anything."`
+	Preview bool `query:"preview" doc:"With dryRun: list audited calls that the new policies would decide differently."`
+	Body    wire.ApplyRequest
+}
+
+func (a *API) serveApply(ctx context.Context, in *applyInput) (*wire.ApplyAnswer, error) {
+	answer, err := a.answerApply(ctx, in.Body.Documents, wire.ChangeMode{DryRun: in.DryRun, Preview: in.Preview})
+	return &answer, err
 }
 
 // itemError converts err to the problem document of one item. It strips quoted values, which may be secrets.

@@ -6,9 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
-	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -19,23 +17,19 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerChanges(routes route.Table) {
-	type changeInput struct {
-		wire.ChangeMode
-		Body wire.ChangeRequest
+type changeInput struct {
+	wire.ChangeMode
+	Body wire.ChangeRequest
+}
+
+func (a *API) serveChange(ctx context.Context, in *changeInput) (*wire.ChangeAnswer, error) {
+	own := route.Caller(ctx).Team
+	in.Body.Team = cmp.Or(in.Body.Team, own)
+	if own != "" && own != in.Body.Team {
+		return nil, huma.Error403Forbidden(fmt.Sprintf("this token belongs to team %s: use a token of team %s", own, in.Body.Team))
 	}
-	op := route.Operation(route.Everyone.AndTeams(), http.MethodPost, wire.PathChanges, "change",
-		"Create, replace and delete many resources atomically, authorizing each one.")
-	op.MaxBodyBytes, op.BodyReadTimeout = wire.MaxChangeBytes, 2*time.Minute
-	route.Handle(routes, op, func(ctx context.Context, in *changeInput) (*wire.ChangeAnswer, error) {
-		own := route.Caller(ctx).Team
-		in.Body.Team = cmp.Or(in.Body.Team, own)
-		if own != "" && own != in.Body.Team {
-			return nil, huma.Error403Forbidden(fmt.Sprintf("this token belongs to team %s: use a token of team %s", own, in.Body.Team))
-		}
-		list := func(v raftfsm.View) ([]*edit, error) { return a.editsOf(v, &in.Body) }
-		return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list})
-	})
+	list := func(v raftfsm.View) ([]*edit, error) { return a.editsOf(v, &in.Body) }
+	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list})
 }
 
 // editsOf lists the unplanned edits that a request asks for in the state v.

@@ -3,7 +3,6 @@ package resources
 import (
 	"context"
 	"fmt"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -20,29 +19,24 @@ type historyInput struct {
 	route.Page
 }
 
-func (a *API) registerHistory(routes route.Table) {
-	readers := route.Everyone.AndTeams()
-	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathRevisions, "listRevisions", "List the revisions, newest first"),
-		func(_ context.Context, in *historyInput) (*wire.List[wire.Revision], error) {
-			if (in.Kind == "") != (in.Name == "") {
-				return nil, huma.Error400BadRequest("give both kind and name, or neither")
-			}
-			return listRevisions(a.Store.Read(), in), nil
-		})
-
-	type revisionInput struct {
-		ID string `path:"id" maxLength:"63"`
+func (a *API) serveListRevisions(_ context.Context, in *historyInput) (*wire.List[wire.Revision], error) {
+	if (in.Kind == "") != (in.Name == "") {
+		return nil, huma.Error400BadRequest("give both kind and name, or neither")
 	}
-	route.Handle(routes, route.Operation(readers, http.MethodGet, wire.PathRevisions+"/{id}", "getRevision",
-		"Get one revision with its documents"),
-		func(_ context.Context, in *revisionInput) (*wire.Revision, error) {
-			v := a.Store.Read()
-			r, ok := v.Revision(in.ID)
-			if !ok {
-				return nil, errNoRevision(in.ID)
-			}
-			return revisionOf(v, r, true), nil
-		})
+	return listRevisions(a.Store.Read(), in), nil
+}
+
+type revisionInput struct {
+	ID string `path:"id" maxLength:"63"`
+}
+
+func (a *API) serveGetRevision(_ context.Context, in *revisionInput) (*wire.Revision, error) {
+	v := a.Store.Read()
+	r, ok := v.Revision(in.ID)
+	if !ok {
+		return nil, errNoRevision(in.ID)
+	}
+	return revisionOf(v, r, true), nil
 }
 
 func errNoRevision(id string) error {

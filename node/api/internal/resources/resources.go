@@ -122,7 +122,6 @@ func register[D any, P documentPointer[D]](a *API, routes route.Table, r resourc
 	put.RequestBody.Content["application/json"].Schema = schema
 
 	remove := route.Operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
-	remove.DefaultStatus = http.StatusNoContent
 	route.HandleRaw(routes, remove, func(ctx context.Context, in *route.NameInput) (*struct{}, error) {
 		return nil, a.deleteResource(ctx, wire.ResourceName{Kind: r.kind, Name: in.Name})
 	})

@@ -6,30 +6,25 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerRollback(routes route.Table) {
-	type rollbackInput struct {
-		ID string `path:"id" maxLength:"63"`
-		wire.ChangeMode
-		Body wire.ChangeTerms
-	}
-	op := route.Operation(route.Everyone.AndTeams(), http.MethodPost, wire.PathRevisions+"/{id}/rollback", "rollback",
-		"Undo one revision as a new revision, authorizing each resource")
-	route.Handle(routes, op, func(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
-		list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
-		return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
-	})
+type rollbackInput struct {
+	ID string `path:"id" maxLength:"63"`
+	wire.ChangeMode
+	Body wire.ChangeTerms
+}
+
+func (a *API) serveRollback(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
+	list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
+	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
 }
 
 // maxNamedConflicts is how many changed resources the refusal of a rollback names.

@@ -3,31 +3,26 @@ package resources
 import (
 	"context"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerWarnings(routes route.Table) {
-	type warningsInput struct {
-		Kind manifest.Kind `query:"kind" maxLength:"63" doc:"Only resources of this kind, such as Redaction."`
-		Name string        `query:"name" maxLength:"63" doc:"Only resources of this name."`
-	}
-	list := route.Operation(route.Everyone.AndTeams(), http.MethodGet, wire.PathWarnings, "listWarnings",
-		"List the parts of resources that have no effect")
-	route.Handle(routes, list, func(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
-		found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
-			return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
-		})
-		return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
+type warningsInput struct {
+	Kind manifest.Kind `query:"kind" maxLength:"63" doc:"Only resources of this kind, such as Redaction."`
+	Name string        `query:"name" maxLength:"63" doc:"Only resources of this name."`
+}
+
+func (a *API) serveListWarnings(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
+	found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
+		return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
 	})
+	return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
 }
 
 // warnings returns the reference check's warnings about v, and those about stored secrets.

@@ -7,13 +7,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -28,12 +26,7 @@ type withdrawalInput struct {
 	Body   wire.WithdrawalRequest
 }
 
-func (a *API) registerAccessWithdrawal(routes route.Table) {
-	route.Handle(routes, route.Operation(route.Security, http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
-		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), a.withdraw)
-}
-
-func (a *API) withdraw(ctx context.Context, in *withdrawalInput) (*wire.WithdrawalAnswer, error) {
+func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wire.WithdrawalAnswer, error) {
 	w, out := in.Body.Withdrawal, &wire.WithdrawalAnswer{}
 	var plan permissions.Plan
 	version, _ := a.Policies.Current()

@@ -1,7 +1,6 @@
 package route
 
 import (
-	"net/http"
 	"slices"
 	"strings"
 
@@ -63,14 +62,13 @@ func Operation(c Access, method, path, id, summary string) huma.Operation {
 		names = append(names, string(wire.RoleTeam))
 	}
 	return huma.Operation{
-		OperationID:   id,
-		Method:        method,
-		Path:          path,
-		Summary:       summary,
-		Description:   "Roles: " + strings.Join(names, ", ") + ".",
-		MaxBodyBytes:  MaxBody,
-		Metadata:      map[string]any{accessKey: c},
-		DefaultStatus: http.StatusOK,
+		OperationID:  id,
+		Method:       method,
+		Path:         path,
+		Summary:      summary,
+		Description:  "Roles: " + strings.Join(names, ", ") + ".",
+		MaxBodyBytes: MaxBody,
+		Metadata:     map[string]any{accessKey: c},
 	}
 }
 

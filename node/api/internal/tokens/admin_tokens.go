@@ -3,7 +3,6 @@ package tokens
 import (
 	"context"
 	"errors"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -14,25 +13,21 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (a *API) registerAdminTokens(routes route.Table) {
-	route.Handle(routes, route.Operation(route.OwnerOnly, http.MethodGet, "/v1/admin-tokens", "listAdminTokens", "List admin tokens"),
-		func(_ context.Context, in *route.Page) (*wire.List[wire.AdminToken], error) {
-			view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
-			return route.PageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
-				return &wire.AdminToken{
-					ID: t.ID, Role: wire.Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,
-					State:   tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock()),
-					Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime),
-				}
-			}), nil
-		})
+func (a *API) serveListAdminTokens(_ context.Context, in *route.Page) (*wire.List[wire.AdminToken], error) {
+	view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
+	return route.PageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
+		return &wire.AdminToken{
+			ID: t.ID, Role: wire.Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,
+			State:   tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock()),
+			Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime),
+		}
+	}), nil
+}
 
-	type issueInput struct{ Body wire.AdminTokenRequest }
-	issue := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/admin-tokens", "issueAdminToken", "Issue an admin token")
-	issue.DefaultStatus = http.StatusCreated
-	route.Handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedAdminToken, error) {
-		return a.issueAdminToken(ctx, in.Body)
-	})
+type issueAdminTokenInput struct{ Body wire.AdminTokenRequest }
+
+func (a *API) serveIssueAdminToken(ctx context.Context, in *issueAdminTokenInput) (*wire.IssuedAdminToken, error) {
+	return a.issueAdminToken(ctx, in.Body)
 }
 
 func (a *API) issueAdminToken(ctx context.Context, in wire.AdminTokenRequest) (*wire.IssuedAdminToken, error) {

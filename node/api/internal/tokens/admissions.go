@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -16,19 +15,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// registerAdmissions adds the operation that lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
+type admitInput struct{ Body wire.AdmissionRequest }
+
+// serveAdmit lifts the blocks which never expire: on the clients of a revoked agent, on a user who was
 // suspended or mistaken for a deactivated account, and on a stopped upstream.
-func (a *API) registerAdmissions(routes route.Table) {
-	type admitInput struct{ Body wire.AdmissionRequest }
-	admit := route.Operation(route.Operators, http.MethodPost, "/v1/admissions", "admit",
-		"Lift the block on an agent, a user, an upstream or all upstreams")
-	route.Handle(routes, admit, func(ctx context.Context, in *admitInput) (*wire.Admission, error) {
-		admitted, err := a.admitAgain(ctx, in.Body)
-		if err != nil {
-			return nil, err
-		}
-		return &wire.Admission{Admitted: admitted}, nil
-	})
+func (a *API) serveAdmit(ctx context.Context, in *admitInput) (*wire.Admission, error) {
+	admitted, err := a.admitAgain(ctx, in.Body)
+	if err != nil {
+		return nil, err
+	}
+	return &wire.Admission{Admitted: admitted}, nil
 }
 
 func (a *API) admitAgain(ctx context.Context, in wire.AdmissionRequest) (admitted string, err error) {
@@ -81,18 +77,14 @@ func (a *API) admitUser(ctx context.Context, c route.Action) (admitted string, e
 	return "user " + c.User + ", who must sign in again", err
 }
 
-// registerAgentAdmission adds the operation that unblocks a revoked agent. Applying the agent's document deliberately does not unblock it,
+// serveAdmitAgent unblocks a revoked agent. Applying the agent's document deliberately does not unblock it,
 // because a pipeline that applies documents automatically would then undo every revocation.
-func (a *API) registerAgentAdmission(routes route.Table) {
-	admit := route.Operation(route.Operators, http.MethodPost, "/v1/agents/{name}/admit", "admitAgent",
-		"Unblock the clients of a revoked agent")
-	route.HandleRaw(routes, admit, func(ctx context.Context, in *route.NameInput) (*route.GetOutput[manifest.Agent], error) {
-		agent, err := a.admitAgent(ctx, in.Name)
-		if err != nil {
-			return nil, err
-		}
-		return &route.GetOutput[manifest.Agent]{ETag: route.ETag(agent.ModifyIndex), Body: manifest.AgentOf(agent)}, nil
-	})
+func (a *API) serveAdmitAgent(ctx context.Context, in *route.NameInput) (*route.GetOutput[manifest.Agent], error) {
+	agent, err := a.admitAgent(ctx, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	return &route.GetOutput[manifest.Agent]{ETag: route.ETag(agent.ModifyIndex), Body: manifest.AgentOf(agent)}, nil
 }
 
 func (a *API) admitAgent(ctx context.Context, name string) (*raftfsm.Agent, error) {

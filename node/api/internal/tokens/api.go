@@ -4,6 +4,7 @@ package tokens
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
@@ -36,12 +37,41 @@ type API struct {
 
 // Register adds the operations.
 func (a *API) Register(routes route.Table) {
+	anyRole := route.Everyone.AndTeams()
 	a.followed = lru.New[string, followed](lru.Limits{Entries: maxFollowed})
-	a.registerTokens(routes)
-	a.registerAdminTokens(routes)
-	a.registerLogin(routes)
+
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"), a.serveListTokens)
+	issue := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
+	issue.DefaultStatus = http.StatusCreated
+	route.Handle(routes, issue, a.serveIssueToken)
+
+	rotate := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken",
+		"Replace a gateway token with a new one")
+	rotate.DefaultStatus = http.StatusCreated
+	route.Handle(routes, rotate, a.serveRotateToken)
+
+	route.Handle(routes, route.Operation(route.OwnerOnly, http.MethodGet, "/v1/admin-tokens", "listAdminTokens",
+		"List admin tokens"), a.serveListAdminTokens)
+	issueAdmin := route.Operation(route.OwnerOnly, http.MethodPost, "/v1/admin-tokens", "issueAdminToken", "Issue an admin token")
+	issueAdmin.DefaultStatus = http.StatusCreated
+	route.Handle(routes, issueAdmin, a.serveIssueAdminToken)
+
+	route.Handle(routes, route.Anonymous(http.MethodGet, wire.PathLogin, "beginLogin",
+		"Get the URL at which administrators sign in"), a.serveBeginLogin)
+	finish := route.Anonymous(http.MethodPost, wire.PathLogin, "finishLogin",
+		"Redeem a confirmed sign-in for an admin token; 428 until it is confirmed")
+	finish.DefaultStatus = http.StatusCreated
+	route.Handle(routes, finish, a.serveFinishLogin)
+
 	a.registerSelf(routes)
 	a.registerRevocations(routes)
-	a.registerAdmissions(routes)
-	a.registerAgentAdmission(routes)
+
+	route.Handle(routes, route.Operation(anyRole.EvenIfStale(), http.MethodGet, wire.PathRevocationProgress, "getRevocationProgress",
+		"Report which nodes have confirmed a recent revocation"), a.serveGetRevocationProgress)
+
+	route.Handle(routes, route.Operation(route.Operators, http.MethodPost, "/v1/admissions", "admit",
+		"Lift the block on an agent, a user, an upstream or all upstreams"), a.serveAdmit)
+
+	route.HandleRaw(routes, route.Operation(route.Operators, http.MethodPost, "/v1/agents/{name}/admit", "admitAgent",
+		"Unblock the clients of a revoked agent"), a.serveAdmitAgent)
 }

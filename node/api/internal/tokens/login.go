@@ -20,29 +20,25 @@ import (
 
 const loginTTL = 8 * time.Hour
 
-func (a *API) registerLogin(routes route.Table) {
-	type beginInput struct {
-		Challenge string `query:"challenge" required:"true" pattern:"^[A-Za-z0-9_-]{43}$" doc:"RFC 7636, S256."`
-	}
-	route.Handle(routes, route.Anonymous(http.MethodGet, wire.PathLogin, "beginLogin", "Get the URL at which administrators sign in"),
-		func(_ context.Context, in *beginInput) (*wire.LoginPage, error) {
-			v := a.Store.Read()
-			s, ok := v.Settings()
-			if !ok || s.PublicURL == "" ||
-				!v.HasAdmins() && lookup.CountIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0 {
-				return nil, huma.Error409Conflict("users cannot sign in as administrators here: use an admin token, " +
-					"or ask an owner to set spec.admins of an IdentityProvider or a Team, and spec.publicURL of the Cluster")
-			}
-			return &wire.LoginPage{URL: s.PublicURL + admins.PathConfirm, UserCode: admins.UserCode(in.Challenge)}, nil
-		})
+type beginLoginInput struct {
+	Challenge string `query:"challenge" required:"true" pattern:"^[A-Za-z0-9_-]{43}$" doc:"RFC 7636, S256."`
+}
 
-	type finishInput struct{ Body wire.LoginRequest }
-	finish := route.Anonymous(http.MethodPost, wire.PathLogin, "finishLogin",
-		"Redeem a confirmed sign-in for an admin token; 428 until it is confirmed")
-	finish.DefaultStatus = http.StatusCreated
-	route.Handle(routes, finish, func(ctx context.Context, in *finishInput) (*wire.IssuedAdminToken, error) {
-		return a.finishLogin(ctx, in.Body)
-	})
+func (a *API) serveBeginLogin(_ context.Context, in *beginLoginInput) (*wire.LoginPage, error) {
+	v := a.Store.Read()
+	s, ok := v.Settings()
+	if !ok || s.PublicURL == "" ||
+		!v.HasAdmins() && lookup.CountIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0 {
+		return nil, huma.Error409Conflict("users cannot sign in as administrators here: use an admin token, " +
+			"or ask an owner to set spec.admins of an IdentityProvider or a Team, and spec.publicURL of the Cluster")
+	}
+	return &wire.LoginPage{URL: s.PublicURL + admins.PathConfirm, UserCode: admins.UserCode(in.Challenge)}, nil
+}
+
+type finishLoginInput struct{ Body wire.LoginRequest }
+
+func (a *API) serveFinishLogin(ctx context.Context, in *finishLoginInput) (*wire.IssuedAdminToken, error) {
+	return a.finishLogin(ctx, in.Body)
 }
 
 func (a *API) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.IssuedAdminToken, error) {

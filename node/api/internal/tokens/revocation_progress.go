@@ -2,7 +2,6 @@ package tokens
 
 import (
 	"context"
-	"net/http"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -22,24 +21,21 @@ type followed struct {
 	description string
 }
 
-func (a *API) registerRevocationProgress(routes route.Table) {
-	type progressInput struct {
-		ID     string `path:"id" maxLength:"64"`
-		Origin string `query:"origin" maxLength:"63" doc:"The origin in the revocation's response. The default is this node."`
+type progressInput struct {
+	ID     string `path:"id" maxLength:"64"`
+	Origin string `query:"origin" maxLength:"63" doc:"The origin in the revocation's response. The default is this node."`
+}
+
+func (a *API) serveGetRevocationProgress(ctx context.Context, in *progressInput) (*wire.RevocationAnswer, error) {
+	r, ok := a.followed.Get(in.ID)
+	if !ok || r.Again == nil || !route.Caller(ctx).MaySeeRevocation(r.kind) {
+		return nil, huma.Error404NotFound(
+			"the progress of this revocation is not known: only its origin keeps it, briefly. Revoke again to have every node confirm",
+		)
 	}
-	progress := route.Operation(route.Everyone.AndTeams().EvenIfStale(), http.MethodGet, wire.PathRevocationProgress, "getRevocationProgress",
-		"Report which nodes have confirmed a recent revocation")
-	route.Handle(routes, progress, func(ctx context.Context, in *progressInput) (*wire.RevocationAnswer, error) {
-		r, ok := a.followed.Get(in.ID)
-		if !ok || r.Again == nil || !route.Caller(ctx).MaySeeRevocation(r.kind) {
-			return nil, huma.Error404NotFound(
-				"the progress of this revocation is not known: only its origin keeps it, briefly. Revoke again to have every node confirm",
-			)
-		}
-		r.Progress = r.Again(ctx)
-		if r.State == revocation.StateRejected {
-			return nil, huma.Error404NotFound("nothing was revoked: " + r.Reason)
-		}
-		return a.revocationAnswer(r.Ended, r.description), nil
-	})
+	r.Progress = r.Again(ctx)
+	if r.State == revocation.StateRejected {
+		return nil, huma.Error404NotFound("nothing was revoked: " + r.Reason)
+	}
+	return a.revocationAnswer(r.Ended, r.description), nil
 }

@@ -67,8 +67,6 @@ func (a *API) registerRevocations(routes route.Table) {
 			return out, nil
 		})
 
-	a.registerRevocationProgress(routes)
-
 	type revokeInput struct{ Body wire.RevocationRequest }
 	type revokeOutput struct {
 		Status int

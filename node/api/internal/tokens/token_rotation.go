@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -21,17 +20,13 @@ import (
 
 const defaultOverlap = 24 * time.Hour
 
-func (a *API) registerRotation(routes route.Table) {
-	type rotateInput struct {
-		ID   string `path:"id" maxLength:"128" doc:"The token's id, its name if that is unique, or sha256: and its SHA-256 in hex."`
-		Body wire.RotationRequest
-	}
-	rotate := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/tokens/{id}/rotate", "rotateToken",
-		"Replace a gateway token with a new one")
-	rotate.DefaultStatus = http.StatusCreated
-	route.Handle(routes, rotate, func(ctx context.Context, in *rotateInput) (*wire.RotatedToken, error) {
-		return a.rotateToken(ctx, in.ID, in.Body)
-	})
+type rotateInput struct {
+	ID   string `path:"id" maxLength:"128" doc:"The token's id, its name if that is unique, or sha256: and its SHA-256 in hex."`
+	Body wire.RotationRequest
+}
+
+func (a *API) serveRotateToken(ctx context.Context, in *rotateInput) (*wire.RotatedToken, error) {
+	return a.rotateToken(ctx, in.ID, in.Body)
 }
 
 func (a *API) rotateToken(ctx context.Context, reference string, in wire.RotationRequest) (*wire.RotatedToken, error) {

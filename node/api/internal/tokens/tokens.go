@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -39,43 +38,39 @@ const (
 	maxAdminTTL     = 365 * 24 * time.Hour
 )
 
-func (a *API) registerTokens(routes route.Table) {
-	type listInput struct {
-		Agent string `query:"agent" maxLength:"63"`
-		User  string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
-		route.Page
-	}
-	route.Handle(routes, route.Operation(route.Everyone.AndTeams(), http.MethodGet, "/v1/tokens", "listTokens", "List gateway tokens"),
-		func(ctx context.Context, in *listInput) (*wire.List[wire.Token], error) {
-			v := a.Store.Read()
-			user, err := lookup.FindUser(ctx, v, in.User)
-			if err != nil {
-				return nil, err
-			}
-			tokens := raftfsm.From[raftfsm.GatewayToken](v, in.After)
-			if user != "" {
-				tokens = v.GatewayTokensFor(user)
-			} else if in.Agent != "" {
-				tokens = v.GatewayTokensOf(in.Agent)
-			}
-			return route.PageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
-				func(t *raftfsm.GatewayToken) *wire.Token {
-					if in.Agent != "" && in.Agent != t.Agent {
-						return nil
-					}
-					token := a.token(v, t)
-					token.UserName = lookup.UserName(ctx, v, t.User)
-					return token
-				}), nil
-		})
+type listTokensInput struct {
+	Agent string `query:"agent" maxLength:"63"`
+	User  string `query:"user" maxLength:"320" doc:"IDP#SUB, an email address or a login."`
+	route.Page
+}
 
-	type issueInput struct{ Body wire.TokenRequest }
-	issue := route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/tokens", "issueToken", "Issue a gateway token")
-	issue.DefaultStatus = http.StatusCreated
-	route.Handle(routes, issue, func(ctx context.Context, in *issueInput) (*wire.IssuedToken, error) {
-		return a.issueToken(ctx, in.Body)
-	})
-	a.registerRotation(routes)
+func (a *API) serveListTokens(ctx context.Context, in *listTokensInput) (*wire.List[wire.Token], error) {
+	v := a.Store.Read()
+	user, err := lookup.FindUser(ctx, v, in.User)
+	if err != nil {
+		return nil, err
+	}
+	tokens := raftfsm.From[raftfsm.GatewayToken](v, in.After)
+	if user != "" {
+		tokens = v.GatewayTokensFor(user)
+	} else if in.Agent != "" {
+		tokens = v.GatewayTokensOf(in.Agent)
+	}
+	return route.PageOf(in.Page, tokens, func(t *raftfsm.GatewayToken) string { return t.ID },
+		func(t *raftfsm.GatewayToken) *wire.Token {
+			if in.Agent != "" && in.Agent != t.Agent {
+				return nil
+			}
+			token := a.token(v, t)
+			token.UserName = lookup.UserName(ctx, v, t.User)
+			return token
+		}), nil
+}
+
+type issueTokenInput struct{ Body wire.TokenRequest }
+
+func (a *API) serveIssueToken(ctx context.Context, in *issueTokenInput) (*wire.IssuedToken, error) {
+	return a.issueToken(ctx, in.Body)
 }
 
 func (a *API) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
