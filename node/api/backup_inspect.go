@@ -1,15 +1,10 @@
 package api
 
 import (
-	"io"
-
 	"github.com/sallyport-gateway/sallyport/cluster/backup"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// BackupSource opens an archive. It may be called more than once.
-type BackupSource func() (io.ReadCloser, error)
 
 // BackupInspection is the result of examining an archive offline.
 type BackupInspection struct {
@@ -24,7 +19,7 @@ type BackupInspection struct {
 }
 
 // VerifyBackup reads a whole archive and verifies its checksums. If kek is not nil, it also verifies the archive's authenticity.
-func VerifyBackup(source BackupSource, kek *crypto.KEK) (BackupInspection, error) {
+func VerifyBackup(source wire.BackupSource, kek *crypto.KEK) (BackupInspection, error) {
 	var out BackupInspection
 	from, err := source()
 	if err != nil {
@@ -51,7 +46,7 @@ func VerifyBackup(source BackupSource, kek *crypto.KEK) (BackupInspection, error
 }
 
 // InspectBackup runs VerifyBackup and, if kek is not nil, test-decrypts every sealed value.
-func InspectBackup(source BackupSource, kek *crypto.KEK) (BackupInspection, error) {
+func InspectBackup(source wire.BackupSource, kek *crypto.KEK) (BackupInspection, error) {
 	out, err := VerifyBackup(source, kek)
 	if err != nil || kek == nil {
 		return out, err

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,11 +12,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -43,7 +44,8 @@ func newRefBench(t *testing.T) refBench {
 	b.config = Config{
 		Store: b.store, Control: b.keys.Named(raftfsm.KeyringControl), Data: b.keys, Policies: policy.New(b.store), Audit: b.audit,
 		Cluster: b.cluster, Log: slog.New(slog.NewTextHandler(b.log, nil)), Clock: func() time.Time { return b.now },
-		Vault: vault.New(func(name string) string { return env[name] }),
+		Activity: func(context.Context, activity.Query) map[string]*activity.Report { return nil },
+		Vault:    vault.New(func(name string) string { return env[name] }),
 	}
 	b.handler = New(b.config)
 	b.inVault("canary-1")
@@ -198,7 +200,8 @@ func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
 		b.vault.Put("kv/data/crm", nil)
 		b.config.resources().RenewSecrets(t.Context())
 		var o wire.Overview
-		if operations.AddState(&o, b.store.Read(), 0); o.NeedOperator != 1 {
+		b.read("/v1/overview", &o)
+		if o.NeedOperator != 1 {
 			t.Errorf("%d credentials need an operator, want 1", o.NeedOperator)
 		}
 		b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials?needs=operator", ""), 200, "deleted in Vault")

@@ -37,7 +37,7 @@ func (f *archive) flags(c *cobra.Command) {
 }
 
 // open returns a function that opens the archive, and the key-encryption key if --key is set.
-func (f *archive) open(ctx context.Context, path string) (source api.BackupSource, kek *crypto.KEK, err error) {
+func (f *archive) open(ctx context.Context, path string) (source wire.BackupSource, kek *crypto.KEK, err error) {
 	f.path = path
 	if path == "-" {
 		return nil, nil, usagef("the archive is read more than once: give a file, not standard input")

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -88,19 +87,21 @@ func (c *Client) Leader(ctx context.Context) (*Client, wire.RestoreTarget, error
 
 // Restore replaces the cluster's state with an archive. keyrings holds the archive's keys, encrypted for the node's public key, and may be
 // nil if the node can decrypt the archive itself.
-func (c *Client) Restore(ctx context.Context, source api.BackupSource, keyrings map[string][]byte, keepTokens bool) (wire.Restored, error) {
+func (c *Client) Restore(
+	ctx context.Context, source wire.BackupSource, keyrings map[string][]byte, keepTokens bool,
+) (wire.Restored, error) {
 	return c.restore(ctx, source, keyrings, url.Values{"keepTokens": {strconv.FormatBool(keepTokens)}})
 }
 
 // DryRunRestore is a dry run of Restore.
-func (c *Client) DryRunRestore(ctx context.Context, source api.BackupSource, keyrings map[string][]byte, keepTokens bool) (wire.Restored,
+func (c *Client) DryRunRestore(ctx context.Context, source wire.BackupSource, keyrings map[string][]byte, keepTokens bool) (wire.Restored,
 	error,
 ) {
 	return c.restore(ctx, source, keyrings, url.Values{"keepTokens": {strconv.FormatBool(keepTokens)}, "dryRun": {"true"}})
 }
 
 func (c *Client) restore(
-	ctx context.Context, source api.BackupSource, keyrings map[string][]byte, query url.Values,
+	ctx context.Context, source wire.BackupSource, keyrings map[string][]byte, query url.Values,
 ) (out wire.Restored, err error) {
 	form := multipart.NewWriter(nil)
 	openBody := func() (io.ReadCloser, error) { return restoreBody(source, keyrings, form.Boundary()) }
@@ -135,7 +136,7 @@ func (c *Client) restore(
 }
 
 // restoreBody streams the body of a restore request. Closing it closes the archive.
-func restoreBody(source api.BackupSource, keyrings map[string][]byte, boundary string) (io.ReadCloser, error) {
+func restoreBody(source wire.BackupSource, keyrings map[string][]byte, boundary string) (io.ReadCloser, error) {
 	body, in := io.Pipe()
 	form := multipart.NewWriter(in)
 	if err := form.SetBoundary(boundary); err != nil {

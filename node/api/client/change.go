@@ -18,7 +18,7 @@ import (
 // changeTimeout limits the duration of a change, which may have 100,000 documents.
 const changeTimeout = 10 * time.Minute
 
-// Change is a change of the configuration. See api.ChangeRequest.
+// Change is a change of the configuration. See wire.ChangeRequest.
 type Change struct {
 	Documents []manifest.Resource
 	Delete    []wire.ResourceName

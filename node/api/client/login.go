@@ -47,7 +47,7 @@ func (c *Client) BeginLogin(ctx context.Context, verifier crypto.Secret) (Login,
 }
 
 // FinishLogin exchanges a confirmed sign-in for an admin token with the given name and team. code is empty in the device flow, where the
-// user types a code into the browser. See api.LoginRequest for an empty team.
+// user types a code into the browser. See wire.LoginRequest for an empty team.
 func (c *Client) FinishLogin(ctx context.Context, verifier, code crypto.Secret, name, team string) (wire.IssuedAdminToken, error) {
 	r := wire.LoginRequest{Verifier: verifier.ExposeString(), Code: code.ExposeString(), Name: name, Team: team}
 	return post[wire.IssuedAdminToken](ctx, c, wire.PathLogin, r)

@@ -9,7 +9,7 @@ import (
 
 // UsageQuery selects and groups calls. An empty filter matches all.
 type UsageQuery struct {
-	Period                string // one of api.UsagePeriods; empty for a day
+	Period                string // one of wire.UsagePeriods; empty for a day
 	Agent, Upstream, Tool string
 	User, Group           string
 	By                    string // one of Breakdowns, or several with commas

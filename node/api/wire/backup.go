@@ -157,3 +157,6 @@ func DescribeUnconfirmed(n identity.UnconfirmedUsers) string {
 	return fmt.Sprintf("restored users of %s who may have left since the backup: %d pause within a day unless confirmed, %d keep their access",
 		n.Provider, n.Pausing, n.Staying)
 }
+
+// BackupSource opens an archive. It may be called more than once.
+type BackupSource func() (io.ReadCloser, error)

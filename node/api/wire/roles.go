@@ -8,8 +8,8 @@ import (
 
 // Role is an admin role. It determines which operations an admin token may use.
 //
-// Each operation names its roles in an [authz], and protect reserves single fields for higher roles. Some operations need more than their
-// area suggests. Only security sets passHeaders, or revokes another's admin token. Only owners admit a barred pod,
+// Each operation names its roles in a route.Access, and the package resources reserves single fields for higher roles. Some operations
+// need more than their area suggests. Only security sets passHeaders, or revokes another's admin token. Only owners admit a barred pod,
 // or a user who may get an admin role. Operators may transfer leadership, and may revoke any user, which ends even an owner's admin tokens
 // until that owner signs in again. Every admin token may revoke itself.
 //

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// NewCredential describes a credential without its secret values.
 func NewCredential(c *raftfsm.Credential) *wire.Credential {
 	out := &wire.Credential{
 		ID: c.ID, Upstream: c.Upstream, Subject: c.Subject, Grant: c.Grant, State: c.State, Generation: c.Generation, Header: c.Header,

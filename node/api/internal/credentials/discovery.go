@@ -37,8 +37,8 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 			Pointer: "/secret", Message: "must be given inline, together with either header or clientID",
 		}})
 	}
-	if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "server", Name: raftfsm.Origin(address)}, nil)) != nil {
-		return nil, route.ErrUnrecorded()
+	if err := a.AuditIntent(ctx, route.Action{Method: "discover", Kind: "server", Name: raftfsm.Origin(address)}); err != nil {
+		return nil, err
 	}
 	record := d.Record()
 	found, err := a.Discover(ctx, &record, c)

@@ -22,9 +22,8 @@ func (a *API) serveDiscoverIssuer(ctx context.Context, in *issuerInput) (*wire.I
 	if problems := manifest.IdentityProviderOf(&record).Validate(); len(problems) > 0 {
 		return nil, route.Invalid(problems)
 	}
-	if a.Audit.Append(ctx, a.AuditRecord(ctx, route.Action{Method: "discover", Kind: "issuer", Name: raftfsm.Origin(record.Issuer)},
-		nil)) != nil {
-		return nil, route.ErrUnrecorded()
+	if err := a.AuditIntent(ctx, route.Action{Method: "discover", Kind: "issuer", Name: raftfsm.Origin(record.Issuer)}); err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, issuerProbeTimeout)
 	defer cancel()

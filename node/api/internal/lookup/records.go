@@ -12,10 +12,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// NameOfAgent is the key by which agents are paged.
 func NameOfAgent(r *raftfsm.Agent) string { return r.Name }
 
+// IsAsideByEdit reports whether an account was set aside by an edit, and not by the end of its user's access.
 func IsAsideByEdit(c *raftfsm.Credential) bool { return c.Aside != nil && !c.AwaitsUser() }
 
+// CountIf counts the wanted records.
 func CountIf[T any](all iter.Seq[*T], wanted func(*T) bool) (n int) {
 	for one := range all {
 		if wanted(one) {
@@ -63,6 +66,7 @@ func MainGroupNames(v raftfsm.View, groups []string) []string {
 	return slices.Compact(names)
 }
 
+// MainGroupName is MainGroupNames for one group.
 func MainGroupName(v raftfsm.View, group string) string {
 	idp, name, _ := strings.Cut(group, "#")
 	if g, ok := v.GroupByExternalID(idp, name); ok {

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// GatewayTokenState also counts a token as revoked if its agent or user is.
 func GatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) wire.TokenState {
 	switch err := v.CheckGatewayToken(t, now.UnixMilli()); {
 	case err == nil:

@@ -94,6 +94,7 @@ func (m userMatches) only(v raftfsm.View, text string) (string, error) {
 	return "", ErrNoUser(text)
 }
 
+// ErrNoUser is the 404 for a text that names no user.
 func ErrNoUser(text string) error {
 	return huma.Error404NotFound(fmt.Sprintf("there is no user %q: no known user has this id (IDP#SUB), email address or login. "+
 		"Users are known after their first sign-in, and `sallyport get users` lists them", text))
@@ -199,6 +200,7 @@ func ResolveGrantee(v raftfsm.View, g *permissions.Grantee) (err error) {
 // MaxSubject is the maximum length of a user's subject (the sub claim), in bytes (OpenID Connect Core, section 2).
 const MaxSubject = 255
 
+// IsSubject reports whether s can be the part of a user id after the #.
 func IsSubject(s string) bool {
 	return s != "" && len(s) <= MaxSubject && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f || r == '\uFFFD' })
 }

@@ -78,12 +78,6 @@ func describeRestore(restore *huma.Operation) {
 	}
 }
 
-func (a *API) recordFailure(ctx context.Context, c route.Action, failed error) {
-	if err := a.WriteRecord(context.WithoutCancel(ctx), c, failed); err != nil {
-		a.Log.WarnContext(ctx, "cannot audit a failed backup or restore", "error", err)
-	}
-}
-
 func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored, err error) {
 	sent, archive, err := in.parts()
 	if err != nil {
@@ -102,7 +96,7 @@ func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 	if !in.DryRun {
 		err = a.AuditAndRun(ctx, c, do)
 	} else if err = do(); err != nil { // audit the failed dry run, since the real restore will not be attempted
-		a.recordFailure(ctx, c, err)
+		_ = a.AuditFailure(ctx, c, err)
 	}
 	if err != nil {
 		return out, a.backupProblem(ctx, err)

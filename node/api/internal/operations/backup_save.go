@@ -51,7 +51,7 @@ func (a *API) saveBackup(ctx context.Context, in *saveInput) (*huma.StreamRespon
 		)
 		if err := archive.Write(out.BodyWriter()); err != nil {
 			a.Log.WarnContext(ctx, "sending a backup failed", "by", route.Caller(ctx).Short(), "error", err)
-			a.recordFailure(ctx, c, err)
+			_ = a.AuditFailure(ctx, c, err)
 			panic(http.ErrAbortHandler) // abort the connection so that the client cannot mistake a partial archive for a complete one
 		}
 		if in.WillConfirm {

@@ -18,7 +18,7 @@ func (a *API) serveGetOverview(ctx context.Context, _ *struct{}) (*wire.Overview
 	reports := a.Activity(ctx, activity.Query{})
 	o.Conditions = MergeConditions(a.Cluster.Members(ctx), reports)
 	addActivity(o, v, reports)
-	AddState(o, v, a.Now())
+	addState(o, v, a.Now())
 	return o, nil
 }
 
@@ -41,7 +41,7 @@ func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.
 	o.AddedP50, o.AddedP99 = manifest.Duration(all.Added.Quantile(.5)), manifest.Duration(all.Added.Quantile(.99))
 }
 
-func AddState(o *wire.Overview, v raftfsm.View, now int64) {
+func addState(o *wire.Overview, v raftfsm.View, now int64) {
 	for c := range credentials.WithWithdrawn(v, v.Credentials()) {
 		switch lookup.RepairedBy(c, now) {
 		case wire.NeedsUser:

@@ -25,7 +25,7 @@ type trialsInput struct {
 
 func (a *API) serveTryRefreshTokens(ctx context.Context, in *trialsInput) (*wire.RefreshTrials, error) {
 	accounts, err := a.tryRefreshTokens(ctx, in.DryRun)
-	return &wire.RefreshTrials{accounts}, err
+	return &wire.RefreshTrials{Accounts: accounts}, err
 }
 
 func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {

@@ -49,6 +49,7 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 	}
 }
 
+// UpstreamDocument returns an upstream as a GET shows it, without secrets.
 func UpstreamDocument(v raftfsm.View, r *raftfsm.Upstream) *manifest.Upstream {
 	_, has := storedValue(v, r)
 	return manifest.UpstreamOf(r, has)
@@ -144,7 +145,7 @@ func (a *API) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	if err != nil {
 		return plan[manifest.Upstream]{}, err
 	}
-	if route.Caller(ctx).Role != wire.RoleOwner && next.Grant.IsCloud() && headersChanged { // api.protect sees only the names of the headers
+	if route.Caller(ctx).Role != wire.RoleOwner && next.Grant.IsCloud() && headersChanged { // protect sees only the names of the headers
 		return plan[manifest.Upstream]{}, errOwnersOnly(cloudIdentityFields)
 	}
 	if route.Caller(ctx).Role != wire.RoleOwner && next.Grant.OnBehalf() && headersChanged {

@@ -24,6 +24,7 @@ type Access struct {
 	EndsOwnToken func(ctx huma.Context, tokenID string) bool
 }
 
+// Permits reports whether a role may use the operation. Principal.May also considers the second role of a signed-in operator.
 func (c Access) Permits(r wire.Role) bool {
 	return r == wire.RoleOwner || r == wire.RoleTeam && c.teams || slices.Contains(c.Roles, r)
 }
@@ -37,7 +38,7 @@ var (
 	OwnerOnly = Access{}
 )
 
-// AndTeams opens an operation to the role team. Unless it only reads what a viewer may, it must write through protect, or check the name
+// AndTeams opens an operation to the role team. Unless it only reads what a viewer may, it must write through Commit, or check the name
 // that it acts on with RequireOwn.
 func (c Access) AndTeams() Access {
 	c.teams = true
@@ -72,6 +73,7 @@ func Operation(c Access, method, path, id, summary string) huma.Operation {
 	}
 }
 
+// RoleList names the roles that a rule permits, for the remedy in a refusal.
 func RoleList(c Access) string {
 	text := string(wire.RoleOwner)
 	for _, r := range c.Roles {

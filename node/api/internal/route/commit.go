@@ -36,8 +36,8 @@ func (c Action) isRepair() bool {
 	return slices.Contains([]string{"revoke", "remove", "bar", "save"}, c.Method)
 }
 
-// AuditRecord builds the audit record of a change. failed is the change's error, or nil for the record that is written before the change.
-func (s *Server) AuditRecord(ctx context.Context, c Action, failed error) audit.Record {
+// auditRecord builds the audit record of a change. failed is the change's error, or nil for the record that is written before the change.
+func (s *Server) auditRecord(ctx context.Context, c Action, failed error) audit.Record {
 	r := audit.Record{
 		ID: NewID("ad"), Kind: audit.KindAdmin, Token: Caller(ctx).TokenID, By: Caller(ctx).By(), Address: Caller(ctx).Address, Agent: c.Agent,
 		User: cmp.Or(c.User, Caller(ctx).User), Change: c.Method, Approval: c.Approval,
@@ -61,13 +61,14 @@ func (s *Server) Commit(ctx context.Context, c Action, command raftfsm.Command) 
 	return s.apply(ctx, c, command)
 }
 
+// ErrIssuedBefore answers the retry of a request that has issued a token.
 func ErrIssuedBefore() error {
 	return huma.Error409Conflict(
 		"a request with this id has already issued a token, which cannot be shown again: revoke it and use another request id",
 	)
 }
 
-func ErrUnrecorded() error {
+func errUnrecorded() error {
 	return huma.Error503ServiceUnavailable(
 		"the change was refused because the audit log cannot be written: check the node's disk and log, then repeat the request",
 	)
@@ -101,19 +102,19 @@ func (s *Server) AuditAndRun(ctx context.Context, c Action, do func() error) err
 
 // AuditIntent writes the audit record that must precede a change. If it returns an error, the change must not be made.
 func (s *Server) AuditIntent(ctx context.Context, c Action) error {
-	if err := s.WriteRecord(ctx, c, nil); err != nil {
+	if err := s.writeRecord(ctx, c, nil); err != nil {
 		s.Log.ErrorContext(ctx, "admin change refused: cannot audit it", "method", c.Method, "kind", c.Kind, "name", c.Name, "error", err)
-		return ErrUnrecorded()
+		return errUnrecorded()
 	}
 	return nil
 }
 
-// WriteRecord writes the record of a change; failed is as for AuditRecord. The record of a repair may wait until the log can be written.
-func (s *Server) WriteRecord(ctx context.Context, c Action, failed error) error {
+// writeRecord writes the record of a change; failed is as for auditRecord. The record of a repair may wait until the log can be written.
+func (s *Server) writeRecord(ctx context.Context, c Action, failed error) error {
 	if !c.isRepair() {
-		return s.Audit.Append(ctx, s.AuditRecord(ctx, c, failed))
+		return s.Audit.Append(ctx, s.auditRecord(ctx, c, failed))
 	}
-	if err := s.Audit.AppendOrHold(ctx, s.AuditRecord(ctx, c, failed)); !errors.Is(err, audit.ErrHeld) {
+	if err := s.Audit.AppendOrHold(ctx, s.auditRecord(ctx, c, failed)); !errors.Is(err, audit.ErrHeld) {
 		return err
 	}
 	return nil
@@ -121,7 +122,7 @@ func (s *Server) WriteRecord(ctx context.Context, c Action, failed error) error 
 
 // AuditFailure records that a change failed, and returns the failure prefixed with the change's description.
 func (s *Server) AuditFailure(ctx context.Context, c Action, failed error) error {
-	if err := s.WriteRecord(context.WithoutCancel(ctx), c, failed); err != nil {
+	if err := s.writeRecord(context.WithoutCancel(ctx), c, failed); err != nil {
 		s.Log.WarnContext(ctx, "cannot audit a failed admin change", "method", c.Method, "kind", c.Kind, "name", c.Name, "error", err)
 	}
 	return fmt.Errorf("%s %s: %w", c.Method, strings.TrimSpace(c.Kind+" "+c.Name), failed)

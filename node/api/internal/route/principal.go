@@ -8,6 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
+// MaySeeUsers reports whether the caller may see users' groups and what users may use.
 func MaySeeUsers(ctx context.Context) bool { return Caller(ctx).May(Auditors) }
 
 // Principal is the authenticated caller: the holder of an admin token, or a caller on the local socket.

@@ -119,10 +119,12 @@ func (s *Server) unknownPath(mux *http.ServeMux) http.HandlerFunc {
 	}
 }
 
+// ErrNoResource is the 404 for a resource.
 func ErrNoResource(k manifest.Kind, name string) error {
 	return huma.Error404NotFound(fmt.Sprintf("there is no %s %q", strings.ToLower(string(k)), name))
 }
 
+// Lifetime checks the ttl of a request for a token. Without one, it returns usual.
 func Lifetime(asked manifest.Duration, usual, most time.Duration) (time.Duration, error) {
 	ttl := time.Duration(asked)
 	if ttl == 0 {

@@ -54,6 +54,7 @@ const MaxBody = manifest.MaxBytes
 // ReadJSON decodes strictly. It rejects duplicate member names, which two parsers could interpret differently.
 func ReadJSON(data []byte, v any) error { return jsonv2.Unmarshal(data, v) }
 
+// WriteJSON encodes the body of a response.
 func WriteJSON(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }
 
 // RefusedTo returns the lowest role of each operation that the caller may not use.

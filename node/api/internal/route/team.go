@@ -27,6 +27,7 @@ func (p Principal) CheckAuditSearch(v raftfsm.View, f audit.Filter) error {
 	return nil
 }
 
+// IsAboutCall reports whether records of a kind describe calls, which are all that teams may read.
 func IsAboutCall(k audit.Kind) bool { return k == audit.KindUse || k == audit.KindOutcome }
 
 // MayReadRefusals reports whether the caller may see audit.Record.Refusal, which can quote arguments or another team's server.
@@ -91,6 +92,7 @@ func (s *Server) RequireOwn(ctx context.Context, k manifest.Kind, name string) e
 	return nil
 }
 
+// ErrNotOwned refuses a team a name that is not its own.
 func ErrNotOwned(t *raftfsm.Team, name wire.ResourceName) error {
 	return huma.Error403Forbidden(fmt.Sprintf("team %s does not own %s: `sallyport get team %[1]s` shows its names", t.Name, name))
 }

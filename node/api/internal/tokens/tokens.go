@@ -115,8 +115,8 @@ func (a *API) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 	if err := a.ensureUser(ctx, v, in.User); err != nil {
 		return nil, err
 	}
-	if _, err := a.Commit(ctx, route.Action{Method: "issue", Kind: "token", Name: record.ID, Agent: in.Agent, User: in.User},
-		command); err != nil {
+	action := route.Action{Method: "issue", Kind: "token", Name: record.ID, Agent: in.Agent, User: in.User}
+	if _, err := a.Commit(ctx, action, command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
 			return nil, huma.Error409Conflict("user " + in.User + " has no access: they are suspended, or deactivated at their identity provider")
 		}
