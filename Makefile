@@ -1,5 +1,5 @@
 # All targets need Go and make. In addition, test-race needs a C compiler, test-interop needs apt and micromamba,
-# test-faults and test-dist need Linux, and test-upgrade needs the git history. The others name their needs below.
+# test-faults and test-dist need Linux, and test-upgrade and bench need the git history. The others name their needs below.
 
 # In a clone without tags, the version is the release that the source names, with the commit.
 NUMBER   := $(shell sed -n 's/^const release = "\(.*\)"$$/\1/p' cmd/sallyport/cli/version.go)
@@ -186,9 +186,10 @@ fuzz: ## Run every fuzz target for FUZZTIME (60s) each
 	@grep -roE --include='*_test.go' --exclude-dir=node_modules '^func Fuzz[[:alnum:]_]+' . | sort | while IFS=': ' read -r file _ target; do \
 		echo "== $${file%/*} $$target"; go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s "$${file%/*}" || exit 1; done
 
-bench: build bin/caddy ## Run the benchmarks, which takes over 14 minutes (ARGS="calls -h": one scenario and its flags)
+bench: $(if $(ARGS),,$(RELEASED)/sallyport)
+bench: build bin/caddy ## Run the benchmarks beside the last release, for over 30 minutes (ARGS="calls -h": one scenario)
 	go build -o bin/sallyport-bench ./bench
-	bin/sallyport-bench $(ARGS)
+	bin/sallyport-bench $(or $(ARGS),suite -against $(RELEASED)/sallyport)
 
 clean: ## Remove all build output
 	rm -rf bin test/interop/node_modules test/interop/frameworks/node_modules deploy/examples/chat/node_modules

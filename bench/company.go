@@ -85,7 +85,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 		return err
 	}
 	ratio := s.Ratio(calls.name, user.name, agent.name, report.CPU)
-	s.goal("CPU of that user's call, relative to a plain agent's", times, ratio, 1.3, false)
+	s.note("That user's call takes "+times+" the CPU of a plain agent's.", ratio)
 	return nil
 }
 

@@ -21,6 +21,9 @@ const (
 	turnsPerRound = 20
 )
 
+// maxCPURatio is the goal for a call: it is no dearer than in the last release, within the precision of the comparison.
+const maxCPURatio = 1.03
+
 var errNoCPUTime = errors.New("the nodes' CPU time cannot be read: run the comparison on Linux")
 
 func (s *suite) againstFlag(f *flag.FlagSet) {
@@ -57,6 +60,10 @@ func (s *suite) compareWithEarlier(ctx context.Context, calls scenario, current,
 			row[len(row)-1] = "-"
 		}
 		s.comparison.Rows = append(s.comparison.Rows, row)
+		s.goal(fmt.Sprintf("%s, %s: CPU relative to %s", calls.name, current[i].name, s.earlier), "%.3fx", mean, maxCPURatio, false)
+		if mean-1 < 3*standardError {
+			s.explainMiss("the difference is below three standard errors, so repeat the run")
+		}
 	}
 }
 

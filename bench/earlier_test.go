@@ -43,14 +43,19 @@ func TestComparisonGivesBothProgramsTheSameCalls(t *testing.T) {
 	for name, test := range map[string]struct {
 		earlier server
 		rows    string
+		isMet   bool
 		err     error
 	}{
 		"a cheaper program":        {earlier: meteredServer(t, 100, math.MaxInt64), rows: "[[list mcp 1.100x 0.000]]"},
+		"an equal program":         {earlier: meteredServer(t, 110, math.MaxInt64), rows: "[[list mcp 1.000x 0.000]]", isMet: true},
 		"a program that fails":     {earlier: meteredServer(t, 100, 10), err: errFailures},
 		"a system without a meter": {earlier: meteredServer(t, 0, math.MaxInt64), err: errNoCPUTime},
 	} {
 		s := newSuite(io.Discard)
 		s.compareWithEarlier(t.Context(), calls, []server{meteredServer(t, 110, math.MaxInt64)}, []server{test.earlier})
+		if isMet := len(s.Goals) == 1 && s.Goals[0].Met; isMet != test.isMet {
+			t.Errorf("%s: got the goals %+v, want one that is met: %t", name, s.Goals, test.isMet)
+		}
 		rows := ""
 		for _, table := range s.Tables {
 			rows += fmt.Sprint(table.Rows)

@@ -42,7 +42,7 @@ func workloads() []workload { return slices.Concat(userWorkloads(), agentWorkloa
 // userWorkloads are the calls of an employee's editor to an upstream with TLS, which answers with an event as the official SDKs do.
 // The client and the upstream use the same version of HTTP.
 func userWorkloads() (all []workload) {
-	plain, redacted := map[string]float64{"user": 1.3}, map[string]float64{"user": 1.3, "user-classes": 0}
+	plain, redacted := map[string]float64{"user": 0}, map[string]float64{"user": 0, "user-classes": 0}
 	for _, size := range []workload{
 		{name: "400B", goals: plain},
 		{name: "20kB", shape: corpus.Records, bytes: medium, goals: redacted},
