@@ -42,13 +42,14 @@ func startTrio(ctx context.Context, program string) (t *trio, err error) {
 	if err != nil {
 		return t, err
 	}
-	return t, t.grow(ctx, first)
+	t.add(first)
+	return t, t.grow(ctx)
 }
 
 // grow joins two nodes to the first, and waits until they vote. close stops all three, also after an error.
-func (t *trio) grow(ctx context.Context, first *peer.Gateway) error {
+func (t *trio) grow(ctx context.Context) error {
+	first := t.nodes[0]
 	first.Name = "node 1"
-	t.add(first)
 	for _, name := range []string{"node 2", "node 3"} {
 		n, err := first.Join(ctx, name, raftfsm.RoleVoter)
 		if err != nil {

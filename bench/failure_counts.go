@@ -14,8 +14,12 @@ type failureCounts struct {
 	failures map[string]int
 }
 
+// noteFailure counts err, unless it is nil.
 func (c *failureCounts) noteFailure(err error) {
 	const maxKinds = 10
+	if err == nil {
+		return
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failures == nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"runtime/debug"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -132,24 +131,9 @@ func (r *sizeRun) runPhases(ctx context.Context) error {
 	return nil
 }
 
-func (r *sizeRun) generate(ctx context.Context) error {
-	defer debug.FreeOSMemory() // the nodes need the memory
-	first := r.cluster.nodes[0]
-	copied, err := copyState(ctx, first)
-	if err != nil {
-		return err
-	}
-	if err := first.Stop(); err != nil {
-		return err
-	}
-	if err := staff.Generate(ctx, copied.state, staff.Config{
-		People: r.options.people, Sizes: staff.Company, TokenLifetime: r.options.lifetime, Now: time.Now,
-		Region: copied.region, Seal: copied.seal,
-	}); err != nil {
-		return err
-	}
-	r.generated = time.Now()
-	return installSnapshot(first.Data(), copied.state)
+func (r *sizeRun) generate(ctx context.Context) (err error) {
+	r.generated, err = generatePeople(ctx, r.cluster.nodes[0], r.options.people, r.options.lifetime)
+	return err
 }
 
 func (r *sizeRun) startFirst(ctx context.Context) error { return r.start(ctx, r.cluster.nodes[0]) }

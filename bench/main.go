@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/bench/watch"
 )
 
 func main() {
@@ -26,12 +27,13 @@ func main() {
 
 const usage = `usage: sallyport-bench [SCENARIO] [flags]
 
-  suite      a short run of all but population, edges, tools, refresh and restore, compared with the goals (default)
+  suite      a short run of all but population, busy, edges, tools, refresh and restore, compared with the goals (default)
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
   results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
   company    a user with 50 groups, a JWT and an OAuth account, among 500 rules and 400 upstreams
   population people who sign in and leave their editors connected to three nodes
+  busy       bursts of handshakes, results, lists and starting editors at the leader of three small nodes
   links      results and uploads over a slow link that loses packets, compared with a reverse proxy
   streams    memory per open stream, and with results of 100 MiB
   cluster    commits, revocations and elections by the size of a cluster
@@ -53,6 +55,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	scenarios := map[string]func(context.Context, []string, io.Writer) error{
 		"suite": benchSuite, "calls": benchCalls, "compare": benchCompare, "failover": benchFailover, "soak": benchSoak, "size": benchSize,
+		"busy":       benchBusy,
 		"edges":      benchEdges,
 		"tools":      benchTools,
 		"results":    benchResults,
@@ -74,6 +77,7 @@ func run(ctx context.Context, args []string) error {
 		"serve": func(ctx context.Context, args []string, out io.Writer) error {
 			return peer.Serve(ctx, args, os.Stdin, out)
 		},
+		"watch": plain(func(ctx context.Context, out io.Writer) error { return watch.Serve(ctx, os.Stdin, out) }),
 		"peers": func(ctx context.Context, args []string, out io.Writer) error {
 			if len(args) != 2 {
 				return errors.New("peers needs a directory and a cluster address")

@@ -24,9 +24,9 @@ type populationOptions struct {
 	editors, upstreams, accounts, parallel int
 	memoryMB                               int64
 	idle, length                           time.Duration
-	kill                                   string
+	kill, preset                           string
 	sizes                                  staff.Sizes
-	isCapable                              bool
+	isCapable, isGenerated                 bool
 }
 
 func (o populationOptions) office() peer.OfficeConfig {
@@ -57,6 +57,8 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&o.kill, "kill", "leader", "the node to kill at the end: leader, follower or none")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for each node's CPU, heap and goroutine profiles")
 	f.BoolVar(&o.isCapable, "capable", false, "editors declare roots and elicitation, and upstreams with sessions ask for the roots")
+	f.BoolVar(&o.isGenerated, "generate", false, "generate the people's state, which is much faster than provisioning and signing them in")
+	f.StringVar(&o.preset, "preset", "one-region", "the nodes' --preset")
 	s.againstFlag(f)
 	o.sizes.AddFlag(f)
 	if err := s.parse(f, args); err != nil {
@@ -90,6 +92,8 @@ func (o populationOptions) check() error {
 		return errors.New("-idle and -length must be at least 1s")
 	case !slices.Contains([]string{"leader", "follower", "none"}, o.kill):
 		return fmt.Errorf("-kill %q is not one of leader, follower, none", o.kill)
+	case o.isGenerated && o.sizes != staff.Company:
+		return errors.New("-generate needs -sizes company")
 	case isKnown && o.editors+otherFiles > limit:
 		return fmt.Errorf("%d editors need %d open files, but the limit is %d: raise it with ulimit -n", o.editors, o.editors+otherFiles, limit)
 	}
@@ -99,34 +103,37 @@ func (o populationOptions) check() error {
 // population is one run of the scenario.
 type population struct {
 	*suite
-	options    populationOptions
-	cluster    *trio
-	office     *peer.Office
-	crowd      crowd
-	killed     *peer.Gateway
-	last       populationSample // at the end of the previous phase
-	peakMemory int64            // the most resident memory that any node has had
-	cost       editorCost       // set after the idle phase
+	options      populationOptions
+	cluster      trio
+	office       *peer.Office
+	crowd        crowd
+	killed       *peer.Gateway
+	last         populationSample // at the end of the previous phase
+	peakMemory   int64            // the most resident memory that any node has had
+	cost         editorCost       // set after the idle phase
+	staleness    time.Duration    // the highest that any node has reported
+	maxStaleness time.Duration    // the nodes' bound
+	// recovery is how long the editors of the killed node took to come back. The wait ends after maxRecovery, unless that is zero.
+	recovery, maxRecovery time.Duration
 }
 
 // run starts the cluster and its upstreams, and stops them and all editors when use has returned.
 func (p *population) run(ctx context.Context, use func(context.Context) error) (err error) {
-	// Three nodes, their upstreams and all editors share this machine. With the default timeouts, a busy moment would cause elections.
-	options := peer.Options{Flags: []string{"--preset", "many-regions"}, MemoryLimit: p.options.memoryMB * megabyte}
-	first, err := peer.StartEmptyGateway(ctx, options, p.sallyport())
-	if err != nil {
-		return err
+	o, generated := p.options, 0
+	if o.isGenerated {
+		generated = callers + o.editors
 	}
-	p.cluster = &trio{}
 	defer func() { err = errors.Join(err, p.cluster.close()) }()
-	if err := p.cluster.grow(ctx, first); err != nil {
-		return err
-	}
-	p.office, err = peer.StartOffice(ctx, first, p.options.office())
+	options := peer.Options{Flags: []string{"--preset", o.preset}, MemoryLimit: o.memoryMB * megabyte, Patience: settleTimeout}
+	p.office, err = p.cluster.startOffice(ctx, options, p.sallyport(), o.office(), generated)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, p.office.Close()) }()
+	status, err := p.cluster.nodes[0].Admin.Status(ctx)
+	if err != nil {
+		return err
+	}
+	p.maxStaleness = time.Duration(status.MaxStaleness)
 	p.crowd.prepare(p.cluster.nodes, p.options)
 	ctx, stopEditors := context.WithCancel(ctx)
 	defer p.crowd.running.Wait()
@@ -152,7 +159,7 @@ func (p *population) measurePhases(ctx context.Context) error {
 	if _, err := p.phase(ctx, "provision", func() error { return p.provision(ctx, p.options.editors) }); err != nil {
 		return err
 	}
-	if _, err := p.phase(ctx, "sign-in", func() (err error) {
+	if _, err := p.watchedPhase(ctx, "sign-in", func() (err error) {
 		signIns, err = p.crowd.signIn(ctx, p.options.editors)
 		return err
 	}); err != nil {
@@ -162,7 +169,7 @@ func (p *population) measurePhases(ctx context.Context) error {
 	if _, err := p.phase(ctx, "pause", func() error { return retry.Sleep(ctx, time.Until(callersSettled)) }); err != nil {
 		return err
 	}
-	start, err := p.phase(ctx, "start", func() error {
+	start, err := p.watchedPhase(ctx, "start", func() error {
 		editors = p.crowd.startEditors(ctx, signIns)
 		return awaitReady(ctx, editors, nil)
 	})
@@ -193,9 +200,9 @@ func (p *population) measurePhases(ctx context.Context) error {
 	return err
 }
 
-// provision creates the accounts of the next people who sign in. Small people have none.
+// provision creates the accounts of the next people who sign in. Small people have none, and generated ones have theirs.
 func (p *population) provision(ctx context.Context, count int) error {
-	if p.options.sizes == staff.Small {
+	if p.options.sizes == staff.Small || p.options.isGenerated {
 		return nil
 	}
 	if err := p.office.Directory.Provision(ctx, p.crowd.people, count, p.options.parallel); err != nil {

@@ -59,8 +59,8 @@ func (p *population) reportEditorCost(start, settle, idle phaseResult) {
 func (p *population) compareEditorCost(ctx context.Context) error {
 	other := &population{suite: newSuite(p.out), options: p.options}
 	other.program = p.earlier
-	other.options.kill = "none"
-	if p.callOptions.report != "" { // profiles cost CPU, so both programs must write them
+	other.maxRecovery = max(2*p.recovery, time.Minute) // an overloaded cluster may never recover
+	if p.callOptions.report != "" {                    // profiles cost CPU, so both programs must write them
 		other.callOptions.report = filepath.Join(p.callOptions.report, "against")
 	}
 	if err := prepare(other.callOptions.report); err != nil {
@@ -72,25 +72,23 @@ func (p *population) compareEditorCost(ctx context.Context) error {
 		phases.Title = "The same with " + p.earlier
 		p.Tables = append(p.Tables, phases)
 	}
-	if err == nil {
-		p.Tables = append(p.Tables, costTable(p.cost, other.cost, p.earlier))
-	}
-	if err := errors.Join(err, other.crowd.verdict()); err != nil {
+	if err != nil && (other.recovery == 0 || ctx.Err() != nil) {
 		return fmt.Errorf("with %s: %w", p.earlier, err)
 	}
+	if err := errors.Join(err, other.crowd.verdict()); err != nil {
+		p.note("With %s: %v", p.earlier, err)
+	}
+	p.Tables = append(p.Tables, p.costTable(other))
 	return nil
 }
 
-func costTable(current, earlier editorCost, earlierProgram string) *report.Table {
+func (p *population) costTable(other *population) *report.Table {
+	current, earlier := p.cost, other.cost
 	row := func(name, format string, of, to float64) []string {
-		ratio := "-"
-		if of >= 0 && to > 0 {
-			ratio = fmt.Sprintf(times, of/to)
-		}
-		return []string{name, fmt.Sprintf(format, of), fmt.Sprintf(format, to), ratio}
+		return []string{name, fmt.Sprintf(format, of), fmt.Sprintf(format, to), formatRatio(of, to)}
 	}
 	return &report.Table{
-		Title:   "An editor's cost, compared with " + earlierProgram,
+		Title:   "An editor's cost, compared with " + p.earlier,
 		Columns: []string{"FIGURE", "THIS PROGRAM", "THE OTHER", "RATIO"},
 		Rows: [][]string{
 			row("start: CPU", "%.0f ms", current.startMilliseconds, earlier.startMilliseconds),
@@ -100,6 +98,8 @@ func costTable(current, earlier editorCost, earlierProgram string) *report.Table
 			row("idle: goroutines", "%.1f", current.idleGoroutines, earlier.idleGoroutines),
 			row("idle: upstream streams", "%.2f", current.idleStreams, earlier.idleStreams),
 			row("idle: CPU of the whole cluster", "%.3f cores", current.idleCores, earlier.idleCores),
+			row("wait for the killed node's editors", "%.1f s", p.recovery.Seconds(), other.recovery.Seconds()),
+			row("highest staleness", "%.1f s", p.staleness.Seconds(), other.staleness.Seconds()),
 		},
 	}
 }

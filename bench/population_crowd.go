@@ -45,7 +45,7 @@ func (c *crowd) prepare(nodes []*peer.Gateway, o populationOptions) {
 	c.balancer = editor.NewBalancer(nodes[0].Roots, origins...)
 }
 
-// signIn has more people register a client, sign in and connect their accounts.
+// signIn has more people register a client, sign in and connect their accounts. Generated people only renew their token.
 func (c *crowd) signIn(ctx context.Context, count int) ([]*editor.SignIn, error) {
 	// People share connections here, because a browser's would be closed again before the editors are measured.
 	networks := make(chan *http.Transport, c.options.parallel)
@@ -102,6 +102,11 @@ func (c *crowd) signInOne(ctx context.Context, user string, network http.RoundTr
 	const patience = 2 * time.Minute
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
+	if c.options.isGenerated {
+		signIn := editor.ResumeSignIn(c.origin, staff.Person(user).ClientID(), staff.Person(user).EditorToken())
+		_, err := signIn.Token(ctx, network)
+		return signIn, err
+	}
 	browser := peer.NewBrowser(c.origin, user, network)
 	signIn, err := editor.NewSignIn(ctx, c.origin, network, browser)
 	for i := 0; i < c.options.accounts && err == nil; i++ {

@@ -27,19 +27,34 @@ func (p *population) killNode(ctx context.Context, editors, working []*editor.Ed
 	displaced := len(slices.DeleteFunc(slices.Clone(editors), func(e *editor.Editor) bool { return !isAtVictim(e) }))
 	p.killed = p.cluster.nodes[victim]
 	p.crowd.expectsRetries.Store(true)
-	failover, err := p.phase(ctx, "failover", func() error {
+	_, err := p.watchedPhase(ctx, "failover", func() error {
 		if err := p.killed.Kill(); err != nil {
 			return err
 		}
 		stop := p.keepCalling(ctx, slices.DeleteFunc(slices.Clone(working), isAtVictim))
 		defer stop()
-		return awaitReady(ctx, editors, isAtVictim)
+		return p.awaitRecovery(ctx, editors, isAtVictim)
 	})
 	if err == nil {
 		name := fmt.Sprintf("until the %d editors of the killed %s are back", displaced, p.options.kill)
-		p.goal(name, "%.1f s", failover.took.Seconds(), 120, false)
+		p.goal(name, "%.1f s", p.recovery.Seconds(), 120, false)
 	}
 	return err
+}
+
+func (p *population) awaitRecovery(ctx context.Context, editors []*editor.Editor, isAtVictim func(*editor.Editor) bool) error {
+	began := time.Now()
+	if p.maxRecovery > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, p.maxRecovery)
+		defer cancel()
+	}
+	err := awaitReady(ctx, editors, isAtVictim)
+	p.recovery = time.Since(began)
+	if err != nil {
+		return fmt.Errorf("the editors were not all back after %s: %w", p.recovery.Round(time.Second), err)
+	}
+	return nil
 }
 
 // keepCalling has each editor call once a second, without waiting for its earlier calls. stop reports how many calls have failed.

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/bench/watch"
 )
 
 // nodeSample is the state of one node after a garbage collection. It is zero for a killed node.
@@ -131,6 +131,19 @@ func (p *population) phase(ctx context.Context, name string, do func() error) (p
 	return r, nil
 }
 
+// watchedPhase is phase for one that keeps the nodes busy. It samples their staleness meanwhile.
+func (p *population) watchedPhase(ctx context.Context, name string, do func() error) (phaseResult, error) {
+	alive := slices.DeleteFunc(slices.Clone(p.cluster.nodes), func(n *peer.Gateway) bool { return n == p.killed })
+	return p.phase(ctx, name, func() error {
+		seen, err := watch.During(ctx, watch.Plan{Nodes: dataDirsOf(alive), Interval: time.Second}, do)
+		p.staleness = max(p.staleness, seen.Staleness)
+		for _, failure := range seen.Failures {
+			p.crowd.noteFailure(errors.New(failure))
+		}
+		return err
+	})
+}
+
 // megabyte is also the unit of -memory.
 const megabyte = 1_000_000
 
@@ -168,15 +181,6 @@ func (p *population) addPhaseRow(name string, r phaseResult) {
 	})
 }
 
-// ceiling adds a goal for a figure that may be zero. The figure is rounded first, because the nodes' own work adds a little to each.
-func (p *population) ceiling(name string, figure, limit float64, decimals int, unit string) {
-	scale := math.Pow10(decimals)
-	figure = max(0, math.Round(figure*scale)/scale)
-	p.Goals = append(p.Goals, report.Goal{
-		Name: name, Want: fmt.Sprintf("at most %g%s", limit, unit), Figure: fmt.Sprintf("%.*f%s", decimals, figure, unit), Met: figure <= limit,
-	})
-}
-
 func (p *population) reportLatency(alone, inCrowd time.Duration) {
 	p.note("A caller's median latency was %s on the empty cluster, and %s among the editors.",
 		alone.Round(time.Microsecond), inCrowd.Round(time.Microsecond))
@@ -184,6 +188,7 @@ func (p *population) reportLatency(alone, inCrowd time.Duration) {
 }
 
 func (p *population) reportTotals() {
+	p.goal("no node goes stale: highest staleness", "%.1f s", p.staleness.Seconds(), p.maxStaleness.Seconds(), false)
 	p.ceiling(fmt.Sprintf("incomplete lists, of %d", p.crowd.lists.Load()), float64(p.crowd.partialLists.Load()), 0, 0, "")
 	p.ceiling("peak RSS of any node", float64(p.peakMemory)/megabyte, float64(cmp.Or(p.options.memoryMB, defaultMemoryMB)), 0, " MB")
 }

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 
@@ -112,7 +113,23 @@ func (s *suite) goal(name, format string, figure, limit float64, atLeast bool) {
 	s.Goals = append(s.Goals, g)
 }
 
+// ceiling adds a goal for a figure that may be zero. The figure is rounded first, because the nodes' own work adds a little to each.
+func (s *suite) ceiling(name string, figure, limit float64, decimals int, unit string) {
+	scale := math.Pow10(decimals)
+	figure = max(0, math.Round(figure*scale)/scale)
+	s.Goals = append(s.Goals, report.Goal{
+		Name: name, Want: fmt.Sprintf("at most %g%s", limit, unit), Figure: fmt.Sprintf("%.*f%s", decimals, figure, unit), Met: figure <= limit,
+	})
+}
+
 const times = "%.2fx"
+
+func formatRatio(of, to float64) string {
+	if of < 0 || to <= 0 {
+		return "-"
+	}
+	return fmt.Sprintf(times, of/to)
+}
 
 func (s *suite) steps(context.Context) error {
 	m, err := measureSteps()

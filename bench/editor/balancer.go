@@ -51,5 +51,7 @@ func (b *Balancer) Transport(onDial func(node int)) *http.Transport {
 		}
 		return conn, err
 	}
-	return &http.Transport{DialContext: dial, TLSClientConfig: b.tls.Clone(), ForceAttemptHTTP2: true, MaxConnsPerHost: 1}
+	return &http.Transport{
+		DialContext: dial, TLSClientConfig: b.tls.Clone(), ForceAttemptHTTP2: true, MaxConnsPerHost: 1, DisableCompression: true,
+	}
 }

@@ -12,10 +12,12 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
@@ -169,27 +171,39 @@ func (e *Editor) initialize(ctx context.Context) error {
 
 var (
 	nextCursor  = regexp.MustCompile(`"nextCursor":("[^"]+")`)
-	unavailable = regexp.MustCompile(`"sallyport/unavailable":(.{0,200})`)
-	outdated    = regexp.MustCompile(`"sallyport/outdated":(.{0,200})`)
+	unavailable = regexp.MustCompile(`"sallyport/unavailable":([^}]{0,200}.)`)
+	outdated    = regexp.MustCompile(`"sallyport/outdated":([^}]{0,200}.)`)
 )
+
+// cutTools counts the tools of a page, each of which has one schema. rest lacks the text between the first schema and the last.
+func cutTools(page []byte) (count int, rest []byte) {
+	mark := []byte(`Schema"`) // a search is fastest if its first byte is rare
+	first := bytes.Index(page, mark)
+	if first < 0 {
+		return 0, bytes.Clone(page)
+	}
+	return bytes.Count(page, mark), slices.Concat(page[:first], page[bytes.LastIndex(page, mark):])
+}
 
 // list reads all pages of the list. It counts the tools without parsing them, to leave the CPU to the nodes.
 func (e *Editor) list(ctx context.Context) error {
 	tools, reason := 0, "the gateway gives no reason"
 	var shortfall error
 	for m := (message{method: "tools/list"}); ; {
-		page, _, err := e.exchange(ctx, m)
-		if err != nil {
+		var page responseBody
+		if _, err := e.exchangeInto(ctx, m, &page); err != nil {
 			return err
 		}
-		tools += bytes.Count(page, []byte(`"inputSchema"`))
-		if found := unavailable.FindSubmatch(page); found != nil {
+		count, rest := cutTools(page.Bytes)
+		page.Release()
+		tools += count
+		if found := unavailable.FindSubmatch(rest); found != nil {
 			reason = string(found[1])
 		}
-		if found := outdated.FindSubmatch(page); found != nil {
+		if found := outdated.FindSubmatch(rest); found != nil {
 			shortfall = fmt.Errorf("an upstream's last good list stood in: %s", found[1])
 		}
-		cursor := nextCursor.FindSubmatch(page)
+		cursor := nextCursor.FindSubmatch(rest)
 		if cursor == nil {
 			break
 		}
@@ -243,25 +257,41 @@ type message struct {
 	response string // the whole message, if it responds to the gateway's request with this method
 }
 
+// responseBody collects a response in pooled memory, because the page of a list has megabytes.
+type responseBody struct{ buffer.Buffer }
+
+func (b *responseBody) Write(p []byte) (int, error) {
+	if size := len(b.Bytes) + len(p); size > cap(b.Bytes) {
+		b.Grow(max(size, 2*cap(b.Bytes)))
+	}
+	b.Bytes = append(b.Bytes, p...)
+	return len(p), nil
+}
+
 // exchange sends a message and reads the whole response.
 func (e *Editor) exchange(ctx context.Context, m message) ([]byte, http.Header, error) {
+	var body responseBody
+	header, err := e.exchangeInto(ctx, m, &body)
+	return body.Bytes, header, err
+}
+
+func (e *Editor) exchangeInto(ctx context.Context, m message, body *responseBody) (http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := e.send(ctx, m)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", m.method, err)
+		return nil, fmt.Errorf("%s: %w", m.method, err)
 	}
 	defer resp.Body.Close()
-	var body []byte
 	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream") {
-		body, err = e.readEvents(ctx, resp.Body)
+		err = e.readEvents(ctx, resp.Body, body)
 	} else {
-		body, err = io.ReadAll(resp.Body)
+		_, err = io.Copy(body, resp.Body)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", m.method, err)
+		return nil, fmt.Errorf("%s: %w", m.method, err)
 	}
-	return body, resp.Header, nil
+	return resp.Header, nil
 }
 
 // send returns a successful response. The caller must close its body.

@@ -42,19 +42,22 @@ func (e *Editor) answerRoots(ctx context.Context, line []byte) error {
 }
 
 // readEvents reads a response's event stream. It answers requests for roots as they arrive, because the result may wait for them.
-func (e *Editor) readEvents(ctx context.Context, stream io.Reader) (body []byte, err error) {
-	for lines := bufio.NewReader(stream); ; {
-		line, err := lines.ReadBytes('\n')
-		body = append(body, line...)
-		if errors.Is(err, io.EOF) {
-			return body, nil
+func (e *Editor) readEvents(ctx context.Context, stream io.Reader, body *responseBody) error {
+	for lines, lineStart := bufio.NewReader(stream), 0; ; {
+		part, err := lines.ReadSlice('\n')
+		_, _ = body.Write(part) // it cannot fail
+		switch {
+		case errors.Is(err, bufio.ErrBufferFull):
+			continue
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
 		}
-		if err != nil {
-			return nil, err
+		if err := e.answerRoots(ctx, body.Bytes[lineStart:]); err != nil {
+			return err
 		}
-		if err := e.answerRoots(ctx, line); err != nil {
-			return nil, err
-		}
+		lineStart = len(body.Bytes)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -48,7 +49,15 @@ type Request struct {
 	Legacy bool
 	// Bytes is the minimum size of a valid response.
 	Bytes int
+	// Encoding, if set, is the only content coding that is accepted. The response is then not decompressed.
+	Encoding string
 }
+
+// The values of Request.Encoding.
+const (
+	Identity = "identity"
+	Gzip     = "gzip"
+)
 
 // conn repeats one Request on one connection.
 type conn struct {
@@ -95,6 +104,9 @@ func Open(ctx context.Context, t Target, r Request) (Conn, error) {
 	c.header = http.Header{"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"}}
 	if t.Token != "" {
 		c.header["Authorization"] = []string{"Bearer " + t.Token}
+	}
+	if r.Encoding != "" {
+		c.header["Accept-Encoding"] = []string{r.Encoding}
 	}
 	c.prepare()
 	if r.Legacy {
@@ -148,7 +160,13 @@ func (c *conn) Do(ctx context.Context) error {
 		return err
 	}
 	defer resp.Body.Close()
-	return read(resp, c.Bytes)
+	if err := read(resp, c.Bytes); err != nil {
+		return err
+	}
+	if c.Encoding == Gzip && resp.Header.Get("Content-Encoding") != Gzip {
+		return errors.New("the response is not compressed")
+	}
+	return nil
 }
 
 // Close implements Conn.

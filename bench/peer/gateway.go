@@ -30,6 +30,7 @@ type Gateway struct {
 	program     string
 	flags       []string
 	memoryLimit int64
+	processors  int
 	node        testnode.Node
 	network     *transport.Client
 	owner       crypto.Secret // the owner's admin token
@@ -51,6 +52,8 @@ type Options struct {
 	Flags []string
 	// MemoryLimit, in bytes, makes the node and those that join it behave as in a container of that size. Nothing enforces it.
 	MemoryLimit int64
+	// Processors, if not zero, is their GOMAXPROCS.
+	Processors int
 	// Patience extends the time in which the node and those that join it must start and stop.
 	Patience time.Duration
 	// LogDir is a folder in which these nodes' logs are kept. Without it they log only errors.
@@ -93,7 +96,7 @@ func (g *Gateway) Join(ctx context.Context, name string, role raftfsm.NodeRole) 
 	if err != nil {
 		return nil, err
 	}
-	inherited := Options{Flags: g.flags, MemoryLimit: g.memoryLimit, Patience: g.patience, LogDir: g.logDir}
+	inherited := Options{Flags: g.flags, MemoryLimit: g.memoryLimit, Processors: g.processors, Patience: g.patience, LogDir: g.logDir}
 	n, err := startNode(inherited, g.program, name, "join", "--token", issued.Text, g.node.Cluster)
 	if err != nil {
 		return nil, err
@@ -122,6 +125,7 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 	node := testnode.OnLoopback(filepath.Join(dir, "data"))
 	g := &Gateway{Server: &Server{Name: name, dir: dir, Ops: "http://" + node.Ops}, Origin: node.URL(), program: program, node: node}
 	g.flags, g.memoryLimit = o.Flags, o.MemoryLimit
+	g.processors = o.Processors
 	g.patience, g.logDir = o.Patience, o.LogDir
 	if o.OnAllAddresses {
 		args = append(args, "--listen", strings.Replace(node.Public, "127.0.0.1", "0.0.0.0", 1))
@@ -131,6 +135,9 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 	}
 	if o.MemoryLimit > 0 { // a node derives the same 90% from its cgroup
 		g.env = append(g.env, fmt.Sprint("GOMEMLIMIT=", o.MemoryLimit/10*9))
+	}
+	if o.Processors > 0 {
+		g.env = append(g.env, fmt.Sprint("GOMAXPROCS=", o.Processors))
 	}
 	if err := g.launch(verb, args...); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
@@ -148,6 +155,9 @@ func (g *Gateway) launch(verb string, args ...string) error {
 
 // Data returns the node's data directory.
 func (g *Gateway) Data() string { return g.node.Dir }
+
+// OwnerToken returns the admin token of the cluster's owner.
+func (g *Gateway) OwnerToken() string { return g.owner.ExposeString() }
 
 // Nodes returns the cluster's nodes, as this node sees them.
 func (g *Gateway) Nodes(ctx context.Context) (wire.NodeList, error) {

@@ -21,12 +21,20 @@ type OfficeConfig struct {
 	Sizes staff.Sizes
 	// TokenLifetime is that of the authorization servers' access tokens.
 	TokenLifetime time.Duration
+	// HasRedacted adds RedactedUpstream.
+	HasRedacted bool
 }
+
+// RedactedUpstream has the tools of Upstream, and the gateway redacts its results.
+const RedactedUpstream = "redacted"
 
 // Tools returns the number of tools at all upstreams together.
 func (c OfficeConfig) Tools() (count int) {
 	for i := range c.Upstreams {
 		count += toolCount(c.Sizes, i)
+	}
+	if c.HasRedacted {
+		count += listedTools
 	}
 	return count
 }
@@ -73,6 +81,10 @@ func (o *Office) configure(ctx context.Context, g *Gateway, c OfficeConfig) erro
 			credential = fmt.Sprintf("grant: authorization_code, issuer: %q, scopes: [tools], %s", issuer, oauthClient())
 		}
 		text.add("Upstream", name, "url: %q, caCert: %q, userData: %t, credential: {%s}", address, ca, i < c.Accounts, credential)
+	}
+	if c.HasRedacted {
+		text.add("Upstream", RedactedUpstream, "url: %q, caCert: %q", o.upstreams.URL+"/"+RedactedUpstream, ca)
+		text.add("Redaction", RedactedUpstream, "upstreams: [%s], classes: [email, phone, card]", RedactedUpstream)
 	}
 	return g.apply(ctx, text.String())
 }

@@ -87,6 +87,7 @@ func serveOffice(_ context.Context, args []string) (hello, error) {
 	}
 	routes := http.NewServeMux()
 	routes.HandleFunc(pathCounts, u.serveCounts)
+	routes.Handle("/"+RedactedUpstream, new(upstream))
 	routes.HandleFunc("/{kind}/{name}", u.serveMCP)
 	server := &http.Server{
 		Handler: routes, TLSConfig: config, ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelInfo),

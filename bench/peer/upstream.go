@@ -68,6 +68,9 @@ func serveUpstream(_ context.Context, args []string) (hello, error) {
 	return hello{URL: "https://" + ln.Addr().String() + "/mcp", CA: ca.CertPEM()}, nil
 }
 
+// listedTools is the length of the upstream's list.
+const listedTools = 51
+
 const echoed = 320 // bytes of text, which make the whole response 400 bytes
 
 var echo = strings.Repeat("x", echoed)
@@ -151,7 +154,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case `"tools/list"`:
 		var tools []string
-		for i := range 50 {
+		for i := range listedTools - 1 {
 			tools = append(tools, fmt.Sprintf(`{"name":"tool%d","description":"%s","inputSchema":{"type":"object"}}`, i, echo[:200]))
 		}
 		tools = append(tools, `{"name":"echo","inputSchema":{"type":"object"}}`)
