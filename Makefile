@@ -44,7 +44,7 @@ export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: demo-chat check-format nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
+.PHONY: demo-chat check-format check-workflows nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -178,6 +178,9 @@ check: check-format ## Check format, vet, staticcheck, import rules and go.mod, 
 	go mod tidy -diff
 	staticcheck=$$(go tool -n staticcheck) && for module in $(MODULES); do \
 		(echo "== $$module" && cd $$module && go vet ./... && "$$staticcheck" ./... && go mod tidy -diff) || exit 1; done
+
+check-workflows: bin/_actionlint/bin/actionlint ## Check the GitHub workflows with actionlint (needs micromamba)
+	if [ -e $< ]; then PATH="$(CURDIR)/$(<D):$$PATH" actionlint .github/workflows/*.yml; fi
 
 vulncheck: build ## Look for known vulnerabilities in the program (ARGS=-require: fail if VULNDB cannot be reached)
 	go -C deploy/release run ./vulncheck -db '$(VULNDB)' $(ARGS) ../../bin/sallyport
