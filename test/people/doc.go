@@ -3,6 +3,7 @@
 // A history is a random sequence of sign-ins, their refreshes and refusals, trades, SCIM changes, security events, revocations, edits and
 // their undoing, erasures, key rotations, restarts and the passing of time. After each step the test calls with every token that the
 // history has issued. If the node and the model differ, it removes steps for as long as they still do, and prints the rest.
+// Histories are either long, with independent steps, or short, with the related steps of an outline.
 //
 // The node is a single voter that runs in virtual time, and the test uses only its HTTP routes. Days pass while the node is stopped.
 // The files model*_test.go have the rules, and steps*_test.go the steps. Change a rule only together with the manual.
@@ -11,7 +12,7 @@
 //
 // These environment variables change a run:
 //
-//	PEOPLE_STEPS    the number of steps in all histories together, at least
+//	PEOPLE_STEPS    the number of steps in all histories of a test together, at least
 //	PEOPLE_SEED     the seed of the first history, 1 unless set; each further history takes the next number
 //	PEOPLE_HISTORY  a history as a failure prints it, to run instead of random ones, with the node's log
 package people

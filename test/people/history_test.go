@@ -29,22 +29,31 @@ func drawHistory(seed uint64) (h history) {
 			urn = append(urn, slices.Repeat([]action{a}, a.weight)...)
 		}
 	}
-	pick := func(values []string) string { return values[random.IntN(len(values))] }
-	values := maps.Clone(choices)
-	values["who"] = []string{pick(choices["who"]), pick(choices["who"])}
+	people := []string{pick(random, choices["who"]), pick(random, choices["who"])}
 	if random.IntN(2) == 0 {
 		h = parseHistory(opening)
 	}
 	for range drawsPerHistory {
-		h = append(h, step{action: urn[random.IntN(len(urn))], arguments: map[string]string{}})
+		h = append(h, step{action: pick(random, urn), arguments: map[string]string{}})
 	}
-	for _, s := range h {
-		for name := range strings.FieldsSeq(s.action.arguments) {
-			s.arguments[name] = pick(values[name])
-		}
-	}
+	h.drawArguments(random, people...)
 	return h
 }
+
+// drawArguments fills in the arguments that the steps lack.
+func (h history) drawArguments(random *rand.Rand, people ...string) {
+	values := maps.Clone(choices)
+	values["who"] = people
+	for _, s := range h {
+		for name := range strings.FieldsSeq(s.action.arguments) {
+			if s.arguments[name] == "" {
+				s.arguments[name] = pick(random, values[name])
+			}
+		}
+	}
+}
+
+func pick[T any](random *rand.Rand, values []T) T { return values[random.IntN(len(values))] }
 
 func (h history) String() string {
 	var steps []string

@@ -21,6 +21,11 @@ func (m *model) caller(t *token) *user {
 	return u
 }
 
+// mayEscape reports whether a token has new names, and the gateway lacks the old ones by which SCIM's record would match its user.
+func (m *model) mayEscape(t *token) bool {
+	return t.claims.isRenamed && !m.user(t.under.issuer, t.user.name).isLinked()
+}
+
 // isPaused reports whether a valid token waits for its user's sign-in. SCIM keeps agents going, because providers also expire sign-ins.
 func isPaused(t *token, u *user) bool {
 	return u.isRefused && t.kind != presentedToken && !u.isProvisioned()
@@ -94,7 +99,7 @@ func (m *model) employeeTypeOf(t *token, u *user) fact {
 
 func (m *model) addressOf(t *token, u *user) fact {
 	second := t.claims.domain
-	if (second == "" || second == u.stored.domain) && u.isProvisioned() {
+	if (second == "" || second == u.stored.domain && !t.claims.isRenamed) && u.isProvisioned() {
 		second = u.record.domain
 	}
 	second = cmp.Or(second, u.stored.domain)

@@ -105,6 +105,7 @@ func (a *account) setAside(keep time.Duration) {
 
 // erase removes a person's claims and SCIM record. Their blocks stay.
 func (p *person) erase() {
+	p.isUnspecified = p.isUnspecified || p.record.isSuspended // the suspension may not outlast the record
 	p.record = record{}
 	for _, u := range p.users {
 		u.signedIn, u.stored = time.Time{}, claims{}

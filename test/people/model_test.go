@@ -21,6 +21,7 @@ type claims struct {
 	groups       []string
 	employeeType string
 	domain       string // of the email address
+	isRenamed    bool   // the login and the address are new to both SCIM and the gateway
 }
 
 // model is the state that the manual describes.
@@ -81,6 +82,7 @@ type record struct {
 	id, domain    string
 	active        bool
 	wasContractor bool // the record was in that group when the group was deleted
+	isSuspended   bool // the record has another subject than the person's tokens, and that id is suspended
 }
 
 type user struct {

@@ -17,8 +17,17 @@ func TestNodeAgreesWithModel(t *testing.T) {
 		newRunner(t, slog.NewTextHandler(t.Output(), nil)).replay(text)
 		return
 	}
+	playRandomHistories(t, drawHistory, 500)
+}
+
+func TestNodeAgreesWithModelInRelatedSteps_Long(t *testing.T) {
+	prepare(t)
+	playRandomHistories(t, drawFromOutline, 1200)
+}
+
+func playRandomHistories(t *testing.T, draw func(seed uint64) history, defaultSteps int) {
 	const workers = 4 // a fixed number, so that every machine plays the same histories
-	wanted := must(strconv.Atoi(cmp.Or(os.Getenv("PEOPLE_STEPS"), "500")))
+	wanted := must(strconv.Atoi(cmp.Or(os.Getenv("PEOPLE_STEPS"), strconv.Itoa(defaultSteps))))
 	seed := must(strconv.ParseUint(cmp.Or(os.Getenv("PEOPLE_SEED"), "1"), 10, 64))
 	var total atomic.Int64
 	began := time.Now()
@@ -28,7 +37,7 @@ func TestNodeAgreesWithModel(t *testing.T) {
 			t.Parallel()
 			r := newRunner(t, slog.DiscardHandler)
 			for steps, seed := 0, seed+worker; steps*workers < wanted; seed += workers {
-				done, d := r.run(drawHistory(seed))
+				done, d := r.run(draw(seed))
 				steps += len(done)
 				total.Add(int64(len(done)))
 				if d != nil {

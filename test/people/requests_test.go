@@ -112,7 +112,11 @@ func (w *world) sign(typ string, payload object) string {
 
 // signClaims returns a JWT about a user.
 func (w *world) signClaims(typ string, u *user, c claims, lifetime time.Duration, payload object) string {
-	maps.Copy(payload, object{"sub": u.name, "oid": "oid-" + u.name, "preferred_username": u.login(), "exp": time.Now().Add(lifetime).Unix()})
+	login, address := u.login(), u.address(c.domain)
+	if c.isRenamed {
+		login, address = "new-"+login, "new-"+address
+	}
+	maps.Copy(payload, object{"sub": u.name, "oid": "oid-" + u.name, "preferred_username": login, "exp": time.Now().Add(lifetime).Unix()})
 	if c.groups != nil {
 		payload["groups"] = c.groups
 	}
@@ -120,7 +124,7 @@ func (w *world) signClaims(typ string, u *user, c claims, lifetime time.Duration
 		payload["employeeType"] = c.employeeType
 	}
 	if c.domain != "" {
-		payload["email"], payload["email_verified"] = u.address(c.domain), true
+		payload["email"], payload["email_verified"] = address, true
 	}
 	return w.sign(typ, payload)
 }

@@ -125,6 +125,20 @@ func (w *world) suspend(s step) bool {
 	return true
 }
 
+// suspendRecord suspends the subject of a SCIM record that matches its person only by name.
+func (w *world) suspendRecord(s step) bool {
+	p := w.who(s).person
+	if !p.record.active || !p.matchesOnlyByName() {
+		return false
+	}
+	w.admin("revocations", object{"kind": "user", "id": "corp#" + p.externalID(), "suspend": true, "wait": true}).expect(true)
+	for _, holder := range w.holders(p, false) {
+		w.revoke(holder, week)
+	}
+	p.suspended, p.record.isSuspended = true, true
+	return true
+}
+
 func (w *world) admit(s step) bool {
 	u := w.who(s)
 	if !u.isShutOut() {
@@ -132,6 +146,10 @@ func (w *world) admit(s step) bool {
 	}
 	if u.hasLeft && u.matchesOnlyByName() && !u.hasStoredNames() { // the manual says that earlier tokens would otherwise work again
 		w.revokeUser(s)
+	}
+	if u.record.isSuspended {
+		w.admin("admissions", object{"kind": "user", "id": "corp#" + u.externalID()}).expect(true)
+		u.record.isSuspended = false
 	}
 	if w.admin("admissions", object{"kind": "user", "id": u.id()}).expect(!u.users["sub"].isProvisioned() || u.record.active) {
 		u.suspended, u.blocked, u.hasLeft = false, false, false

@@ -36,7 +36,7 @@ func (w *world) provision(s step) bool {
 	p.isUnspecified = p.blocked && !p.matchesOnlyByName() && p.users["oid"].isKnown // the other id may need an admission
 	p.hasLeft = false
 	p.blocked = p.blocked && p.matchesOnlyByName()
-	p.record = record{id: r.field("id"), domain: domain, active: true, wasContractor: p.record.wasContractor}
+	p.record.id, p.record.domain, p.record.active = r.field("id"), domain, true
 	return true
 }
 
@@ -56,6 +56,7 @@ func (p *person) canLeave() bool {
 }
 
 func (w *world) leave(p *person, keep time.Duration) {
+	p.isUnspecified = p.isUnspecified || p.record.isSuspended // the suspension may not outlast the record
 	for _, holder := range w.holders(p, p.record.active && !p.matchesOnlyByName()) {
 		holder.record.active, holder.hasLeft = false, true
 		w.revoke(holder, keep)

@@ -17,6 +17,7 @@ var choices = map[string][]string{
 	"groups": {"", "other", staff, staff, contractor, contractor + "," + staff},
 	"type":   {"", staff, contractor},
 	"domain": {"", staff, contractor},
+	"names":  {"", "new"},
 	"group":  {"", "second"},
 	"name":   {staff, contractor, contractor, "other"},
 	"to":     {wrongPath, pruned},
@@ -35,7 +36,7 @@ var actions = []action{
 	{"approve-editor", 4, withClaims, (*world).approveEditor},
 	{"refresh-editor", 4, "who", (*world).refreshEditor},
 	{"issue", 6, "who", (*world).issue},
-	{"present", 4, withClaims, (*world).present},
+	{"present", 4, withClaims + " names", (*world).present},
 	{"trade", 4, withClaims, (*world).trade},
 	{"redeem-id-jag", 3, withClaims, (*world).redeemAssertion},
 	{"delegate", 4, "who", (*world).delegate},
@@ -60,6 +61,7 @@ var actions = []action{
 	{"revoke-app-token", 1, "", (*world).revokeAppToken},
 	{"revoke-account", 1, "who", (*world).revokeAccount},
 	{"suspend", 2, "who", ifSubIsKnown((*world).suspend)},
+	{"suspend-record", 2, "who", (*world).suspendRecord},
 	{"admit", 6, "who", ifSubIsKnown((*world).admit)},
 	{"erase", 2, "who", (*world).erase},
 
@@ -80,7 +82,7 @@ var actions = []action{
 }
 
 func (s step) claims() claims {
-	c := claims{employeeType: s.arguments["type"], domain: s.arguments["domain"]}
+	c := claims{employeeType: s.arguments["type"], domain: s.arguments["domain"], isRenamed: s.arguments["names"] == "new"}
 	if list := s.arguments["groups"]; list != "" {
 		c.groups = strings.Split(list, ",")
 	}
