@@ -110,7 +110,7 @@ func TestDeadTargetShowsAsFailures(t *testing.T) {
 	}
 }
 
-func TestCompareRunsWithChildProcesses(t *testing.T) {
+func TestCompareRunsWithChildProcesses_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts nodes")
 	}

@@ -35,7 +35,7 @@ func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
 	}
 }
 
-func TestComparisonGivesBothProgramsTheSameCalls(t *testing.T) {
+func TestComparisonGivesBothProgramsTheSameCalls_Long(t *testing.T) {
 	// The rate makes a turn one call long.
 	calls := scenario{
 		name: "list", request: load.Request{Method: "tools/list"}, connections: 1, workers: 1, rate: 10, calls: 2, length: time.Minute,

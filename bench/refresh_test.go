@@ -100,7 +100,7 @@ func writeFile(t *testing.T, text string) string {
 }
 
 // The refreshes must use the given client id and secret.
-func TestStormUsesTheGivenClientAtAnExternalServer(t *testing.T) {
+func TestStormUsesTheGivenClientAtAnExternalServer_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts nodes")
 	}

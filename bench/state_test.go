@@ -39,7 +39,7 @@ func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
 }
 
 // The generator imitates the records of several packages, and this test notices when nodes no longer accept them.
-func TestNodesServeRefreshAndRevokeGeneratedPeople(t *testing.T) {
+func TestNodesServeRefreshAndRevokeGeneratedPeople_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts nodes")
 	}

@@ -69,7 +69,7 @@ func TestEdgeWithEntriesOfAHigherTermIsNotFresh(t *testing.T) {
 	})
 }
 
-func TestDemotedVoterWithAHigherTermCatchesUp(t *testing.T) {
+func TestDemotedVoterWithAHigherTermCatchesUp_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.ReplaceDead = 10 * time.Second }
 		voters, _ := s.form(4, 0)

@@ -46,7 +46,7 @@ func TestParentsFormOneTreePerRegion(t *testing.T) {
 	}
 }
 
-func TestFollowersOutliveTheirSources(t *testing.T) {
+func TestFollowersOutliveTheirSources_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.chain(3)
 		leaf, open := es[3], s.wires.keep()
@@ -70,7 +70,7 @@ func TestFollowersOutliveTheirSources(t *testing.T) {
 	})
 }
 
-func TestFollowersCatchUpAndEnterTheGroup(t *testing.T) {
+func TestFollowersCatchUpAndEnterTheGroup_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.chain(1)
 		v, leaf := vs[0], es[3]
@@ -169,7 +169,7 @@ func TestRevocationReachesFollowers(t *testing.T) {
 	})
 }
 
-func TestEdgesStopIfTheyHaveEntriesLostInARecovery(t *testing.T) {
+func TestEdgesStopIfTheyHaveEntriesLostInARecovery_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.chain(3)
 		left := vs[2]
@@ -194,7 +194,7 @@ func TestEdgesStopIfTheyHaveEntriesLostInARecovery(t *testing.T) {
 	})
 }
 
-func TestFollowerFindsNewVotersAtItsSeeds(t *testing.T) {
+func TestFollowerFindsNewVotersAtItsSeeds_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.chain(1)
 		for _, e := range es[1:] {

@@ -31,7 +31,7 @@ func (s *sim) diverge(nodes ...*simNode) {
 	}
 }
 
-func TestOnlyTheNodeWithAnotherHistoryStops(t *testing.T) {
+func TestOnlyTheNodeWithAnotherHistoryStops_Long(t *testing.T) {
 	for _, id := range []string{"v1", "v2", "e1"} { // the leader, another voter and an edge
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -73,7 +73,7 @@ func TestNodeChecksTheLeadersPointItself(t *testing.T) {
 	})
 }
 
-func TestDifferenceWithoutAMajorityStopsNobodyForGood(t *testing.T) {
+func TestDifferenceWithoutAMajorityStopsNobodyForGood_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader, healthy, absent := voters[0], voters[1], voters[2]
@@ -87,7 +87,7 @@ func TestDifferenceWithoutAMajorityStopsNobodyForGood(t *testing.T) {
 	})
 }
 
-func TestVotersThatDifferFromEachOtherAreNoMajority(t *testing.T) {
+func TestVotersThatDifferFromEachOtherAreNoMajority_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.diverge(voters[1:]...)

@@ -209,7 +209,7 @@ func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
 	})
 }
 
-func TestVoterThatIsFarBehindIsNoAlarm(t *testing.T) {
+func TestVoterThatIsFarBehindIsNoAlarm_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		behind := except(voters, s.leader())[0]
@@ -230,7 +230,7 @@ func TestVoterThatIsFarBehindIsNoAlarm(t *testing.T) {
 	})
 }
 
-func TestSurvivorsOfARecoveryMayHaveDifferentLogs(t *testing.T) {
+func TestSurvivorsOfARecoveryMayHaveDifferentLogs_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		deposed := s.leader()

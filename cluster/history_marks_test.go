@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLeaderOfAnUncommittedRestoreStops(t *testing.T) {
+func TestLeaderOfAnUncommittedRestoreStops_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		level uint16
 		want  error

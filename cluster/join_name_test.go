@@ -71,7 +71,7 @@ func TestMemberKeepsANameThatIsNoLongerItsOwn(t *testing.T) {
 	})
 }
 
-func TestPodsShareOnlyTheNameThatVotersAllow(t *testing.T) {
+func TestPodsShareOnlyTheNameThatVotersAllow_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		p := newPlatform(s)
 		s.change = func(c *Config) { c.Pods, c.PodSharedName = p, "gateway.example" }

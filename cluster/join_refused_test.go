@@ -106,7 +106,7 @@ func TestTokenOfAnotherClusterIsRefused(t *testing.T) {
 	})
 }
 
-func TestUnreachableNodeCannotJoin(t *testing.T) {
+func TestUnreachableNodeCannotJoin_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		leader := s.leader()

@@ -183,7 +183,7 @@ func TestRenewalCannotChangeAnEdgesIdentity(t *testing.T) {
 }
 
 // Keys that change between the look at them and the admission must not leave the node with the old ones.
-func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys(t *testing.T) {
+func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		leader := s.leader()
@@ -224,7 +224,7 @@ func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys(t *testing.T) {
 }
 
 // A token that was made a moment ago is known to the leader first.
-func TestJoinSucceedsThroughALaggingMember(t *testing.T) {
+func TestJoinSucceedsThroughALaggingMember_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader := s.leader()

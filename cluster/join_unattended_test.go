@@ -96,7 +96,7 @@ func TestOnlyTheFirstSeedBootstraps(t *testing.T) {
 	})
 }
 
-func TestPodsJoinAndReplaceDeadMembers(t *testing.T) {
+func TestPodsJoinAndReplaceDeadMembers_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		p := newPlatform(s)
 		a := s.bootstrap(nodeid.New("a"))
@@ -184,7 +184,7 @@ func TestPodJoinsCanBeBlockedOrRestrictedToRegions(t *testing.T) {
 	})
 }
 
-func TestEdgesShareATokenAndAreRemovedWhenDead(t *testing.T) {
+func TestEdgesShareATokenAndAreRemovedWhenDead_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.RemoveDeadEdge = 20 * time.Second }
 		v := s.bootstrap("v1")
@@ -220,7 +220,7 @@ func TestEdgesShareATokenAndAreRemovedWhenDead(t *testing.T) {
 	})
 }
 
-func TestSeedsReuniteNodesWithNewAddresses(t *testing.T) {
+func TestSeedsReuniteNodesWithNewAddresses_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		for i, n := range s.all() {

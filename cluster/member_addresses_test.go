@@ -40,7 +40,7 @@ func (n *simNode) warns(text string) bool {
 	})
 }
 
-func TestNewAddressIsRecordedOnlyIfItIsReachable(t *testing.T) {
+func TestNewAddressIsRecordedOnlyIfItIsReachable_Long(t *testing.T) {
 	for _, id := range []string{"v1", "v2"} { // the leader and another voter
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -69,7 +69,7 @@ func TestNewAddressIsRecordedOnlyIfItIsReachable(t *testing.T) {
 	}
 }
 
-func TestVotersElectALeaderWhileDNSIsDown(t *testing.T) {
+func TestVotersElectALeaderWhileDNSIsDown_Long(t *testing.T) {
 	for name, restart := range map[string]bool{"while they run": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

@@ -31,7 +31,7 @@ func (s *sim) recordedLevel(id string) uint16 {
 
 func (s *sim) isUpgraded() bool { return s.leader().Read().UsesLevel(raftfsm.Level) }
 
-func TestAnyMemberHoldsTheLevel(t *testing.T) {
+func TestAnyMemberHoldsTheLevel_Long(t *testing.T) {
 	for _, id := range []string{"v3", "e1"} {
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -56,7 +56,7 @@ func TestNewClusterUsesTheLevelAtWhichItIsHeld(t *testing.T) {
 	})
 }
 
-func TestLevelRisesToTheLowestAmongTheMembers(t *testing.T) {
+func TestLevelRisesToTheLowestAmongTheMembers_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.formHeld()
 		s.nodes["v1"].restartWithLevel(raftfsm.ReleasedLevel)
@@ -66,7 +66,7 @@ func TestLevelRisesToTheLowestAmongTheMembers(t *testing.T) {
 	})
 }
 
-func TestHeldLevelIsRefusedAfterTheUpgrade(t *testing.T) {
+func TestHeldLevelIsRefusedAfterTheUpgrade_Long(t *testing.T) {
 	for name, test := range map[string]struct {
 		id      string
 		wasDown bool

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPromotingAnEdgeWithARaisedTermIsRefused(t *testing.T) {
+func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
 	for name, form := range map[string]func(*sim) (voters, edges []*simNode){
 		"in the Raft group": func(s *sim) (_, _ []*simNode) { return s.form(1, 1) },
 		"follower":          func(s *sim) (_, _ []*simNode) { return s.chain(1) },
@@ -34,7 +34,7 @@ func TestPromotingAnEdgeWithARaisedTermIsRefused(t *testing.T) {
 }
 
 // More than maxVoterLag entries are committed between two reports of the new node.
-func TestNodeGetsItsVoteInABusyCluster(t *testing.T) {
+func TestNodeGetsItsVoteInABusyCluster_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader := s.bootstrap("v1")
 		s.joined("v2", raftfsm.RoleVoter, "eu")

@@ -30,7 +30,7 @@ func copyDir(t *testing.T, from, to string) {
 }
 
 // A node whose data was restored from a copy has forgotten its acknowledgements and votes.
-func TestNodeWithOldDataStops(t *testing.T) {
+func TestNodeWithOldDataStops_Long(t *testing.T) {
 	for _, compacted := range []bool{false, true} {
 		name := map[bool]string{false: "it gets entries", true: "it gets a snapshot"}[compacted]
 		t.Run(name, func(t *testing.T) {
@@ -67,7 +67,7 @@ func TestNodeWithOldDataStops(t *testing.T) {
 }
 
 // A node that is killed and started over and over has old data at no time.
-func TestFrequentRestartsAreNotMistakenForOldData(t *testing.T) {
+func TestFrequentRestartsAreNotMistakenForOldData_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		for i := range 6 {
@@ -96,7 +96,7 @@ func (n *simNode) move(addr net.IP) {
 }
 
 // Machines get new addresses, also two at a time, which then cannot know each other's.
-func TestNodesRejoinAtNewAddresses(t *testing.T) {
+func TestNodesRejoinAtNewAddresses_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		for i, moving := range [][]*simNode{{voters[0]}, {edges[0]}, {voters[1], voters[2]}, {voters[0], edges[0]}} {

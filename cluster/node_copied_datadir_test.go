@@ -33,7 +33,7 @@ func TestCloneOfARunningNodeDoesNotStart(t *testing.T) {
 	})
 }
 
-func TestCloneThatCannotReachItsOriginalStops(t *testing.T) {
+func TestCloneThatCannotReachItsOriginalStops_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(3, 1)
 		n := edges[0]

@@ -48,7 +48,7 @@ func used(t *testing.T, nodes alone) (path string) {
 }
 
 // The node reports the problem and changes no file.
-func TestDataOfALaterVersionIsRefused(t *testing.T) {
+func TestDataOfALaterVersionIsRefused_Long(t *testing.T) {
 	nodes := newAlone(t)
 	whole := used(t, nodes)
 	replace := func(name, old, new string) func(*testing.T, string) {

@@ -43,7 +43,7 @@ func TestLeaderWithAStuckDiskIsReplaced(t *testing.T) {
 }
 
 // A disk that takes the first entry of a term too late must not leave the cluster with a leader that does not take office.
-func TestTermIsEstablishedAfterAStuckWrite(t *testing.T) {
+func TestTermIsEstablishedAfterAStuckWrite_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var hangs atomic.Bool
 		s.change = func(c *Config) {
@@ -115,7 +115,7 @@ func TestCatchUpOutlastsASlowWriteOfAFollower(t *testing.T) {
 	})
 }
 
-func TestLeaderWithASlowDiskHandsOverToAFasterVoter(t *testing.T) {
+func TestLeaderWithASlowDiskHandsOverToAFasterVoter_Long(t *testing.T) {
 	for name, allSlow := range map[string]bool{"only the leader is slow": false, "all voters are slow": true} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

@@ -17,7 +17,7 @@ func withAllowance(c *Config) {
 
 func (n *simNode) isReady() bool { return len(n.Problems()) == 0 }
 
-func TestRestartedNodeServesForTheRestOfItsAllowance(t *testing.T) {
+func TestRestartedNodeServesForTheRestOfItsAllowance_Long(t *testing.T) {
 	for name, test := range map[string]struct{ voter, follower, snapshot bool }{
 		"edge": {}, "voter with a snapshot": {voter: true, snapshot: true}, "follower": {follower: true},
 	} {

@@ -10,7 +10,7 @@ import (
 )
 
 // Entries written while a node was away reach it, however slow its connection is and however many there are.
-func TestLargeEntriesReachSlowNodes(t *testing.T) {
+func TestLargeEntriesReachSlowNodes_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		preset         Preset
 		entries, bytes int
@@ -48,7 +48,7 @@ func TestLargeEntriesReachSlowNodes(t *testing.T) {
 	}
 }
 
-func TestShutdownDoesNotWaitForTheTransferOfASnapshot(t *testing.T) {
+func TestShutdownDoesNotWaitForTheTransferOfASnapshot_Long(t *testing.T) {
 	for name, id := range map[string]string{"sender": "v1", "receiver": "e1"} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -75,7 +75,7 @@ func TestShutdownDoesNotWaitForTheTransferOfASnapshot(t *testing.T) {
 }
 
 // With 100,000 people, a snapshot must arrive at about 4 MB/s, or the entries that follow it may be deleted before they are fetched.
-func TestSnapshotReachesADistantEdgeQuickly(t *testing.T) {
+func TestSnapshotReachesADistantEdgeQuickly_Long(t *testing.T) {
 	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
 		t.Run(kind, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -102,7 +102,7 @@ func TestSnapshotReachesADistantEdgeQuickly(t *testing.T) {
 }
 
 // 100,000 people cause 400 entries of 1.6 kB a second, so a node that receives them no faster never catches up.
-func TestADistantNodeReceivesMissedEntriesFasterThanACompanyWrites(t *testing.T) {
+func TestADistantNodeReceivesMissedEntriesFasterThanACompanyWrites_Long(t *testing.T) {
 	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
 		t.Run(kind, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

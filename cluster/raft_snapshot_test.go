@@ -33,7 +33,7 @@ func names(prefix string, count int) (list []string) {
 	return list
 }
 
-func TestFarBehindNodeGetsASnapshot(t *testing.T) {
+func TestFarBehindNodeGetsASnapshot_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		leader := s.leader()
@@ -79,7 +79,7 @@ func TestNodeJoiningAfterLogCompactionGetsTheFullState(t *testing.T) {
 }
 
 // This reproduces hashicorp/raft issue 697: a follower has uncommitted entries at and after the index of the snapshot that it receives.
-func TestWatchdogResolvesAnInstallSnapshotLivelock(t *testing.T) {
+func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 	for name, watched := range map[string]bool{"with the watchdog": true, "without the watchdog": false} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

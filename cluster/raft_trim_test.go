@@ -39,7 +39,7 @@ func (n *simNode) hasSmallLog() bool {
 	return last == 0 || n.runner.store.StartOfTail(last, testLogBytes) == first
 }
 
-func TestLogIsTrimmedByBytes(t *testing.T) {
+func TestLogIsTrimmedByBytes_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.tamper = func(n *Node) { n.runner.trimmer.policy.least.bytes = testLogBytes / 3 }
 		voters, edges := s.form(3, 1)
@@ -115,7 +115,7 @@ func (s *sim) putPolicy(name string, size int) uint64 {
 }
 
 // The model knows the size of every entry ever written. The state grows and shrinks, and the node restarts at random.
-func TestSnapshotsAndLogFollowTheModel(t *testing.T) {
+func TestSnapshotsAndLogFollowTheModel_Long(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 3) {
 		simulate(t, func(t *testing.T, s *sim) {
 			const leastEntries, leastBytes = 24, 32 << 10
@@ -163,7 +163,7 @@ func TestSnapshotsAndLogFollowTheModel(t *testing.T) {
 }
 
 // The worst moment: the voters take their next snapshot right after the transfer has begun.
-func TestNodeCatchesUpFromTheLogAfterASlowInstall(t *testing.T) {
+func TestNodeCatchesUpFromTheLogAfterASlowInstall_Long(t *testing.T) {
 	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // more than Raft's cache holds
 	forEachKind(t, tamper, func(t *testing.T, s *sim, n *simNode) {
 		snapshots := s.leader().runner.snapshots
@@ -260,7 +260,7 @@ func TestSnapshotIsMeasuredFirstOnlyIfRoomIsShort(t *testing.T) {
 	}
 }
 
-func TestRestartedNodeContinuesFromItsOwnLog(t *testing.T) {
+func TestRestartedNodeContinuesFromItsOwnLog_Long(t *testing.T) {
 	forEachKind(t, nil, func(t *testing.T, s *sim, n *simNode) {
 		s.mustPut(names("a", 20)...)
 		s.everywhere([]*simNode{n}, "a19")

@@ -15,7 +15,7 @@ var catchUpVariants = map[string]func(*Node, context.Context) error{
 }
 
 // Every restart of a leader begins with a handover, during which the voters know no leader for a moment.
-func TestCatchUpSucceedsWhileTheLeaderHandsOverAndStops(t *testing.T) {
+func TestCatchUpSucceedsWhileTheLeaderHandsOverAndStops_Long(t *testing.T) {
 	for name, catchUp := range catchUpVariants {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

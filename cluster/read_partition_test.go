@@ -190,7 +190,7 @@ func TestPartitionedEdgeBecomesStale(t *testing.T) {
 }
 
 // Links fail in one direction while writes continue. The simulation checks throughout that no node with an old state counts as fresh.
-func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions(t *testing.T) {
+func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		cut   func(s *sim, leader, follower, other string)
@@ -251,7 +251,7 @@ func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions(t *testing.T) {
 }
 
 // A crash of the leader must not make the other nodes stale, even at the lowest permitted maximum staleness.
-func TestFailoverKeepsTheOthersFresh(t *testing.T) {
+func TestFailoverKeepsTheOthersFresh_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.MaxStaleness = 6 * time.Second }
 		voters, edges := s.form(3, 1)

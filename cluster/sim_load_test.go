@@ -185,7 +185,7 @@ func judge(t *testing.T, history []porcupine.Operation, least int) {
 }
 
 // The cluster grows from three voters to five and shrinks to three, two of which are new.
-func TestMembershipChangesUnderLoadLoseNoWrites(t *testing.T) {
+func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		l := s.load(4, 3)

@@ -74,7 +74,7 @@ func TestClosingTLSDeliversTheLastBatch(t *testing.T) {
 	}
 }
 
-func TestLastBatchOutlastsTheDeadlineOfTheClosingAlert(t *testing.T) {
+func TestLastBatchOutlastsTheDeadlineOfTheClosingAlert_Long(t *testing.T) {
 	conn, far := batchingPipe(t)
 	_, _ = io.WriteString(conn, "last words")
 	deadline := time.Now().Add(time.Second)

@@ -162,7 +162,7 @@ func (r *idleRig) send(unread time.Duration) string {
 	return resp.Header.Get("X-Connection")
 }
 
-func TestCallsAvoidAConnectionThatMayBeClosing(t *testing.T) {
+func TestCallsAvoidAConnectionThatMayBeClosing_Long(t *testing.T) {
 	const second = time.Second
 	forEachRoute(t, func(t *testing.T, via route) {
 		for name, c := range map[string]struct {

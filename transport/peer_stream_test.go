@@ -90,7 +90,7 @@ func TestClosedPeerStreamsReleaseTheirStreamCredit(t *testing.T) {
 	}
 }
 
-func TestUnreadPeerStreamsDoNotStallOthers(t *testing.T) {
+func TestUnreadPeerStreamsDoNotStallOthers_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it fills a limit")
 	}

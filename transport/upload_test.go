@@ -315,7 +315,7 @@ func TestUnacceptedQUICStreamsAreBounded(t *testing.T) {
 }
 
 // A cancelled upload must neither keep its part of the connection's window nor give it back twice.
-func TestCancelledUploadsLeaveTheWindowAsItWas(t *testing.T) {
+func TestCancelledUploadsLeaveTheWindowAsItWas_Long(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
 		for range 4 { // more than the connection's window
 			ctx, cancel := context.WithTimeout(t.Context(), settled)
@@ -333,7 +333,7 @@ func TestCancelledUploadsLeaveTheWindowAsItWas(t *testing.T) {
 	}, "HTTP2", "HTTP3")
 }
 
-func TestUnreadBodiesDoNotStallOthers(t *testing.T) {
+func TestUnreadBodiesDoNotStallOthers_Long(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
 		const kept = unreadBudget / uploadWindow
 		large := cmp.Or(map[string]int{"peer": peerWindow}[kind], clientWindow)/initialUploadWindow + 5

@@ -38,7 +38,7 @@ func await(ctx context.Context, t *testing.T, what string, holds func() bool) {
 	t.Fatalf("timed out waiting until %s", what)
 }
 
-func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters(t *testing.T) {
+func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters_Long(t *testing.T) {
 	ctx := testContext(t)
 	n1 := found(ctx, t, "n1", "eu")
 	n1.furnish(ctx)
@@ -148,7 +148,7 @@ func TestThePublicKeyAloneMakesNoAuthenticArchive(t *testing.T) {
 	}
 }
 
-func TestAStoppedVoterSavesItsSnapshotLogAndPendingRevocations(t *testing.T) {
+func TestAStoppedVoterSavesItsSnapshotLogAndPendingRevocations_Long(t *testing.T) {
 	ctx := testContext(t)
 	n1 := found(ctx, t, "n1", "eu")
 	n1.furnish(ctx)

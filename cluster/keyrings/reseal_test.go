@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRotationResealsManyCredentials(t *testing.T) {
+func TestRotationResealsManyCredentials_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it seals thousands of values")
 	}

@@ -27,7 +27,7 @@ func (f *fixture) nextCA() {
 	f.must(&raftfsm.PutCluster{Time: f.now.UnixMilli(), Cluster: next})
 }
 
-func TestRotationResealsManySecrets(t *testing.T) {
+func TestRotationResealsManySecrets_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it seals thousands of values")
 	}

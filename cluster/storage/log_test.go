@@ -93,7 +93,7 @@ func readLog(t testing.TB, path string, want []raft.Log) error {
 }
 
 // However a log is damaged, reading it returns either the written entries or an error.
-func TestCorruptLogIsDetected(t *testing.T) {
+func TestCorruptLogIsDetected_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it opens many corrupt logs")
 	}

@@ -89,7 +89,7 @@ func (l *life) tidy() {
 }
 
 // The clock jumps while records are written and deleted. No record may be deleted early or kept much too long, and the rest stay in order.
-func TestRetentionSurvivesWrongClocks(t *testing.T) {
+func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it writes ten days of segments")
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // The results must agree for any mix of compressed segments and clock jumps.
-func TestIndexedSearchMatchesAFullScan(t *testing.T) {
+func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 	names := []string{"A", "B", `quote"d`, "<é>", "rare"}
 	pad := strings.Repeat("x", 60<<10) // so that few records make a block
 	rapid.Check(t, func(t *rapid.T) {

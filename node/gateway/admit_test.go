@@ -119,7 +119,7 @@ func liveHeap() int64 {
 }
 
 // The test is not parallel, because it measures the heap of the process.
-func TestASentUploadIsHeldAndChargedOnce(t *testing.T) {
+func TestASentUploadIsHeldAndChargedOnce_Long(t *testing.T) {
 	const size, calls = 1_000_000, 4
 	arguments := `"arguments":{"to":"ann@example.com","file":"` + strings.Repeat("x", size) + `"}`
 	measure := func(t *testing.T, c caller, wantCopies float64) {

@@ -90,7 +90,7 @@ func (c cost) eachSince(before cost, n int) cost {
 	}
 }
 
-func TestEditorCostsLittleHoweverManyUpstreamsItHas(t *testing.T) {
+func TestEditorCostsLittleHoweverManyUpstreamsItHas_Long(t *testing.T) {
 	const editors = 10
 	for _, test := range []struct {
 		upstreams int
@@ -409,7 +409,7 @@ func TestClientsThatArriveTogetherGetWholeLists(t *testing.T) {
 	})
 }
 
-func TestSessionInUseOutlastsDays(t *testing.T) {
+func TestSessionInUseOutlastsDays_Long(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "").initialize()

@@ -71,7 +71,7 @@ func (f *fixture) certified(pebble *acmetest.Server, name string) {
 	})
 }
 
-func TestVoterAndEdgeGetACMECertificates(t *testing.T) {
+func TestVoterAndEdgeGetACMECertificates_Long(t *testing.T) {
 	t.Parallel()
 	pebble := acmetest.Start(t, false)
 	a, e := acmeNode(t, pebble, "a", "a.test"), acmeNode(t, pebble, "e", "e.test")
@@ -114,7 +114,7 @@ func TestVoterAndEdgeGetACMECertificates(t *testing.T) {
 }
 
 // The node crashes after the ACME server has processed a request, and before the response arrives.
-func TestACMEOrderSurvivesANodeCrash(t *testing.T) {
+func TestACMEOrderSurvivesANodeCrash_Long(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		at     string

@@ -219,7 +219,7 @@ func TestUpstreamsAreAskedOnlyForWhatTheClientRequested(t *testing.T) {
 	hold(t, "one upstream request for a list of prompts", len(u.got("")) == 1, len(u.got("")))
 }
 
-func TestHangingUpstreamOmitsOnlyItsOwnItems(t *testing.T) {
+func TestHangingUpstreamOmitsOnlyItsOwnItems_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("shop", scripted(t, onlyModernEra, shop).URL)

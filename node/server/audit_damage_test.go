@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAuditSearchNamesTheDamagedFilesOfEachNode(t *testing.T) {
+func TestAuditSearchNamesTheDamagedFilesOfEachNode_Long(t *testing.T) {
 	t.Parallel()
 	const name = "19991231T000000.000000000.jsonl.gz"
 	leader := launch(t)

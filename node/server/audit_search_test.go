@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAuditSearchNamesNodesWithMissingRecords(t *testing.T) {
+func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	stopped := f.join("stopped", raftfsm.RoleEdge, "eu")
@@ -61,7 +61,7 @@ func TestAuditSearchNamesNodesWithMissingRecords(t *testing.T) {
 	}
 }
 
-func TestAuditTailFollowsNodesThatJoinLater(t *testing.T) {
+func TestAuditTailFollowsNodesThatJoinLater_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	ctx, stop := context.WithCancel(t.Context())

@@ -76,7 +76,7 @@ func TestUpstreamSessionsAreShared(t *testing.T) {
 }
 
 // A list request is opening the session for which the call waits.
-func TestCallWaitingForASessionOutlivesTheListTimeout(t *testing.T) {
+func TestCallWaitingForASessionOutlivesTheListTimeout_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var opened atomic.Int32

@@ -19,7 +19,7 @@ import (
 
 // Tom gets into trouble, and Bob is the bystander. Each has an agent, a session at /mcp and an account at crm. They share the node, the
 // OAuth client, and the stream from wiki, which Tom has opened.
-func TestOnePartysTroubleLeavesABystanderAlone(t *testing.T) {
+func TestOnePartysTroubleLeavesABystanderAlone_Long(t *testing.T) {
 	t.Parallel()
 	for name, trouble := range map[string]func(*office){
 		"is slow": func(c *office) {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestCARotationKeepsTheClusterServing(t *testing.T) {
+func TestCARotationKeepsTheClusterServing_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	const rotate, force = "/v1/keys/rotate-ca", "/v1/keys/rotate-ca?force=true"

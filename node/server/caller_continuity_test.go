@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestClientIDSurvivesAKeyRotation(t *testing.T) {
+func TestClientIDSurvivesAKeyRotation_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	c := newCallers(t, f)
@@ -23,7 +23,7 @@ func TestClientIDSurvivesAKeyRotation(t *testing.T) {
 	c.opens("notes", access)
 }
 
-func TestRefreshesSucceedWhileTheLeaderChanges(t *testing.T) {
+func TestRefreshesSucceedWhileTheLeaderChanges_Long(t *testing.T) {
 	t.Parallel()
 	lead := inRegion(t, "a", "eu")
 	follower := lead.join("b", raftfsm.RoleVoter, "eu")

@@ -115,7 +115,7 @@ func TestMalformedBodiesAreRefusedWithAReason(t *testing.T) {
 	f.serves(protocols["HTTP/3.0"], "u")
 }
 
-func TestOversizedAndTruncatedBodiesAreRefused(t *testing.T) {
+func TestOversizedAndTruncatedBodiesAreRefused_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, onlyModernEra, finished)

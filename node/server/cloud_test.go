@@ -86,7 +86,7 @@ func echoHeader(w http.ResponseWriter, s *seen, name string) {
 	reply(w, s, `{"resultType":"complete","content":[{"type":"text","text":"got `+s.Header.Get(name)+`"}]}`)
 }
 
-func TestRequestsToAWSAreSigned(t *testing.T) {
+func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 	t.Parallel()
 	const role, storedKey = "arn:aws:iam::123456789012:role/mcp", "AKIASTOREDKEYEXAMPLE"
 	f := launchWithPublicURL(t)

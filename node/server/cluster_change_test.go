@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestClusterSurvivesMembershipChanges(t *testing.T) {
+func TestClusterSurvivesMembershipChanges_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	g.a.static("u", scripted(t, onlyModernEra, finished).URL, "X-Api-Key", "k")
@@ -266,7 +266,7 @@ func rtt(n *fixture, other string) (time.Duration, bool) {
 	return 0, false
 }
 
-func TestLastVoterCannotLeaveOrBeRemoved(t *testing.T) {
+func TestLastVoterCannotLeaveOrBeRemoved_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for _, test := range []struct{ method, path string }{{"DELETE", "/v1/members/" + f.ID()}, {"POST", "/v1/leave"}} {

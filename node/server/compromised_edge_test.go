@@ -257,7 +257,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	}
 }
 
-func TestDoctorListsEdgesThatCanPoseAsAnother(t *testing.T) {
+func TestDoctorListsEdgesThatCanPoseAsAnother_Long(t *testing.T) {
 	t.Parallel()
 	leader := inRegion(t, "a", "eu")
 	leader.wants(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","sharedName":"gateway.example"}`), 422, "for edges")

@@ -64,7 +64,7 @@ func TestConsoleFiltersAndSortsByLabels(t *testing.T) {
 	o.shows(o.open(o.base+"policies?search=rules"), http.StatusOK, "<pre>allow:")
 }
 
-func TestConsoleOffersATeamOnlyWhatItMayDo(t *testing.T) {
+func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

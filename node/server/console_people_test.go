@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestConsoleListsGroupsAndManagesTheirMembers(t *testing.T) {
+func TestConsoleListsGroupsAndManagesTheirMembers_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestConsoleShowsWhichNodesConfirmedARevocation(t *testing.T) {
+func TestConsoleShowsWhichNodesConfirmedARevocation_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	edge, late := f.join("edge", raftfsm.RoleEdge, "default"), f.join("late", raftfsm.RoleEdge, "default")

@@ -43,7 +43,7 @@ func (o operator) post(path, form string) page {
 	return o.follow(r)
 }
 
-func TestConsoleWorksOnAnEdge(t *testing.T) {
+func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	edge := f.join("edge", raftfsm.RoleEdge, "default")
@@ -145,7 +145,7 @@ func TestConsoleExportsUnusedUpstreamsToolsAndTokens(t *testing.T) {
 	}
 }
 
-func TestConsoleManagesNodes(t *testing.T) {
+func TestConsoleManagesNodes_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	stays, goes := f.join("stays", raftfsm.RoleEdge, "default"), f.join("goes", raftfsm.RoleEdge, "default")
@@ -163,7 +163,7 @@ func TestConsoleManagesNodes(t *testing.T) {
 	o.shows(o.post("keys/ca", "back=/console/keys"), http.StatusOK, ">announced</span>")
 }
 
-func TestConsoleIsServedOnTheAdminListener(t *testing.T) {
+func TestConsoleIsServedOnTheAdminListener_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

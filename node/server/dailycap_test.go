@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestADailyCapHoldsAcrossNodesAndShowsItsUse(t *testing.T) {
+func TestADailyCapHoldsAcrossNodesAndShowsItsUse_Long(t *testing.T) {
 	leader, edge := withEdge(t)
 	p := newPeople(t, onlyModernEra, leader, edge)
 	token := p.token("corp#alice").Token

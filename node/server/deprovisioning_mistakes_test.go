@@ -12,7 +12,7 @@ import (
 )
 
 // The requests go to a follower, which forwards them.
-func TestMistakesOfTheDirectoryAreNoticed(t *testing.T) {
+func TestMistakesOfTheDirectoryAreNoticed_Long(t *testing.T) {
 	t.Parallel()
 	c := newStaff(t)
 	follower := c.nodes[1]

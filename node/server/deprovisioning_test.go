@@ -13,7 +13,7 @@ import (
 )
 
 // This holds from the moment when the identity provider gets its response.
-func TestDeprovisionedUserHasNoAccessOnAnyNode(t *testing.T) {
+func TestDeprovisionedUserHasNoAccessOnAnyNode_Long(t *testing.T) {
 	t.Parallel()
 	staff := newStaff(t)
 	var held []*oauthtest.Family
@@ -212,7 +212,7 @@ func saidTwice(c *callers) {
 }
 
 // The test measures the time to the identity provider's response, after which every node refuses the user.
-func TestDeprovisioningIsFast(t *testing.T) {
+func TestDeprovisioningIsFast_Long(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("it takes some seconds")

@@ -225,7 +225,7 @@ func (d *drill) hasRisk(kind, says string) bool {
 }
 
 // The table "Who keeps their accounts" of docs/backup.md states these results.
-func TestProceduresKeepAccountsAndShutOutLeavers(t *testing.T) {
+func TestProceduresKeepAccountsAndShutOutLeavers_Long(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		procedure func(*drill) []wire.AccountSurvival

@@ -13,7 +13,7 @@ import (
 )
 
 // Every way in which others can end a caller's access is tested against every kind of open request.
-func TestEndOfAccessStopsOpenRequests(t *testing.T) {
+func TestEndOfAccessStopsOpenRequests_Long(t *testing.T) {
 	t.Parallel()
 	both := func(f *fixture, change func(u raftfsm.Upstream)) {
 		for _, name := range []string{"new", "old"} {
@@ -89,7 +89,7 @@ func TestEndOfAccessStopsOpenRequests(t *testing.T) {
 	}
 }
 
-func TestSubscriptionEndsWhenATimeBasedPolicyExpires(t *testing.T) {
+func TestSubscriptionEndsWhenATimeBasedPolicyExpires_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("new", openStreams(t, onlyModernEra).URL)

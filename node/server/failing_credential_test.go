@@ -132,7 +132,7 @@ func failingCredentials(t *testing.T, g group) {
 }
 
 // This includes the credentials of users.
-func TestFailedRefreshesAreReported(t *testing.T) {
+func TestFailedRefreshesAreReported_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "us")

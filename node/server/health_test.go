@@ -92,7 +92,7 @@ type breakage struct {
 }
 
 // The test is not parallel, because it sets the environment variables of Vault and OpenTelemetry.
-func TestConditionsAppearAndClearWithoutTraffic(t *testing.T) {
+func TestConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 	vault := vaulttest.New()
 	t.Cleanup(vault.Close)
 	vault.Configure(t.Setenv)
@@ -235,7 +235,7 @@ func TestConditionsAppearAndClearWithoutTraffic(t *testing.T) {
 }
 
 // A job that never calls health.ReportJob stays unknown.
-func TestEveryJobReportsAndDoctorSeesAllNodes(t *testing.T) {
+func TestEveryJobReportsAndDoctorSeesAllNodes_Long(t *testing.T) {
 	t.Parallel()
 	a := inRegion(t, "a", "eu")
 	b := a.join("b", raftfsm.RoleVoter, "eu")
@@ -328,7 +328,7 @@ func TestBundleContainsNoSecret(t *testing.T) {
 	}
 }
 
-func TestRejectedUserCredentialIsListedUntilItIsAccepted(t *testing.T) {
+func TestRejectedUserCredentialIsListedUntilItIsAccepted_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "us")
@@ -365,7 +365,7 @@ func TestRejectedUserCredentialIsListedUntilItIsAccepted(t *testing.T) {
 	})
 }
 
-func TestAuditTailDoesNotDelayAShutdown(t *testing.T) {
+func TestAuditTailDoesNotDelayAShutdown_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	for _, f := range []*fixture{a.join("e", raftfsm.RoleEdge, "us"), a} { // an edge relays the stream of a voter

@@ -22,7 +22,7 @@ func TestANodeThatMayNotLeaveKeepsItsStreams(t *testing.T) {
 	hold(t, "the stream to end with \"no policy permits\"", strings.Contains(last, "no policy permits"), last)
 }
 
-func TestANodeThatHasLeftFinishesItsCalls(t *testing.T) {
+func TestANodeThatHasLeftFinishesItsCalls_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	u := openStreams(t, onlyModernEra)

@@ -58,7 +58,7 @@ func (f *fixture) through(rt http.RoundTripper, url, method, body string, header
 	return a
 }
 
-func TestLocalSocketAdministersVotersButNotEdges(t *testing.T) {
+func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 	t.Parallel()
 	leader := &fixture{t: t, cfg: testConfig(filepath.Join(t.TempDir(), strings.Repeat("longer/than/an/address/", 8))), logs: new(syncBuffer)}
 	leader.cfg.ID = "a"

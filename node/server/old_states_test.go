@@ -11,7 +11,7 @@ import (
 )
 
 // A loop, cache or stream that keeps a View doubles a node's heap once all tokens have been refreshed.
-func TestNoNodeKeepsAnOldStateInMemory(t *testing.T) {
+func TestNoNodeKeepsAnOldStateInMemory_Long(t *testing.T) {
 	t.Parallel()
 	a := inRegion(t, "a", "eu")
 	marker := raftfsm.Used{ID: "marker", ExpireTime: time.Now().Add(time.Hour).UnixMilli()} // no cache or watch concerns this record

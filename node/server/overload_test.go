@@ -78,7 +78,7 @@ func (f *fixture) rawStatus(conn *tls.Conn) int {
 	return resp.StatusCode
 }
 
-func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent(t *testing.T) {
+func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	u := scripted(t, onlyModernEra, finished)
@@ -234,7 +234,7 @@ func (f *fixture) wantWaiting(rt http.RoundTripper, requests ...*http.Request) {
 	f.awaitEmptyBudget()
 }
 
-func TestForwardedCallsChargeBothNodes(t *testing.T) {
+func TestForwardedCallsChargeBothNodes_Long(t *testing.T) {
 	t.Parallel()
 	f := inRegion(t, "one", "here")
 	other := f.join("two", raftfsm.RoleEdge, "there")
@@ -280,7 +280,7 @@ func TestListsFromTheCacheAreCharged(t *testing.T) {
 	}
 }
 
-func TestAClientThatDoesNotReadGivesWay(t *testing.T) {
+func TestAClientThatDoesNotReadGivesWay_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	result := textResult(15e6)
@@ -301,7 +301,7 @@ func TestAClientThatDoesNotReadGivesWay(t *testing.T) {
 	f.awaitEmptyBudget()
 }
 
-func TestAnUpstreamThatTricklesGivesWay(t *testing.T) {
+func TestAnUpstreamThatTricklesGivesWay_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	start := textResult(15e6)[:15e6]
@@ -333,7 +333,7 @@ func TestAnUpstreamThatTricklesGivesWay(t *testing.T) {
 	f.awaitEmptyBudget()
 }
 
-func TestUnreadStreamsTakeOnlyTheirBuffers(t *testing.T) {
+func TestUnreadStreamsTakeOnlyTheirBuffers_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	filler := strings.Repeat("x", 10e3)
@@ -385,7 +385,7 @@ func TestEventsWithoutAnEndAreLimited(t *testing.T) {
 }
 
 // The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
-func TestAListHasALimitOverAllItsPages(t *testing.T) {
+func TestAListHasALimitOverAllItsPages_Long(t *testing.T) {
 	f := launch(t)
 	description := strings.Repeat("x", 20e3)
 	var page int

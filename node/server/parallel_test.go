@@ -18,7 +18,7 @@ func filler(seed, size int) string {
 
 // A proxy that forwards before it has read the request loses parts of responses (golang/go#40747). The test is not parallel, because it
 // uses every processor and the voters of other tests would miss their heartbeats.
-func TestParallelResponsesAreNotTruncated(t *testing.T) {
+func TestParallelResponsesAreNotTruncated_Long(t *testing.T) {
 	const calls, workers = 6000, 64
 	f := launch(t)
 	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {

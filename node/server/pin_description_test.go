@@ -10,7 +10,7 @@ import (
 )
 
 // The tool is first stored without its description, as early releases did. The description is added later, and changes are detected.
-func TestPinnedToolsGainDescriptionsAfterAnUpgrade(t *testing.T) {
+func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var text atomic.Value

@@ -28,7 +28,7 @@ func withPresentedTokens(t *testing.T, eras string) (*tenant, *fixture) {
 	return x, n
 }
 
-func TestPresentedTokensAreExchangedDirectlyAndTradedOnEveryNode(t *testing.T) {
+func TestPresentedTokensAreExchangedDirectlyAndTradedOnEveryNode_Long(t *testing.T) {
 	leader, edge := withEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	chat, helper := x.newPlatform("chat"), x.newPlatform("helper")
@@ -144,7 +144,7 @@ func TestRefusedPresentedTokenTroublesNobodyElse(t *testing.T) {
 	hold(t, "no recorded failure", u.LastError == nil && !hasFailure, u.LastError)
 }
 
-func TestClaimsChallengeReachesTheCallerDespiteAStoredSignIn(t *testing.T) {
+func TestClaimsChallengeReachesTheCallerDespiteAStoredSignIn_Long(t *testing.T) {
 	leader, edge := withEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
@@ -177,7 +177,7 @@ func TestClaimsChallengeReachesTheCallerDespiteAStoredSignIn(t *testing.T) {
 	}
 }
 
-func TestExpiryAndRevocationEndTheUseOfAnExchangedToken(t *testing.T) {
+func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
 	x.browse().open("/login?idp=corp")
@@ -312,7 +312,7 @@ func TestTradedTokenIsExchangedOnlyWhileTheTokenInsideIsValid(t *testing.T) {
 	hold(t, "no exchange", len(x.exchanged()) == 0, len(x.exchanged()))
 }
 
-func TestTradedTokenThatCannotBeExchangedSaysWhatToDo(t *testing.T) {
+func TestTradedTokenThatCannotBeExchangedSaysWhatToDo_Long(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
 	x.browse().open("/login?idp=corp")

@@ -16,7 +16,7 @@ import (
 // A scan of a table reads one more record for each new colleague. The node's periodic scans are counted too if they run during an event,
 // so each event counts with the least of several runs. The tolerance is for an event's audit records, which are made in the background
 // and so are counted in some runs only.
-func TestOnePersonsEventReadsOnePersonsRecords(t *testing.T) {
+func TestOnePersonsEventReadsOnePersonsRecords_Long(t *testing.T) {
 	t.Parallel()
 	const newColleagues, tolerance, maxRuns = 60, 45, 8
 	w := newWorkforce(t)

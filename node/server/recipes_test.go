@@ -45,7 +45,7 @@ func (x *tenant) applyRecipe(page, heading string, replacements ...string) {
 	}
 }
 
-func TestEntraRecipeOutlivesTheFirstTokens(t *testing.T) {
+func TestEntraRecipeOutlivesTheFirstTokens_Long(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	x := newTenant(t, onlyModernEra, n)

@@ -254,7 +254,7 @@ func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
 	}
 }
 
-func TestShutdownDrainsCalls(t *testing.T) {
+func TestShutdownDrainsCalls_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	modern, legacy := openStreams(t, onlyModernEra), openStreams(t, onlyLegacyEra)

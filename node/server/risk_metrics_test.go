@@ -22,7 +22,7 @@ func (f *fixture) riskCount(kind string) float64 {
 	return -1
 }
 
-func TestOnlyTheLeaderExportsRisks(t *testing.T) {
+func TestOnlyTheLeaderExportsRisks_Long(t *testing.T) {
 	t.Parallel()
 	a := inRegion(t, "a", "eu")
 	a.reached("a count of zero", func() bool { return a.riskCount("voters") == 0 })

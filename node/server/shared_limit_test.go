@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRateLimitsAreSharedBetweenNodes(t *testing.T) {
+func TestRateLimitsAreSharedBetweenNodes_Long(t *testing.T) {
 	t.Parallel()
 	f, other := pair(t)
 	f.upstream("u", scripted(t, onlyModernEra, finished).URL)

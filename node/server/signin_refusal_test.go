@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefusedUserMustSignInAgainOnEveryNode(t *testing.T) {
+func TestRefusedUserMustSignInAgainOnEveryNode_Long(t *testing.T) {
 	t.Parallel()
 	staff := newStaff(t)
 	staff.provider("corp", staff.company, `,"scopes":["offline_access"],"provisioning":{"token":"`+provisioningToken+`"}`)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRemovingAVoterReplacesTheKeyOfAccessTokens(t *testing.T) {
+func TestRemovingAVoterReplacesTheKeyOfAccessTokens_Long(t *testing.T) {
 	t.Parallel()
 	lead := inRegion(t, "a", "eu")
 	c := newCallers(t, lead, lead.join("e", raftfsm.RoleEdge, "eu"))

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestTokenUseOnAnyNodeIsRecorded(t *testing.T) {
+func TestTokenUseOnAnyNodeIsRecorded_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	edge := f.join("edge", raftfsm.RoleEdge, "eu")

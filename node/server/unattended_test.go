@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestUnattendedNodeJoinsWithATokenFile(t *testing.T) {
+func TestUnattendedNodeJoinsWithATokenFile_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	create := func(path, body string) string {

@@ -143,7 +143,7 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 // shortTimeout is spec.timeout in milliseconds where a test waits for it. Other calls have to make it on a busy machine.
 const shortTimeout = 3000
 
-func TestDownOrSlowUpstreamsReturnClearErrors(t *testing.T) {
+func TestDownOrSlowUpstreamsReturnClearErrors_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
@@ -170,7 +170,7 @@ func TestDownOrSlowUpstreamsReturnClearErrors(t *testing.T) {
 	}
 }
 
-func TestFailingToolDoesNotBlockItsUpstream(t *testing.T) {
+func TestFailingToolDoesNotBlockItsUpstream_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {

@@ -32,7 +32,7 @@ func (f *fixture) openAll(rt http.RoundTripper, capabilities string) (session st
 	return resp.Header.Get("Mcp-Session-Id")
 }
 
-func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse(t *testing.T) {
+func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	says := func(status int, media, body string) http.HandlerFunc {
@@ -416,7 +416,7 @@ func TestProtocolViolationsAreRefusedAtBothEndpoints(t *testing.T) {
 	hold(t, "405 for a GET stream that could deliver nothing", resp.StatusCode == http.StatusMethodNotAllowed, resp.StatusCode)
 }
 
-func TestErrorsSayWhenACallMayHaveRun(t *testing.T) {
+func TestErrorsSayWhenACallMayHaveRun_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {

@@ -22,7 +22,7 @@ import (
 )
 
 // Every byte of a result of many MiB arrives, and the node never buffers all of it.
-func TestLargeResultsStreamThrough(t *testing.T) {
+func TestLargeResultsStreamThrough_Long(t *testing.T) {
 	const piece, bound = 1 << 20, 20 << 20
 	defer debug.SetGCPercent(debug.SetGCPercent(20)) // so that garbage counts for little, whatever tests before have left in memory
 	f := launch(t)
@@ -272,7 +272,7 @@ func (f *fixture) oauth(name, url string) (issued *atomic.Int32) {
 	return issued
 }
 
-func TestRefusedCredentialIsReplacedOnce(t *testing.T) {
+func TestRefusedCredentialIsReplacedOnce_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var accepted atomic.Pointer[string]

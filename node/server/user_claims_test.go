@@ -44,7 +44,7 @@ func TestClaimsChallengesReachTheUser(t *testing.T) {
 	p.kept()
 }
 
-func TestRefusedOnBehalfGrantPromptsASignIn(t *testing.T) {
+func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)

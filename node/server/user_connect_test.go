@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUsersConnectUpstreamsAtAnyNode(t *testing.T) {
+func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)

@@ -59,7 +59,7 @@ func (e *editedAccount) works() {
 	e.at.once()
 }
 
-func TestUndoingAnEditBringsTheAccountBack(t *testing.T) {
+func TestUndoingAnEditBringsTheAccountBack_Long(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(e *editedAccount, address string){
 		"a URL on another server": func(e *editedAccount, _ string) {

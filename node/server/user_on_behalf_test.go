@@ -105,7 +105,7 @@ func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
 	p.kept()
 }
 
-func TestSignInTokensAreExchangedWithoutConnecting(t *testing.T) {
+func TestSignInTokensAreExchangedWithoutConnecting_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)

@@ -68,7 +68,7 @@ func TestCallsOnAllNodesShareOneRefresh(t *testing.T) {
 	p.kept()
 }
 
-func TestRefreshContinuesAfterTheLeaderCrashes(t *testing.T) {
+func TestRefreshContinuesAfterTheLeaderCrashes_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
@@ -103,7 +103,7 @@ func TestRefreshContinuesAfterTheLeaderCrashes(t *testing.T) {
 
 // A node crashes during a refresh. Callers learn within seconds when to retry, and are not asked to connect again before that is known to
 // be necessary. After a second crash, no node can confirm that a credential is missing.
-func TestCallersGetARetryTimeWhileNodesCrash(t *testing.T) {
+func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)

@@ -41,7 +41,7 @@ type outages struct {
 //   - on-behalf-of tokens while the provider is down: TestOnlyOnBehalfTokensThatNeedTheProviderStopWithIt
 //   - clients that refresh meanwhile: TestClientsKeepRefreshingWhileTheProviderIsDown
 //   - tokens that must be introspected: TestIntrospectedTokensStopWithinAMinuteOfAnOutage
-//   - a full leader that nobody can replace: TestFullDisksDoNotBlockTheRepair, TestNodeSurvivesAFullDiskAndEnforcesRevocations
+//   - a full leader that nobody can replace: TestFullDisksDoNotBlockTheRepair_Long, TestNodeSurvivesAFullDiskAndEnforcesRevocations
 func TestOutagesStopOnlyWhatTheManualSays(t *testing.T) {
 	t.Parallel()
 	if !insideNamespaces() {

@@ -63,7 +63,7 @@ func answerWith(t *testing.T, body any) {
 	t.Setenv("SALLYPORT_TOKEN", token.ExposeString())
 }
 
-func TestAuditVerifyTellsNamesakesApart(t *testing.T) {
+func TestAuditVerifyTellsNamesakesApart_Long(t *testing.T) {
 	var heads wire.List[wire.AuditHead]
 	// write leaves the log open, so that the next start is unclean.
 	write := func(dir, node string) string {

@@ -19,7 +19,7 @@ import (
 )
 
 // The node is killed repeatedly. Every call that reached the upstream must have exactly one audit record.
-func TestKilledNodeHasARecordOfEveryUse(t *testing.T) {
+func TestKilledNodeHasARecordOfEveryUse_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)

@@ -141,7 +141,7 @@ func (n *node) has(names []string) {
 	}
 }
 
-func TestClusterSurvivesAKilledNode(t *testing.T) {
+func TestClusterSurvivesAKilledNode_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := threeVoters(t)
@@ -202,7 +202,7 @@ func TestClusterSurvivesAKilledNode(t *testing.T) {
 }
 
 // An isolated node enforces a revocation, reports its progress, and commits it when it can.
-func TestRevocationOnAnIsolatedNodeAppliesAndCommitsLater(t *testing.T) {
+func TestRevocationOnAnIsolatedNodeAppliesAndCommitsLater_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := threeVoters(t)
@@ -284,7 +284,7 @@ func (n *node) revoked(id string) {
 	}
 }
 
-func TestNodeCommandsChangeClusterMembership(t *testing.T) {
+func TestNodeCommandsChangeClusterMembership_Long(t *testing.T) {
 	t.Parallel()
 	all := threeVoters(t)
 	a := all[0]

@@ -109,7 +109,7 @@ func sample(t testing.TB) (dir string, agents []string) {
 	return n.dir, agents
 }
 
-func TestNodeRefusesCorruptFiles(t *testing.T) {
+func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 	t.Parallel()
 	whole, _ := sample(t)
 	another, _ := sample(t)
@@ -244,7 +244,7 @@ func tree(t testing.TB, dir string) string {
 	return strings.Join(names, " ")
 }
 
-func TestNodeRecreatesDerivedFiles(t *testing.T) {
+func TestNodeRecreatesDerivedFiles_Long(t *testing.T) {
 	t.Parallel()
 	whole, _ := sample(t)
 	for _, name := range []string{
@@ -264,7 +264,7 @@ func TestNodeRecreatesDerivedFiles(t *testing.T) {
 }
 
 // Corruption either causes a clear error or hits unused bytes.
-func TestLogCorruptionIsDetectedOrHarmless(t *testing.T) {
+func TestLogCorruptionIsDetectedOrHarmless_Long(t *testing.T) {
 	t.Parallel()
 	whole, agents := sample(t)
 	for seed := range uint64(16) {
@@ -324,7 +324,7 @@ func TestSecondProcessOnADataDirectoryIsRefused(t *testing.T) {
 }
 
 // The directory must hold the cluster of the winning process.
-func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds(t *testing.T) {
+func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts nodes")
 	}
@@ -362,7 +362,7 @@ func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds(t *testing.T) {
 	}
 }
 
-func TestNodeExplainsInvalidConfiguration(t *testing.T) {
+func TestNodeExplainsInvalidConfiguration_Long(t *testing.T) {
 	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

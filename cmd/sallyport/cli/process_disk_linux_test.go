@@ -258,7 +258,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 }
 
 // File systems differ in which writes need room: btrfs copies overwritten blocks, and XFS allocates space for each new file.
-func TestNodeStartsOnAFullDiskAndAcceptsRevocations(t *testing.T) {
+func TestNodeStartsOnAFullDiskAndAcceptsRevocations_Long(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"btrfs", "xfs", "ext4"} {
 		t.Run(kind, func(t *testing.T) {
@@ -337,7 +337,7 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly(t *testing.T) {
 }
 
 // The audit log has a disk of its own here. On a shared one, it could use the reserve that the Raft log releases.
-func TestFullDisksDoNotBlockTheRepair(t *testing.T) {
+func TestFullDisksDoNotBlockTheRepair_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)
 	if !ok {
@@ -378,7 +378,7 @@ func TestFullDisksDoNotBlockTheRepair(t *testing.T) {
 	}
 }
 
-func TestRestoreThatDoesNotFitLeavesTheNodeAsItWas(t *testing.T) {
+func TestRestoreThatDoesNotFitLeavesTheNodeAsItWas_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)
 	if !ok {
@@ -404,7 +404,7 @@ func TestRestoreThatDoesNotFitLeavesTheNodeAsItWas(t *testing.T) {
 	n.put(agent("B", "r"))
 }
 
-func TestNodeStartsWithoutFreeInodesAndAcceptsRevocations(t *testing.T) {
+func TestNodeStartsWithoutFreeInodesAndAcceptsRevocations_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)
 	if !ok {

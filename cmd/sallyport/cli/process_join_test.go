@@ -24,7 +24,7 @@ func parts(token string) (id, secret, pin string) {
 	return list[0], list[1], list[2]
 }
 
-func TestNodesJoin(t *testing.T) {
+func TestNodesJoin_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	a := newNode(t, "--id", "a", "--region", "eu")
@@ -199,7 +199,7 @@ func withSecret(t testing.TB, token string) string {
 	return id + "." + base64.RawURLEncoding.EncodeToString(secret) + "." + base64.RawURLEncoding.EncodeToString(sum.Sum(tail[:32]))
 }
 
-func TestInvalidJoinAttemptsAreRefused(t *testing.T) {
+func TestInvalidJoinAttemptsAreRefused_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()
@@ -301,7 +301,7 @@ func TestInvalidJoinAttemptsAreRefused(t *testing.T) {
 	})
 }
 
-func TestNodeReportsAnUnreachableLeader(t *testing.T) {
+func TestNodeReportsAnUnreachableLeader_Long(t *testing.T) {
 	t.Parallel()
 	listens, advertised := freeAddr(t), freeAddr(t)
 	a := newNode(t, "--id", "a", "--cluster-listen", listens, "--cluster-advertise", advertised)
@@ -322,7 +322,7 @@ func TestNodeReportsAnUnreachableLeader(t *testing.T) {
 }
 
 // In a rolling replacement, this signal means that the next node may be stopped.
-func TestJoiningVoterSignalsReadinessOnlyAfterPromotion(t *testing.T) {
+func TestJoiningVoterSignalsReadinessOnlyAfterPromotion_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()

@@ -261,7 +261,7 @@ func adminChanges(t testing.TB, n *node) map[string]int {
 	return changes
 }
 
-func TestKilledNodeKeepsWhatItAcknowledged(t *testing.T) {
+func TestKilledNodeKeepsWhatItAcknowledged_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	const parallel = 6
@@ -314,7 +314,7 @@ func TestKilledNodeKeepsWhatItAcknowledged(t *testing.T) {
 }
 
 // A bootstrap that was killed is repeated with the same command.
-func TestKilledBootstrapCanBeRetried(t *testing.T) {
+func TestKilledBootstrapCanBeRetried_Long(t *testing.T) {
 	t.Parallel()
 	for i := range rounds {
 		n := newNode(t)

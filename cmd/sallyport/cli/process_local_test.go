@@ -8,7 +8,7 @@ import (
 )
 
 // A data directory addresses its own node, even if the advertised URL is a load balancer that sends everything to the first node.
-func TestDataDirAddressesItsOwnNode(t *testing.T) {
+func TestDataDirAddressesItsOwnNode_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()

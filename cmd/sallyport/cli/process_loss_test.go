@@ -32,7 +32,7 @@ func (n *node) refusesToken(t *testing.T, token string) {
 	}
 }
 
-func TestNodeThatLostAFileNeverGoesBackInTime(t *testing.T) {
+func TestNodeThatLostAFileNeverGoesBackInTime_Long(t *testing.T) {
 	t.Parallel()
 	whole, token := withRevokedToken(t)
 	files := []string{"node.json", "node.key"}
@@ -76,7 +76,7 @@ func TestNodeThatLostAFileNeverGoesBackInTime(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutItsLogContinuesWithTheProtectionsOfARestore(t *testing.T) {
+func TestNodeWithoutItsLogContinuesWithTheProtectionsOfARestore_Long(t *testing.T) {
 	t.Parallel()
 	n, token := withRevokedToken(t)
 	remove(t, filepath.Join(n.dir, "raft", "raft.db"))

@@ -10,7 +10,7 @@ import (
 )
 
 // Two of three voters are lost permanently, and the manual's procedure brings the cluster back.
-func TestRecoverCommandRestoresAClusterThatLostQuorum(t *testing.T) {
+func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := threeVoters(t)

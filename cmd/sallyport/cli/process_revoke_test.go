@@ -12,7 +12,7 @@ import (
 )
 
 // A dead node does not make a revocation fail. The command returns when that node can no longer be serving.
-func TestRevokeWaitsForAKilledNode(t *testing.T) {
+func TestRevokeWaitsForAKilledNode_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := threeVoters(t)

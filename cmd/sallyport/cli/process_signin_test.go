@@ -213,7 +213,7 @@ func TestSaveSignsIn(t *testing.T) {
 	}
 }
 
-func TestSaveGoesFromATokenToASignInAndBack(t *testing.T) {
+func TestSaveGoesFromATokenToASignInAndBack_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

@@ -144,7 +144,7 @@ func TestShutdownDelayFailsReadinessWhileCallsWork(t *testing.T) {
 	n.exits()
 }
 
-func TestShutdownEndsOnTimeoutOrASecondSignal(t *testing.T) {
+func TestShutdownEndsOnTimeoutOrASecondSignal_Long(t *testing.T) {
 	t.Parallel()
 	for name, again := range map[string]os.Signal{"limit": nil, "second SIGTERM": syscall.SIGTERM, "interrupt": os.Interrupt} {
 		t.Run(name, func(t *testing.T) {

@@ -113,7 +113,7 @@ func (s *environment) read(t *testing.T, name string) []byte {
 }
 
 // permit.yaml must also agree with the policy that the denial suggests.
-func TestPermitFileAllowsTheDeniedCall(t *testing.T) {
+func TestPermitFileAllowsTheDeniedCall_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
 	finance, err := s.newAgent(t.Context(), financeAgent, "")
@@ -160,7 +160,7 @@ func (w *watched) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func TestRunStaysUpAndCleansUp(t *testing.T) {
+func TestRunStaysUpAndCleansUp_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts nodes")
 	}
@@ -209,7 +209,7 @@ func TestRunStaysUpAndCleansUp(t *testing.T) {
 	}
 }
 
-func TestInterruptedTourCleansUpWithoutReportingFailure(t *testing.T) {
+func TestInterruptedTourCleansUpWithoutReportingFailure_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts nodes")
 	}
@@ -241,7 +241,7 @@ type closed struct{}
 
 func (closed) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-func TestRunStopsWhenOutputFails(t *testing.T) {
+func TestRunStopsWhenOutputFails_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
 	for _, exit := range []bool{true, false} {
@@ -251,7 +251,7 @@ func TestRunStopsWhenOutputFails(t *testing.T) {
 	}
 }
 
-func TestRunFailsIfACheckFails(t *testing.T) {
+func TestRunFailsIfACheckFails_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
 	s.crm.Close() // so that step 3 cannot hold

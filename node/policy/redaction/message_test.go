@@ -154,7 +154,7 @@ func TestResultsAreRedacted(t *testing.T) {
 	}
 }
 
-func TestLargeMessagesAreRedactedWithinLimits(t *testing.T) {
+func TestLargeMessagesAreRedactedWithinLimits_Long(t *testing.T) {
 	large := strings.Repeat("x ", maxCostlyBytes/2)
 	emptyMatches := raftfsm.Redaction{Patterns: []raftfsm.RedactionPattern{{Name: "number", Expression: `\b[0-9]*\b`}}}
 	for name, c := range map[string]struct {

@@ -349,8 +349,8 @@ func TestModelSendsNoTokenTwice(t *testing.T) {
 	}
 }
 
-// TestModelDetectsInjectedProtocolBugs shows that the model would find them.
-func TestModelDetectsInjectedProtocolBugs(t *testing.T) {
+// TestModelDetectsInjectedProtocolBugs_Long shows that the model would find them.
+func TestModelDetectsInjectedProtocolBugs_Long(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it explores many states")
 	}

@@ -68,7 +68,7 @@ func (c *client) answers(n int) []string {
 }
 
 // A node dies while an idempotent call and another call are in flight.
-func TestFailoverRetriesOnlyIdempotentCalls(t *testing.T) {
+func TestFailoverRetriesOnlyIdempotentCalls_Long(t *testing.T) {
 	t.Parallel()
 	deaths := map[string]func(*netPath){
 		"vanished": func(p *netPath) { p.setSilent(true) },
@@ -252,7 +252,7 @@ func TestDrainingNodeHandsOverToAnother(t *testing.T) {
 }
 
 // The test kills only the node at which a session and a subscription are open.
-func TestStreamsReopenOnAnotherNode(t *testing.T) {
+func TestStreamsReopenOnAnotherNode_Long(t *testing.T) {
 	t.Parallel()
 	t.Run("legacy", func(t *testing.T) {
 		c := newCluster(t)
