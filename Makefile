@@ -44,7 +44,7 @@ export RAPID_SEED ?= 1
 
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
-.PHONY: demo-chat check-format check-workflows nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
+.PHONY: test-long demo-chat check-format check-workflows nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -72,35 +72,47 @@ demo-chat: nodejs build deploy/examples/chat/node_modules/.package-lock.json ## 
 docs: ## Regenerate the reference pages in docs/ from the code
 	UPDATE_DOCS=1 go test -vet=off -run 'TestManualReference|TestOpenAPI' -count 1 ./cmd/sallyport/cli ./node/api
 
-# Tests start hundreds of nodes whose fsync calls slow each other down, so test and test-short keep their files in /dev/shm if it has
+# Tests start hundreds of nodes whose fsync calls slow each other down, so test and test-long keep their files in /dev/shm if it has
 # enough space. The other test targets use the disk.
 IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "TMPDIR=/dev/shm" }')
 
-QUICK_TEST = $(IN_MEMORY) $(LESS_GC) $(GO_TEST) -toolexec 'sh "$(CURDIR)/test/toolexec.sh"'
-
-# Packages start in this order. Those that wait on timers come early, so that others compile meanwhile.
-PACKAGES ?= ./node/server ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./node/... \
-	./cmd/sallyport/cli ./cluster ./cmd/... ./raftfsm ./...
+# Packages start in this order. Those that take longest or wait on timers come early, so that others compile meanwhile.
+PACKAGES ?= ./node/server ./cluster ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./cmd/sallyport/cli \
+	./node/... ./cmd/... ./raftfsm ./...
 
 # One package more than there are cores uses the time in which tests wait. With many more, the tests' clusters lose their leaders.
 CORES   := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 AT_ONCE ?= $(shell expr $(CORES) + 1)
 PARALLEL = $(if $(filter 1 2,$(CORES)),4,8)
 
-test: ## Run the tests of PACKAGES (all), with the flags of go test in ARGS
-	$(QUICK_TEST) -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m $(PACKAGES) $(ARGS)
+RUN_TESTS = $(IN_MEMORY) $(LESS_GC) $(GO_TEST) -toolexec 'sh "$(CURDIR)/test/toolexec.sh"' -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m
 
-# Linking dominates test-short, so it skips the packages that are tested mostly with running nodes or outside services.
-# transport and node/upstream start first, because they wait on real timers.
+# test-long runs the tests with such names, and test runs all others. If ARGS chooses tests by name, test leaves none of them out.
+LONG    := Test.*_Long
+BY_NAME  = $(filter -run -run=% -skip -skip=%,$(ARGS))
+
+# LIST_LONG prints the package of each long test, without compiling anything.
+LIST_LONG = go list -e -find -f '{{.ImportPath}} {{.Dir}}' $(PACKAGES) | while read -r package dir; do \
+	grep -hs '^func $(LONG)(' "$$dir"/*_test.go | sed "s|.*|$$package|"; done
+
+test: ## Run the tests of PACKAGES (all) except the long ones, with the flags of go test in ARGS
+	@$(RUN_TESTS) $(if $(BY_NAME),,-skip '^$(LONG)$$') $(PACKAGES) $(ARGS)
+	@test -n '$(if $(BY_NAME),chosen)' || $(LIST_LONG) | \
+		awk 'END { if (NR) print "Left to make test-long (simulations, exhaustive tables and slow scenarios): " NR " of the tests" }'
+
+test-long: ## Run the long simulations, exhaustive tables and slow scenarios of PACKAGES (all)
+	@packages=$$($(LIST_LONG) | uniq); \
+		test -n "$$packages" || { echo 'PACKAGES names no package with long tests: run make test' >&2; exit 1; }; \
+		$(RUN_TESTS) -run '^$(LONG)$$' $$packages $(ARGS)
+
+# test-short leaves out the packages that are tested mostly with running nodes or outside services.
 NOT_SHORT := cmd/sallyport/(cli|demo)|node/(server|acme|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
-NOT_SHORT := $(NOT_SHORT)|internal/testing
-SHORT      = $(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')
+NOT_SHORT := $(NOT_SHORT)|cluster$$|internal/testing|test/people
 
-test-short: export RAPID_CHECKS ?= 50
-test-short: ## Run the quick tests of the core packages, which start no node
-	@$(QUICK_TEST) -p 8 -short -skip '^Fuzz' -parallel 8 ./transport ./node/upstream $(SHORT)
+test-short: ## Run make test for only the core packages, which start no node
+	@$(MAKE) --no-print-directory test AT_ONCE=8 PACKAGES='$(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')'
 
-test-race: ## Run the tests of PACKAGES (all) under the race detector
+test-race: ## Run the quick and the long tests of PACKAGES (all) under the race detector
 	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES) $(ARGS)
 
 test-interop test-frameworks: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)

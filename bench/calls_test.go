@@ -86,9 +86,6 @@ func TestMain(m *testing.M) {
 }
 
 func TestDeadTargetShowsAsFailures(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{}}`)
 	}))
@@ -111,9 +108,6 @@ func TestDeadTargetShowsAsFailures(t *testing.T) {
 }
 
 func TestCompareRunsWithChildProcesses_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	upstream, err := peer.Upstream(peer.TLS)
 	if err != nil {
 		t.Fatal(err)

@@ -101,9 +101,6 @@ func writeFile(t *testing.T, text string) string {
 
 // The refreshes must use the given client id and secret.
 func TestStormUsesTheGivenClientAtAnExternalServer_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	issued := []string{"one", "two", "three"}
 	var mu sync.Mutex
 	presented := map[string]int{}

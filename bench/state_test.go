@@ -40,9 +40,6 @@ func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
 
 // The generator imitates the records of several packages, and this test notices when nodes no longer accept them.
 func TestNodesServeRefreshAndRevokeGeneratedPeople_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	program, err := os.Executable()
 	check(t, err)
 	args := strings.Fields("-people 40 -leavers 2 -nodes 2 -life 1m -length 1s -preset many-regions -program")

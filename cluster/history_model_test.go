@@ -23,8 +23,12 @@ type disasters struct {
 
 // After every step, all nodes that serve have the same state and refuse the revoked tokens. A node may stop only if the step dooms it.
 // rotatingProvider checks that no refresh token is sent twice.
-func TestOneHistoryThroughRandomDisasters(t *testing.T) {
-	for seed := range seedtest.Seeds(t, 4) {
+func TestOneHistoryThroughRandomDisasters(t *testing.T) { playDisasters(t, 0, 1) }
+
+func TestOneHistoryThroughMoreDisasters_Long(t *testing.T) { playDisasters(t, 1, 3) }
+
+func playDisasters(t *testing.T, firstSeed, count uint64) {
+	for seed := range seedtest.From(t, firstSeed, count) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.form(3, 1)

@@ -95,9 +95,6 @@ type alone struct {
 }
 
 func newAlone(t testing.TB) alone {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	return alone{testKEK(t), t}
 }
 

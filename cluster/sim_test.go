@@ -81,9 +81,6 @@ type acknowledged struct {
 
 func newSim(t *testing.T) *sim {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	t.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
 	s := &sim{
 		t: t, wires: newWires(t), kek: testKEK(t), dir: tempDir(t), log: &journal{}, begun: time.Now(),

@@ -64,9 +64,6 @@ func TestZeroRequestIDIsNotRemembered(t *testing.T) {
 }
 
 func TestOldestRequestIDsAreEvicted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	r := newReplica(t)
 	put := encode(t, &Barrier{Node: "n"}, RequestID{})
 	try := func(n uint64) Result {

@@ -159,9 +159,6 @@ func TestSnapshotRoundTrip(t *testing.T) {
 }
 
 func TestCorruptSnapshotChangesNothing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it restores many corrupt snapshots")
-	}
 	data := snapshotOf(t, populated(t).State)
 	r := newReplica(t)
 	r.must(&PutAgent{Agent: Agent{Name: "Mine"}})

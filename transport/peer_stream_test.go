@@ -65,9 +65,6 @@ func TestClosedPeerStreamDeliversItsDataAndThenEOF(t *testing.T) {
 
 // A stream whose end one side did not notice would never give back its credit.
 func TestClosedPeerStreamsReleaseTheirStreamCredit(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	_, a, b := startTwo(t)
 	for name, dialler := range map[string]bool{"the dialler closes first": true, "the accepter closes first": false} {
 		t.Run(name, func(t *testing.T) {
@@ -91,9 +88,6 @@ func TestClosedPeerStreamsReleaseTheirStreamCredit(t *testing.T) {
 }
 
 func TestUnreadPeerStreamsDoNotStallOthers_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)

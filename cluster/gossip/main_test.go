@@ -97,9 +97,6 @@ func (l *logBuffer) count(s string) int { return strings.Count(l.String(), s) }
 
 func startNode(t *testing.T, id string, change ...func(*Config)) *node {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	n := newNode(id)
 	cfg := n.config(id)
 	for _, f := range change {

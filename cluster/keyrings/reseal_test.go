@@ -16,9 +16,6 @@ import (
 )
 
 func TestRotationResealsManyCredentials_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it seals thousands of values")
-	}
 	const many = 10_000
 	f := newFixture(t)
 	f.upstream("crm")
@@ -131,9 +128,6 @@ func TestScansArePaced(t *testing.T) {
 
 // Writers store new tokens during repeated rotations. Neither may undo the other's writes.
 func TestConcurrentWritesSurviveResealing(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it seals thousands of values")
-	}
 	const upstreams, users, rounds = 4, 8, 50
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)

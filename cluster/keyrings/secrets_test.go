@@ -28,9 +28,6 @@ func (f *fixture) nextCA() {
 }
 
 func TestRotationResealsManySecrets_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it seals thousands of values")
-	}
 	const many = 5_000
 	f := newFixture(t)
 	f.upstream("crm")

@@ -94,9 +94,6 @@ func readLog(t testing.TB, path string, want []raft.Log) error {
 
 // However a log is damaged, reading it returns either the written entries or an error.
 func TestCorruptLogIsDetected_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it opens many corrupt logs")
-	}
 	whole := filepath.Join(t.TempDir(), "raft.db")
 	want := writeLog(t, whole)
 	if err := readLog(t, whole, want); err != nil {

@@ -90,9 +90,6 @@ func (l *life) tidy() {
 
 // The clock jumps while records are written and deleted. No record may be deleted early or kept much too long, and the rest stay in order.
 func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it writes ten days of segments")
-	}
 	const steps, last = 50, 48 // of five hours
 	for name, c := range map[string]struct {
 		off   map[int]time.Duration // how far the clock is ahead from a step on

@@ -93,9 +93,6 @@ func TestStaleDocumentIsUsedWhileItsServerIsDown(t *testing.T) {
 
 // Strangers fill the cache of client documents, and block as many fetches as they can.
 func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	f := newFixture(t)
 	refresh := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
 	refresh = f.renew(refresh, nil).wants(t, "").RefreshToken

@@ -76,8 +76,16 @@ func disturbances(isForwarded bool) []disturbance {
 }
 
 func TestACallRunsAtMostOnce(t *testing.T) {
+	disturbCalls(t, func(kind string) bool { return kind == "signed-in" })
+}
+
+func TestACallRunsAtMostOnceWithOtherTokens_Long(t *testing.T) {
+	disturbCalls(t, func(kind string) bool { return kind != "signed-in" })
+}
+
+func disturbCalls(t *testing.T, usesToken func(kind string) bool) {
 	for name, kind := range tokenKinds() {
-		if testing.Short() && name != "signed-in" {
+		if !usesToken(name) {
 			continue
 		}
 		for place, isForwarded := range map[string]bool{"local": false, "forwarded": true} {

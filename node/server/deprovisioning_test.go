@@ -214,9 +214,6 @@ func saidTwice(c *callers) {
 // The test measures the time to the identity provider's response, after which every node refuses the user.
 func TestDeprovisioningIsFast_Long(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("it takes some seconds")
-	}
 	const each = 22 // trials of each way
 	c := newStaff(t)
 	all := ways()

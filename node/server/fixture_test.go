@@ -94,9 +94,6 @@ func (f *fixture) begin() {
 // restart starts the node, after stopping the one that runs.
 func (f *fixture) restart() {
 	f.t.Helper()
-	if testing.Short() {
-		f.t.Skip("it starts nodes")
-	}
 	if f.Node != nil {
 		f.stop()
 	}

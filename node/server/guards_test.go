@@ -10,11 +10,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// TestEveryGuardHoldsInEveryCircumstance makes the same call twice for each pair: it must pass without the guard, and be stopped with it.
-func TestEveryGuardHoldsInEveryCircumstance(t *testing.T) {
+func TestEveryGuardHoldsAtEveryEndpoint(t *testing.T) { tryEveryGuard(t, endpoints()) }
+
+func TestEveryGuardHoldsInEveryCircumstance_Long(t *testing.T) {
+	tryEveryGuard(t, slices.Concat(places(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()))
+}
+
+// tryEveryGuard makes the same call twice for each pair: it must pass without the guard, and be stopped with it.
+func tryEveryGuard(t *testing.T, circumstances []circumstance) {
 	stage, cells := newStage(t), 0
 	for _, g := range guards() {
-		for _, c := range slices.Concat(endpoints(), places(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()) {
+		for _, c := range circumstances {
 			if slices.Contains(c.without, g.name) {
 				continue
 			}

@@ -127,9 +127,6 @@ type unwired struct{ *Node }
 // unwire starts a node as start does, but for the listeners.
 func unwire(t *testing.T, r release, dir string, bootstrap bool) unwired {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	cfg := testConfig(dir)
 	cfg.Bootstrap = bootstrap
 	cfg.OpsListen = ""

@@ -79,9 +79,6 @@ func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
 }
 
 func prepare(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	t.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true")
 }
 

@@ -35,11 +35,16 @@ var (
 	urlHost    = regexp.MustCompile(`https?://([\w.-]+)`)
 )
 
+func TestManualQuickstartRunsAsDocumented(t *testing.T) {
+	followPages(t, func(name string) bool { return name == "quickstart.md" })
+}
+
+func TestManualCommandsRunAsDocumented_Long(t *testing.T) {
+	followPages(t, func(name string) bool { return name != "quickstart.md" })
+}
+
 // Each page is followed from top to bottom, as a reader would, with nodes of its own.
-func TestManualCommandsRunAsDocumented(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
+func followPages(t *testing.T, isChosen func(name string) bool) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(err)
 	}
@@ -56,7 +61,7 @@ func TestManualCommandsRunAsDocumented(t *testing.T) {
 	}
 	for _, page := range manualPages(t) {
 		blocks := slices.DeleteFunc(page.Blocks, func(b manual.Block) bool { return b.Mark == "" || strings.HasPrefix(b.Mark, "not run: ") })
-		if len(blocks) == 0 {
+		if len(blocks) == 0 || !isChosen(filepath.Base(page.Path)) {
 			continue
 		}
 		t.Run(filepath.Base(page.Path), func(t *testing.T) {

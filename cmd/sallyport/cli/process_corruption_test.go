@@ -325,9 +325,6 @@ func TestSecondProcessOnADataDirectoryIsRefused(t *testing.T) {
 
 // The directory must hold the cluster of the winning process.
 func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	t.Parallel()
 	for range 3 {
 		dir := filepath.Join(t.TempDir(), "data")

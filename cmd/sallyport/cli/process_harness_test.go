@@ -154,9 +154,6 @@ type node struct {
 // newNode chooses a data directory; start starts it.
 func newNode(t testing.TB, args ...string) *node {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	return &node{t: t, dir: filepath.Join(t.TempDir(), "data"), args: args}
 }
 

@@ -23,13 +23,14 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"sallyport": func() { os.Exit(Main(Build{Version: "test"})) }})
 }
 
+func TestScripts(t *testing.T) { runScripts(t, "testdata/script") }
+
+func TestScripts_Long(t *testing.T) { runScripts(t, "testdata/script/long") }
+
 // The scripts run the command as a process of its own, against nodes that are processes of their own.
-func TestScripts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
+func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
-		Dir:                 filepath.Join("testdata", "script"),
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {

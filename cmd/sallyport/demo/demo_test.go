@@ -36,9 +36,6 @@ func TestMain(m *testing.M) {
 // onStage starts a demo environment that is separate from those of other tests.
 func onStage(t *testing.T) *environment {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	s, err := startEnvironment(t.Context(), "test")
 	if err != nil {
 		t.Fatal(err)
@@ -161,9 +158,6 @@ func (w *watched) Write(p []byte) (int, error) {
 }
 
 func TestRunStaysUpAndCleansUp_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	place := t.TempDir()
 	t.Setenv("TMPDIR", place)
 	structured := slog.Default()
@@ -210,9 +204,6 @@ func TestRunStaysUpAndCleansUp_Long(t *testing.T) {
 }
 
 func TestInterruptedTourCleansUpWithoutReportingFailure_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	place := t.TempDir()
 	t.Setenv("TMPDIR", place)
 	ctx, interrupt := context.WithCancelCause(t.Context())

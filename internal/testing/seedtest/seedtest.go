@@ -14,7 +14,12 @@ import (
 // instead, and if MODEL_SEED is set, only that seed. It stops at the first failure. It must not run in a synctest bubble.
 func Seeds(t *testing.T, count uint64) iter.Seq[uint64] {
 	t.Helper()
-	var first uint64
+	return From(t, 0, count)
+}
+
+// From is Seeds with another first seed, with which a long test continues where its quick form has stopped.
+func From(t *testing.T, first, count uint64) iter.Seq[uint64] {
+	t.Helper()
 	var length time.Duration
 	var err error
 	if text := os.Getenv("MODEL_SEED"); text != "" {

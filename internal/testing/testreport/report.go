@@ -31,20 +31,19 @@ type packageRun struct {
 
 // report prints each package's result as soon as it is known, in the form of go test.
 type report struct {
-	out       io.Writer
-	verbose   bool
-	listSkips bool
-	began     time.Time
-	silence   *time.Timer
-	running   map[string]*packageRun
-	passed    int // packages
-	failures  []string
-	skips     []string
+	out      io.Writer
+	verbose  bool
+	began    time.Time
+	silence  *time.Timer
+	running  map[string]*packageRun
+	passed   int // packages
+	failures []string
+	skips    []string
 }
 
 func newReport(out io.Writer, args []string) *report {
 	return &report{
-		out: out, verbose: slices.Contains(args, "-v"), listSkips: !slices.Contains(args, "-short"),
+		out: out, verbose: slices.Contains(args, "-v"),
 		began: time.Now(), silence: time.NewTimer(maxSilence), running: map[string]*packageRun{},
 	}
 }
@@ -112,7 +111,7 @@ func (r *report) endTest(p *packageRun, e event) {
 		return
 	}
 	p.harmless[e.Test] = true
-	if e.Action == "skip" && r.listSkips && !strings.HasPrefix(e.Test, "Fuzz") { // a fuzz target skips the inputs that do not apply
+	if e.Action == "skip" && !strings.HasPrefix(e.Test, "Fuzz") { // a fuzz target skips the inputs that do not apply
 		r.skips = append(r.skips, fmt.Sprintf("NOT TESTED: %s %s: %s\n", path.Base(e.Package), e.Test, p.lastMessage(e.Test)))
 	}
 }

@@ -38,7 +38,7 @@ func TestReportShowsWhatGoTestFound(t *testing.T) {
 		unwanted string
 	}{
 		{"-run Passes|Skips .", false, []string{"ok  \tsample\t", "\nNOT TESTED: sample TestSkips: no tool\n", "1 passed, 0 failed"}, "chatter"},
-		{"-run Skips -short -v .", false, []string{"chatter", "ok  \tsample\t"}, "NOT TESTED"},
+		{"-run Passes -v .", false, []string{"chatter", "ok  \tsample\t"}, "NOT TESTED"},
 		{"-run Passes|Fails .", true, []string{"s)\n    a_test.go:7: got 1\n", "FAIL\tsample", "FAILED: sample\n    TestFails\n"}, "chatter"},
 		{"-run Passes|Crashes .", true, []string{"panic: boom", "0 passed, 1 failed"}, "chatter"},
 		{"./broken", true, []string{"undefined: missing", "FAILED: sample/broken"}, "ok  "},

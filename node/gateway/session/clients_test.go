@@ -11,9 +11,6 @@ import (
 
 // At its own limit a caller loses its oldest sessions. At the global limit, the oldest session of any caller is evicted.
 func TestOldestClientSessionsAreEvicted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	k := NewClients()
 	set := func(caller, id string) {
 		s, _ := k.Get(caller, id)
@@ -57,9 +54,6 @@ func TestOldestClientSessionsAreEvicted(t *testing.T) {
 
 // The subscribed URIs in all of a caller's sessions share one byte limit, at which its oldest sessions are evicted.
 func TestWatchedURIsAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	k := NewClients()
 	const sessions = 2 * maxWatchedEach / maxWatchedURI / maxWatchedURIs
 	for i := range sessions * maxWatchedURIs {

@@ -119,9 +119,6 @@ func TestLongReturnPathsAreSplitAcrossCookies(t *testing.T) {
 }
 
 func TestAbandonedSignInCookiesAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it fills a limit")
-	}
 	f := newFixture(t)
 	most, callbacks := 0, []string{}
 	for range 40 {

@@ -11,9 +11,6 @@ import (
 
 // The provider sends the whole member list, which is compared with the current members.
 func TestGroupLargerThanOneCommandCanBeReplaced(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it needs a large group")
-	}
 	f := newFixture(t)
 	const all = changesPerCommand + 500
 	member := func(i int) string {

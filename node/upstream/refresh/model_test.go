@@ -321,23 +321,26 @@ func (p *process) has(attempt int8) bool {
 }
 
 func TestModelSendsNoTokenTwice(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it explores many states")
-	}
-	for _, c := range []struct {
-		name string
-		bounds
-	}{
-		{"two crashes", bounds{attempts: 2, crashes: 2, giveUps: 1}},
-		{"a crash, a loss and a command of unknown outcome", bounds{attempts: 2, crashes: 1, unknown: 1, losses: 1}},
-		{"two commands of unknown outcome", bounds{attempts: 2, unknown: 2, repeats: 1, giveUps: 1}},
-		{"three attempts", bounds{attempts: 3, unknown: 1, losses: 1, giveUps: 1}},
-		{"a revocation and a new connection", bounds{attempts: 2, unknown: 1, losses: 1, revokes: 1, connects: 1}},
-		{"a revocation, a new connection and a crash", bounds{attempts: 2, crashes: 1, revokes: 1, connects: 1}},
-		{"generations that begin anew", bounds{attempts: 2, unknown: 1, giveUps: 1, restarts: 1}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			x := explore(t, c.bounds, faithful, "")
+	exploreEach(t, map[string]bounds{
+		"a crash, a loss and a command of unknown outcome": {attempts: 2, crashes: 1, unknown: 1, losses: 1},
+		"two commands of unknown outcome":                  {attempts: 2, unknown: 2, repeats: 1, giveUps: 1},
+	})
+}
+
+func TestModelSendsNoTokenTwiceWithinWiderBounds_Long(t *testing.T) {
+	exploreEach(t, map[string]bounds{
+		"two crashes":                                {attempts: 2, crashes: 2, giveUps: 1},
+		"three attempts":                             {attempts: 3, unknown: 1, losses: 1, giveUps: 1},
+		"a revocation and a new connection":          {attempts: 2, unknown: 1, losses: 1, revokes: 1, connects: 1},
+		"a revocation, a new connection and a crash": {attempts: 2, crashes: 1, revokes: 1, connects: 1},
+		"generations that begin anew":                {attempts: 2, unknown: 1, giveUps: 1, restarts: 1},
+	})
+}
+
+func exploreEach(t *testing.T, cases map[string]bounds) {
+	for name, limits := range cases {
+		t.Run(name, func(t *testing.T) {
+			x := explore(t, limits, faithful, "")
 			if x.found != "" {
 				t.Fatalf("the model violates an invariant: %s", x.found)
 			}
@@ -351,9 +354,6 @@ func TestModelSendsNoTokenTwice(t *testing.T) {
 
 // TestModelDetectsInjectedProtocolBugs_Long shows that the model would find them.
 func TestModelDetectsInjectedProtocolBugs_Long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it explores many states")
-	}
 	crash := bounds{attempts: 2, crashes: 1, giveUps: 1}
 	for name, c := range map[string]struct {
 		mutation

@@ -40,9 +40,6 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func newCluster(t *testing.T) *fakeCluster {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts nodes")
-	}
 	authority, err := crypto.NewAuthority(testCluster, time.Now())
 	if err != nil {
 		t.Fatal(err)
