@@ -111,6 +111,21 @@ func TestPutHonoursIfMatchAndIfNoneMatch(t *testing.T) {
 	b.wants(b.put("/v1/agents/A", `{"roles":["c"]}`, "If-Match", "*"), http.StatusOK, "changed")
 }
 
+func TestDeleteHonoursIfMatch(t *testing.T) {
+	b := newBench(t)
+	const path = "/v1/agents/A"
+	stale := b.put(path, `{}`).Header.Get("ETag")
+	tag := b.put(path, `{"roles":["a"]}`).Header.Get("ETag")
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, "", "If-Match", stale), http.StatusPreconditionFailed, "was changed meanwhile")
+
+	b.store.before = func() { b.apply(&raftfsm.PutAgent{Time: 1, Agent: raftfsm.Agent{Name: "A", Roles: []string{"other"}}}) }
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, "", "If-Match", tag), http.StatusPreconditionFailed, "was changed meanwhile")
+
+	tag = b.do(wire.RoleOwner, "GET", path, "").Header.Get("ETag")
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, "", "If-Match", tag), http.StatusNoContent, "")
+	b.wants(b.do(wire.RoleOwner, "DELETE", path, "", "If-Match", tag), http.StatusNotFound, "there is no agent")
+}
+
 func TestConflictingWritesAreRetried(t *testing.T) {
 	b := newBench(t)
 	tag := b.put("/v1/agents/A", `{}`).Header.Get("ETag")

@@ -96,7 +96,7 @@ func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 	return applied, refuse(http.StatusPreconditionFailed, fmt.Sprintf(text, p.Resource.Head().Kind, p.Resource.Head().Metadata.Name))
 }
 
-// deleteVersion deletes r if it still has the ETag how.IfMatch. The API has no conditional deletion, so an edit in the moment between the
+// deleteVersion deletes r if it still has the ETag how.IfMatch. A change has no conditional deletion, so an edit in the moment between the
 // two requests is deleted too. The history can bring it back.
 func (q *request) deleteVersion(ctx context.Context, r manifest.Resource, how client.PutOptions) (client.Applied, error) {
 	name := wire.ResourceName{Kind: r.Head().Kind, Name: r.Head().Metadata.Name}

@@ -74,9 +74,9 @@ func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) erro
 		}
 		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, route.Caller(ctx).String())
 		if r.checkDelete != nil {
-			return r.checkDelete(v, e.Name)
+			return cmp.Or(r.checkDelete(v, e.Name), e.condition.check(e.version))
 		}
-		return nil
+		return e.condition.check(e.version)
 	}
 	document, err := r.decode(e)
 	if err != nil {

@@ -46,8 +46,8 @@ func (r resource[D]) put(ctx context.Context, a *API, in *putInput) (*putOutput[
 }
 
 // deleteResource handles a DELETE as a change with one edit.
-func (a *API) deleteResource(ctx context.Context, name wire.ResourceName) error {
-	p, err := a.changeOne(ctx, false, edit{ChangedResource: wire.ChangedResource{ResourceName: name}, isFinal: true})
+func (a *API) deleteResource(ctx context.Context, name wire.ResourceName, c condition) error {
+	p, err := a.changeOne(ctx, false, edit{ChangedResource: wire.ChangedResource{ResourceName: name}, condition: c, isFinal: true})
 	if err == nil && p.index == 0 {
 		return route.ErrNoResource(name.Kind, name.Name)
 	}

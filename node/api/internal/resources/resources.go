@@ -83,6 +83,11 @@ type putInput struct {
 	RawBody     []byte `contentType:"application/json"`
 }
 
+type deleteInput struct {
+	route.NameInput
+	IfMatch string `header:"If-Match" maxLength:"32" doc:"The ETag that the resource must have, or *."`
+}
+
 type putOutput[D any] struct {
 	Status int
 	ETag   string `header:"ETag"`
@@ -122,8 +127,8 @@ func register[D any, P documentPointer[D]](a *API, routes route.Table, r resourc
 	put.RequestBody.Content["application/json"].Schema = schema
 
 	remove := route.Operation(writers, http.MethodDelete, path+"/{name}", "delete"+name, "Delete one "+name)
-	route.HandleRaw(routes, remove, func(ctx context.Context, in *route.NameInput) (*struct{}, error) {
-		return nil, a.deleteResource(ctx, wire.ResourceName{Kind: r.kind, Name: in.Name})
+	route.HandleRaw(routes, remove, func(ctx context.Context, in *deleteInput) (*struct{}, error) {
+		return nil, a.deleteResource(ctx, wire.ResourceName{Kind: r.kind, Name: in.Name}, condition{ifMatch: in.IfMatch})
 	})
 }
 
