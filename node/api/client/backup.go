@@ -94,9 +94,9 @@ func (c *Client) Restore(
 }
 
 // DryRunRestore is a dry run of Restore.
-func (c *Client) DryRunRestore(ctx context.Context, source wire.BackupSource, keyrings map[string][]byte, keepTokens bool) (wire.Restored,
-	error,
-) {
+func (c *Client) DryRunRestore(
+	ctx context.Context, source wire.BackupSource, keyrings map[string][]byte, keepTokens bool,
+) (wire.Restored, error) {
 	return c.restore(ctx, source, keyrings, url.Values{"keepTokens": {strconv.FormatBool(keepTokens)}, "dryRun": {"true"}})
 }
 

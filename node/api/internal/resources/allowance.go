@@ -26,8 +26,8 @@ func lengthenedAllowance(v raftfsm.View, c raftfsm.Command) string {
 			limit = max(limit, access.Allowance(v, old))
 		}
 		if access.Allowance(v, next) > limit {
-			return fmt.Sprintf("the onStale allowance of upstream %s, by spec.onStale or spec.userData, to more than %s", next.Name,
-				describeAllowance(limit))
+			return fmt.Sprintf("the onStale allowance of upstream %s, by spec.onStale or spec.userData, to more than %s",
+				next.Name, describeAllowance(limit))
 		}
 	}
 	return ""

@@ -28,8 +28,8 @@ var (
 
 type plannedSettingsKey struct{}
 
-// withPlannedSettings makes the rest of a dry run see the Cluster settings that an earlier document would write. `sallyport apply` begins
-// with a dry run, so otherwise one run could not both allow a Vault path (spec.secretPaths) and use it.
+// withPlannedSettings makes the rest of a dry run see the Cluster settings that an earlier document would write. Otherwise a dry run of
+// /v1/apply would refuse a request that both allows a Vault path (spec.secretPaths) and uses it.
 func withPlannedSettings(ctx context.Context, earlier *edit) context.Context {
 	if put, ok := earlier.command.(*raftfsm.PutSettings); ok {
 		return context.WithValue(ctx, plannedSettingsKey{}, &put.Settings)

@@ -200,9 +200,9 @@ func needsRebind(old, next *raftfsm.Upstream) bool {
 
 // sealValues encrypts the values of a static credential. Unchanged values are encrypted again, because the ciphertext is bound to the
 // credential's generation (version), which the write increments.
-func (a *API) sealValues(v raftfsm.View, d *manifest.Upstream, next, old *raftfsm.Upstream) (c *raftfsm.Credential, changed bool,
-	err error,
-) {
+func (a *API) sealValues(
+	v raftfsm.View, d *manifest.Upstream, next, old *raftfsm.Upstream,
+) (c *raftfsm.Credential, changed bool, err error) {
 	var stored credentialparts.Values
 	if old != nil {
 		if c, ok := storedValue(v, old); ok {

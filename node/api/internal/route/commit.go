@@ -17,7 +17,7 @@ import (
 
 // Action describes an admin write for the audit log.
 type Action struct {
-	Method   string // the action: put, delete, issue, rotate, revoke or refresh
+	Method   string // such as put, delete, issue or revoke
 	Kind     string // the type of the changed object
 	Name     string // the name of the changed object
 	Agent    string // the affected agent, if any
