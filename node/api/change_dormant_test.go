@@ -30,7 +30,7 @@ func TestChangesCountDormantPeople(t *testing.T) {
 	deleted := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true",
 		`{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`).Items[0].Losses
 	for _, kind := range []wire.LossKind{wire.LostUser, wire.LostProvisionedAccount} {
-		aside, destroyed := wire.Loss{kind, 1, true}, wire.Loss{kind, 1, false}
+		aside, destroyed := wire.Loss{Kind: kind, Count: 1, SetAside: true}, wire.Loss{Kind: kind, Count: 1}
 		if !slices.Contains(lost, aside) || slices.Contains(lost, destroyed) || !slices.Contains(deleted, destroyed) {
 			t.Errorf("the edit costs %v and a deletion %v, want %v and %v", lost, deleted, aside, destroyed)
 		}

@@ -51,7 +51,7 @@ func backupRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	}
 	voters := backupKeys(v)
 	for n := range v.Nodes() {
-		retired := wire.RetiredBackupKey{backupKeyOf(v, n.ID), voters}
+		retired := wire.RetiredBackupKey{BackupKey: backupKeyOf(v, n.ID), Remaining: voters}
 		end := wire.Time(n.ModifyTime).Add(retiredKeyNotice)
 		if n.Removed() && retired.KEK != "" && now.Before(end) && !retired.IsShared() && backup.IsExpected(v, now) {
 			risks = append(risks, wire.Risk{

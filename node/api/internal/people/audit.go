@@ -200,7 +200,7 @@ func (a *API) serveListAuditHeads(context.Context, *struct{}) (*wire.List[wire.A
 			head.Start = audit.Chain(h.Start).String()
 		}
 		for _, past := range h.Past {
-			checkpoint := wire.PastAuditHead{audit.Chain(past.Chain).String(), wire.Time(past.Time)}
+			checkpoint := wire.PastAuditHead{Chain: audit.Chain(past.Chain).String(), Time: wire.Time(past.Time)}
 			if audit.MayBeDeleted(checkpoint.Time, head.Since) {
 				head.Deleted = append(head.Deleted, checkpoint)
 			} else {

@@ -35,7 +35,7 @@ func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire
 }
 
 func (a *API) serveGetPolicySchema(context.Context, *struct{}) (*wire.PolicySchema, error) {
-	return &wire.PolicySchema{policy.Schema}, nil
+	return &wire.PolicySchema{Cedar: policy.Schema}, nil
 }
 
 func assumesGroups(in wire.PolicyRequest) bool { return in.Groups != nil && !in.ActualGroups }

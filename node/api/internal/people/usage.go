@@ -65,5 +65,5 @@ func (a *API) readUsage(ctx context.Context, q usage.Query) (wire.Usage, error) 
 
 func usageFigures(f *usage.Figures) wire.UsageFigures {
 	p50, p95 := manifest.Duration(f.Quantile(.5)), manifest.Duration(f.Quantile(.95))
-	return wire.UsageFigures{f.Calls(), f.Allowed, f.Denied, f.Asked, f.Failed, p50, p95}
+	return wire.UsageFigures{Calls: f.Calls(), Allowed: f.Allowed, Denied: f.Denied, Asked: f.Asked, Failed: f.Failed, P50: p50, P95: p95}
 }

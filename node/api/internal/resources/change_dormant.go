@@ -15,7 +15,10 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 		return
 	}
 	asleep := after.CountDormant(dormantOnlyIn(after, before, e.Name))
-	for _, lost := range (wire.Losses{{wire.LostUser, asleep.Users, true}, {wire.LostProvisionedAccount, asleep.SCIMUsers, true}}) {
+	for _, lost := range []wire.Loss{
+		{Kind: wire.LostUser, Count: asleep.Users, SetAside: true},
+		{Kind: wire.LostProvisionedAccount, Count: asleep.SCIMUsers, SetAside: true},
+	} {
 		if lost.Count > 0 {
 			e.Losses = append(e.Losses, lost)
 		}
