@@ -73,6 +73,9 @@ func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
 		"edit-scopes; approve-editor who=ada; issue who=ada; expire-sign-in who=ada",
 		"edit-scopes; approve-editor who=ada type=staff; refresh-sign-in who=ada; refresh-sign-in who=ada type=staff; refresh-sign-in who=ada",
 		"provision who=ada; name-group name=staff; join-or-leave who=ada; deactivate who=ada; pass-login who=ada; approve-editor who=ada",
+		"sign-in who=cy; suspend who=cy; edit-user-claim; pass-minute; present who=cy",
+		"provision who=cy; sign-in who=cy; suspend-record who=cy; pass-minute; present who=cy names=new domain=staff",
+		"provision who=bob; edit-issuer to=/wrong; disable who=bob; undo-issuer; pass-minute; trade who=bob",
 	} {
 		r.replay(text)
 	}
