@@ -81,7 +81,7 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 }
 
 // The write that consumes the token may be made, and its answer lost.
-func TestJoinIsRetriedWhenItsResponseIsLost(t *testing.T) {
+func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader := s.leader()

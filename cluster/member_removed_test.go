@@ -172,7 +172,7 @@ func TestLeaderIsRemovedOnlyByItsSuccessor(t *testing.T) {
 }
 
 // A voter that was away while it was removed must not disturb the others when it is back.
-func TestVoterRemovedWhileOfflineStopsWithoutCausingAnElection(t *testing.T) {
+func TestVoterRemovedWhileOfflineStopsWithoutCausingAnElection_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(4, 0)
 		leader := s.leader()
@@ -282,7 +282,7 @@ func TestNonMembersAreRefused(t *testing.T) {
 }
 
 // Certificates may expire while all of a cluster is down: voters are known by their keys, and renew.
-func TestOnlyVotersReconnectWithExpiredCertificates(t *testing.T) {
+func TestOnlyVotersReconnectWithExpiredCertificates_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		for _, n := range s.running() {

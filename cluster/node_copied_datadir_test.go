@@ -18,7 +18,7 @@ func (s *sim) cloneOf(n *simNode) *simNode {
 	return clone
 }
 
-func TestCloneOfARunningNodeDoesNotStart(t *testing.T) {
+func TestCloneOfARunningNodeDoesNotStart_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		all := slices.Concat(voters, edges)

@@ -23,7 +23,7 @@ func (n *simNode) stopped() *Stopped {
 
 // A leader that is cut off keeps appending entries. Its log, and that of an edge with it, becomes longer than the others' but not more
 // recent.
-func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest(t *testing.T) {
+func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.mustPut("before")

@@ -29,7 +29,7 @@ func (n *simNode) acceptsToken(id string) bool {
 	return ok && view.CheckGatewayToken(token, time.Now().UnixMilli()) == nil
 }
 
-func TestMarkedVotersSecureTheStateOnceBeforeTheyServe(t *testing.T) {
+func TestMarkedVotersSecureTheStateOnceBeforeTheyServe_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.gatewayToken("t")

@@ -236,8 +236,8 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 	})
 }
 
-// TestLinearizableUnderPartitions cuts at random.
-func TestLinearizableUnderPartitions(t *testing.T) {
+// TestLinearizableUnderPartitions_Long cuts at random.
+func TestLinearizableUnderPartitions_Long(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 2) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNoNodeKeepsReplacedRecords(t *testing.T) {
+func TestNoNodeKeepsReplacedRecords_Long(t *testing.T) {
 	for name, patience := range map[string]time.Duration{"the writer waits": time.Minute, "the writer has given up": 0} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

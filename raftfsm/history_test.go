@@ -42,7 +42,7 @@ func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
 }
 
 // The model of a history is the list of its entries. Replicas fork from each other's snapshots under a new leader.
-func TestPointsAndPeriodsAgreeWithTheListOfEntries(t *testing.T) {
+func TestPointsAndPeriodsAgreeWithTheListOfEntries_Long(t *testing.T) {
 	type version struct {
 		entries  []int
 		view     View

@@ -258,7 +258,7 @@ func directoryRound() [][]string {
 	return [][]string{forAnn, forAnn, forAnn, saves, slices.Concat(forAnn, saves), mishaps, slices.Concat(repairs, saves), repairs, repairs}
 }
 
-func TestRestoresKeepLeaversOutAndOthersIn(t *testing.T) {
+func TestRestoresKeepLeaversOutAndOthersIn_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var steps []string
 		for _, choices := range slices.Repeat(directoryRound(), 7) { // personFacts has bits for 63 steps

@@ -237,8 +237,12 @@ func (m *machine) damageFiles() {
 	}
 }
 
-func TestPowerCutsVerifyAndOtherLossesAreReported(t *testing.T) {
-	for seed := range seedtest.Seeds(t, 100) {
+func TestPowerCutsVerifyAndOtherLossesAreReported(t *testing.T) { playLosses(t, 0, 10) }
+
+func TestPowerCutsWithMoreSeeds_Long(t *testing.T) { playLosses(t, 10, 90) }
+
+func playLosses(t *testing.T, firstSeed, count uint64) {
+	for seed := range seedtest.From(t, firstSeed, count) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newMachine(t, seed)

@@ -382,7 +382,7 @@ func TestSlowUpstreamKeepsItsToolsForAClientThatSharedItsList(t *testing.T) {
 }
 
 // The upstreams stand in for a busy processor: together they finish 333 lists a second.
-func TestClientsThatArriveTogetherGetWholeLists(t *testing.T) {
+func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		processor := make(chan struct{}, 1)
 		for i := range 20 {

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSentCallOutlivesItsTokenByAnHourAtMost(t *testing.T) {
+func TestSentCallOutlivesItsTokenByAnHourAtMost_Long(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		call := c.call("streaming")
 		time.Sleep(tokenLifetime + access.ExpiryGrace - time.Second)

@@ -187,7 +187,7 @@ func TestAggregateEndpointListensToAllUpstreams(t *testing.T) {
 }
 
 // The forwarded call needs the headers that mirror arguments, which legacy clients do not send.
-func TestAggregateCallsReachOtherRegions(t *testing.T) {
+func TestAggregateCallsReachOtherRegions_Long(t *testing.T) {
 	t.Parallel()
 	f := inRegion(t, "one", "here")
 	other := f.join("two", raftfsm.RoleEdge, "there")

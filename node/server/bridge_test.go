@@ -404,7 +404,7 @@ func TestSubscriptionEndsWithItsCredential(t *testing.T) {
 }
 
 // After the upstream restarts, clients must subscribe again. An upstream that only lacks a stream keeps its session.
-func TestSubscriptionsEndWithTheirSession(t *testing.T) {
+func TestSubscriptionsEndWithTheirSession_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	life, restart := context.WithCancel(t.Context())

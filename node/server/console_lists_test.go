@@ -29,7 +29,7 @@ func (o operator) listed(path string) string {
 	return strings.Join(names, " ")
 }
 
-func TestConsoleFiltersAndSortsByLabels(t *testing.T) {
+func TestConsoleFiltersAndSortsByLabels_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -10,10 +10,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestEveryGuardHoldsAtEveryEndpoint(t *testing.T) { tryEveryGuard(t, endpoints()) }
+func TestEveryGuardHoldsAtEveryPlace(t *testing.T) { tryEveryGuard(t, places()) }
 
 func TestEveryGuardHoldsInEveryCircumstance_Long(t *testing.T) {
-	tryEveryGuard(t, slices.Concat(places(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()))
+	tryEveryGuard(t, slices.Concat(endpoints(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()))
 }
 
 // tryEveryGuard makes the same call twice for each pair: it must pass without the guard, and be stopped with it.

@@ -110,7 +110,7 @@ func TestRetriedCallsLeakNothing(t *testing.T) {
 }
 
 // The request arrives in the call's result, and the client may retry the call at any node.
-func TestLegacyUpstreamsCanAskModernClientsForInput(t *testing.T) {
+func TestLegacyUpstreamsCanAskModernClientsForInput_Long(t *testing.T) {
 	t.Parallel()
 	f, other := pair(t)
 	u := asking(t)
@@ -213,7 +213,7 @@ func wanting(t *testing.T) *script {
 }
 
 // The request arrives on the call's stream. The client may respond at any node, and at either endpoint.
-func TestModernUpstreamsCanAskLegacyClientsForInput(t *testing.T) {
+func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 	t.Parallel()
 	f, other := pair(t)
 	u := wanting(t)

@@ -258,7 +258,7 @@ func TestForwardedCallsChargeBothNodes_Long(t *testing.T) {
 	}
 }
 
-func TestListsFromTheCacheAreCharged(t *testing.T) {
+func TestListsFromTheCacheAreCharged_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	description := strings.Repeat("x", 1000) + " the end"

@@ -11,7 +11,7 @@ import (
 // secondFactor is what Entra's Conditional Access asks for.
 const secondFactor = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
 
-func TestClaimsChallengesReachTheUser(t *testing.T) {
+func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -130,7 +130,7 @@ func TestUserIsAskedToConnectAfterAnEdit(t *testing.T) {
 	e.revokedAtServer(e.family) // it belongs to the earlier client
 }
 
-func TestAccountThatStaysAsideIsRevokedAtItsServer(t *testing.T) {
+func TestAccountThatStaysAsideIsRevokedAtItsServer_Long(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*editedAccount){
 		"after seven days": func(e *editedAccount) {

@@ -83,7 +83,7 @@ func TestRevokedGrantIsDetectedAtRefresh(t *testing.T) {
 	p.kept()
 }
 
-func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient(t *testing.T) {
+func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

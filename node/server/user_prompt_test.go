@@ -13,7 +13,7 @@ type elicited struct {
 	Mode, URL, Message, ElicitationID string
 }
 
-func TestConnectPromptMatchesTheClientsCapabilities(t *testing.T) {
+func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, bothEras, f)
@@ -168,7 +168,7 @@ func TestConnectPromptMatchesTheClientsCapabilities(t *testing.T) {
 	p.kept()
 }
 
-func TestNoConnectLinkWithoutAPublicURL(t *testing.T) {
+func TestNoConnectLinkWithoutAPublicURL_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestCallsOnAllNodesShareOneRefresh(t *testing.T) {
+func TestCallsOnAllNodesShareOneRefresh_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
@@ -224,7 +224,7 @@ func TestUserSecretsDoNotLeak(t *testing.T) {
 	hold(t, "alice's credential to be active", p.credential("corp#alice").State == raftfsm.CredentialActive)
 }
 
-func TestAgentLearnsOfAPauseWhichAnOperatorCanEnd(t *testing.T) {
+func TestAgentLearnsOfAPauseWhichAnOperatorCanEnd_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

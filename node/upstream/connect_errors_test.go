@@ -11,7 +11,7 @@ import (
 )
 
 // The user is already connected. The stored credential must stay usable unless the response brings a better one.
-func TestBadCodeExchangeResponsesKeepTheExistingCredential(t *testing.T) {
+func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
 		kind   error // nil: connected
@@ -109,7 +109,7 @@ func TestBadCodeExchangeResponsesKeepTheExistingCredential(t *testing.T) {
 
 // An upstream refuses a token, which causes a refresh. The refresh token is presented again only if the response says that it was not
 // consumed.
-func TestBadRefreshResponsesKeepTheOldAccessToken(t *testing.T) {
+func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
 		state  raftfsm.CredentialState // empty: active

@@ -303,8 +303,8 @@ func (f *fixture) comesBack(u *raftfsm.Upstream, k known) error {
 	return f.Finish(f.t.Context(), taken, url.Values{"code": {"code"}})
 }
 
-// TestConnectionLifecycleWorksWithEachProvider takes each provider through the life of a connection.
-func TestConnectionLifecycleWorksWithEachProvider(t *testing.T) {
+// TestConnectionLifecycleWorksWithEachProvider_Long takes each provider through the life of a connection.
+func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 	for _, k := range knownProviders() {
 		t.Run(k.profile, func(t *testing.T) {
 			t.Parallel()

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestHangingServerDoesNotDelayRenewalsAtOtherServers(t *testing.T) {
+func TestHangingServerDoesNotDelayRenewalsAtOtherServers_Long(t *testing.T) {
 	f := newFixture(t)
 	hangs := make(chan struct{})
 	first := true

@@ -74,7 +74,7 @@ func TestKilledNodeHasARecordOfEveryUse_Long(t *testing.T) {
 }
 
 // An edge that has served no call still has an audit log that another node can verify.
-func TestAuditOfAnIdleEdgeIsVerified(t *testing.T) {
+func TestAuditOfAnIdleEdgeIsVerified_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()

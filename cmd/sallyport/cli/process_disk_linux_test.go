@@ -294,7 +294,7 @@ func TestNodeStartsOnAFullDiskAndAcceptsRevocations_Long(t *testing.T) {
 	}
 }
 
-func TestNodeExitsWhenItsDiskTurnsReadOnly(t *testing.T) {
+func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]func(*node){
 		"idle": func(*node) {},

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestLogoutReturnsCommandsToTheDataDirectory(t *testing.T) {
+func TestLogoutReturnsCommandsToTheDataDirectory_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

@@ -186,7 +186,7 @@ func expireSignIn(t *testing.T, profile string) string {
 }
 
 // In a terminal, the user signs in before any client is started.
-func TestSaveSignsIn(t *testing.T) {
+func TestSaveSignsIn_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)

@@ -175,7 +175,7 @@ func TestImportedServerWorksThroughConnect(t *testing.T) {
 	n.stop()
 }
 
-func TestConnectAndCallFallBackToHTTP2WithoutUDP(t *testing.T) {
+func TestConnectAndCallFallBackToHTTP2WithoutUDP_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
@@ -199,7 +199,7 @@ func TestConnectAndCallFallBackToHTTP2WithoutUDP(t *testing.T) {
 }
 
 // A client that is connected outlives the node.
-func TestConnectSurvivesANodeRestart(t *testing.T) {
+func TestConnectSurvivesANodeRestart_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t, "--listen", freeAddr(t))

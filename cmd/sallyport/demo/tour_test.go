@@ -117,7 +117,7 @@ func TestTourPassesOnACorrectNode(t *testing.T) {
 	}
 }
 
-func TestTourFailsOnAFaultyNode(t *testing.T) {
+func TestTourFailsOnAFaultyNode_Long(t *testing.T) {
 	tests := map[string]struct {
 		spoil func(*fakeNode)
 		fails string

@@ -174,7 +174,7 @@ func TestRootsNeedTheSetting(t *testing.T) {
 	wantIn(t, c.call("ask roots/list"), `"method":"roots/list"`)
 }
 
-func TestFailingServerHarmsNoOther(t *testing.T) {
+func TestFailingServerHarmsNoOther_Long(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{IgnoreNonJSON: new(false)})
 	bystander := f.open("bob")
@@ -195,7 +195,7 @@ func TestFailingServerHarmsNoOther(t *testing.T) {
 	wantIn(t, start(t, "legacy", Server{}).open("ada").call("garbage"), "survived")
 }
 
-func TestHangingServerIsEnded(t *testing.T) {
+func TestHangingServerIsEnded_Long(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Timeout: Duration(50 * time.Millisecond)})
 	r := f.open("ada").begin("hang")

@@ -53,7 +53,7 @@ func TestOldestClientSessionsAreEvicted(t *testing.T) {
 }
 
 // The subscribed URIs in all of a caller's sessions share one byte limit, at which its oldest sessions are evicted.
-func TestWatchedURIsAreBounded(t *testing.T) {
+func TestWatchedURIsAreBounded_Long(t *testing.T) {
 	k := NewClients()
 	const sessions = 2 * maxWatchedEach / maxWatchedURI / maxWatchedURIs
 	for i := range sessions * maxWatchedURIs {

@@ -18,7 +18,7 @@ import (
 )
 
 // An upstream chooses the content of its responses. One of 16 times the size must take about 16 times the time and memory, not 256 times.
-func TestRedactionCostGrowsLinearly(t *testing.T) {
+func TestRedactionCostGrowsLinearly_Long(t *testing.T) {
 	list := func(n int, item func(i int) string) string {
 		items := make([]string, n)
 		for i := range items {

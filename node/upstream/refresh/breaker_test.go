@@ -80,7 +80,7 @@ func between(from, to time.Duration) func() bool {
 	return func() bool { return time.Since(start) >= from && time.Since(start) < to }
 }
 
-func TestOutageCostsFewAccounts(t *testing.T) {
+func TestOutageCostsFewAccounts_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		reuse       provider.Reuse
 		from, to    time.Duration

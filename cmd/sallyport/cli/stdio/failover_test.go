@@ -210,9 +210,9 @@ func TestRestartedNodeIsReconnected(t *testing.T) {
 	client.end()
 }
 
-// TestDrainingNodeHandsOverToAnother has a node that stops in good order while a slow call is in flight: it may finish, and the others go
+// A node stops in good order while a slow call is in flight: it may finish, and the others go
 // elsewhere.
-func TestDrainingNodeHandsOverToAnother(t *testing.T) {
+func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
 	t.Parallel()
 	for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 		t.Run(way, func(t *testing.T) {

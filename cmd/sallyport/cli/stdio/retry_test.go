@@ -58,7 +58,7 @@ func TestOnlyIdempotentRequestsAreRetried(t *testing.T) {
 }
 
 // The node is alive, but breaks off every request.
-func TestRetriesAreLimited(t *testing.T) {
+func TestRetriesAreLimited_Long(t *testing.T) {
 	t.Parallel()
 	for era, request := range eras {
 		for method, want := range map[string]int32{"tools/list": 1 + maxRetries, listenMethod: 1 + maxRetries, "tools/call": 1} {
