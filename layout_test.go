@@ -29,7 +29,7 @@ var base = []string{"internal/format", "internal/pemfile", "internal/durable", "
 // mechanisms depend only on each other, and every package may import them.
 var mechanisms = []string{
 	"internal/buffer", "internal/compression", "internal/health", "internal/loopback", "internal/lru", "internal/oauthmeta",
-	"internal/retry", "internal/task",
+	"internal/retry", "internal/task", "internal/turn",
 }
 
 // leaves may be imported by every package under node and cmd.
@@ -82,6 +82,7 @@ var allowed = map[string][]string{
 	"internal/task":        nil,
 	"internal/textfile":    nil,
 	"internal/timetext":    nil,
+	"internal/turn":        nil,
 	"internal/yamltext":    nil,
 
 	"transport": {"internal/pemfile"},
@@ -140,6 +141,7 @@ var allowed = map[string][]string{
 	"internal/testing/statetest":  {"internal/testing/oauthtest", "cluster/keyrings", "crypto", "raftfsm"},
 	"internal/testing/testnode":   {"internal/freeport"},
 	"internal/testing/testreport": nil,
+	"internal/testing/turntest":   nil,
 	"internal/testing/vaulttest":  nil,
 	"internal/testing/wiretest":   nil,
 	"test/faults":                 nil,
