@@ -312,7 +312,7 @@ func mayImport(folder, imported string, isTest bool) bool {
 		if !slices.Contains(base, folder) {
 			return true
 		}
-		list = append([]string{"internal/testing/wiretest"}, base...)
+		list = append([]string{"internal/testing/turntest", "internal/testing/wiretest"}, base...)
 	}
 	return slices.ContainsFunc(slices.Concat([]string{folder}, mechanisms, list), func(f string) bool { return within(imported, f) })
 }

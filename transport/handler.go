@@ -27,6 +27,7 @@ func (s *Server) serveQUIC(w http.ResponseWriter, r *http.Request) {
 func (s *Server) serveTCP(w http.ResponseWriter, r *http.Request) {
 	s.tcpCalls.begin()
 	defer s.tcpCalls.end()
+	chargeRequest(r.Context())
 	if s.altSvc != "" {
 		w.Header().Set("Alt-Svc", s.altSvc)
 	}

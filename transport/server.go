@@ -17,6 +17,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 )
 
 const (
@@ -60,6 +61,8 @@ type ServerConfig struct {
 	AltPort int
 	// Accepting, if not nil, wraps the TCP listener.
 	Accepting func(net.Listener) net.Listener
+	// Turns paces handshakes and reads. Requests must take their turns in Handler. It may be nil.
+	Turns *turn.Queue
 	// ResetKey lets a restarted node send stateless resets (RFC 9000 section 10.3), so that QUIC clients drop their old connections
 	// immediately instead of after 30 s. It must be secret and stable across restarts. nil disables resets.
 	ResetKey *[32]byte
@@ -68,6 +71,7 @@ type ServerConfig struct {
 // Server serves one handler over HTTP/3, HTTP/2 and HTTP/1.1 on one port.
 type Server struct {
 	handler   http.Handler
+	turns     *turn.Queue
 	altSvc    string
 	tcp       net.Listener
 	tcpServer *http.Server
@@ -123,11 +127,10 @@ func (s *Server) Open() error {
 		}
 		s.tcp = tcp
 	}
-	s.tcp = yieldingListener{s.tcp}
 	if s.accepting != nil {
 		s.tcp = s.accepting(s.tcp)
 	}
-	s.tcp = newBatchingListener(s.aborted, s.tcp)
+	s.tcp = newBatchingListener(s.aborted, pacedListener{s.tcp, s.turns})
 	s.open.Store(true)
 	return nil
 }
@@ -159,6 +162,7 @@ func bind(config ServerConfig) (*Server, error) {
 	s := &Server{
 		handler:    task.Handler(config.Handler),
 		altSvc:     altSvc(cmp.Or(config.AltPort, tcp.Addr().(*net.TCPAddr).Port)),
+		turns:      config.Turns,
 		tcp:        tcp,
 		accepting:  config.Accepting,
 		tcpCalls:   newCallCounter(),
@@ -178,9 +182,7 @@ func bind(config ServerConfig) (*Server, error) {
 		StatelessResetKey:   (*quic.StatelessResetKey)(config.ResetKey),
 	}
 	// Do not use ListenEarly: an attacker could replay a request that was sent as 0-RTT data.
-	s.quicListener, err = s.quic.Listen(
-		http3.ConfigureTLSConfig(&tls.Config{GetCertificate: config.GetCertificate, MinVersion: tls.VersionTLS13}),
-		quicConfig(limits))
+	s.quicListener, err = s.quic.Listen(quicTLSConfig(config, limits), quicConfig(limits))
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen on %s for HTTP/3: %w", config.Addr, err), tcp.Close(), udp.Close())
 	}
@@ -193,6 +195,17 @@ func altSvc(port int) string {
 		return ""
 	}
 	return fmt.Sprintf(`h3=":%d"; ma=%d`, port, int(altSvcMaxAge.Seconds()))
+}
+
+func quicTLSConfig(config ServerConfig, limits Limits) *tls.Config {
+	return http3.ConfigureTLSConfig(&tls.Config{
+		GetCertificate: config.GetCertificate,
+		MinVersion:     tls.VersionTLS13,
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (_ *tls.Config, err error) {
+			defer task.Recover(&err)
+			return nil, awaitHandshakeTurn(config.Turns, hello, limits.HandshakeTimeout)
+		},
+	})
 }
 
 func quicConfig(limits Limits) *quic.Config {
@@ -230,6 +243,9 @@ func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *
 			GetCertificate: config.GetCertificate,
 			MinVersion:     tls.VersionTLS12,
 			GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+				if err := awaitHandshakeTurn(config.Turns, hello, limits.ReadHeaderTimeout); err != nil {
+					return nil, err
+				}
 				enableBatching(hello)
 				return challengeConfig(hello, config.GetChallenge), nil
 			},
@@ -238,7 +254,9 @@ func newTCPServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *
 		ReadHeaderTimeout: limits.ReadHeaderTimeout,
 		IdleTimeout:       limits.IdleTimeout,
 		Protocols:         protocols,
-		ConnContext:       tcpContext,
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			return withPacedConn(tcpContext(ctx, conn), conn)
+		},
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: limits.ConcurrentStreams,
 			SendPingTimeout:      keepAlive,

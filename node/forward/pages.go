@@ -35,8 +35,8 @@ type Pages struct {
 }
 
 // NewPages returns Pages that serve handler on the leader. Browsers get the page interrupted if the leader cannot be reached. It also
-// registers the route for requests that other nodes forward, so it must be called before the cluster starts.
-func NewPages(p *Peers, handler http.Handler, bodyLimit func(*http.Request) int64, interrupted http.HandlerFunc) *Pages {
+// registers forwarded for the requests from other nodes, so it must be called before the cluster starts.
+func NewPages(p *Peers, handler, forwarded http.Handler, bodyLimit func(*http.Request) int64, interrupted http.HandlerFunc) *Pages {
 	// An edge can send nothing here that a client could not send to the leader itself, and logouts must never be held back.
 	route := rpc.ForMembers(pathPages+"/", maxPageBytes, rpc.Unlimited())
 	p.cluster.Handle(route, http.StripPrefix(pathPages, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -46,7 +46,7 @@ func NewPages(p *Peers, handler http.Handler, bodyLimit func(*http.Request) int6
 		}
 		r = withClientAddress(r, r.Header.Get(HeaderClient))
 		r.Host = cmp.Or(r.Header.Get(headerHost), r.Host)
-		handler.ServeHTTP(w, r)
+		forwarded.ServeHTTP(w, r)
 	})))
 	return &Pages{p, handler, bodyLimit, interrupted}
 }

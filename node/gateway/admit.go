@@ -1,15 +1,18 @@
 package gateway
 
 import (
+	"context"
 	"errors"
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-// This file admits requests against the node's memory budget. A refusal comes before anything is sent, charged to a limit or approved.
+// This file admits requests to the node's processors and its memory budget. A refusal comes before anything is sent, charged to a limit
+// or approved.
 
 // AdmitLargeBody implements downstream.Gate.
 func (in *inbound) AdmitLargeBody() (err error) {
@@ -37,29 +40,61 @@ func (in *inbound) route(req *pipeline.Request) (*pipeline.Request, error) {
 	return routed, in.shedIfFull(routed, err)
 }
 
-// admit charges a routed request until it ends. An idle stream has limits of its own, and the subrequests of a list are covered by that
-// list's charge.
+// admit waits for a routed request's turn, and charges the request until it ends. An idle stream has limits of its own, and the
+// subrequests of a list are covered by that list's charge.
 func (in *inbound) admit(req *pipeline.Request) (err error) {
-	if req.IsStream() {
-		return nil
-	}
 	call := budget.Call{Upstream: req.Upstream.Name, Size: req.HeldBytes(), IsControl: in.gateway.isControl(req), Upload: &in.upload.Charge}
-	if req.IsAboutItem() && !call.IsControl {
-		err = in.awaitTurn(req.Payer(), call.Size)
+	if call.IsControl {
+		err = in.awaitTurnIfRoom(req, call.Size)
+	} else {
+		err = in.awaitTurn(req, call.Size)
 	}
-	if err == nil {
+	if err == nil && req.IsAboutItem() && !call.IsControl { // after the turn, by when the first results of a burst may have piled up
+		err = req.Payer().CheckBacklog()
+	}
+	if err == nil && !req.IsStream() {
 		in.admission, err = req.Payer().Admit(call)
 	}
 	return in.shedIfFull(req, err)
 }
 
-// awaitTurn paces a call in a burst, and then checks that the caller's earlier results have not piled up meanwhile.
-func (in *inbound) awaitTurn(payer budget.Payer, size int64) error {
-	in.call = payer
-	if err := payer.BeginCall(in.response.Guard.Context(), size); err != nil {
+// awaitTurn waits for the first turn of a request that holds size bytes, unless too many of the caller's requests are waiting.
+func (in *inbound) awaitTurn(req *pipeline.Request, size int64) error {
+	if !req.Node.Turns.IsBusy() {
+		return nil
+	}
+	if err := req.Payer().BeginWait(size); err != nil {
 		return err
 	}
-	return payer.CheckBacklog()
+	defer req.Payer().EndWait(size)
+	return req.AwaitTurn(in.response.Guard.Context(), laneOf(req))
+}
+
+// awaitTurnIfRoom is like awaitTurn, but a request that cannot wait goes on at once. It uses the lane of calls, so that a cancellation
+// stays behind the call that it names.
+func (in *inbound) awaitTurnIfRoom(req *pipeline.Request, size int64) error {
+	if !req.Node.Turns.IsBusy() || !req.Payer().TryBeginWait(size) {
+		return nil
+	}
+	defer req.Payer().EndWait(size)
+	return req.AwaitTurn(in.response.Guard.Context(), turn.Calls)
+}
+
+// awaitTurnToRefuse slows a flood of requests that cannot be decoded. A request that is shed must give up its memory at once.
+func (in *inbound) awaitTurnToRefuse(ctx context.Context, reason error) {
+	req := &in.request
+	if in.response.Guard == nil {
+		req.Node.Turns.WaitToRefuse(ctx, req.Client.AuditAddr)
+	} else if e, ok := errors.AsType[*pipeline.Error](reason); !ok || e.Status != pipeline.Limited {
+		_ = in.awaitTurnIfRoom(req, req.HeldBytes()) // the refusal is due in any case
+	}
+}
+
+func laneOf(req *pipeline.Request) turn.Lane {
+	if req.IsStream() || req.IsAboutUpstream() && !req.Is("ping") {
+		return turn.Starts
+	}
+	return turn.Calls
 }
 
 // shedIfFull records a refusal by the budget, and turns it into the client's error. It returns any other error unchanged.

@@ -31,6 +31,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -80,8 +81,8 @@ type Config struct {
 	Compression string
 	// MemoryBudget is the size of the memory budget in bytes, or zero for the default.
 	MemoryBudget int64
-	// IsBusy reports whether work is waiting for a processor. It is optional.
-	IsBusy func() bool
+	// Turns is the queue for the processors. It is optional.
+	Turns *turn.Queue
 
 	Authenticator Authenticator
 	Policies      permit.Decider
@@ -131,7 +132,7 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	retries := pacing.New()
 	g := &Gateway{
-		cfg: cfg, node: pipeline.Node{ID: cfg.Node, Version: cfg.Version, Memory: budget.New(cfg.MemoryBudget)},
+		cfg: cfg, node: pipeline.Node{ID: cfg.Node, Version: cfg.Version, Memory: budget.New(cfg.MemoryBudget), Turns: cfg.Turns},
 		sealer:   pipeline.Sealer{Keyring: cfg.Keyring},
 		metadata: &downstream.Metadata{State: cfg.State},
 		auditor:  &permit.Auditor{Log: cfg.Audit, Denials: cfg.Denials, RecordArguments: cfg.RecordArguments, Logger: cfg.Logger},
@@ -151,7 +152,7 @@ func New(cfg Config) *Gateway {
 	filters := &filter.Config{
 		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Catalog: g.catalog, Reporter: cfg.Tools,
 	}
-	g.aggregate = aggregate.New(g.authority, filters, g.sessions, retries, subrequests{g}, cfg.IsBusy)
+	g.aggregate = aggregate.New(g.authority, filters, g.sessions, retries, subrequests{g}, cfg.Turns)
 	g.proxy = proxy.New(g.authority, g.backend, filters, g.sessions, g.aggregate)
 	return g
 }

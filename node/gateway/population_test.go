@@ -449,25 +449,6 @@ func TestListLeavesNoLargeBufferInAnEditorsConnection(t *testing.T) {
 	})
 }
 
-func TestListOnABusyNodeWaitsLongerForItsUpstreams(t *testing.T) {
-	withRig(t, func(t *testing.T, r *rig) {
-		const upstreams = 70 // enough for one list to make the next wait
-		r.config.IsBusy = func() bool { return true }
-		r.gateway.Close()
-		r.gateway = New(r.config)
-		for i := range upstreams {
-			r.upstream(fmt.Sprint("u", i), listing(true, slowly))
-		}
-		first, second := r.agent("First", ""), r.agent("Second", "")
-		list := first.ask("tools/list", "")
-		second.ask("tools/list", "")
-		time.Sleep(time.Minute)
-		if got := strings.Count(list.read(), "inputSchema"); got != upstreams {
-			t.Errorf("the list has %d tools, want %d", got, upstreams)
-		}
-	})
-}
-
 // The clients without a session of one caller cannot be told apart, so the second list must not count as the listener's.
 func TestNewStreamHearsOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {

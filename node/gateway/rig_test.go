@@ -23,6 +23,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/turntest"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -41,13 +43,14 @@ import (
 // rig is a gateway in virtual time, with real state, identities, policies, redactions and seals, but without sockets.
 // Agents of the role r may do everything.
 type rig struct {
-	t       *testing.T
-	gateway *Gateway
-	monitor *access.Monitor
-	state   *raftfsm.State
-	config  Config
-	servers sync.Map // *server by the name of its upstream
-	scanner scanner
+	t         *testing.T
+	gateway   *Gateway
+	monitor   *access.Monitor
+	state     *raftfsm.State
+	config    Config
+	servers   sync.Map // *server by the name of its upstream
+	scanner   scanner
+	scheduler turntest.Scheduler
 	// approvals is filled in by withApprovals.
 	approvals struct{ permit.Approvals }
 
@@ -133,7 +136,7 @@ func testConfig(t testing.TB, r *rig) Config {
 		Assertions: assertion.NewCache(r, func(_ context.Context, request assertion.Request) (assertion.Response, error) {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
-		DailyCaps: dailycap.New(r.Read, r.reserveCalls),
+		DailyCaps: dailycap.New(r.Read, r.reserveCalls), Turns: turn.New(&r.scheduler),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
 	}

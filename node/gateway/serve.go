@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -53,6 +54,8 @@ func (g *Gateway) serve(in *inbound, w http.ResponseWriter, r *http.Request, err
 	}
 	if err == nil {
 		err = in.admit(req)
+	} else {
+		in.awaitTurnToRefuse(r.Context(), err)
 	}
 	if err == nil && g.shouldCompress(req, r) {
 		in.writer.AllowCompression()
@@ -68,15 +71,13 @@ var errAnswered = errors.New("the request has been answered")
 
 // inbound groups the structs that each HTTP request needs, so that they cost a single allocation.
 type inbound struct {
-	gateway  *Gateway
-	request  pipeline.Request
-	upload   downstream.Upload
-	message  mcp.Message
-	holder   permit.Holder
-	writer   downstream.Writer
-	response pipeline.Response
-	// call is the payer for whom the request counts as a call in flight. It is zero for other requests.
-	call      budget.Payer
+	gateway   *Gateway
+	request   pipeline.Request
+	upload    downstream.Upload
+	message   mcp.Message
+	holder    permit.Holder
+	writer    downstream.Writer
+	response  pipeline.Response
 	admission budget.Admission
 }
 
@@ -94,6 +95,7 @@ func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr stri
 		in.request.Client.SetRequestID = in.writer.SetRequestID
 	}
 	in.response = pipeline.NewResponse(nil, &in.writer)
+	in.response.TakeTurnsFor(&in.request)
 	return in
 }
 
@@ -101,9 +103,6 @@ func (in *inbound) close() {
 	in.writer.Close()
 	in.upload.Charge.Release()
 	in.admission.Release()
-	if in.call != (budget.Payer{}) {
-		in.call.EndCall()
-	}
 	in.gateway.limiter.Release(in.request.Client.Slots)
 	if in.response.Guard != nil {
 		in.response.Guard.Close()
@@ -245,7 +244,7 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 	return nil
 }
 
-// run serves a client's request or a subrequest, and records how it ended. If err is not nil, decoding has failed, and run only reports
+// run serves a client's request or a subrequest, and records how it ended. If err is not nil, the request has failed, and run only reports
 // that failure to the client. No code after run may modify req.
 func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) (failure *pipeline.Error) {
 	ctx, traceparent := context.Background(), ""
@@ -328,7 +327,8 @@ func (s subrequests) Subrequest(ctx context.Context, req *pipeline.Request, to p
 	holder := &permit.Holder{Policies: s.policies, Request: req}
 	out := pipeline.NewResponse(s.cfg.Monitor.Guard(ctx, holder, access.Terms{}), to)
 	defer out.Guard.Close()
-	if failure := s.run(req, &out, nil); failure != nil {
+	err := req.AwaitTurn(out.Guard.Context(), turn.Steps)
+	if failure := s.run(req, &out, err); failure != nil {
 		return failure
 	}
 	return nil

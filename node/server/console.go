@@ -24,7 +24,7 @@ func (n *Node) routeConsole() {
 		return
 	}
 	console := adminconsole.New(adminconsole.Config{
-		API: n.adminMux, Gateway: n.publicMux, Sealer: n.cluster.Keys().Named(raftfsm.KeyringSession),
+		API: n.inTurn(n.adminMux), Gateway: n.publicMux, Sealer: n.cluster.Keys().Named(raftfsm.KeyringSession),
 		ReadOnly: n.cfg.Console == config.ConsoleReadOnly, Version: n.version, Logger: n.log,
 	})
 	n.adminMux.Handle(adminconsole.Path, addresses.RedirectFromMCPURL(n.cluster.Read, console))

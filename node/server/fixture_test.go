@@ -20,6 +20,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -27,6 +28,7 @@ import (
 // fixture is a node with the agent A, whose role r may do everything that the test's policies do not forbid.
 type fixture struct {
 	*Node
+	queue *turn.Queue // if not nil, it replaces the queue of each node that restart starts
 	t     *testing.T
 	cfg   config.Node
 	logs  *syncBuffer
@@ -97,7 +99,7 @@ func (f *fixture) restart() {
 	if f.Node != nil {
 		f.stop()
 	}
-	n, err := Start(context.Background(), f.cfg, "test", f.logger())
+	n, err := start(context.Background(), &Node{cfg: f.cfg, version: "test", log: f.logger(), turns: f.queue})
 	if err != nil {
 		f.t.Fatal(err)
 	}

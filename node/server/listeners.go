@@ -46,8 +46,8 @@ func (n *Node) listenPublic(context.Context) error {
 	limits := transport.Limits{IdleTimeout: n.cfg.IdleTimeout}
 	if n.cfg.AdminListen != "" {
 		n.admin, err = transport.Reserve(transport.ServerConfig{
-			Addr: n.cfg.AdminListen, Handler: via.behind(n.adminMux), GetCertificate: certificate, Logger: n.log,
-			Accepting: via.listener, Limits: limits,
+			Addr: n.cfg.AdminListen, Handler: via.behind(n.inTurn(n.adminMux)), GetCertificate: certificate, Logger: n.log,
+			Accepting: via.listener, Limits: limits, Turns: n.turns,
 		})
 		if err != nil {
 			return fmt.Errorf("listen for the admin API: %w: free the address or give another --admin-listen", err)
@@ -56,8 +56,8 @@ func (n *Node) listenPublic(context.Context) error {
 		n.adminMux = n.publicMux
 	}
 	public := transport.ServerConfig{
-		Addr: n.cfg.Listen, Handler: via.behind(n.publicMux), GetCertificate: certificate, Logger: n.log, ResetKey: reset,
-		AltPort: altPort(n.cfg), Accepting: via.listener, Limits: limits,
+		Addr: n.cfg.Listen, Handler: via.behind(n.inTurn(n.publicMux)), GetCertificate: certificate, Logger: n.log, ResetKey: reset,
+		AltPort: altPort(n.cfg), Accepting: via.listener, Limits: limits, Turns: n.turns,
 		GetChallenge: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			return n.acmeResponder().GetCertificate(hello)
 		},

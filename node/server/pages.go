@@ -22,9 +22,10 @@ import (
 
 // pages holds the handlers for pagePaths.
 type pages struct {
-	users    *userpages.Handler
-	local    http.Handler // serves a request on this node
-	onLeader http.Handler // serves a request on the leader
+	users        *userpages.Handler
+	provisioning *scim.Server
+	local        http.Handler // serves a request on this node
+	onLeader     http.Handler // serves a request on the leader
 }
 
 // pagePaths returns the paths that the leader serves: pages for users, OAuth endpoints for MCP clients, and endpoints for identity
@@ -43,6 +44,7 @@ func pagePaths() []string {
 func newPages(
 	c *cluster.Node, peers *forward.Peers, users *userpages.Handler, authServer *authserver.Server, providers *issuers.Introspector,
 	revoke *revoker.Revoker, records *clusterlog.Log, namesGroup func(string) bool, metrics prometheus.Registerer, log *slog.Logger,
+	inTurn func(http.Handler) http.Handler,
 ) pages {
 	publicURL := func() string { return addresses.ClusterURL(c.Read()) }
 	provisioning := scim.New(scim.Config{
@@ -62,5 +64,6 @@ func newPages(
 	mux.HandleFunc("POST /idp/{name}/backchannel-logout", receiver.Logout)
 	mux.HandleFunc("POST /idp/{name}/events", receiver.Events)
 	mux.HandleFunc("POST /idp/{name}/global-token-revocation", receiver.Revoke)
-	return pages{users: users, local: mux, onLeader: forward.NewPages(peers, mux, provisioning.BodyLimit, users.Interrupted)}
+	onLeader := forward.NewPages(peers, mux, inTurn(mux), provisioning.BodyLimit, users.Interrupted)
+	return pages{users: users, provisioning: provisioning, local: mux, onLeader: onLeader}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
@@ -64,6 +65,7 @@ type Node struct {
 	events   *clusterlog.Events
 	health   *health.Registry
 	warnings recentWarnings
+	turns    *turn.Queue // tests may set it before the start
 	// Set only by Join.
 	joinToken     crypto.JoinToken
 	joinAddresses []string
@@ -177,6 +179,9 @@ func (n *Node) build(ctx context.Context, steps ...func(context.Context) error) 
 	n.events = clusterlog.NewEvents(identity.FactsOf, n.log)
 	n.health = health.New(n.log)
 	n.health.WatchPanics(panics)
+	if n.turns == nil {
+		n.turns = turn.New(new(turn.Runtime))
+	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return errors.Join(err, n.abandon())

@@ -106,6 +106,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	}
 	n.certs.Store(certs)
 	n.metrics = nodemetrics.NewRegistry(c)
+	nodemetrics.WatchQueue(n.metrics, n.turns)
 	n.telemetry, err = telemetry.New(ctx, telemetry.Config{
 		Registry: n.metrics, Endpoint: n.cfg.OTLPEndpoint, Node: id, Region: c.Region(), Version: n.version, Health: n.health, Logger: log,
 		HasUpstream: func(name string) bool { _, ok := c.Read().Upstream(name); return ok },
@@ -152,7 +153,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	})
 	n.health.Watch(checks.Conditions)
 	n.gateway = gateway.New(gateway.Config{
-		Node: id, Version: n.version, State: c, CatchUp: n.clusterAPI.CatchUp, Monitor: n.monitor, Peers: peers, IsBusy: isBusy,
+		Node: id, Version: n.version, State: c, CatchUp: n.clusterAPI.CatchUp, Monitor: n.monitor, Peers: peers, Turns: n.turns,
 		Hosts:         addresses.Hosts{Own: addresses.OwnHosts(n.cfg), Read: c.Read},
 		Authenticator: n.auth, Policies: policies, Redactions: redaction.New(c, sessionKeys), Checks: checks, Budget: n.budget,
 		Credentials: n.creds, ConnectURL: userAccess.ConnectURL, Transport: n.creds, Keyring: sessionKeys, Tools: tools,
@@ -182,7 +183,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	users.AddConsentPage(authServer)
 	users.AddApprovalPages(approvals)
 	users.AddAdminConfirmationPage(confirmations)
-	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log)
+	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log, n.inTurn)
 	n.health.Watch(func() []health.Condition { return scim.Conditions(c.Read(), time.Now()) })
 	secrets := vault.New(os.Getenv)
 	admin := api.Config{

@@ -9,50 +9,53 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/turntest"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 )
 
-func TestBusyNodeWorksOnFewerListsAtOnce(t *testing.T) {
+func TestNodeWorksOnALimitedNumberOfFetches(t *testing.T) {
 	const callers, upstreams = 30, 40
-	for isBusy, want := range map[bool]int64{true: busyParts/upstreams + 1, false: maxParts / upstreams} {
-		synctest.Test(t, func(t *testing.T) {
-			a := newAdmission(func() bool { return isBusy })
-			var admitted atomic.Int64
-			var lists sync.WaitGroup
-			for i := range callers {
-				lists.Go(func() {
-					if err := a.admit(t.Context(), fmt.Sprint(i), upstreams); err != nil {
-						t.Error(err)
-					}
-					admitted.Add(1)
-					for range upstreams {
-						a.begin() // the upstream never responds
-					}
-				})
-			}
-			time.Sleep(maxPartTime / 2)
-			if got := admitted.Load(); got != want {
-				t.Errorf("busy = %t: %d lists have begun, want %d", isBusy, got, want)
-			}
-			if a.admitIfIdle() {
-				t.Errorf("busy = %t: a background listing was admitted before the waiting lists", isBusy)
-			}
-			lists.Wait()
-			time.Sleep(2 * maxPartTime)
-			if got := a.running.Load(); got != 0 {
-				t.Errorf("busy = %t: %d listings still count after maxPartTime, want 0", isBusy, got)
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a := newAdmission(nil)
+		var admitted atomic.Int64
+		var lists sync.WaitGroup
+		for i := range callers {
+			lists.Go(func() {
+				if err := a.admit(t.Context(), fmt.Sprint(i), upstreams); err != nil {
+					t.Error(err)
+				}
+				admitted.Add(1)
+				for range upstreams {
+					a.begin() // the upstream never responds
+				}
+			})
+		}
+		time.Sleep(maxPartTime / 2)
+		if got := admitted.Load(); got != maxParts/upstreams {
+			t.Errorf("%d lists have begun, want %d", got, maxParts/upstreams)
+		}
+		if a.admitIfIdle() {
+			t.Error("a background listing was admitted before the waiting lists")
+		}
+		lists.Wait()
+		time.Sleep(2 * maxPartTime)
+		if !a.parts.TryAcquire(maxParts) {
+			t.Error("listings still count after maxPartTime")
+		}
+	})
 }
 
 func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
-	for busyFor, want := range map[time.Duration]time.Duration{0: listTimeout, time.Second: 2 * listTimeout, time.Hour: maxBusyTimeout} {
+	for busyFor, want := range map[time.Duration]time.Duration{
+		listTimeout / 4: listTimeout, listTimeout: 2 * listTimeout, time.Hour: maxBusyTimeout,
+	} {
 		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
-			a := newAdmission(func() bool { return time.Since(began) < busyFor })
-			if err := a.admit(t.Context(), "first", 2*busyParts); err != nil {
-				t.Fatal(err)
-			}
+			var scheduler turntest.Scheduler
+			scheduler.Stall()
+			defer scheduler.Resume()
+			time.AfterFunc(busyFor, scheduler.Resume)
+			a, began := newAdmission(turn.New(&scheduler)), time.Now()
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer a.afterTimeout(listTimeout, func() { cancel(errSlow) })()
 			_ = a.admit(ctx, "second", 1) // fails if the node stays busy
@@ -64,22 +67,13 @@ func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
 	}
 }
 
-func TestWaitingPagesGoBeforeTheNextListForALimitedTime(t *testing.T) {
-	for pages, want := range map[int]time.Duration{1: 0, 3: 2 * maxPageTime, 100: maxYield} {
-		synctest.Test(t, func(t *testing.T) {
-			a := newAdmission(func() bool { return true })
-			a.busyPages = 1
-			for i := range pages {
-				go func() { _, _ = a.admitPage(t.Context(), fmt.Sprint(i)) }() // the client never reads the page
-			}
-			synctest.Wait()
-			began := time.Now()
-			if err := a.admit(t.Context(), "next", 1); err != nil {
-				t.Fatal(err)
-			}
-			if got := time.Since(began).Round(10 * busyPoll); got != want {
-				t.Errorf("behind %d pages, the next list began after %s, want %s", pages, got, want)
-			}
-		})
+func TestOnlyAFirstPageWaitsAmongTheLists(t *testing.T) {
+	for isFirst, want := range map[bool]turn.Lane{true: turn.Lists, false: turn.Steps} {
+		var scheduler turntest.Scheduler
+		scheduler.Busy.Store(true)
+		a := newAdmission(turn.New(&scheduler))
+		if err := a.admitPage(t.Context(), "caller", isFirst); err != nil || a.turns.Stats(want).Turns != 1 {
+			t.Errorf("first page = %t: got %v and %+v, want one turn in the lane %s", isFirst, err, a.turns.Stats(want), want)
+		}
 	}
 }

@@ -3,11 +3,11 @@ package aggregate
 import (
 	"context"
 	"hash/maphash"
-	"runtime"
 	"sync/atomic"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
@@ -41,8 +41,6 @@ type Aggregate struct {
 	retries   *pacing.Retries
 	watchers  *watchers
 	admission *admission
-	// checking limits how many detectors work at once, so that a change which concerns every client leaves processors for the calls.
-	checking chan struct{}
 
 	// edits counts the changes of the records by which lists are filtered.
 	edits   atomic.Uint64
@@ -58,13 +56,13 @@ type Aggregate struct {
 	lastResources *lastResources
 }
 
-// New returns an Aggregate. isBusy reports whether work is waiting for a processor, and may be nil.
+// New returns an Aggregate.
 func New(authority *permit.Authority, filters *filter.Config, sessions *downstream.Sessions, retries *pacing.Retries, upstreams Upstreams,
-	isBusy func() bool,
+	turns *turn.Queue,
 ) *Aggregate {
 	a := &Aggregate{
 		state: filters.State, authority: authority, filters: filters, sessions: sessions, upstreams: upstreams, catalog: filters.Catalog,
-		retries: retries, admission: newAdmission(isBusy), checking: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
+		retries: retries, admission: newAdmission(turns),
 		seed: maphash.MakeSeed(), noItems: content.NewListing(nil, nil), lastResources: newLastResources(),
 		remoteGaps: lru.New[callersKey, catalog.Moment](lru.Limits{Entries: maxUses, TTL: catalog.MaxListTTL}),
 		uses:       lru.New[useKey, use](lru.Limits{Entries: maxUses}),

@@ -65,10 +65,7 @@ func offeredCell(method string, offered content.Digest) catalog.Cell {
 
 // check returns the kinds of list that differ from the client's.
 func (d *detector) check(ctx context.Context) (changed []string) {
-	select {
-	case d.checking <- struct{}{}:
-		defer func() { <-d.checking }()
-	case <-ctx.Done():
+	if d.admission.admitCheck(ctx) != nil {
 		return nil
 	}
 	if d.awaitsFirstList() { // the client's request may have joined the queue during the wait above

@@ -74,11 +74,9 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 	if err != nil {
 		return err
 	}
-	endTurn, err := before.awaitPageTurn(ctx, lists)
-	if err != nil {
+	if err := before.awaitPageTurn(ctx, lists, req.Message.Cursor == ""); err != nil {
 		return err
 	}
-	defer endTurn()
 	page, count := a.newMergedPage(req, out.Guard, offered), 0
 	for _, got := range lists {
 		if count >= pageSize {
@@ -97,20 +95,19 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 
 // awaitPageTurn makes a page of large lists wait for the processors. It comes before the page is filtered and recorded as served, so that
 // the page follows any change during the wait.
-func (r reader) awaitPageTurn(ctx context.Context, lists []loaded) (end func(), err error) {
+func (r reader) awaitPageTurn(ctx context.Context, lists []loaded, isFirst bool) error {
 	if bytesOf(lists) < largeListBytes {
-		return func() {}, nil
+		return nil
 	}
 	began := time.Now()
-	end, err = r.admission.admitPage(ctx, r.req.Caller.Principal())
-	if err != nil {
-		return nil, context.Cause(ctx)
+	if err := r.admission.admitPage(ctx, r.req.Caller.Principal(), isFirst); err != nil {
+		return err
 	}
 	r.recheck(lists)
 	for i := range lists {
 		lists[i].ttl = max(lists[i].ttl-time.Since(began), 0)
 	}
-	return end, nil
+	return nil
 }
 
 func bytesOf(lists []loaded) (size int64) {

@@ -46,12 +46,16 @@ func (q *queue) inTurn(ctx context.Context, caller string, f func() error) error
 }
 
 func acquireOrRequeue(ctx context.Context, s *semaphore.Weighted) error {
+	return waitOrRequeue(ctx, func(ctx context.Context) error { return s.Acquire(ctx, 1) })
+}
+
+func waitOrRequeue(ctx context.Context, wait func(context.Context) error) error {
 	first, cancel := context.WithTimeout(ctx, requeueAfter)
 	defer cancel()
-	if s.Acquire(first, 1) == nil {
+	if wait(first) == nil {
 		return nil
 	}
-	return s.Acquire(ctx, 1) // a client that stays is patient, and keeps this place
+	return wait(ctx) // a client that stays is patient, and keeps this place
 }
 
 func (q *queue) join(caller string) *callerQueue {
@@ -80,10 +84,4 @@ func (q *queue) has(caller string) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.callers[caller] != nil
-}
-
-func (q *queue) isEmpty() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return len(q.callers) == 0
 }

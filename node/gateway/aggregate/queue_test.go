@@ -36,8 +36,8 @@ func TestNoTurnIsWastedInAQueueLongerThanClientsWait(t *testing.T) {
 				})
 			}
 			listing.Wait()
-			if got, want := time.Since(began), clients*turn*11/10; got > want || !q.isEmpty() {
-				t.Errorf("clients that wait %s were served after %s (empty queue: %t), want at most %s", patience, got, q.isEmpty(), want)
+			if got, want := time.Since(began), clients*turn*11/10; got > want || len(q.callers) > 0 {
+				t.Errorf("clients that wait %s were served after %s (empty queue: %t), want at most %s", patience, got, len(q.callers) == 0, want)
 			}
 		})
 	}

@@ -67,7 +67,7 @@ type usage struct {
 // New returns a budget of size bytes. With size 0, it is a quarter of the Go runtime's memory limit, and follows changes of that limit.
 func New(size int64) *Budget {
 	return &Budget{
-		fixedSize: size, bursts: bursts{queues: map[Caller]*burstQueue{}, waiting: newLedger()},
+		fixedSize: size, bursts: bursts{waiting: newLedger()},
 		callers: map[Caller]*usage{}, shed: map[Reason]uint64{}, calls: newLedger(), controls: newLedger(),
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
@@ -69,6 +70,7 @@ func NodeHeaders() [9]string {
 type Node struct {
 	ID, Version string
 	Memory      *budget.Budget
+	Turns       *turn.Queue
 }
 
 // Info returns the gateway's name and version as an MCP Implementation object.

@@ -112,6 +112,9 @@ type Response struct {
 	// emptyStatus is the HTTP status of a reply without a body, which is held back until Finish.
 	emptyStatus int
 	isResumable bool // an event with an id has been sent, so the client can get the rest on another stream
+
+	paced     *Request // see TakeTurnsFor; may be nil
+	sinceTurn int      // bytes
 }
 
 // NewResponse returns a Response that writes to sink.
@@ -138,6 +141,9 @@ func (r *Response) Open() error { return r.write(Sink.Open) }
 
 // Send writes an event that is not the reply.
 func (r *Response) Send(e mcp.Event) error {
+	if err := r.awaitTurnToWrite(len(e.Data)); err != nil {
+		return err
+	}
 	r.isResumable = r.isResumable || e.ID != ""
 	return r.write(func(s Sink) error { return s.Send(e) })
 }
@@ -303,6 +309,9 @@ func (r *Response) beginBody(httpStatus int, event *mcp.Event) (inParts bool, er
 // revocation.
 func (r *Response) writeBody(body []byte) error {
 	for chunk := range slices.Chunk(body, BodyChunk) {
+		if err := r.awaitTurnToWrite(len(chunk)); err != nil {
+			return err
+		}
 		if err := r.write(func(s Sink) error { return s.WriteBody(chunk) }); err != nil {
 			return err
 		}

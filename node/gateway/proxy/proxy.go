@@ -14,6 +14,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -272,6 +273,9 @@ func sourceOf(x *backend.Exchange) source {
 	return source{Stream: x, awaited: x.ID, respond: x.Respond}
 }
 
+// costlyMessage is the size, in bytes, from which filtering a message takes a turn.
+const costlyMessage = 4 << 10
+
 // deliver reads an upstream's messages and calls next for each, until next reports that it is done. Every message first passes the access
 // check and the filter. The filter has the rules of one request, so the responses to all others are dropped.
 func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) error {
@@ -279,6 +283,11 @@ func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) er
 		e, err := in.Next()
 		if err != nil {
 			return err
+		}
+		if len(e.Data) >= costlyMessage {
+			if err := f.Request().AwaitTurn(out.Guard.Context(), turn.Steps); err != nil {
+				return err
+			}
 		}
 		// Wait blocks while the node's state is stale. The write would wait too, but waiting before filtering ensures that the newest redactions
 		// are applied.

@@ -144,9 +144,7 @@ func serve(all resources, r *request) (*response, error) {
 
 // BodyLimit returns the body size limit for a request that another node forwarded. Only authenticated SCIM requests get the large limit.
 func (s *Server) BodyLimit(r *http.Request) int64 {
-	rest, _ := strings.CutPrefix(r.URL.Path, "/idp/")
-	name, path, _ := strings.Cut(rest, "/")
-	if _, ok := s.authenticate(r, name); ok && strings.HasPrefix(path, "scim/v2/") {
+	if s.IsAuthenticated(r) {
 		return maxBodyBytes
 	}
 	return 1 << 20

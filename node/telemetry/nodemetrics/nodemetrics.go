@@ -4,6 +4,7 @@ package nodemetrics
 import (
 	"crypto/x509"
 	"math"
+	"regexp"
 	"strings"
 	"time"
 
@@ -19,8 +20,10 @@ import (
 // NewRegistry returns a registry with the metrics of the process and of its cluster membership.
 func NewRegistry(c *cluster.Node) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
+	latencies := collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/sched/latencies:seconds$`)}
 	registry.MustRegister(
-		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(latencies)),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		gauge(
 			"sallyport_raft_applied_index", "Index of the last log entry that this node has applied.",
 			func() float64 { return float64(c.State().Applied()) },

@@ -1,0 +1,34 @@
+package pipeline
+
+import (
+	"context"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/turn"
+)
+
+// AwaitTurn waits until the node's processors have time for the request's next step. ctx must end with the request's guard, so that a
+// revocation does not wait for the turn.
+func (r *Request) AwaitTurn(ctx context.Context, lane turn.Lane) error {
+	if !r.Node.Turns.IsBusy() {
+		return nil
+	}
+	ticket := turn.Ticket{Lane: lane, Party: r.Caller.Principal(), Since: r.Began}
+	if r.Subrequest { // its list waits only a few seconds, and other callers may share it
+		ticket.Since = time.Time{}
+	}
+	return r.Node.Turns.Wait(ctx, ticket)
+}
+
+// TakeTurnsFor makes a large response take turns, as steps of req.
+func (r *Response) TakeTurnsFor(req *Request) { r.paced = req }
+
+// awaitTurnToWrite precedes a write of size bytes, and takes a turn for each BodyChunk.
+func (r *Response) awaitTurnToWrite(size int) error {
+	r.sinceTurn += size
+	if r.paced == nil || r.sinceTurn < BodyChunk {
+		return nil
+	}
+	r.sinceTurn = 0
+	return r.paced.AwaitTurn(r.Guard.Context(), turn.Steps)
+}

@@ -1,0 +1,220 @@
+package gateway
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/turn"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// stall makes all work wait for its turn.
+func (r *rig) stall() {
+	r.scheduler.Stall()
+	r.t.Cleanup(r.scheduler.Resume)
+}
+
+// step serves one slice of a stalled queue.
+func (r *rig) step() {
+	r.scheduler.Step()
+	synctest.Wait()
+}
+
+func (r *rig) wantsWaiting(in turn.Lane, want int) {
+	r.t.Helper()
+	if got := r.config.Turns.Stats(in).Waiting; got != want {
+		r.t.Fatalf("the lane %s has %d waiters, want %d", in, got, want)
+	}
+}
+
+func TestEachRequestWaitsInItsLane(t *testing.T) {
+	for name, test := range map[string]struct {
+		send func(caller) *received
+		lane turn.Lane
+		want string
+	}{
+		"call":      {func(c caller) *received { return c.call("t") }, turn.Calls, `"result"`},
+		"ping":      {func(c caller) *received { return c.ask("ping", "") }, turn.Calls, `"jsonrpc"`},
+		"list":      {func(c caller) *received { return c.ask("tools/list", "") }, turn.Starts, `"tools"`},
+		"stream":    {caller.listen, turn.Starts, "acknowledged"},
+		"malformed": {func(c caller) *received { return c.send(http.MethodPost, "{", http.Header{}) }, turn.Calls, `"error"`},
+		"wrong token": {func(c caller) *received {
+			c.token = "wrong"
+			return c.call("t")
+		}, turn.Anonymous, "401"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(_ *testing.T, r *rig) {
+				r.upstream("u", &server{modern: true})
+				r.stall()
+				got := test.send(r.agent("A", "u"))
+				r.wantsWaiting(test.lane, 1)
+				r.scheduler.Resume()
+				got.wants(test.want)
+			})
+		})
+	}
+}
+
+func TestFloodDoesNotHoldUpAnotherCaller(t *testing.T) {
+	for name, tokenOf := range map[string]func(*rig) string{
+		"one agent with many tokens": func(r *rig) string { return r.agentToken("Heavy", "u").token },
+		"without a token":            func(*rig) string { return "" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				r.upstream("u", &server{modern: true})
+				heavy, bystander := r.agent("Heavy", "u"), r.agent("Bystander", "u")
+				r.stall()
+				for range 300 {
+					heavy.token = tokenOf(r)
+					heavy.call("t")
+				}
+				call := bystander.call("t")
+				r.step()
+				r.step()
+				call.wants(`"result"`)
+				if left := r.config.Turns.Stats(turn.Calls).Waiting + r.config.Turns.Stats(turn.Anonymous).Waiting; left < 150 {
+					t.Errorf("%d requests of the flood are still waiting, want most of the 300", left)
+				}
+			})
+		})
+	}
+}
+
+func TestWaitingStreamsAreChargedButASessionCanStillEnd(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{})
+		c := r.agent("A", "u").initialize()
+		r.stall()
+		for payer := r.gateway.Memory().Payer("A", ""); payer.TryBeginWait(0); {
+		}
+		c.listen().wantsStatus(http.StatusServiceUnavailable)
+		c.send(http.MethodDelete, "", http.Header{}).wantsStatus(http.StatusNoContent)
+	})
+}
+
+func TestRevocationEndsStreamsAndWaitingCallsWithoutATurn(t *testing.T) {
+	eachWay(t, func(t *testing.T, s *server, c caller) {
+		stream := c.listen()
+		c.stall()
+		call := c.call("t")
+		c.wantsWaiting(turn.Calls, 1)
+		c.revoke(raftfsm.RevokeAgent, "A")
+		call.wants("revoked")
+		if !stream.ended.Load() || !call.ended.Load() || s.count("tools/call") > 0 {
+			t.Errorf("ended: the stream %t, the call %t; %d calls were sent; want both ended and none sent",
+				stream.ended.Load(), call.ended.Load(), s.count("tools/call"))
+		}
+	})
+}
+
+func TestCallFollowsAChangeWhileItWaits(t *testing.T) {
+	for name, change := range map[string]func(*rig){
+		"policy":        func(r *rig) { r.policy("no", `forbid (principal, action, resource);`) },
+		"role":          func(r *rig) { r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}) },
+		"end of a rule": func(r *rig) { time.Sleep(time.Until(r.allowFor(2 * time.Second))) },
+		"staleness":     func(r *rig) { r.stale.Store(true) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				c.stall()
+				call := c.call("t")
+				change(c.rig)
+				c.scheduler.Resume()
+				if got := call.read(); s.count("tools/call") > 0 || !call.ended.Load() {
+					t.Errorf("%d calls were sent, and the client got %q, want none and a refusal", s.count("tools/call"), got)
+				}
+			})
+		})
+	}
+}
+
+func TestLargeResultWaitsForItsTurn(t *testing.T) {
+	for name, test := range map[string]struct {
+		size     int
+		isModern bool // the reply of a modern server is streamed, and that of a legacy one is parsed
+	}{"before it is filtered": {10_000, false}, "before a chunk is written": {200_000, true}} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				r.upstream("u", &server{modern: test.isModern})
+				r.stall()
+				call := r.agent("A", "u").call("t", `"arguments":{"echo":"`+strings.Repeat("x", test.size)+`"}`)
+				r.step()
+				r.wantsWaiting(turn.Steps, 1)
+				r.scheduler.Resume()
+				call.wants("xxx")
+			})
+		})
+	}
+}
+
+// listUntilItsPage lists an upstream with one tool of a size, in a stalled queue, and serves the turns up to that of the page.
+func (r *rig) listUntilItsPage(size int) *received {
+	r.t.Helper()
+	description := `"description":"` + strings.Repeat("x", size) + `"`
+	r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t", description) }))
+	r.storeCredential()
+	r.stall()
+	list := r.agent("A", "").ask("tools/list", "")
+	for _, lane := range []turn.Lane{turn.Starts, turn.Lists, turn.Steps} {
+		r.wantsWaiting(lane, 1)
+		for r.config.Turns.Stats(lane).Waiting > 0 {
+			r.step()
+		}
+	}
+	return list
+}
+
+func TestSmallPageDoesNotWaitBehindOtherLists(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) { r.listUntilItsPage(3_000).wants("u__t") })
+}
+
+func TestPageFollowsAChangeWhileItWaits(t *testing.T) {
+	for name, change := range map[string]func(*rig){
+		"none":       func(*rig) {},
+		"policy":     func(r *rig) { r.policy("hide", `forbid (principal, action, resource == Tool::"u/t");`) },
+		"credential": func(r *rig) { r.revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				list := r.listUntilItsPage(300_000)
+				r.wantsWaiting(turn.Lists, 1)
+				change(r)
+				r.scheduler.Resume()
+				if got, want := list.read(), name == "none"; strings.Contains(got, "u__t") != want || !strings.Contains(got, `"tools"`) {
+					t.Errorf("got %.300s, want a list, with the tool: %t", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestDetectorWaitsForItsTurn(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t") }))
+		c := r.agent("A", "")
+		c.ask("tools/list", "").wants("u__t")
+		stream := c.listen()
+		r.stall()
+		r.policy("hide", `forbid (principal, action, resource == Tool::"u/t");`)
+		time.Sleep(5 * time.Second)
+		r.wantsWaiting(turn.Lists, 1)
+		r.scheduler.Resume()
+		stream.wants("list_changed")
+	})
+}
+
+func TestListOnABusyNodeWaitsLongerForItsUpstreams(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", listing(true, slowly))
+		list := r.agent("First", "").ask("tools/list", "")
+		r.stall()
+		r.agent("Second", "").ask("tools/list", "")
+		time.Sleep(10 * time.Second)
+		list.wants("u__t")
+	})
+}
