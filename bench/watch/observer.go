@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -119,7 +119,7 @@ func (o *observer) revoke(roots *x509.CertPool, token string) error {
 	network := transport.NewClient(transport.ClientConfig{RootCAs: roots})
 	defer network.Close()
 	admin := client.New(o.plan.Origin, crypto.SecretString(o.plan.AdminToken), network)
-	answer, err := admin.Revoke(ctx, api.RevocationRequest{Kind: "token", ID: token, Wait: true})
+	answer, err := admin.Revoke(ctx, wire.RevocationRequest{Kind: "token", ID: token, Wait: true})
 	if err == nil && (answer.State != "committed" || len(answer.Missing) > 0) {
 		return fmt.Errorf("the revocation is %s, and %d nodes have not confirmed it", answer.State, len(answer.Missing))
 	}
