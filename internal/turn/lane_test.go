@@ -91,24 +91,26 @@ func TestRandomHistoriesFollowTheModelAndStarveNoParty(t *testing.T) {
 	}
 }
 
-func TestLanesGetEqualSlicesExceptThatListsGiveWayToSteps(t *testing.T) {
+func TestEachLaneGetsItsShareOfTheSlices(t *testing.T) {
 	const rounds = 2 * (maxListSkips + 1)
 	for occupied := range 1 << LaneCount { // a bit for each lane
 		r := newRotation()
 		var got, want [LaneCount]int
 		for l := range LaneCount {
 			if occupied>>l&1 == 1 {
-				r.of(l).add(new(waiter))
+				r.of(l).add(&waiter{Ticket: Ticket{Lane: l}})
 				want[l] = rounds
 			}
 		}
 		if want[Steps] > 0 {
 			want[Lists] /= maxListSkips + 1
 		}
+		if want[Handshakes] > 0 {
+			want[Handshakes] = max(want[Anonymous]+want[Calls]+want[Starts]+want[Steps]+want[Lists], rounds)
+		}
 		for _, count := range want {
 			for range count {
-				r.next()
-				got[r.last]++
+				got[r.next().waiters[0].Lane]++
 			}
 		}
 		if got != want {

@@ -35,9 +35,10 @@ const (
 
 // rotation decides which lane gets the next slice.
 type rotation struct {
-	lanes     [LaneCount]lane
-	last      Lane
-	listSkips int
+	lanes         [LaneCount]lane
+	last          Lane // of those after Handshakes
+	hadHandshakes bool // in the last slice
+	listSkips     int
 }
 
 func newRotation() (r rotation) {
@@ -53,10 +54,25 @@ func newRotation() (r rotation) {
 func (r *rotation) of(l Lane) *lane { return &r.lanes[l] }
 
 // next returns the next lane that has waiters, or nil if none has.
+//
+// Handshakes get every second slice. A health check or a revocation that connects amid a burst can be recognized only after its handshake,
+// and should not also wait for the later work of the clients ahead of it.
 func (r *rotation) next() *lane {
+	handshakes := r.of(Handshakes)
+	if r.hadHandshakes || handshakes.isEmpty() {
+		r.hadHandshakes = false
+		if l := r.nextForRequests(); l != nil || handshakes.isEmpty() {
+			return l
+		}
+	}
+	r.hadHandshakes = true
+	return handshakes
+}
+
+func (r *rotation) nextForRequests() *lane {
 	for range LaneCount {
 		r.last = (r.last + 1) % LaneCount
-		if r.of(r.last).isEmpty() {
+		if r.last == Handshakes || r.of(r.last).isEmpty() {
 			continue
 		}
 		if r.last == Lists {
