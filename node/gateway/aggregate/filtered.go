@@ -47,7 +47,7 @@ func (r reader) basis(u *raftfsm.Upstream, method string) basis {
 	if !ok {
 		class = strconv.FormatUint(r.stamp(u), 10)
 	}
-	return basis{r.hashRules(u, method), class}
+	return basis{r.listQuery(u, method).HashRules(), class}
 }
 
 // hash returns the value for content.Filtered.Rules.

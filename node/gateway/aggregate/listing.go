@@ -1,12 +1,9 @@
 package aggregate
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
@@ -34,59 +31,17 @@ func (r reader) listing(u *raftfsm.Upstream, method string, list *content.List) 
 	if set := scopeOf(r.view, r.req).set; set != nil {
 		setIndex = set.ModifyIndex
 	}
-	common := fmt.Sprintf("%q %d %q %d %s %s %t %x", u.Name, u.ModifyIndex, r.req.Scope.Toolset, setIndex, method, r.req.Client.Era,
-		mayBeginTasks(r.req), r.hashRules(u, method))
-	key := func(policies string) content.ListingKey {
-		return content.ListingKey{List: list.Digest, Class: sha256.Sum256([]byte(common + policies))}
-	}
-	byDecisions := func() *content.Listing {
-		return r.catalog.Content.Listing(key(r.decisions(u, method, list)), func() *content.Listing { return r.build(u, method, list) })
-	}
-	if class, ok := r.filters.Policies.ListClass(r.req, u); ok && !asksToConnect(u, list) {
-		return r.catalog.Content.Listing(key("class "+class), byDecisions)
-	}
-	return byDecisions()
+	form := fmt.Sprintf("merged %q %d %t", r.req.Scope.Toolset, setIndex, mayBeginTasks(r.req))
+	return r.filters.Listing(r.listQuery(u, method), list, form, func() *content.Listing { return r.build(u, method, list) })
 }
 
-// decisions returns a character for each item of a list, which says whether the policies show it.
-func (r reader) decisions(u *raftfsm.Upstream, method string, list *content.List) string {
-	var decisions strings.Builder
-	for item := range list.Items() {
-		if r.mayList(u, method, item) {
-			decisions.WriteByte('+')
-		} else {
-			decisions.WriteByte('-')
-		}
-	}
-	return decisions.String()
+func (r reader) listQuery(u *raftfsm.Upstream, method string) filter.ListQuery {
+	return filter.ListQuery{Request: r.req, View: r.view, Upstream: u, Method: method}
 }
 
 func (r reader) mayList(u *raftfsm.Upstream, method string, item content.Item) bool {
 	member, _ := mcp.IsList(method)
 	return r.filters.Policies.MayListItem(r.req, u, member, item)
-}
-
-// hashRules returns the hash of the redactions and pins that shape a list.
-func (r reader) hashRules(u *raftfsm.Upstream, method string) content.Digest {
-	if method != "tools/list" {
-		return content.Digest{}
-	}
-	sum, query := sha256.New(), r.req.RedactionQuery()
-	query.Upstream, query.AnyTool = u.Name, true
-	for rule := range r.view.Redactions() {
-		if !rule.Arguments && query.IsSelectedBy(rule.Agents, rule.Groups, rule.Upstreams, rule.Tools) {
-			fmt.Fprintf(sum, "%q %d\n", rule.Name, rule.ModifyIndex)
-		}
-	}
-	var pins []byte
-	if u.Pin {
-		pins = fmt.Appendln(pins, r.view.IsPinClosed(u.Name))
-		for tool := range r.view.Tools(u.Name) {
-			pins = binary.AppendUvarint(pins, tool.ModifyIndex) // every change of a tool gives it a higher one
-		}
-	}
-	sum.Write(pins)
-	return content.Digest(sum.Sum(nil))
 }
 
 // sortItems applies pins, policies and redactions to a list. It drops duplicates, which appear if the upstream's pages overlap.

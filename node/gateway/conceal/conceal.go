@@ -51,7 +51,10 @@ func (s *Secrets) Mask(text []byte) []byte {
 }
 
 // HasMask reports whether text has a run of asterisks such as Mask leaves.
-func HasMask(text string) bool { return strings.Contains(text, strings.Repeat("*", minSecretLen)) }
+func HasMask(text string) bool {
+	// The first test spares an allocation for each tool of each list.
+	return strings.Contains(text, "*") && strings.Contains(text, strings.Repeat("*", minSecretLen))
+}
 
 // InError returns err, or a masked replacement if its text contains a secret. HTTP libraries quote the bytes that they cannot parse. The
 // replacement does not wrap err, so that no caller can unwrap it and print the secret.

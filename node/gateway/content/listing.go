@@ -12,7 +12,7 @@ import (
 // ShownItem is a tool, prompt or resource in a Listing. Name is its name or URI at the upstream, and Definition is what the client sees.
 type ShownItem = search.Tool
 
-// Listing is a list as one class of callers sees it at /mcp.
+// Listing is a list as one class of callers sees it: the whole list at /mcp, or one page at /mcp/UPSTREAM.
 type Listing struct {
 	// Digest is zero for a listing without items, which looks to a client like a missing upstream.
 	Digest Digest

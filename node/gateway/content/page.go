@@ -31,6 +31,8 @@ type Page struct {
 	Bytes int64
 	// Tools is nil unless the page lists tools.
 	Tools *Tools
+	// HasViewDomain is set if an item has the member _meta.ui.domain of MCP Apps.
+	HasViewDomain bool
 
 	size int
 }
@@ -91,6 +93,7 @@ func (s *Store) Parse(member string, array jsontext.Value, isModern bool) (*Page
 		item := &page.Items[i]
 		item.Text = text
 		item.Name, item.IsNamed = definition.Text(prefix.KeyOf(member))
+		page.HasViewDomain = page.HasViewDomain || hasViewDomain(definition)
 		page.size += itemOverhead + len(item.Name)
 		if member == "tools" {
 			item.Tool = s.parseTool(text, definition)
@@ -104,6 +107,11 @@ func (s *Store) Parse(member string, array jsontext.Value, isModern bool) (*Page
 		s.pages.PutSized(digest, page, page.size, 0)
 	}
 	return page, nil
+}
+
+func hasViewDomain(definition mcp.Object) bool {
+	meta := definition.Get("_meta")
+	return meta != nil && mcp.ObjectOrEmpty(mcp.ObjectOrEmpty(meta).Get("ui")).Get("domain") != nil
 }
 
 // parseTool parses a definition once for all pages, because the lists of two accounts often differ in only a few tools.

@@ -22,7 +22,7 @@ const (
 // Digest is the hash of a value.
 type Digest [sha256.Size]byte
 
-// ListingKey names a list, and the hash of everything else on which a listing of it depends.
+// ListingKey names a list or a page, and the hash of everything else on which a listing of it depends.
 type ListingKey struct{ List, Class Digest }
 
 // Store holds pages, lists and listings. It may evict any of them.

@@ -2,6 +2,7 @@ package filter
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -17,6 +18,22 @@ const MetaLeftOut = "sallyport/leftOut"
 // ErrTaskOnly is the reason for which a tool that the client could not call is left out.
 var ErrTaskOnly = errors.New("the tool runs only as a task, which this client cannot begin here")
 
+// ListResult is the result of a list or of server/discover, with its items kept apart so that they can be sent without a copy.
+type ListResult struct {
+	Rest mcp.Object
+	// Listing has the items that belong in the array Member. It is nil if Rest is the whole result.
+	Listing *content.Listing
+	Member  string
+}
+
+// whole returns the result with its items.
+func (r ListResult) whole() mcp.Object {
+	if r.Listing == nil {
+		return r.Rest
+	}
+	return r.Rest.Set(r.Member, slices.Concat([]byte("["), r.Listing.Joined, []byte("]")))
+}
+
 // CachedList returns the result of a list or of server/discover from the cache, as the caller may see it.
 func (f *Filter) CachedList() (mcp.Object, bool) {
 	cursor, err := f.upstreamCursor()
@@ -29,7 +46,7 @@ func (f *Filter) CachedList() (mcp.Object, bool) {
 	}
 	f.Catalog.Tools.Learn(f.req, page, 0)
 	result, err := f.list(rest, page, cursor)
-	return result, err == nil
+	return result.whole(), err == nil
 }
 
 func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
@@ -48,7 +65,8 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 	f.Catalog.Replies.Put(f.req, cursor, result, page, f.permit.Source())
 	f.reportTools(view, page)
 	f.Catalog.Tools.Learn(f.req, page, view.Index())
-	return f.list(result, page, cursor)
+	filtered, err := f.list(result, page, cursor)
+	return filtered.whole(), err
 }
 
 // ParsePage returns the items of a list's result. The page for server/discover has one item, the result.
@@ -68,31 +86,33 @@ func (f *Filter) Discovery(result mcp.Object) mcp.Object {
 
 // list completes a result with the items of its page that the caller may use, and encrypts its nextCursor. cursor is the request's cursor
 // as the upstream issued it.
-func (f *Filter) list(result mcp.Object, page *content.Page, cursor string) (mcp.Object, error) {
+func (f *Filter) list(result mcp.Object, page *content.Page, cursor string) (ListResult, error) {
 	next, hasNext, isRepeated := f.nextCursor(result, page, cursor)
 	if isRepeated {
 		page = &content.Page{ShortHash: page.ShortHash}
 	}
-	switch member, isList := mcp.IsList(f.req.Message.Method); {
+	var listing *content.Listing
+	member, isList := mcp.IsList(f.req.Message.Method)
+	switch {
 	case f.req.TakePage != nil:
 		f.req.TakePage(page)
 	case isList:
-		result = f.withItems(result, member, page)
+		result, listing = f.filterItems(result, member, page)
 	default:
-		return f.Discovery(result), nil
+		return ListResult{Rest: f.Discovery(result)}, nil
 	}
 	var sealed jsontext.Value
 	if hasNext {
 		text, err := f.Sealer.SealCursor(f.req, next, page.ShortHash)
 		if err != nil {
-			return nil, err
+			return ListResult{}, err
 		}
 		sealed = mcp.Quote(text)
 	}
 	if result = result.Set("nextCursor", sealed); f.req.Modern || result.Get("cacheScope") != nil {
 		result = result.Set("cacheScope", mcp.Quote("private"))
 	}
-	return result, nil
+	return ListResult{Rest: result, Listing: listing, Member: member}, nil
 }
 
 // nextCursor returns the upstream's cursor for the next page, if there is one. isRepeated means that the client has this page already.
@@ -111,25 +131,24 @@ func (f *Filter) nextCursor(result mcp.Object, page *content.Page, cursor string
 	return next, next != "", false
 }
 
-func (f *Filter) withItems(result mcp.Object, member string, page *content.Page) mcp.Object {
-	sorted := f.SortItems(f.State.Read(), page)
-	texts := make([]jsontext.Value, len(sorted.Shown))
-	for i, item := range sorted.Shown {
-		texts[i] = item.Text
-	}
-	result = result.Set(member, mcp.Array(texts))
+// filterItems returns the items of a page that the caller may use, and adds notes on the others to the result.
+func (f *Filter) filterItems(result mcp.Object, member string, page *content.Page) (_ mcp.Object, listing *content.Listing) {
 	if f.req.IsForAggregate() {
+		sorted := f.SortItems(f.State.Read(), page)
 		result = withVerdicts(result, member, page, sorted)
+		listing = sorted.listing()
+	} else {
+		listing = f.pageListing(page)
 	}
-	leftOut := sorted.LeftOut
-	if !f.req.Subrequest { // for a subrequest, the merged list at /mcp adds this note once for all upstreams
+	leftOut := slices.Clone(listing.LeftOut) // other callers share the listing
+	if !f.req.Subrequest {                   // for a subrequest, the merged list at /mcp adds this note once for all upstreams
 		leftOut = f.Policies.WithUnknownFacts(f.req, leftOut)
 	}
 	if len(leftOut) > 0 {
 		meta := mcp.ObjectOrEmpty(result.Get("_meta"))
 		result = result.SetObject("_meta", meta.SetObject(MetaLeftOut, leftOut))
 	}
-	return result
+	return result, listing
 }
 
 // SortedItems holds the items of a page that no pin withholds.

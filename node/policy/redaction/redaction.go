@@ -109,6 +109,17 @@ func Actions() []raftfsm.RedactionAction {
 // Version is the redactions of one view of the state. The zero value stands for the current ones.
 type Version struct{ compiled *compiled }
 
+// Selected yields the redactions that apply to a call, without compiling them. v must not be zero.
+func (v Version) Selected(q Call) iter.Seq[*raftfsm.Redaction] {
+	return func(yield func(*raftfsm.Redaction) bool) {
+		for _, r := range v.compiled.rules {
+			if r.appliesTo(q) && !yield(r.Redaction) {
+				return
+			}
+		}
+	}
+}
+
 // At returns the redactions in a view. A redaction that has not changed is not compiled again.
 func (e *Engine) At(view raftfsm.View) Version {
 	if c := e.current.Load(); c != nil && c.index <= view.Index() && !c.watch.Fired() {

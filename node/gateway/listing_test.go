@@ -1,0 +1,93 @@
+package gateway
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// cacheableList returns a server whose tools have the given further members, and are named t0, t1 and so on.
+func cacheableList(count int, members string) *server {
+	tools := make([]string, count)
+	for i := range tools {
+		tools[i] = fmt.Sprintf(`{"inputSchema":{"type":"object"},"name":"t%d"%s}`, i, members)
+	}
+	return &server{modern: true, pages: map[string]string{"": `"tools":[` + strings.Join(tools, ",") + `],"ttlMs":600000`}}
+}
+
+const emailOutput = `,"outputSchema":{"type":"object","properties":{"email":{"type":"string","format":"email"}}}`
+
+func redactEmail(agents ...string) *raftfsm.PutRedaction {
+	return &raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
+		Name: "pii", Agents: agents, Fields: []string{"$..email"}, Action: raftfsm.RedactionMask,
+	}}
+}
+
+func TestListOfOneUpstreamIsFilteredOnce(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		const tools = 2000
+		r.upstream("u", cacheableList(tools, ""))
+		c := r.agent("A", "u")
+		if got := testing.AllocsPerRun(3, func() { c.ask("tools/list", "").wants(`"t1999"`) }); got >= tools {
+			t.Errorf("a cached list of %d tools takes %.0f allocations, want none for each tool", tools, got)
+		}
+	})
+}
+
+func TestCallersOfOneUpstreamKeepTheirOwnListings(t *testing.T) {
+	for name, test := range map[string]struct {
+		members, hidden string
+		restrict        func(*caller)
+	}{
+		"a policy": {"", `"t1"`, func(c *caller) {
+			c.policy("hide", `forbid (principal == Agent::"B", action, resource == Tool::"u/t1");`)
+		}},
+		"a redaction": {emailOutput, `"format"`, func(c *caller) { c.apply(redactEmail("B")) }},
+		"the era":     {`,"outputSchema":{"type":"array"}`, `"array"`, func(c *caller) { *c = c.initialize() }},
+		"the host of a view": {`,"_meta":{"ui":{"domain":"board.example"}}`, "board.example", func(c *caller) {
+			c.prepare = func(r *http.Request) { r.Header.Set("User-Agent", "Claude-User") }
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(_ *testing.T, r *rig) {
+				r.upstream("u", cacheableList(2, test.members))
+				a, b := r.agent("A", "u"), r.agent("B", "u")
+				b.ask("tools/list", "").wants(test.hidden)
+				test.restrict(&b)
+				for range 2 {
+					a.ask("tools/list", "").wants(`"t0"`, test.hidden)
+					b.ask("tools/list", "").wants(`"t0"`, "!"+test.hidden)
+				}
+			})
+		})
+	}
+}
+
+func TestListingOfOneUpstreamFollowsItsPins(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", cacheableList(2, ""))
+		r.edit(func(u *raftfsm.Upstream) { u.Pin = true })
+		c, digest := r.agent("A", "u"), sha256.Sum256([]byte(`{"inputSchema":{"type":"object"},"name":"t0"}`))
+		c.ask("tools/list", "").wants(`"t0"`, `"t1"`)
+		r.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t0", Digest: digest[:]}, {Name: "t1", Digest: []byte("other")}}})
+		c.ask("tools/list", "").wants(`"t0"`, `!"t1"`)
+	})
+}
+
+func TestListThatBeganBeforeARedactionServesNoLaterOne(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		s, c := r.upstream("u", cacheableList(2, emailOutput)), r.agent("A", "u")
+		s.intercept = func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if m.Method == "tools/list" {
+				r.apply(redactEmail())
+			}
+			return false
+		}
+		c.ask("tools/list", "").wants(`"format"`)
+		c.ask("tools/list", "").wants(`"t0"`, `!"format"`)
+	})
+}
