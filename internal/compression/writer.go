@@ -42,6 +42,18 @@ var compressors = sync.Pool{New: func() any {
 	return &compressor{Writer: w}
 }}
 
+// appendDeflated appends blocks that refer to no earlier ones, and that end at a byte boundary.
+func appendDeflated(out, text []byte) []byte {
+	c := compressors.Get().(*compressor)
+	defer compressors.Put(c)
+	c.out = out
+	c.Reset(c)
+	_, _ = c.Writer.Write(text) // writing to memory cannot fail
+	_ = c.Flush()
+	out, c.out = c.out, nil
+	return out
+}
+
 // Writer writes one gzip member, in parts that are compressed independently. Unlike gzip.Writer it holds no compressor while it waits for
 // data or for a slow reader, which would cost each open stream half a megabyte. And the size of one message says nothing about another.
 type Writer struct {
@@ -76,13 +88,8 @@ func (w *Writer) Flush() error {
 	if len(w.pending.Bytes) == 0 {
 		return nil
 	}
-	out, c := w.begin(w.pending.Bytes), compressors.Get().(*compressor)
-	c.out = out.Bytes
-	c.Reset(c)
-	_, _ = c.Writer.Write(w.pending.Bytes) // writing to memory cannot fail
-	_ = c.Flush()
-	out.Bytes, c.out = c.out, nil
-	compressors.Put(c)
+	out := w.begin(w.pending.Bytes, len(w.pending.Bytes))
+	out.Bytes = appendDeflated(out.Bytes, w.pending.Bytes)
 	w.pending.Release()
 	return w.send(out)
 }
@@ -92,7 +99,7 @@ func (w *Writer) Store(p []byte) error {
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	out := w.begin(p)
+	out := w.begin(p, len(p))
 	for block := range slices.Chunk(p, math.MaxUint16) {
 		out.Bytes = binary.LittleEndian.AppendUint16(append(out.Bytes, 0), uint16(len(block)))
 		out.Bytes = append(binary.LittleEndian.AppendUint16(out.Bytes, ^uint16(len(block))), block...)
@@ -106,17 +113,17 @@ func (w *Writer) Close() error {
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	out := w.begin(nil)
+	out := w.begin(nil, 0)
 	out.Bytes = binary.LittleEndian.AppendUint32(append(out.Bytes, finalBlock...), w.sum)
 	out.Bytes = binary.LittleEndian.AppendUint32(out.Bytes, w.size)
 	return w.send(out)
 }
 
 // begin adds a part to the checksum, and returns the buffer for its encoding.
-func (w *Writer) begin(part []byte) *buffer.Buffer {
+func (w *Writer) begin(part []byte, encodedSize int) *buffer.Buffer {
 	const framing = 64
 	w.sum, w.size = crc32.Update(w.sum, crc32.IEEETable, part), w.size+uint32(len(part))
-	out := buffer.New(len(part) + framing)
+	out := buffer.New(encodedSize + framing)
 	if !w.hasHeader {
 		w.hasHeader, out.Bytes = true, append(out.Bytes, gzipHeader...)
 	}

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -90,4 +91,29 @@ func TestListThatBeganBeforeARedactionServesNoLaterOne(t *testing.T) {
 		c.ask("tools/list", "").wants(`"format"`)
 		c.ask("tools/list", "").wants(`"t0"`, `!"format"`)
 	})
+}
+
+// A listing that is compressed once has the same bytes in every response, whatever precedes it.
+func TestListingIsCompressedApartFromTheRestOfItsResponse(t *testing.T) {
+	for _, endpoint := range []string{"u", ""} {
+		for _, tools := range []int{100, 1000} { // less than a chunk, and several
+			withRig(t, func(t *testing.T, r *rig) {
+				r.upstream("u", cacheableList(tools, emailOutput))
+				list := func(agent, id, accepted string) string {
+					c := r.agent(agent, endpoint).at(distant, accepted)
+					body, header := c.request(id, "tools/list", "")
+					return c.send(http.MethodPost, body, header).read()
+				}
+				_, items, _ := strings.Cut(list("A", "1", "identity"), "[")
+				items, _, _ = strings.Cut(items, "]")
+				first, second := list("B", `"a longer id"`, "gzip"), list("C", "1", "gzip")
+				if got, err := unzip(second); err != nil || !strings.Contains(got, "["+items+"]") || !json.Valid([]byte(got)) {
+					t.Errorf("at /mcp/%s, got %.200q (err %v), want JSON with the same items as without compression", endpoint, got, err)
+				}
+				if !strings.Contains(second, first[len(first)/2:len(first)*3/4]) {
+					t.Errorf("at /mcp/%s, two lists of %d tools do not share their compressed items", endpoint, tools)
+				}
+			})
+		}
+	}
 }

@@ -84,7 +84,7 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 			continue
 		}
 		listing := page.serve(got)
-		page.addItems(listing.Joined)
+		page.addItems(listing.Run)
 		for _, tool := range listing.LeftOut {
 			page.leftOut = append(page.leftOut, mcp.Member{Name: prefix.Name(got.Name, tool.Name), Value: tool.Value})
 		}
@@ -128,7 +128,7 @@ type mergedPage struct {
 	req    *pipeline.Request
 	client catalog.ClientKey
 
-	runs                       [][]byte
+	runs                       []content.Run
 	size                       int64
 	ttl                        time.Duration
 	next                       string // the upstream with which the next page begins
@@ -175,10 +175,10 @@ func (p *mergedPage) leaveForLater(got loaded) {
 	}
 }
 
-func (p *mergedPage) addItems(joined []byte) {
-	if len(joined) > 0 {
-		p.runs = append(p.runs, joined)
-		p.size += int64(len(joined))
+func (p *mergedPage) addItems(run content.Run) {
+	if len(run.Joined) > 0 {
+		p.runs = append(p.runs, run)
+		p.size += int64(len(run.Joined))
 	}
 }
 

@@ -161,12 +161,12 @@ func (a *Aggregate) listSearchTools(ctx context.Context, req *pipeline.Request, 
 	}
 	page := a.newMergedPage(req, out.Guard, offered)
 	page.ttl = 0
-	page.addItems(findDefinition(names))
-	page.addItems([]byte(callDefinition))
+	page.addItems(content.Run{Joined: findDefinition(names)})
+	page.addItems(content.Run{Joined: []byte(callDefinition)})
 	for _, got := range lists {
 		for _, item := range page.serve(got).Items {
 			if slices.ContainsFunc(pinned, func(id string) bool { return toolname.Selects(id, got.Name, item.Name) }) {
-				page.addItems(item.Definition)
+				page.addItems(content.Run{Joined: item.Definition})
 			}
 		}
 	}

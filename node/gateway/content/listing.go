@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/search"
 )
@@ -12,13 +13,27 @@ import (
 // ShownItem is a tool, prompt or resource in a Listing. Name is its name or URI at the upstream, and Definition is what the client sees.
 type ShownItem = search.Tool
 
+// ChunkSize is the size of the parts in which a large reply is written. With the 9 bytes of an HTTP/2 frame's header, it fills four TLS
+// records, each of which takes a system call.
+const ChunkSize = 64<<10 - 9
+
+// Run is some items of a list, in the form in which a response has them.
+type Run struct {
+	// Joined has the definitions with commas between them, so that a response is written without a copy.
+	Joined []byte
+	// Chunks has the same text in parts that are compressed once for all responses. Only a large, stored Listing has them.
+	Chunks []compression.Shared
+}
+
+// IsShared reports whether the run has Chunks.
+func (r Run) IsShared() bool { return r.Chunks != nil }
+
 // Listing is a list as one class of callers sees it: the whole list at /mcp, or one page at /mcp/UPSTREAM.
 type Listing struct {
 	// Digest is zero for a listing without items, which looks to a client like a missing upstream.
 	Digest Digest
 	Items  []ShownItem
-	// Joined has the definitions with commas between them, so that a response is written without a copy.
-	Joined []byte
+	Run
 	// LeftOut maps the names of unusable tools to the reasons.
 	LeftOut mcp.Object
 	// Index returns the search index of a listing of tools, and builds it on first use.
@@ -52,5 +67,5 @@ func NewListing(items []ShownItem, leftOut mcp.Object) *Listing {
 }
 
 func (l *Listing) size() int {
-	return overhead + len(l.Joined) + 2*itemOverhead*len(l.Items) + 2*len(l.LeftOut.JSON())
+	return overhead*(1+len(l.Joined)/ChunkSize) + len(l.Joined) + 2*itemOverhead*len(l.Items) + 2*len(l.LeftOut.JSON())
 }

@@ -4,8 +4,10 @@ package content
 
 import (
 	"crypto/sha256"
+	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 )
@@ -66,10 +68,26 @@ func (s *Store) intern(listing *Listing) *Listing {
 	if known, ok := s.listings.Get(listing.Digest); ok {
 		return known // its search index may have been built already
 	}
-	if size := listing.size(); size <= memlimit.Listings.Bytes()/3 { // a larger one would evict the listings of all other upstreams
-		s.listings.PutSized(listing.Digest, listing, size, 0)
+	if listing.size() <= memlimit.Listings.Bytes()/3 { // a larger one would evict the listings of all other upstreams
+		s.putListing(listing)
 	}
 	return listing
+}
+
+// putListing stores a new listing. Its compressed chunks count as they are made, because a node without distant clients makes none.
+func (s *Store) putListing(listing *Listing) {
+	var mu sync.Mutex // protects size
+	var size int
+	grow := func(bytes int) {
+		mu.Lock()
+		defer mu.Unlock()
+		size += bytes
+		s.listings.PutSized(listing.Digest, listing, size, 0)
+	}
+	if len(listing.Joined) >= compression.MinSize { // small listings compress better together
+		listing.Chunks = compression.Share(listing.Joined, ChunkSize, grow)
+	}
+	grow(listing.size())
 }
 
 // Sweep frees the lists and pages that isUsed does not name, and the listings whose keys have expired. It adds to isUsed.

@@ -1,8 +1,13 @@
 package content
 
 import (
+	"io"
+	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/compression"
+	"github.com/sallyport-gateway/sallyport/internal/lru"
 )
 
 func FuzzParse(f *testing.F) {
@@ -42,5 +47,27 @@ func TestListingIsBuiltOnceForAClassAndStoredOnce(t *testing.T) {
 	store.Sweep(map[Digest]bool{})
 	if got := store.listings.Len(); got != 0 {
 		t.Errorf("%d listings outlast their list, want none", got)
+	}
+}
+
+func TestCompressedFormCountsTowardsTheMemoryOfListings(t *testing.T) {
+	const size = 100_000
+	store := NewStore()
+	store.listings = lru.New[Digest, *Listing](lru.Limits{BytesFunc: func() int { return size * 5 / 2 }})
+	get := func(class byte) *Listing {
+		return store.Listing(ListingKey{Class: Digest{class}}, func() *Listing {
+			incompressible := make([]byte, size)
+			_, _ = rand.NewChaCha8([32]byte{class}).Read(incompressible)
+			return NewListing([]ShownItem{{Definition: incompressible}}, nil)
+		})
+	}
+	get(1)
+	listing := get(2)
+	before := store.listings.Len()
+	for _, chunk := range listing.Chunks {
+		_ = compression.NewWriter(io.Discard).WriteShared(chunk)
+	}
+	if after := store.listings.Len(); before != 2 || after != 1 || get(2) != listing {
+		t.Errorf("the store had %d listings and has %d, want 2 and then only the compressed one", before, after)
 	}
 }

@@ -21,6 +21,20 @@ func (w *Writer) Finish() {
 	}
 }
 
+// WriteShared implements pipeline.Sink.
+func (w *Writer) WriteShared(part compression.Shared) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.gzip == nil {
+		return w.writePartLocked(part.Text, false, false)
+	}
+	err := w.gzip.WriteShared(part)
+	if err == nil {
+		w.written += int64(len(part.Text))
+	}
+	return err
+}
+
 // beginGzipLocked gives the response the gzip coding, if that is allowed. The header must not have been written.
 func (w *Writer) beginGzipLocked() {
 	if w.mayCompress {

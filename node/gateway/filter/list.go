@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -26,6 +27,23 @@ type ListResult struct {
 	Member  string
 }
 
+// Size returns about how many bytes the result has as JSON.
+func (r ListResult) Size() int64 {
+	size := pipeline.SizeOf(r.Rest)
+	if r.Listing != nil {
+		size += int64(len(r.Listing.Joined))
+	}
+	return size
+}
+
+// Send replies with the result.
+func (r ListResult) Send(req *pipeline.Request, out *pipeline.Response) error {
+	if r.Listing == nil {
+		return out.Result(req, r.Rest)
+	}
+	return out.ListResult(req, r.Rest, r.Member, []content.Run{r.Listing.Run})
+}
+
 // whole returns the result with its items.
 func (r ListResult) whole() mcp.Object {
 	if r.Listing == nil {
@@ -35,18 +53,18 @@ func (r ListResult) whole() mcp.Object {
 }
 
 // CachedList returns the result of a list or of server/discover from the cache, as the caller may see it.
-func (f *Filter) CachedList() (mcp.Object, bool) {
+func (f *Filter) CachedList() (ListResult, bool) {
 	cursor, err := f.upstreamCursor()
 	if err != nil {
-		return nil, false
+		return ListResult{}, false
 	}
 	rest, page, ok := f.Catalog.Replies.Get(f.State.Read(), f.req, cursor)
 	if !ok {
-		return nil, false
+		return ListResult{}, false
 	}
 	f.Catalog.Tools.Learn(f.req, page, 0)
 	result, err := f.list(rest, page, cursor)
-	return result.whole(), err == nil
+	return result, err == nil
 }
 
 func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {

@@ -5,7 +5,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 )
 
-// AssembledWeight is how many times its size a list takes in memory while Response.Result sends it: as items, as a result and as a message.
+// AssembledWeight is how many times its size a list may take in memory while it is sent: as items, as a result and as a message.
 const AssembledWeight = 3
 
 // SizeOf returns about how many bytes a result has as JSON.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
@@ -79,6 +80,9 @@ func (*Receiver) BeginBody(int, *mcp.Event) bool { return false }
 
 // WriteBody implements Sink.
 func (*Receiver) WriteBody([]byte) error { return errors.ErrUnsupported }
+
+// WriteShared implements Sink.
+func (*Receiver) WriteShared(compression.Shared) error { return errors.ErrUnsupported }
 
 // EndBody implements Sink.
 func (*Receiver) EndBody() error { return errors.ErrUnsupported }

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
 // Status is how a request ended, as the audit log and the metrics name it.
@@ -85,6 +87,8 @@ type Sink interface {
 	// reply at once. event holds the type and id to use on an open event stream. It is nil if the reply may contain a line break.
 	BeginBody(httpStatus int, event *mcp.Event) bool
 	WriteBody([]byte) error
+	// WriteShared is WriteBody for a part that many replies have.
+	WriteShared(compression.Shared) error
 	EndBody() error
 	// Fail writes a failure. requestID is the id of the audit record, or "".
 	Fail(req *Request, e *Error, requestID string)
@@ -194,11 +198,7 @@ func (r *Response) replyWith(httpStatus int, e mcp.Event, parts [][]byte) error 
 
 // replyInParts writes a large reply without copying it. It returns false if the sink needs the whole reply at once.
 func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (inParts bool, err error) {
-	head := &e
-	if slices.ContainsFunc(parts, func(part []byte) bool { return !mcp.IsOneLine(part) }) {
-		head = nil
-	}
-	if inParts, err = r.beginBody(httpStatus, head); err != nil || !inParts {
+	if inParts, err = r.beginBody(httpStatus, headOf(e, parts)); err != nil || !inParts {
 		return false, err
 	}
 	for _, part := range parts {
@@ -207,6 +207,14 @@ func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (in
 		}
 	}
 	return true, r.sink.EndBody()
+}
+
+// headOf returns the event for Sink.BeginBody.
+func headOf(e mcp.Event, parts [][]byte) *mcp.Event {
+	if slices.ContainsFunc(parts, func(part []byte) bool { return !mcp.IsOneLine(part) }) {
+		return nil
+	}
+	return &e
 }
 
 // Reply writes the response message.
@@ -224,24 +232,6 @@ func (r *Response) Result(req *Request, result mcp.Object) error {
 		return err
 	}
 	return r.Reply(http.StatusOK, mcp.ResultBody(req.Message.ID, result.JSON()))
-}
-
-// ListResult is Result with a further member, an array. Each of runs holds some of its items with commas between them, and is not copied.
-func (r *Response) ListResult(req *Request, result mcp.Object, member string, runs [][]byte) error {
-	result, err := completeResult(req, result)
-	if err != nil {
-		return err
-	}
-	body := mcp.ResultBody(req.Message.ID, result.Set(member, mcp.Array(nil)).JSON())
-	end := len(body) - len("]}}")
-	parts := [][]byte{body[:end]}
-	for i, run := range runs {
-		if i > 0 {
-			parts = append(parts, []byte(","))
-		}
-		parts = append(parts, run)
-	}
-	return r.replyWith(http.StatusOK, mcp.Event{Type: "message"}, append(parts, body[end:]))
 }
 
 func completeResult(req *Request, result mcp.Object) (mcp.Object, error) {
@@ -320,9 +310,8 @@ func (r *Response) writeBody(body []byte) error {
 }
 
 const (
-	// BodyChunk is the size of the parts in which a large reply is written. With the 9 bytes of an HTTP/2 frame's header, it fills four TLS
-	// records, each of which takes a system call.
-	BodyChunk = 64<<10 - 9
+	// BodyChunk is the size of the parts in which a large reply is written.
+	BodyChunk = content.ChunkSize
 	// MaxMessage limits the bytes in a message from an upstream, if the gateway must buffer the whole message.
 	MaxMessage = 16 << 20
 	// MaxList limits the bytes in all pages of one upstream's list.

@@ -178,27 +178,27 @@ func (p *Proxy) learnHints(ctx context.Context, req *pipeline.Request, out *pipe
 
 // cachedList returns the result of a list request from the cache, if it is there. No credential is used, so no permit is needed. The caller
 // must still have access, and the node's state must be fresh.
-func (p *Proxy) cachedList(req *pipeline.Request, out *pipeline.Response) (mcp.Object, bool) {
+func (p *Proxy) cachedList(req *pipeline.Request, out *pipeline.Response) (filter.ListResult, bool) {
 	if !catalog.UsesReplies(req) || req.Caller.Paused || req.Admin {
-		return nil, false
+		return filter.ListResult{}, false
 	}
 	if _, err := out.Guard.Check(); err != nil {
-		return nil, false
+		return filter.ListResult{}, false
 	}
 	f := p.filters.For(req, &out.Outcome, nil)
 	return f.CachedList()
 }
 
 // sendCachedList charges the budget for a large list while a client reads it. A subrequest takes the list at once.
-func sendCachedList(ctx context.Context, req *pipeline.Request, out *pipeline.Response, result mcp.Object) error {
-	if size := pipeline.SizeOf(result); size >= budget.Small && !req.Subrequest {
+func sendCachedList(ctx context.Context, req *pipeline.Request, out *pipeline.Response, result filter.ListResult) error {
+	if size := result.Size(); size >= budget.Small && !req.Subrequest {
 		memory := req.Payer().NewHold()
 		defer memory.Release()
 		if err := memory.Reserve(ctx, pipeline.AssembledWeight*size, size); err != nil {
 			return err
 		}
 	}
-	return out.Result(req, result)
+	return result.Send(req, out)
 }
 
 // permitted serves a request that has been authorized and audited, and has its credential.
