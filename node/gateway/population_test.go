@@ -420,7 +420,7 @@ func TestSessionInUseOutlastsDays_Long(t *testing.T) {
 	})
 }
 
-// writeRecorder remembers the longest write, which would be the largest frame of an HTTP/2 connection.
+// writeRecorder remembers the longest write, which limits the largest frame of an HTTP/2 connection.
 type writeRecorder struct {
 	*httptest.ResponseRecorder
 	longest int
@@ -431,7 +431,7 @@ func (w *writeRecorder) Write(p []byte) (int, error) {
 	return w.ResponseRecorder.Write(p)
 }
 
-func TestListLeavesNoLargeBufferInAnEditorsConnection(t *testing.T) {
+func TestListIsSentInFullFrames(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		description := strings.Repeat("x", 50_000)
 		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t", `"description":"`+description+`"`) }))
@@ -443,8 +443,8 @@ func TestListLeavesNoLargeBufferInAnEditorsConnection(t *testing.T) {
 		request.Header, request.ProtoMajor = header, 2
 		w := &writeRecorder{ResponseRecorder: httptest.NewRecorder()}
 		r.gateway.ServeHTTP(w, request)
-		if !strings.Contains(w.Body.String(), description) || w.longest > 4<<10 {
-			t.Errorf("got %.200s in writes of up to %d bytes, want the whole list in writes of up to 4 KiB", w.Body, w.longest)
+		if !strings.Contains(w.Body.String(), description) || w.longest < 16<<10 {
+			t.Errorf("got %.200s in writes of up to %d bytes, want the whole list in writes that fill frames of 16 KiB", w.Body, w.longest)
 		}
 	})
 }

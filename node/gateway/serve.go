@@ -135,7 +135,6 @@ func (g *Gateway) decode(in *inbound, w http.ResponseWriter, r *http.Request) (r
 	}
 	req.Client.AcceptsOnlyJSON = downstream.AcceptsOnlyJSON(r)
 	in.writer.OnlyJSON = req.Client.AcceptsOnlyJSON
-	in.writer.SmallFrames = r.ProtoMajor == 2 && req.Prefixed && req.IsAboutUpstream()
 	if req.Client.AcceptsOnlyJSON && req.IsStream() {
 		return req, pipeline.Problem(http.StatusNotAcceptable, "not_acceptable", "this method opens a stream: add text/event-stream to Accept")
 	}

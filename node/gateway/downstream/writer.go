@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -31,8 +30,6 @@ const (
 	writeTimeout = 30 * time.Second
 	// Writes of up to bufferedSize bytes fit in the buffers of any connection. They cannot block, and so need no deadline.
 	bufferedSize = 2 << 10
-	// smallFrame is the size of the buffer between a handler and Go's HTTP/2 server.
-	smallFrame = 4 << 10
 )
 
 // Header values that many responses share. They are never modified.
@@ -66,9 +63,6 @@ type Writer struct {
 	IsGET bool
 	// OnlyJSON keeps the response from becoming an event stream. Keep-alives and all messages but the reply are dropped.
 	OnlyJSON bool
-	// SmallFrames splits long writes. An HTTP/2 connection keeps a buffer for the largest frame that it has ever sent, so one list would
-	// cost an idle client 18 kB for as long as it stays connected.
-	SmallFrames bool
 
 	mu        sync.Mutex // protects http and the following fields, which the keep-alive timer also uses
 	state     writerState
@@ -333,7 +327,7 @@ func (w *Writer) writeLocked(p []byte, flush bool) error {
 	if w.pace != nil {
 		w.pace.Begin(w.isLarge || w.state != streaming)
 	}
-	n, err := w.writeFrames(p)
+	n, err := w.http.Write(p)
 	if err == nil && flush {
 		err = control.Flush()
 	}
@@ -346,20 +340,6 @@ func (w *Writer) writeLocked(p []byte, flush bool) error {
 		return pipeline.ErrClientGone
 	}
 	return nil
-}
-
-func (w *Writer) writeFrames(p []byte) (written int, err error) {
-	if !w.SmallFrames {
-		return w.http.Write(p)
-	}
-	for frame := range slices.Chunk(p, smallFrame) {
-		n, err := w.http.Write(frame)
-		written += n
-		if err != nil {
-			return written, err
-		}
-	}
-	return written, nil
 }
 
 // Interrupt makes a write that is in progress fail. On a connection that does not support deadlines, the idle timeout applies.
