@@ -29,16 +29,18 @@ func (l Lane) String() string {
 const (
 	// maxAnonymous bounds the memory of the lane Anonymous. The memory budget does that for callers, and time limits do it for handshakes.
 	maxAnonymous = 4096
+	// maxHandshakeRun is how many slices in a row Handshakes gets while other lanes have waiters.
+	maxHandshakeRun = 5
 	// maxListSkips is how many slices in a row Lists leaves to Steps.
 	maxListSkips = 7
 )
 
 // rotation decides which lane gets the next slice.
 type rotation struct {
-	lanes         [LaneCount]lane
-	last          Lane // of those after Handshakes
-	hadHandshakes bool // in the last slice
-	listSkips     int
+	lanes        [LaneCount]lane
+	last         Lane // of those after Handshakes
+	handshakeRun int  // the slices that Handshakes has had in a row
+	listSkips    int
 }
 
 func newRotation() (r rotation) {
@@ -55,17 +57,17 @@ func (r *rotation) of(l Lane) *lane { return &r.lanes[l] }
 
 // next returns the next lane that has waiters, or nil if none has.
 //
-// Handshakes get every second slice. A health check or a revocation that connects amid a burst can be recognized only after its handshake,
+// Handshakes get most slices. A health check or a revocation that connects amid a burst can be recognized only after its handshake,
 // and should not also wait for the later work of the clients ahead of it.
 func (r *rotation) next() *lane {
 	handshakes := r.of(Handshakes)
-	if r.hadHandshakes || handshakes.isEmpty() {
-		r.hadHandshakes = false
+	if r.handshakeRun == maxHandshakeRun || handshakes.isEmpty() {
+		r.handshakeRun = 0
 		if l := r.nextForRequests(); l != nil || handshakes.isEmpty() {
 			return l
 		}
 	}
-	r.hadHandshakes = true
+	r.handshakeRun++
 	return handshakes
 }
 
