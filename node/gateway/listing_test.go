@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -115,5 +117,27 @@ func TestListingIsCompressedApartFromTheRestOfItsResponse(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestCachedListWaitsForMemory(t *testing.T) {
+	for _, endpoint := range []string{"u", ""} {
+		withRig(t, func(t *testing.T, r *rig) {
+			r.upstream("u", cacheableList(1000, emailOutput))
+			c := r.agent("A", endpoint)
+			c.ask("tools/list", "").wants(`t999"`)
+			r.gateway.node.Memory = budget.New(budget.Small)
+			all, err := r.gateway.Memory().Payer("another agent", "").Await(t.Context(), budget.Small, 2)
+			if err != nil {
+				t.Fatal(err)
+			}
+			const burst = 5 * time.Second
+			began := time.Now()
+			time.AfterFunc(burst, all.Release)
+			c.ask("tools/list", "").wants(`t999"`)
+			if waited := time.Since(began); waited < burst {
+				t.Errorf("the list at %q came after %s, want it to wait %s for memory", endpoint, waited, burst)
+			}
+		})
 	}
 }

@@ -5,9 +5,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 )
 
-// AssembledWeight is how many times its size a list may take in memory while it is sent: as items, as a result and as a message.
-const AssembledWeight = 3
-
 // SizeOf returns about how many bytes a result has as JSON.
 func SizeOf(result mcp.Object) (size int64) {
 	for _, member := range result {

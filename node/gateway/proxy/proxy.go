@@ -17,7 +17,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
-	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
@@ -191,12 +190,12 @@ func (p *Proxy) cachedList(req *pipeline.Request, out *pipeline.Response) (filte
 
 // sendCachedList charges the budget for a large list while a client reads it. A subrequest takes the list at once.
 func sendCachedList(ctx context.Context, req *pipeline.Request, out *pipeline.Response, result filter.ListResult) error {
-	if size := result.Size(); size >= budget.Small && !req.Subrequest {
-		memory := req.Payer().NewHold()
-		defer memory.Release()
-		if err := memory.Reserve(ctx, pipeline.AssembledWeight*size, size); err != nil {
+	if !req.Subrequest {
+		memory, err := req.Payer().Await(ctx, result.Size(), 1) // the items are not copied, but a slow client keeps them from being freed
+		if err != nil {
 			return err
 		}
+		defer memory.Release()
 	}
 	return result.Send(req, out)
 }
