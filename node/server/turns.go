@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/forward"
 	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -23,8 +24,8 @@ func (n *Node) inTurn(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		case path == "/healthz", path == "/readyz":
 			next.ServeHTTP(w, r)
-		case strings.HasPrefix(path, adminconsole.Path) && adminconsole.HasSession(r): // its requests to the admin API take the turns
-			next.ServeHTTP(w, r)
+		case strings.HasPrefix(path, adminconsole.Path) && adminconsole.HasSealedSession(r, n.cluster.Keys().Named(raftfsm.KeyringSession)):
+			next.ServeHTTP(w, r) // its requests to the admin API take the turns
 		case strings.HasPrefix(path, "/v1/"):
 			n.serveAdminInTurn(next, w, r)
 		case n.pages.provisioning.IsAuthenticated(r):

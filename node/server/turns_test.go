@@ -94,6 +94,12 @@ func TestConsoleTakesTurnsAsItsAdministrator(t *testing.T) {
 	if got := leader.requestTurns(func() { o.open(o.base + "agents") }); got != "calls" {
 		t.Errorf("a page of the console took turns in %q, want only in calls", got)
 	}
+	madeUp := func() {
+		leader.admin(http.MethodGet, "/console/static/console.css", "", "Cookie", "__Host-sallyport-console=x")
+	}
+	if got := leader.requestTurns(madeUp); got != "anonymous" {
+		t.Errorf("a request with a made-up cookie took turns in %q, want anonymous", got)
+	}
 }
 
 func TestClusterWorksWhileTheLeadersQueueStandsStill(t *testing.T) {

@@ -21,6 +21,11 @@ const (
 // HasSession reports whether a browser has a session cookie, valid or not.
 func HasSession(r *http.Request) bool { return len(r.CookiesNamed(sessionCookie)) > 0 }
 
+// HasSealedSession reports whether a browser has a session cookie that this cluster has issued.
+func HasSealedSession(r *http.Request, sealer Sealer) bool {
+	return openCookie(r, sealer, sessionCookie) != nil
+}
+
 // SignInTokenHash returns the hash of the admin token in a browser's session cookie. It is zero without a session, and for an existing
 // token that the user pasted into the sign-in form, which signing out must not revoke.
 func SignInTokenHash(r *http.Request, sealer Sealer) [32]byte {
