@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -131,13 +132,12 @@ func TestCachedListWaitsForMemory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			const burst = 5 * time.Second
-			began := time.Now()
-			time.AfterFunc(burst, all.Release)
-			c.ask("tools/list", "").wants(`t999"`)
-			if waited := time.Since(began); waited < burst {
-				t.Errorf("the list at %q came after %s, want it to wait %s for memory", endpoint, waited, burst)
-			}
+			list := c.ask("tools/list", "")
+			time.Sleep(5 * time.Second)
+			list.wants(`!t999"`, "!error")
+			all.Release()
+			synctest.Wait()
+			list.wants(`t999"`)
 		})
 	}
 }
