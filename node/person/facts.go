@@ -3,6 +3,7 @@
 package person
 
 import (
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"slices"
@@ -140,7 +141,12 @@ func (u *Unknown) equal(other *Unknown) bool {
 	return u.Email == other.Email && u.Reason == other.Reason && slices.Equal(u.Claims, other.Claims)
 }
 
-// AppendCacheKey appends a text that differs whenever any of the facts does.
+// AppendCacheKey appends bytes that differ whenever any of the facts does.
 func (f *Facts) AppendCacheKey(key []byte) []byte {
-	return fmt.Appendf(key, "%q %q %q %q %#v %#v ", f.Email, f.Groups, f.GroupsUnknown, f.Claims, f.Unknown, f.Doubts)
+	// Each group follows its length, because quoting dozens of them would be a tenth of the cost of a cached list.
+	key = binary.AppendUvarint(key, uint64(len(f.Groups)))
+	for _, group := range f.Groups {
+		key = append(binary.AppendUvarint(key, uint64(len(group))), group...)
+	}
+	return fmt.Appendf(key, "%q %q %q %#v %#v ", f.Email, f.GroupsUnknown, f.Claims, f.Unknown, f.Doubts)
 }

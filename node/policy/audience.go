@@ -58,7 +58,8 @@ func (c *compiled) audienceOf(r *Request) (audience string, ok bool) {
 // if the agent or user holds a personal statement there.
 func (c *compiled) appendMentioned(id []byte, r *Request, who types.EntityUID, places []place) (_ []byte, ok bool) {
 	numbers := make([]uint32, 0, 16)
-	for _, scope := range c.appendHolders(make([]types.EntityUID, 0, 64), r, who) {
+	holders := make([]types.EntityUID, 0, 128) // keeps fifty groups and a role for each on the stack
+	for _, scope := range c.appendHolders(holders, r, who) {
 		m, isNamed := c.mentions[scope]
 		if !isNamed {
 			continue
