@@ -272,12 +272,7 @@ func TestListsFromTheCacheAreCharged_Long(t *testing.T) {
 	rt := f.protocols()["HTTP/2.0"]
 	f.do(rt, f.message("u", "1", "tools/list", ""))
 	f.awaitEmptyBudget()
-	f.wantWaiting(rt, atAll(f.message("", "1", "tools/list", "")))
-
-	defer f.fillBudget("A")()
-	if resp, body := f.do(rt, f.message("u", "1", "tools/list", "")); resp.StatusCode != http.StatusServiceUnavailable {
-		t.Errorf("a list from the cache got %d %.200q without memory, want 503", resp.StatusCode, body)
-	}
+	f.wantWaiting(rt, atAll(f.message("", "1", "tools/list", "")), f.message("u", "1", "tools/list", ""))
 }
 
 func TestAClientThatDoesNotReadGivesWay_Long(t *testing.T) {
