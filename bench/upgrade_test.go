@@ -22,7 +22,8 @@ import (
 // Editors of both eras register, sign in and connect accounts at the released version. After each node's replacement, every one must
 // have a stream and a complete list, renew its token, and call every kind of upstream. The replaced node must serve editors too.
 func TestUpgradeKeepsEditorsSignedInAndWorking(t *testing.T) {
-	p := &population{suite: newSuite(io.Discard), options: populationOptions{editors: 30, upstreams: 8, accounts: 2, parallel: 4}}
+	options := populationOptions{editors: 30, upstreams: 8, accounts: 2, parallel: 4, preset: "many-regions"}
+	p := &population{suite: newSuite(io.Discard), options: options}
 	p.program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
 	err := p.run(t.Context(), func(ctx context.Context) error {
 		signIns, err := p.crowd.signIn(ctx, p.options.editors)
@@ -60,7 +61,8 @@ func TestUpgradeKeepsEditorsSignedInAndWorking(t *testing.T) {
 
 // The released version must accept the client ids, tokens, sessions and accounts that the current one issued with compatible-with.
 func TestUpgradeTakenBackKeepsNewEditorsSignedIn(t *testing.T) {
-	p := &population{suite: newSuite(io.Discard), options: populationOptions{editors: 4, upstreams: 8, accounts: 2, parallel: 4}}
+	options := populationOptions{editors: 4, upstreams: 8, accounts: 2, parallel: 4, preset: "many-regions"}
+	p := &population{suite: newSuite(io.Discard), options: options}
 	p.program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
 	err := p.run(t.Context(), func(ctx context.Context) error {
 		if err := p.replaceAll(ctx, "../bin/sallyport", "SALLYPORT_COMPATIBLE_WITH="+config.PreviousRelease); err != nil {
