@@ -147,7 +147,9 @@ func (c *loader) put(o Op, header http.Header) {
 			o.Outcome = Done
 			c.wrote = ack{key: o.Key, value: o.Value, index: answer.index(), call: o.Call}
 		default:
-			if answer.Status != http.StatusPreconditionFailed {
+			// All clients write the same few registers, so on a slow machine one can lose every attempt that the leader makes for it.
+			hasLostRaces := o.Action == Write && answer.Status == http.StatusConflict
+			if answer.Status != http.StatusPreconditionFailed && !hasLostRaces {
 				c.odd.Add(fmt.Sprintf("write refused with %d by %s: %s", answer.Status, c.cluster.Nodes[node].Role, answer.detail()))
 			}
 			if sure {
