@@ -53,7 +53,7 @@ func TestEdgeWithAHigherTermDeposesNoLeader(t *testing.T) {
 			s.newLeader(leader)
 		}
 		rogue.doomed = true
-		_, err := s.leader().RemoveNode(testContext(t), rogue.id, "test", false)
+		_, err := s.leader().RemoveNode(testContext(t), Removal{ID: rogue.id})
 		comesTo(t, err, "")
 		if s.leader().needsAttention("edge/e1/raft") {
 			t.Error("the warning about the edge outlasts its removal")

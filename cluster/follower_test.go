@@ -92,7 +92,7 @@ func TestFollowersCatchUpAndEnterTheGroup_Long(t *testing.T) {
 		_, err := v.PromoteNode(t.Context(), leaf.id)
 		comesTo(t, err, "")
 		es[0].stop()
-		_, err = v.RemoveNode(t.Context(), es[0].id, "test", false)
+		_, err = v.RemoveNode(t.Context(), Removal{ID: es[0].id})
 		comesTo(t, err, "")
 		s.settled(ids(v, leaf), ids(es[1]))
 		comesTo(t, v.Transfer(leaf.id), "")

@@ -109,7 +109,7 @@ func (d *disasters) replaceStopped() {
 	for m := range d.leader().Read().Nodes() {
 		d.nodes[m.ID].doomed = false
 		if !m.Removed() && d.nodes[m.ID].node() == nil {
-			if _, err := d.leader().RemoveNode(testContext(d.t), m.ID, "test", false); err != nil {
+			if _, err := d.leader().RemoveNode(testContext(d.t), Removal{ID: m.ID}); err != nil {
 				d.t.Fatalf("remove the stopped %s: %v", m.ID, err)
 			}
 		}

@@ -179,7 +179,7 @@ func (js *joinService) addMember(ctx context.Context, t *raftfsm.JoinToken, m ra
 		} else if ok && time.Now().UnixMilli() >= now.ExpireTime {
 			return raftfsm.ErrExpired
 		}
-		if _, err := js.membership.RemoveNode(ctx, old.ID, "replaced by node "+m.ID, false); err != nil {
+		if _, err := js.membership.RemoveNode(ctx, Removal{ID: old.ID, By: "replaced by node " + m.ID}); err != nil {
 			return err
 		}
 	}

@@ -109,8 +109,8 @@ func (kr *keyRotator) rotateGossipKeys(ctx context.Context) {
 	}
 }
 
-// advanceGossipKey performs the next step of a gossip key rotation, if one is due. A rotation starts when a node was removed, or if begin
-// is true.
+// advanceGossipKey performs the next step of a gossip key rotation, if one is due. A rotation starts when a node was removed or
+// declared compromised, or if begin is true.
 func (kr *keyRotator) advanceGossipKey(ctx context.Context, begin bool) error {
 	view := kr.Read()
 	c, ok := view.Cluster()
@@ -118,9 +118,13 @@ func (kr *keyRotator) advanceGossipKey(ctx context.Context, begin bool) error {
 		return nil
 	}
 	newest := slices.MaxFunc(c.GossipKeys, func(a, b raftfsm.GossipKey) int { return int(a.Generation) - int(b.Generation) })
+	sealing, ok := view.Keyring(raftfsm.KeyringSession)
+	if !ok || sealing.IsPrimaryExposed() {
+		return nil // the removed node could open a gossip key that is sealed now; a rotation starts once the keyring has a new primary key
+	}
 	next := *c
 	switch {
-	case len(c.GossipKeys) == 1 && (begin || removedSince(view, newest.AsOf)):
+	case len(c.GossipKeys) == 1 && (begin || sealing.ExposedIndex > newest.AsOf || removedSince(view, newest.AsOf)):
 		session, err := kr.keys.Keyring(raftfsm.KeyringSession)
 		if err != nil {
 			return err
@@ -129,7 +133,7 @@ func (kr *keyRotator) advanceGossipKey(ctx context.Context, begin bool) error {
 		if err != nil {
 			return err
 		}
-		key.AsOf = kr.state.Applied()
+		key.AsOf = view.Index()
 		next.GossipKeys = []raftfsm.GossipKey{newest, key}
 	case len(c.GossipKeys) == 1 || !kr.liveness.appliedByLive(c.Meta):
 		return nil

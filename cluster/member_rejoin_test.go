@@ -165,7 +165,7 @@ func TestKeysOfARemovedNodeAreReplaced(t *testing.T) {
 			if len(had) < 2 {
 				t.Fatalf("%s holds the keyrings %v, want at least 2", gone.id, had)
 			}
-			if _, err := leader.RemoveNode(testContext(t), gone.id, "test", true); err != nil {
+			if _, err := leader.RemoveNode(testContext(t), Removal{ID: gone.id, Force: true, IsCompromised: true}); err != nil {
 				t.Fatal(err)
 			}
 			removed, _ := leader.Read().Node(gone.id)
@@ -293,7 +293,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 		// The lost voters are removed and replaced.
 		for _, n := range voters {
 			if n != left {
-				if _, err := left.RemoveNode(testContext(t), n.id, "test", false); err != nil {
+				if _, err := left.RemoveNode(testContext(t), Removal{ID: n.id}); err != nil {
 					t.Errorf("remove the lost %s: %v", n.id, err)
 				}
 			}

@@ -13,29 +13,39 @@ import (
 // ErrQuorum means that a change would leave the cluster without a majority of live voters.
 var ErrQuorum = errors.New("more than half of the remaining voters must be alive")
 
-// RemoveNode ends a node's membership. force skips the check that a majority of the remaining voters is alive. A leader could not learn the
-// outcome of its own removal, so it transfers leadership and returns ErrNotLeader, and the caller retries at the next leader.
-func (mb *membership) RemoveNode(ctx context.Context, id, by string, force bool) (raftfsm.Result, error) {
+// Removal is a request to end a node's membership.
+type Removal struct {
+	ID, By string
+	// Force skips the check that a majority of the remaining voters is alive.
+	Force bool
+	// IsCompromised also rotates the session keyring, which ends every client's session. It works for a node that has already left, too.
+	IsCompromised bool
+}
+
+// RemoveNode ends a node's membership. A leader could not learn the outcome of its own removal, so it transfers leadership and returns
+// ErrNotLeader, and the caller retries at the next leader.
+func (mb *membership) RemoveNode(ctx context.Context, r Removal) (raftfsm.Result, error) {
 	if !mb.leadership.Leads() {
 		return raftfsm.Result{}, ErrNotLeader
 	}
-	if !force {
-		if err := mb.awaitRemovable(ctx, id); err != nil {
+	if !r.Force {
+		if err := mb.awaitRemovable(ctx, r.ID); err != nil {
 			return raftfsm.Result{}, err
 		}
 	}
-	if id == mb.id {
+	if r.ID == mb.id {
 		if err := mb.writer.Transfer(""); err != nil {
 			return raftfsm.Result{}, err
 		}
 		return raftfsm.Result{}, ErrNotLeader
 	}
-	res, err := mb.writer.Apply(ctx, &raftfsm.RemoveNode{Time: time.Now().UnixMilli(), ID: id, By: by})
+	retires := !r.IsCompromised && mb.Read().UsesLevel(raftfsm.LeaverLevel)
+	res, err := mb.writer.Apply(ctx, &raftfsm.RemoveNode{Time: time.Now().UnixMilli(), ID: r.ID, By: r.By, Retires: retires})
 	if err != nil {
 		return res, err
 	}
 	mb.reconcileSoon()
-	return res, mb.awaitLeftRaft(ctx, id)
+	return res, mb.awaitLeftRaft(ctx, r.ID)
 }
 
 // awaitRemovable calls checkRemovable. A newly elected leader retries for a few seconds, because it counts nodes as dead until their first
@@ -102,7 +112,7 @@ type leaveRequest struct {
 
 // handleLeave removes the calling node at its own request.
 func (mb *membership) handleLeave(ctx context.Context, who Peer, in leaveRequest) (uint64, error) {
-	res, err := mb.RemoveNode(WithAuthor(ctx, in.Author), who.ID, "node "+who.ID+" itself", false)
+	res, err := mb.RemoveNode(WithAuthor(ctx, in.Author), Removal{ID: who.ID, By: "node " + who.ID + " itself"})
 	return res.Index, err
 }
 
@@ -116,7 +126,7 @@ func (mb *membership) removeDeadEdges(ctx context.Context) {
 			if m.Removed() || m.Role != raftfsm.RoleEdge || mb.liveness.silence(m.ID) < mb.deadEdgeAfter {
 				continue
 			}
-			if _, err := mb.RemoveNode(ctx, m.ID, "silent for "+mb.deadEdgeAfter.String(), false); err != nil {
+			if _, err := mb.RemoveNode(ctx, Removal{ID: m.ID, By: "silent for " + mb.deadEdgeAfter.String()}); err != nil {
 				failed = fmt.Errorf("remove node %s: %w", m.ID, err)
 			}
 		}

@@ -99,7 +99,7 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 				left := slices.DeleteFunc(slices.Clone(s.running()), func(n *simNode) bool { return n == gone })
 				gone.doomed = true
 				token := s.token(role)
-				if _, err := leader.RemoveNode(testContext(t), gone.id, "test", false); err != nil {
+				if _, err := leader.RemoveNode(testContext(t), Removal{ID: gone.id}); err != nil {
 					t.Fatal(err)
 				}
 				removed := time.Now()
@@ -155,14 +155,14 @@ func TestLeaderIsRemovedOnlyByItsSuccessor(t *testing.T) {
 		s.form(3, 0)
 		old := s.leader()
 		old.doomed = true
-		if _, err := old.RemoveNode(testContext(t), old.id, "test", false); !errors.Is(err, ErrNotLeader) {
+		if _, err := old.RemoveNode(testContext(t), Removal{ID: old.id}); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("RemoveNode of the leader on itself = %v, want ErrNotLeader", err)
 		}
 		next := s.newLeader(old)
 		if m, _ := next.Read().Node(old.id); m.Removed() {
 			t.Error("the leader was removed although RemoveNode returned an error")
 		}
-		if _, err := next.RemoveNode(testContext(t), old.id, "test", false); err != nil {
+		if _, err := next.RemoveNode(testContext(t), Removal{ID: old.id}); err != nil {
 			t.Errorf("the next leader could not remove the former one: %v", err)
 		}
 		if reason := old.ended(); !strings.Contains(reason, "was removed from the cluster") {
@@ -180,7 +180,7 @@ func TestVoterRemovedWhileOfflineStopsWithoutCausingAnElection_Long(t *testing.T
 		gone.doomed = true
 		s.wires.isolate(gone.id)
 		time.Sleep(4 * time.Second)
-		if _, err := leader.RemoveNode(testContext(t), gone.id, "test", false); err != nil {
+		if _, err := leader.RemoveNode(testContext(t), Removal{ID: gone.id}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(4 * time.Second)

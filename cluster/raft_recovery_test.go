@@ -92,7 +92,7 @@ func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest_Long(t *testing.T) {
 			t.Error("an unacknowledged write took effect")
 		}
 		for _, id := range lost {
-			if _, err := others[0].RemoveNode(testContext(t), id, "test", false); err != nil {
+			if _, err := others[0].RemoveNode(testContext(t), Removal{ID: id}); err != nil {
 				t.Errorf("remove the lost %s: %v", id, err)
 			}
 		}

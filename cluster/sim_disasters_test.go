@@ -66,7 +66,7 @@ func (n *simNode) recoverAlone() {
 	n.s.t.Helper()
 	n.continueAlone()
 	for _, id := range n.dir.OtherVoters() {
-		if _, err := n.RemoveNode(testContext(n.s.t), id, "test", false); err != nil {
+		if _, err := n.RemoveNode(testContext(n.s.t), Removal{ID: id}); err != nil {
 			n.s.t.Fatalf("remove the lost %s: %v", id, err)
 		}
 	}

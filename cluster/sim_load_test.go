@@ -207,7 +207,7 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 		gone.crash()
 		s.until("the dead node is removed", 30*time.Second, func() bool {
 			leader := s.leader()
-			_, err := leader.RemoveNode(ctx, gone.id, "test", false)
+			_, err := leader.RemoveNode(ctx, Removal{ID: gone.id})
 			return err == nil
 		})
 		left := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == leaver || n == gone })

@@ -286,7 +286,7 @@ func TestMemberOfAnEarlierReleaseBlocksAllButRevocationsAndItsRemoval(t *testing
 			r, ok := leader.Read().Revocation("r")
 			return ok && r.Author == ""
 		})
-		if _, err := leader.RemoveNode(ctx, "e1", "test", false); err != nil {
+		if _, err := leader.RemoveNode(ctx, Removal{ID: "e1"}); err != nil {
 			t.Errorf("remove the member: %v", err)
 		}
 		s.mustPut("B")
@@ -309,7 +309,7 @@ func TestMemberCannotLowerItsCommandLevel(t *testing.T) {
 		s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
 		time.Sleep(2 * recordUpdateInterval)
 		s.mustPut("A")
-		if _, err := s.leader().RemoveNode(testContext(t), "e1", "test", false); err != nil {
+		if _, err := s.leader().RemoveNode(testContext(t), Removal{ID: "e1"}); err != nil {
 			t.Errorf("remove the node: %v", err)
 		}
 	})

@@ -308,6 +308,28 @@ func TestPutNode(t *testing.T) {
 	}
 }
 
+func TestRetiredNodeExposesTheSessionKeyringOnlyOnceItIsCompromised(t *testing.T) {
+	r := clustered(t)
+	wantExposure := func(session, data uint64) {
+		t.Helper()
+		for name, want := range map[string]uint64{KeyringSession: session, KeyringData("eu"): data} {
+			if k, _ := r.Read().Keyring(name); k.ExposedIndex != want || k.Wrapped["node-e"] != nil {
+				t.Fatalf("keyring %s = %+v, want ExposedIndex %d and no copy for node-e", name, k, want)
+			}
+		}
+		if n, _ := r.Read().Node("node-e"); n.RemovedIndex != data {
+			t.Fatalf("RemovedIndex = %d, want %d", n.RemovedIndex, data)
+		}
+	}
+	retire, distrust := &RemoveNode{ID: "node-e", Retires: true}, &RemoveNode{ID: "node-e"}
+	retired := r.next + 1
+	r.must(retire, retire)
+	wantExposure(0, retired)
+	distrusted := r.next + 1
+	r.must(distrust, retire, distrust) // a repeated command must not end the new sessions too
+	wantExposure(distrusted, retired)
+}
+
 func TestRemoveNode(t *testing.T) {
 	r := clustered(t)
 	r.refuses(ErrNotFound, &RemoveNode{ID: "node-x"})

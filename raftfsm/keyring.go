@@ -18,6 +18,7 @@ type Keyring struct {
 	// Wrapped maps each node id to a copy of the keyring that is encrypted for that node with HPKE.
 	Wrapped map[string][]byte `cbor:"5,keyasint"`
 	// ExposedIndex is the log index at which a node last lost its right to the keyring. Keys created before it must be rotated.
+	// RemoveNode.Retires makes an exception for the session keyring.
 	ExposedIndex uint64 `cbor:"6,keyasint,omitempty"`
 	// KeysIndex is the log index at which Keys or Primary last changed.
 	KeysIndex uint64 `cbor:"7,keyasint,omitempty"`
@@ -66,20 +67,40 @@ func putNewKeyrings(tx *txn, now int64, list []Keyring) error {
 	return nil
 }
 
-// withdrawKeyrings removes a node from each keyring for which keeps returns false, and marks those keyrings as exposed.
-func withdrawKeyrings(tx *txn, now int64, node string, keeps func(keyring string) bool) {
+// withdrawKeyrings takes from a node the keyrings that it may no longer hold, and marks them as exposed. The session keyring of a retired
+// node is not marked.
+func withdrawKeyrings(tx *txn, now int64, n *Node) {
 	for k := range store.All(tx.db, tableKeyrings) {
-		if _, has := k.Wrapped[node]; !has || keeps(k.Name) {
+		if _, has := k.Wrapped[n.ID]; !has || !n.Removed() && MayHold(k.Name, n.Role, n.Region) {
 			continue
 		}
 		next := *k
 		next.Wrapped = maps.Clone(k.Wrapped)
-		delete(next.Wrapped, node)
-		next.ExposedIndex = tx.index
+		delete(next.Wrapped, n.ID)
+		if k.Name != KeyringSession || !n.IsRetired {
+			next.ExposedIndex = tx.index
+		}
 		next.ModifyIndex = tx.index
 		next.ModifyTime = now
 		put(tx, tableKeyrings, &next)
 	}
+}
+
+func exposeSessionKeyring(tx *txn, now int64) {
+	k, ok := store.Get(tx.db, tableKeyrings, KeyringSession)
+	if !ok {
+		return
+	}
+	next := *k
+	next.ExposedIndex = tx.index
+	next.ModifyIndex = tx.index
+	next.ModifyTime = now
+	put(tx, tableKeyrings, &next)
+}
+
+// IsPrimaryExposed reports whether new values are still sealed with a key that must be rotated.
+func (k *Keyring) IsPrimaryExposed() bool {
+	return slices.ContainsFunc(k.Keys, func(key KeyringKey) bool { return key.ID == k.Primary && key.CreateIndex < k.ExposedIndex })
 }
 
 func (c *PutKeyring) apply(tx *txn) (any, error) {

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -53,6 +54,8 @@ type Node struct {
 	BarredPod string `cbor:"20,keyasint,omitempty" since:"9"`
 	// SharesName is set if an owner has allowed this edge the host of its URL, even if that is the host of publicURL or of another node.
 	SharesName bool `cbor:"21,keyasint,omitempty" since:"10"`
+	// IsRetired is set if the node was removed without a rotation of the session keyring, and has not been declared compromised since.
+	IsRetired bool `cbor:"22,keyasint,omitempty" since:"13"`
 }
 
 // Removed reports whether the node has been removed from the cluster.
@@ -85,6 +88,9 @@ type RemoveNode struct {
 	Time int64  `cbor:"1,keyasint"`
 	ID   string `cbor:"2,keyasint"`
 	By   string `cbor:"3,keyasint,omitempty"`
+	// Retires spares the session keyring, whose rotation would end every client's session. A later RemoveNode without it marks that keyring
+	// as exposed after all.
+	Retires bool `cbor:"4,keyasint,omitempty" since:"13"`
 }
 
 func (c *AdmitNode) apply(tx *txn) (any, error) {
@@ -211,7 +217,7 @@ func (c *PutNode) apply(tx *txn) (any, error) {
 	if c.Node.Role == old.Role {
 		return nil, nil
 	}
-	withdrawKeyrings(tx, c.Time, c.Node.ID, func(keyring string) bool { return MayHold(keyring, c.Node.Role, c.Node.Region) })
+	withdrawKeyrings(tx, c.Time, &c.Node)
 	return nil, nil
 }
 
@@ -227,15 +233,20 @@ func (c *RemoveNode) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if old.Removed() {
+	if old.Removed() && (c.Retires || !old.IsRetired) {
 		return nil, nil
 	}
 	next := *old
-	next.RemovedIndex = tx.index
+	next.RemovedIndex = cmp.Or(old.RemovedIndex, tx.index)
+	next.IsRetired = c.Retires
 	next.ModifyIndex = tx.index
 	next.ModifyTime = c.Time
 	put(tx, tableNodes, &next)
-	withdrawKeyrings(tx, c.Time, c.ID, func(string) bool { return false })
+	if old.Removed() {
+		exposeSessionKeyring(tx, c.Time)
+	} else {
+		withdrawKeyrings(tx, c.Time, &next)
+	}
 	return nil, nil
 }
 

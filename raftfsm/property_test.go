@@ -287,6 +287,9 @@ func (h *history) checkKeyrings(before, after View) {
 			h.t.Fatalf("an index of a keyring decreased or changed: %+v, then %+v", old, k)
 		}
 		for id := range old.Wrapped {
+			if n, _ := after.Node(id); n.IsRetired && k.Name == KeyringSession {
+				continue
+			}
 			if _, holds := k.Wrapped[id]; !holds && k.ExposedIndex != after.index {
 				h.t.Fatalf("node %s lost keyring %s, but the keyring is not marked as exposed", id, k.Name)
 			}

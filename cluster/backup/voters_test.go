@@ -69,7 +69,7 @@ func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters_Long(t *testing.T) {
 	})
 	n3.end()
 	n1.lead(ctx)
-	must(n1.RemoveNode(ctx, "n2", "test", true))
+	must(n1.RemoveNode(ctx, cluster.Removal{ID: "n2", Force: true}))
 	check("just after a removal, with n3 down", n4.save(ctx), n1, n3, n4)
 	await(ctx, t, "the old control key is retired", func() bool {
 		return !slices.Contains(must(n1.Keys().Keyring(raftfsm.KeyringControl)).KeyIDs(), oldKey)

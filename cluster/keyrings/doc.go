@@ -7,7 +7,7 @@
 // key. Voters get all keyrings. An edge gets the keyring "session" and the keyring "data/REGION" of its region, but not "control".
 //
 // [Held] gives a node access to its keyrings. [Keeper] runs on the leader: it gives keyrings to new members, replaces keys that a removed
-// node knew, and reseals values with the new keys.
+// node knew, and reseals values with the new keys. It replaces the session key only if that node is compromised, or on request.
 //
 // A rotation has four phases, and a lagging node can catch up in any of them. First a new key is added, but not used. Once every live node
 // has it, it becomes the primary key. Then all values under older keys are resealed. Finally the older keys are dropped. The phase follows

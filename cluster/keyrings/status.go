@@ -154,8 +154,8 @@ func isExposed(k *raftfsm.Keyring, v raftfsm.SealedValue) bool {
 	return err != nil || i < 0 || k.Keys[i].CreateIndex < k.ExposedIndex
 }
 
-// HasValuesForRemovedVoter reports whether any value is still sealed with a key that a removed voter held. It reads the values only while
-// such a key exists.
+// HasValuesForRemovedVoter reports whether any value is still sealed with a key that a removed voter held and that is being rotated. A
+// retired voter's session key stays, and so does not count. The values are read only while such a key exists.
 func HasValuesForRemovedVoter(view raftfsm.View) bool {
 	control, ok := view.Keyring(raftfsm.KeyringControl) // only voters hold it, and they hold all others too
 	if !ok {
@@ -164,7 +164,7 @@ func HasValuesForRemovedVoter(view raftfsm.View) bool {
 	exposed := map[string][]uint32{}
 	for k := range view.Keyrings() {
 		for _, key := range k.Keys {
-			if key.CreateIndex < control.ExposedIndex {
+			if key.CreateIndex < min(control.ExposedIndex, k.ExposedIndex) {
 				exposed[k.Name] = append(exposed[k.Name], key.ID)
 			}
 		}

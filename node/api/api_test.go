@@ -188,8 +188,8 @@ func (c *fixedCluster) NewJoinToken(ctx context.Context, terms cluster.JoinTerms
 	return token.Text(), &record, err
 }
 
-func (c *fixedCluster) RemoveNode(_ context.Context, id, by string, force bool) error {
-	return c.ask("remove %s by %s, force %v", id, by, force)
+func (c *fixedCluster) RemoveNode(_ context.Context, r cluster.Removal) error {
+	return c.ask("remove %s by %s, force %v", r.ID, r.By, r.Force)
 }
 
 func (c *fixedCluster) PromoteNode(_ context.Context, id string) error {

@@ -119,84 +119,18 @@ func durationCell(d manifest.Duration) string {
 	return time.Duration(d).Round(time.Millisecond).String()
 }
 
-func (a *app) nodeLeave() *cobra.Command {
-	return nodeCommand(&cobra.Command{
-		Use:   "leave",
-		Short: "Make a node leave its cluster permanently and stop",
-		Long: `Make the addressed node leave its cluster permanently and stop. It transfers leadership, finishes running calls and is
-removed. Its id cannot be reused. To stop a node temporarily, stop its process instead.
-
---data-dir always addresses the node of that directory, even behind a load balancer.`,
-		Args: noArgs,
-	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
-		s, err := node.Status(ctx)
-		if err != nil {
-			return err
-		}
-		note(c, "node %s at %s is leaving cluster %s", s.ID, s.URL, s.ClusterID)
-		if err := node.Leave(ctx); err != nil {
-			return err
-		}
-		note(c, "the node has left the cluster and is stopping")
-		if retired := wire.RetireBackupKey(s.BackupKeys, s.ID); retired != nil {
-			note(c, "%s", retired.Notice())
-		}
-		return nil
-	})
-}
-
-func (a *app) nodeRemove() *cobra.Command {
-	var force, compromised bool
-	c := adminCommand(&cobra.Command{
-		Use:   "remove ID",
-		Short: "Remove a node permanently, dead or alive",
-		Long: `Remove a node permanently, dead or alive. Its connections are closed and the keys that it held are rotated. The command
-lists the credentials that the node could decrypt: if it was compromised, replace them at their source. Its id cannot be
-reused, but its machine can join again with a reusable join token or as a pod. The command names that token or pod.
-
---compromised first revokes that token or bars that pod, and lists the tokens that passed through the node. For
-a voter, it also withdraws the signing keys, which ends all access tokens and identity assertions.`,
-		Args: args(1, 1, "the id of a node"),
-	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
-		members, err := node.Members(ctx)
-		if err != nil {
-			return err
-		}
-		for _, m := range members {
-			if m.ID == args[0] {
-				err = noteTarget(ctx, c, node, "removing node %s at %s from", m.ID, m.URL)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		removal, err := node.RemoveMember(ctx, args[0], force, compromised)
-		if err != nil {
-			return err
-		}
-		return a.print(c, removal, func(t *table) {
-			t.line("removed " + args[0])
-			for _, id := range removal.Exposed {
-				t.line("the node could decrypt credential " + id)
-			}
-			for _, line := range removal.Lines() {
-				t.line(line)
-			}
-		})
-	})
-	c.Flags().BoolVar(&force, "force", false, "remove the node even if no majority of live voters would remain")
-	c.Flags().BoolVar(&compromised, "compromised", false, "also revoke its join token or bar its pod, and list the tokens that it saw")
-	return c
-}
-
 // noteTarget prints which cluster a command is about to change, and through which node. change is a printf format for the start of the
 // line.
 func noteTarget(ctx context.Context, c *cobra.Command, node *client.Client, change string, args ...any) error {
 	s, err := node.Status(ctx)
 	if err == nil {
-		note(c, change+" cluster %s, through node %s at %s", append(args, s.ClusterID, s.ID, s.URL)...)
+		note(c, change+" %s", append(args, describeTarget(s))...)
 	}
 	return err
+}
+
+func describeTarget(s wire.Status) string {
+	return fmt.Sprintf("cluster %s, through node %s at %s", s.ClusterID, s.ID, s.URL)
 }
 
 func (a *app) nodePromote() *cobra.Command {

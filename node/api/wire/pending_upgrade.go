@@ -44,6 +44,7 @@ var featuresOfLevel = map[uint16][]string{
 		"the return under a new login",
 		"the grace after a change of subject",
 		"the condition for a replaced provisioning token",
+		"sessions that outlast a retired node",
 	},
 }
 

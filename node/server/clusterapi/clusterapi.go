@@ -127,8 +127,8 @@ func (c *Cluster) NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (cr
 }
 
 // RemoveNode implements api.Cluster.
-func (c *Cluster) RemoveNode(ctx context.Context, id, by string, force bool) error {
-	_, err := c.Node.RemoveNode(ctx, id, by, force)
+func (c *Cluster) RemoveNode(ctx context.Context, r cluster.Removal) error {
+	_, err := c.Node.RemoveNode(ctx, r)
 	return err
 }
 

@@ -19,7 +19,7 @@ type Membership interface {
 	Status(ctx context.Context) wire.Status
 	Members(ctx context.Context) []wire.Member
 	NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (crypto.Secret, *raftfsm.JoinToken, error)
-	RemoveNode(ctx context.Context, id, by string, force bool) error
+	RemoveNode(ctx context.Context, r cluster.Removal) error
 	PromoteNode(ctx context.Context, id string) error
 	Transfer(ctx context.Context, to string) error
 	// Leave removes this node from the cluster and stops it.

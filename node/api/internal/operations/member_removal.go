@@ -28,7 +28,7 @@ const exposureTimeout = 5 * time.Second
 type removeMemberInput struct {
 	ID          string `path:"id" maxLength:"63"`
 	Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
-	Compromised bool   `query:"compromised" doc:"Also block its join token or pod, withdraw a voter's signing keys, and list tokens."`
+	Compromised bool   `query:"compromised" doc:"Also end sessions, block its join token or pod, withdraw signing keys and list tokens."`
 }
 
 type removed struct{ Body struct{ wire.Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
@@ -70,7 +70,8 @@ func (a *API) removeMember(ctx context.Context, id string, force, compromised bo
 	if compromised {
 		c.Reason = "compromised"
 	}
-	err := a.AuditAndRun(ctx, c, func() error { return a.Cluster.RemoveNode(ctx, id, route.Caller(ctx).String(), force) })
+	removal := cluster.Removal{ID: id, By: route.Caller(ctx).String(), Force: force, IsCompromised: compromised}
+	err := a.AuditAndRun(ctx, c, func() error { return a.Cluster.RemoveNode(ctx, removal) })
 	if err == nil && compromised { // try again, because the node may have prevented those writes by running an old version
 		if err := a.closeWaysBack(ctx, id, &r); err != nil {
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the node is removed, but can still join again (%v): run the command again", err))

@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
+
+func (a *app) nodeLeave() *cobra.Command {
+	return nodeCommand(&cobra.Command{
+		Use:   "leave",
+		Short: "Make a node leave its cluster permanently and stop",
+		Long: `Make the addressed node leave its cluster permanently and stop. It transfers leadership, finishes running calls and is
+removed. Its id cannot be reused. To stop a node temporarily, stop its process instead.
+
+Clients' sessions continue. Wipe the node's disk afterwards, because it still holds their key: see "node remove".
+
+--data-dir always addresses the node of that directory, even behind a load balancer.`,
+		Args: noArgs,
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		s, err := node.Status(ctx)
+		if err != nil {
+			return err
+		}
+		note(c, "node %s at %s is leaving cluster %s", s.ID, s.URL, s.ClusterID)
+		if err := node.Leave(ctx); err != nil {
+			return err
+		}
+		note(c, "the node has left the cluster and is stopping")
+		if retired := wire.RetireBackupKey(s.BackupKeys, s.ID); retired != nil {
+			note(c, "%s", retired.Notice())
+		}
+		for _, line := range describeSessions(s.ID, s, false) {
+			note(c, "%s", line)
+		}
+		return nil
+	})
+}
+
+func (a *app) nodeRemove() *cobra.Command {
+	var force, compromised bool
+	c := adminCommand(&cobra.Command{
+		Use:   "remove ID",
+		Short: "Remove a node permanently, dead or alive",
+		Long: `Remove a node permanently, dead or alive. Its connections are closed and the keys of credentials that it held are
+rotated. Its id cannot be reused, but its machine can join again with a reusable join token or as a pod. The command
+names that token or pod.
+
+Clients' sessions continue, so wipe the node's disk. With its key, the disk opens captured cookies, and lets the holder
+of a valid token forge session ids, task ids and invitations.
+
+--compromised ends all sessions, revokes the join token or bars the pod, and lists the credentials and tokens that the
+node could read. For a voter, it also withdraws the signing keys, which ends all access tokens and identity assertions.
+It works for a node that has already left, too.`,
+		Args: args(1, 1, "the id of a node"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
+		members, err := node.Members(ctx)
+		if err != nil {
+			return err
+		}
+		before, err := node.Status(ctx)
+		if err != nil {
+			return err
+		}
+		var sessions []string
+		if i := slices.IndexFunc(members, func(m *wire.Member) bool { return m.ID == args[0] }); i >= 0 {
+			note(c, "removing node %s at %s from %s", args[0], members[i].URL, describeTarget(before))
+			sessions = describeSessions(args[0], before, compromised)
+		} else if compromised {
+			sessions = []string{"all MCP sessions end within seconds, unless the node's earlier removal has ended them"}
+		}
+		removal, err := node.RemoveMember(ctx, args[0], force, compromised)
+		if err != nil {
+			return err
+		}
+		err = a.print(c, removal, func(t *table) {
+			t.line("removed " + args[0])
+			printExposed(t, removal.Exposed, compromised)
+			for _, line := range removal.Lines() {
+				t.line(line)
+			}
+		})
+		for _, line := range sessions {
+			note(c, "%s", line)
+		}
+		return err
+	})
+	c.Flags().BoolVar(&force, "force", false, "remove the node even if no majority of live voters would remain")
+	c.Flags().BoolVar(&compromised, "compromised", false, "also end all sessions, keep the machine out, and list what it could read")
+	return c
+}
+
+// printExposed names the credentials only if they must be replaced, because a company has thousands.
+func printExposed(t *table, credentials []string, isCompromised bool) {
+	switch {
+	case isCompromised:
+		for _, id := range credentials {
+			t.line("the node could decrypt credential " + id)
+		}
+	case len(credentials) > 0:
+		t.line(fmt.Sprintf("credentials that the node could decrypt: %d (-o json lists them)", len(credentials)))
+	}
+}
+
+// describeSessions tells what the removal of a member does to clients' sessions. before is the status from before the removal.
+func describeSessions(id string, before wire.Status, isCompromised bool) []string {
+	const ended = "all MCP sessions end within seconds, and many clients must then be restarted"
+	switch {
+	case isCompromised:
+		return []string{ended}
+	case before.PendingUpgrade != nil:
+		return []string{"the upgrade was not finished, so " + ended}
+	}
+	return []string{
+		"sessions continue, so wipe the node's disk: with its key, it opens captured cookies, " +
+			"and lets the holder of a valid token forge session ids, task ids and invitations",
+		"if the disk may be in other hands, run `sallyport node remove " + id + " --compromised`, which ends all sessions",
+	}
+}
