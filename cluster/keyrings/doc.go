@@ -24,7 +24,8 @@ import (
 // Source is the replicated state.
 type Source interface{ Read() raftfsm.View }
 
-// Store is a writable Source. Apply returns once the command has been applied on this node.
+// Store is a writable Source. Apply returns once the command has been applied on this node. If the state machine rejects the
+// command, the reason is both the error and Result.Err.
 type Store interface {
 	Source
 	Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error)

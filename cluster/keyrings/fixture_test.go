@@ -10,7 +10,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,11 +25,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = "c1"
 
-// store applies commands to a replica directly.
+// store lets a test interfere with commands.
 type store struct {
-	*raftfsm.State
-	mu   sync.Mutex
-	next uint64
+	*storetest.Store
 	// intercept may change the state before a command, or make it fail.
 	intercept func(raftfsm.Command) error
 }
@@ -43,18 +41,7 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 			return raftfsm.Result{}, err
 		}
 	}
-	return s.apply(c)
-}
-
-func (s *store) apply(c raftfsm.Command) (raftfsm.Result, error) {
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.next++
-	return s.State.Apply(s.next, data)
+	return s.Store.Apply(ctx, c)
 }
 
 // fixture is a cluster with one replica for all nodes.
@@ -71,12 +58,8 @@ type fixture struct {
 // newFixture has the voter v1 in eu, and a sealed CA key and gossip key.
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	state, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
 	f := &fixture{
-		store: &store{State: state}, t: t, keys: map[string]*crypto.WrapKey{}, helds: map[string]*Held{},
+		store: &store{Store: storetest.New(t)}, t: t, keys: map[string]*crypto.WrapKey{}, helds: map[string]*Held{},
 		now: time.Now(), log: new(bytes.Buffer),
 	}
 	key := f.newKey("v1", "eu")
@@ -115,6 +98,7 @@ func (f *fixture) newKey(node, region string) *crypto.WrapKey {
 func (f *fixture) node(id string, role raftfsm.NodeRole, region string) raftfsm.Node {
 	return raftfsm.Node{
 		ID: id, Role: role, Region: region, ClusterAddr: id + ":7443", KeyHash: sha256.Sum256([]byte(id)), WrapKey: f.keys[id].Public(),
+		Level: raftfsm.Level,
 	}
 }
 
@@ -122,11 +106,7 @@ func (f *fixture) node(id string, role raftfsm.NodeRole, region string) raftfsm.
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {
-		res, err := f.apply(c)
-		if err == nil {
-			err = res.Err
-		}
-		if err != nil {
+		if _, err := f.Store.Apply(f.t.Context(), c); err != nil {
 			f.t.Fatalf("apply %T: %v", c, err)
 		}
 	}
@@ -244,11 +224,7 @@ func (f *fixture) grant(c raftfsm.Credential, refresh []byte) error {
 		}
 	}
 	for _, c := range cs {
-		res, err := f.apply(c)
-		if err == nil {
-			err = res.Err
-		}
-		if err != nil {
+		if _, err := f.Store.Apply(f.t.Context(), c); err != nil {
 			return fmt.Errorf("%T: %w", c, err)
 		}
 	}

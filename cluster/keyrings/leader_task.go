@@ -256,11 +256,7 @@ func (k *Keeper) put(ctx context.Context, record *raftfsm.Keyring, keyring *cryp
 		next.Keys[i].CreateTime = now
 	}
 	expect := record.ModifyIndex
-	res, err := k.Store.Apply(ctx, &raftfsm.PutKeyring{Time: now, Keyring: next, Expect: &expect})
-	if err == nil {
-		err = res.Err
-	}
-	if err != nil {
+	if _, err := k.Store.Apply(ctx, &raftfsm.PutKeyring{Time: now, Keyring: next, Expect: &expect}); err != nil {
 		return fmt.Errorf("change keyring %q: %w", record.Name, err)
 	}
 	return nil

@@ -343,17 +343,20 @@ func (s *scan) flush(ctx context.Context) error {
 		committing.Go(func() { outcomes[i], failures[i] = s.Store.Apply(ctx, r.command()) })
 	}
 	committing.Wait()
-	for i, res := range outcomes {
+	var failed error
+	for i, err := range failures {
 		switch {
-		case failures[i] != nil:
-		case res.Err == nil:
+		case err == nil:
 			s.applied++
-		case !errors.Is(res.Err, raftfsm.ErrConflict) && !errors.Is(res.Err, raftfsm.ErrNotFound):
-			s.reportDamaged(batch[i].value, res.Err)
+		case errors.Is(err, raftfsm.ErrConflict), errors.Is(err, raftfsm.ErrNotFound): // a refresh or a deletion came first
+		case outcomes[i].Err != nil: // the state machine rejects this value, but may accept the others
+			s.reportDamaged(batch[i].value, err)
+		default:
+			failed = err
 		}
 	}
-	if i := slices.IndexFunc(failures, func(err error) bool { return err != nil }); i >= 0 {
-		return fmt.Errorf("re-encrypt stored secrets: %w", failures[i])
+	if failed != nil {
+		return fmt.Errorf("re-encrypt stored secrets: %w", failed)
 	}
 	return retry.Sleep(ctx, min(time.Since(clock), maxBatchPause))
 }

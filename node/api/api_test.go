@@ -20,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -44,18 +45,16 @@ type bench struct {
 }
 
 type store struct {
-	mu    sync.Mutex
-	state *raftfsm.State
-	index uint64
+	*storetest.Store
 	// before runs ahead of the next command, as another writer would.
 	before func()
 	fail   error
 	ending atomic.Pointer[raftfsm.PendingSubjects] // revocations that are pending
 }
 
-func (s *store) Read() raftfsm.View { return s.state.Read().With(s.ending.Load()) }
+func (s *store) Read() raftfsm.View { return s.Store.Read().With(s.ending.Load()) }
 
-func (s *store) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
+func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 	if before := s.before; before != nil {
 		s.before = nil
 		before()
@@ -63,18 +62,7 @@ func (s *store) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, err
 	if s.fail != nil {
 		return raftfsm.Result{}, s.fail
 	}
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.index++
-	result, err := s.state.Apply(s.index, data)
-	if err != nil {
-		return result, err
-	}
-	return result, result.Err
+	return s.Store.Apply(ctx, c)
 }
 
 type brittleAudit struct {
@@ -225,12 +213,9 @@ func newBench(t *testing.T) *bench {
 // newBenchAt is newBench for a cluster that uses a given level.
 func newBenchAt(t *testing.T, level uint16) *bench {
 	t.Helper()
-	state, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
 	b := &bench{
-		t: t, store: &store{state: state}, log: &bytes.Buffer{}, now: time.Unix(1_800_000_000, 0).UTC(), tokens: map[wire.Role]string{},
+		t: t, store: &store{Store: storetest.New(t)}, log: &bytes.Buffer{}, now: time.Unix(1_800_000_000, 0).UTC(),
+		tokens: map[wire.Role]string{},
 	}
 	b.cluster = &fixedCluster{store: b.store}
 	b.form()

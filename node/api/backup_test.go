@@ -41,7 +41,7 @@ func (f fixedBackups) Backup(ctx context.Context) (*backup.Writer, error) {
 		return nil, err
 	}
 	return backup.NewWriter(ctx, backup.Content{
-		Snapshot: f.store.state.Snapshot(), View: f.store.Read(), Keyrings: []*crypto.Keyring{control}, KEK: kek, Node: "n1", Version: "test",
+		Snapshot: f.store.State.Snapshot(), View: f.store.Read(), Keyrings: []*crypto.Keyring{control}, KEK: kek, Node: "n1", Version: "test",
 		Time: time.Unix(1_800_000_000, 0),
 	})
 }

@@ -32,8 +32,8 @@ func TestExampleOfEveryKindIsAppliedListedRestoredAndDeleted(t *testing.T) {
 			if cells := info.Cells(stored); len(cells) != len(info.Columns) {
 				t.Errorf("the cells %q do not fit the columns %q", cells, info.Columns)
 			}
-			b.restore(b.store.state.Snapshot())
-			merged, err := raftfsm.Merge(b.store.state, b.store.state, raftfsm.MergeOptions{
+			b.restore(b.store.State.Snapshot())
+			merged, err := raftfsm.Merge(b.store.State, b.store.State, raftfsm.MergeOptions{
 				Reseal: func(v raftfsm.SealedValue) (map[string][]byte, error) {
 					return map[string][]byte{v.Slot: v.Sealed}, nil
 				},

@@ -96,7 +96,7 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann"}})
 		b.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "gt-member", Agent: "Member", Hash: [32]byte{1}}})
 		b.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "gt-ann", Agent: "Free", User: "corp#ann", Hash: [32]byte{2}}})
-		before := b.store.state.Snapshot()
+		before := b.store.State.Snapshot()
 		for way, request := range ways {
 			for role, may := range map[wire.Role]bool{
 				wire.RoleViewer: false, wire.RoleOperator: !protected, wire.RoleSecurity: true, wire.RoleOwner: true,
@@ -107,7 +107,7 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 				switch {
 				case may && got.StatusCode >= 300, !may && got.StatusCode != http.StatusForbidden:
 					t.Errorf("%s as %s, protected %v: response = %d %s, want allowed = %v", way, role, protected, got.StatusCode, got.body, may)
-				case !may && b.store.index != before.Index():
+				case !may && b.store.Applied() != before.Index():
 					t.Errorf("%s as %s, protected %v: the refused request changed the state", way, role, protected)
 				}
 			}
@@ -119,15 +119,14 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 func (b *bench) restore(s *raftfsm.Snapshot) {
 	b.t.Helper()
 	var text bytes.Buffer
-	if err := errors.Join(s.Write(&text), b.store.state.Restore(&text)); err != nil {
+	if err := errors.Join(s.Write(&text), b.store.State.Restore(&text)); err != nil {
 		b.t.Fatal(err)
 	}
-	b.store.index = s.Index()
 }
 
 func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
 	b := guarded(t, true)
-	before := b.store.state.Snapshot()
+	before := b.store.State.Snapshot()
 	for what, request := range map[string]request{
 		"member as it is":           putting("/v1/agents/Member", "", `{"roles":["vault"]}`),
 		"agent with another role":   putting("/v1/agents/Mine", "", `{"roles":["support"]}`),
@@ -187,7 +186,7 @@ func TestProtectedUpstreamKeepsItsQueryAndPin(t *testing.T) {
 		return b.ask(role, putting("/v1/upstreams/erp", `{"team":"finance"}`, "{"+spec+"}"))
 	}
 	b.wants(put(wire.RoleOwner, sandbox+`,"pin":true`), http.StatusOK, "")
-	before := b.store.state.Snapshot()
+	before := b.store.State.Snapshot()
 	for spec, refusal := range map[string]string{
 		`"url":"https://erp.example?project=production","pin":true`: "the query of upstream erp",
 		`"url":"https://erp.example","pin":true`:                    "the query of upstream erp",

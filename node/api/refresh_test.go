@@ -193,13 +193,13 @@ func TestRefreshJoinsAttemptInFlight(t *testing.T) {
 			list.Items[0].Attempt.Deadline.IsZero() || !list.Items[0].RefreshAt.IsZero() {
 			t.Errorf("alice's credentials = %+v, want one with an attempt on n1 and no refresh time", list.Items)
 		}
-		before := b.store.index
+		before := b.store.Applied()
 		answered := make(chan answer)
 		go func() { answered <- b.do(wire.RoleOperator, "POST", refreshPath(alices), "") }()
 		synctest.Wait()
 		b.complete(attempt, raftfsm.RefreshRenewed)
 		b.wants(<-answered, http.StatusOK, `"outcome":"renewed"`)
-		if b.store.index != before+1 {
+		if b.store.Applied() != before+1 {
 			t.Error("a second refresh was requested while one was in flight")
 		}
 	})
@@ -274,9 +274,9 @@ func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)
 			test.prepare(b)
-			before := b.store.index
+			before := b.store.Applied()
 			b.wants(b.do(wire.RoleOperator, "POST", refreshPath(test.id), ""), test.status, test.want)
-			if b.store.index != before {
+			if b.store.Applied() != before {
 				t.Error("the refused refresh changed the state")
 			}
 		})

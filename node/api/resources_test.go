@@ -48,12 +48,12 @@ func TestPutGetListDelete(t *testing.T) {
 
 func TestDryRunWritesNothing(t *testing.T) {
 	b := newBench(t)
-	before := b.store.index
+	before := b.store.Applied()
 	b.wants(
 		b.put("/v1/upstreams/u?dryRun=true", `{"url":"https://u.example","credential":{"grant":"static","header":{"name":"X","value":"v"}}}`),
 		http.StatusOK, `"outcome":"created"`,
 	)
-	if b.store.index != before {
+	if b.store.Applied() != before {
 		t.Error("a dry run changed the state")
 	}
 	b.put("/v1/policies/p", `{"cedar":"permit (principal, action, resource);"}`)
@@ -185,11 +185,11 @@ func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	}
 
 	b.audit.broken = true
-	before := b.store.index
+	before := b.store.Applied()
 	b.wants(b.put("/v1/agents/B", `{}`), http.StatusServiceUnavailable, "audit log cannot be written")
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusServiceUnavailable,
 		"audit log cannot be written")
-	if b.store.index != before {
+	if b.store.Applied() != before {
 		t.Error("a change was applied without an audit record")
 	}
 	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"token","id":"at-viewer"}`), http.StatusCreated, `"recorded":false`)

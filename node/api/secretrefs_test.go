@@ -112,14 +112,14 @@ func TestSecretRefFollowsVault(t *testing.T) {
 			{"key removed", func() { b.vault.Put("kv/data/crm", map[string]string{"other": "x"}) }, "withdrawn"},
 		} {
 			step.do()
-			before := b.store.index
+			before := b.store.Applied()
 			checks = resources.ReportRenewals(conditions, checks, b.config.resources().RenewSecrets(t.Context()))
 			stale := slices.Contains([]string{"unusable value", "outage", "expired token", "outage after deletion"}, step.name)
 			if all := conditions.Conditions(); len(all) != 1 || all[0].NeedsAttention() != stale || strings.Contains(all[0].Message, "canary") {
 				t.Errorf("%s: got the conditions %v, want one with a warning: %t", step.name, all, stale)
 			}
 			u, _ := b.store.Read().Upstream("u")
-			got, wrote := b.sealedCopy(u), b.store.index != before
+			got, wrote := b.sealedCopy(u), b.store.Applied() != before
 			if got != step.want || u.SecretWithdrawn() != (got == "withdrawn") || wrote != (got != last) {
 				t.Fatalf("%s, %s: copy = %.20q, withdrawn = %t, written = %t; want the copy %.20q\n%s",
 					u.Grant, step.name, got, u.SecretWithdrawn(), wrote, step.want, b.log)

@@ -15,6 +15,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -22,25 +23,20 @@ import (
 
 // world is a leader with real state, in virtual time that begins at midnight. An agent's token is its name.
 type world struct {
-	state            *raftfsm.State
+	store            *storetest.Store
 	leader           Leader
-	writing          sync.Mutex
 	requests, writes atomic.Int32
 	// before and after may delay or lose a request and its reply.
 	before, after func(Request) error
 }
 
 func withWorld(t *testing.T, test func(*testing.T, *world)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newWorld()) })
+	synctest.Test(t, func(t *testing.T) { test(t, newWorld(t)) })
 }
 
-func newWorld() *world {
-	state, err := raftfsm.New()
-	if err != nil {
-		panic(err)
-	}
+func newWorld(t testing.TB) *world {
 	pass := func(Request) error { return nil }
-	w := &world{state: state, before: pass, after: pass}
+	w := &world{store: storetest.New(t), before: pass, after: pass}
 	w.leader = Leader{
 		Store: w, MayUse: func(c identity.Caller, _ *raftfsm.Upstream, _ *Call) bool { return c.Agent.Name != "outsider" },
 		Authenticate: func(_ context.Context, h http.Header, _ string) (identity.Caller, error) {
@@ -53,19 +49,16 @@ func newWorld() *world {
 	return w
 }
 
-func (w *world) Read() raftfsm.View { return w.state.Read() }
+func (w *world) Read() raftfsm.View { return w.store.Read() }
 
-func (w *world) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
+func (w *world) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 	w.writes.Add(1)
-	return w.must(c), nil
+	return w.store.Apply(ctx, c)
 }
 
 func (w *world) must(c raftfsm.Command) raftfsm.Result {
-	w.writing.Lock()
-	defer w.writing.Unlock()
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	result, applyErr := w.state.Apply(w.state.Applied()+1, data)
-	if err := errors.Join(err, applyErr, result.Err); err != nil {
+	result, err := w.store.Apply(context.Background(), c)
+	if err != nil {
 		panic(err)
 	}
 	return result
@@ -381,10 +374,10 @@ func TestCheckFindsASpentCapAtAnyNodeAndReservesNothing(t *testing.T) {
 	})
 }
 
-func TestNoFaultLetsMoreCallsThroughThanTheCap(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
+func TestNoFaultLetsMoreCallsThroughThanTheCap(test *testing.T) {
+	rapid.Check(test, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
-			w := newWorld()
+			w := newWorld(test)
 			perDay := 300
 			made := 0
 			w.agent("A", uint32(perDay))

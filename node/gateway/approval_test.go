@@ -7,12 +7,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -27,13 +27,13 @@ const (
 type approvalDesk struct {
 	*rig
 	service     *approval.Service
-	writing     sync.Mutex
+	store       *storetest.Store
 	hasNoLeader atomic.Bool
 }
 
 // withApprovals makes calls with an amount above 500 need approval by the user lee.
 func withApprovals(r *rig) *approvalDesk {
-	d := &approvalDesk{rig: r}
+	d := &approvalDesk{rig: r, store: &storetest.Store{State: r.state}}
 	d.service = approval.New(approval.Config{
 		Store: d, Control: r.config.Keyring, Authenticate: r.config.Authenticator.Authenticate, Audit: r.Append, Logger: r.config.Logger,
 		Askers: r.gateway.policies.Askers,
@@ -48,18 +48,11 @@ func withApprovals(r *rig) *approvalDesk {
 	return d
 }
 
-func (d *approvalDesk) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
+func (d *approvalDesk) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 	if d.stale.Load() || d.hasNoLeader.Load() {
 		return raftfsm.Result{}, cluster.ErrNoLeader
 	}
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	d.writing.Lock()
-	defer d.writing.Unlock()
-	result, _ := d.state.Apply(d.state.Applied()+1, data)
-	return result, result.Err
+	return d.store.Apply(ctx, c)
 }
 
 func (d *approvalDesk) pending() []*raftfsm.Approval {

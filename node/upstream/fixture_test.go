@@ -2,43 +2,28 @@ package upstream
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// store applies commands without Raft.
+// store adds pending revocations to its views.
 type store struct {
-	*raftfsm.State
-	mu     sync.Mutex
-	next   uint64
+	*storetest.Store
 	ending raftfsm.PendingSubjects
 }
 
 func (s *store) Read() raftfsm.View { return s.State.Read().With(&s.ending) }
-
-func (s *store) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.next++
-	res, err := s.State.Apply(s.next, data)
-	return res, errors.Join(err, res.Err)
-}
 
 type fixture struct {
 	loginTime int64 // of the sign-ins that signIn stores; zero makes them old
@@ -91,11 +76,7 @@ func (relation) IsReachable(context.Context, string) bool { return true }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	state, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fixture{t: t, store: &store{State: state}}
+	f := &fixture{t: t, store: &store{Store: storetest.New(t)}}
 	key, err := crypto.NewWrapKey()
 	if err != nil {
 		t.Fatal(err)

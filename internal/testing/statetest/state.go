@@ -5,25 +5,22 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // State is a replica that applies commands without Raft.
 type State struct {
-	*raftfsm.State
+	*storetest.Store
 	Control keyrings.Named
 
-	t    testing.TB
-	mu   sync.Mutex
-	next uint64
+	t testing.TB
 }
 
 // New returns the state of a single-node cluster with the given public URL.
@@ -35,11 +32,7 @@ func New(t testing.TB, publicURL string) *State {
 // NewAt is New for a cluster that is held at a level.
 func NewAt(t testing.TB, level uint16, publicURL string) *State {
 	t.Helper()
-	replica, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &State{State: replica, t: t}
+	s := &State{Store: storetest.New(t), t: t}
 	key, err := crypto.NewWrapKey()
 	if err != nil {
 		t.Fatal(err)
@@ -70,19 +63,6 @@ func Raising(level uint16) []raftfsm.Command {
 func Founding(level uint16) []raftfsm.Command {
 	voter := raftfsm.Node{ID: "n", Role: raftfsm.RoleVoter, Level: level}
 	return append([]raftfsm.Command{&raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c"}, Node: voter}}, Raising(level)...)
-}
-
-// Apply applies a command at the next index.
-func (s *State) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.next++
-	res, err := s.State.Apply(s.next, data)
-	return res, errors.Join(err, res.Err)
 }
 
 // CatchUp returns immediately, because the state is always current.

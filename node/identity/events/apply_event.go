@@ -206,8 +206,7 @@ func (s *Server) activate(ctx context.Context, who match, active bool, at time.T
 }
 
 func (s *Server) apply(ctx context.Context, c raftfsm.Command) error {
-	res, err := s.config.Store.Apply(ctx, c)
-	if err = errors.Join(err, res.Err); err != nil {
+	if _, err := s.config.Store.Apply(ctx, c); err != nil {
 		return fmt.Errorf("update the user's access: %w", err)
 	}
 	return nil

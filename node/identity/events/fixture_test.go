@@ -3,7 +3,6 @@ package events
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -17,33 +16,19 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const publicURL = "https://gateway.example"
 
-// store is a replica that applies commands without Raft.
-type store struct {
-	*raftfsm.State
-	next uint64
-}
-
-func (s *store) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	s.next++
-	return s.State.Apply(s.next, data)
-}
-
 // fixture is a gateway with two providers. corp has signed in alice and provisions bob. At other, a different user has alice's email
 // address.
 type fixture struct {
 	*Server
 	t        *testing.T
-	store    *store
+	store    *storetest.Store
 	provider *oauthtest.Provider
 	record   raftfsm.IdentityProvider
 	clock    atomic.Int64 // Unix seconds
@@ -55,11 +40,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	state, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fixture{t: t, store: &store{State: state}, provider: oauthtest.NewProvider(t, "")}
+	f := &fixture{t: t, store: storetest.New(t), provider: oauthtest.NewProvider(t, "")}
 	f.must(statetest.Founding(raftfsm.Level)...)
 	f.clock.Store(time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC).Unix())
 	f.record = raftfsm.IdentityProvider{Name: "corp", Issuer: f.provider.Issuer(), ClientID: oauthtest.ClientID, CACert: f.provider.CA()}
@@ -96,9 +77,9 @@ func (f *fixture) end(kind raftfsm.SubjectKind, subject string, asideUntil int64
 	if f.fail != nil {
 		return f.fail
 	}
-	r := raftfsm.Revocation{ID: fmt.Sprint("r", f.store.next), Kind: kind, Subject: subject, AsideUntil: asideUntil}
-	res, err := f.store.Apply(f.t.Context(), &raftfsm.Revoke{Time: f.now().UnixMilli(), Revocation: r})
-	return errors.Join(err, res.Err)
+	r := raftfsm.Revocation{ID: fmt.Sprint("r", f.store.Applied()), Kind: kind, Subject: subject, AsideUntil: asideUntil}
+	_, err := f.store.Apply(f.t.Context(), &raftfsm.Revoke{Time: f.now().UnixMilli(), Revocation: r})
+	return err
 }
 
 func (f *fixture) now() time.Time { return time.Unix(f.clock.Load(), 0) }
@@ -108,8 +89,7 @@ func (f *fixture) pass(d time.Duration) { f.clock.Add(int64(d / time.Second)) }
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {
-		res, err := f.store.Apply(f.t.Context(), c)
-		if err = errors.Join(err, res.Err); err != nil {
+		if _, err := f.store.Apply(f.t.Context(), c); err != nil {
 			f.t.Fatalf("apply %T: %v", c, err)
 		}
 	}

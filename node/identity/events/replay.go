@@ -31,8 +31,7 @@ func (h *replayGuard) has(mark string) bool { return h.store.Read().Used(mark) }
 
 // set records a token as processed until it expires. It returns raftfsm.ErrUsed if the token is already recorded.
 func (h *replayGuard) set(ctx context.Context, mark string, until time.Time) error {
-	res, err := h.store.Apply(ctx, &raftfsm.UseOnce{Time: h.now().UnixMilli(), Used: raftfsm.Used{ID: mark, ExpireTime: until.UnixMilli()}})
-	err = errors.Join(err, res.Err)
+	_, err := h.store.Apply(ctx, &raftfsm.UseOnce{Time: h.now().UnixMilli(), Used: raftfsm.Used{ID: mark, ExpireTime: until.UnixMilli()}})
 	if err != nil && !errors.Is(err, raftfsm.ErrUsed) {
 		return fmt.Errorf("mark a token as used: %w", err)
 	}

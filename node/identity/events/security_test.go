@@ -13,6 +13,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -340,11 +341,7 @@ func FuzzEvent(f *testing.F) {
 		`{"https://schemas.openid.net/secevent/risc/event-type/account-enabled":null}`,
 	)
 	f.Add(`{"session":{"format":"opaque","id":"s"},"user":1}`, `[]`)
-	state, err := raftfsm.New()
-	if err != nil {
-		f.Fatal(err)
-	}
-	s := New(Config{Store: &store{State: state}, PublicURL: func() string { return publicURL }})
+	s := New(Config{Store: storetest.New(f), PublicURL: func() string { return publicURL }})
 	p := &raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: oauthtest.ClientID}
 	f.Fuzz(func(t *testing.T, subject, events string) {
 		token := &issuer.Token{ID: "j", Issued: time.Unix(1e9, 0), Audience: []string{oauthtest.ClientID}, Claims: map[string]jsontext.Value{

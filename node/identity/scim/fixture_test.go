@@ -8,20 +8,18 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const token = "provisioning-token"
 
-// store applies commands to a replica directly.
+// store lets a test interfere with commands.
 type store struct {
-	*raftfsm.State
-	mu   sync.Mutex
-	next uint64
+	*storetest.Store
 	// intercept may change the state before a command, or make it fail.
 	intercept func(raftfsm.Command) error
 }
@@ -35,22 +33,7 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 			return raftfsm.Result{}, err
 		}
 	}
-	return s.apply(c)
-}
-
-func (s *store) apply(c raftfsm.Command) (raftfsm.Result, error) {
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		return raftfsm.Result{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.next++
-	res, err := s.State.Apply(s.next, data)
-	if err == nil {
-		err = res.Err
-	}
-	return res, err
+	return s.Store.Apply(ctx, c)
 }
 
 // fixture is a service provider for the identity providers corp and other, which have the same token.
@@ -72,11 +55,7 @@ func newFixture(t testing.TB) *fixture {
 // newFixtureAt is newFixture for a cluster that uses a given level.
 func newFixtureAt(t testing.TB, level uint16) *fixture {
 	t.Helper()
-	state, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := &fixture{store: &store{State: state}, t: t}
+	f := &fixture{store: &store{Store: storetest.New(t)}, t: t}
 	f.must(statetest.Founding(level)...)
 	f.server = New(Config{
 		NamesGroup: func(group string) bool { return group == "corp#temps" },
@@ -103,7 +82,7 @@ func newFixtureAt(t testing.TB, level uint16) *fixture {
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {
-		if _, err := f.apply(c); err != nil {
+		if _, err := f.Store.Apply(f.t.Context(), c); err != nil {
 			f.t.Fatalf("apply %T: %v", c, err)
 		}
 	}

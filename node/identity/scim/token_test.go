@@ -31,7 +31,7 @@ func TestOnlyAFormerTokenRaisesTheCondition(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, state := newFixture(t), statetest.New(t, "https://gateway.example")
-			f.State, f.next = state.State, state.Applied()
+			f.Store = state.Store
 			now, present, writes := time.Now(), "", 0
 			f.server.now = func() time.Time { return now }
 			f.intercept = func(raftfsm.Command) error {

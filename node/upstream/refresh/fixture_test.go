@@ -1,10 +1,12 @@
 package refresh
 
 import (
+	"context"
 	"encoding/binary"
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,32 +20,18 @@ const credentialID = upstreamName + ":user/" + user
 
 // replica applies commands to a real state, at increasing indexes.
 type replica struct {
-	*raftfsm.State
-	t    testing.TB
-	next uint64
+	*storetest.Store
+	t testing.TB
 }
 
 func newReplica(t testing.TB) *replica {
 	t.Helper()
-	s, err := raftfsm.New()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &replica{State: s, t: t}
+	return &replica{Store: storetest.New(t), t: t}
 }
 
 func (r *replica) do(c raftfsm.Command) error {
-	r.t.Helper()
-	data, err := raftfsm.Encode(c, raftfsm.RequestID{})
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.next++
-	res, err := r.Apply(r.next, data)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	return res.Err
+	_, err := r.Apply(context.Background(), c)
+	return err
 }
 
 func (r *replica) must(cs ...raftfsm.Command) {

@@ -116,7 +116,9 @@ func (w *world) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 	if err := ctx.Err(); err != nil {
 		return raftfsm.Result{}, fmt.Errorf("%w: %w", errUnknown, err)
 	}
-	return raftfsm.Result{}, w.commit(c)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.replica.Apply(ctx, c)
 }
 
 func (w *world) commit(c raftfsm.Command) error {
