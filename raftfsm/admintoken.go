@@ -111,7 +111,7 @@ func (m *merge) adminTokens() error {
 	for t := range m.archive.AdminTokens() {
 		_, id := m.current.AdminToken(t.ID)
 		_, hash := m.current.AdminTokenByHash(t.Hash)
-		_, gateway := m.archive.GatewayToken(t.ID)
+		_, gateway := m.tx.view().GatewayToken(t.ID)
 		if id || hash || gateway {
 			continue
 		}

@@ -169,6 +169,9 @@ func (m *merge) agents() error {
 			next.RevokedIndex = last
 			next.AdmitIndex = 0
 		}
+		if now, _ := m.current.Agent(a.Name); m.keepsCurrentTokensOf(a.Name) && now.RevokedIndex > a.RevokedIndex {
+			next.RevokedIndex = now.RevokedIndex // the tokens that were issued after that revocation stay valid
+		}
 		if !a.IsBlocked() && (!ended || m.wasOnlyRestored(a)) { // the agent's clients may obtain new tokens
 			next.AdmitIndex = next.RevokedIndex // a later index would count as an operator's decision, and supersede a delayed revocation
 		}

@@ -219,7 +219,15 @@ func (v View) WatchReplacedTokens() Watch {
 }
 
 func (m *merge) gatewayTokens() error {
+	for t := range m.current.GatewayTokens() {
+		if m.keepsCurrentToken(t) {
+			put(m.tx, tableGatewayTokens, t)
+		}
+	}
 	for t := range m.archive.GatewayTokens() {
+		if _, isKept := m.tx.view().GatewayTokenByHash(t.Hash); isKept || tokenExists(m.tx, t.ID) {
+			continue
+		}
 		if _, taken := m.current.AdminToken(t.ID); taken {
 			continue // ids must stay unique across token kinds, because a revocation holds only the id
 		}
@@ -228,7 +236,7 @@ func (m *merge) gatewayTokens() error {
 		if now, ok := m.current.GatewayToken(t.ID); ok && now.Hash == t.Hash {
 			next.mergeCurrent(now)
 		}
-		if next.RevokedIndex == 0 && !m.keepsGatewayToken(t) {
+		if next.RevokedIndex == 0 && !m.keepsArchivedToken(t) {
 			next.RevokedIndex = m.tx.index
 		}
 		put(m.tx, tableGatewayTokens, &next)
@@ -236,8 +244,23 @@ func (m *merge) gatewayTokens() error {
 	return nil
 }
 
-// keepsGatewayToken reports whether a token that is unrevoked in the archive stays valid after the restore.
-func (m *merge) keepsGatewayToken(t *GatewayToken) bool {
+// keepsCurrentToken reports whether a token of the running cluster stays as it is, whether or not the archive has it. The names of its
+// agent and user must mean the same in the restored state.
+func (m *merge) keepsCurrentToken(t *GatewayToken) bool {
+	return m.keepsCurrentTokensOf(t.Agent) && (t.User == "" || m.sameIssuer(providerName(t.User))) &&
+		m.current.CheckGatewayToken(t, m.opts.Time) == nil
+}
+
+// keepsCurrentTokensOf reports whether the running cluster decides which of an agent's tokens are valid. It must know every revocation that
+// the archive has, and the agent must not be a later one of the same name.
+func (m *merge) keepsCurrentTokensOf(agent string) bool {
+	then, isArchived := m.archive.Agent(agent)
+	now, exists := m.current.Agent(agent)
+	return m.opts.KeepTokens && m.knowsArchive && !m.opts.rolledBack && isArchived && exists && now.CreateIndex == then.CreateIndex
+}
+
+// keepsArchivedToken reports whether a token that is unrevoked in the archive stays valid after the restore.
+func (m *merge) keepsArchivedToken(t *GatewayToken) bool {
 	a, ok := m.archive.Agent(t.Agent)
 	if !m.opts.KeepTokens || !ok || t.CreateIndex <= a.RevokedIndex || m.agentRevoked(a) || m.userRevoked(t.User) ||
 		m.revoked[subject{RevokeToken, t.ID}] {

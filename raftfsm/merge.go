@@ -10,8 +10,8 @@ import (
 
 // MergeOptions configures the restore of a backup.
 type MergeOptions struct {
-	// KeepTokens keeps the archive's tokens valid unless the current state shows that they were revoked. Without it, all archived tokens and
-	// all earlier MCP sessions are revoked.
+	// KeepTokens keeps the archive's tokens valid unless the current state shows that they were revoked. It also keeps those that
+	// were issued since: see merge.keepsCurrentToken. Without it, all gateway tokens and all earlier MCP sessions are revoked.
 	KeepTokens bool
 	// Time is the time of the restore, in Unix milliseconds.
 	Time int64

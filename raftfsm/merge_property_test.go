@@ -210,7 +210,7 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 		t.Fatalf("restored settings = %+v, want the archive's %+v", now, was)
 	}
 	for x := range old.GatewayTokens() {
-		if now, ok := after.GatewayToken(x.ID); ok && now.User != x.User {
+		if now, ok := after.GatewayToken(x.ID); ok && now.ModifyIndex == after.index && now.User != x.User {
 			t.Fatalf("restored token = %+v, want the user of the archive's %+v", now, x)
 		}
 	}
@@ -377,6 +377,9 @@ func TestMergeOfTheSameClusterNeverRestoresRevokedAccess_Long(t *testing.T) {
 					rt.Fatalf("the valid token %+v became invalid although tokens are kept: %+v", x, now)
 				}
 			}
+			if keep {
+				checkWorkingTokensKept(rt, before, old, after)
+			}
 			for x := range before.Agents() {
 				for _, role := range []string{"role1", "role2"} {
 					if after.HasRole(x.Name, role) && !before.HasRole(x.Name, role) {
@@ -392,6 +395,29 @@ func TestMergeOfTheSameClusterNeverRestoresRevokedAccess_Long(t *testing.T) {
 			h.grow(0, 20)
 		}
 	})
+}
+
+// checkWorkingTokensKept checks the tokens that were issued after the backup: each works exactly if its agent and issuer are the archive's.
+func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
+	now := timeAt(after.index)
+	for x := range before.GatewayTokens() {
+		if x.CreateIndex <= old.index || before.CheckGatewayToken(x, now) != nil {
+			continue
+		}
+		agent, _ := before.Agent(x.Agent)
+		want := agent.CreateIndex <= old.index
+		if p, hasUser := before.IdentityProvider(providerName(x.User)); hasUser {
+			then, ok := old.IdentityProvider(p.Name)
+			want = want && ok && p.sharesIssuerWith(then)
+		}
+		if u, ok := after.User(x.User); ok && u.RevokedIndex == after.index {
+			continue // the archive shows that the user has left
+		}
+		kept, ok := after.GatewayTokenByHash(x.Hash)
+		if works := ok && after.CheckGatewayToken(kept, now) == nil; works != want {
+			t.Fatalf("token %+v works after the restore = %v, want %v", x, works, want)
+		}
+	}
 }
 
 func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {

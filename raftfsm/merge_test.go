@@ -104,12 +104,14 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 					Name: "erp", Grant: GrantClientCredentials, ClientSecret: []byte("s"), SecretGeneration: 1,
 				}})
 				archive := snapshotOf(t, r.State)
+				sessionStart := r.Applied()
 				r.must(c.since...)
+				keepsNewer := keep && usable(r.Read(), "t3")
 				m := restore(t, r, archive, keep)
 				v := m.Read()
-				if usable(v, "t1") || usable(v, "t3") || usable(v, "t2") != (keep && c.token) {
-					t.Errorf("usable tokens: t1 %v, t2 %v, t3 %v; want false, %v, false",
-						usable(v, "t1"), usable(v, "t2"), usable(v, "t3"), keep && c.token)
+				if usable(v, "t1") || usable(v, "t3") != keepsNewer || usable(v, "t2") != (keep && c.token) {
+					t.Errorf("usable tokens: t1 %v, t2 %v, t3 %v; want false, %v, %v",
+						usable(v, "t1"), usable(v, "t2"), usable(v, "t3"), keep && c.token, keepsNewer)
 				}
 				// A session bears the index at which it began, see the check of it in node/gateway.
 				a, _ := v.Agent("FinanceAgent")
@@ -117,7 +119,7 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 				if a.IsBlocked() != ended {
 					t.Errorf("the agent is blocked = %v, want %v", a.IsBlocked(), ended)
 				}
-				if refused, want := v.Revoked(RevokeAgent, a.Name, r.Applied()), !keep || ended; refused != want {
+				if refused, want := v.Revoked(RevokeAgent, a.Name, sessionStart), !keep || ended; refused != want {
 					t.Errorf("sessions from before are refused: %v, want %v", refused, want)
 				}
 				if v.state(credential) != c.state || v.state("erp:gateway") != c.fresh {
@@ -142,7 +144,7 @@ func TestSecondMergeDoesNotRestoreTokensThatTheFirstRevoked(t *testing.T) {
 	r := populated(t)
 	r.must(token("t2", "FinanceAgent", 2))
 	first := snapshotOf(t, r.State)
-	r.must(token("t3", "FinanceAgent", 3))
+	r.must(&PutAgent{Agent: Agent{Name: "Later"}}, token("t3", "Later", 3))
 	second := snapshotOf(t, r.State)
 	r = restore(t, r, first, true)
 	if v := r.Read(); !usable(v, "t2") || usable(v, "t3") {

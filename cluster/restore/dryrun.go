@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"fmt"
 	"maps"
 	"reflect"
 	"time"
@@ -15,6 +16,9 @@ type Preview struct {
 	Ends TokenCounts
 	// Keepable counts the tokens in Ends that KeepTokens would keep valid.
 	Keepable TokenCounts
+	// NewerTokens describes the gateway tokens that the archive lacks and that stay valid, up to backup.MaxListed of NewerTokenCount.
+	NewerTokens     []string
+	NewerTokenCount int
 	// Rules names the policies, redactions, checks and teams that differ between the cluster and an archive of this cluster.
 	Rules []string
 }
@@ -43,6 +47,8 @@ func DryRun(live *raftfsm.State, before raftfsm.View, a *backup.Archive, archive
 		out.Preview.Rules = changedRules(rulesOf(before), rulesOf(merged.Read()))
 	}
 	current, after := validTokens(before, now), validTokens(merged.Read(), now)
+	newer := describeNewerTokens(before, archive.Read(), current, after)
+	out.Preview.NewerTokens, out.Preview.NewerTokenCount = shortList(newer), len(newer)
 	if !o.KeepTokens { // merge again only now, so that the first result can be freed
 		opts.KeepTokens = true
 		opts.Reseal = func(raftfsm.SealedValue) (map[string][]byte, error) { return nil, nil }
@@ -54,6 +60,21 @@ func DryRun(live *raftfsm.State, before raftfsm.View, a *backup.Archive, archive
 	out.Preview.Ends = current.union(keeping).without(after).count()
 	out.Preview.Keepable = keeping.without(after).count()
 	return out, nil
+}
+
+// describeNewerTokens describes the cluster's gateway tokens that the archive lacks, and that are valid both before and after the restore.
+func describeNewerTokens(cluster, archive raftfsm.View, before, after tokenSet) (list []string) {
+	for t := range cluster.GatewayTokens() {
+		if _, isArchived := archive.GatewayTokenByHash(t.Hash); isArchived || before[t.Hash] == "" || after[t.Hash] == "" {
+			continue
+		}
+		text := t.ID + " of agent " + t.Agent
+		if t.User != "" {
+			text += fmt.Sprintf(" for user %q", t.User)
+		}
+		list = append(list, text)
+	}
+	return list
 }
 
 // tokenSet maps the hash of each token to its agent, or to "" for an admin token.

@@ -24,6 +24,13 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 	policy := func(name, cedar string) raftfsm.Command {
 		return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: name, Cedar: cedar}}
 	}
+	signIn := func(issuer string) []raftfsm.Command {
+		return []raftfsm.Command{
+			&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: issuer}},
+			&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann"}},
+			&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "u1", Agent: "A", User: "corp#ann", Hash: [32]byte{1}}},
+		}
+	}
 	old := time.Now().Add(-time.Hour).UnixMilli()
 	archived := []raftfsm.Command{
 		&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}}}, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}},
@@ -31,12 +38,14 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 		policy("p", "permit (principal, action, resource);"),
 		&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "same", Fields: []string{"$.ssn"}, Action: raftfsm.RedactionMask}},
 	}
+	archived = append(archived, signIn("https://corp.example")[:2]...) // ann has no token yet
 	for name, c := range map[string]struct {
 		since          []raftfsm.Command // in the cluster of the archive; nil: another cluster restores it
 		elsewhere      []raftfsm.Command // before, in that cluster
 		ends, keepable TokenCounts
 		roles          []string
 		rules          []string
+		newer          []string // with KeepTokens
 	}{
 		"nothing changed": {since: []raftfsm.Command{}, ends: TokenCounts{2, 3, 0}, keepable: TokenCounts{2, 3, 0}},
 		"one ended since": {
@@ -44,11 +53,29 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 			keepable: TokenCounts{2, 2, 0},
 		},
 		"agent ended since, and let in again": {
-			since: []raftfsm.Command{revoke(raftfsm.RevokeAgent, "A"), token("a3", "A")}, ends: TokenCounts{2, 2, 0}, keepable: TokenCounts{1, 1, 0},
+			since: []raftfsm.Command{revoke(raftfsm.RevokeAgent, "A"), token("a3", "A")}, ends: TokenCounts{2, 2, 0}, keepable: TokenCounts{2, 2, 0},
+			newer: []string{"a3 of agent A"},
+		},
+		"another agent of the same name": {
+			since: []raftfsm.Command{
+				&raftfsm.DeleteAgent{Name: "B", RevocationID: "r"}, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}}, token("b2", "B"),
+			},
+			ends: TokenCounts{2, 3, 0}, keepable: TokenCounts{1, 2, 0},
+		},
+		"issued and revoked since": {
+			since: []raftfsm.Command{token("b2", "B"), revoke(raftfsm.RevokeToken, "b2")},
+			ends:  TokenCounts{2, 3, 0}, keepable: TokenCounts{2, 3, 0},
+		},
+		"issued for a user": {
+			since: signIn("https://corp.example"), ends: TokenCounts{2, 4, 0}, keepable: TokenCounts{2, 4, 0},
+			newer: []string{`u1 of agent A for user "corp#ann"`},
+		},
+		"issued for a user of another issuer": {
+			since: signIn("https://other.example"), ends: TokenCounts{2, 4, 0}, keepable: TokenCounts{2, 3, 0},
 		},
 		"issued since": {
 			since: []raftfsm.Command{token("b2", "B"), admin("late", 0)}, ends: TokenCounts{2, 4, 0},
-			keepable: TokenCounts{2, 3, 0},
+			keepable: TokenCounts{2, 4, 0}, newer: []string{"b2 of agent B"},
 		},
 		"role, policies and redactions": {
 			since: []raftfsm.Command{
@@ -91,6 +118,9 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 					t.Error("the dry run changed the state")
 				}
 				f := got.Preview
+				if want := map[bool][]string{true: c.newer}[keep]; !slices.Equal(f.NewerTokens, want) || f.NewerTokenCount != len(want) {
+					t.Errorf("%d newer tokens stay: %q; want %q", f.NewerTokenCount, f.NewerTokens, want)
+				}
 				if f.Ends != ends || f.Keepable != keepable || !slices.Equal(got.RolesLeftOut, c.roles) || !slices.Equal(f.Rules, c.rules) {
 					t.Errorf("forecast = %+v, roles left out = %q; want %+v, %+v, %q, %q", *f, got.RolesLeftOut, ends, keepable, c.roles, c.rules)
 				}

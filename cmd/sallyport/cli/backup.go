@@ -29,7 +29,10 @@ keeps its nodes, certificate authority, keys and admin tokens, and its users' ac
 knows stay in force, and nobody regains a role.
 
 The command shows what the restore invalidates and asks for confirmation. Without a terminal it stops after that
-preview unless you pass --yes. The archive's gateway tokens and admin tokens become invalid unless you pass --keep-tokens.
+preview unless you pass --yes.
+
+All gateway tokens and the archive's admin tokens become invalid, as they should after a break-in. To undo a mistake,
+pass --keep-tokens. In the cluster that made the backup, it also keeps the tokens issued to the archive's agents since.
 
 --key is the key-encryption key of one of the archive's voters. It is required unless the archive is from this
 cluster and the keys have not been rotated since. The key does not leave this machine.`,
@@ -81,7 +84,7 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 		return err
 	}
 	from.flags(c)
-	c.Flags().BoolVar(&keepTokens, "keep-tokens", false, "keep the archive's tokens valid, except those known to be revoked")
+	c.Flags().BoolVar(&keepTokens, "keep-tokens", false, "keep tokens valid, except those known to be revoked")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }
@@ -97,6 +100,12 @@ func noteRestorePreview(c *cobra.Command, r wire.Restored, keepTokens bool) {
 		f.Ends.Agents, f.Ends.Gateway, f.Ends.Admin)
 	if !keepTokens && f.Keepable != (wire.Tokens{}) {
 		note(c, "--keep-tokens would keep valid: %d gateway tokens, %d admin tokens", f.Keepable.Gateway, f.Keepable.Admin)
+	}
+	for _, token := range f.NewerTokens {
+		note(c, "issued since the backup, and stays valid: token %s", token)
+	}
+	if more := f.NewerTokenCount - len(f.NewerTokens); more > 0 {
+		note(c, "issued since the backup, and stay valid: %d more tokens", more)
 	}
 	noteSurvival(c, r.Accounts)
 	for _, n := range r.Unconfirmed {
@@ -124,7 +133,7 @@ func printRestored(t *table, r wire.Restored, preview *wire.Foreseen, keepTokens
 	}
 	endsOthers := preview != nil && preview.Ends.Gateway > r.GatewayTokensRefused
 	if endsOthers {
-		t.line("also invalid, and counted in the preview: the gateway tokens that the archive lacks")
+		t.line("also invalid, and counted in the preview: gateway tokens that the archive lacks")
 	}
 	if endsOthers || !keepTokens && r.GatewayTokensRefused > 0 {
 		t.line("issue new ones with `sallyport token issue`")

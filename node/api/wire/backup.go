@@ -52,6 +52,9 @@ type Foreseen struct {
 	Ends     Tokens   `json:"ends" doc:"Tokens that are valid now, or would be with keepTokens, and that this restore invalidates."`
 	Keepable Tokens   `json:"keepable" doc:"The subset of ends that would stay valid with keepTokens."`
 	Rules    []string `json:"rules" nullable:"false" doc:"Policies, redactions, checks and teams that the restore would change."`
+
+	NewerTokens     []string `json:"newerTokens,omitempty" nullable:"false" doc:"Up to 1,000 tokens issued since the backup that stay valid."`
+	NewerTokenCount int      `json:"newerTokenCount,omitempty" doc:"The number of all such tokens."`
 }
 
 // Tokens counts tokens by kind.

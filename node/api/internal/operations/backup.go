@@ -26,7 +26,7 @@ const maxSentKeyrings = 64 << 20
 
 // restoreInput has no Body field, so that huma leaves the body for the handler to stream.
 type restoreInput struct {
-	KeepTokens  bool   `query:"keepTokens" doc:"Keep the archive's tokens valid, except those known to be revoked."`
+	KeepTokens  bool   `query:"keepTokens" doc:"Keep the archive's tokens and its agents' newer ones, except those known to be revoked."`
 	DryRun      bool   `query:"dryRun" doc:"Report the result without changing anything."`
 	ContentType string `header:"Content-Type"`
 
@@ -108,7 +108,10 @@ func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 		RolesLeftOut: nonNil(got.RolesLeftOut), Accounts: out.Accounts, Unconfirmed: out.Unconfirmed,
 	}
 	if f := got.Preview; f != nil {
-		out.Preview = &wire.Foreseen{Ends: wire.Tokens(f.Ends), Keepable: wire.Tokens(f.Keepable), Rules: nonNil(f.Rules)}
+		out.Preview = &wire.Foreseen{
+			Ends: wire.Tokens(f.Ends), Keepable: wire.Tokens(f.Keepable), Rules: nonNil(f.Rules),
+			NewerTokens: f.NewerTokens, NewerTokenCount: f.NewerTokenCount,
+		}
 	}
 	return out, nil
 }
