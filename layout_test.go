@@ -86,14 +86,14 @@ var allowed = map[string][]string{
 	"internal/yamltext":    nil,
 
 	"transport": {"internal/pemfile"},
-	"crypto":    {"internal/format", "internal/durable"},
+	"crypto":    {"internal/format", "internal/durable", "internal/textfile"},
 	"raftfsm":   {"internal/format"},
 	"cluster":   base,
 
 	"node/config":          {"internal/textfile", "internal/yamltext", "internal/timetext"},
 	"node/keys/vault":      {"crypto", "transport", "internal/textfile"},
 	"node/keys/kms":        {"crypto", "transport", "node/keys/vault"},
-	"node/keys/nodekey":    {"crypto", "internal/format", "internal/durable", "node/keys/kms"},
+	"node/keys/nodekey":    {"crypto", "internal/format", "internal/durable", "internal/textfile", "node/keys/kms"},
 	"node/keys/signing":    belowParts,
 	"node/person":          nil,
 	"node/access":          {"raftfsm"},

@@ -1,6 +1,7 @@
 package crypto
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 )
 
 const (
@@ -229,10 +231,13 @@ func parseKEK(content []byte) ([]byte, error) {
 			"the file is empty, as after an interrupted write; restore it from a backup, or remove it if nothing was ever sealed with it",
 		)
 	}
+	if text, err := textfile.Read(bytes.NewReader(content), maxKEKFile); err == nil { // the checks below explain any other content
+		content = []byte(textfile.TrimBlank(string(text)))
+	}
 	if err := format.CheckHead("the key file", content, kekFilePrefix); errors.Is(err, format.ErrVersion) {
 		return nil, err
 	}
-	line, ok := strings.CutPrefix(strings.TrimRight(string(content), "\r\n"), kekFilePrefix)
+	line, ok := strings.CutPrefix(string(content), kekFilePrefix)
 	if !ok {
 		return nil, fmt.Errorf("not a Sallyport key file (which begins with %q); check the path", kekFilePrefix)
 	}

@@ -288,7 +288,6 @@ func TestOpenKEKRefusesForeignContent(t *testing.T) {
 		"raw bytes":          {strings.Repeat("\x01", 32), "not a Sallyport key file"},
 		"PEM":                {"-----BEGIN PRIVATE KEY-----\nMIIB\n", "not a Sallyport key file"},
 		"a later version":    {"sallyport-kek-v2:" + key + "\n", "later version of sallyport (format 2; this version knows 1)"},
-		"space before":       {" " + kekFilePrefix + key, "not a Sallyport key file"},
 		"prefix only":        {kekFilePrefix + "\n", "corrupt"},
 		"31 bytes":           {kekFilePrefix + base64.StdEncoding.EncodeToString(make([]byte, 31)), "corrupt"},
 		"33 bytes":           {kekFilePrefix + base64.StdEncoding.EncodeToString(make([]byte, 33)), "corrupt"},
@@ -311,12 +310,21 @@ func TestOpenKEKRefusesForeignContent(t *testing.T) {
 			t.Errorf("%s: the error leaks the file's content: %v", name, err)
 		}
 	}
-	path := filepath.Join(t.TempDir(), "kek")
-	if err := os.WriteFile(path, []byte(kekFilePrefix+key), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := OpenKEK(t.Context(), path); err != nil {
-		t.Errorf("opening a key file without a final newline failed: %v", err)
+}
+
+func TestAPastedKeyOpens(t *testing.T) {
+	want := newTestKEK(t)
+	line := strings.TrimSpace(want.Export().ExposeString())
+	for name, content := range map[string]string{
+		"no final newline":  line,
+		"spaces":            "\n\t " + line + " \r\n\n",
+		"invisible spaces":  "\u200b" + line + "\u00a0",
+		"a byte order mark": "\ufeff" + line,
+		"UTF-16":            "\xff\xfe" + strings.Join(strings.Split(line, ""), "\x00") + "\x00",
+	} {
+		if got, err := ImportKEK(SecretString(content)); err != nil || got.ID() != want.ID() {
+			t.Errorf("%s: got another key (err %v), want %s", name, err, want.ID())
+		}
 	}
 }
 

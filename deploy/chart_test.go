@@ -67,7 +67,9 @@ func TestChartObjectsDecodeAndAreConsistent(t *testing.T) {
 }
 
 func TestBackupJobPrunesUnlessToldNotTo(t *testing.T) {
-	for values, want := range map[string]string{`{}`: "14", `backup: {keep: 3}`: "3", `backup: {keep: 0}`: "", `backup: {keep: null}`: ""} {
+	for values, want := range map[string]string{
+		`{}`: "14", `backup: {keep: 3}`: "3", `backup: {keep: 0}`: "", `backup: {keep: null}`: "", `backup: {fileName: latest}`: "",
+	} {
 		m, err := render("prod", withBackup, values)
 		check(t, err)
 		args := all[*batchv1.CronJob](m)[0].Spec.JobTemplate.Spec.Template.Spec.Containers[0].Args

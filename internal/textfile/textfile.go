@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 
@@ -45,6 +46,11 @@ func ReadFile(path string, maxBytes int) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return text, nil
+}
+
+// TrimBlank removes the spaces and zero-width characters that pasting may leave around a value.
+func TrimBlank(text string) string {
+	return strings.TrimFunc(text, func(c rune) bool { return unicode.IsSpace(c) || unicode.Is(unicode.Cf, c) })
 }
 
 // Invisible returns the code point of the first zero-width character or non-ASCII space in text. Copying from a web page or a chat often

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/keys/nodekey"
@@ -59,7 +59,7 @@ func readIdentities(path string) ([]cipher.Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the age identity: %w", err)
 	}
-	list, err := cipher.ParseIdentities(bytes.NewReader(text))
+	list, err := cipher.ParseIdentities(strings.NewReader(textfile.TrimBlank(string(text))))
 	if err != nil {
 		return nil, fmt.Errorf("read the age identity in %s: %w: use a file written by age-keygen", path, err)
 	}

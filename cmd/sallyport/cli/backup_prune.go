@@ -62,6 +62,9 @@ func pruneArchives(ctx context.Context, path, cluster string, keep int, report f
 	var failures []error
 	for _, a := range older {
 		if strings.EqualFold(a.Name, newest.Name) { // overwritten; some file systems ignore case
+			if keep > 1 {
+				report("warning: " + path + " has replaced an earlier archive of that name: to keep several, save to a directory")
+			}
 			continue
 		}
 		if a.Cluster != cluster {

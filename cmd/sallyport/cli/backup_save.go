@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -99,12 +101,29 @@ func (s *backupSaver) checkFlags(target string) error {
 		return usagef("--keep needs a file or a directory, not standard output")
 	case s.keep > 0 && s.stopped:
 		return usagef("--keep cannot be used with --stopped, whose state may be older than the archives that would be deleted")
+	case s.keep > 1 && isMissingDirectory(target):
+		return usagef("%s is not a directory, so each archive would replace the last in spite of --keep: "+
+			"create that directory, or give each archive a name of its own that ends in .tar.gz", target)
 	case s.stopped && s.addr != "":
 		return usagef("--stopped reads a data directory: leave out --addr")
 	case s.key != "" && !s.stopped && (target == "-" || len(s.recipients) > 0):
 		return usagef("--key cannot verify standard output or an archive encrypted with age: use `sallyport backup inspect` afterwards")
 	}
 	return nil
+}
+
+// isMissingDirectory reports whether the target of --keep is not a directory, but was probably meant as one. Schedules may also name each
+// file themselves, so a name counts as a file's if it has an archive's extension, or if it is new and has a number, as in a date.
+func isMissingDirectory(target string) bool {
+	_, name := filepath.Split(target)
+	if name == "" || slices.Contains([]string{".gz", ".tgz", ".tar", ".age"}, filepath.Ext(name)) {
+		return false // store reports a missing directory that ends in a slash
+	}
+	info, err := os.Stat(target)
+	if err != nil {
+		return errors.Is(err, os.ErrNotExist) && !regexp.MustCompile(`\d\d`).MatchString(name)
+	}
+	return !info.IsDir()
 }
 
 func (s *backupSaver) choosePath(target string) string {

@@ -40,7 +40,7 @@ spec:
                 - {{ print "/backup/" $backup.fileName (ternary "" ".age" (empty $backup.ageRecipients)) | quote }}
                 - --addr={{ include "sallyport.adminURL" . }}
                 - --token-file=/etc/sallyport/token/token
-                {{- with $backup.keep }}
+                {{- with and (contains "$(" $backup.fileName) $backup.keep }}
                 - --keep={{ int . }}
                 {{- end }}
                 {{- range $backup.ageRecipients }}

@@ -209,7 +209,7 @@ func TestUnreadableWrappedKeyIsNotReplaced(t *testing.T) {
 		m.must(m.WriteFile(keyFile, []byte(content)))
 		_, err := m.open(t.Context(), service, true)
 		m.fails(err, want)
-		if now, _ := readRegular(own); now != content {
+		if now, _ := os.ReadFile(own); string(now) != content {
 			t.Errorf("%s: the file was changed", want)
 		}
 	}

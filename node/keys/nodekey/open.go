@@ -21,6 +21,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/keys/kms"
 )
 
@@ -210,12 +211,13 @@ func (k *Key) store(w *Wrapped) error {
 	return nil
 }
 
-// readRegular reads a small file, and does not block on a FIFO.
+// readRegular reads a small text file without the blanks around it, and does not block on a FIFO.
 func readRegular(path string) (string, error) {
+	const maxBytes = 64 << 10
 	info, err := os.Stat(path)
-	if err != nil || !info.Mode().IsRegular() || info.Size() > 64<<10 {
+	if err != nil || !info.Mode().IsRegular() || info.Size() > maxBytes {
 		return "", cmp.Or(err, fmt.Errorf("%s is not a key file", path))
 	}
-	content, err := os.ReadFile(path)
-	return string(content), err
+	content, err := textfile.ReadFile(path, maxBytes)
+	return textfile.TrimBlank(string(content)), err
 }
