@@ -60,6 +60,9 @@ func TestEdgeWithAnExpiredCertificateSaysSo(t *testing.T) {
 				t.Errorf("got %q, want the expired certificate as the only reason", got)
 			}
 		}
+		if got := n.CertificateRemedy(); !strings.Contains(got, "join it again") {
+			t.Errorf("the remedy is %q, want the advice to join again", got)
+		}
 	})
 }
 

@@ -51,13 +51,27 @@ func (dg *diagnosis) notePoll(leaderAnswered bool, refusal *transport.PeerRefuse
 	}
 }
 
+// isExpiredEdge reports whether voters refuse this node's certificate, even for a renewal. They accept a voter's expired certificate.
+func (rp *replica) isExpiredEdge() bool {
+	own, _ := rp.dir.Lookup(rp.id)
+	expires := rp.identity.Expires()
+	return own.Role == raftfsm.RoleEdge && !expires.IsZero() && time.Now().After(expires)
+}
+
+// CertificateRemedy tells an operator what to do about a certificate of the cluster's CA that has not been renewed.
+func (rp *replica) CertificateRemedy() string {
+	if rp.isExpiredEdge() {
+		return "If this machine's clock is right, remove the node and join it again with an empty data directory."
+	}
+	return "The cluster renews this certificate by itself: check that the node can reach the leader."
+}
+
 // isolation returns the problem of this node that cuts it off from the leader, or nil if none is known.
 func (dg *diagnosis) isolation() *isolationError {
-	own, _ := dg.dir.Lookup(dg.id)
-	if expires := dg.identity.Expires(); own.Role == raftfsm.RoleEdge && !expires.IsZero() && time.Now().After(expires) {
+	if dg.isExpiredEdge() {
 		return &isolationError{
-			"this node's certificate expired at " + expires.UTC().Format(time.RFC3339) + ", so other nodes refuse it",
-			"If this machine's clock is right, remove the node and join it again with an empty data directory.",
+			"this node's certificate expired at " + dg.identity.Expires().UTC().Format(time.RFC3339) + ", so other nodes refuse it",
+			dg.CertificateRemedy(),
 		}
 	}
 	if _, leader := dg.currentRaft().LeaderWithID(); leader == "" && !dg.mayCampaign() {

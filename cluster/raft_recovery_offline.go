@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/directory"
 	"github.com/sallyport-gateway/sallyport/cluster/freshness"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Stopped describes a node that is not running, as read from its data directory.
@@ -142,8 +143,8 @@ func (s *Stopped) DiscardFrom(index uint64) error {
 }
 
 // Recover writes the recovery file, so that at its next start this voter continues the cluster with only the given members. It returns the
-// members that are dropped. It fails on an edge, because a recovery would treat the edge's uncommitted entries as committed. Edges need no
-// recovery: they reconnect to the recovered voters.
+// voters that are dropped. It fails on an edge, because a recovery would treat the edge's uncommitted entries as committed. Edges need no
+// recovery: they reconnect to the recovered voters, whether or not they are named.
 func (s *Stopped) Recover(voters, edges []string) (lost []string, err error) {
 	if slices.Contains(edges, s.Node) {
 		return nil, fmt.Errorf("node %s is an edge, which needs no recovery: recover the surviving voters, then start the edge", s.Node)
@@ -178,6 +179,9 @@ func (s *Stopped) Recover(voters, edges []string) (lost []string, err error) {
 	if err := s.dir.WriteFile(recoveryFile, append(data, '\n')); err != nil {
 		return nil, err
 	}
-	left := func(id string) bool { return slices.Contains(voters, id) || slices.Contains(edges, id) }
-	return slices.DeleteFunc(lost, left), os.Chmod(s.dir.File(recoveryFile), 0o644) // the node may run as another user
+	continues := func(id string) bool {
+		member, _ := known.Lookup(id)
+		return slices.Contains(voters, id) || member.Role == raftfsm.RoleEdge
+	}
+	return slices.DeleteFunc(lost, continues), os.Chmod(s.dir.File(recoveryFile), 0o644) // the node may run as another user
 }

@@ -214,9 +214,8 @@ sallyport node promote us-1`,
 		"node recover": `
 # show the last term and index of this stopped node
 sallyport node recover --data-dir /var/lib/sallyport
-# continue with only the voter eu-1 and the edge us-1
-sallyport node recover --data-dir /var/lib/sallyport \
-  --voters eu-1 --edges us-1`,
+# continue with only the voter eu-1
+sallyport node recover --data-dir /var/lib/sallyport --voters eu-1`,
 
 		"node remove": `
 sallyport node remove us-1`,

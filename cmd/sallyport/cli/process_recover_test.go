@@ -62,7 +62,10 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 			t.Errorf("%q printed %s (stat of the recovery file: %v), want %q and no file", test.args, text, err, test.says)
 		}
 	}
-	text := runs(t, 0, "node", "recover", "--data-dir", a.dir, "--voters", "a", "--edges", "e")
+	text := runs(t, 0, "node", "recover", "--data-dir", a.dir, "--voters", "a")
+	if strings.Contains(text, "node remove e") {
+		t.Errorf("the output gives up the healthy edge: %s", text)
+	}
 	for _, says := range []string{"continues with only the voters a", "sallyport node remove b", "sallyport node remove c"} {
 		if !strings.Contains(text, says) {
 			t.Errorf("the output lacks %q: %s", says, text)

@@ -46,9 +46,9 @@ func (a *app) nodeRecover() *cobra.Command {
 		Long: `Show the last term and index in a stopped node's log. Compare the remaining voters: the highest term is the most recent,
 then the highest index. The command also counts the accounts whose users must reconnect after a recovery.
 
-With --voters, and --edges if there are any, the voter's next start continues with only these members. Every entry in
+With --voters, the node's next start continues with only these voters. Every entry in
 its log then counts as committed. Writes that only the lost nodes had are lost. Never do this while a lost voter may
-return: there would be two clusters. Edges need no recovery.
+return: there would be two clusters. Edges need no recovery, and continue by themselves.
 
 The command also names a log entry that stops the node because of a bug. If no voter gets past that entry,
 --discard-from gives it up, together with all later entries.`,
@@ -100,7 +100,7 @@ The command also names a log entry that stops the node because of a bug. If no v
 	}
 	c.Flags().StringVar(&dataDir, "data-dir", "", "data directory of the node")
 	c.Flags().StringSliceVar(&voters, "voters", nil, "ids of the remaining voters")
-	c.Flags().StringSliceVar(&edges, "edges", nil, "ids of the remaining edges")
+	c.Flags().StringSliceVar(&edges, "edges", nil, "ids of the remaining edges; not needed, because edges reconnect by themselves")
 	c.Flags().Uint64Var(&discardFrom, "discard-from", 0, "index of the log entry that cannot be applied; discard it and all later entries")
 	return c
 }
@@ -132,7 +132,7 @@ func (s logPosition) advise(c *cobra.Command) {
 		return
 	}
 	if s.Recovery == nil {
-		note(c, "compare this output on all surviving voters; then, on each voter to keep, list the members with --voters and --edges")
+		note(c, "compare this output on all surviving voters; then, on each voter to keep, name them all with --voters")
 		return
 	}
 	note(c, "at its next start, %s continues with only the voters %s; writes that only the lost nodes had are lost",

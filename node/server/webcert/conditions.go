@@ -7,14 +7,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-const renewalRemedy = "The cluster renews this certificate by itself: check that the node can reach the leader."
-
 // conditions describes the certificates that the node presents to clients and to other nodes.
 func (s *Source) conditions() []health.Condition {
 	var peerLeaf *x509.Certificate
 	if chain := s.cluster.Identity().Chain(); len(chain) > 0 {
 		peerLeaf, _ = x509.ParseCertificate(chain[0]) // the chain was parsed when it was installed
 	}
+	renewalRemedy := s.cluster.CertificateRemedy()
 	name, remedy := "the certificate for clients", renewalRemedy
 	if s.acme != nil {
 		remedy = "See the condition acme for why the certificate has not been renewed."
