@@ -56,9 +56,11 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 				return err
 			}
 		}
-		if err := noteTarget(ctx, c, leader, "restoring the archive into"); err != nil {
+		status, err := leader.Status(ctx)
+		if err != nil {
 			return err
 		}
+		note(c, "restoring the archive into %s", describeTarget(status))
 		foreseen, err := leader.DryRunRestore(ctx, source, keyrings, keepTokens)
 		if err != nil {
 			return err
@@ -73,7 +75,12 @@ cluster and the keys have not been rotated since. The key does not leave this ma
 		if err != nil {
 			return err
 		}
-		return a.print(c, restored, func(t *table) { printRestored(t, restored, foreseen.Preview, keepTokens) })
+		return a.print(c, restored, func(t *table) {
+			printRestored(t, restored, foreseen.Preview)
+			for _, line := range stepsAfterRestore(foreseen, status, mayOpenBackups(kek, from.key, status.BackupKeys)).lines() {
+				t.line(line)
+			}
+		})
 	})
 	restore := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -119,7 +126,7 @@ func noteRestorePreview(c *cobra.Command, r wire.Restored, keepTokens bool) {
 	}
 }
 
-func printRestored(t *table, r wire.Restored, preview *wire.Foreseen, keepTokens bool) {
+func printRestored(t *table, r wire.Restored, preview *wire.Foreseen) {
 	n := r.Records
 	t.line(fmt.Sprintf("restored cluster %s as of %s (index %d in the archive, %d now, incarnation %d)", r.Archive.Cluster,
 		r.Archive.Time.Local().Format(time.RFC3339), r.Archive.Index, r.Index, r.Incarnation))
@@ -131,12 +138,8 @@ func printRestored(t *table, r wire.Restored, preview *wire.Foreseen, keepTokens
 	if preview != nil && (preview.Ends.Gateway < r.GatewayTokensRefused || preview.Ends.Admin < r.AdminTokensRefused) {
 		t.line("the preview left out those that were already revoked or expired")
 	}
-	endsOthers := preview != nil && preview.Ends.Gateway > r.GatewayTokensRefused
-	if endsOthers {
+	if preview != nil && preview.Ends.Gateway > r.GatewayTokensRefused {
 		t.line("also invalid, and counted in the preview: gateway tokens that the archive lacks")
-	}
-	if endsOthers || !keepTokens && r.GatewayTokensRefused > 0 {
-		t.line("issue new ones with `sallyport token issue`")
 	}
 	for _, who := range r.RolesLeftOut {
 		t.line("removed since the backup and not restored: role " + who)
@@ -145,15 +148,9 @@ func printRestored(t *table, r wire.Restored, preview *wire.Foreseen, keepTokens
 		t.line("stays revoked: credential " + id)
 	}
 	for _, id := range r.CredentialsEmpty {
-		t.line("without a value: credential " + id + "; if the gateway cannot obtain a new one, apply its upstream again")
+		t.line("without a value: credential " + id)
 	}
 	for _, text := range r.Lost {
 		t.line("not restored: " + text)
-	}
-	if hasTriable(r.Accounts) {
-		t.line(trialAdvice)
-	}
-	if len(r.Unconfirmed) > 0 {
-		t.line("users who left after the backup have access again. " + wire.LeaverRemedy)
 	}
 }

@@ -70,9 +70,6 @@ func noteTriable(c *cobra.Command, accounts []wire.AccountSurvival) {
 	}
 }
 
-// trialAdvice follows counts for which hasTriable holds.
-const trialAdvice = "single-use refresh tokens may be spent, so none is sent unless an owner runs `sallyport credential try-once`"
-
 // noteSurvival prints a line for each upstream.
 func noteSurvival(c *cobra.Command, accounts []wire.AccountSurvival) {
 	for _, n := range accounts {

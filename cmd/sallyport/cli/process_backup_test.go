@@ -80,3 +80,33 @@ func TestBackupAndRestoreWorkAcrossACluster(t *testing.T) {
 		t.Errorf("the other cluster lists the agents %s, want Keeper among them", names)
 	}
 }
+
+// The operator follows "After losing all nodes" in docs/backup.md twice, and keeps only the first cluster's key.
+func TestOneKeptKeyOutlastsTwoDisasters_Long(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.start()
+	n.serve(newServer(t))
+	key, archive := filepath.Join(t.TempDir(), "kept.key"), filepath.Join(t.TempDir(), "state.tar.gz")
+	if err := os.WriteFile(key, []byte(n.file("node.key")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	voters := []*node{n}
+	for range 2 {
+		voters[len(voters)-1].does("backup", "save", archive, "--key", key)
+		for _, lost := range voters {
+			lost.kill()
+		}
+		n = newNode(t, "--key", key)
+		n.start()
+		text := n.does("backup", "restore", archive, "--key", key, "--yes")
+		if !strings.Contains(text, "join new voters") || !strings.Contains(text, "token issue") || strings.Contains(text, "no new backup") {
+			t.Errorf("the restore printed %s, want steps for voters and tokens, and none for another key", text)
+		}
+		voters = []*node{n, n.member("b", "voter"), n.member("c", "voter")}
+		n.lists(3, 3)
+		calls := voters[2].calling(t, n.issue("A").Text)
+		calls.goesOn(t)
+		calls.stop()
+	}
+}

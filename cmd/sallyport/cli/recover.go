@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -123,8 +122,8 @@ func (s logPosition) table(t *table) {
 // advise prints the operator's next steps.
 func (s logPosition) advise(c *cobra.Command) {
 	noteSurvival(c, s.Accounts)
-	if hasTriable(s.Accounts) {
-		note(c, "after a recovery, %s", trialAdvice)
+	if s.Recovery == nil && hasTriable(s.Accounts) {
+		note(c, "after a recovery, single-use refresh tokens may be spent, so none is sent unless an owner runs `sallyport credential try-once`")
 	}
 	if s.Recovery == nil && s.FailedEntry != nil {
 		note(c, "%v: if no voter gets past it, run this command on each voter with --voters and --discard-from %d",
@@ -137,16 +136,10 @@ func (s logPosition) advise(c *cobra.Command) {
 	}
 	note(c, "at its next start, %s continues with only the voters %s; writes that only the lost nodes had are lost",
 		s.Node, strings.Join(s.Recovery.Voters, ", "))
-	flags := "--voters and --edges"
 	if s.FailedEntry != nil {
 		note(c, "it then discards the entries %d to %d of its log", s.FailedEntry.Index, s.LastIndex)
-		flags = "--voters, --edges and --discard-from"
 	}
-	others := slices.DeleteFunc(slices.Clone(s.Recovery.Voters), func(id string) bool { return id == s.Node })
-	if len(others) > 0 {
-		note(c, "first give the same %s on %s, then start all of them", flags, strings.Join(others, ", "))
-	}
-	for _, id := range s.Recovery.Lost {
-		note(c, "once there is a leader, run: sallyport node remove %s (never start that node again)", id)
+	for _, line := range stepsAfterRecovery(s).lines() {
+		note(c, "%s", line)
 	}
 }

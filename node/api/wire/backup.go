@@ -45,6 +45,8 @@ type Restored struct {
 
 	Accounts    []AccountSurvival           `json:"accounts,omitempty" doc:"What becomes of users' accounts and sign-ins, by upstream."`
 	Unconfirmed []identity.UnconfirmedUsers `json:"unconfirmed,omitempty" doc:"Restored users who may have left since the backup."`
+
+	AssertionVerifiers []string `json:"assertionVerifiers,omitempty" nullable:"false" doc:"Upstreams and checks that get signed assertions."`
 }
 
 // Foreseen lists the effects that a dry run predicts for a restore. The type gives its name to the API's schema.

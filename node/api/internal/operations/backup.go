@@ -88,6 +88,7 @@ func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 	options := cluster.RestoreOptions{Keyrings: sent, KeepTokens: in.KeepTokens, DryRun: in.DryRun}
 	options.Inspect = func(before, archive, after raftfsm.View) {
 		out.Accounts, out.Unconfirmed = countPeople(before, archive, after, a.Clock())
+		out.AssertionVerifiers = assertionVerifiers(after)
 	}
 	do := func() (err error) {
 		got, err = a.Cluster.Backups().Restore(ctx, archive, options)
@@ -105,7 +106,7 @@ func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 		Archive: got.Archive, Index: got.Index, Incarnation: got.Incarnation, Records: got.Records,
 		GatewayTokensRefused: got.GatewayTokensRefused, AdminTokensRefused: got.AdminTokensRefused,
 		CredentialsRevoked: nonNil(got.CredentialsRevoked), CredentialsEmpty: nonNil(got.CredentialsEmpty), Lost: nonNil(got.Lost),
-		RolesLeftOut: nonNil(got.RolesLeftOut), Accounts: out.Accounts, Unconfirmed: out.Unconfirmed,
+		RolesLeftOut: nonNil(got.RolesLeftOut), Accounts: out.Accounts, Unconfirmed: out.Unconfirmed, AssertionVerifiers: out.AssertionVerifiers,
 	}
 	if f := got.Preview; f != nil {
 		out.Preview = &wire.Foreseen{
@@ -114,6 +115,19 @@ func (a *API) restore(ctx context.Context, in *restoreInput) (out wire.Restored,
 		}
 	}
 	return out, nil
+}
+
+// assertionVerifiers names the servers that must fetch the signing key of a new cluster.
+func assertionVerifiers(v raftfsm.View) (names []string) {
+	for u := range v.Upstreams() {
+		if u.NeedsAssertions() {
+			names = append(names, "upstream/"+u.Name)
+		}
+	}
+	for c := range v.Checks() {
+		names = append(names, "check/"+c.Name)
+	}
+	return names
 }
 
 // nonNil copies s to a non-nil slice, which JSON encodes as [] instead of null.
