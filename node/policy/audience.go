@@ -47,23 +47,50 @@ func (c *compiled) audienceOf(r *Request) (audience string, ok bool) {
 		return "", false
 	}
 	places := c.placesOf(r.Upstream)
-	id, ok := c.appendMentioned(make([]byte, 0, 64), r, types.NewEntityUID(typeAgent, types.String(r.Agent)), places)
+	id, ok := appendMentioned(make([]byte, 0, 64), c.mentionsOf(r, types.NewEntityUID(typeAgent, types.String(r.Agent))), places)
 	if ok && r.User != "" {
-		id, ok = c.appendMentioned(id, r, types.NewEntityUID(typeUser, types.String(r.User)), places)
+		id, ok = appendMentioned(id, c.mentionsOfUser(r), places)
 	}
 	return string(id), ok
 }
 
-// appendMentioned appends the numbers of the scopes that match an agent or user and are named at the places, and then a zero. ok is false
-// if the agent or user holds a personal statement there.
-func (c *compiled) appendMentioned(id []byte, r *Request, who types.EntityUID, places []place) (_ []byte, ok bool) {
-	numbers := make([]uint32, 0, 16)
-	holders := make([]types.EntityUID, 0, 128) // keeps fifty groups and a role for each on the stack
-	for _, scope := range c.appendHolders(holders, r, who) {
-		m, isNamed := c.mentions[scope]
-		if !isNamed {
-			continue
+// mentionsOf returns the mentions of the scopes that match an agent or user, at any upstream.
+func (c *compiled) mentionsOf(r *Request, who types.EntityUID) (found []mention) {
+	for _, scope := range c.appendHolders(make([]types.EntityUID, 0, 8), r, who) {
+		if m, isNamed := c.mentions[scope]; isNamed {
+			found = append(found, m)
 		}
+	}
+	return found
+}
+
+// userMentions is the result of mentionsOf for a user with these groups.
+type userMentions struct {
+	groups   []string
+	mentions []mention
+}
+
+// maxRecentUsers needs to cover only the users whose lists are being built at the same time.
+const maxRecentUsers = 1024
+
+// mentionsOfUser is mentionsOf for the request's user. It remembers the result, because one list asks for each upstream several times, and
+// would otherwise look up dozens of groups each time.
+func (c *compiled) mentionsOfUser(r *Request) []mention {
+	if known, ok := c.recentUsers.Get(r.User); ok && slices.Equal(known.groups, r.Groups) {
+		return known.mentions
+	}
+	found := c.mentionsOf(r, types.NewEntityUID(typeUser, types.String(r.User)))
+	if len(r.Groups) <= maxCachedGroups {
+		c.recentUsers.Put(r.User, userMentions{r.Groups, found})
+	}
+	return found
+}
+
+// appendMentioned appends the numbers of the scopes that are named at the places, and then a zero. ok is false if one of them holds a
+// personal statement there.
+func appendMentioned(id []byte, mentions []mention, places []place) (_ []byte, ok bool) {
+	numbers := make([]uint32, 0, 16)
+	for _, m := range mentions {
 		for _, p := range places {
 			isPersonal, isNamedHere := m.places[p]
 			if isPersonal {

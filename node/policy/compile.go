@@ -17,6 +17,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
+	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -46,6 +47,8 @@ type compiled struct {
 	// Lists have their own cache, so that one long list does not evict the decisions on everybody's calls.
 	plans  decisionCache[*plan]
 	listed decisionCache[bool]
+	// recentUsers is the cache of mentionsOfUser.
+	recentUsers *lru.Cache[string, userMentions]
 	// broken is set if a stored policy cannot be parsed. All requests are then denied, because that policy might be a forbid.
 	broken error
 	// namedGroups is built when NamesGroup first needs it.
@@ -113,6 +116,7 @@ func compile(v raftfsm.View, before parsed) *compiled {
 		byPrincipal: map[types.EntityUID]byPlace{}, byGroupProvider: map[string]byPlace{}, mentions: map[types.EntityUID]mention{},
 		patterns: map[string]types.Pattern{}, places: map[string][]place{}, reads: reads{}, parsed: parsed{}, index: v.Index(),
 		plans: newDecisionCache[*plan](maxDecisions), listed: newDecisionCache[bool](maxListed),
+		recentUsers: lru.New[string, userMentions](lru.Limits{Entries: maxRecentUsers}),
 	}
 	for p := range v.Policies() {
 		text := policyText{p.Name, p.Cedar}
