@@ -23,7 +23,12 @@ type Run struct {
 	Joined []byte
 	// Chunks has the same text in parts that are compressed once for all responses. Only a large, stored Listing has them.
 	Chunks []compression.Shared
+
+	isKnownOneLine bool // saves reading megabytes of a listing again for each response
 }
+
+// IsOneLine reports whether the run fits into one line of a server-sent event.
+func (r Run) IsOneLine() bool { return r.isKnownOneLine || mcp.IsOneLine(r.Joined) }
 
 // IsShared reports whether the run has Chunks.
 func (r Run) IsShared() bool { return r.Chunks != nil }
@@ -60,6 +65,7 @@ func NewListing(items []ShownItem, leftOut mcp.Object) *Listing {
 		l.Joined = append(l.Joined, item.Definition...)
 		items[i].Definition = l.Joined[start:len(l.Joined):len(l.Joined)]
 	}
+	l.isKnownOneLine = mcp.IsOneLine(l.Joined)
 	sum.Write(l.Joined)
 	sum.Write(leftOut.JSON())
 	l.Digest = Digest(sum.Sum(nil))

@@ -35,7 +35,7 @@ func (r *Response) replyWithRuns(runs []content.Run) error {
 	if r.RewriteReply != nil || !slices.ContainsFunc(runs, content.Run.IsShared) {
 		return r.replyWith(http.StatusOK, event, texts)
 	}
-	inParts, err := r.beginBody(http.StatusOK, headOf(event, texts))
+	inParts, err := r.beginBody(http.StatusOK, headOf(event, runs, content.Run.IsOneLine))
 	if err != nil {
 		return err
 	}

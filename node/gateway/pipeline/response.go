@@ -198,7 +198,7 @@ func (r *Response) replyWith(httpStatus int, e mcp.Event, parts [][]byte) error 
 
 // replyInParts writes a large reply without copying it. It returns false if the sink needs the whole reply at once.
 func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (inParts bool, err error) {
-	if inParts, err = r.beginBody(httpStatus, headOf(e, parts)); err != nil || !inParts {
+	if inParts, err = r.beginBody(httpStatus, headOf(e, parts, mcp.IsOneLine)); err != nil || !inParts {
 		return false, err
 	}
 	for _, part := range parts {
@@ -210,8 +210,8 @@ func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (in
 }
 
 // headOf returns the event for Sink.BeginBody.
-func headOf(e mcp.Event, parts [][]byte) *mcp.Event {
-	if slices.ContainsFunc(parts, func(part []byte) bool { return !mcp.IsOneLine(part) }) {
+func headOf[Part []byte | content.Run](e mcp.Event, parts []Part, isOneLine func(Part) bool) *mcp.Event {
+	if slices.ContainsFunc(parts, func(part Part) bool { return !isOneLine(part) }) {
 		return nil
 	}
 	return &e
