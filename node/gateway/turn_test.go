@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/turn"
+	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -216,5 +218,24 @@ func TestListOnABusyNodeWaitsLongerForItsUpstreams(t *testing.T) {
 		r.agent("Second", "").ask("tools/list", "")
 		time.Sleep(10 * time.Second)
 		list.wants("u__t")
+	})
+}
+
+func TestLaterPageThatNeedsAFetchDoesNotWaitBehindOtherLists(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var fullPage []string
+		for i := range 1000 {
+			fullPage = append(fullPage, tool(fmt.Sprint("t", i)))
+		}
+		r.upstream("a", listing(true, func(*http.Request, int32) string { return strings.Join(fullPage, ",") }))
+		r.upstream("b", listing(true, func(_ *http.Request, fetches int32) string { return tool(fmt.Sprint("t", fetches)) }))
+		c := r.agent("A", "")
+		cursor := c.ask("tools/list", "").member("nextCursor")
+		time.Sleep(2 * catalog.ShareTime)
+		r.scheduler.Busy.Store(true)
+		c.ask("tools/list", `"cursor":"`+cursor+`"`).wants("b__t2")
+		if got := r.config.Turns.Stats(turn.Lists).Turns; got != 0 {
+			t.Errorf("the second page took %d turns among the lists, want 0", got)
+		}
 	})
 }

@@ -27,19 +27,25 @@ const (
 // each would take memory, and then reach listTimeout without any upstream being slow.
 type admission struct {
 	turns *turn.Queue
-	lists *queue // of the requests that need fetches
-	parts *semaphore.Weighted
+	// Requests that need fetches wait in lists, except for the later pages of a list. A stored list often expires between two pages. If the
+	// client then waited behind all others again, it would time out and start over, and a large crowd would never be served.
+	lists, laterPages *queue
+	parts             *semaphore.Weighted
 }
 
 func newAdmission(turns *turn.Queue) *admission {
-	return &admission{turns: turns, lists: newQueue(), parts: semaphore.NewWeighted(maxParts)}
+	return &admission{turns: turns, lists: newQueue(), laterPages: newQueue(), parts: semaphore.NewWeighted(maxParts)}
 }
 
 // admit waits until a caller may begin count fetches, which must not exceed maxParts. The caller must then call begin for each.
-func (a *admission) admit(ctx context.Context, caller string, count int) error {
-	return a.lists.inTurn(ctx, caller, func() error {
+func (a *admission) admit(ctx context.Context, caller string, count int, isLaterPage bool) error {
+	waiting, lane := a.lists, turn.Lists
+	if isLaterPage {
+		waiting, lane = a.laterPages, turn.Steps
+	}
+	return waiting.inTurn(ctx, caller, func() error {
 		// All other lists that need fetches wait behind this ticket, so it has no Since, and alternates with the waiting pages.
-		if err := a.turns.Wait(ctx, turn.Ticket{Lane: turn.Lists, Party: caller}); err != nil {
+		if err := a.turns.Wait(ctx, turn.Ticket{Lane: lane, Party: caller}); err != nil {
 			return err
 		}
 		return a.parts.Acquire(ctx, int64(count))

@@ -22,7 +22,7 @@ func TestNodeWorksOnALimitedNumberOfFetches(t *testing.T) {
 		var lists sync.WaitGroup
 		for i := range callers {
 			lists.Go(func() {
-				if err := a.admit(t.Context(), fmt.Sprint(i), upstreams); err != nil {
+				if err := a.admit(t.Context(), fmt.Sprint(i), upstreams, false); err != nil {
 					t.Error(err)
 				}
 				admitted.Add(1)
@@ -58,7 +58,7 @@ func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
 			a, began := newAdmission(turn.New(&scheduler)), time.Now()
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer a.afterTimeout(listTimeout, func() { cancel(errSlow) })()
-			_ = a.admit(ctx, "second", 1) // fails if the node stays busy
+			_ = a.admit(ctx, "second", 1, false) // fails if the node stays busy
 			<-ctx.Done()
 			if got := time.Since(began); got != want || !errors.Is(context.Cause(ctx), errSlow) {
 				t.Errorf("busy for %s: the listing ended after %s with %v, want errSlow after %s", busyFor, got, context.Cause(ctx), want)

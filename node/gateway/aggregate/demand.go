@@ -20,6 +20,7 @@ type demand struct {
 	isRepeat bool
 	// acceptsFailure lets a recent failure answer the demand.
 	acceptsFailure bool
+	isLaterPage    bool
 }
 
 func (d *demand) maxSessionAge() time.Duration {
@@ -72,7 +73,7 @@ func (r reader) clientDemand(client catalog.ClientKey, m *mcp.Message, u *raftfs
 	q.MaxAge = catalog.ShareTime
 	switch {
 	case m.Cursor != "": // the first page has just asked every upstream
-		d.acceptsFailure = true
+		d.acceptsFailure, d.isLaterPage = true, true
 	case served.IsOutdated: // the list that the client has missed may have arrived since
 		q.After = served.AsOf
 	case d.isLocal && d.sharing == bySession, watched == nil && !isPersonal(u): // the list may have changed unnoticed

@@ -62,19 +62,20 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 // in its own result, and does not affect the others.
 func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, demandOf func(*raftfsm.Upstream) *demand) ([]loaded, error) {
 	results, due := make([]loaded, len(upstreams)), map[int]*demand{}
+	isLaterPage := false
 	for i, u := range upstreams { // most lists are stored, and need no goroutine
 		d := demandOf(u)
 		if got, ok := r.stored(d); ok {
 			results[i] = got
 		} else {
-			due[i] = d
+			due[i], isLaterPage = d, d.isLaterPage
 		}
 	}
 	if len(due) == 0 {
 		return results, nil
 	}
 	admitted := min(len(due), maxParts/2)
-	if r.admission.admit(ctx, r.req.Caller.Principal(), admitted) != nil {
+	if r.admission.admit(ctx, r.req.Caller.Principal(), admitted, isLaterPage) != nil {
 		return nil, context.Cause(ctx)
 	}
 	slots := make(chan struct{}, maxParallel)
