@@ -63,7 +63,7 @@ func (c *pacedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.exemptions.Load() == 0 && c.sinceTurn.Add(int64(n)+eventBytes) >= bytesPerTurn {
 		c.sinceTurn.Store(0)
-		ticket := turn.Ticket{Lane: turn.Steps, Party: turn.Source(c.RemoteAddr().String()), Since: time.Now()}
+		ticket := turn.Ticket{Lane: turn.Reads, Party: turn.Source(c.RemoteAddr().String()), Since: time.Now()}
 		_ = c.turns.Wait(context.Background(), ticket) // cannot fail
 	}
 	return n, err

@@ -43,8 +43,8 @@ func TestNewConnectionTakesOneTurnAsItsHost(t *testing.T) {
 			}
 		}()
 		get(t, s.client(t, protocol), s.url, "ok")
-		if handshakes, steps := s.turns.Stats(turn.Handshakes).Turns, s.turns.Stats(turn.Steps).Turns; handshakes != 1 || steps != 0 {
-			t.Errorf("the handshake took %d turns and the reads %d, want 1 and 0", handshakes, steps)
+		if handshakes, reads := s.turns.Stats(turn.Handshakes).Turns, s.turns.Stats(turn.Reads).Turns; handshakes != 1 || reads != 0 {
+			t.Errorf("the handshake took %d turns and the reads %d, want 1 and 0", handshakes, reads)
 		}
 	})
 }
@@ -90,7 +90,7 @@ func TestUploadsAndManySmallRequestsTakeTurns(t *testing.T) {
 				}
 				checkAnswer(t, answer, "ok")
 			}
-			if got := s.turns.Stats(turn.Steps).Turns; got < test.least || got > test.most {
+			if got := s.turns.Stats(turn.Reads).Turns; got < test.least || got > test.most {
 				t.Errorf("the reads took %d turns, want %d to %d", got, test.least, test.most)
 			}
 		})

@@ -106,7 +106,7 @@ func TestEachLaneGetsItsShareOfTheSlices(t *testing.T) {
 			want[Lists] /= maxListSkips + 1
 		}
 		if want[Handshakes] > 0 {
-			want[Handshakes] = maxHandshakeRun * max(want[Anonymous]+want[Calls]+want[Starts]+want[Steps]+want[Lists], rounds)
+			want[Handshakes] = maxHandshakeRun * max(want[Anonymous]+want[Calls]+want[Starts]+want[Steps]+want[Lists]+want[Reads], rounds)
 		}
 		for _, count := range want {
 			for range count {

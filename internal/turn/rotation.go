@@ -12,18 +12,21 @@ const (
 	Calls
 	// Starts is for the requests with which an MCP client begins: its handshake, streams and lists.
 	Starts
-	// Steps is for work that has begun: the next part of an upload or of a large result, or a subrequest.
+	// Steps is for work that has begun: the next part of a large result, or a subrequest.
 	Steps
 	// Lists is for fetching, comparing and sending merged lists. Each turn causes many steps, so this lane gives way to Steps.
 	Lists
 
+	// Reads is for the next bytes of a TCP connection. Thousands of connections can share an address, and so a party. Among Steps, that one
+	// party would get too few turns, and its connections would be closed because their answers to pings were not read.
+	Reads
 	// LaneCount is the number of lanes.
 	LaneCount
 )
 
 // String returns the lane's label in metrics.
 func (l Lane) String() string {
-	return [LaneCount]string{"handshakes", "anonymous", "calls", "starts", "steps", "lists"}[l]
+	return [LaneCount]string{"handshakes", "anonymous", "calls", "starts", "steps", "lists", "reads"}[l]
 }
 
 const (
