@@ -1,0 +1,30 @@
+package cli_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestRemovalListsCredentialsOnlyIfCompromised(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.start()
+	file := filepath.Join(t.TempDir(), "crm.yaml")
+	const crm = `{apiVersion: sallyport/v1, kind: Upstream, metadata: {name: crm},
+  spec: {url: "http://127.0.0.1:1/mcp", credential: {grant: static, header: {name: X-Key, value: not-a-real-key}}}}`
+	if err := os.WriteFile(file, []byte(crm), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.does("apply", "-f", file)
+	n.member("e", "edge").kill()
+	text := runs(t, 0, "node", "remove", "e", "--data-dir", n.dir)
+	if !strings.Contains(text, "could decrypt: 1 ") || !strings.Contains(text, "opens captured cookies") || strings.Contains(text, "crm:") {
+		t.Errorf("an ordinary removal printed %s, want a count of credentials and the price of keeping the sessions", text)
+	}
+	text = runs(t, 0, "node", "remove", "e", "--compromised", "--data-dir", n.dir)
+	if !strings.Contains(text, "credential crm:gateway") || !strings.Contains(text, "sessions end") {
+		t.Errorf("the removal as compromised printed %s, want each credential and the end of the sessions", text)
+	}
+}
