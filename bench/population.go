@@ -115,6 +115,7 @@ type population struct {
 	maxStaleness time.Duration    // the nodes' bound
 	// recovery is how long the editors of the killed node took to come back. The wait ends after maxRecovery, unless that is zero.
 	recovery, maxRecovery time.Duration
+	hasGivenUp            bool // the wait ended before all editors were back
 }
 
 // run starts the cluster and its upstreams, and stops them and all editors when use has returned.

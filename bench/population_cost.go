@@ -87,6 +87,10 @@ func (p *population) costTable(other *population) *report.Table {
 	row := func(name, format string, of, to float64) []string {
 		return []string{name, fmt.Sprintf(format, of), fmt.Sprintf(format, to), formatRatio(of, to)}
 	}
+	recovery := row("wait for the killed node's editors", "%.1f s", p.recovery.Seconds(), other.recovery.Seconds())
+	if other.hasGivenUp {
+		recovery[2], recovery[3] = "not back after "+recovery[2], "-"
+	}
 	return &report.Table{
 		Title:   "An editor's cost, compared with " + p.earlier,
 		Columns: []string{"FIGURE", "THIS PROGRAM", "THE OTHER", "RATIO"},
@@ -98,7 +102,7 @@ func (p *population) costTable(other *population) *report.Table {
 			row("idle: goroutines", "%.1f", current.idleGoroutines, earlier.idleGoroutines),
 			row("idle: upstream streams", "%.2f", current.idleStreams, earlier.idleStreams),
 			row("idle: CPU of the whole cluster", "%.3f cores", current.idleCores, earlier.idleCores),
-			row("wait for the killed node's editors", "%.1f s", p.recovery.Seconds(), other.recovery.Seconds()),
+			recovery,
 			row("highest staleness", "%.1f s", p.staleness.Seconds(), other.staleness.Seconds()),
 		},
 	}

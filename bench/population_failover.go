@@ -50,7 +50,7 @@ func (p *population) awaitRecovery(ctx context.Context, editors []*editor.Editor
 		defer cancel()
 	}
 	err := awaitReady(ctx, editors, isAtVictim)
-	p.recovery = time.Since(began)
+	p.recovery, p.hasGivenUp = time.Since(began), err != nil
 	if err != nil {
 		return fmt.Errorf("the editors were not all back after %s: %w", p.recovery.Round(time.Second), err)
 	}
