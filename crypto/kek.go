@@ -165,10 +165,18 @@ func (k *KEK) Open(name string, sealed []byte) (Secret, error) {
 // kekBinding returns the associated data for Seal. It never equals a keyring's name, which is the associated data for Keyring.Wrap.
 func kekBinding(name string) []byte { return signedFields(kekSealContext, []byte(name)) }
 
+// IsKEKText reports whether a text is the content of a key file, in any format.
+func IsKEKText(text string) bool {
+	return strings.HasPrefix(textfile.TrimBlank(text), "sallyport-kek-v")
+}
+
 // KEKPath returns the file path that uri refers to. A colon after a slash is part of a file name, not the end of a scheme.
 func KEKPath(uri string) (string, error) {
 	if uri == "" {
 		return "", errors.New("no key-encryption key is configured: give the path of a key file")
+	}
+	if IsKEKText(uri) && strings.Contains(uri, ":") { // the errors below quote uri
+		return "", errors.New("the key itself was given in place of its file: save it to a file with mode 600, and give that file's path")
 	}
 	scheme, _, hasScheme := strings.Cut(uri, ":")
 	if !hasScheme || strings.ContainsRune(scheme, filepath.Separator) || filepath.VolumeName(uri) != "" {

@@ -9,8 +9,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -60,7 +58,8 @@ cluster that were saved to the same directory with --keep.
 				return err
 			}
 			var meta wire.BackupMeta
-			path := s.choosePath(args[0])
+			path, release := s.choosePath(args[0], time.Now())
+			defer release()
 			if s.stopped {
 				meta, err = s.saveStopped(c, path, a.version)
 			} else {
@@ -95,6 +94,8 @@ func (s *backupSaver) checkFlags(target string) error {
 	switch {
 	case target != "-" && err == nil && !info.IsDir() && !info.Mode().IsRegular():
 		return usagef("%s is a pipe or device, which saving would replace with a file: save to - and redirect the output", target)
+	case target != "-" && isKeyFile(target):
+		return usagef("%s is a key, which saving would destroy: give the archive another name", target)
 	case s.keep < 0:
 		return usagef("--keep must not be negative")
 	case s.keep > 0 && target == "-":
@@ -110,31 +111,6 @@ func (s *backupSaver) checkFlags(target string) error {
 		return usagef("--key cannot verify standard output or an archive encrypted with age: use `sallyport backup inspect` afterwards")
 	}
 	return nil
-}
-
-// isMissingDirectory reports whether the target of --keep is not a directory, but was probably meant as one. Schedules may also name each
-// file themselves, so a name counts as a file's if it has an archive's extension, or if it is new and has a number, as in a date.
-func isMissingDirectory(target string) bool {
-	_, name := filepath.Split(target)
-	if name == "" || slices.Contains([]string{".gz", ".tgz", ".tar", ".age"}, filepath.Ext(name)) {
-		return false // store reports a missing directory that ends in a slash
-	}
-	info, err := os.Stat(target)
-	if err != nil {
-		return errors.Is(err, os.ErrNotExist) && !regexp.MustCompile(`\d\d`).MatchString(name)
-	}
-	return !info.IsDir()
-}
-
-func (s *backupSaver) choosePath(target string) string {
-	if info, err := os.Stat(target); target == "-" || err != nil || !info.IsDir() {
-		return target
-	}
-	name := "sallyport-" + time.Now().UTC().Format("20060102T150405Z") + ".tar.gz"
-	if len(s.recipients) > 0 {
-		name += ".age"
-	}
-	return filepath.Join(target, name)
 }
 
 func (s *backupSaver) saveRunning(c *cobra.Command, path string) (meta wire.BackupMeta, err error) {

@@ -131,7 +131,7 @@ func (k *Key) open(ctx context.Context, uri string, fresh bool) error {
 	own := k.dir.File(keyFile)
 	content, err := readRegular(own)
 	switch {
-	case strings.HasPrefix(content, "sallyport-kek-v") && !strings.HasPrefix(content, clearHead):
+	case crypto.IsKEKText(content) && !strings.HasPrefix(content, clearHead):
 		return k.openWrapped(ctx, content, uri)
 	case !kms.IsURL(uri):
 		return k.openFile(ctx, uri, fresh)
