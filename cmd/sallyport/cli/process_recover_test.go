@@ -95,3 +95,16 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 	a.member("c2", "voter")
 	a.lists(4, 3)
 }
+
+func TestDoctorReportsAnEdgeThatStartedWithoutItsCluster_Long(t *testing.T) {
+	t.Parallel()
+	voter := newNode(t)
+	voter.start()
+	edge := voter.member("e", "edge")
+	edge.kill()
+	voter.kill()
+	edge.start()
+	if text := runs(t, 3, "doctor", "--data-dir", edge.dir); !strings.Contains(text, "FAILING  freshness") {
+		t.Errorf("doctor printed %s, want the edge's failing freshness", text)
+	}
+}

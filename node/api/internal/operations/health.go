@@ -28,11 +28,20 @@ func (a *API) serveGetHealth(ctx context.Context, _ *struct{}) (*wire.Health, er
 
 func (a *API) examine(ctx context.Context) wire.Health {
 	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
+	if len(members) == 0 {
+		return examineAlone(a.Cluster.Status(ctx))
+	}
 	view := a.Store.Read()
 	return wire.Health{
 		Conditions: MergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: wire.PendingUpgradeOf(view),
 		Grace: countAccountsInGrace(view),
 	}
+}
+
+// examineAlone is for a node that has reached no leader since its start, and so knows no members. An empty report would pass for health.
+func examineAlone(own wire.Status) wire.Health {
+	reports := map[string]*activity.Report{own.ID: {Conditions: own.Conditions}}
+	return wire.Health{Conditions: MergeConditions([]wire.Member{{ID: own.ID}}, reports), Risks: []wire.Risk{}}
 }
 
 // MergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.
