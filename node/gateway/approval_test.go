@@ -31,9 +31,13 @@ type approvalDesk struct {
 	hasNoLeader atomic.Bool
 }
 
+func newApprovalDesk(r *rig) *approvalDesk {
+	return &approvalDesk{rig: r, store: &storetest.Store{State: r.state}}
+}
+
 // withApprovals makes calls with an amount above 500 need approval by the user lee.
 func withApprovals(r *rig) *approvalDesk {
-	d := &approvalDesk{rig: r, store: &storetest.Store{State: r.state}}
+	d := newApprovalDesk(r)
 	d.service = approval.New(approval.Config{
 		Store: d, Control: r.config.Keyring, Authenticate: r.config.Authenticator.Authenticate, Audit: r.Append, Logger: r.config.Logger,
 		Askers: r.gateway.policies.Askers,

@@ -21,7 +21,7 @@ const capIsSpent = `"code":1005`
 // reserveCalls is the leader's side of daily caps in a rig.
 func (r *rig) reserveCalls(ctx context.Context, request dailycap.Request) (dailycap.Reply, error) {
 	leader := dailycap.Leader{
-		Store: &approvalDesk{rig: r}, Authenticate: r.config.Authenticator.Authenticate, MayUse: r.gateway.policies.MayUseInCappedCall,
+		Store: newApprovalDesk(r), Authenticate: r.config.Authenticator.Authenticate, MayUse: r.gateway.policies.MayUseInCappedCall,
 	}
 	return leader.Reserve(ctx, cluster.Peer{ID: "n", Role: string(raftfsm.RoleVoter)}, request)
 }

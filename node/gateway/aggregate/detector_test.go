@@ -21,10 +21,10 @@ func TestDetectorWaitsOnlyForItsOwnCallersListAndNotForever(t *testing.T) {
 			return &detector{subscription: &subscription{Aggregate: a, req: req}, row: row}
 		}
 		queued, other := detectorOf("Queued"), detectorOf("Other")
-		if err := a.admission.admit(t.Context(), "earlier", maxParts); err != nil {
+		if err := a.admission.admit(t.Context(), "earlier", maxParts, false); err != nil {
 			t.Fatal(err)
 		}
-		go func() { _ = a.admission.admit(t.Context(), queued.req.Caller.Principal(), 1) }()
+		go func() { _ = a.admission.admit(t.Context(), queued.req.Caller.Principal(), 1, false) }()
 		synctest.Wait()
 		if !queued.awaitsFirstList() || other.awaitsFirstList() {
 			t.Errorf("waiting: %t with a queued list and %t without, want only the first", queued.awaitsFirstList(), other.awaitsFirstList())
