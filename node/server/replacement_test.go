@@ -60,6 +60,7 @@ func TestReplacingEveryMachineEndsNoSessionAndLosesNoAccount_Long(t *testing.T) 
 	hold(t, "the accounts to outlast their access tokens", r.survivors("crm") == 2)
 	r.at.once()
 
+	r.must(r.sessions[r.node()][0].Ping(t.Context(), nil))
 	r.node().wants(r.node().admin(http.MethodDelete, "/v1/members/e?compromised=true", ""), http.StatusOK, "")
 	r.node().reached("sessions to end once the old edge counts as compromised", func() bool {
 		return r.sessions[r.node()][0].Ping(t.Context(), nil) != nil
