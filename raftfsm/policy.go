@@ -21,7 +21,7 @@ type Policy struct {
 	Description string `cbor:"60,keyasint,omitempty" team:"free"`
 }
 
-// PolicyRule permits the listed agents, roles, groups and users to use the listed tools, prompts and resources. See manifest.Rule.
+// PolicyRule permits or forbids the listed callers to use the listed tools, prompts and resources. See manifest.Rule.
 type PolicyRule struct {
 	Agents    []string         `cbor:"1,keyasint,omitempty" team:"caller:agent"`
 	Roles     []string         `cbor:"2,keyasint,omitempty" team:"caller:role"`
@@ -33,7 +33,14 @@ type PolicyRule struct {
 	Arguments []PolicyArgument `cbor:"8,keyasint,omitempty" team:"free"`
 	Approval  *PolicyApproval  `cbor:"9,keyasint,omitempty" team:"fields"`
 	Until     string           `cbor:"10,keyasint,omitempty" team:"free" since:"12"` // as its author wrote it
+	// Deny makes the rule forbid what it lists. It is set in all rules of a policy, or in none.
+	Deny         bool     `cbor:"11,keyasint,omitempty" since:"13"`
+	EveryoneAt   []string `cbor:"12,keyasint,omitempty" team:"everyone" since:"13"`
+	HostedDomain string   `cbor:"13,keyasint,omitempty" team:"free" since:"13"`
 }
+
+// HasDenyRules reports whether the policy's Cedar text was generated from rules that forbid.
+func (p *Policy) HasDenyRules() bool { return len(p.Rules) > 0 && p.Rules[0].Deny }
 
 // End returns the first second, in UTC, in which the rule no longer applies. A date lasts through that day in UTC. The time is zero if
 // Until is empty or invalid.

@@ -13,7 +13,7 @@ import (
 // agents, users, groups and roles that those policies name. One result of MayList or MayUse serves a whole audience, so the cache grows
 // with the policies and not with the number of people.
 
-// mention says where the policies name one principal scope: an agent, a user, a group, a role, a type or any principal.
+// mention says where the policies name one principal scope: an agent, a user, a group, a role, a provider, a type or any principal.
 type mention struct {
 	number uint32 // identifies the scope within a snapshot, from 1
 	// places has the places of the statements that name the scope. A value is true if the scope holds a personal statement there.
@@ -24,7 +24,7 @@ type mention struct {
 func (c *compiled) addMentions(s *statement) {
 	c.addMention(s.principal, s.places, s.isPersonal)
 	for _, uid := range s.conditionEntities {
-		if isCallerType(uid.Type) || uid.Type == typeGroup || uid.Type == typeRole {
+		if isCallerType(uid.Type) || uid.Type == typeGroup || uid.Type == typeRole || uid.Type == typeProvider {
 			c.addMention(uid, s.places, false)
 		}
 	}

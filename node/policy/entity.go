@@ -14,6 +14,7 @@ const (
 	typeRole     types.EntityType = "Role"
 	typeUser     types.EntityType = "User"
 	typeGroup    types.EntityType = "Group"
+	typeProvider types.EntityType = "Provider"
 	typeTool     types.EntityType = "Tool"
 	typePrompt   types.EntityType = "Prompt"
 	typeResource types.EntityType = "Resource"
@@ -34,7 +35,7 @@ const attrEmail types.String = "email"
 
 func entityTypes() []types.EntityType {
 	return []types.EntityType{
-		typeAgent, typeRole, typeUser, typeGroup, typeTool, typePrompt, typeResource, typeUpstream, typeLabel, typeHeaders, typeAction,
+		typeAgent, typeRole, typeUser, typeGroup, typeProvider, typeTool, typePrompt, typeResource, typeUpstream, typeLabel, typeHeaders, typeAction,
 	}
 }
 
@@ -121,12 +122,14 @@ func (q *query) parents(uid types.EntityUID) (parents []types.EntityUID) {
 	return parents
 }
 
-// appendMemberships appends the roles of the request's agent, or the groups and roles of its user.
+// appendMemberships appends the roles of the request's agent, or the provider, groups and roles of its user.
 func (c *compiled) appendMemberships(list []types.EntityUID, r *Request, who types.EntityUID) []types.EntityUID {
 	if who.Type == typeAgent {
 		list = appendUIDs(list, typeRole, r.Roles)
 		return appendUIDs(list, typeRole, c.roles[who])
 	}
+	idp, _ := splitUser(r.User)
+	list = append(list, types.NewEntityUID(typeProvider, types.String(idp)))
 	list = appendUIDs(list, typeGroup, r.Groups)
 	list = appendUIDs(list, typeRole, c.roles[who])
 	for _, group := range r.Groups {

@@ -130,6 +130,9 @@ func (s *source) isForAnother(who types.EntityUID) bool {
 		return s.principal.Type != who.Type || s.principal.ID != "" && s.principal != who
 	case typeGroup:
 		return who.Type != typeUser
+	case typeProvider:
+		idp, _ := splitUser(string(who.ID))
+		return who.Type != typeUser || idp != string(s.principal.ID)
 	}
 	return false
 }

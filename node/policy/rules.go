@@ -12,35 +12,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// RulesToCedar translates allow rules to Cedar. It emits one permit per rule, principal and item type (tool, prompt or resource),
+// HostedDomainClaim is the claim in which Google names a user's Workspace domain. Personal accounts lack it.
+const HostedDomainClaim = "hd"
+
+// RulesToCedar translates rules to Cedar. It emits one statement per rule, principal and item type (tool, prompt or resource),
 // and beside each permit that needs an approval a forbid with @approval.
 // It stops as soon as the text is too long for Validate, because rules multiply: a small document could otherwise fill the memory.
 func RulesToCedar(rules []raftfsm.PolicyRule) string {
 	var out strings.Builder
 	for _, r := range rules {
-		for _, things := range []struct {
-			action string
-			kind   types.EntityType
-			names  []string
-		}{{"tools/call", typeTool, r.Tools}, {"prompts/get", typePrompt, r.Prompts}, {"resources/read", typeResource, r.Resources}} {
-			if len(things.names) == 0 {
-				continue
-			}
-			scope, conditions := writeItems(things.kind, things.names)
-			permitted := conditions
-			if things.kind == typeTool {
-				permitted = slices.Concat(conditions, writeArguments(r.Arguments, false))
-			}
+		for _, what := range itemScopes(r) {
 			for _, who := range principalScopes(r) {
-				head := fmt.Sprintf("(principal %s, action == %s, %s)%s", who, cedarUID(typeAction, things.action), scope, writeEnd(r))
-				fmt.Fprintf(&out, "permit %s%s;\n", head, writeClause("when", permitted))
-				if a := r.Approval; a != nil {
-					fmt.Fprintf(
-						&out, "@%s(%s)\nforbid %s%s%s;\n", approvalAnnotation, types.String(a.By).MarshalCedar(), head,
-						writeClause("when", slices.Concat(conditions, writeArguments(r.Arguments, true))),
-						writeClause("unless", writeArguments(a.Unless, true)),
-					)
-				}
+				out.WriteString(writeStatements(r, who, what))
 				if out.Len() > MaxBytes {
 					return out.String()
 				}
@@ -50,6 +33,65 @@ func RulesToCedar(rules []raftfsm.PolicyRule) string {
 	return out.String()
 }
 
+// ruleScope is a part of a statement's scope, with the conditions that narrow it.
+type ruleScope struct {
+	text       string
+	conditions []string
+	isTools    bool
+}
+
+func writeStatements(r raftfsm.PolicyRule, who, what ruleScope) string {
+	head := fmt.Sprintf("(%s, %s)%s", who.text, what.text, writeEnd(r))
+	conditions := slices.Concat(what.conditions, who.conditions)
+	if r.Deny {
+		return fmt.Sprintf("forbid %s%s;\n", head, writeClause("when", conditions))
+	}
+	permitted := conditions
+	if what.isTools {
+		permitted = slices.Concat(conditions, writeArguments(r.Arguments, false))
+	}
+	text := fmt.Sprintf("permit %s%s;\n", head, writeClause("when", permitted))
+	if a := r.Approval; a != nil {
+		text += fmt.Sprintf(
+			"@%s(%s)\nforbid %s%s%s;\n", approvalAnnotation, types.String(a.By).MarshalCedar(), head,
+			writeClause("when", slices.Concat(conditions, writeArguments(r.Arguments, true))),
+			writeClause("unless", writeArguments(a.Unless, true)),
+		)
+	}
+	return text
+}
+
+// itemScopes returns the actions and resources of a rule. Where a rule denies all tools, prompts and resources of an upstream, the action
+// stays open, so that it denies the methods of MCP's extensions too.
+func itemScopes(r raftfsm.PolicyRule) (scopes []ruleScope) {
+	var whole []string
+	for _, id := range r.Tools {
+		upstream, name, _ := strings.Cut(id, "/")
+		if !r.Deny || name != "*" || !slices.Contains(r.Prompts, id) || !slices.Contains(r.Resources, id) {
+			continue
+		}
+		whole = append(whole, id)
+		scope := ruleScope{text: "action, resource in " + cedarUID(typeUpstream, upstream)}
+		if toolname.IsPattern(upstream) {
+			scope = ruleScope{text: "action, resource", conditions: []string{"resource.upstream like " + pattern(upstream)}}
+		}
+		scopes = append(scopes, scope)
+	}
+	for _, items := range []struct {
+		action string
+		kind   types.EntityType
+		names  []string
+	}{{"tools/call", typeTool, r.Tools}, {"prompts/get", typePrompt, r.Prompts}, {"resources/read", typeResource, r.Resources}} {
+		names := slices.DeleteFunc(slices.Clone(items.names), func(id string) bool { return slices.Contains(whole, id) })
+		if len(names) > 0 {
+			resource, conditions := writeItems(items.kind, names)
+			text := "action == " + cedarUID(typeAction, items.action) + ", " + resource
+			scopes = append(scopes, ruleScope{text: text, conditions: conditions, isTools: items.kind == typeTool})
+		}
+	}
+	return scopes
+}
+
 func writeClause(keyword string, conditions []string) string {
 	if len(conditions) == 0 {
 		return ""
@@ -57,15 +99,26 @@ func writeClause(keyword string, conditions []string) string {
 	return "\n  " + keyword + " { " + strings.Join(conditions, " && ") + " }"
 }
 
-func principalScopes(r raftfsm.PolicyRule) (scopes []string) {
+func principalScopes(r raftfsm.PolicyRule) (scopes []ruleScope) {
 	for _, who := range []struct {
 		relation string
 		kind     types.EntityType
 		names    []string
 	}{{"==", typeAgent, r.Agents}, {"in", typeRole, r.Roles}, {"in", typeGroup, r.Groups}, {"==", typeUser, r.Users}} {
 		for _, name := range who.names {
-			scopes = append(scopes, who.relation+" "+cedarUID(who.kind, name))
+			scopes = append(scopes, ruleScope{text: "principal " + who.relation + " " + cedarUID(who.kind, name)})
 		}
+	}
+	// A condition on principal.idp would say the same, but would make the cached lists personal. See isPersonal.
+	for _, idp := range r.EveryoneAt {
+		scope := ruleScope{text: "principal in " + cedarUID(typeProvider, idp)}
+		if r.HostedDomain != "" {
+			scope.conditions = []string{
+				fmt.Sprintf("principal.hasTag(%q)", HostedDomainClaim),
+				fmt.Sprintf("principal.getTag(%q) == %s", HostedDomainClaim, types.String(r.HostedDomain).MarshalCedar()),
+			}
+		}
+		scopes = append(scopes, scope)
 	}
 	return scopes
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Declared returns a shallow copy of r without the fields that the node derives: timestamps, status and the translation of allow rules.
+// Declared returns a shallow copy of r without the fields that the node derives: timestamps, status and the translation of rules.
 // The result can be edited and applied.
 func Declared(r Resource) Resource {
 	document := reflect.New(reflect.TypeOf(r).Elem())
@@ -22,24 +22,25 @@ func Declared(r Resource) Resource {
 	return r
 }
 
-// DropTranslation removes the Cedar text from a policy that has allow rules, because the text would contradict any edit of the rules.
+// DropTranslation removes the Cedar text from a policy that has rules, because the text would contradict any edit of the rules.
 func DropTranslation(r Resource) {
-	if p, ok := r.(*Policy); ok && len(p.Spec.Allow) > 0 {
+	if p, ok := r.(*Policy); ok && len(p.Spec.Rules()) > 0 {
 		p.Spec.Cedar = ""
 	}
 }
 
-const translationMark = "// Generated from spec.allow"
+const translationMark = "// Generated from spec."
 
-// MarkTranslation ends the Cedar text of a policy that has allow rules with a checksum. Decoding drops a text that still matches it, so the
+// MarkTranslation ends the Cedar text of a policy that has rules with a checksum. Decoding drops a text that still matches it, so the
 // rules can be edited any number of times and applied to any cluster, while an edit of the text is not silently lost.
 func MarkTranslation(r Resource) {
-	if p, ok := r.(*Policy); ok && len(p.Spec.Allow) > 0 {
-		p.Spec.Cedar = withMark(p.Spec.Cedar) + "\n"
+	if p, ok := r.(*Policy); ok && len(p.Spec.Rules()) > 0 {
+		p.Spec.Cedar = p.Spec.withMark(p.Spec.Cedar) + "\n"
 	}
 }
 
-func withMark(text string) string {
+func (s PolicySpec) withMark(text string) string {
 	text = strings.TrimSpace(text)
-	return fmt.Sprintf("%s\n%s; edit the rules instead (checksum %.4x)", text, translationMark, sha256.Sum256([]byte(text)))
+	mark := translationMark + strings.TrimPrefix(s.RulesPointer(), "/spec/")
+	return fmt.Sprintf("%s\n%s; edit the rules instead (checksum %.4x)", text, mark, sha256.Sum256([]byte(text)))
 }

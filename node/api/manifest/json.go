@@ -92,10 +92,10 @@ func normalize(r Resource) {
 	case *Agent:
 		canonicalize(d.Spec.PinnedTools)
 	case *Policy:
-		if text, _, _ := strings.Cut(d.Spec.Cedar, translationMark); strings.TrimSpace(d.Spec.Cedar) == withMark(text) {
+		if text, _, _ := strings.Cut(d.Spec.Cedar, translationMark); strings.TrimSpace(d.Spec.Cedar) == d.Spec.withMark(text) {
 			DropTranslation(d)
 		}
-		for _, rule := range d.Spec.Allow {
+		for _, rule := range d.Spec.Rules() {
 			canonicalize(rule.Tools)
 			canonicalize(rule.Prompts)
 		}

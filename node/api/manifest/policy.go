@@ -9,32 +9,54 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Policy defines the calls that agents and users may make, as simple allow rules or as Cedar text.
+// Policy defines the calls that agents and users may make, as simple rules or as Cedar text.
 type Policy struct {
 	Envelope
 	Spec PolicySpec `json:"spec"`
 }
 
-// PolicySpec holds a policy's allow rules or its Cedar text.
+// PolicySpec holds a policy's allow rules, its deny rules or its Cedar text.
 type PolicySpec struct {
 	// Allow are permit rules, which the node translates to Cedar.
 	Allow []Rule `json:"allow,omitempty" maxItems:"64" nullable:"false" advice:"split it into several policies"`
-	// Cedar is one or more Cedar policies. With `allow`, it holds the translation.
+	// Deny are exceptions, which override every permit. They take callers, items and `until`. A policy has `allow` or `deny`, never both.
+	Deny []Rule `json:"deny,omitempty" maxItems:"64" nullable:"false" advice:"split it into several policies"`
+	// Cedar is one or more Cedar policies. With `allow` or `deny`, it holds the translation.
 	Cedar string `json:"cedar,omitempty" maxLength:"65536" advice:"split it into several policies"`
 	// Shadow reports the policy's effect in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`
 }
 
-// Rule permits each listed agent, role, group and user to use each listed tool, prompt and resource.
+// Rules returns the policy's deny rules, or else its allow rules. It is empty for a policy that is written in Cedar.
+func (s PolicySpec) Rules() []Rule {
+	if len(s.Deny) > 0 {
+		return s.Deny
+	}
+	return s.Allow
+}
+
+// RulesPointer returns the JSON pointer of Rules.
+func (s PolicySpec) RulesPointer() string {
+	if len(s.Deny) > 0 {
+		return "/spec/deny"
+	}
+	return "/spec/allow"
+}
+
+// Rule permits or forbids each listed caller to use each listed tool, prompt and resource.
 type Rule struct {
-	// Agents are the permitted agents.
+	// Agents are the agents to which the rule applies.
 	Agents []string `json:"agents,omitempty" maxItems:"64" nullable:"false" advice:"use a role, or several rules"`
-	// Roles are the permitted roles.
+	// Roles are the roles.
 	Roles []string `json:"roles,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Groups are the permitted groups, as IDP#NAME.
+	// Groups are the groups, as IDP#NAME.
 	Groups []string `json:"groups,omitempty" maxItems:"64" nullable:"false" advice:"use a role, or several rules"`
-	// Users are the permitted users, as IDP#SUB.
+	// Users are the users, as IDP#SUB.
 	Users []string `json:"users,omitempty" maxItems:"64" nullable:"false" advice:"use a role, or several rules"`
+	// EveryoneAt are identity providers. The rule applies to all their users, including guests and anybody who can register there.
+	EveryoneAt []string `json:"everyoneAt,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
+	// HostedDomain limits `everyoneAt` to the users of one Google Workspace domain. Google's issuer requires it.
+	HostedDomain string `json:"hostedDomain,omitempty" maxLength:"253"`
 	// Tools are the tools, as UPSTREAM/NAME, where `*` matches anything.
 	Tools []string `json:"tools,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Prompts are the prompts, in the same form.
@@ -77,14 +99,30 @@ func (*Policy) secrets() map[string]value { return nil }
 func (c *Policy) Validate() Problems {
 	var p Problems
 	c.validate(KindPolicy, c.Spec, &p)
-	if strings.TrimSpace(c.Spec.Cedar) == "" && len(c.Spec.Allow) == 0 {
-		p.add("/spec", "is empty: give rules (allow) or Cedar text (cedar), such as permit (principal, action, resource);")
+	if strings.TrimSpace(c.Spec.Cedar) == "" && len(c.Spec.Rules()) == 0 {
+		p.add("/spec", "is empty: give rules (allow or deny) or Cedar text (cedar), such as permit (principal, action, resource);")
 	}
-	for i, r := range c.Spec.Allow {
-		r.validate(fmt.Sprintf("/spec/allow/%d", i), &p)
+	// A client of 0.5.0 does not know deny. Beside allow, its get and apply would drop the exception. Alone, it keeps the Cedar text.
+	if len(c.Spec.Allow) > 0 && len(c.Spec.Deny) > 0 {
+		p.add("/spec/deny", "cannot be in one policy with allow: move it to a policy of its own")
+	}
+	for i, r := range c.Spec.Rules() {
+		at := fmt.Sprint(c.Spec.RulesPointer(), "/", i)
+		r.validate(at, &p)
+		if len(c.Spec.Deny) > 0 && (len(r.Arguments) > 0 || r.Approval != nil || r.HostedDomain != "") {
+			p.add(at, "takes only callers, items and until: put arguments, approval and hostedDomain in an allow rule")
+		}
 	}
 	return p
 }
+
+// HasCallers reports whether the rule applies to anybody.
+func (r Rule) HasCallers() bool {
+	return len(r.Agents)+len(r.Roles)+len(r.Groups)+len(r.Users)+len(r.EveryoneAt) > 0
+}
+
+// Items returns the rule's tools, prompts and resources.
+func (r Rule) Items() []string { return slices.Concat(r.Tools, r.Prompts, r.Resources) }
 
 func (r Rule) validate(at string, p *Problems) {
 	checkNames(at+"/agents", r.Agents, p, agentNameProblem)
@@ -96,11 +134,12 @@ func (r Rule) validate(at string, p *Problems) {
 	})
 	checkNames(at+"/groups", r.Groups, p, qualifiedNameProblem)
 	checkNames(at+"/users", r.Users, p, qualifiedNameProblem)
-	if len(r.Agents)+len(r.Roles)+len(r.Groups)+len(r.Users) == 0 {
-		p.add(at, "names no caller: give agents, roles, groups or users")
+	r.validateEveryone(at, p)
+	if !r.HasCallers() {
+		p.add(at, "names no caller: give agents, roles, groups, users or everyoneAt")
 	}
-	if len(r.Tools)+len(r.Prompts)+len(r.Resources) == 0 {
-		p.add(at, "permits nothing: give tools, prompts or resources, such as crm/get_customer or crm/*")
+	if len(r.Items()) == 0 {
+		p.add(at, "covers nothing: give tools, prompts or resources, such as crm/get_customer or crm/*")
 	}
 	for _, list := range []struct {
 		name  string
@@ -133,6 +172,22 @@ func (r Rule) validate(at string, p *Problems) {
 	}
 }
 
+func (r Rule) validateEveryone(at string, p *Problems) {
+	checkNames(at+"/everyoneAt", r.EveryoneAt, p, func(name string) string {
+		if !agentName.MatchString(name) {
+			return "is not the name of an identity provider, such as corp"
+		}
+		return ""
+	})
+	switch {
+	case r.HostedDomain == "":
+	case len(r.EveryoneAt) == 0:
+		p.add(at+"/hostedDomain", "applies only to everyoneAt: give that, or remove hostedDomain")
+	case !dnsName.MatchString(r.HostedDomain) || r.HostedDomain != strings.ToLower(r.HostedDomain):
+		p.add(at+"/hostedDomain", "is not a domain in lower case, such as example.com")
+	}
+}
+
 func validateApprover(at, name string, p *Problems) {
 	if !agentName.MatchString(name) {
 		p.add(at, "%q names no approver: give the name of a role, or user for a confirmation by the user", name)
@@ -156,10 +211,11 @@ func (c *Policy) Record() raftfsm.Policy {
 	out := raftfsm.Policy{
 		Name: c.Metadata.Name, Labels: c.Metadata.Labels, Description: c.Metadata.Description, Cedar: c.Spec.Cedar, Shadow: c.Spec.Shadow,
 	}
-	for _, r := range c.Spec.Allow {
+	for _, r := range c.Spec.Rules() {
 		rule := raftfsm.PolicyRule{
 			Agents: r.Agents, Roles: r.Roles, Groups: r.Groups, Users: r.Users, Tools: r.Tools, Prompts: r.Prompts, Resources: r.Resources,
 			Arguments: argumentRecords(r.Arguments), Until: r.Until,
+			EveryoneAt: r.EveryoneAt, HostedDomain: r.HostedDomain, Deny: len(c.Spec.Deny) > 0,
 		}
 		if a := r.Approval; a != nil {
 			rule.Approval = &raftfsm.PolicyApproval{By: a.By, Unless: argumentRecords(a.Unless)}
@@ -196,14 +252,19 @@ func argumentsOf(records []raftfsm.PolicyArgument) (arguments map[string]Argumen
 func PolicyOf(r *raftfsm.Policy) *Policy {
 	spec := PolicySpec{Cedar: r.Cedar, Shadow: r.Shadow}
 	for _, rule := range r.Rules {
-		allow := Rule{
+		written := Rule{
 			Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, Tools: rule.Tools, Prompts: rule.Prompts,
 			Resources: rule.Resources, Arguments: argumentsOf(rule.Arguments), Until: rule.Until,
+			EveryoneAt: rule.EveryoneAt, HostedDomain: rule.HostedDomain,
 		}
 		if a := rule.Approval; a != nil {
-			allow.Approval = &Approval{By: a.By, Unless: argumentsOf(a.Unless)}
+			written.Approval = &Approval{By: a.By, Unless: argumentsOf(a.Unless)}
 		}
-		spec.Allow = append(spec.Allow, allow)
+		if rule.Deny {
+			spec.Deny = append(spec.Deny, written)
+		} else {
+			spec.Allow = append(spec.Allow, written)
+		}
 	}
 	return &Policy{Envelope: envelope(KindPolicy, r.Name, r.Description, r.Labels, r.Meta), Spec: spec}
 }

@@ -58,16 +58,21 @@ func DocumentFits(t *raftfsm.Team, r Resource) Problems {
 //	own:KIND     a name in spec.owns; of UPSTREAM/NAME, the upstream
 //	caller:KIND  a name in spec.owns or spec.callers
 //	approver     "user", or else as caller:role
+//	everyone     an identity provider all of whose users are in spec.callers
 //	url, issuer  a URL in spec.urls or spec.issuers
 //	label        labels in spec.labels
 //	refuse       onStale: refuse
 //	prompt       parameters in TeamAuthorizeParams
 //	fields       structs whose own fields pass
 func Fits[R any](t *raftfsm.Team, record *R) Problems {
+	var p Problems
+	if policy, ok := any(record).(*raftfsm.Policy); ok && policy.HasDenyRules() {
+		p.addMisfit("/spec/deny", "is closed to teams", "narrow the team's allow rules, or ask an administrator for the exception")
+		return p
+	}
 	if p := fieldsFit(t, "/spec", reflect.ValueOf(record).Elem()); p != nil {
 		return p
 	}
-	var p Problems
 	switch r := any(record).(type) {
 	case *raftfsm.Policy:
 		if len(r.Rules) == 0 {
@@ -157,6 +162,8 @@ func textFits(t *raftfsm.Team, at, tag, text string) Problems {
 		if text != "user" {
 			return textFits(t, at, "caller:role", text)
 		}
+	case "everyone":
+		return textFits(t, at, "caller:user", text+"#*")
 	case "caller":
 		if isOwn := (kind == "agent" || kind == "role") && ownsName(t, kind, text); !isOwn && !matchesAny(t.Callers, kind, text) {
 			return notListed(t, at, kind+"/"+text, "callers")
