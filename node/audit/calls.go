@@ -71,8 +71,11 @@ func (r Record) ownExplanation() string {
 	return r.Reason
 }
 
-// matchesCalls applies the fields Only and Merge.
+// matchesCalls applies the fields SlowerThan, Only and Merge.
 func (f *Filter) matchesCalls(r Record) bool {
+	if f.SlowerThan > 0 && !r.IsSlowerThan(f.SlowerThan) {
+		return false
+	}
 	switch f.Only {
 	case OnlyCalls:
 		return r.Kind == KindUse && (r.Decision == Denied || r.Decision == Allowed && IsCall(r.Method))
@@ -109,6 +112,7 @@ func firstText(line []byte, name string) string {
 // skips reports, faster than decoding could, that a line does not match.
 func (f *Filter) skips(line []byte) bool {
 	return f.ids != nil && !f.ids[firstText(line, `"id":"`)] ||
+		f.SlowerThan > 0 && isQuick(line, f.SlowerThan) ||
 		f.Only == OnlyFailures && bytes.Contains(line, []byte(`"status":"ok"`)) // an outcome has no arguments that could contain this text
 }
 
@@ -125,7 +129,7 @@ func (l *Log) addOutcomes(ctx context.Context, records []Record, damaged *Damage
 	}
 	return l.search(ctx, f, damaged, func(outcome Record) bool {
 		for i := range records {
-			if records[i].ID == outcome.ID {
+			if records[i].ID == outcome.ID && records[i].Kind == KindUse {
 				records[i].setOutcome(outcome)
 			}
 		}
@@ -140,6 +144,9 @@ func (r *Record) setOutcome(o Record) {
 	r.Error = o.Error
 	r.Refusal = o.Refusal
 	r.Micros = o.Micros
+	if o.Kind == KindOutcome { // otherwise o is a repetition of the request, which has the same outcome
+		r.splitDuration(r.Time, o.Time)
+	}
 	r.Bytes = o.Bytes
 	for _, note := range o.Checks {
 		if !slices.Contains(r.Checks, note) {

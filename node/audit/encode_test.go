@@ -36,7 +36,8 @@ func TestEncoderWritesEveryField(t *testing.T) {
 		}
 	}
 	full.Chain = ""
-	full.UserName, full.Caller = "", "" // names are never stored
+	full.UserName, full.Caller = "", ""          // names are never stored
+	full.GatewayMicros, full.ServerMicros = 0, 0 // a search derives them
 	for _, want := range []Record{full, {}, {Time: full.Time, ID: "1", Kind: KindOutcome, Micros: 5}} {
 		var got Record
 		if err := json.Unmarshal(want.appendTo(nil), &got); err != nil || !reflect.DeepEqual(got, want) {

@@ -146,6 +146,10 @@ type Record struct {
 	UserName string `json:"userName,omitempty"`
 	// Caller names the user and the app or agent of a call in words. A search adds it, like UserName.
 	Caller string `json:"caller,omitempty"`
+	// GatewayMicros is the part of Micros before the call was sent. A search for slow calls, for an id or with merge adds it.
+	GatewayMicros int64 `json:"gatewayMicros,omitempty"`
+	// ServerMicros is the rest of Micros: the server's time, with the audit write, the checks of the result and its delivery.
+	ServerMicros int64 `json:"serverMicros,omitempty"`
 
 	// Chain is the hash of this record and its predecessor. It is set on writing and is always the last field.
 	Chain string `json:"chain,omitempty"`
@@ -182,6 +186,8 @@ type Filter struct {
 	// Merge copies each outcome into its use record, and omits the outcome record unless Kind or Only asks for it. It requires Limit. Older
 	// nodes ignore it.
 	Merge bool `json:"Merge,omitempty"`
+	// SlowerThan selects the outcomes of calls that took longer. Older nodes ignore it.
+	SlowerThan time.Duration `json:"SlowerThan,omitempty"`
 	// Tokens selects calls made with any of these token ids, and changes to those tokens.
 	Tokens []string `json:"Tokens"`
 	// Before selects the records before a cursor. It requires Limit.

@@ -141,6 +141,9 @@ func (l *Log) search(ctx context.Context, f Filter, damaged *DamagedError, yield
 		if err == nil && f.Merge {
 			err = l.addOutcomes(ctx, found, damaged)
 		}
+		if err == nil && (f.Merge || f.SlowerThan > 0 || f.ID != "") {
+			err = l.addUses(ctx, found, damaged)
+		}
 		for _, r := range found {
 			if err != nil || !yield(r) {
 				break

@@ -82,7 +82,10 @@ func (a *app) auditSearch() *cobra.Command {
 
 A date means the start of that day. A token's name resolves until a day after the token expires. A node that does not
 answer is named on stderr, and delays the search by about 2 seconds. Damaged files are skipped and named too, and the
-exit status is then 1.`,
+exit status is then 1.
+
+--slower-than shows how long each call took: in the GATEWAY before it was sent, and then at the SERVER, which includes
+checking and delivering the result. A wait for approval is not counted.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
@@ -93,6 +96,10 @@ exit status is then 1.`,
 			return err
 		}
 		err = a.print(c, found.Records, func(t *table) {
+			if q.SlowerThan > 0 {
+				slowCallTable(t, found.Records)
+				return
+			}
 			t.row("TIME", "NODE", "KIND", "WHO", "WHAT", "RESULT", "WHY")
 			for _, r := range found.Records {
 				recordRow(t, r)
@@ -114,6 +121,7 @@ exit status is then 1.`,
 		c.Flags(), &q.Since, "since", `only records since a time ("2026-01-31 14:30", 2026-01-31, RFC 3339) or an age (24h, 7d)`,
 	)
 	timetext.TimeFlag(c.Flags(), &q.Until, "until", "only records until this time, in the same formats as --since")
+	timetext.DurationFlag(c.Flags(), &q.SlowerThan, "slower-than", 0, "only calls that took longer than this, such as 2s")
 	c.Flags().StringVar(&q.Before, "before", "", "continue a search at the position that it printed")
 	c.Flags().IntVar(&q.Limit, "limit", 100, "maximum number of records; the newest are shown")
 	c.PreRunE = func(*cobra.Command, []string) (err error) {
@@ -289,7 +297,39 @@ func recordRow(t *table, r wire.AuditRecord) {
 	if why == "" && len(r.Policies) > 0 {
 		why = "policy " + fmt.Sprint(r.Policies)
 	}
-	t.row(r.Time.Local().Format("2006-01-02 15:04:05.000"), r.Node, string(r.Kind), who, what, result, why)
+	t.row(recordTime(r), r.Node, string(r.Kind), who, what, result, cmp.Or(why, describeDuration(r)))
+}
+
+func recordTime(r wire.AuditRecord) string { return r.Time.Local().Format("2006-01-02 15:04:05.000") }
+
+func slowCallTable(t *table, outcomes []wire.AuditRecord) {
+	t.row("TIME", "WHO", "WHAT", "RESULT", "TOOK", "GATEWAY", "SERVER", "ID", "APPROVAL")
+	for _, r := range outcomes {
+		var gateway, server string
+		if r.HasParts() {
+			gateway, server = roundDuration(r.InGateway()), roundDuration(r.AtServer())
+		}
+		t.row(recordTime(r), cmp.Or(r.Caller, r.Agent), subjectOfCall(r), r.Status, roundDuration(r.Took()), gateway, server, r.ID, r.Approval)
+	}
+}
+
+// describeDuration says how long a request took, or returns "" if the record is no outcome.
+func describeDuration(r wire.AuditRecord) string {
+	if r.Took() == 0 {
+		return ""
+	}
+	text := "took " + roundDuration(r.Took())
+	if r.HasParts() {
+		text += fmt.Sprintf(": %s in the gateway, %s at the server", roundDuration(r.InGateway()), roundDuration(r.AtServer()))
+	}
+	return text
+}
+
+func roundDuration(d time.Duration) string {
+	if d < time.Millisecond {
+		return "<1ms"
+	}
+	return d.Round(time.Millisecond).String()
 }
 
 // subjectOfCall returns what a request was for, as UPSTREAM/ITEM, or else its method and upstream.

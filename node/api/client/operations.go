@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -233,6 +234,7 @@ type AuditQuery struct {
 	Only                                                         string // calls, failures or activity
 	Merge                                                        bool   // one record for each request, with its outcome
 	Since, Until                                                 time.Time
+	SlowerThan                                                   time.Duration
 	Limit                                                        int // the maximum number of records; 0 for the node's default
 }
 
@@ -241,6 +243,9 @@ func (q AuditQuery) values() url.Values {
 		"agent": q.Agent, "upstream": q.Upstream, "item": q.Item, "kind": q.Kind, "decision": q.Decision, "id": q.ID,
 		"node": q.Node, "user": q.User, "trace": q.Trace, "token": q.Token, "before": q.Before, "approval": q.Approval, "only": q.Only,
 	})
+	if q.SlowerThan != 0 {
+		values.Set("slowerThan", q.SlowerThan.String())
+	}
 	if q.Merge {
 		values.Set("merge", "true")
 	}
@@ -257,7 +262,11 @@ func (q AuditQuery) values() url.Values {
 
 // SearchAudit finds audit records, oldest first.
 func (c *Client) SearchAudit(ctx context.Context, q AuditQuery) (wire.AuditList, error) {
-	return get[wire.AuditList](ctx, c, wire.PathAudit, q.values())
+	list, err := get[wire.AuditList](ctx, c, wire.PathAudit, q.values())
+	if q.SlowerThan > 0 { // an older node ignores the parameter
+		list.Records = slices.DeleteFunc(list.Records, func(r wire.AuditRecord) bool { return !r.IsSlowerThan(q.SlowerThan) })
+	}
+	return list, err
 }
 
 // AuditHeads lists the cluster's checkpoints of each node's audit log.

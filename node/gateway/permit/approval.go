@@ -110,7 +110,6 @@ func (d *Authorized) findApproval(ctx context.Context, credential string, record
 		approvers = append(approvers, decision.User)
 	}
 	use.ID = a.ID
-	record.Time = time.Now()
 	record.Approval = a.ID
 	record.By = strings.Join(approvers, ", ")
 	return &heldApproval{use: use}, nil

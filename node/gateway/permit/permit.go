@@ -101,6 +101,8 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 		return nil, err
 	}
 	_, _ = d.out.Guard.Check() // only to learn whether the call relies on an allowance: Attempt.Authorize refuses it
+	// A search counts the time before the record as the gateway's, so the record must follow every wait for the leader.
+	p.record.Time = time.Now()
 	p.record.Stale = d.out.Guard.HasUsedAllowance()
 	if err := a.cfg.Auditor.recordUse(ctx, p.record); err != nil {
 		return nil, err

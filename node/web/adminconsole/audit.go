@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -28,6 +29,13 @@ func (q *request) auditQuery() (query client.AuditQuery, command string, err err
 		Agent: take("agent"), User: take("user"), Upstream: take("upstream"), Item: take("item"), Decision: take("decision"),
 		Kind: take("kind"), ID: take("id"), Approval: take("approval"), Only: take("only"), Node: take("node"),
 		Before: q.Value("after"), Limit: pageSize,
+	}
+	if take("slower-than") != "" {
+		limit, err := q.duration("slower-than")
+		if err != nil {
+			return query, command, invalid("%q is not a valid duration. Write one such as 2s or 500ms.", q.Value("slower-than"))
+		}
+		query.SlowerThan = time.Duration(limit)
 	}
 	query.Since, err = parseTime(take("since"))
 	if err == nil {
@@ -99,7 +107,10 @@ func recordPage(q *request) error {
 		return refuse(http.StatusNotFound, "No reachable node has a record with this id. Search the audit log instead.")
 	}
 	r := found.MergeCalls()[0]
-	d := data{"Record": r, "Audit": found, "Advice": nextStep(r)}
+	d := data{"Record": r, "Audit": found, "Advice": nextStep(r), "Exists": q.findSubjects(r)}
+	if r.HasParts() {
+		d["InGateway"], d["AtServer"] = manifest.Duration(r.InGateway()), manifest.Duration(r.AtServer())
+	}
 	if r.Failed() {
 		d["Overview"], _ = q.api.Overview(q.ctx) // without it, the health is shown as unknown
 	}
@@ -112,6 +123,25 @@ func recordPage(q *request) error {
 		d["Decision"], d["DecisionProblem"] = q.api.CheckPolicy(q.ctx, question)
 	}
 	return q.render("record", "Audit record", d)
+}
+
+// recordSubjects says which of the names in a record have a page. Records outlive resources, and a denial may name one that never existed.
+type recordSubjects struct{ Agent, Upstream, User bool }
+
+func (q *request) findSubjects(r wire.AuditRecord) recordSubjects {
+	exists := func(k manifest.Kind, name string) bool {
+		if name == "" {
+			return false
+		}
+		_, _, err := q.api.Get(q.ctx, k, name)
+		return err == nil
+	}
+	found := recordSubjects{Agent: exists(manifest.KindAgent, r.Agent), Upstream: exists(manifest.KindUpstream, r.Upstream)}
+	if r.User != "" && q.team == nil {
+		_, err := q.api.User(q.ctx, r.User)
+		found.User = err == nil
+	}
+	return found
 }
 
 // exportAudit downloads all matching audit records, newest first. If it skips damaged files, a last line names them by node.

@@ -12,6 +12,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
@@ -40,6 +41,8 @@ type auditInput struct {
 	Before   string    `query:"before" maxLength:"256" doc:"The value of older in the previous response, to get the next page."`
 	Limit    int       `query:"limit" minimum:"1" maximum:"5000" default:"100" doc:"The maximum number of records; the newest are returned."`
 	Follow   bool      `query:"follow" doc:"Stream the records that are written from now on, one JSON object on each line."`
+
+	SlowerThan string `query:"slowerThan" maxLength:"32" doc:"Only the outcomes of calls that took longer than this, such as 2s."`
 }
 
 // filter converts the query to an audit filter, resolving user and token references to ids.
@@ -48,7 +51,7 @@ func (in *auditInput) filter(ctx context.Context, v raftfsm.View) (f audit.Filte
 		Node: in.Node, Agent: in.Agent, Trace: in.Trace, Upstream: in.Upstream, Item: in.Item, Kind: in.Kind, Decision: in.Decision, ID: in.ID,
 		Since: in.Since, Until: in.Until, Limit: in.Limit, Approval: in.Approval, Only: in.Only, Merge: in.Merge && !in.Follow,
 	}
-	if err := resolveItem(v, &f); err != nil {
+	if err := cmp.Or(resolveItem(v, &f), in.selectSlowCalls(&f)); err != nil {
 		return f, err
 	}
 	f.User, err = lookup.FindUser(ctx, v, in.User)
@@ -74,6 +77,33 @@ func (in *auditInput) filter(ctx context.Context, v raftfsm.View) (f audit.Filte
 		}
 	}
 	return f, nil
+}
+
+// selectSlowCalls applies the parameter slowerThan. Only outcome records have a duration, so it refuses the filters that none of them
+// matches: an empty result would suggest that no call was slow.
+func (in *auditInput) selectSlowCalls(f *audit.Filter) (err error) {
+	if in.SlowerThan == "" {
+		return nil
+	}
+	f.SlowerThan, err = timetext.Duration(in.SlowerThan)
+	if err != nil || f.SlowerThan <= 0 {
+		return huma.Error422UnprocessableEntity("a search for slow calls needs a positive duration, such as 2s or 500ms")
+	}
+	f.Kind = string(audit.KindOutcome)
+	if in.Token+in.Trace+in.Approval+in.Decision != "" || in.Kind != "" && in.Kind != f.Kind {
+		return huma.Error422UnprocessableEntity(
+			"slow calls cannot be selected by token, trace, approval, decision or kind: select them by agent, user, upstream or tool",
+		)
+	}
+	if f.Only == audit.OnlyCalls { // it selects use records
+		f.Only = ""
+	}
+	return nil
+}
+
+// isUnwanted reports whether a record has come only because an older node ignores a part of the filter.
+func isUnwanted(f audit.Filter, r audit.Record) bool {
+	return f.Only == audit.OnlyActivity && r.IsProtocolTraffic() || f.SlowerThan > 0 && !r.IsSlowerThan(f.SlowerThan)
 }
 
 // resolveItem rewrites an item that includes its upstream, is shortened, or is a pattern.
@@ -180,7 +210,7 @@ func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 	found := list.Records
 	list.Records = found[:0]
 	for _, r := range found { // after the cursor is set, so that hidden records cannot end the paging
-		if r, ok := route.Caller(ctx).VisibleRecord(r); ok && (f.Only != audit.OnlyActivity || !r.IsProtocolTraffic()) { // older nodes send it
+		if r, ok := route.Caller(ctx).VisibleRecord(r); ok && !isUnwanted(f, r) {
 			list.Records = append(list.Records, r)
 		}
 	}
@@ -239,7 +269,7 @@ func (a *API) follow(stream huma.Context, f audit.Filter) {
 		r, isVisible := who.VisibleRecord(r)
 		named := []audit.Record{r}
 		addNames(ctx, a.Store.Read(), named)
-		if guard.Wait() != nil || isVisible && encoder.Encode(named[0]) != nil {
+		if guard.Wait() != nil || isVisible && !isUnwanted(f, r) && encoder.Encode(named[0]) != nil {
 			return false
 		}
 		flush()
