@@ -51,7 +51,8 @@ func (a *app) policyCheck() *cobra.Command {
   era: modern              # or legacy; and network: 10.0.0.7
 
 A user is named by id, email address or login, and has their actual groups unless others are given. Without an agent, the
-call comes from one of the user's own apps.
+call comes from one of the user's own apps. The answer also names what else would stop their call, such as a suspension
+or an account that is not connected. No call is made, and --exit-code considers only the policies.
 
 A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
 		Args: args(0, -1, "arguments of the tool as NAME=VALUE"),
@@ -87,7 +88,7 @@ A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
 	})
 	c.Flags().StringVarP(&path, "filename", "f", "", "file with requests, - for stdin")
 	c.Flags().StringVar(&agent, "agent", "", "agent that calls the tool")
-	c.Flags().StringVar(&user, "user", "", "user for whom the agent acts"+userForms)
+	c.Flags().StringVar(&user, "user", "", "user who calls, or for whom the agent acts"+userForms)
 	c.Flags().StringArrayVar(&groups, "group", nil, "group to assume instead of the user's own, as IDP#NAME; may be repeated")
 	c.Flags().StringVar(&tool, "tool", "", "tool that is called, as UPSTREAM/TOOL")
 	exitCodeFlag(c, &exitCode, "a request is denied or needs an approval")
@@ -149,7 +150,15 @@ func (a *app) printDecisions(c *cobra.Command, results []checkedRequest, mayOmit
 
 // decisionLines prints a policy decision and the description of the request (about) on one line, and then the reasons on indented lines.
 func decisionLines(t *table, d wire.PolicyDecision, about string) {
-	t.line(d.Summary() + about)
+	summary := d.Summary()
+	if d.Allowed && len(d.Obstacles) > 0 {
+		summary += " by the policies, but not usable now"
+	}
+	t.line(summary + about)
+	for _, f := range d.Obstacles {
+		t.line("  " + f.Message)
+		t.line("    " + f.Remedy)
+	}
 	for _, p := range d.Policies {
 		t.line("  by policy " + p)
 	}

@@ -55,6 +55,8 @@ type PolicyDecision struct {
 	MissingGroups []string `json:"missingGroups,omitempty" nullable:"false"`
 	// Note says why a real call of this user would be refused whatever the policies decide, or that the user is not known.
 	Note string `json:"note,omitempty"`
+	// Obstacles would stop the user's call now even if the policies allow it, such as an account that is not connected.
+	Obstacles []UserFinding `json:"obstacles,omitempty" nullable:"false"`
 }
 
 // Summary returns "allowed", "denied", or a text such as "needs approval by role leads".

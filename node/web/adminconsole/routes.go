@@ -66,6 +66,8 @@ func routes() map[string]route {
 		"POST try/json": {handle: editAsJSON, harmless: true},
 		"POST try":      {handle: tryCall, again: tryPage, operation: "issueToken"},
 
+		"POST try/check": {handle: checkAccess, again: tryPage, harmless: true},
+
 		"GET nodes":           {handle: nodesPage},
 		"POST nodes/token":    {handle: createJoinToken, again: nodesPage, operation: "createJoinToken"},
 		"POST nodes/withdraw": {handle: withdrawJoinToken, operation: "deleteJoinToken"},

@@ -77,16 +77,19 @@ func (f callForm) show(q *request, d data) (err error) {
 func tryPage(q *request) error {
 	if q.Value("tool") != "" {
 		f, err := readCallForm(q)
+		if err == nil && q.r.Method == http.MethodGet && q.Value("user") != "" && q.Value("agent") == "" {
+			return f.showCheck(q, nil)
+		}
 		if err == nil {
 			return f.show(q, data{})
 		}
 		q.report(err)
 	}
-	tools, err := q.api.ToolPage(q.ctx, client.ToolQuery{Schemas: true}, q.page())
+	tools, err := q.api.ToolPage(q.ctx, client.ToolQuery{Upstream: q.Value("upstream"), Schemas: true}, q.page())
 	if err != nil {
 		return err
 	}
-	return q.render("choose_tool", "Try a call", data{"Tools": tools})
+	return q.render("choose_tool", "Try a call", data{"Tools": tools, "Person": q.triedPerson()})
 }
 
 // editAsJSON shows the entered arguments as JSON, in which anything can be written.
@@ -107,6 +110,10 @@ func editAsJSON(q *request) error {
 
 // tryCall issues a real token, calls the tool with it, and revokes it. It thus grants nothing that the user could not get with a token.
 func tryCall(q *request) error {
+	if q.Value("agent") == "" && q.team == nil {
+		q.Notice = "No call was made, because a real call needs an agent."
+		return checkAccess(q)
+	}
 	upstream, tool, err := q.tool()
 	if err != nil {
 		return err

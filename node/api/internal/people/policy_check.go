@@ -53,6 +53,7 @@ func (a *API) explainUser(d *wire.PolicyDecision, question policy.Request, assum
 		d.Note = "no known user has the id " + question.User
 		return
 	}
+	d.Obstacles = findObstacles(view, u, question)
 	switch status := statusOf(view, u, question.Time); status {
 	case wire.UserActive:
 	case wire.UserRevoked:

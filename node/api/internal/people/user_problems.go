@@ -150,19 +150,28 @@ func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time
 
 // addCaps reports the user's own daily cap, and those of the agents as which the user's apps act.
 func addCaps(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User) {
-	check := func(kind raftfsm.CapKind, name, whose, field string) {
-		if use := lookup.DailyUse(v, kind, name); use.PerDay > 0 && use.Reserved >= use.PerDay {
-			add(p, "cap", "", fmt.Sprintf("%s daily cap is spent: all %d calls are used or reserved.", whose, use.PerDay),
-				"Wait until 00:00 UTC, or raise "+field+".")
-		}
-	}
-	check(raftfsm.CapUser, u.ID, "The user's", "userLimits.perDay of identity provider "+u.IdP)
+	addUserCap(p, v, u)
 	agents := map[string]bool{}
 	for granted := range v.AuthorizationsOf(u.ID) {
 		agents[granted.Agent] = true
 	}
 	for _, agent := range slices.Sorted(maps.Keys(agents)) {
-		check(raftfsm.CapAgent, agent, "Agent "+agent+"'s", "limits.perDay of that agent, which all its users share")
+		addAgentCap(p, v, agent)
+	}
+}
+
+func addUserCap(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User) {
+	addSpentCap(p, v, raftfsm.CapUser, u.ID, "The user's", "userLimits.perDay of identity provider "+u.IdP)
+}
+
+func addAgentCap(p *wire.UserProblems, v raftfsm.View, agent string) {
+	addSpentCap(p, v, raftfsm.CapAgent, agent, "Agent "+agent+"'s", "limits.perDay of that agent, which all its users share")
+}
+
+func addSpentCap(p *wire.UserProblems, v raftfsm.View, kind raftfsm.CapKind, name, whose, field string) {
+	if use := lookup.DailyUse(v, kind, name); use.PerDay > 0 && use.Reserved >= use.PerDay {
+		add(p, "cap", "", fmt.Sprintf("%s daily cap is spent: all %d calls are used or reserved.", whose, use.PerDay),
+			"Wait until 00:00 UTC, or raise "+field+".")
 	}
 }
 
@@ -182,12 +191,8 @@ func addApprovals(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now tim
 // addUpstreams reports the trouble of the upstreams that the user may use.
 func addUpstreams(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, usable []string, conditions []wire.ClusterCondition) {
 	for _, name := range usable {
-		if _, isStopped := v.Stopped(name); isStopped {
-			add(p, "upstream", name, "An operator has stopped the use of upstream "+name+".", "`sallyport admit` lifts the emergency stop.")
-		}
-		account, hasAccount := v.Credential(raftfsm.CredentialID(name, raftfsm.UserSubject(u.ID)))
-		upstream, ok := v.Upstream(name)
-		if ok && upstream.PerUser() && !upstream.Grant.OnBehalf() && (!hasAccount || account.State == raftfsm.CredentialRevoked) {
+		addEmergencyStop(p, v, name)
+		if upstream, ok := v.Upstream(name); ok && lacksAccount(v, u, upstream) {
 			p.NotConnected = append(p.NotConnected, name)
 		}
 	}
@@ -196,6 +201,18 @@ func addUpstreams(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, usable 
 			add(p, "upstream", name, fmt.Sprintf("Upstream %s needs attention (%s): %s.", name, c.State, c.Message), c.Remedy)
 		}
 	}
+}
+
+func addEmergencyStop(p *wire.UserProblems, v raftfsm.View, name string) {
+	if _, isStopped := v.Stopped(name); isStopped {
+		add(p, "upstream", name, "An operator has stopped the use of upstream "+name+".", "`sallyport admit` lifts the emergency stop.")
+	}
+}
+
+// lacksAccount reports whether the user has yet to connect an account that the upstream needs.
+func lacksAccount(v raftfsm.View, u *raftfsm.User, upstream *raftfsm.Upstream) bool {
+	account, hasAccount := v.Credential(raftfsm.CredentialID(upstream.Name, raftfsm.UserSubject(u.ID)))
+	return upstream.PerUser() && !upstream.Grant.OnBehalf() && (!hasAccount || account.State == raftfsm.CredentialRevoked)
 }
 
 // upstreamOf returns the upstream for all of whose callers a condition matters, or "".

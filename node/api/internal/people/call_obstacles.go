@@ -1,0 +1,62 @@
+package people
+
+import (
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// findObstacles returns what would stop a user's call apart from the policies. It only reads the state: a real call would use the user's
+// account, and would look like one from their own app.
+func findObstacles(v raftfsm.View, u *raftfsm.User, call policy.Request) []wire.UserFinding {
+	var p wire.UserProblems
+	// A user who only has to sign in again can still be represented by an agent with a token of its own.
+	status := statusOf(v, u, call.Time)
+	if call.Agent == raftfsm.AgentInteractive || status != wire.UserActive && status != wire.UserRevoked {
+		addAccess(&p, v, u, call.Time)
+	}
+	addUserCap(&p, v, u)
+	addAgentCap(&p, v, call.Agent)
+	if upstream, ok := v.Upstream(call.Upstream); ok {
+		addAccountAt(&p, v, u, upstream, call)
+		addUpstreamLimits(&p, v, upstream, call)
+	} else {
+		add(&p, "upstream", call.Upstream, "There is no upstream "+call.Upstream+".", "Check the name, or add the server.")
+	}
+	// Unknown groups are already part of the decision.
+	return slices.DeleteFunc(p.Findings, func(f wire.UserFinding) bool { return f.Kind == "groups" })
+}
+
+// addAccountAt reports the trouble of the one account that a call would use.
+func addAccountAt(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, upstream *raftfsm.Upstream, call policy.Request) {
+	if lacksAccount(v, u, upstream) {
+		add(p, "account", upstream.Name, "The user has not connected an account at "+upstream.Name+".",
+			"The user connects it at "+publicURL(v)+"/connect/"+upstream.Name)
+		return
+	}
+	var accounts wire.UserProblems
+	addAccounts(&accounts, v, u, call.Time)
+	for _, f := range accounts.Findings {
+		isAboutSignIn := f.Upstream == ""
+		if f.Upstream == upstream.Name && upstream.PerUser() || isAboutSignIn && upstream.Grant.OnBehalf() {
+			p.Findings = append(p.Findings, f)
+		}
+	}
+}
+
+// addUpstreamLimits reports what stops the call for every caller.
+func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.Upstream, call policy.Request) {
+	name := upstream.Name
+	addEmergencyStop(p, v, name)
+	addSpentCap(p, v, raftfsm.CapUpstream, name, "Upstream "+name+"'s", "limits.perDay of that upstream")
+	if call.Action != "tools/call" {
+		return
+	}
+	addSpentCap(p, v, raftfsm.CapTool, raftfsm.ToolID(name, call.Item), "The tool's", "its perDay in the toolLimits of upstream "+name)
+	if tool, isKnown := v.Tool(name, call.Item); upstream.Pin && (isKnown && tool.Changed() || !isKnown && v.IsPinClosed(name)) {
+		add(p, "upstream", name, "Upstream "+name+" is pinned, and the tool's definition is not approved.",
+			"Review it with `sallyport tool approve`.")
+	}
+}

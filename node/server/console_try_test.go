@@ -1,0 +1,22 @@
+package server
+
+import (
+	"net/http"
+	"testing"
+)
+
+func TestConsoleChecksAPersonWithoutCalling(t *testing.T) {
+	t.Parallel()
+	_, p, o := newWiki(t)
+	p.apply("Policy", "policies/ann", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)
+	const ann = "user=ann@corp.example&tool=wiki/t"
+	o.shows(o.open(o.base+"try?user=corp%23ann&upstream=wiki"), http.StatusOK, "Choose a tool of wiki for ann@corp.example")
+	o.shows(o.open(o.base+"try?"+ann), http.StatusOK, "<strong>Yes.")
+	o.shows(o.post("try", ann), http.StatusOK, "No call was made")
+	o.shows(o.post("try/check", "user=corp%23bob&tool=wiki/t"), http.StatusOK, "<strong>No.")
+	o.shows(o.post("try/check", "tool=wiki/t"), http.StatusUnprocessableEntity, "Enter a person")
+	o.shows(o.open(o.base+"audit?user=corp%23ann&kind=use"), http.StatusOK, "No records match")
+
+	o.post("revoke", "kind=user&id=corp%23ann&suspend=true")
+	o.shows(o.post("try/check", ann), http.StatusOK, "An administrator has suspended the user")
+}
