@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
@@ -79,6 +80,10 @@ func TestTwoUsersShareAConfinedHost(t *testing.T) {
 	call := func(user, server, tool string, args arguments, want string) string {
 		t.Helper()
 		got, err := n.askWith(t.Context(), modern, server, tokens[user], tool, args)
+		for strings.Contains(fmt.Sprint(got, err), "is still being installed") { // the host limits the time of an installation
+			time.Sleep(time.Second)
+			got, err = n.askWith(t.Context(), modern, server, tokens[user], tool, args)
+		}
 		if got = fmt.Sprint(got, " ", err); !strings.Contains(got, want) || want == "" && err != nil {
 			t.Fatalf("%s/%s with %v returned to %s: %s; want %q", server, tool, args, user, got, want)
 		}

@@ -81,6 +81,9 @@ func legacyCatalogKey(r *request) catalogKey {
 
 // get returns the catalog for a request. A read goes on if the client leaves, so that a later list finds a slow server.
 func (cs *catalogs) get(r *request) (*catalog, error) {
+	if err := cs.pool.installer.awaitBriefly(r.ctx, r.server); err != nil {
+		return nil, err
+	}
 	key, meta := legacyCatalogKey(r), mcp.Object(nil)
 	if m := r.message.Meta; m.ProtocolVersion != "" && r.message.Method != "initialize" {
 		info := fmt.Appendf(nil, `{"name":"sallyport-host","version":%s}`, mcp.Quote(cs.pool.version))

@@ -23,6 +23,9 @@ const (
 	maxConcurrentInstalls = 4
 	// installRetryDelay is how long calls get the error of a failed installation before one of them starts it again.
 	installRetryDelay = 5 * time.Second
+	// installPatience is for how long after the start of an installation requests wait for it. Later ones are told about it at once, because
+	// clients give up after 30 or 60 seconds, and then show no cause.
+	installPatience = 15 * time.Second
 )
 
 // installed is a complete installation, which servers can only read.
@@ -30,7 +33,8 @@ type installed struct{ dir, program string }
 
 // installation is one attempt to install the packages of an npx command.
 type installation struct {
-	done  chan struct{} // closed once the other fields are set
+	began time.Time
+	done  chan struct{} // closed once the following fields are set
 	dir   string
 	err   error
 	ended time.Time
@@ -86,7 +90,7 @@ func (in *installer) start(s *hosted) *installation {
 	if i := in.latest[key]; i != nil && (!isClosed(i.done) || i.err == nil || time.Since(i.ended) < installRetryDelay) {
 		return i
 	}
-	i := &installation{done: make(chan struct{})}
+	i := &installation{began: time.Now(), done: make(chan struct{})}
 	in.latest[key] = i
 	in.jobs.Go(func() {
 		defer close(i.done)
@@ -109,15 +113,33 @@ func (in *installer) hasFailed(s *hosted) bool {
 	return i != nil && isClosed(i.done) && i.err != nil
 }
 
+// awaitBriefly returns an error for the caller if the server's installation takes long. That is no failure of the server.
+func (in *installer) awaitBriefly(ctx context.Context, s *hosted) error {
+	if s.npx == nil {
+		return nil
+	}
+	i := in.start(s)
+	if isClosed(i.done) {
+		return nil
+	}
+	patience := min(installPatience, s.StartTimeout.or(defaultStartTimeout))
+	select {
+	case <-i.done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(time.Until(i.began.Add(patience))):
+		return fmt.Errorf("is still being installed (for %s so far): repeat the request in a minute", time.Since(i.began).Round(time.Second))
+	}
+}
+
 // await returns the server's installation when it is complete.
 func (in *installer) await(ctx context.Context, s *hosted) (*installed, error) {
-	i, timeout := in.start(s), s.StartTimeout.or(defaultStartTimeout)
+	i := in.start(s)
 	select {
 	case <-i.done:
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
-	case <-time.After(timeout):
-		return nil, fmt.Errorf("is still being installed after %s (startTimeout): call it again later", timeout)
 	}
 	if i.err != nil {
 		return nil, errNotInstalled

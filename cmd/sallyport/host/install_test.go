@@ -77,6 +77,27 @@ func TestPackagesAreInstalledOnceAndCompletely(t *testing.T) {
 	wantIn(t, f.log.String(), "its previous installation is used")
 }
 
+func TestCallersAreToldOfALongInstallation(t *testing.T) {
+	needLandlock(t)
+	dir := t.TempDir()
+	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nsleep 600")
+	s := Server{Command: []string{writeFile(t, dir+"/bin/npx", ""), "-y", "@a/b"}}
+	f := start(t, "legacy", s, isolated, func(c *Config) { c.DataDir = dir + "/data" })
+	f.waitForLog("installing the server")
+	in := f.host.pool.installer
+	in.mu.Lock()
+	for _, i := range in.latest {
+		i.began = i.began.Add(-installPatience)
+	}
+	in.mu.Unlock()
+	for _, caller := range []string{"ada", "bob"} {
+		wantIn(t, f.client(caller).initialize(), "is still being installed")
+	}
+	if status := f.host.Status()[0]; status.Failures > 0 || status.Problem != "" {
+		t.Errorf("the status is %+v, want no failure", status)
+	}
+}
+
 func TestParseNPX(t *testing.T) {
 	for command, want := range map[string]string{
 		"npx -y @a/b@1.2.3 -y /data":              "&{[@a/b@1.2.3] []  [-y /data]}",

@@ -112,6 +112,9 @@ func (c *Client) probe(ctx context.Context, p *permit.Permit) (probed, error) {
 	defer cancel()
 	m, _, err := c.Ask(bounded, p, id, out)
 	switch _, wasReceived := errors.AsType[*noResponseError](err); {
+	case err == nil && pipeline.ParseReplyError(m.Error).Code == mcp.CodeUpstream:
+		// `sallyport host` has answered for a server that does not run yet, so the answer says nothing about that server.
+		return probed{eras: Eras{Legacy: true}, ttl: time.Second, isGuess: true}, nil
 	case err == nil:
 		return probed{eras: erasOf(m), ttl: eraTTL, isGuess: pipeline.ParseReplyError(m.Error).Code == mcp.CodeInternal}, nil
 	case isUnauthorized(err) && c.tryInitialize(ctx, p) == nil: // some upstreams answer every unknown method with 401
