@@ -60,7 +60,8 @@ func (s *Server) exchange(ctx context.Context, r *tokenRequest) (*tokenResponse,
 		return nil, refuse(invalidRequest, "The subject_token is too large: have the identity provider put fewer claims into it").withCause(err)
 	case err != nil:
 		return nil, refuse(
-			invalidRequest, "The subject_token is not valid: it must be a user's token for this gateway that is neither expired nor revoked",
+			invalidRequest, "The subject_token is not valid: it must be a user's token that is neither expired nor revoked, "+
+				"and its audience must be this gateway or a client that the agent's spec.clients lists",
 		).withCause(err)
 	case subject.User == "" || !mayAct(r.view, subject.User):
 		return nil, refuse(invalidRequest, "The subject_token has no user, or its user is deactivated")

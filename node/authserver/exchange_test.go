@@ -3,6 +3,7 @@ package authserver
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -80,6 +81,9 @@ func TestInvalidTokenExchangesAreRefused(t *testing.T) {
 		if got := f.exchangeFor(test.subject, test.change); got.Code != test.code {
 			t.Errorf("%s: %q (%s), want %q", name, got.Code, got.Description, test.code)
 		}
+	}
+	if got := f.exchangeFor("other", nil).Description; !strings.Contains(got, "spec.clients") {
+		t.Errorf("the refusal is %q, want it to name spec.clients", got)
 	}
 	if token := f.accessToken(f.exchangeFor("narrow", nil)); token.Audience != base+"/mcp/crm" ||
 		!slices.Equal(token.Scopes, []string{"mcp:prompts"}) {
