@@ -94,3 +94,15 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	viewer.shows(viewer.open(o.base+"providers/show?name=corp"), http.StatusOK, "Your role cannot see groups")
 	viewer.shows(viewer.post("providers/test", form.Encode()), http.StatusForbidden, "needs the role security")
 }
+
+func TestConsoleOffersRegistrationUntilTheFirstProvider(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := &people{t: t, nodes: []*fixture{f}, idp: oauthtest.NewProvider(t, publicAddress+"/callback")}
+	o := p.operator(f)
+	o.post("signin", "token="+f.owner)
+	p.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`"}`)
+	o.shows(o.open(o.base+"providers"), http.StatusOK, `name="registration" checked>`)
+	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: p.idp.Issuer()}})
+	o.shows(o.open(o.base+"providers"), http.StatusOK, `name="registration">`)
+}

@@ -32,12 +32,16 @@ func providersPage(q *request) error {
 		return err
 	}
 	isEditing := q.r.PostForm.Has("publicURL")
+	// An import sets the address too, but never enables registration, so the offer stands until sign-in is set up.
+	offersRegistration := !settings.Spec.Registration && len(list.Items) == 0 && q.Value("after")+q.Value("search") == ""
 	if !isEditing {
 		q.r.Form.Set("publicURL", cmp.Or(settings.Spec.PublicURL, q.Node.URL))
-		q.setChecked("registration", settings.Spec.Registration || settings.Spec.PublicURL == "")
+		q.setChecked("registration", settings.Spec.Registration || settings.Spec.PublicURL == "" || offersRegistration)
 	}
 	q.Here = link("providers")
-	return q.render("providers", "Sign-in", data{"Settings": settings.Spec, "IsEditing": isEditing, "List": list, "Recipes": recipes()})
+	return q.render("providers", "Sign-in", data{
+		"Settings": settings.Spec, "IsEditing": isEditing || offersRegistration, "List": list, "Recipes": recipes(),
+	})
 }
 
 // setChecked sets the value of a checkbox.
