@@ -56,11 +56,12 @@ test('the entry in an install link signs in and calls a tool', { timeout: 120_00
   await page.goto(GATEWAY);
   await press('Set up all your servers');
   await press('Claude Desktop');
-  await sees('Add custom connector', 'setup');
+  await sees('claude_desktop_config.json', 'setup');
   const entry = JSON.parse(atob(new URL(await link('Add to Cursor').getAttribute('href')).searchParams.get('config')));
 
-  // The demo's certificate authority stands in for one that the laptop trusts.
-  const env = { PATH: dirname(PROGRAM), HOME: `${DEMO_DIR}/kim`, SALLYPORT_CACERT: `${DEMO_DIR}/node/ca.pem` };
+  const [file] = await Promise.all([page.waitForEvent('download'), press('Download')]);
+  await file.saveAs(`${DEMO_DIR}/kim/${file.suggestedFilename()}`);
+  const env = { PATH: dirname(PROGRAM), HOME: `${DEMO_DIR}/kim`, ...entry.env };
   const app = spawn(entry.command, entry.args, { env });
   t.after(() => app.kill());
   await page.goto(await firstMatch(app.stderr, /https:\/\/\S+\/oauth\/authorize\S+/));

@@ -44,6 +44,9 @@ func (a *app) keysStatus() *cobra.Command {
 				t.line("")
 				t.line("certificate authority: " + ca.Step + ": " + ca.Next)
 			}
+			if status.CAFingerprint != "" {
+				t.line("fingerprint of ca.pem: " + status.CAFingerprint)
+			}
 		})
 	})
 }

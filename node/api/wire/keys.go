@@ -6,6 +6,8 @@ import "time"
 type ListKeyring struct {
 	Items     []*Keyring  `json:"items" nullable:"false"`
 	Authority *CARotation `json:"authority,omitempty"`
+	// CAFingerprint is the SHA-256 of the file ca.pem, in hex.
+	CAFingerprint string `json:"caFingerprint,omitempty"`
 }
 
 // Keyring describes a keyring. It never contains key material.

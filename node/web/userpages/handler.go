@@ -64,6 +64,8 @@ type Config struct {
 	Logger      *slog.Logger
 	// AdminHome is where "/" redirects administrators. It is empty if the admin console is not served on this address.
 	AdminHome string
+	// UsesClusterCA is set if clients see a certificate from the cluster's own CA, which no app trusts by itself.
+	UsesClusterCA bool
 }
 
 // Paths of the pages. There is also /connect/{upstream}.
@@ -86,6 +88,8 @@ type Handler struct {
 	pages       map[string]*template.Template
 	routes      *http.ServeMux
 	adminHome   string
+
+	usesClusterCA bool
 }
 
 //go:embed pages
@@ -95,7 +99,7 @@ var files embed.FS
 func New(conf Config) *Handler {
 	c := &Handler{
 		store: conf.Store, signIn: conf.SignIn, connections: conf.Connections, access: conf.Access, log: conf.Logger, now: time.Now,
-		pages: parsePages(), routes: http.NewServeMux(), adminHome: conf.AdminHome,
+		pages: parsePages(), routes: http.NewServeMux(), adminHome: conf.AdminHome, usesClusterCA: conf.UsesClusterCA,
 	}
 	c.routes.HandleFunc("GET "+PathLogin, c.login)
 	c.routes.HandleFunc("GET "+PathLogout, c.signedOut)

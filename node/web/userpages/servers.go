@@ -15,7 +15,8 @@ import (
 )
 
 // PathServers is the catalogue. With ?name= it shows one server, with ?set= one tool set, and with ?setup=all the settings for all of the
-// user's servers. With these, tools=list or tools=search chooses how the app gets its tools.
+// user's servers. With these, tools=list or tools=search chooses how the app gets its tools, and trust=system leaves out the cluster's
+// CA, which ?download=ca returns.
 const PathServers = "/servers"
 
 const (
@@ -64,6 +65,8 @@ type setupPage struct {
 	Server *entry // nil for all of the user's servers
 	URL    string // empty if the user may not use the server
 	Tools  toolChoice
+	// Authority is nil if apps trust the gateway without a file.
+	Authority *authorityOffer
 	// Apps have an install link, OtherApps have none, and Samples are programs for developers.
 	Apps, OtherApps, Samples []app
 }
@@ -132,7 +135,7 @@ func (e entry) matches(words []string) bool {
 
 func (c *Handler) servers(w http.ResponseWriter, r *http.Request) {
 	query := url.Values{}
-	for _, key := range []string{"name", "set", "setup", "tools", "q"} {
+	for _, key := range []string{"name", "set", "setup", "tools", "trust", "download", "q"} {
 		if value := strings.TrimSpace(r.FormValue(key)); value != "" {
 			query.Set(key, strings.ToValidUTF8(value[:min(len(value), maxSearchBytes)], ""))
 		}
@@ -140,6 +143,10 @@ func (c *Handler) servers(w http.ResponseWriter, r *http.Request) {
 	v := c.viewerOf(r)
 	if v == nil {
 		http.Redirect(w, r, PathLogin+"?return="+escape(strings.TrimSuffix(PathServers+"?"+query.Encode(), "?")), http.StatusSeeOther)
+		return
+	}
+	if query.Get("download") == "ca" {
+		c.downloadAuthority(w, r)
 		return
 	}
 	entries := c.entries(v)
@@ -210,8 +217,18 @@ func (c *Handler) showSetup(w http.ResponseWriter, r *http.Request, v *viewer, e
 		c.fail(w, r, err, PathServers)
 		return
 	}
-	page := setupPage{Server: server, URL: g.URL, Tools: tools}
+	page := setupPage{Server: server, URL: g.URL, Tools: tools, Authority: c.offerAuthority(r, g.Windows)}
+	if c.usesClusterCA && page.Authority == nil {
+		page.Tools.Other += "&trust=system"
+	}
 	for _, client := range clients {
+		if page.Authority != nil {
+			client.Settings, err = trustAuthority(client, g)
+			if err != nil {
+				c.fail(w, r, err, PathServers)
+				return
+			}
+		}
 		switch a := (app{Named: client, URL: g.URL, Install: template.URL(client.Link)}); {
 		case a.Link != "":
 			page.Apps = append(page.Apps, a)

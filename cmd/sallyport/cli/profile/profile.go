@@ -131,6 +131,9 @@ func (p Profile) Locate(address string) (Access, error) {
 	return Access{Address: address, Origin: origin, RootCAs: roots, CAFile: file}, nil
 }
 
+// Addr returns the default address, or "".
+func (p Profile) Addr() string { return p.file.Addr }
+
 // SaveAddr sets the default address.
 func (p *Profile) SaveAddr(address string) error {
 	if _, err := Origin(address); err != nil {
@@ -158,6 +161,13 @@ func (p *Profile) SaveCA(origin string, pem []byte) error {
 // roots returns the CA pool for origin and the file that it was read from. A nil pool means the system roots.
 func (p Profile) roots(origin string) (pool *x509.CertPool, path string, err error) {
 	path, hint := p.getenv("SALLYPORT_CACERT"), "SALLYPORT_CACERT must name a PEM file, such as ca.pem in the data directory of the node"
+	if inHome, ok := strings.CutPrefix(path, "~/"); ok { // editors set the variable without a shell
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return nil, "", fmt.Errorf("find %s: %w; give SALLYPORT_CACERT the full path", path, err)
+		}
+		path = filepath.Join(home, inHome)
+	}
 	forbidden := fs.FileMode(0)
 	if path == "" {
 		path, hint = p.file.Nodes[origin].CA, "save the certificate again"

@@ -2,6 +2,7 @@ package operations
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
@@ -12,6 +13,9 @@ import (
 
 func (a *API) serveListKeyrings(context.Context, *struct{}) (*wire.ListKeyring, error) {
 	out := &wire.ListKeyring{Items: []*wire.Keyring{}, Authority: new(caRotation(cluster.CAStatusOf(a.Store.Read())))}
+	if c, ok := a.Store.Read().Cluster(); ok {
+		out.CAFingerprint = fmt.Sprintf("%x", sha256.Sum256(c.Trusted()))
+	}
 	for _, k := range a.Cluster.Keyrings() {
 		out.Items = append(out.Items, keyring(k))
 	}
