@@ -25,6 +25,9 @@ const (
 
 // Settings holds the flags of a Node. The environment and a file can set the same values.
 type Settings struct {
+	// DefaultDataDir applies if no flag, variable or file names a data directory.
+	DefaultDataDir string
+
 	node  Node
 	file  string
 	flags *pflag.FlagSet
@@ -51,6 +54,7 @@ func (s *Settings) Load(environ []string) (Node, error) {
 	if problem != nil {
 		return Node{}, problem
 	}
+	s.node.DataDir = cmp.Or(s.node.DataDir, s.DefaultDataDir)
 	return s.node, s.node.Validate()
 }
 

@@ -104,7 +104,7 @@ func (a *app) root() *cobra.Command {
 	root.Long = root.Short + `.
 
 Commands find a node and a token in this order: flags such as --data-dir; SALLYPORT_ADDR, SALLYPORT_TOKEN and
-SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR.`
+SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of "node start".`
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.Version = a.version
 	root.SetVersionTemplate("sallyport {{.Version}}\n")
@@ -118,7 +118,6 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR.`
 		}
 		return checkSystem(runtime.GOOS, c)
 	}
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return usagef("%s", err) })
 	addTask(root, "get started", a.demo(), sampleServerCommand(), a.importCommand(), hostCommand(a.version))
 	addTask(root, "configure the gateway",
 		a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema())
@@ -134,6 +133,7 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR.`
 		writeUsage(c.OutOrStderr(), c, defaultHelpWidth)
 		return nil
 	})
+	acceptReferences(root)
 	addExamples(root, examples())
 	registerCompleters(root, argumentCompleters(), flagCompleters())
 	return root
@@ -204,7 +204,7 @@ func (a *app) group(name, short string, commands ...*cobra.Command) *cobra.Comma
 		Args:  cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return usagef("there is no command %q", strings.Join(append(commandPath(c), args[0]), " "))
+				return unknownCommand(c, args[0])
 			}
 			if c.HasParent() {
 				return usagef("%s needs a command: %s", c.CommandPath(), strings.Join(names(c), ", "))
@@ -213,6 +213,7 @@ func (a *app) group(name, short string, commands ...*cobra.Command) *cobra.Comma
 		},
 	}
 	c.AddCommand(commands...)
+	reportCommandsFirst(c)
 	return c
 }
 

@@ -27,6 +27,11 @@ func sallyport(t *testing.T, stdin string, args ...string) (status int, out, err
 func TestUsageErrorsExitWithStatus2(t *testing.T) {
 	for command, want := range map[string]string{
 		"bogus":                                  `there is no command "bogus"; see sallyport --help`,
+		"aply -f x":                              `there is no command "aply": try apply`,
+		"token mint --agent A":                   `there is no command "token mint": `,
+		"host file --bogus":                      "unknown flag: --bogus",
+		"get agent/a b":                          `unexpected argument "b"`,
+		"node join https://127.0.0.1:8443":       "by default 127.0.0.1:7443",
 		"node":                                   "sallyport node needs a command",
 		"node bogus":                             `there is no command "node bogus"`,
 		"token create":                           `there is no command "token create"`,

@@ -79,7 +79,7 @@ func (n *connection) resolveOptional(kind crypto.TokenKind) (profile.Access, err
 	if err != nil {
 		return profile.Access{}, err
 	}
-	n.useDataDirFromEnv(kind)
+	n.useLocalNode(kind)
 	access, err := n.find(kind)
 	if !token.Empty() {
 		// --token-file wins, so a token of the wrong kind in the environment or the profile must not cause an error.
@@ -135,18 +135,25 @@ func (n *connection) find(kind crypto.TokenKind) (profile.Access, error) {
 	return p.Resolve(n.addr, kind)
 }
 
-// useDataDirFromEnv falls back to SALLYPORT_DATA_DIR, the node's own setting, if no flag, variable or profile names a node. For
-// administration, the profile's node counts only if there is an admin token to use with it.
-func (n *connection) useDataDirFromEnv(kind crypto.TokenKind) {
-	dir := os.Getenv("SALLYPORT_DATA_DIR")
-	if dir == "" || n.dataDir != "" || n.addr != "" || os.Getenv("SALLYPORT_ADDR") != "" {
+// useLocalNode falls back to SALLYPORT_DATA_DIR, the node's own setting, and then to the user's data directory, if no flag, variable or
+// profile names a node. For administration, the profile's node counts only if there is an admin token to use with it.
+func (n *connection) useLocalNode(kind crypto.TokenKind) {
+	if n.dataDir != "" || n.addr != "" || os.Getenv("SALLYPORT_ADDR") != "" {
 		return
 	}
-	if p, err := profile.Load(); err == nil {
-		access, err := p.Resolve("", kind)
-		if err != nil || kind == crypto.AdminToken && access.Token.Empty() && n.tokenFile == "" {
-			n.dataDir = dir
-		}
+	p, err := profile.Load()
+	if err != nil {
+		return // find reports it
+	}
+	dir := os.Getenv("SALLYPORT_DATA_DIR")
+	if dir == "" {
+		dir = findUserNode(p)
+	}
+	if dir == "" {
+		return
+	}
+	if access, err := p.Resolve("", kind); err != nil || kind == crypto.AdminToken && access.Token.Empty() && n.tokenFile == "" {
+		n.dataDir = dir
 	}
 }
 
@@ -253,7 +260,7 @@ func (n *connection) publicAccess() (profile.Access, error) {
 
 // adminClient returns a client for the admin API and a function that closes its connections.
 func (n *connection) adminClient(ctx context.Context) (*client.Client, func(), error) {
-	n.useDataDirFromEnv(crypto.AdminToken)
+	n.useLocalNode(crypto.AdminToken)
 	if n.dataDir != "" && n.addr == "" {
 		node, done, err := n.socketClient(ctx)
 		if node != nil || err != nil {

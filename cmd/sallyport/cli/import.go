@@ -62,6 +62,9 @@ server. Adding to an existing host's file removes its comments. An entry that di
 name is refused until you rename it.`,
 		Args: args(0, 1, "one configuration file"),
 		RunE: func(c *cobra.Command, args []string) error {
+			if hosted.url == "local" {
+				hosted.url = localHostURL
+			}
 			if err := host.CheckURL(hosted.url, false); err != nil && c.Flags().Changed("host") {
 				return usagef("--host %s", err)
 			}
@@ -128,7 +131,7 @@ name is refused until you rename it.`,
 	}
 	found.flags(c)
 	c.Flags().StringVar(&agent, "agent", "", "create this agent and let it use the imported upstreams")
-	c.Flags().StringVar(&hosted.url, "host", "", "also import stdio servers, for the host that the gateway reaches at this URL")
+	c.Flags().StringVar(&hosted.url, "host", "", "also import stdio servers, for the host at this URL; local means "+localHostURL)
 	c.Flags().StringVar(&hosted.path, "host-file", "sallyport-host.yaml", "the host's file, which --host creates or adds to")
 	c.Flags().BoolVar(&hosted.isolation, "host-isolation", true, "turn on isolation in a new host's file; container engines need false")
 	return c

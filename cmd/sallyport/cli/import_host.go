@@ -29,6 +29,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
+// localHostURL is what --host local stands for: a host on the node's machine.
+const localHostURL = "http://127.0.0.1:8450"
+
 // hostFile is the host's file, to which import --host adds servers.
 type hostFile struct {
 	url, path string

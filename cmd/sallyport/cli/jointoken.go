@@ -5,11 +5,13 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/internal/loopback"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -44,6 +46,7 @@ func (a *app) nodeTokenCreate() *cobra.Command {
 		for _, warning := range issued.Warnings {
 			note(c, "warning: %s", warning)
 		}
+		noteJoinCommands(ctx, c, node, issued.JoinToken)
 		if file != "" {
 			return os.WriteFile(file, []byte(issued.Text+"\n"), 0o600)
 		}
@@ -63,6 +66,40 @@ func (a *app) nodeTokenCreate() *cobra.Command {
 		"`HOST` of publicURL or of other nodes that the edge may advertise; it gets a certificate for that name, and can pose as them")
 	c.Flags().StringArrayVar(&regions, "region", nil, "the node must be in this region; may be repeated (default: any)")
 	return c
+}
+
+// noteJoinCommands prints how to use a token. The commands have a placeholder for it, because stderr often goes to a log.
+func noteJoinCommands(ctx context.Context, c *cobra.Command, node *client.Client, token wire.JoinToken) {
+	members, _ := node.Members(ctx) // the token exists, so a failure must not keep it from being printed
+	i := slices.IndexFunc(members, func(m *wire.Member) bool { return m.Leader })
+	if i < 0 {
+		return
+	}
+	leader, region := members[i], members[i].Region
+	if len(token.Regions) > 0 {
+		region = token.Regions[0]
+	}
+	join := "sallyport node join " + leader.ClusterAddr + " --token TOKEN --region " + region
+	var host string
+	if loopback.IsURL("https://" + leader.ClusterAddr) {
+		host = "127.0.0.1"
+		note(c, "other machines cannot join while node %s has the cluster address %s", leader.ID, leader.ClusterAddr)
+	} else {
+		note(c, "on the new node's machine, run:")
+		note(c, "  %s --data-dir /var/lib/sallyport", join)
+	}
+	// Unused tokens count too, so that tokens that are created in a row get different ports.
+	number := len(members) + 1
+	tokens, _ := node.JoinTokens(ctx)
+	for _, other := range tokens {
+		if other.ID != token.ID && other.UsedBy == "" {
+			number++
+		}
+	}
+	offset := 10 * (number - 1)
+	note(c, "to try it on a machine that already has a node, run:")
+	note(c, "  %s --data-dir ~/sallyport-node%d --listen 127.0.0.1:%d --cluster-listen %s:%d --gossip-listen %s:%d --ops-listen 127.0.0.1:%d",
+		join, number, 8443+offset, host, 7443+offset, host, 7444+offset, 9443+offset)
 }
 
 func (a *app) nodeTokenList() *cobra.Command {

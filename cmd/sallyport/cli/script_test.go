@@ -20,7 +20,19 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"sallyport": func() { os.Exit(Main(Build{Version: "test"})) }})
+	testscript.Main(withOwnState{m}, map[string]func(){"sallyport": func() { os.Exit(Main(Build{Version: "test"})) }})
+}
+
+// withOwnState keeps the tests, and the programs that they start, away from the data directory of the user who runs them.
+type withOwnState struct{ *testing.M }
+
+func (m withOwnState) Run() int {
+	dir, err := os.MkdirTemp("", "state")
+	if err := errors.Join(err, os.Setenv("XDG_STATE_HOME", dir), os.Unsetenv("SALLYPORT_CONFIG_DIR")); err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	return m.M.Run()
 }
 
 func TestScripts(t *testing.T) { runScripts(t, "testdata/script") }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/url"
 	"os"
 	"os/signal"
 	"strings"
@@ -34,9 +35,15 @@ func (a *app) nodeStart() *cobra.Command {
 		Long: `Run a node. SIGTERM or SIGINT stops it: after --shutdown-delay, running calls get 30 seconds to finish. A second signal
 stops it immediately. SIGHUP reloads the TLS certificate.
 
-Every setting is also an environment variable (SALLYPORT_DATA_DIR for --data-dir) and a key in the --config file.`,
+Every setting is also an environment variable (SALLYPORT_DATA_DIR for --data-dir) and a key in the --config file.
+
+At a terminal, the data directory defaults to ~/.local/state/sallyport, where other commands find the node. It is
+$SALLYPORT_CONFIG_DIR/data or $XDG_STATE_HOME/sallyport if that variable is set. Services and scripts must name one.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if isAttended(c) { // a service that has lost its setting must not bootstrap a second cluster
+				settings.DefaultDataDir = userDataDir()
+			}
 			cfg, err := settings.Load(os.Environ())
 			if err != nil {
 				return usagef("the configuration of the node is not valid: %s", err)
@@ -67,7 +74,7 @@ is already a member just starts.
 
 While no voter responds or the cluster has no leader, the command keeps trying for --join-timeout. A refusal, such as
 that of a wrong token, ends it at once.`,
-		Args: args(1, maxJoinAddresses, "the cluster address of a voter, host:port"),
+		Args: cobra.MatchAll(args(1, maxJoinAddresses, "the cluster address of a voter, host:port"), refuseURLs),
 		RunE: func(c *cobra.Command, addresses []string) error {
 			cfg, err := settings.Load(os.Environ())
 			if err != nil {
@@ -91,6 +98,18 @@ that of a wrong token, ends it at once.`,
 	timetext.DurationFlag(c.Flags(), &timeout, "join-timeout", time.Minute, "how long to wait for a voter that is starting; 0 tries once")
 	c.Flags().StringVar(&token, "token", "", "join token, or - to read it from standard input (SALLYPORT_JOIN_TOKEN)")
 	return c
+}
+
+// refuseURLs explains the mistake of joining at a node's public URL, which would otherwise be tried until the timeout.
+func refuseURLs(_ *cobra.Command, addresses []string) error {
+	for _, address := range addresses {
+		if u, err := url.Parse(address); err == nil && u.Host != "" {
+			return usagef("%s is a URL, but nodes join at a voter's --cluster-listen, by default %s: "+
+				"`sallyport node token create` prints the command",
+				u.Redacted(), net.JoinHostPort(u.Hostname(), "7443"))
+		}
+	}
+	return nil
 }
 
 // readJoinToken returns the token from --token, stdin or the environment. The last two keep it out of the process list.
