@@ -26,11 +26,11 @@ func corpWithSCIM(more string) string {
 
 func TestChangesCountDormantPeople(t *testing.T) {
 	b := withProvisionedAlice(t)
-	lost := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0].Losses
+	lost := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0].Losses.Texts()
 	deleted := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true",
-		`{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`).Items[0].Losses
+		`{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`).Items[0].Losses.Texts()
 	for _, kind := range []wire.LossKind{wire.LostUser, wire.LostProvisionedAccount} {
-		aside, destroyed := wire.Loss{Kind: kind, Count: 1, SetAside: true}, wire.Loss{Kind: kind, Count: 1}
+		aside, destroyed := wire.Loss{Kind: kind, Count: 1, SetAside: true}.String(), wire.Loss{Kind: kind, Count: 1}.String()
 		if !slices.Contains(lost, aside) || slices.Contains(lost, destroyed) || !slices.Contains(deleted, destroyed) {
 			t.Errorf("the edit costs %v and a deletion %v, want %v and %v", lost, deleted, aside, destroyed)
 		}

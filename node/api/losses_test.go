@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -18,5 +19,36 @@ func TestResponsesHaveLossesAsTextsAndValues(t *testing.T) {
 		b.wants(b.do(wire.RoleOwner, c.method, c.path+"?dryRun=true", c.body), http.StatusOK, want)
 		b.wants(b.do(wire.RoleOwner, c.method, c.path, c.body), http.StatusOK, want)
 		b.wants(b.do(wire.RoleOwner, http.MethodGet, wire.PathRevisions, ""), http.StatusOK, want)
+	}
+}
+
+func TestLostSecretsAreNamed(t *testing.T) {
+	const (
+		secret   = `"a-secret-of-more-than-32-characters"`
+		provider = `{"issuer":"https://login.example","clientID":"c",`
+	)
+	headers := func(first, second string) string {
+		return `{"url":"https://u.example","credential":{"grant":"static","headers":[` +
+			`{"name":"` + first + `","value":` + secret + `},{"name":"` + second + `","value":` + secret + `}]}}`
+	}
+	b := newBench(t)
+	for _, c := range []struct{ path, before, after, want string }{
+		{"/v1/upstreams/reordered", headers("X-A", "X-B"), headers("x-b", "X-A"), ""},
+		{"/v1/upstreams/swapped", headers("X-A", "X-B"), headers("X-C", "X-B"), "spec.credential.headers.X-A"},
+		{"/v1/upstreams/query", `{"url":"https://u.example?key=a"}`, `{"url":"https://u.example?site=b"}`, "spec.url?key"},
+		{"/v1/roles/r", `{"approvalWebhook":"https://hooks.example/a"}`, `{}`, "spec.approvalWebhook"},
+		{
+			"/v1/identityproviders/p", provider + `"provisioning":{"token":` + secret + `}}`, provider + `"clientSecret":` + secret + `}`,
+			"spec.provisioning.token",
+		},
+	} {
+		b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document(c.path, c.before)))
+		var fields []string
+		for _, l := range b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document(c.path, c.after))).Items[0].Losses {
+			fields = append(fields, l.Fields...)
+		}
+		if got := strings.Join(fields, " "); got != c.want {
+			t.Errorf("%s loses the secrets %q, want %q", c.path, got, c.want)
+		}
 	}
 }

@@ -95,7 +95,7 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 		{"resources/roles/edit", role + `&name=x&etag="1"`, http.StatusPreconditionFailed, "changed meanwhile"},
 		{"resources/roles/delete", "id=x", http.StatusOK, "Role x is deleted"},
 		{"upstreams/discover", "url=" + p.crm.URL + "/mcp", http.StatusOK, p.at.URL},
-		{"upstreams", "name=keyed&grant=static&header=X-Key&value=key-of-keyed&url=" + p.crm.URL, http.StatusOK, "was added"},
+		{"upstreams", "name=keyed&grant=static&header=X-Key&value=key-of-keyed&url=" + p.crm.URL + "?a=b", http.StatusOK, "was added"},
 		{"upstreams/discover", "insecure=on&url=" + p.crm.URL + "/mcp", http.StatusOK, `name="insecure" value="on"`},
 		{"revoke", "kind=credential&id=keyed:gateway", http.StatusOK, "Revoked credential"},
 		{"tools/approve", "upstream=crm&id=<i>&digest=" + hex.EncodeToString([]byte("first")), http.StatusConflict, "review it again"},

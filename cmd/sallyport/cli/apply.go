@@ -32,9 +32,11 @@ differently, and what it could not examine. It examines calls for up to ten seco
 
 An edit or prune that invalidates users' accounts sets them aside for 7 days, and undoing it brings them back.
 
-At a terminal, the command asks before it costs accounts or users, before a Cluster document removes settings, and before
-a prune destroys tokens or secrets, unless the variable CI is set. Once a Team exists, a prune that destroys anything
-needs --yes wherever it cannot ask. A team's token implies --team.
+Each document replaces its whole resource. To change single fields, use "sallyport set".
+
+At a terminal, the command asks before it costs secrets, tokens, accounts or anything else, before a Cluster document
+removes settings, and before it replaces a key with one that fails a test, unless the variable CI is set. Once a Team
+exists, a prune that destroys anything needs --yes wherever it cannot ask. A team's token implies --team.
 
 One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
 refused if a subdirectory has documents that were not read.`,
@@ -103,8 +105,10 @@ func changeFiles(
 	var notes []string
 	removed, _ := node.RemovedSettings(ctx, change.Documents...) // the change will meet the same error
 	if len(removed) > 0 {
-		defer reopenTerminal(c, from)() // only for this question, so that other scripts with -f - never wait
 		notes = append(notes, "cluster/default: the document replaces all settings, and removes these: "+strings.Join(removed, ", "))
+	}
+	if slices.Contains(from.paths, "-") {
+		defer reopenTerminal(c)()
 	}
 	isConfirmed, err := confirmLosses(ctx, c, node, change)
 	if err != nil {

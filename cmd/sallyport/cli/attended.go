@@ -3,7 +3,6 @@ package cli
 import (
 	"os"
 	"runtime"
-	"slices"
 
 	"github.com/spf13/cobra"
 )
@@ -14,10 +13,10 @@ func isAttended(c *cobra.Command) bool {
 	return isTerminal && os.Getenv("CI") == ""
 }
 
-// reopenTerminal lets a command ask questions after its documents have used up standard input, as a pasted example's do. It does nothing
+// reopenTerminal lets a command ask questions after documents or keys have used up its standard input. It does nothing
 // unless the question would appear at a terminal.
-func reopenTerminal(c *cobra.Command, from *documents) (restore func()) {
-	if !slices.Contains(from.paths, "-") || !isTerminal(c.ErrOrStderr()) {
+func reopenTerminal(c *cobra.Command) (restore func()) {
+	if !isTerminal(c.ErrOrStderr()) {
 		return func() {}
 	}
 	device := "/dev/tty"

@@ -1,14 +1,11 @@
 package cli
 
 import (
-	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -37,59 +34,6 @@ func (n *keptNames) String() string { return fmt.Sprint(*n) }
 
 // Type implements pflag.Value.
 func (*keptNames) Type() string { return "stringArray" }
-
-// confirmLosses asks at a terminal before a change that costs accounts, users or the cluster's settings, or whose prune destroys anything.
-// It reports whether the user was asked and has agreed. Elsewhere it lets the change go on, so that pipelines need no --yes.
-func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, change client.Change) (isConfirmed bool, err error) {
-	if change.Yes || change.DryRun || !isAttended(c) {
-		return false, nil
-	}
-	removed, err := node.RemovedSettings(ctx, change.Documents...)
-	if err != nil {
-		return false, err
-	}
-	if len(removed) == 0 && !change.Prune && !mayCostAccounts(change) {
-		return false, nil
-	}
-	change.ChangeMode = wire.ChangeMode{DryRun: true}
-	planned, err := node.Change(ctx, change)
-	if err != nil {
-		return false, err
-	}
-	needsConsent := func(item wire.ChangedResource) bool {
-		return item.Losses.HasAccountsOrUsers() || change.Prune && item.Outcome == wire.Deleted && len(item.Losses) > 0
-	}
-	if len(removed) == 0 && !slices.ContainsFunc(planned.Items, needsConsent) {
-		return false, nil
-	}
-	verb, listed := "delete ", 0
-	for _, item := range planned.Items {
-		switch {
-		case item.Kind == manifest.KindCluster && len(removed) > 0:
-			effects := append(item.Losses.Effects(), "removes these settings: "+strings.Join(removed, ", "))
-			note(c, "%s would be replaced, which %s", item.ResourceName, strings.Join(effects, " and "))
-			note(c, "to keep them, add your fields to the output of `sallyport get cluster -o yaml`, and apply that")
-		case len(item.Losses) > 0:
-			note(c, "%s would be %s, which %s", item.ResourceName, item.Outcome, strings.Join(item.Losses.Effects(), " and "))
-		case item.Outcome == wire.Deleted:
-			note(c, "%s would be deleted", item.ResourceName)
-		default:
-			continue
-		}
-		listed++
-		if item.Outcome != wire.Deleted {
-			verb = "change "
-		}
-	}
-	noteAccounts(c, planned)
-	return true, confirm(c, verb+counted(listed, "resource"))
-}
-
-func mayCostAccounts(change client.Change) bool {
-	hasAccounts := func(k manifest.Kind) bool { return k == manifest.KindUpstream || k == manifest.KindIdentityProvider }
-	return slices.ContainsFunc(change.Documents, func(r manifest.Resource) bool { return hasAccounts(r.Head().Kind) }) ||
-		slices.ContainsFunc(change.Delete, func(name wire.ResourceName) bool { return hasAccounts(name.Kind) })
-}
 
 // noteAccounts says what a change, or its dry run, does to users' accounts, and how to undo it.
 func noteAccounts(c *cobra.Command, change wire.ChangeAnswer) {

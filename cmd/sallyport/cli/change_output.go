@@ -147,7 +147,7 @@ func noteChange(c *cobra.Command, change wire.ChangeAnswer, strict bool) error {
 	}
 	for _, item := range change.Items {
 		if lost := item.Losses.Permanent(); len(lost) > 0 && change.Revision != "" {
-			note(c, "%s: destroyed permanently: %s", item.ResourceName, lost.Join(", "))
+			note(c, "%s: destroyed permanently: %s", item.ResourceName, lost.Describe())
 		}
 	}
 	noteAccounts(c, change)

@@ -3,7 +3,7 @@ package client
 import (
 	"errors"
 	"net/http"
-	"slices"
+	"reflect"
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -34,7 +34,7 @@ func TestLossesAreReadFromTextsOnlyIfTheNodeSendsNoValues(t *testing.T) {
 			"Put": put.Losses, "Change": change.Items[0].Losses, "Rollback": undo.Items[0].Losses,
 			"Revision": revision.Changes[0].Losses, "Revisions": history.Items[0].Changes[0].Losses,
 		} {
-			if !slices.Equal(got, want) {
+			if !reflect.DeepEqual(got, want) {
 				t.Errorf("%s at a %s node returns %#v, want %#v", method, node, got, want)
 			}
 		}

@@ -71,6 +71,10 @@ func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (
 	}, err
 }
 
+// MayHaveLosses reports whether a write should follow a dry run that looks for losses. A policy holds nothing that a rollback would not
+// bring back, and its dry run takes long, because it replays a day of calls.
+func MayHaveLosses(k manifest.Kind) bool { return k != manifest.KindPolicy }
+
 // Get reads a resource and its ETag.
 func (c *Client) Get(ctx context.Context, k manifest.Kind, name string) (manifest.Resource, string, error) {
 	text, header, err := fetchWithHeader[json.RawMessage](ctx, c, request{method: http.MethodGet, path: resourcePath(k, name)})

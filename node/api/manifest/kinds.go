@@ -71,7 +71,7 @@ var kinds = []KindInfo{
 		}),
 	describe(KindInfo{
 		Kind: KindRedaction, IsGuard: true, Columns: []string{"AGENTS", "UPSTREAMS", "HIDES", "ACTION"},
-		Example: "agents: [AGENT]\nclasses: [email, phone]\nfields: [$..ssn]\naction: mask",
+		Example: "agents: [AGENT]\nclasses: [email, phone]\naction: mask",
 	}, RedactionOf, func(r raftfsm.Redaction, now int64) raftfsm.Command {
 		return &raftfsm.PutRedaction{Time: now, Redaction: r}
 	},

@@ -32,6 +32,8 @@ type Loss struct {
 	Kind     LossKind `json:"kind" doc:"Such as connected_account, user, gateway_token or stored_secret. Later releases may add kinds."`
 	Count    int      `json:"count"`
 	SetAside bool     `json:"setAside,omitempty" doc:"Undoing the change within seven days brings them back. Other losses are permanent."`
+	// Fields is not set in the history.
+	Fields []string `json:"fields,omitempty" nullable:"false" doc:"The fields of the stored secrets, such as spec.provisioning.token."`
 }
 
 // String returns the loss as an entry of ChangedResource.Destroys. The wording must not change: revisions store it, and clients of 0.4.0
@@ -53,7 +55,7 @@ func (l Loss) Amount() string {
 // Losses lists what a change of one resource costs.
 type Losses []Loss
 
-// HasAccountsOrUsers reports whether the losses include accounts, users or their blocks, for which a person is asked to confirm.
+// HasAccountsOrUsers reports whether the losses include accounts, users or their blocks.
 func (all Losses) HasAccountsOrUsers() bool {
 	return slices.ContainsFunc(all, func(l Loss) bool {
 		return l.Kind == LostConnectedAccount || l.Kind == LostUser || l.Kind == LostUserBlock
@@ -76,6 +78,17 @@ func (all Losses) Texts() (texts []string) {
 // Join returns the Texts with a separator between them.
 func (all Losses) Join(separator string) string { return strings.Join(all.Texts(), separator) }
 
+// Describe lists the losses for people, with their fields.
+func (all Losses) Describe() string {
+	texts := all.Texts()
+	for i, l := range all {
+		if len(l.Fields) > 0 {
+			texts[i] += " (" + strings.Join(l.Fields, ", ") + ")"
+		}
+	}
+	return strings.Join(texts, ", ")
+}
+
 // Effects returns phrases for people that continue "the change": first what it sets aside, and then what it destroys.
 func (all Losses) Effects() (phrases []string) {
 	for _, l := range all {
@@ -84,7 +97,7 @@ func (all Losses) Effects() (phrases []string) {
 		}
 	}
 	if permanent := all.Permanent(); len(permanent) > 0 {
-		phrases = append(phrases, "destroys permanently: "+permanent.Join(", "))
+		phrases = append(phrases, "destroys permanently: "+permanent.Describe())
 	}
 	return phrases
 }

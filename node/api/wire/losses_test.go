@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 )
@@ -11,22 +12,22 @@ func TestLossesKeepTheTextsOfReleasedVersions(t *testing.T) {
 		loss Loss
 		asks bool
 	}{
-		{"1 connected account", Loss{LostConnectedAccount, 1, false}, true},
-		{"12 connected accounts after 7 days", Loss{LostConnectedAccount, 12, true}, true},
-		{"2 users", Loss{LostUser, 2, false}, true},
-		{"1 user block", Loss{LostUserBlock, 1, false}, true},
-		{"2 provisioned accounts", Loss{LostProvisionedAccount, 2, false}, false},
-		{"1 session", Loss{LostSession, 1, false}, false},
-		{"3 gateway tokens", Loss{LostGatewayToken, 3, false}, false},
-		{"1 admin token", Loss{LostAdminToken, 1, false}, false},
-		{"4 tool approvals", Loss{LostToolApproval, 4, false}, false},
-		{"1 hash key", Loss{LostHashKey, 1, false}, false},
-		{"2 stored secrets", Loss{LostStoredSecret, 2, false}, false},
+		{"1 connected account", Loss{Kind: LostConnectedAccount, Count: 1}, true},
+		{"12 connected accounts after 7 days", Loss{Kind: LostConnectedAccount, Count: 12, SetAside: true}, true},
+		{"2 users", Loss{Kind: LostUser, Count: 2}, true},
+		{"1 user block", Loss{Kind: LostUserBlock, Count: 1}, true},
+		{"2 provisioned accounts", Loss{Kind: LostProvisionedAccount, Count: 2}, false},
+		{"1 session", Loss{Kind: LostSession, Count: 1}, false},
+		{"3 gateway tokens", Loss{Kind: LostGatewayToken, Count: 3}, false},
+		{"1 admin token", Loss{Kind: LostAdminToken, Count: 1}, false},
+		{"4 tool approvals", Loss{Kind: LostToolApproval, Count: 4}, false},
+		{"1 hash key", Loss{Kind: LostHashKey, Count: 1}, false},
+		{"2 stored secrets", Loss{Kind: LostStoredSecret, Count: 2}, false},
 	} {
 		if got := c.loss.String(); got != c.text {
 			t.Errorf("%#v is written as %q, want %q", c.loss, got, c.text)
 		}
-		if got := ParseLosses([]string{c.text}); !slices.Equal(got, Losses{c.loss}) {
+		if got := ParseLosses([]string{c.text}); !reflect.DeepEqual(got, Losses{c.loss}) {
 			t.Errorf("%q is read as %#v, want %#v", c.text, got, c.loss)
 		}
 		if got := (Losses{c.loss}).HasAccountsOrUsers(); got != c.asks {
@@ -36,8 +37,14 @@ func TestLossesKeepTheTextsOfReleasedVersions(t *testing.T) {
 }
 
 func TestOnlyWhatCannotComeBackIsCalledPermanent(t *testing.T) {
-	got := Losses{{LostConnectedAccount, 2, true}, {LostConnectedAccount, 1, false}, {LostStoredSecret, 1, false}}.Effects()
-	want := []string{"sets aside 2 connected accounts for 7 days", "destroys permanently: 1 connected account, 1 stored secret"}
+	got := Losses{
+		{Kind: LostConnectedAccount, Count: 2, SetAside: true},
+		{Kind: LostConnectedAccount, Count: 1},
+		{Kind: LostStoredSecret, Count: 1, Fields: []string{"spec.clientKey"}},
+	}.Effects()
+	want := []string{
+		"sets aside 2 connected accounts for 7 days", "destroys permanently: 1 connected account, 1 stored secret (spec.clientKey)",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the effects are %q, want %q", got, want)
 	}

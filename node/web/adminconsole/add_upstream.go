@@ -3,7 +3,6 @@ package adminconsole
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -36,12 +35,7 @@ func discover(q *request) error {
 	if err != nil {
 		return err
 	}
-	grant := "none"
-	if found.Issuer != "" {
-		grant = "authorization_code"
-	} else if found.Status == http.StatusUnauthorized || found.Status == http.StatusForbidden {
-		grant = "static"
-	}
+	grant := string(client.NeededGrant(found))
 	return q.render("discovered", "Add an upstream", data{
 		"Found": found, "Grant": cmp.Or(q.Value("grant"), grant), "Name": suggestName(found.Name, probe.URL), "HasSecret": probe.Secret.Given(),
 	})

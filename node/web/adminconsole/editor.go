@@ -62,19 +62,25 @@ func (e editor) show(q *request, d data) error {
 	return q.render("editor", title, d)
 }
 
-// put applies the form's document. It replaces only the version that was opened (If-Match). A changed name creates a new resource.
-func (e editor) put(q *request, dryRun bool) (client.Applied, error) {
+// parse reads the form's document.
+func (e editor) parse(q *request) (*manifest.Document, error) {
 	documents, err := manifest.ParseYAML("", []byte(q.document()))
 	if err != nil {
-		return client.Applied{}, err
+		return nil, err
 	}
 	if len(documents) != 1 || documents[0].Head().Kind != e.Kind {
-		return client.Applied{}, invalid("Give exactly one document of kind %s. `sallyport apply` takes several.", e.Kind)
+		return nil, invalid("Give exactly one document of kind %s. `sallyport apply` takes several.", e.Kind)
 	}
-	d, how := documents[0], client.PutOptions{DryRun: dryRun, Create: true}
+	d := documents[0]
 	if problems := manifest.Unresolved(d.Resource); len(problems) > 0 {
-		return client.Applied{}, d.Locate(problems)
+		return nil, d.Locate(problems)
 	}
+	return d, nil
+}
+
+// put applies the form's document. It replaces only the version that was opened (If-Match). A changed name creates a new resource.
+func (e editor) put(q *request, d *manifest.Document, dryRun bool) (client.Applied, error) {
+	how := client.PutOptions{DryRun: dryRun, Create: true}
 	if d.Head().Metadata.Name == q.Value("name") {
 		how.Create, how.IfMatch = false, q.Value("etag")
 	}
@@ -89,20 +95,27 @@ func (e editor) put(q *request, dryRun bool) (client.Applied, error) {
 
 func (q *request) document() string { return strings.ReplaceAll(q.Value("text"), "\r\n", "\n") + "\n" }
 
-// apply asks first if the change costs accounts, users or the cluster's settings. The form then names the losses that were shown, so that
-// others are asked again.
+// apply asks first if the change has any loss, or replaces a key with one that fails its test. The form then names the losses that were
+// shown, so that others are asked again.
 func (e editor) apply(q *request) error {
-	if e.HasAccounts() || e.Kind == manifest.KindCluster {
-		planned, err := e.put(q, true)
+	document, err := e.parse(q)
+	if err != nil {
+		return e.refused(q, err)
+	}
+	if client.MayHaveLosses(e.Kind) {
+		planned, err := e.put(q, document, true)
 		if err != nil {
 			return e.refused(q, err)
 		}
-		needsConsent := planned.Losses.HasAccountsOrUsers() || len(planned.RemovedSettings) > 0
-		if lost := joinLosses(planned); needsConsent && q.Value("accepted") != lost {
+		lost := joinLosses(planned)
+		if planned.Outcome == wire.Changed && planned.SecretChanged && q.testKey(document.Resource).HasFailed {
+			lost += "; the present key"
+		}
+		if lost != "" && q.Value("accepted") != lost {
 			return e.show(q, data{"Checked": planned, "Losses": lost})
 		}
 	}
-	applied, err := e.put(q, false)
+	applied, err := e.put(q, document, false)
 	if err != nil {
 		return e.refused(q, err)
 	}
@@ -111,7 +124,11 @@ func (e editor) apply(q *request) error {
 
 // check validates the document with a dry run. For a redaction, it also applies the redaction to the sample.
 func (e editor) check(q *request) error {
-	applied, err := e.put(q, true)
+	document, err := e.parse(q)
+	if err != nil {
+		return e.refused(q, err)
+	}
+	applied, err := e.put(q, document, true)
 	if err != nil {
 		return e.refused(q, err)
 	}

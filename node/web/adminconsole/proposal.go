@@ -62,8 +62,11 @@ func (q *request) propose(p proposal) error {
 		return err
 	}
 	isAgreed := q.previewed != nil || p.IsDirect && q.Value("preview") == ""
+	if q.previewed == nil && q.testKey(p.Resource).HasFailed {
+		return q.showPreview(p, planned, "Store anyway")
+	}
 	if lost := joinLosses(planned); !isAgreed || lost != "" && lost != accepted {
-		return q.showPreview(p, planned)
+		return q.showPreview(p, planned, "Apply")
 	}
 	applied, err := q.put(p, false)
 	if err != nil {
@@ -77,7 +80,7 @@ func (q *request) propose(p proposal) error {
 
 // joinLosses lists all that a planned write takes away. A confirmation holds only while this text stays the same.
 func joinLosses(planned client.Applied) string {
-	return strings.Join(append(planned.Losses.Texts(), planned.RemovedSettings...), ", ")
+	return strings.Trim(planned.Losses.Describe()+", "+strings.Join(planned.RemovedSettings, ", "), ", ")
 }
 
 func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
@@ -124,7 +127,7 @@ func (q *request) written(next, notice string, applied client.Applied) error {
 	return q.done(next, notice, applied.Warnings...)
 }
 
-func (q *request) showPreview(p proposal, planned client.Applied) error {
+func (q *request) showPreview(p proposal, planned client.Applied, button string) error {
 	text, err := yamlOf(manifest.Declared(p.Resource))
 	if err != nil {
 		return err
@@ -136,7 +139,7 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 		return err
 	}
 	path := strings.TrimPrefix(q.r.URL.Path, Path)
-	apply := action{Path: link(path), Label: "Apply", CSRF: q.CSRF(), Back: q.Back(), Fields: map[string]string{"previewed": sealed}}
+	apply := action{Path: link(path), Label: button, CSRF: q.CSRF(), Back: q.Back(), Fields: map[string]string{"previewed": sealed}}
 	q.Here = q.Back()
 	return q.render("proposal", p.Title, data{
 		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == wire.Unchanged,

@@ -8,26 +8,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// sharedKey is a secret header or URL parameter that the gateway sends to an upstream for all callers.
-type sharedKey struct {
-	manifest.SecretField
-	Label string
-}
-
-// sharedKeys leaves out the keys that each user enters, and includes revoked ones. Neither has a value in the document.
-func sharedKeys(u *manifest.Upstream) (keys []sharedKey) {
-	for _, f := range u.SecretFields() {
-		switch field, name, _ := strings.Cut(f.Name, "/"); {
-		case u.Spec.Credential.EachUser && !f.Secret.Given():
-		case field == "header" && u.Spec.Credential.Header.Name != "":
-			keys = append(keys, sharedKey{f, "header " + u.Spec.Credential.Header.Name})
-		case field == "headers":
-			keys = append(keys, sharedKey{f, "header " + name})
-		case field == "query":
-			keys = append(keys, sharedKey{f, "URL parameter " + name})
-		}
+// testKey tests the key in r, if it has one, and puts the verdict at the top of the page.
+func (q *request) testKey(r manifest.Resource) client.KeyTest {
+	tested := q.api.TestKey(q.ctx, r)
+	if tested.HasFailed {
+		q.Problem = "The new key " + tested.Verdict + ". Check that you have entered all of it, with a scheme such as Bearer if it needs one."
+	} else if tested.Verdict != "" {
+		q.Notice = "The new key " + tested.Verdict + "."
 	}
-	return keys
+	return tested
 }
 
 func replaceKeyPage(q *request) error {
@@ -37,7 +26,7 @@ func replaceKeyPage(q *request) error {
 		return err
 	}
 	q.Here = link("upstreams/key", "name", name)
-	return q.render("replace_key", "Replace the key of "+name, data{"Keys": sharedKeys(u.(*manifest.Upstream))})
+	return q.render("replace_key", "Replace the key of "+name, data{"Keys": client.SharedKeys(u.(*manifest.Upstream))})
 }
 
 func replaceKey(q *request) error {
@@ -48,10 +37,10 @@ func replaceKey(q *request) error {
 	}
 	u := manifest.Declared(stored).(*manifest.Upstream)
 	var replaced []string
-	for _, key := range sharedKeys(u) {
+	for _, key := range client.SharedKeys(u) {
 		if value := q.secret(key.Name); value.Given() && key.Secret.Ref() == nil {
 			*key.Secret = value
-			replaced = append(replaced, key.Label)
+			replaced = append(replaced, key.Label())
 		}
 	}
 	if len(replaced) == 0 {
@@ -64,3 +53,5 @@ func replaceKey(q *request) error {
 		After: func(applied *client.Applied) string { return "The key is saved." + q.tryListing(u, applied) },
 	})
 }
+
+func sharedKeys(u *manifest.Upstream) []client.SharedKey { return client.SharedKeys(u) }

@@ -1,7 +1,8 @@
 package resources
 
 import (
-	"bytes"
+	"encoding/json"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
@@ -59,8 +60,8 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost wire.
 			return 0
 		})
 	}
-	if n := countSecrets(e.Kind, e.Before) - countSecrets(e.Kind, e.After); n > 0 {
-		lost = append(lost, wire.Loss{Kind: wire.LostStoredSecret, Count: n})
+	if fields := lostSecrets(e); len(fields) > 0 {
+		lost = append(lost, wire.Loss{Kind: wire.LostStoredSecret, Count: len(fields), Fields: fields})
 	}
 	return lost
 }
@@ -79,13 +80,23 @@ func (e *edit) noteRetiredSecret(before, after raftfsm.View) {
 	}
 }
 
-// countSecrets counts the placeholders for secrets in a JSON document.
-func countSecrets(k manifest.Kind, document []byte) int {
-	n := bytes.Count(document, []byte(`{"set":true}`)) // within a string, the quotes would be escaped
-	if k == manifest.KindUpstream {
-		n += bytes.Count(document, []byte(raftfsm.Hidden))
+// lostSecrets returns the fields that hold a stored secret before an edit, and none after it.
+func lostSecrets(e *edit) []string {
+	secretsIn := func(document []byte) []string {
+		r := e.Kind.Info().New()
+		_ = json.Unmarshal(document, r) // declaredJSON has written the document, unless it is empty and so has no secrets
+		return manifest.StoredSecrets(r)
 	}
-	return n
+	lost := secretsIn(e.Before)
+	if len(lost) == 0 {
+		return nil
+	}
+	for _, kept := range secretsIn(e.After) {
+		if i := slices.Index(lost, kept); i >= 0 { // a URL can repeat a parameter
+			lost = slices.Delete(lost, i, i+1)
+		}
+	}
+	return lost
 }
 
 // erasesRevocation reports whether an edit deletes a blocked agent, a revoked credential of the gateway, or blocked users.

@@ -1,0 +1,101 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// SharedKey is a secret header or URL parameter that the gateway sends to an upstream for all callers.
+type SharedKey struct {
+	manifest.SecretField
+	// SentAs is the name of the header or parameter.
+	SentAs  string
+	IsInURL bool
+}
+
+// Label names the key in a sentence.
+func (k SharedKey) Label() string {
+	if k.IsInURL {
+		return "URL parameter " + k.SentAs
+	}
+	return "header " + k.SentAs
+}
+
+// SharedKeys leaves out the keys that each user enters, and includes revoked ones. Neither has a value in the document.
+func SharedKeys(u *manifest.Upstream) (keys []SharedKey) {
+	for _, f := range u.SecretFields() {
+		switch field, name, _ := strings.Cut(f.Name, "/"); {
+		case u.Spec.Credential.EachUser && !f.Secret.Given():
+		case field == "header" && u.Spec.Credential.Header.Name != "":
+			keys = append(keys, SharedKey{SecretField: f, SentAs: u.Spec.Credential.Header.Name})
+		case field == "headers", field == "query":
+			keys = append(keys, SharedKey{SecretField: f, SentAs: name, IsInURL: field == "query"})
+		}
+	}
+	return keys
+}
+
+// NeededGrant returns the grant that a probed server most probably needs.
+func NeededGrant(found wire.Discovery) raftfsm.Grant {
+	switch {
+	case found.Issuer != "":
+		return raftfsm.GrantAuthorizationCode
+	case found.Status == http.StatusUnauthorized, found.Status == http.StatusForbidden:
+		return raftfsm.GrantStatic
+	}
+	return raftfsm.GrantNone
+}
+
+// DiscoveryObstacle returns why a probe would not reach an upstream as calls do, or "" if it would.
+func DiscoveryObstacle(u *manifest.Upstream) string {
+	switch s := &u.Spec; {
+	case strings.Contains(s.URL, "?") || len(s.Credential.Query) > 0:
+		return "a probe cannot send URL parameters"
+	case !s.CACert.IsZero() || !s.ClientCert.IsZero():
+		return "a probe cannot use the upstream's certificates"
+	}
+	return ""
+}
+
+// KeyTest is the result of trying a new key at its upstream. It is zero if there is no new key.
+type KeyTest struct {
+	// HasFailed says that the key should be stored only if a person insists.
+	HasFailed bool
+	// Verdict continues "the new key".
+	Verdict string
+}
+
+// TestKey lists an upstream's tools with the key that r contains, and stores nothing. Any failure to list counts against the key, because
+// servers also reject keys with the status 400 or with a JSON-RPC error.
+func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
+	u, isUpstream := r.(*manifest.Upstream)
+	if !isUpstream {
+		return KeyTest{}
+	}
+	untested := func(reason string) KeyTest { return KeyTest{Verdict: "was not tested: " + reason} }
+	keys, credential := SharedKeys(u), &u.Spec.Credential
+	switch obstacle := DiscoveryObstacle(u); {
+	case !slices.ContainsFunc(keys, func(k SharedKey) bool { return !k.Secret.Value().Empty() }):
+		return KeyTest{}
+	case obstacle != "":
+		return untested(obstacle)
+	case len(keys) > 1 || credential.Grant != raftfsm.GrantStatic || credential.EachUser || credential.Assertion != nil:
+		return untested("a probe sends only one header, and the upstream's credential has several parts")
+	}
+	probe := wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Header: keys[0].SentAs, Secret: *keys[0].Secret}
+	switch found, err := c.Discover(ctx, probe); {
+	case err != nil:
+		return untested(err.Error())
+	case found.ToolsProblem != "":
+		return KeyTest{HasFailed: true, Verdict: "failed its test: " + found.ToolsProblem}
+	case NeededGrant(found) == raftfsm.GrantNone:
+		return untested("the upstream also answers without a key")
+	}
+	return KeyTest{Verdict: "works: the upstream lists its tools with it"}
+}
