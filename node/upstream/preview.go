@@ -53,6 +53,8 @@ func (m *Manager) Preview(ctx context.Context, u *raftfsm.Upstream, c PreviewCre
 	if oauthmeta.AsksForCredential(p.Status, header) {
 		if found, err := m.findServer(ctx, o, u); err != nil {
 			p.Problem = err.Error()
+		} else if found.legacy && o.GuardsEveryPath(ctx, found.server) {
+			p.Problem = "the upstream shows neither OAuth metadata nor a sign-in page without a credential"
 		} else {
 			p.Issuer = found.server.Issuer
 			p.Scopes = found.resource.ScopesSupported

@@ -50,17 +50,34 @@ func (c *Client) OwnServer(ctx context.Context, resourceURL string) (ServerMetad
 // checkPageExists fails if a URL is unreachable, or returns status 404 or a proxy's error. Status 500 shows that the page exists: some
 // servers fail on a request without parameters.
 func (c *Client) checkPageExists(ctx context.Context, address string) error {
+	status, err := c.statusOf(ctx, address)
+	if status == http.StatusNotFound || status > http.StatusInternalServerError {
+		return fmt.Errorf("%s: status %d", quote(address), status)
+	}
+	return err
+}
+
+// GuardsEveryPath reports whether a result of OwnServer wants a credential even for its metadata and its sign-in page. That is most
+// probably a server with an API key, which checks the key before it looks at the path.
+func (c *Client) GuardsEveryPath(ctx context.Context, own ServerMetadata) bool {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	isGuarded := func(address string) bool {
+		status, _ := c.statusOf(ctx, address) // a failure proves nothing
+		return status == http.StatusUnauthorized || status == http.StatusForbidden
+	}
+	return isGuarded(serverMetadataURLs(own.Issuer)[0]) && isGuarded(own.AuthorizationEndpoint)
+}
+
+func (c *Client) statusOf(ctx context.Context, address string) (int, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return oauthmeta.WithoutURL(err)
+		return 0, oauthmeta.WithoutURL(err)
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusNotFound || resp.StatusCode > http.StatusInternalServerError {
-		return fmt.Errorf("%s: status %d", quote(address), resp.StatusCode)
-	}
-	return nil
+	return resp.StatusCode, nil
 }
