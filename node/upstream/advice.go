@@ -55,7 +55,7 @@ func settingFor(u *raftfsm.Upstream, code, description string) string {
 	case code == "invalid_scope":
 		return "set spec.credential.scopes to scopes that the authorization server allows for this client"
 	case code == "invalid_client" && u.ClientID != "":
-		return "apply the upstream with the right clientID and clientSecret, and the clientAuth that the authorization server requires"
+		return "set the right clientID and clientSecret in spec.credential, and the clientAuth that the authorization server requires"
 	case code == "unauthorized_client", code == "unsupported_grant_type":
 		return fmt.Sprintf("allow the grant %s for this client at the authorization server, or change spec.credential.grant", u.Grant)
 	}

@@ -131,12 +131,13 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	case reason != "":
 		add(failed, u.Name, health.Failing, problem, remedyFor(reason))
 	case stored && shared.State == raftfsm.CredentialRevoked:
-		add(failed, u.Name, health.Warning, "the credential of upstream "+u.Name+" is revoked", "Apply the upstream again, or delete it.")
+		add(failed, u.Name, health.Warning, "the credential of upstream "+u.Name+" is revoked", remedyForRevoked(u.Name))
 	case hasToken:
 		add(failed, u.Name, health.OK, "", "")
 	case u.PresentedToken: // such tokens are not stored, so only the upstream's own condition tells whether calls succeed
 	case u.Grant == raftfsm.GrantStatic && !u.EachUser:
-		add(failed, u.Name, health.Failing, "upstream "+u.Name+" has no stored credential", "Apply the upstream again with its secret.")
+		add(failed, u.Name, health.Failing, "upstream "+u.Name+" has no stored credential",
+			"Give it one with `sallyport set upstream "+u.Name+" --key HEADER`.")
 	default:
 		add(failed, u.Name, health.Unknown, "no credential has been obtained yet", "Make a call to the upstream.")
 	}
@@ -160,12 +161,16 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	return all
 }
 
+func remedyForRevoked(upstream string) string {
+	return "Give the upstream a new key or secret with `sallyport set upstream " + upstream + "`, apply its whole file again, or delete it."
+}
+
 func remedyFor(reason raftfsm.FailureReason) string {
 	switch reason {
 	case raftfsm.FailureRejected:
-		return "Apply the upstream with a valid credential, or ask the upstream's operator why it is rejected."
+		return "Give the upstream a valid credential with `sallyport set`, or ask its operator why it is rejected."
 	case raftfsm.FailureClient:
-		return "Apply the upstream with the right clientID and clientSecret."
+		return "Correct the upstream's credential.clientID and credential.clientSecret with `sallyport set`."
 	case raftfsm.FailureScope:
 		return "Change the scopes or the resource of the upstream, or the client's permissions at the authorization server."
 	case raftfsm.FailureUnreachable:

@@ -299,7 +299,7 @@ func (m *Manager) checkRenewable(u *raftfsm.Upstream, user string, c *raftfsm.Cr
 	case u.EachUser:
 		return m.missingCredential(u, "the user has not entered a key")
 	case u.Grant != raftfsm.GrantAuthorizationCode:
-		return m.missingCredential(u, "the credential was revoked or never set: an operator must apply the upstream again")
+		return m.missingCredential(u, "the credential was revoked or never set: an operator must give the upstream a new one")
 	case c == nil || c.State == raftfsm.CredentialEmpty:
 		return m.missingCredential(u, "no account is connected yet")
 	case c.State == raftfsm.CredentialActive && len(c.RefreshHash) > 0:

@@ -47,7 +47,7 @@ func (o originSecrets) find(u *raftfsm.Upstream, id string) (*raftfsm.Credential
 	}
 	c, ok := o.m.recent.Find(view, id, raftfsm.View.Credential)
 	if !ok || !o.m.usable(c) || view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) {
-		return nil, nil, fmt.Errorf("%w for upstream %s: %s was revoked: an operator must apply the upstream again", ErrNoCredential, u.Name, id)
+		return nil, nil, fmt.Errorf("%w for upstream %s: %s was revoked: an operator must set a new value", ErrNoCredential, u.Name, id)
 	}
 	return c, now, checkWithdrawn(now)
 }
@@ -157,15 +157,15 @@ func originConditions(view raftfsm.View, u *raftfsm.Upstream, now time.Time) (al
 		case !ok || stored.State != raftfsm.CredentialActive:
 			c.State = health.Warning
 			c.Message = "the credential " + id + " is revoked"
-			c.Remedy = "Apply the upstream again, or delete it."
+			c.Remedy = remedyForRevoked(u.Name)
 		case id == key && now.After(until):
 			c.State = health.Failing
 			c.Message = expiry
-			c.Remedy = "Apply the upstream with a new clientCert."
+			c.Remedy = "Give the upstream a new clientCert with `sallyport set`."
 		case id == key && until.Sub(now) < min(notice, until.Sub(from)/4):
 			c.State = health.Warning
 			c.Message = expiry
-			c.Remedy = "Apply the upstream with a new clientCert."
+			c.Remedy = "Give the upstream a new clientCert with `sallyport set`."
 		}
 		all = append(all, c)
 	}

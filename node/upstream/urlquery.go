@@ -35,7 +35,7 @@ func (m *Manager) queryOf(u *raftfsm.Upstream) (Credential, error) {
 	view, id := m.store.Read(), raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
 	c, ok := m.recent.Find(view, id, raftfsm.View.Credential)
 	if !ok || !m.usable(c) || view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) {
-		return Credential{}, fmt.Errorf("%w for upstream %s: the values in its URL were revoked: apply it with new ones", ErrNoCredential, u.Name)
+		return Credential{}, fmt.Errorf("%w for upstream %s: the values in its URL were revoked: set a new spec.url", ErrNoCredential, u.Name)
 	}
 	own, err := m.open(c)
 	own.URL, own.Query = own.Query, crypto.Secret{}

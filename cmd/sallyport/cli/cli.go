@@ -9,6 +9,7 @@
 //	connection, local, ca      finding a node and its credentials, and trusting its certificate
 //	output, table, color       printing results
 //	document, apply, change    reading resources from files, and applying them
+//	set                        creating a resource or changing its fields, without a file
 //	describe                   the details of one resource
 //	connect                    the stdio bridge, and configuring MCP clients
 //	call, caller               calling and listing tools with an agent's token
@@ -120,7 +121,7 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of
 	}
 	addTask(root, "get started", a.demo(), sampleServerCommand(), a.importCommand(), hostCommand(a.version))
 	addTask(root, "configure the gateway",
-		a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema())
+		a.create(), a.set(), a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema())
 	addTask(root, "grant access", a.token(), a.credential(), a.policy(), a.tool(), a.approval())
 	addTask(root, "stop and restore access", a.revoke(), a.suspend(), a.admit(), a.agent())
 	addTask(root, "use tools", a.connect(), a.call(), a.tools(), a.whoami())

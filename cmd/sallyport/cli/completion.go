@@ -24,7 +24,7 @@ func (a *app) completion() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "completion",
 		Short: "Print a shell completion script",
-		Long: `Print a shell completion script for commands and flags. It also completes the names of agents, upstreams, users and
+		Long: `Print a shell completion script for commands, flags and fields. It also completes the names of agents, upstreams, users and
 tokens if the node answers within a second.`,
 	}
 	for _, shell := range []struct {
@@ -86,6 +86,7 @@ func argumentCompleters() map[string][]completer {
 		"agent admit":        {nameOf("agent")},
 		"call":               {toolToCall, oneOf()},
 		"connect":            {endpointToServe},
+		"create":             {oneOf(kinds...), nameOrAssignment},
 		"credential delete":  {nameOf("credential")},
 		"credential set":     {nameOf("credential")},
 		"credential refresh": {nameOf("credential")},
@@ -99,6 +100,7 @@ func argumentCompleters() map[string][]completer {
 		"node token delete":  {nameOf("join token")},
 		"node transfer":      {nameOf("node")},
 		"revoke":             {oneOf("agent", "token", "credential", "user", "upstream", "everything"), nameOfGivenKind},
+		"set":                {oneOf(kinds...), nameOrAssignment},
 		"token revoke":       {nameOf("token")},
 		"token rotate":       {nameOf("token")},
 		"tool approve":       {nameOf("upstream"), toolOfUpstream},
@@ -116,6 +118,7 @@ func flagCompleters() map[string]completer {
 		"output":               completeFormat,
 		"role":                 oneOf("voter", "edge"),
 		"tool":                 nameOf("tool"),
+		"unset":                fieldToUnset,
 		"upstream":             nameOf("upstream"),
 		"user":                 nameOf("user"),
 	}
@@ -176,10 +179,16 @@ func (s completer) complete(at completionPoint) ([]cobra.Completion, cobra.Shell
 	case <-ctx.Done():
 	}
 	directive := cobra.ShellCompDirectiveNoFileComp
-	if len(fitting) > 0 && strings.HasSuffix(fitting[0], "/") {
-		directive |= cobra.ShellCompDirectiveNoSpace // a tool name follows the slash
+	if len(fitting) > 0 && isUnfinished(fitting[0]) {
+		directive |= cobra.ShellCompDirectiveNoSpace
 	}
 	return fitting, directive
+}
+
+// isUnfinished reports whether a completion is to be continued: by a tool's name, a field's value or the key of a map.
+func isUnfinished(completion cobra.Completion) bool {
+	word, _, _ := strings.Cut(completion, "\t")
+	return strings.TrimRight(word, "/=.") != word
 }
 
 func oneOf(words ...string) completer {

@@ -90,6 +90,12 @@ sallyport connect --print claude https://127.0.0.1:8443/mcp/accounting
 # keep the token, so that clients need none
 sallyport connect --save --token-file agent.token https://127.0.0.1:8443/mcp`,
 
+		"create": `
+# prompts for the key; without --key, finds out what the server needs
+sallyport create upstream desk url=https://desk.example/mcp --key X-Api-Key
+sallyport create agent triage roles=support toolErrors=result
+sallyport create redaction pii upstreams=desk classes=email`,
+
 		"credential delete": `
 sallyport credential delete 'notes:user/corp#248289761001' --wait`,
 
@@ -261,6 +267,14 @@ sallyport policy test -f resources/ --tools tools.json -o json`,
 
 		"schema": `
 sallyport schema > sallyport.schema.json`,
+
+		"set": `
+sallyport set upstream desk limits.perMinute=60
+sallyport set upstream desk --unset limits --dry-run
+# replace a key
+sallyport set upstream desk --key X-Api-Key
+# appoint an administrator
+sallyport set identityprovider corp admins.operator+=ada@corp.example`,
 
 		"suspend": `
 sallyport suspend user ada@corp.example --wait`,

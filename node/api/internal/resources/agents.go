@@ -48,7 +48,7 @@ func (a *API) agents() resource[manifest.Agent] {
 		checkDelete: func(v raftfsm.View, name string) error {
 			if r, ok := v.Agent(name); ok && len(r.Clients) > 0 {
 				return huma.Error409Conflict("deleting agent " + name + " would let its clients act with the full rights of their users: " +
-					"to block them, apply the agent without roles; to release them, apply it without spec.clients first")
+					"to block them, run `sallyport set agent NAME --unset roles`; to release them, unset spec.clients first")
 			}
 			return nil
 		},

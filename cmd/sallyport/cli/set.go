@@ -1,0 +1,246 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func (a *app) set() *cobra.Command {
+	var e fieldEdit
+	c := a.editCommand(&e, &cobra.Command{
+		Use:   "set KIND NAME [FIELD=VALUE...]",
+		Short: "Change a limit, a key, administrators or any other field of a resource",
+		Long: `Change fields of a resource, and keep its other fields and its secrets. "sallyport set KIND" lists the fields.
+The cluster's settings need no name: "sallyport set cluster FIELD=VALUE".
+
+  limits.perMinute=60              # sets a field
+  roles=a,b  roles+=c  roles-=a    # sets, extends or shortens a list
+  groups+='["corp#a, b"]'          # takes YAML, for commas and objects
+  allow.0.tools+=crm/search        # selects an item by number or name
+  clientSecret.valueFrom.env=NAME  # reads a secret; there is also .file
+
+An identity provider's admins can be given by verified address. --key reads a key from a prompt or from stdin, and tests it
+at the upstream first. A key that fails is stored only if you confirm that, or with --yes.
+
+At a terminal, the command asks before any loss. It fails if somebody else changes the resource meanwhile.`,
+	})
+	c.Flags().StringArrayVar(&e.unset, "unset", nil, "remove `FIELD`; may be repeated")
+	return c
+}
+
+func (a *app) create() *cobra.Command {
+	return a.editCommand(&fieldEdit{isNew: true}, &cobra.Command{
+		Use:   "create KIND NAME [FIELD=VALUE...]",
+		Short: "Add a server, an agent, a redaction or any other resource, without a file",
+		Long: `Create a resource from the given fields, which are written as for "sallyport set". "sallyport set KIND" lists them.
+The command fails if the name exists.
+
+For an upstream without --key or credential.grant, the node asks the server what it needs. If that is OAuth, each user
+connects their own account. --key reads a key from a prompt or from stdin, and tests it at the server first.`,
+	})
+}
+
+// fieldEdit is the command line of set or create.
+type fieldEdit struct {
+	wire.ResourceName
+	assignments        []manifest.Assignment
+	unset, keys        []string
+	isNew, dryRun, yes bool
+}
+
+func (a *app) editCommand(e *fieldEdit, c *cobra.Command) *cobra.Command {
+	write := streamingCommand(c, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
+		draft, err := e.prepare(ctx, c, node)
+		if err != nil {
+			return err
+		}
+		item, calls, err := e.write(ctx, c, node, draft)
+		if err != nil {
+			return err
+		}
+		if err := a.printEdit(c, item, calls, e.dryRun); err != nil || e.dryRun || item.Outcome == wire.Unchanged {
+			return err
+		}
+		noteWritten(ctx, c, node, draft.Resource, item)
+		return nil
+	}).RunE
+	c.Args = args(1, -1, "a kind: "+strings.ToLower(strings.Join(manifest.KindNames(), ", ")))
+	c.PreRunE = func(_ *cobra.Command, args []string) error {
+		if err := e.parse(args); err != nil {
+			return usagef("%s", err)
+		}
+		return nil
+	}
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if e.onlyListsFields() { // which needs no node
+			return a.printFields(c, e.Kind)
+		}
+		return write(c, args)
+	}
+	c.Flags().StringArrayVar(&e.keys, "key", nil, "read the upstream's key for `HEADER` from a prompt or a line of stdin; may be repeated")
+	c.Flags().BoolVar(&e.dryRun, "dry-run", false, "show the change without making it")
+	c.Flags().BoolVar(&e.yes, "yes", false, "do not ask, and store a key that fails its test")
+	return c
+}
+
+func (e *fieldEdit) onlyListsFields() bool { return !e.isNew && len(e.assignments)+len(e.keys) == 0 }
+
+// cutResourceName reads KIND NAME or KIND/NAME from the beginning of args. The name is empty if it is missing.
+func cutResourceName(args []string) (name wire.ResourceName, rest []string, err error) {
+	kind, given, _ := strings.Cut(args[0], "/")
+	rest = args[1:]
+	if given == "" && len(rest) > 0 && !strings.Contains(rest[0], "=") {
+		given, rest = rest[0], rest[1:]
+	}
+	k, err := manifest.ParseKind(kind)
+	if k == manifest.KindCluster && given == "" {
+		given = raftfsm.SettingsName
+	}
+	return wire.ResourceName{Kind: k, Name: given}, rest, err
+}
+
+func (e *fieldEdit) parse(args []string) (err error) {
+	e.ResourceName, args, err = cutResourceName(args)
+	if err != nil {
+		return err
+	}
+	for _, path := range e.unset { // removals come first, so that one command can clear an object and fill it again
+		field, err := e.Kind.Field(path)
+		if err != nil {
+			return err
+		}
+		e.assignments = append(e.assignments, manifest.Assignment{Field: field, Operator: manifest.Replace})
+	}
+	for _, text := range args {
+		assignment, err := manifest.ParseAssignment(e.Kind, text)
+		if err != nil {
+			return err
+		}
+		e.assignments = append(e.assignments, assignment)
+	}
+	switch {
+	case e.Name == "" && !e.onlyListsFields():
+		return errors.New("the name is missing: give it after the kind")
+	case len(e.keys) > 0 && e.Kind != manifest.KindUpstream:
+		return errors.New("--key is only for upstreams: give other secrets as FIELD.valueFrom.env=VARIABLE")
+	case strings.ContainsAny(strings.Join(e.keys, ""), ":= "):
+		return errors.New("--key takes only the name of a header, such as Authorization, and reads the value from a prompt or stdin")
+	}
+	return nil
+}
+
+// prepare returns the resource as it is to be written.
+func (e *fieldEdit) prepare(ctx context.Context, c *cobra.Command, node *client.Client) (*client.Draft, error) {
+	draft, err := e.assign(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	if err := manifest.Resolve(draft.Resource, manifest.Sources{Env: os.LookupEnv, ReadFile: readSmallFile}); err != nil {
+		return nil, err
+	}
+	u, isUpstream := draft.Resource.(*manifest.Upstream)
+	if len(e.keys) > 0 {
+		if err := readKeys(c, u, e.keys); err != nil {
+			return nil, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	if isUpstream && e.isNew && u.Spec.Credential.Grant == "" && u.Spec.URL != "" {
+		if err := e.discoverGrant(ctx, c, node, u); err != nil {
+			return nil, err
+		}
+	}
+	return draft, node.CheckDraft(ctx, draft)
+}
+
+func (e *fieldEdit) assign(ctx context.Context, node *client.Client) (*client.Draft, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	draft, err := node.OpenDraft(ctx, e.Kind, e.Name)
+	switch {
+	case client.IsNotFound(err) && (e.isNew || e.Kind == manifest.KindCluster): // a new cluster has settings, but no document yet
+		draft = client.NewDraft(e.Kind, e.Name)
+	case client.IsNotFound(err):
+		return nil, fmt.Errorf("there is no %s: check the name with `sallyport get %s`, or use `sallyport create`",
+			e.ResourceName, e.Kind.Plural())
+	case err != nil:
+		return nil, err
+	case e.isNew:
+		return nil, fmt.Errorf("%s exists already: change it with `sallyport set`, or choose another name", e.ResourceName)
+	}
+	return draft, node.Assign(ctx, draft, e.assignments...)
+}
+
+// write makes the change after its dry run and any question. With --dry-run, it returns the result of that dry run.
+func (e *fieldEdit) write(
+	ctx context.Context, c *cobra.Command, node *client.Client, draft *client.Draft,
+) (wire.ChangedResource, []wire.CallChange, error) {
+	if e.dryRun || client.MayHaveLosses(e.Kind) {
+		planned, calls, err := e.put(ctx, node, draft, true)
+		if err != nil {
+			return planned, nil, err
+		}
+		tested := testKey(ctx, c, node, draft.Resource)
+		if e.dryRun {
+			return planned, calls, nil
+		}
+		if err := e.confirm(c, planned, tested); err != nil {
+			return planned, nil, err
+		}
+	}
+	return e.put(ctx, node, draft, false)
+}
+
+func (e *fieldEdit) put(
+	ctx context.Context, node *client.Client, draft *client.Draft, dryRun bool,
+) (wire.ChangedResource, []wire.CallChange, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	applied, err := node.PutDraft(ctx, draft, dryRun)
+	declared := func(r manifest.Resource) (text []byte) {
+		if r != nil {
+			text, _ = json.Marshal(manifest.Declared(r)) // a resource that was decoded can be encoded
+		}
+		return text
+	}
+	return wire.ChangedResource{
+		ResourceName: e.ResourceName, Outcome: applied.Outcome, SecretChanged: applied.SecretChanged, Warnings: applied.Warnings,
+		Losses: applied.Losses, Destroys: applied.Losses.Texts(), Before: declared(draft.Stored), After: declared(applied.Resource),
+	}, applied.Calls, err
+}
+
+// confirm asks about losses as apply does. A key that has failed its test also stops a pipeline.
+func (e *fieldEdit) confirm(c *cobra.Command, planned wire.ChangedResource, tested client.KeyTest) error {
+	if e.yes || len(planned.Losses) == 0 && !tested.HasFailed {
+		return nil
+	}
+	if len(e.keys) > 0 {
+		defer reopenTerminal(c)()
+	}
+	if !isAttended(c) {
+		if tested.HasFailed {
+			return errors.New("nothing was changed: check that the key is complete, with a scheme such as Bearer if it needs one, " +
+				"or give --yes to store it anyway")
+		}
+		return nil
+	}
+	if len(planned.Losses) > 0 {
+		notePlannedLosses(c, planned)
+	}
+	if tested.HasFailed {
+		return confirm(c, "store the key anyway")
+	}
+	return confirm(c, "change "+planned.String())
+}
