@@ -33,6 +33,8 @@ type proposal struct {
 	Title, Summary string
 	// Next is the page to show after the write, with Notice at its top. The default notice names the resource and the outcome.
 	Next, Notice string
+	// Command is the command line that makes the same change. The default applies the preview's YAML.
+	Command string
 	// After, if set, runs after the write. It returns the notice in the place of Notice, and may add warnings.
 	After func(*client.Applied) string
 	// IsDirect skips the preview, unless the change has losses or the form sends the field "preview".
@@ -142,6 +144,7 @@ func (q *request) showPreview(p proposal, planned client.Applied, button string)
 	apply := action{Path: link(path), Label: button, CSRF: q.CSRF(), Back: q.Back(), Fields: map[string]string{"previewed": sealed}}
 	q.Here = q.Back()
 	return q.render("proposal", p.Title, data{
+		"Command": p.Command,
 		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == wire.Unchanged,
 		"HasForm": q.console.routes["POST "+path].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "", "IsDeletion": p.IsDeletion,
 	})

@@ -37,17 +37,19 @@ func replaceKey(q *request) error {
 	}
 	u := manifest.Declared(stored).(*manifest.Upstream)
 	var replaced []string
+	command := "sallyport set upstream " + name
 	for _, key := range client.SharedKeys(u) {
 		if value := q.secret(key.Name); value.Given() && key.Secret.Ref() == nil {
 			*key.Secret = value
 			replaced = append(replaced, key.Label())
+			command += " --key " + shellWord(key.SentAs)
 		}
 	}
 	if len(replaced) == 0 {
 		return invalid("Enter the new key.")
 	}
 	return q.propose(proposal{
-		Resource: u, ETag: etag, Title: "Replace the key of " + name, Next: link("upstreams/show", "name", name),
+		Resource: u, ETag: etag, Title: "Replace the key of " + name, Next: link("upstreams/show", "name", name), Command: command,
 		Summary: fmt.Sprintf("Calls to %s will carry a new value in the %s. A rollback cannot bring the old value back.",
 			name, strings.Join(replaced, " and the ")),
 		After: func(applied *client.Applied) string { return "The key is saved." + q.tryListing(u, applied) },

@@ -82,6 +82,7 @@ func routes() map[string]route {
 	maps.Copy(all, peopleRoutes())
 	maps.Copy(all, upstreamRoutes())
 	maps.Copy(all, settingsRoutes())
+	maps.Copy(all, configureRoutes())
 	for _, k := range manifest.Kinds() {
 		e := editor{k}
 		all["GET "+e.Path()] = route{handle: e.list}

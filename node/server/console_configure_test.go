@@ -1,0 +1,110 @@
+package server
+
+import (
+	"html"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// addDesk adds the upstream desk, which accepts only keys that begin with "good", and returns its URL.
+func addDesk(t *testing.T, p *people) string {
+	target, err := url.Parse(scripted(t, onlyModernEra, finished).URL)
+	succeeds(t, err)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !strings.HasPrefix(r.Header.Get("X-Key"), "good"):
+			w.WriteHeader(http.StatusUnauthorized)
+		case r.Header.Get("Mcp-Method") == "tools/list":
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write([]byte(`{"jsonrpc":"2.0","id":1,"result":{"tools":[]}}`))
+		default:
+			httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(server.Close)
+	p.apply("Upstream", "upstreams/desk", keyedSpec(server.URL, "good-first-key"))
+	return server.URL
+}
+
+func keyedSpec(address, key string) string {
+	return `{"url":"` + address + `","credential":{"grant":"static","header":{"name":"X-Key","value":"` + key + `"}}}`
+}
+
+// openSection opens a settings form, and returns the function that submits it.
+func (o operator) openSection(query, shows string) (submit func(fields string) page) {
+	o.t.Helper()
+	form := o.open(o.base + "configure?" + query)
+	o.shows(form, http.StatusOK, shows)
+	etag := html.UnescapeString(regexp.MustCompile(`name="etag" value="([^"]*)"`).FindStringSubmatch(form.text)[1])
+	return func(fields string) page { return o.post("configure", query+"&etag="+url.QueryEscape(etag)+"&"+fields) }
+}
+
+func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	addDesk(t, p)
+	const limits, listing, admins = "section=limits&name=desk", "section=listing&name=desk", "section=admins&name=corp"
+	outdated := o.openSection(limits, "Calls per minute")
+	for _, c := range []struct{ query, shows, fields, path, stored string }{
+		{limits, "Limits of desk", "limits.perMinute=60&limits.atOnce=2", "upstreams/desk", `"limits":{"perMinute":60,"atOnce":2}`},
+		{listing, "Run by", "listing.summary=<b>", "upstreams/desk", `"listing":{"summary":`},
+		{"section=pin&name=desk", "Refuse changed", "pin=true", "upstreams/desk", `"atOnce":2},"pin":true`},
+		{limits, `value="60"`, "limits.perMinute=60&limits.atOnce=", "upstreams/desk", `"limits":{"perMinute":60},"pin":true`},
+		{listing, `value="&lt;b&gt;"`, "listing.summary=", "upstreams/desk", `","limits"`},
+		{"section=pin&name=desk", "checked", "", "upstreams/desk", `"limits":{"perMinute":60},"credential"`},
+		{admins, "Operators", "admins.operator=ann@corp.example%0D%0Agroup:a,b", "identityproviders/corp", `["user:ann","group:a,b"]`},
+		{admins, "is ann@corp.example", "admins.operator=group:a,b", "identityproviders/corp", `"operator":["group:a,b"]`},
+		{
+			"section=redaction&upstream=desk", `value="email" checked`, "new=pii&upstreams=desk&classes=email", "redactions/pii",
+			`"spec":{"upstreams":["desk"],"of":"results","classes":["email"],"action":"mask"}`,
+		},
+		{"section=redaction&name=pii", ">desk</textarea>", "upstreams=desk&classes=card&action=hash", "redactions/pii", `["card"]`},
+	} {
+		preview := o.openSection(c.query, c.shows)(c.fields)
+		hold(t, "a command that keeps other fields", regexp.MustCompile(`sallyport (set|create) `).MatchString(preview.text), preview.text)
+		o.shows(o.applyProposal(preview), http.StatusOK, "")
+		f.wants(f.admin(http.MethodGet, "/v1/"+c.path, ""), http.StatusOK, c.stored)
+	}
+	f.serves(f.protocols()["HTTP/2.0"], "desk")
+	o.shows(outdated("limits.perDay=5"), http.StatusPreconditionFailed, `value="60"`)
+	o.shows(o.openSection(limits, "")("limits.perDay=many"), http.StatusUnprocessableEntity, "Calls per day: must be")
+	o.shows(o.openSection(listing, "")("listing.title=Kept"), http.StatusUnprocessableEntity, `value="Kept"`)
+	o.shows(o.openSection(admins, "")("admins.owner=bob@corp.example"), http.StatusConflict, "has not verified")
+	o.shows(o.open(o.base+"configure?section=limits"), http.StatusNotFound, "no such form")
+
+	p.apply("Team", "teams/sales", `{"owns":["sales-*"],"urls":["https://sales.example"]}`)
+	p.apply("Upstream", "upstreams/sales-db", `{"url":"https://sales.example"}`)
+	signIn := func(request string) {
+		issued := f.wants(f.admin(http.MethodPost, "/v1/admin-tokens", request), http.StatusCreated, "")
+		o = p.operator(f)
+		o.post("signin", "token="+regexp.MustCompile(`spa_[\w-]+`).FindString(issued.body))
+	}
+	signIn(`{"role":"team","team":"sales"}`)
+	o.shows(o.applyProposal(o.openSection("section=limits&name=sales-db", "Preview")("limits.atOnce=1")), http.StatusOK, "is changed")
+	o.shows(o.openSection(limits, "Your team cannot")("limits.atOnce=1"), http.StatusForbidden, "")
+	signIn(`{"role":"viewer"}`)
+	o.shows(o.openSection(limits, "needs the role operator")("limits.atOnce=1"), http.StatusForbidden, "")
+}
+
+func TestConsoleAsksBeforeItGivesUpAWorkingKey(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	address := addDesk(t, p)
+	edit := func(spec string) page {
+		text := resourceEdit{kind: "Upstream", name: "desk", spec: spec}.document()
+		return o.post("resources/upstreams/edit", "name=desk&text="+url.QueryEscape(text))
+	}
+	o.shows(edit(`{"url":"`+address+`"}`), http.StatusOK, "This change destroys permanently: 1 stored secret (spec.credential.header.value)")
+	o.shows(edit(keyedSpec(address, "mistyped-key")), http.StatusOK, "failed its test")
+	o.shows(o.post("upstreams/key", "name=desk&header=good-second-key"), http.StatusOK, "The new key works")
+	o.shows(o.post("upstreams", "name=new&grant=static&header=X-Key&value=mistyped-key&url="+address), http.StatusOK, "Store anyway")
+	refused := o.post("upstreams/key", "name=desk&header=mistyped-key")
+	o.shows(refused, http.StatusOK, "HTTP 401")
+	f.serves(f.protocols()["HTTP/2.0"], "desk")
+	o.shows(o.submitForm(refused, "Store anyway"), http.StatusOK, "The key is saved")
+}

@@ -1,0 +1,91 @@
+package adminconsole
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// sectionInput is the control for one field of a resource. Its form parameter is the field's path.
+type sectionInput struct {
+	manifest.Field
+	Label, Hint string
+	Values      []string
+	// People has the names of the users that the values stand for.
+	People map[string]string
+}
+
+// Has reports whether a choice is selected.
+func (in *sectionInput) Has(choice string) bool {
+	return slices.Contains(in.Values, choice) || len(in.Values) == 0 && choice == in.Default
+}
+
+// LabelOf returns the words for a choice.
+func (*sectionInput) LabelOf(choice string) string { return cmp.Or(choiceLabels()[choice], choice) }
+
+// entered returns the values in a submitted form, without surrounding space. A stored value that has such space keeps it, because the name
+// of a group would otherwise match nobody.
+func (in *sectionInput) entered(form url.Values) (values []string) {
+	for line := range strings.Lines(strings.Join(form[in.Path], "\n")) {
+		exact, trimmed := strings.TrimRight(line, "\r\n"), strings.TrimSpace(line)
+		if slices.Contains(in.Values, exact) {
+			values = append(values, exact)
+		} else if trimmed != "" {
+			values = append(values, trimmed)
+		}
+	}
+	return values
+}
+
+// changesTo returns the assignments that turn the stored values into the entered ones. An emptied field is removed.
+func (in *sectionInput) changesTo(entered []string) (changes []manifest.Assignment) {
+	if !in.IsList {
+		if slices.Equal(in.Values, entered) {
+			return nil
+		}
+		return []manifest.Assignment{{Field: in.Field, Operator: manifest.Replace, Values: entered}}
+	}
+	if removed := difference(in.Values, entered); len(removed) > 0 {
+		changes = append(changes, manifest.Assignment{Field: in.Field, Operator: manifest.Remove, Values: removed})
+	}
+	if added := difference(entered, in.Values); len(added) > 0 {
+		changes = append(changes, manifest.Assignment{Field: in.Field, Operator: manifest.Add, Values: added})
+	}
+	return changes
+}
+
+// difference returns each value of a that b lacks, once.
+func difference(a, b []string) (rest []string) {
+	seen := map[string]bool{}
+	for _, value := range b {
+		seen[value] = true
+	}
+	for _, value := range a {
+		if !seen[value] {
+			rest = append(rest, value)
+		}
+		seen[value] = true
+	}
+	return rest
+}
+
+// describe returns the preview's sentence about the new values.
+func (in *sectionInput) describe(entered []string) string {
+	words := slices.Clone(entered)
+	switch {
+	case in.Type == manifest.TypeBoolean && slices.Contains(entered, "true"):
+		words = []string{"yes"}
+	case in.Type == manifest.TypeBoolean:
+		words = []string{"no"}
+	case len(entered) == 0:
+		words = []string{"no longer set"}
+	case len(in.Choices) > 0:
+		for i, choice := range entered {
+			words[i] = in.LabelOf(choice)
+		}
+	}
+	return in.Label + ": " + strings.TrimSuffix(strings.Join(words, ", "), ".") + "."
+}
