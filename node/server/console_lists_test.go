@@ -60,8 +60,8 @@ func TestConsoleFiltersAndSortsByLabels_Long(t *testing.T) {
 	}
 	o.shows(o.open(o.base+"agents?labels=(a)"), http.StatusUnprocessableEntity, "not a valid selector")
 	o.shows(o.open(o.base+"agents/show?name=Many07"), http.StatusOK, ">env=prod</a>")
-	o.shows(o.open(o.base+"agents/show?name=Limited"), http.StatusOK, "60 on each node")
-	o.shows(o.open(o.base+"policies?search=rules"), http.StatusOK, "<pre>allow:")
+	o.shows(o.open(o.base+"agents/show?name=Limited"), http.StatusOK, "60 calls a minute on each node, 3 calls at once")
+	o.shows(o.open(o.base+"policies?search=rules"), http.StatusOK, " may use the tools ")
 }
 
 func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {

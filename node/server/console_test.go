@@ -197,7 +197,7 @@ func TestConsolePaginatesLongLists(t *testing.T) {
 	o.post("signin", "token="+f.owner)
 	for query, want := range map[string]int{"search=many": 50, "search=many&after=Many49": 1, "search=y1": 10} {
 		text := o.open(o.base + "agents?" + query).text
-		if got := strings.Count(text, "show?name="); got != want || nextPage.MatchString(text) != (want == 50) {
+		if got := strings.Count(text, "show?name=Many"); got != want || nextPage.MatchString(text) != (want == 50) {
 			t.Errorf("%s lists %d agents, want %d and a link only to a page that exists", query, got, want)
 		}
 	}

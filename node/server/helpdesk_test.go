@@ -52,9 +52,9 @@ func TestHelpdeskExplainsAUsersTroubleOnOnePage(t *testing.T) {
 	f.apply(&raftfsm.PutIdentityProvider{Provider: changed})
 	explains("daily cap is spent", func() { call("wiki") })
 
-	page := o.open(o.base + "users/show?id=alice@corp.example&tool=ledger/t")
+	page := o.open(o.base + "users/show?id=alice@corp.example")
 	o.shows(page, http.StatusOK, "<h1>Alice &lt;Example&gt;")
-	o.shows(page, http.StatusOK, "by ledger") // the answer to the question about the tool
+	o.shows(o.open(o.base+"users/show?id=alice@corp.example&tool=ledger/t"), http.StatusOK, "by ledger")
 	before, _, _ := strings.Cut(page.text, "What they may use")
 	if !strings.Contains(before, "corp#staff") || !strings.Contains(before, "Apps") {
 		t.Errorf("the groups and apps do not come before the list of tools:\n%s", page.text)

@@ -2,6 +2,8 @@ package adminconsole
 
 import (
 	"cmp"
+	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/clientsetup"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -21,16 +23,26 @@ func (q *request) agentLink() string { return link("agents/show", "name", q.Valu
 
 func createAgent(q *request) error {
 	spec := manifest.AgentSpec{Roles: q.words("roles"), Owner: q.Value("owner"), ToolErrors: q.Value("toolErrors")}
+	if spec.Owner != "" && !strings.Contains(spec.Owner, "#") {
+		owner, err := q.api.RuleUser(q.ctx, spec.Owner)
+		if err != nil {
+			return err
+		}
+		spec.Owner = owner.ID
+	}
 	return q.propose(proposal{
 		Resource: &manifest.Agent{Envelope: envelope(manifest.KindAgent, q.Value("name")), Spec: spec}, IsDirect: true,
 		Title: "Create an agent", Summary: "This creates the agent " + q.Value("name") + ".",
-		Next: q.agentLink(), Notice: "The agent was created. Next, permit it to call a tool and issue a token.",
+		Next: q.agentLink(), Notice: "The agent was created. Next, give it access to a server and issue a token.",
 	})
 }
 
 func agentPage(q *request) error {
 	name := q.Value("name")
 	agent, etag, err := q.api.Get(q.ctx, manifest.KindAgent, name)
+	if client.IsNotFound(err) && name == wire.AgentInteractive { // it needs no resource
+		return q.render("interactive", "Agent "+name, nil)
+	}
 	if err != nil {
 		return err
 	}
@@ -82,5 +94,23 @@ func issueToken(q *request) error {
 	}
 	return q.render("issued", "Token for "+issued.Agent, data{
 		"Token": issued, "Endpoint": endpoint, "Clients": clients, "Command": "sallyport token issue --agent " + issued.Agent,
+	})
+}
+
+func rotateToken(q *request) error {
+	if q.Value("overlap") == "" {
+		return invalid("Choose how long the old token stays valid.")
+	}
+	overlap, err := q.duration("overlap")
+	if err != nil {
+		return err
+	}
+	rotated, err := q.api.RotateToken(q.ctx, q.Value("id"), time.Duration(overlap))
+	if err != nil {
+		return err
+	}
+	return q.render("issued", "New token for "+rotated.Agent, data{
+		"Token": rotated.IssuedToken, "Old": rotated.Old,
+		"Command": "sallyport token rotate " + rotated.Old.ID + " --overlap " + time.Duration(overlap).String(),
 	})
 }

@@ -1,6 +1,7 @@
 package adminconsole
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -17,7 +18,40 @@ func credentialsPage(q *request) error {
 		q.report(err)
 	}
 	q.noteUnknownUser(len(list.Items))
-	return q.render("credentials", "Credentials", data{"Credentials": list})
+	d := data{"Credentials": list}
+	if len(list.Items) > 0 && !q.HasAny("needs", "after") {
+		d["Attention"], err = q.credentialsInNeed(query)
+		if err != nil {
+			return err
+		}
+	}
+	return q.render("credentials", "Credentials", d)
+}
+
+// credentialsInNeed returns the first credentials that need attention. Shared ones come first, because they stop everybody's calls. Next is
+// set if there are more.
+func (q *request) credentialsInNeed(query client.CredentialQuery) (all wire.List[wire.Credential], _ error) {
+	const few = 5
+	for _, who := range []string{wire.NeedsOperator, wire.NeedsUser} {
+		list, err := q.api.CredentialPage(q.ctx, query, who, client.Page{Limit: few})
+		if err != nil {
+			return all, err
+		}
+		all.Items = append(all.Items, list.Items...)
+		all.Next = cmp.Or(all.Next, list.Next)
+	}
+	return all, nil
+}
+
+// credentialTable is the value of the template "credentials", which needs the request for its buttons.
+type credentialTable struct {
+	*request
+	Items []*wire.Credential
+}
+
+// CredentialTable pairs credentials with the request.
+func (q *request) CredentialTable(items []*wire.Credential) credentialTable {
+	return credentialTable{q, items}
 }
 
 // userOf returns the id of the credential's user, or "" for a shared credential.

@@ -80,6 +80,9 @@ func truncate(text string, length int) string {
 // summary shortens a description for a list, and reveals its invisible characters.
 func summary(description string) string { return textfile.Visible(truncate(description, 240)) }
 
+// withoutProvider returns the NAME of IDP#NAME.
+func withoutProvider(id string) string { return id[strings.Index(id, "#")+1:] }
+
 func number(n uint64) string {
 	if n < 1000 {
 		return strconv.FormatUint(n, 10)

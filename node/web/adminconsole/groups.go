@@ -1,7 +1,12 @@
 package adminconsole
 
 import (
+	"fmt"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -34,6 +39,26 @@ func groupsPage(q *request) error {
 type groupRuleRow struct {
 	references.GroupRule
 	Resource wire.ResourceName
+	// Upstreams are those to which the rule gives access by name.
+	Upstreams []string
+}
+
+// upstreamsGivenBy returns none if the rule is not an enforced allow rule, or if its policy cannot be read.
+func (q *request) upstreamsGivenBy(rule references.GroupRule) []string {
+	if rule.Kind != manifest.KindPolicy {
+		return nil
+	}
+	stored, _, err := q.api.Get(q.ctx, rule.Kind, rule.Name)
+	if err != nil {
+		return nil
+	}
+	spec := stored.(*manifest.Policy).Spec
+	for i, allow := range spec.Allow {
+		if !spec.Shadow && rule.Pointer == fmt.Sprint("/spec/allow/", i, "/groups") {
+			return slices.DeleteFunc(upstreamsOfRule(allow), toolname.IsPattern)
+		}
+	}
+	return nil
 }
 
 func groupPage(q *request) error {
@@ -47,7 +72,7 @@ func groupPage(q *request) error {
 	}
 	var rules []groupRuleRow
 	for _, rule := range group.Rules {
-		rules = append(rules, groupRuleRow{rule, wire.ResourceName{Kind: rule.Kind, Name: rule.Name}})
+		rules = append(rules, groupRuleRow{rule, wire.ResourceName{Kind: rule.Kind, Name: rule.Name}, q.upstreamsGivenBy(rule)})
 	}
 	d := data{"Group": group, "Size": number(uint64(group.Members)), "Rules": rules}
 	if role, isRefused := q.Self.Needs["listGroupMembers"]; isRefused {

@@ -2,6 +2,7 @@ package adminconsole
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -39,6 +40,9 @@ func revisionPage(q *request) error {
 func rollbackPage(q *request) error {
 	id := q.Value("id")
 	preview, err := q.api.Rollback(q.ctx, id, wire.ChangeTerms{}, wire.ChangeMode{DryRun: true, Preview: true})
+	if err != nil && statusOf(err) < http.StatusInternalServerError { // for example, a later revision has changed the same resource
+		return q.done(link("history/show", "id", id), "This revision cannot be rolled back: "+err.Error())
+	}
 	if err != nil {
 		return err
 	}

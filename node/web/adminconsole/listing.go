@@ -30,28 +30,35 @@ type listing[D any] struct {
 	// Teams are the choices of the filter by team, in which "" means all. It is empty if no team can own these resources.
 	Teams []string
 
-	kind  manifest.Kind
-	teams []*manifest.Team
+	kind      manifest.Kind
+	teams     []*manifest.Team
+	hasLabels bool
 }
 
-// Headings returns the list's column headings, with those of the team and the labels after the first.
+// IsEmpty reports whether there is no resource of the kind at all.
+func (l listing[D]) IsEmpty() bool { return len(l.Items) == 0 && !l.IsFiltered }
+
+// Headings returns the list's column headings, followed by those of the team and the labels if there are any.
 func (l listing[D]) Headings(headings ...string) []string {
-	if len(l.teams) == 0 {
-		return slices.Insert(headings, 1, "Labels")
+	if len(l.teams) > 0 {
+		headings = append(headings, "Team")
 	}
-	return slices.Insert(headings, 1, "Team", "Labels")
+	if l.hasLabels {
+		headings = append(headings, "Labels")
+	}
+	return headings
 }
 
 // ownership holds the cells of a row that say whose a resource is.
 type ownership struct {
-	HasTeams bool
-	Team     string
-	Labels   map[string]string
+	HasTeams, HasLabels bool
+	Team                string
+	Labels              map[string]string
 }
 
 // Ownership returns the team and the labels of a resource.
 func (l listing[D]) Ownership(meta manifest.Metadata) ownership {
-	return ownership{len(l.teams) > 0, manifest.OwningTeam(l.teams, l.kind, meta.Name), meta.Labels}
+	return ownership{len(l.teams) > 0, l.hasLabels, manifest.OwningTeam(l.teams, l.kind, meta.Name), meta.Labels}
 }
 
 // loadTeams reads the teams, and returns the one to which the list is limited. A member starts with their own.
@@ -111,6 +118,7 @@ func listResources[D any, P headed[D]](q *request, k manifest.Kind, path string)
 		meta := P(d).Head().Metadata
 		for key := range meta.Labels {
 			orders[sortByLabel+key] = true
+			l.hasLabels = true
 		}
 		owners[d] = manifest.OwningTeam(l.teams, k, meta.Name)
 		return !selector.Matches(meta.Labels) || team != "" && owners[d] != team

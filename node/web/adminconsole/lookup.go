@@ -13,24 +13,6 @@ func envelope(k manifest.Kind, name string) manifest.Envelope {
 	return manifest.Envelope{APIVersion: manifest.APIVersion, Kind: k, Metadata: manifest.Metadata{Name: name}}
 }
 
-func (q *request) toolNames() (names []string, err error) {
-	list, err := q.api.ToolPage(q.ctx, client.ToolQuery{}, client.Page{Limit: suggestions})
-	for _, t := range list.Items {
-		names = append(names, t.Upstream+"/"+t.Name)
-	}
-	return names, err
-}
-
-// suggestCalls adds the agent and tool names that the call form suggests.
-func (q *request) suggestCalls(d data) (err error) {
-	d["AgentNames"], err = q.ownResources(manifest.KindAgent, suggestions)
-	if err != nil {
-		return err
-	}
-	d["ToolNames"], err = q.toolNames()
-	return err
-}
-
 // PublicURL returns the cluster's public URL, or this node's URL if none is set.
 func (q *request) PublicURL() string {
 	list, err := client.ResourcePage[manifest.Cluster](q.ctx, q.api, manifest.KindCluster, client.Page{Limit: 1})

@@ -30,7 +30,7 @@ func overviewPage(q *request) error {
 	asking.Go(func() { examined, risksErr = q.api.Health(ctx) })
 	if since := time.Now().Add(-time.Hour); q.WhyNotAllRecords() == "" {
 		asking.Go(func() {
-			denials, denialsErr = q.api.SearchAudit(ctx, client.AuditQuery{Kind: "use", Decision: "denied", Since: since, Limit: few})
+			denials, denialsErr = q.api.SearchAudit(ctx, client.AuditQuery{Kind: "use", Decision: "denied", Since: since, Limit: few / 2})
 		})
 		asking.Go(func() {
 			failures, failuresErr = q.api.SearchAudit(ctx, client.AuditQuery{Only: "failures", Since: since, Limit: few / 2})
@@ -48,18 +48,28 @@ func overviewPage(q *request) error {
 			names = append(names, g.Upstream)
 		}
 	}
-	for _, name := range first {
-		if !slices.Contains(names, name) {
-			names = append(names, name)
+	var busiest []string
+	for _, g := range usage.Groups {
+		if g.Allowed > 0 && q.isOwn(manifest.KindUpstream, g.Upstream) {
+			busiest = append(busiest, g.Upstream)
 		}
 	}
 	names = slices.DeleteFunc(names, func(name string) bool { return !q.isOwn(manifest.KindUpstream, name) })
+	for _, name := range slices.Concat(busiest, first) {
+		if len(names) < few && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	var steps *firstSteps
+	if q.team == nil && !q.isLiveUpdate() && usageErr == nil && isIdle(usage.Usage) {
+		steps = q.readFirstSteps(ctx)
+	}
 	slices.Reverse(denials.Records)
 	slices.Reverse(failures.Records)
 	return q.render("overview", "Overview", data{
 		"Overview": o, "Members": members, "Attention": attention, "Unknown": unknown, "Upstreams": names, "UpstreamsProblem": err,
 		"Usage": usage, "UsageProblem": usageErr, "Risks": examined.Risks, "RisksProblem": risksErr,
-		"Audit": denials, "Failures": failures, "AuditProblem": cmp.Or(denialsErr, failuresErr),
+		"Audit": denials, "Failures": failures, "AuditProblem": cmp.Or(denialsErr, failuresErr), "Steps": steps,
 	})
 }
 

@@ -134,7 +134,7 @@ func (q *request) render(name, title string, d data) error {
 	}
 	q.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	q.w.WriteHeader(q.status)
-	_, _ = q.w.Write(out.Bytes()) // fails only if the browser has disconnected
+	_, _ = q.w.Write(q.unlinkClosedPages(out.Bytes())) // fails only if the browser has disconnected
 	return nil
 }
 

@@ -43,25 +43,25 @@ func routes() map[string]route {
 		"POST approvals/withdraw":  {handle: withdrawApproval, operation: "withdrawApproval"},
 		"GET credentials":          {handle: credentialsPage},
 		"POST credentials/refresh": {handle: refreshCredential, operation: "refreshCredential"},
+		"POST tokens/rotate":       {handle: rotateToken, operation: "rotateToken"},
 		"POST revoke":              {handle: revoke, operation: "revoke"},
 		"GET revocation":           {handle: revocationPage},
 		"POST admit":               {handle: admit, operation: "admit"},
 
 		"GET agents":         {handle: agentsPage},
 		"POST agents":        {handle: createAgent, again: agentsPage, operation: "putAgent"},
-		"GET agents/show":    {handle: agentPage},
+		"GET agents/show":    {handle: orAbsent("Agent", "name", agentPage)},
 		"POST agents/roles":  {handle: setRoles, again: agentPage, operation: "putAgent"},
 		"POST agents/token":  {handle: issueToken, again: agentPage, operation: "issueToken"},
 		"GET agents/permit":  {handle: permitPage},
 		"POST agents/permit": {handle: permit, again: permitPage, operation: "putPolicy"},
 
 		"GET history":           {handle: historyPage},
-		"GET history/show":      {handle: revisionPage},
+		"GET history/show":      {handle: orAbsent("Revision", "id", revisionPage)},
 		"GET history/rollback":  {handle: rollbackPage},
 		"POST history/rollback": {handle: rollBack, operation: "rollback"},
 
 		"GET policies":  {handle: policiesPage},
-		"POST policies": {handle: checkPolicy, again: policiesPage, operation: "checkPolicy", harmless: true},
 		"GET try":       {handle: tryPage},
 		"POST try/json": {handle: editAsJSON, harmless: true},
 		"POST try":      {handle: tryCall, again: tryPage, operation: "issueToken"},
@@ -86,7 +86,7 @@ func routes() map[string]route {
 	for _, k := range manifest.Kinds() {
 		e := editor{k}
 		all["GET "+e.Path()] = route{handle: e.list}
-		all["GET "+e.Path()+"/edit"] = route{handle: e.open}
+		all["GET "+e.Path()+"/edit"] = route{handle: orAbsent(string(k), "name", e.open)}
 		all["POST "+e.Path()+"/check"] = route{handle: e.check, harmless: true}
 		all["POST "+e.Path()+"/edit"] = route{handle: e.apply, operation: "put" + string(k)}
 		all["POST "+e.Path()+"/delete"] = route{handle: e.delete, operation: "delete" + string(k)}

@@ -42,6 +42,7 @@ func teamRules() map[string]teamRule {
 		"POST upstreams/test":      func(q *request, p url.Values) bool { return q.team.Owns(manifest.KindUpstream, p.Get("name")) },
 		"POST credentials/refresh": func(q *request, p url.Values) bool { return q.ownsCredential(p.Get("id")) },
 		"POST revoke":              (*request).canRevoke,
+		"POST tokens/rotate":       changesAgent,
 	}
 	for _, key := range []string{
 		"POST signout", "GET ", "GET find", "GET usage", "GET approvals", "GET credentials", "GET revocation", "GET agents", "POST agents",
@@ -82,9 +83,9 @@ func (q *request) teamCan(key string, parameters url.Values) bool {
 	return q.team == nil || rule != nil && rule(q, parameters)
 }
 
-// Offered returns a link to a page of the console, or "" if the signed-in team could not do what that page is for.
+// Offered returns a link to a page of the console, or "" if the reader may not open it, or is a team that has no use for it.
 func (q *request) Offered(path string, pairs ...string) string {
-	if !q.teamCan("GET "+path, queryOf(pairs)) {
+	if q.Why("GET "+path) != "" || !q.teamCan("GET "+path, queryOf(pairs)) {
 		return ""
 	}
 	return link(path, pairs...)
@@ -119,6 +120,12 @@ func (q *request) canRevoke(p url.Values) bool {
 func (q *request) ownsCredential(id string) bool {
 	upstream, _, _ := strings.Cut(id, ":")
 	return q.team.Owns(manifest.KindUpstream, upstream)
+}
+
+// OwningTeam returns the team that owns a name, or "" if none is known to.
+func (q *request) OwningTeam(k manifest.Kind, name string) string {
+	teams, _ := client.ResourcePage[manifest.Team](q.ctx, q.api, manifest.KindTeam, client.Page{})
+	return manifest.OwningTeam(teams.Items, k, name)
 }
 
 // isOwn reports whether a name is the signed-in team's. It is true for all other roles.
@@ -165,7 +172,7 @@ func (q *request) WithRollback(r wire.Revision) offeredRevision {
 	if len(r.Changes) == 0 || slices.ContainsFunc(r.Changes, func(c wire.ChangedResource) bool { return !q.isOwn(c.Kind, c.Name) }) {
 		return offeredRevision{Revision: r}
 	}
-	return offeredRevision{r, link("history/rollback", "id", r.ID)}
+	return offeredRevision{r, q.OfferedForm("history/rollback", "id", r.ID)}
 }
 
 // WhyNotAllRecords returns the reason that the signed-in user cannot read the whole audit log, or "" if they can.

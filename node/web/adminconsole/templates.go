@@ -25,7 +25,7 @@ func parseTemplates() map[string]*template.Template {
 		"choose":   func(options []string, f field) field { f.Options = options; return f },
 		"suggest":  func(options []string, f field) field { f.Suggestions = options; return f },
 		"preset":   func(value string, f field) field { f.Value = cmp.Or(f.Value, value); return f },
-		"relative": relative, "breakable": breakable, "authoredText": authoredText, "summary": summary,
+		"relative": relative, "breakable": breakable, "limits": describeLimits, "withoutProvider": withoutProvider, "trimPrefix": strings.TrimPrefix, "summary": summary,
 		"granteeLink": granteeLink, "resourceLink": resourceLink, "diffLines": diffLines,
 		// confirm marks an action as destructive. ask is for other actions that need a confirmation.
 		"confirm": func(question string, a action) action { a.Question, a.Destructive = question, true; return a },
@@ -89,6 +89,11 @@ func (q *request) Pager(next string) (p pager) {
 		p.Next = q.With("after", next)
 	}
 	return p
+}
+
+// HasAny reports whether the request has any of these parameters. An empty list is then the result of a search, and not a first visit.
+func (q *request) HasAny(names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return q.Value(name) != "" })
 }
 
 // ReadOnly reports whether the console refuses all changes.

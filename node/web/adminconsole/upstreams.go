@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -15,7 +16,7 @@ func upstreamRoutes() map[string]route {
 		"GET upstreams":           {handle: upstreamsPage},
 		"POST upstreams/discover": {handle: discover, again: upstreamsPage, operation: "discover"},
 		"POST upstreams":          {handle: addUpstream, again: discover, operation: "putUpstream"},
-		"GET upstreams/show":      {handle: upstreamPage},
+		"GET upstreams/show":      {handle: orAbsent("Upstream", "name", upstreamPage)},
 		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
 		"GET upstreams/grantees":  {handle: granteesPage},
 		"GET upstreams/give":      {handle: giveAccessPage},
@@ -80,8 +81,15 @@ func showUpstream(q *request, d data) error {
 	d["Rules"] = ruleTable{}
 	if !q.isLiveUpdate() { // a live update uses only the tools, and must not count the groups every few seconds
 		d["Rules"], d["RulesProblem"] = q.rulesAt(name) // after a failure, the rest of the page must still work
+		d["Guards"], d["GuardsProblem"] = q.guardsAt(name)
+		d["Toolsets"], d["ToolsetsProblem"] = q.toolsetsAt(u.(*manifest.Upstream))
 	}
 	return q.render("upstream", "Upstream "+name, d)
+}
+
+func (q *request) toolsetsAt(u *manifest.Upstream) ([]string, error) {
+	sets, err := client.ResourcePage[manifest.Toolset](q.ctx, q.api, manifest.KindToolset, client.Page{})
+	return references.ToolsetsAt(u, sets.Items), err
 }
 
 func toolsPage(q *request) error {

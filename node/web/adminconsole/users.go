@@ -6,7 +6,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // peopleRoutes returns the routes of the pages about people, their usage and reviews.
@@ -14,12 +13,12 @@ func peopleRoutes() map[string]route {
 	return map[string]route{
 		"GET usage":         {handle: usagePage},
 		"GET users":         {handle: usersPage},
-		"GET users/show":    {handle: userPage},
+		"GET users/show":    {handle: orAbsent("User", "id", userPage)},
 		"GET people":        {handle: usersPage}, // the former addresses of these two pages
 		"GET people/show":   {handle: userPage},
 		"POST users/erase":  {handle: eraseUser, operation: "eraseUser"},
 		"GET groups":        {handle: groupsPage},
-		"GET groups/show":   {handle: groupPage},
+		"GET groups/show":   {handle: orAbsent("Group", "id", groupPage)},
 		"GET review":        {handle: matrixPage}, // the former address of access
 		"GET review/export": {handle: exportReach, operation: "listReach"},
 		"GET review/unused": {handle: exportUnused, operation: "searchAudit"},
@@ -43,6 +42,9 @@ func userPage(q *request) error {
 	if err != nil {
 		return err
 	}
+	if q.Value("tool") != "" { // the former address of this question
+		return q.done(link("try", "user", user.ID, "tool", q.Value("tool")), "")
+	}
 	d := data{"User": user}
 	d["Tokens"], err = q.api.TokenPage(q.ctx, client.TokenQuery{User: user.ID}, q.page())
 	if err != nil {
@@ -53,21 +55,9 @@ func userPage(q *request) error {
 		return err
 	}
 	d["Problems"], d["ProblemsProblem"] = q.api.UserProblems(q.ctx, user.ID)
-	if q.Value("tool") != "" {
-		d["Decision"], d["DecisionProblem"] = q.checkCallOf(user.ID)
-	}
 	d["IsFolded"] = q.Value("only") == ""
 	addAccess(q, d, client.AccessQuery{User: user.ID, Upstream: q.Value("only")})
 	return q.render("user", textfile.Visible(cmp.Or(user.Name, user.Email, user.Login, user.ID)), d)
-}
-
-// checkCallOf asks the policies whether a user's own apps may call the tool in the request.
-func (q *request) checkCallOf(user string) (wire.PolicyDecision, error) {
-	upstream, tool, err := q.tool()
-	if err != nil {
-		return wire.PolicyDecision{}, err
-	}
-	return q.api.CheckPolicy(q.ctx, wire.PolicyRequest{Agent: wire.AgentInteractive, User: user, Upstream: upstream, Item: tool})
 }
 
 // noteUnknownUser explains an empty result for a filter that matches no user. The API accepts such an id, since its user may be deleted.

@@ -1,4 +1,5 @@
-// Live regions, copy buttons, suggestions, labels of table cells and the search shortcut. Every page works without this script.
+// Live regions, copy buttons, suggestions, labels of table cells, the search shortcut and one preference.
+// Every page works without this script.
 const every = 3000;
 const toggle = document.getElementById('live');
 const status = document.getElementById('live-status');
@@ -101,3 +102,10 @@ document.addEventListener('keydown', (event) => {
 });
 
 enhance(document);
+
+// The style sheet shows ids and exact times while this box is ticked. The browser remembers the choice.
+const exact = document.getElementById('exact');
+if (exact) {
+  exact.checked = localStorage.getItem('exact') === 'true';
+  exact.addEventListener('change', () => localStorage.setItem('exact', exact.checked));
+}

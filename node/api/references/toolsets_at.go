@@ -1,0 +1,17 @@
+package references
+
+import (
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy/toolset"
+)
+
+// ToolsetsAt names those of the tool sets that can contain an item of the upstream.
+func ToolsetsAt(u *manifest.Upstream, sets []*manifest.Toolset) (names []string) {
+	upstream := u.Record()
+	for _, set := range sets {
+		if toolset.Covers(new(set.Record()), &upstream) {
+			names = append(names, set.Metadata.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,69 @@
+package server
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestConsoleShowsFirstStepsUntilTheFirstCall(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	f.apply(&raftfsm.DeletePolicy{Name: "all"})
+	first := o.open(o.base)
+	o.shows(first, http.StatusOK, "Give access to crm")
+	o.shows(first, http.StatusOK, "<h2>Health")
+	hold(t, "two steps done and no charts", strings.Count(first.text, "(done)") == 2 && !strings.Contains(first.text, "chart"), first.text)
+	p.apply("Policy", "policies/a", `{"allow":[{"agents":["A"],"tools":["wiki/*"]}]}`)
+	o.shows(o.open(o.base), http.StatusOK, "Issue a token for A")
+	f.serves(p.rt, "wiki")
+	f.reached("the charts", func() bool { return strings.Contains(o.open(o.base).text, "chart") })
+}
+
+func TestConsoleShowsAllThatAppliesToAServer(t *testing.T) {
+	t.Parallel()
+	_, p, o := newWiki(t)
+	p.apply("Upstream", "upstreams/desk", `{"url":"`+p.crm.URL+`","pin":true,"limits":{"perDay":2000},"toolLimits":{"t":{"atOnce":1}},
+		"timeout":"30s","listing":{"summary":"<Tickets>"},"credential":{"grant":"static","header":{"name":"X-Key","value":"key-of-desk"}}}`)
+	p.apply("Redaction", "redactions/everywhere", `{"classes":["card"]}`)
+	p.apply("Redaction", "redactions/elsewhere", `{"classes":["email"],"upstreams":["wiki"]}`)
+	p.apply("Check", "checks/scanner", `{"url":"`+p.crm.URL+`","upstreams":["desk"]}`)
+	p.apply("Toolset", "toolsets/support", `{"include":[{"upstream":"d*"}]}`)
+	p.apply("Toolset", "toolsets/elsewhere", `{"include":[{"upstream":"wiki"}]}`)
+	got := o.open(o.base + "upstreams/show?name=desk")
+	for _, says := range []string{
+		"Replace key", "2,000 calls a day", "1 call at once", "within 30s", "&lt;Tickets&gt;", "refused until they are approved",
+		">everywhere<", ">scanner<", ">support<",
+	} {
+		o.shows(got, http.StatusOK, says)
+	}
+	hold(t, "nothing of another server", !strings.Contains(got.text, "elsewhere"), got.text)
+
+	o.shows(o.open(o.base+"credentials"), http.StatusOK, "No credential needs attention")
+	o.post("revoke", "kind=credential&id=desk:gateway")
+	top, _, _ := strings.Cut(o.open(o.base+"credentials").text, "All credentials")
+	hold(t, "the revoked key above the list", strings.Contains(top, "Replace the key of"), top)
+}
+
+func TestConsoleNamesAnAgentsOwnerByAddress(t *testing.T) {
+	t.Parallel()
+	_, _, o := newWiki(t)
+	o.shows(o.post("agents", "name=B&owner=ann@corp.example"), http.StatusOK, `title="corp#ann"><bdi>ann@corp.example<`)
+}
+
+func TestConsoleRotatesAToken(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	for overlap, oldStatus := range map[string]int{"1h": http.StatusOK, "0s": http.StatusUnauthorized} {
+		id, old := f.issue("A")
+		next := regexp.MustCompile(`spt_\w+`).FindString(o.post("tokens/rotate", "id="+id+"&overlap="+overlap).text)
+		for token, status := range map[string]int{old: oldStatus, next: http.StatusOK} {
+			if resp, body := f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+token)); resp.StatusCode != status {
+				t.Errorf("overlap %s, old token %v: got the status %d, want %d: %s", overlap, token == old, resp.StatusCode, status, body)
+			}
+		}
+	}
+}
