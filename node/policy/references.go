@@ -7,6 +7,7 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
+	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -53,6 +54,28 @@ func References(name, text string) (found []Reference, err error) {
 		}
 	}
 	return found, err
+}
+
+// NamesProvider reports whether valid Cedar text uses the entity type Provider.
+func NamesProvider(text string) (found bool) {
+	if !strings.Contains(text, string(typeProvider)) {
+		return false
+	}
+	list, _ := parse("", text)
+	for _, one := range list {
+		tree := (*ast.Policy)(one.AST())
+		found = found || slices.ContainsFunc(entitiesIn(tree), func(uid types.EntityUID) bool { return uid.Type == typeProvider })
+		ast.Inspect(eval.PolicyToNode(tree), func(n ast.IsNode) bool {
+			switch v := n.(type) {
+			case ast.NodeTypeIs:
+				found = found || v.EntityType == typeProvider
+			case ast.NodeTypeIsIn:
+				found = found || v.EntityType == typeProvider
+			}
+			return !found
+		})
+	}
+	return found
 }
 
 // HasBroadPermit reports whether a permit of the policy can apply to agents or upstreams that it does not name.

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// HostedDomainClaim is the claim in which Google names a user's Workspace domain. Personal accounts lack it.
-const HostedDomainClaim = "hd"
+// hostedDomainClaim is the claim in which Google names a user's Workspace domain. Personal accounts lack it.
+const hostedDomainClaim = "hd"
 
 // RulesToCedar translates rules to Cedar. It emits one statement per rule, principal and item type (tool, prompt or resource),
 // and beside each permit that needs an approval a forbid with @approval.
@@ -114,8 +114,8 @@ func principalScopes(r raftfsm.PolicyRule) (scopes []ruleScope) {
 		scope := ruleScope{text: "principal in " + cedarUID(typeProvider, idp)}
 		if r.HostedDomain != "" {
 			scope.conditions = []string{
-				fmt.Sprintf("principal.hasTag(%q)", HostedDomainClaim),
-				fmt.Sprintf("principal.getTag(%q) == %s", HostedDomainClaim, types.String(r.HostedDomain).MarshalCedar()),
+				fmt.Sprintf("principal.hasTag(%q)", hostedDomainClaim),
+				fmt.Sprintf("principal.getTag(%q) == %s", hostedDomainClaim, types.String(r.HostedDomain).MarshalCedar()),
 			}
 		}
 		scopes = append(scopes, scope)

@@ -59,6 +59,13 @@ func guards() []guard {
 		{name: "forbid by group", holds: stops("-guard"), declare: func(s *scene) {
 			s.cedar("guard", `forbid (principal in Group::%q, action == Action::"tools/call", resource == Tool::"%s/pay");`, s.group, s.upstream)
 		}},
+		{name: "deny of a user despite everyone", holds: stops("-guard"), declare: func(s *scene) {
+			s.add("Policy", "everyone", `{"allow":[{"everyoneAt":[%q],"tools":["%s/*"]}]}`, s.provider, s.upstream)
+			s.add("Policy", "guard", `{"deny":[{"users":["%s#%s"],"tools":["%s/pay"]}]}`, s.provider, s.name, s.upstream)
+		}},
+		{name: "deny of everyone", holds: stops("-guard"), declare: func(s *scene) {
+			s.add("Policy", "guard", `{"deny":[{"everyoneAt":[%q],"tools":["%s/pay"]}]}`, s.provider, s.upstream)
+		}},
 		{name: "forbid by argument", holds: stops("-guard"), declare: func(s *scene) {
 			s.cedar("guard", `forbid (principal, action, resource == Tool::"%s/pay") %s;`, s.upstream, ofPayroll)
 		}},

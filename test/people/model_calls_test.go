@@ -52,6 +52,7 @@ func (m *model) allowedTools(t *token, u *user) map[string]bool {
 		"permit_group": groups.isStaff(), "forbid_group": !groups.mayBeContractor(),
 		"permit_attribute": employeeType.isStaff(), "forbid_attribute": !employeeType.mayBeContractor(),
 		"permit_address": address.isStaff(), "forbid_address": !address.mayBeContractor(),
+		"permit_everyone": true, "permit_everyone_but_group": !groups.mayBeContractor(),
 	}
 }
 

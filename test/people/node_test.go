@@ -61,6 +61,10 @@ func (w *world) setUp() {
 		document("Agent", "chat", object{"clients": []string{"chat-app"}}),
 		document("Agent", "researcher", object{}),
 		document("Policy", "rules", object{"cedar": policies}),
+		document("Policy", "everyone", object{"allow": []object{{"everyoneAt": []string{"corp"}, "tools": []string{"wiki/permit_everyone*"}}}}),
+		document("Policy", "except", object{"deny": []object{
+			{"groups": []string{"corp#contractor"}, "tools": []string{"wiki/permit_everyone_but_group"}},
+		}}),
 	)
 	w.applyProviders()
 	w.applyUpstreams()

@@ -14,10 +14,11 @@ func (x *GroupRules) MarkEnded(rules []GroupRule, now time.Time) {
 		if !ok || rule.Kind != manifest.KindPolicy {
 			continue
 		}
-		for n, stored := range p.Rules {
-			end, _ := stored.End() // a stored rule is valid
-			if !end.IsZero() && !now.Before(end) && rule.Pointer == fmt.Sprint("/spec/allow/", n, "/groups") {
-				rules[i].Problem = "this rule has ended and gives no access: remove it, or set a later end"
+		spec := manifest.PolicyOf(p).Spec
+		for n, stored := range spec.Rules() {
+			end := stored.End()
+			if !end.IsZero() && !now.Before(end) && rule.Pointer == fmt.Sprint(spec.RulesPointer(), "/", n, "/groups") {
+				rules[i].Problem = "this rule has ended and has no effect: remove it, or set a later end"
 			}
 		}
 	}

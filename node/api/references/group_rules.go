@@ -91,8 +91,12 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 	if p.Spec.Shadow {
 		mode = " (shadow: not enforced)"
 	}
-	for i, rule := range p.Spec.Allow {
-		summary := "allows " + someOf(slices.Concat(rule.Tools, rule.Prompts, rule.Resources))
+	verb := "allows "
+	if len(p.Spec.Deny) > 0 {
+		verb = "denies "
+	}
+	for i, rule := range p.Spec.Rules() {
+		summary := verb + someOf(slices.Compact(rule.Items()))
 		if len(rule.Arguments) > 0 {
 			summary += ", for some arguments"
 		}
@@ -102,9 +106,9 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 		if rule.Approval != nil {
 			summary += ", with approval by " + rule.Approval.By
 		}
-		x.add(ruleAt(p, fmt.Sprint("/spec/allow/", i, "/groups"), summary+mode), rule.Groups...)
+		x.add(ruleAt(p, fmt.Sprint(p.Spec.RulesPointer(), "/", i, "/groups"), summary+mode), rule.Groups...)
 	}
-	if len(p.Spec.Allow) > 0 || !strings.Contains(p.Spec.Cedar, "Group") { // parsing is the slow part
+	if len(p.Spec.Rules()) > 0 || !strings.Contains(p.Spec.Cedar, "Group") { // parsing is the slow part
 		return
 	}
 	found, _ := policy.References(p.Metadata.Name, p.Spec.Cedar) // Check reports a stored policy that does not parse

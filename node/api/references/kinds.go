@@ -90,15 +90,19 @@ func (c *checker) checkToolLimits(limits map[string]manifest.Limits) {
 }
 
 func (c *checker) checkPolicy(s *manifest.PolicySpec) {
-	if len(s.Allow) == 0 {
+	if len(s.Rules()) == 0 {
 		c.checkCedar(s.Cedar)
 	}
-	for i, rule := range s.Allow {
-		at := fmt.Sprint("/spec/allow/", i)
+	for i, rule := range s.Rules() {
+		at := fmt.Sprint(s.RulesPointer(), "/", i)
 		c.reportEach(at+"/agents", rule.Agents, c.agent)
 		c.reportEach(at+"/roles", rule.Roles, c.role)
-		c.checkPermittedGroups(at+"/groups", rule.Groups)
-		c.checkPermittedUsers(at+"/users", rule.Users)
+		c.reportEach(at+"/everyoneAt", rule.EveryoneAt, c.provider)
+		if len(s.Deny) > 0 {
+			c.checkDeniedPeople(at, rule)
+		} else {
+			c.checkPermittedPeople(at, rule)
+		}
 		c.reportEach(at+"/tools", rule.Tools, c.permittedTool)
 		c.reportEach(at+"/prompts", rule.Prompts, c.item)
 		c.reportEach(at+"/resources", rule.Resources, c.item)
@@ -106,7 +110,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 			c.checkBounds(pointerTo(at+"/arguments", name), rule.Arguments[name])
 		}
 		if end := rule.End(); !end.IsZero() && end.Before(time.Now()) {
-			c.noteForAuthor(at+"/until", "has passed, so the rule permits nothing: remove the rule, or give a later date")
+			c.noteForAuthor(at+"/until", "has passed, so the rule has no effect: remove the rule, or give a later date")
 		}
 		if a := rule.Approval; a != nil {
 			c.addWarning(Warning{Pointer: at + "/approval/by", Message: c.approver(a.By), IsNote: c.needsAdministrator(a.By), about: a.By})
@@ -162,6 +166,8 @@ func (c *checker) entity(r policy.Reference) string {
 		return c.approver(r.ID)
 	case "User", "Group":
 		return c.userOrGroup(r.ID)
+	case "Provider":
+		return c.provider(r.ID)
 	case "Upstream":
 		return c.upstream(r.ID)
 	case "Label":

@@ -162,10 +162,14 @@ func (c *checker) userOrGroup(id string) string {
 	if !isQualified {
 		return id + " names no identity provider: write IDENTITY-PROVIDER#NAME"
 	}
-	if _, ok := c.view.IdentityProvider(provider); ok {
+	return c.provider(provider)
+}
+
+func (c *checker) provider(name string) string {
+	if _, ok := c.view.IdentityProvider(name); ok {
 		return ""
 	}
-	return missing("identity provider", provider)
+	return missing("identity provider", name)
 }
 
 func (c *checker) upstream(name string) string {

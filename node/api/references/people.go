@@ -13,32 +13,86 @@ import (
 // checkPeople checks the users and groups that r stands for, which is one of all names in a policy. The role of a permit has its own notes.
 func (c *checker) checkPeople(position string, r policy.Reference, all []policy.Reference) {
 	const at = "/spec/cedar"
-	switch role, isRole := c.view.Role(r.ID); {
+	switch {
 	case r.Type == "Group" && r.InForbid:
 		c.checkGuardedGroup(at, position, r.ID)
 	case r.Type == "Group":
 		c.checkPermittedGroup(at, position, r.ID)
 	case r.Type == "User" && r.InForbid:
-		c.checkForbiddenUser(position, r.ID, c.isTeams(), func(id string) bool {
+		c.checkForbiddenUser(at, position, r.ID, c.isTeams(), func(id string) bool {
 			return slices.ContainsFunc(all, func(other policy.Reference) bool { return other.InForbid && other.ID == id })
 		})
 	case r.Type == "User":
 		c.checkPermittedUser(at, position, r.ID)
-	case r.Type == "Role" && r.InForbid && isRole:
-		position += "role " + role.Name + ": "
-		for _, group := range role.Groups {
-			c.checkGuardedGroup(at, position, group)
+	case r.Type == "Role" && r.InForbid:
+		c.checkForbiddenRole(at, position, r.ID)
+	}
+}
+
+func (c *checker) checkPermittedPeople(at string, rule manifest.Rule) {
+	c.checkPermittedGroups(at+"/groups", rule.Groups)
+	c.checkPermittedUsers(at+"/users", rule.Users)
+	for i, name := range rule.EveryoneAt {
+		pointer := fmt.Sprint(at, "/everyoneAt/", i)
+		if p, ok := c.view.IdentityProvider(name); ok { // writes are refused, but two concurrent ones can pass each other's check
+			c.report(pointer, manifest.EveryoneProblem(p, rule.HostedDomain))
 		}
-		isForTeam := c.isTeams() || c.isTeamRole(role)
-		for _, user := range role.Users {
-			c.checkForbiddenUser(position, user, isForTeam, func(id string) bool { return slices.Contains(role.Users, id) })
+		note := "everyone at " + name + " includes guests, and anybody who can register there"
+		if rule.HostedDomain != "" {
+			note = "everyone at " + name + " includes every account of " + rule.HostedDomain + ", also those of guests"
 		}
+		c.noteForAuthor(pointer, note)
+	}
+}
+
+func (c *checker) checkDeniedPeople(at string, rule manifest.Rule) {
+	c.reportEach(at+"/groups", rule.Groups, c.userOrGroup)
+	c.reportEach(at+"/users", rule.Users, c.userOrGroup)
+	for i, group := range rule.Groups {
+		c.checkGuardedGroup(fmt.Sprint(at, "/groups/", i), "", group)
+	}
+	for i, user := range rule.Users {
+		c.checkForbiddenUser(fmt.Sprint(at, "/users/", i), "", user, c.isTeams(), func(id string) bool { return slices.Contains(rule.Users, id) })
+	}
+	hasGroups := len(rule.Groups) > 0
+	for i, name := range rule.Roles {
+		c.checkForbiddenRole(fmt.Sprint(at, "/roles/", i), "", name)
+		role, ok := c.view.Role(name)
+		hasGroups = hasGroups || ok && len(role.Groups) > 0
+	}
+	if hasGroups {
+		c.noteForAuthor(at, "also denies the provider's users whose groups are unknown, and those whose membership is in doubt")
+	}
+}
+
+func (c *checker) checkForbiddenRole(pointer, prefix, name string) {
+	role, ok := c.view.Role(name)
+	if !ok {
+		return
+	}
+	prefix += "role " + name + ": "
+	for _, group := range role.Groups {
+		c.checkGuardedGroup(pointer, prefix, group)
+	}
+	isForTeam := c.isTeams() || c.isTeamRole(role)
+	for _, user := range role.Users {
+		c.checkForbiddenUser(pointer, prefix, user, isForTeam, func(id string) bool { return slices.Contains(role.Users, id) })
+	}
+}
+
+// checkWildcardUser reports IDP#*, which a team's callers accept, but a rule compares literally. Giving it a meaning would widen stored
+// rules, and a warning would fail strict pipelines that have always had it.
+func (c *checker) checkWildcardUser(pointer, prefix, id string) {
+	if idp, name, _ := strings.Cut(id, "#"); strings.Contains(name, "*") && !c.isKnownUser(id) {
+		problem := id + " matches nobody, because * is no wildcard in a user: for all users, write a rule with everyoneAt: [" + idp + "]"
+		c.addWarning(Warning{Pointer: pointer, Message: prefix + problem, IsNote: true})
 	}
 }
 
 // checkForbiddenUser reports a name that is not a user's present id. isNamed reports whether the rule also has another id.
-func (c *checker) checkForbiddenUser(prefix, id string, isForTeam bool, isNamed func(id string) bool) {
-	w := Warning{Pointer: "/spec/cedar", IsNote: true}
+func (c *checker) checkForbiddenUser(pointer, prefix, id string, isForTeam bool, isNamed func(id string) bool) {
+	c.checkWildcardUser(pointer, prefix, id)
+	w := Warning{Pointer: pointer, IsNote: true}
 	if problem, isCertain := c.mistakenUser(id, isForTeam); problem != "" {
 		w.Message, w.IsNote = prefix+problem, !isCertain
 	} else if newer := c.newerID(id); newer != "" && !isNamed(newer) {
@@ -48,6 +102,7 @@ func (c *checker) checkForbiddenUser(prefix, id string, isForTeam bool, isNamed 
 }
 
 func (c *checker) checkPermittedUser(pointer, prefix, id string) {
+	c.checkWildcardUser(pointer, prefix, id)
 	if problem, _ := c.mistakenUser(id, c.isTeams()); problem != "" {
 		c.noteForAuthor(pointer, prefix+problem)
 	}

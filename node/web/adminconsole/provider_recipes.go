@@ -46,12 +46,12 @@ func recipes() []recipe {
 		ID: "google", Title: "Google Workspace",
 		Spec: manifest.IdentityProviderSpec{
 			Issuer: "https://accounts.google.com", Scopes: []string{"profile", "email"},
-			AuthorizeParams: map[string]string{"access_type": "offline"},
+			AuthorizeParams: map[string]string{"access_type": "offline"}, Claims: manifest.ClaimNames{Attributes: []string{"hd"}},
 		},
 		Steps: []string{
 			"In a Google Cloud project of your organization, set the app's audience to Internal. An external app admits every Google account.",
 			"Create an OAuth client for a web application, with the redirect URI below.",
-			"Google sends no groups. Give access to single people, or have a tool of your own push the groups by SCIM.",
+			"Google sends no groups. Give access to everyone in your domain or to single people, or have a tool push the groups by SCIM.",
 		},
 	}, {
 		ID: "keycloak", Title: "Keycloak", IssuerExample: "https://HOST/realms/REALM",

@@ -80,6 +80,9 @@ func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 			e.addNotes("pruning it needs --yes, because that destroys " + e.Losses.Join(" and "))
 		}
 		e.addNotes(noteCapsUnderAllowance(after, e.command)...)
+		if e.Kind == manifest.KindIdentityProvider && e.err == nil {
+			e.err = checkEveryoneAt(after, e.Name)
+		}
 		if e.Kind == manifest.KindTeam && e.err == nil {
 			var notes []string
 			notes, e.err = reviewTeam(v, after, e.Name)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -18,14 +20,18 @@ func (a *API) policies() resource[manifest.Policy] {
 		writers: route.Security,
 		plan: func(_ context.Context, v raftfsm.View, d *manifest.Policy) (plan[manifest.Policy], error) {
 			// A client that has read the policy and edited its rules sends back the translation of the stored rules.
+			// A client of 0.5.0 sends only that for deny rules, which it does not know.
 			if stored, ok := v.Policy(d.Metadata.Name); ok && len(stored.Rules) > 0 && stored.Cedar == d.Spec.Cedar {
+				if len(d.Spec.Rules()) == 0 {
+					d.Spec.Deny = manifest.PolicyOf(stored).Spec.Deny
+				}
 				manifest.DropTranslation(d)
 			}
 			next, found, invalid := CompilePolicy(v, d)
 			p, err := planned(v, manifest.PolicyOf(&next), &raftfsm.PutPolicy{Time: a.Now(), Policy: next})
 			p.warnings, p.notes = slices.Concat(found.Notes, found.Warnings), found.Notes
 			if p.command != nil || !hasTeams(v) {
-				return p, cmp.Or(invalid, err)
+				return p, cmp.Or(invalid, err, checkPolicyLevel(v, &next))
 			}
 			// The stored policy is in force either way, and a tool of another team may have changed its schema since.
 			if invalid != nil {
@@ -38,10 +44,42 @@ func (a *API) policies() resource[manifest.Policy] {
 	}
 }
 
+// checkPolicyLevel also reads the Cedar text, because an older node denies every call while a policy has a type that it does not know.
+func checkPolicyLevel(v raftfsm.View, p *raftfsm.Policy) error {
+	if v.UsesLevel(raftfsm.LeaverLevel) || !p.HasDenyRules() && !policy.NamesProvider(p.Cedar) {
+		return nil
+	}
+	return huma.Error409Conflict("rules that deny, or that name everyone at a provider, need the upgrade from 0.5.0 to be finished: " +
+		"`sallyport doctor` names the nodes that hold it back")
+}
+
+// checkEveryoneAt refuses the write of an identity provider if the rules for everyone there do not fit it. v is the result of the whole
+// change, which may correct those rules too.
+func checkEveryoneAt(v raftfsm.View, name string) error {
+	provider, exists := v.IdentityProvider(name)
+	if !exists {
+		return nil
+	}
+	for p := range v.Policies() {
+		for _, rule := range p.Rules {
+			if rule.Deny || !slices.Contains(rule.EveryoneAt, name) {
+				continue
+			}
+			if problem := manifest.EveryoneProblem(provider, rule.HostedDomain); problem != "" {
+				return manifest.Problems{{Pointer: "/spec", Message: "does not fit policy " + p.Name + ", which permits everyone here: " + problem}}
+			}
+		}
+	}
+	return nil
+}
+
 // CompilePolicy returns the stored form of a policy, with its rules translated to Cedar and the Cedar text checked against v. The error is
 // a manifest.Problems.
 func CompilePolicy(v raftfsm.View, d *manifest.Policy) (next raftfsm.Policy, found policy.Findings, err error) {
 	next = d.Record()
+	if problems := manifest.EveryoneProblems(v, &next); len(problems) > 0 {
+		return next, found, problems
+	}
 	for i, rule := range next.Rules {
 		next.Rules[i].Tools = slices.Clone(rule.Tools)
 		for j, id := range rule.Tools {
@@ -52,8 +90,9 @@ func CompilePolicy(v raftfsm.View, d *manifest.Policy) (next raftfsm.Policy, fou
 	if len(next.Rules) > 0 {
 		written := policy.RulesToCedar(next.Rules)
 		if next.Cedar != "" && next.Cedar != written {
+			rules := manifest.Problem{Pointer: d.Spec.RulesPointer()}.Field()
 			return next, found, manifest.Problems{{
-				Pointer: "/spec/cedar", Message: "differs from the translation of spec.allow: remove one of the two",
+				Pointer: "/spec/cedar", Message: "differs from the translation of " + rules + ": remove one of the two",
 			}}
 		}
 		next.Cedar = written
@@ -61,7 +100,7 @@ func CompilePolicy(v raftfsm.View, d *manifest.Policy) (next raftfsm.Policy, fou
 	if found, err = policy.Validate(v, next.Name, next.Cedar); err != nil {
 		if len(next.Rules) > 0 {
 			pointer, problem := policy.ExplainRules(v, next.Rules)
-			return next, found, manifest.Problems{{Pointer: "/spec/allow" + pointer, Message: problem}}
+			return next, found, manifest.Problems{{Pointer: d.Spec.RulesPointer() + pointer, Message: problem}}
 		}
 		return next, found, manifest.Problems{{Pointer: "/spec/cedar", Message: err.Error()}}
 	}

@@ -1,0 +1,33 @@
+//go:build faults && upgrade
+
+package faults
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Pipelines and laptops are upgraded later than the cluster, and the previous release does not know deny rules.
+func TestUpgradeKeepsDenyRulesFromAnOlderCommandLine(t *testing.T) {
+	ctx, u := formEarlier(t, settings(t).Program)
+	rules := []object{{"agents": []string{"intern"}, "tools": []string{"ledger/pay"}}}
+	u.must(u.Cluster.put(ctx, "policies", "Policy", "except", object{"deny": rules}))
+	read := func() string {
+		out, err := u.CLI(ctx, 0, "get", "policy", "except", "-o", "yaml")
+		u.must(err)
+		return out.stdout
+	}
+
+	u.Cluster.program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
+	file := filepath.Join(t.TempDir(), "except.yaml")
+	u.must(os.WriteFile(file, []byte(read()), 0o600))
+	_, err := u.CLI(ctx, 0, "apply", "-f", file)
+	u.must(err)
+
+	u.Cluster.program = u.today
+	if got := read(); !strings.Contains(got, "deny:") {
+		t.Errorf("after get and apply by the previous release, the policy is\n%s\nwant it to keep its deny rule", got)
+	}
+}
