@@ -35,7 +35,8 @@ const attrEmail types.String = "email"
 
 func entityTypes() []types.EntityType {
 	return []types.EntityType{
-		typeAgent, typeRole, typeUser, typeGroup, typeProvider, typeTool, typePrompt, typeResource, typeUpstream, typeLabel, typeHeaders, typeAction,
+		typeAgent, typeRole, typeUser, typeGroup, typeProvider,
+		typeTool, typePrompt, typeResource, typeUpstream, typeLabel, typeHeaders, typeAction,
 	}
 }
 
