@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,31 +20,11 @@ import (
 func (n *connection) provisionAgent(
 	ctx context.Context, c *cobra.Command, node *client.Client, access profile.Access, agent string, upstreams []applyResult,
 ) (flags []string, err error) {
-	envelope := func(k manifest.Kind, name string) manifest.Envelope {
-		return manifest.Envelope{APIVersion: manifest.APIVersion, Kind: k, Metadata: manifest.Metadata{Name: name}}
+	if err := createImportedAgent(ctx, c, node, agent); err != nil {
+		return nil, err
 	}
-	resources := []manifest.Resource{
-		&manifest.Agent{Envelope: envelope(manifest.KindAgent, agent), Spec: manifest.AgentSpec{ToolErrors: manifest.ToolErrorsResult}},
-		&manifest.Policy{Envelope: envelope(manifest.KindPolicy, agent+"-imported")},
-	}
-	for i, r := range resources {
-		existing, _, err := node.Get(ctx, r.Head().Kind, r.Head().Metadata.Name)
-		switch {
-		case err == nil && i == 0:
-			continue // an existing agent keeps its roles
-		case err == nil:
-			r = existing
-		case !client.IsNotFound(err):
-			return nil, fmt.Errorf("read %s: %w", reference(r), err)
-		}
-		if policy, ok := r.(*manifest.Policy); ok {
-			policy.Spec.Cedar = extendPolicy(policy.Spec.Cedar, agent, upstreams)
-		}
-		answer, err := node.Put(ctx, r, client.PutOptions{})
-		if err != nil {
-			return nil, fmt.Errorf("write %s: %w", reference(r), err)
-		}
-		notePut(c, putResult(answer))
+	if err := permitImported(ctx, c, node, agent, upstreams); err != nil {
+		return nil, err
 	}
 	issued, err := node.IssueToken(ctx, wire.TokenRequest{Agent: agent})
 	if err != nil {
@@ -66,32 +45,69 @@ func (n *connection) provisionAgent(
 	return flags, err
 }
 
-var upstreamInPolicy = regexp.MustCompile(`Upstream::"([a-z0-9-]+)"`)
+func importedEnvelope(k manifest.Kind, name string) manifest.Envelope {
+	return manifest.Envelope{APIVersion: manifest.APIVersion, Kind: k, Metadata: manifest.Metadata{Name: name}}
+}
 
-// extendPolicy returns the Cedar policy text in before, extended so that agent may also use the upstreams. Manual edits are preserved.
-func extendPolicy(before, agent string, upstreams []applyResult) string {
-	permit := func(names []string) string {
-		slices.Sort(names)
-		for i, name := range names {
-			names[i] = fmt.Sprintf("Upstream::%q", name)
-		}
-		return fmt.Sprintf("permit (principal == Agent::%q, action, resource)\n  when { resource in [%s] };\n", agent, strings.Join(names, ", "))
+func putAndNote(ctx context.Context, c *cobra.Command, node *client.Client, r manifest.Resource, etag string) error {
+	answer, err := node.Put(ctx, r, client.PutOptions{IfMatch: etag})
+	if err != nil {
+		return fmt.Errorf("write %s: %w", reference(r), err)
 	}
-	var old, added []string
-	for _, match := range upstreamInPolicy.FindAllStringSubmatch(before, -1) {
-		old = append(old, match[1])
+	notePut(c, putResult(answer))
+	return nil
+}
+
+// createImportedAgent leaves an existing agent as it is.
+func createImportedAgent(ctx context.Context, c *cobra.Command, node *client.Client, name string) error {
+	if _, _, err := node.Get(ctx, manifest.KindAgent, name); !client.IsNotFound(err) {
+		return err
 	}
+	spec := manifest.AgentSpec{ToolErrors: manifest.ToolErrorsResult}
+	return putAndNote(ctx, c, node, &manifest.Agent{Envelope: importedEnvelope(manifest.KindAgent, name), Spec: spec}, "")
+}
+
+// permitImported adds the upstreams to the agent's policy. If that is written in Cedar, as earlier releases did, they get a second one.
+func permitImported(ctx context.Context, c *cobra.Command, node *client.Client, agent string, upstreams []applyResult) error {
+	var names []string
 	for _, u := range upstreams {
-		if !slices.Contains(old, u.Name) {
-			added = append(added, u.Name)
+		names = append(names, u.Name)
+	}
+	for _, name := range []string{agent + "-imported", agent + "-imported-rules"} {
+		stored, etag, err := node.Get(ctx, manifest.KindPolicy, name)
+		if client.IsNotFound(err) {
+			stored = &manifest.Policy{Envelope: importedEnvelope(manifest.KindPolicy, name)}
+		} else if err != nil {
+			return fmt.Errorf("read policy/%s: %w", name, err)
+		}
+		policy := stored.(*manifest.Policy)
+		names = unnamedUpstreams(policy.Spec.Cedar, names)
+		if len(names) == 0 {
+			return nil
+		}
+		if policy.Spec.Cedar == "" || len(policy.Spec.Allow) > 0 {
+			policy.Spec.Allow = append(policy.Spec.Allow, rulesForAgent(agent, names)...)
+			return putAndNote(ctx, c, node, manifest.Declared(policy), etag)
 		}
 	}
-	switch {
-	case len(added) == 0:
-		return before
-	case before == "" || before == permit(slices.Clone(old)):
-		return permit(append(old, added...))
-	default:
-		return strings.TrimSuffix(before, "\n") + "\n" + permit(added)
+	return fmt.Errorf("the policies of agent %s have no allow rules: run `sallyport access give UPSTREAM --agent %[1]s`", agent)
+}
+
+// unnamedUpstreams drops the upstreams that a policy's text names, so that access which was narrowed by hand stays narrow.
+func unnamedUpstreams(cedar string, names []string) []string {
+	return slices.DeleteFunc(names, func(name string) bool {
+		return strings.Contains(cedar, `Upstream::"`+name+`"`) || strings.Contains(cedar, `::"`+name+`/`)
+	})
+}
+
+func rulesForAgent(agent string, upstreams []string) (rules []manifest.Rule) {
+	const maxItems = 64
+	for part := range slices.Chunk(upstreams, maxItems) {
+		var all []string
+		for _, name := range part {
+			all = append(all, name+"/*")
+		}
+		rules = append(rules, manifest.Rule{Agents: []string{agent}, Tools: all, Prompts: all, Resources: all})
 	}
+	return rules
 }
