@@ -86,7 +86,8 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 	bodies := map[string]string{
 		"apply": changeBody("", teamFiles("hr")[1]), "change": `{"delete":[{"kind":"Agent","name":"hr-a"}]}`, "rollback": `{}`,
 		"issueToken": `{"agent":"hr-a"}`, "rotateToken": `{}`, "discover": `{"url":"https://a.hr.example"}`,
-		"revoke": `{"kind":"agent","id":"hr-a"}`,
+		"revoke": `{"kind":"agent","id":"hr-a"}`, "grantAccess": `{"agent":"fin-a","upstream":"hr-a","tools":["*"]}`,
+		"withdrawAccess": `{"agent":"hr-a","upstream":"hr-a","method":"only"}`,
 	}
 	ids := map[string]string{"rollback": revision, "rotateToken": token, "refreshCredential": url.PathEscape("hr-a:gateway")}
 	var described struct {

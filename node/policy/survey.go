@@ -36,6 +36,7 @@ type Survey struct {
 	// doubtful surveys the further readings of the user.
 	doubtful    []*Survey
 	unknownFact string
+	isForNow    bool
 }
 
 type openPermit struct {
@@ -79,6 +80,16 @@ func (v Version) Survey(r Request) *Survey {
 	return s
 }
 
+// ForNow returns a survey in which the end of a rule does not make its permit conditional.
+func (s *Survey) ForNow() *Survey {
+	now := *s
+	now.isForNow, now.doubtful = true, nil
+	for _, other := range s.doubtful {
+		now.doubtful = append(now.doubtful, other.ForNow())
+	}
+	return &now
+}
+
 // Problem returns the reason that these policies deny every call, or nil.
 func (v Version) Problem() error { return v.compiled.broken }
 
@@ -110,14 +121,18 @@ func (v Version) PermitsOn(upstream string, now time.Time) (permits []Clause) {
 // WrittenClause is a whole statement. Text is its Cedar without the condition that End stands for.
 type WrittenClause struct {
 	Clause
-	Text string
-	End  time.Time
+	Text      string
+	End       time.Time
+	IsOfTools bool // the scope admits nothing but tool calls
 }
 
 // StatementsOn lists the enforced permits and forbids that may cover something on an upstream, including those that have ended.
 func (v Version) StatementsOn(upstream string) (list []WrittenClause) {
 	for _, p := range v.compiled.enforcedOn(upstream) {
-		list = append(list, WrittenClause{p.clause(actionCallTool, p.tree), string((*publicast.Policy)(p.tree).MarshalCedar()), p.end})
+		list = append(list, WrittenClause{
+			Clause: p.clause(actionCallTool, p.tree), Text: string((*publicast.Policy)(p.tree).MarshalCedar()), End: p.end,
+			IsOfTools: p.resource.Type == typeTool || scopeOf(p.tree.Action) == actionUID(actionCallTool),
+		})
 	}
 	return list
 }
@@ -164,7 +179,7 @@ func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {
 			}
 			switch clauses = append(clauses, p.clause(action, rest)); {
 			case !p.forbid:
-				may, always = true, always || sure.canBeTrue && p.end.IsZero()
+				may, always = true, always || sure.canBeTrue && (p.end.IsZero() || s.isForNow)
 			case p.alwaysDenies(action, can):
 				isDenied = true
 			case sure.canBeTrue:

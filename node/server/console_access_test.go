@@ -38,6 +38,24 @@ func (o operator) applyProposal(preview page) page {
 	return o.submitForm(preview, `name="previewed"`)
 }
 
+// confirmAccess confirms the preview of giving or removing access.
+func (o operator) confirmAccess(preview page) page {
+	o.t.Helper()
+	o.shows(preview, http.StatusOK, "pipeline")
+	return o.submitForm(preview, `name="digest"`)
+}
+
+// previewRemoval follows the link that removes the rule of a holder.
+func (o operator) previewRemoval(from page, holder string) page {
+	o.t.Helper()
+	const removal = `(access/withdraw[^"]+)">Remove<[^>]+> this rule for `
+	link := regexp.MustCompile(removal + html.EscapeString(holder)).FindStringSubmatch(from.text)
+	if link == nil {
+		o.t.Fatalf("%s has no link that removes a rule for %s: %s", from.Request.URL, holder, from.text)
+	}
+	return o.open(o.base + html.UnescapeString(link[1]))
+}
+
 // newWiki returns an owner at the console of a node with the upstream wiki, which no user may use. ann and bob are in the group <eng>.
 func newWiki(t *testing.T) (*fixture, *people, operator) {
 	f := launch(t)
@@ -68,24 +86,24 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 	const give = "name=wiki&kind=group&group=<eng>&tools=all"
 	preview := o.post("upstreams/give", give+"&until=2200-01-31")
 	hold(t, "no access before the preview is confirmed", !mayCall())
-	shown := o.applyProposal(preview)
+	shown := o.confirmAccess(preview)
 	o.shows(shown, http.StatusOK, "&lt;eng&gt;</bdi></a>, 2 people")
 	o.shows(shown, http.StatusOK, ">2200-01-31<")
 	hold(t, "access for a member, but no row", mayCall() && !strings.Contains(shown.text, "corp#ann"))
 	o.shows(o.open(o.base+"upstreams/grantees?name=wiki"), http.StatusOK, "corp#ann")
 
-	extended := o.applyProposal(o.post("upstreams/give", give))
+	extended := o.confirmAccess(o.post("upstreams/give", give))
 	hold(t, "the end date to be replaced", !strings.Contains(extended.text, "2200-01-31"), extended.text)
-	o.shows(o.submitForm(shown, "Take away"), http.StatusConflict, "changed meanwhile")
-	o.shows(o.applyProposal(o.submitForm(extended, "Take away")), http.StatusOK, "is taken away")
+	o.shows(o.previewRemoval(shown, "<eng>"), http.StatusOK, "changed meanwhile")
+	o.shows(o.confirmAccess(o.previewRemoval(extended, "<eng>")), http.StatusOK, "is removed")
 	hold(t, "no access after the rule is taken away", !mayCall())
 
 	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>","corp#ops"],"tools":["wiki/*"]}]}`)
-	shown = o.applyProposal(o.submitForm(o.open(o.base+"upstreams/show?name=wiki"), "corp#ops"))
+	shown = o.confirmAccess(o.previewRemoval(o.open(o.base+"upstreams/show?name=wiki"), "ops"))
 	hold(t, "only the other group to keep a shared rule", mayCall() && !strings.Contains(shown.text, "<bdi>ops"), shown.text)
-	preview = o.submitForm(shown, "Take away")
+	preview = o.previewRemoval(shown, "<eng>")
 	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/*"]},{"agents":["A"],"tools":["crm/*"]}]}`)
-	o.shows(o.applyProposal(preview), http.StatusPreconditionFailed, "changed meanwhile")
+	o.shows(o.confirmAccess(preview), http.StatusConflict, "changed since the preview")
 
 	var many strings.Builder
 	for i := range 70 {
@@ -96,11 +114,13 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 		status int
 		says   string
 	}{
-		{"kind=group&group=new&tools=all", http.StatusOK, "No member of this group is known yet"},
-		{"kind=user&user=ann@corp.example&pattern=wiki/get_*&others=on", http.StatusOK, "(corp#ann) may use the tools get_*; all prompts"},
+		{"kind=group&group=new&tools=all", http.StatusOK, "No member of the group new is known yet"},
+		{"kind=user&user=ann@corp.example&pattern=wiki/get_*&others=on", http.StatusOK, "; all prompts"},
 		{"kind=agent&agent=A" + many.String(), http.StatusOK, "wiki/t69"},
 		{"kind=user&user=bob@corp.example&tools=all", http.StatusConflict, "has not verified"},
-		{"kind=agent&agent=Typo&tools=all", http.StatusNotFound, `value="Typo"`},
+		{"kind=provider&provider=corp&group=x&tools=everything", http.StatusOK, "includes guests"},
+		{"kind=agent&agent=A&tool=t&approvers=<eng>", http.StatusOK, "Needs approval for t"},
+		{"kind=agent&agent=Typo&tools=all", http.StatusUnprocessableEntity, `value="Typo"`},
 		{"kind=group&agent=A&tools=all", http.StatusUnprocessableEntity, "Choose the group"},
 		{"kind=agent&agent=A&tools=chosen", http.StatusUnprocessableEntity, "at least one tool"},
 		{"kind=agent&agent=A&tool=*", http.StatusUnprocessableEntity, "would also match other tools"},
@@ -119,13 +139,13 @@ func TestConsoleLetsATeamGiveAccessToItsCallers(t *testing.T) {
 	o.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=docs").text))
 	o.shows(o.open(o.base+"upstreams/give?name=wiki"), http.StatusOK, "&lt;eng&gt;, 2 people")
 	o.shows(o.post("upstreams/give", "name=wiki&kind=agent&agent=A&tools=all"), http.StatusForbidden, "not in spec.callers")
-	o.shows(o.post("upstreams/give", "name=crm&kind=group&group=<eng>&tools=all"), http.StatusForbidden, "not in spec.owns")
+	o.shows(o.post("upstreams/give", "name=crm&kind=group&group=<eng>&tools=all"), http.StatusForbidden, "does not own")
 	o.shows(o.post("upstreams/give", "name=wiki&kind=user&user=ann@corp.example&tools=all"), http.StatusForbidden, "cannot look up")
-	shown := o.applyProposal(o.post("upstreams/give", "name=wiki&kind=group&group=<eng>&tools=all&until=2200-01-31"))
-	o.shows(shown, http.StatusOK, "by policy docs-wiki-eng-")
-	shown = o.applyProposal(o.submitForm(shown, "Take away"))
+	shown := o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=<eng>&tools=all&until=2200-01-31"))
+	o.shows(shown, http.StatusOK, "Policy docs-wiki-eng-")
+	shown = o.confirmAccess(o.previewRemoval(shown, "<eng>"))
 	o.shows(shown, http.StatusOK, "corp#ann")
-	hold(t, "neither a button nor an address for the central rule", !regexp.MustCompile(`Take away|ann@`).MatchString(shown.text), shown.text)
+	hold(t, "no link and no address for the central rule", !regexp.MustCompile(`this rule for|ann@`).MatchString(shown.text), shown.text)
 }
 
 // provisionResearch adds the identity provider dir. Its SCIM group research has the id x1, and Zoe, who has never signed in.
@@ -147,11 +167,11 @@ func TestConsoleFollowsARenamedGroup(t *testing.T) {
 	f, p, o := newWiki(t)
 	provisionResearch(f, p)
 	p.apply("Policy", "policies/by-name", `{"allow":[{"groups":["dir#research"],"tools":["wiki/t"]}]}`)
-	shown := o.applyProposal(o.post("upstreams/give", "name=wiki&kind=group&group=research&tools=all&until=2200-01-31"))
+	shown := o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=research&tools=all&until=2200-01-31"))
 	hold(t, "both rules to apply", !strings.Contains(shown.text, "gives nobody access"), shown.text)
 
 	f.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "lab", ExternalID: "x1"}, KeepNames: []string{"research"}})
-	shown = o.applyProposal(o.post("upstreams/give", "name=wiki&kind=group&group=lab&tools=all&until=2100-01-31"))
+	shown = o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=lab&tools=all&until=2100-01-31"))
 	if strings.Contains(shown.text, "2200-01-31") {
 		t.Error("the page still has the first end date, want it replaced")
 	}
@@ -174,13 +194,13 @@ func TestPreviewNamesTheTokenThatMayUndoIt(t *testing.T) {
 	f, p, o := newWiki(t)
 	pipeline := p.operator(f)
 	pipeline.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(o.post("settings", "role=owner&label=deploy").text))
-	const give, warning = "name=wiki&kind=agent&agent=A&tools=all&until=", "<bdi>deploy</bdi></b> created this Policy"
-	pipeline.applyProposal(pipeline.post("upstreams/give", give))
+	const give, warning = "name=wiki&kind=agent&agent=A&tools=all&until=", "<bdi>deploy</bdi></b> created Policy"
+	pipeline.confirmAccess(pipeline.post("upstreams/give", give))
 	hold(t, "no warning of the session's own token", !strings.Contains(pipeline.post("upstreams/give", give+"2200-01-01").text, warning))
 	for _, day := range []string{"2200-01-01", "2200-01-02"} { // an edit in the console does not end the warning
 		preview := o.post("upstreams/give", give+day)
 		o.shows(preview, http.StatusOK, warning)
-		o.applyProposal(preview)
+		o.confirmAccess(preview)
 	}
 }
 

@@ -80,7 +80,7 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	member.shows(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>") // it returns to the page of keys
 	member.shows(member.post("agents", "name=finance-bot"), http.StatusOK, "<h1>Agent finance-bot")
 	member.shows(member.post("agents/token", "name=finance-bot"), http.StatusOK, "spt_")
-	member.shows(member.post("agents/permit", "name=A&tool=ledger/t"), http.StatusOK, "Policy finance-A-ledger-t-")
+	member.shows(member.confirmAccess(member.post("upstreams/give", "name=ledger&agent=A&tool=t")), http.StatusOK, "Policy finance-ledger-A-")
 	member.shows(member.post("try", "agent=finance-bot&tool=ledger/t"), http.StatusOK, "Explain")
 	for path, want := range map[string]string{
 		"agents": "finance-bot", "upstreams": "ledger", "agents?team=accounts": "zeta-bot", "agents?team=&sort=team": "zeta-bot finance-bot A",
@@ -90,13 +90,13 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 		}
 	}
 	controls := regexp.MustCompile(
-		`>(Edit YAML|Show its calls|Permit tools|Revoke agent|Revoke|Issue token|Save roles|Test|Stop calls|Apply|Delete|Roll back|` +
-			`Give access|Take away|New \w+)<`)
+		`>(Edit YAML|Show its calls|Revoke agent|Revoke|Issue token|Save roles|Test|Stop calls|Apply|Delete|Roll back|` +
+			`Give access|Remove access|Remove|New \w+)<`)
 	for path, want := range map[string]string{
-		"agents/show?name=finance-bot":               "Show its calls,Edit YAML,Revoke agent,Permit tools,Save roles,Revoke,Issue token",
-		"agents/show?name=A":                         "Permit tools",
+		"agents/show?name=finance-bot":               "Show its calls,Edit YAML,Revoke agent,Give access,Save roles,Revoke,Issue token",
+		"agents/show?name=A":                         "Give access",
 		"agents/show?name=zeta-bot":                  "",
-		"upstreams/show?name=ledger":                 "Test,Show its calls,Edit YAML,Stop calls,Give access,Take away",
+		"upstreams/show?name=ledger":                 "Test,Show its calls,Edit YAML,Stop calls,Remove access,Give access,Remove",
 		"upstreams/show?name=zeta-crm":               "",
 		"resources/agents/edit?name=finance-bot":     "Apply,Delete",
 		"resources/policies/edit?name=finance-cedar": "",

@@ -18,9 +18,9 @@ func TestConsoleTellsSimilarGroupNamesApart(t *testing.T) {
 	for typed, says := range map[string]string{
 		"corp#ops ":    `- "corp#ops "`,
 		"corp#ops":     `- "corp#ops"`,
-		" corp#<eng> ": "The group <eng> (2 people)",
+		" corp#<eng> ": "the group <eng> (2 members)",
 		" new ":        `- "corp#new"`,
-		"<ENG>":        `did you mean "<eng>" (2 people)?`,
+		"<ENG>":        `did you mean "<eng>" (2 members)?`,
 	} {
 		preview := o.post("upstreams/give", "name=wiki&kind=group&tools=all&group="+url.QueryEscape(typed))
 		o.shows(preview, http.StatusOK, html.EscapeString(says))

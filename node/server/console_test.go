@@ -71,7 +71,7 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 		"policies": "Shadow results", "upstreams": "authorization_code", "try?tool=crm/%3Ci%3E": "Input schema", "nodes": "Promote",
 		"settings": "(this session)", "resources/identityproviders/edit?name=corp": "set: true", "resources/policies": "<h1>Policies",
 		"access": "name=A", "history": "Roll back", "history?kind=Policy&name=trial": "&#43;  shadow: true",
-		"access/withdraw?agent=A&upstream=crm": "Who loses access", "resources/policies/edit?name=trial": "Last changed by",
+		"access/withdraw?agent=A&upstream=crm": "Afterwards", "resources/policies/edit?name=trial": "Last changed by",
 		"tools?state=changed": "Approved: read-only", "upstreams/show?name=crm": "Now: writes",
 	} {
 		o.shows(o.open(o.base+path), http.StatusOK, says)
@@ -88,8 +88,6 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 		{"agents", "name=Modelled&toolErrors=result", http.StatusOK, "<h1>Agent Modelled"},
 		{"agents/roles", "name=B&roles=a,b", http.StatusOK, `value="a, b"`},
 		{"try", "agent=B&tool=crm/t", http.StatusOK, "Explain"},
-		{"agents/permit", "name=B&tool=crm/*", http.StatusUnprocessableEntity, "would also match other tools"},
-		{"agents/permit", "name=B&tool=crm/y&tool=crm/x&pattern=crm/get_*", http.StatusOK, "permits B to call crm/x, crm/y, crm/get_*."},
 		{"resources/roles/edit", role + "%0Awrong: 1", http.StatusUnprocessableEntity, `wrong: 1</code><p class="problem">`},
 		{"resources/roles/edit", role, http.StatusOK, "Role x is created"},
 		{"resources/roles/edit", role + `&name=x&etag="1"`, http.StatusPreconditionFailed, "changed meanwhile"},
@@ -178,7 +176,7 @@ func TestConsoleIsServedOnTheAdminListener_Long(t *testing.T) {
 	o.shows(o.press(o.open(admins.PathConfirm), "approve"), http.StatusOK, "is confirmed")
 	o.shows(o.post("signin/code", ""), http.StatusOK, "role <b>operator</b>")
 	o.shows(o.post("try", "agent=A&tool=crm/t"), http.StatusForbidden, "is protected")
-	o.shows(o.post("agents/permit", "name=A&tool=crm/t"), http.StatusForbidden, "needs the role security")
+	o.shows(o.post("upstreams/give", "name=crm&agent=A&tool=t"), http.StatusForbidden, "needs the role security")
 	o.shows(o.post("revoke", "kind=user&id=corp%23alice"), http.StatusOK, "Revoked user")
 	o.shows(o.open(o.base), http.StatusOK, "Your session has ended")
 

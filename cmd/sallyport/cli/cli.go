@@ -122,7 +122,7 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of
 	addTask(root, "get started", a.demo(), sampleServerCommand(), a.importCommand(), hostCommand(a.version))
 	addTask(root, "configure the gateway",
 		a.create(), a.set(), a.apply(), a.get(), a.describe(), a.delete(), a.diff(), a.history(), a.rollback(), a.validate(), a.schema())
-	addTask(root, "grant access", a.token(), a.credential(), a.policy(), a.tool(), a.approval())
+	addTask(root, "grant access", a.access(), a.token(), a.credential(), a.policy(), a.tool(), a.approval())
 	addTask(root, "stop and restore access", a.revoke(), a.suspend(), a.admit(), a.agent())
 	addTask(root, "use tools", a.connect(), a.call(), a.tools(), a.whoami())
 	addTask(root, "run and watch a cluster", a.node(), a.doctor(), a.audit(), a.usageTotals(), a.keys(), a.backup())

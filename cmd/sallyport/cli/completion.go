@@ -82,6 +82,8 @@ func argumentCompleters() map[string][]completer {
 	}
 	shown := kindNames()
 	return map[string][]completer{
+		"access give":        {nameOf("upstream")},
+		"access remove":      {nameOf("upstream")},
 		"admit":              {oneOf("agent", "user", "upstream", "everything"), nameOfGivenKind},
 		"agent admit":        {nameOf("agent")},
 		"call":               {toolToCall, oneOf()},
@@ -111,6 +113,11 @@ func argumentCompleters() map[string][]completer {
 // flagCompleters maps a flag name to its completer. A key with a command path applies to that command only.
 func flagCompleters() map[string]completer {
 	return map[string]completer{
+		"access give --role":   nameOf("role"),
+		"access remove --role": nameOf("role"),
+		"approver-group":       nameOf("group"),
+		"everyone-at":          nameOf("identityprovider"),
+		"group":                nameOf("group"),
 		"agent":                nameOf("agent"),
 		"audit search --token": nameOf("token"),
 		"audit tail --token":   nameOf("token"),

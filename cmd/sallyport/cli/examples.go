@@ -9,6 +9,17 @@ import (
 // examples maps each command path to the examples in its help.
 func examples() map[string]string {
 	return map[string]string{
+		"access give": `
+sallyport access give desk --group sales
+sallyport access give desk --everyone-at corp
+sallyport access give 'desk/get_*' --agent Triage --until 2027-03-31
+sallyport access give desk/refund --group sales --approver-group leads`,
+
+		"access remove": `
+sallyport access remove desk --group sales
+# only her, even if her group has access
+sallyport access remove desk --user ann@corp.example`,
+
 		"admit": `
 sallyport admit agent FinanceAgent
 sallyport admit user 'corp#248289761001'

@@ -180,7 +180,10 @@ func decisionLines(t *table, d wire.PolicyDecision, about string) {
 	if d.Note != "" {
 		t.line("  note: " + d.Note)
 	}
-	if d.Missing != "" {
+	if g := d.MissingGrant; g != nil {
+		kind, name := g.Principal()
+		t.text(fmt.Sprintf("  this would permit it:\n    sallyport access give '%s/%s' --%s '%s'", g.Upstream, g.Tools[0], kind, name))
+	} else if d.Missing != "" {
 		t.text("  this would permit it:\n    " + d.Missing)
 	}
 	if d.Shadow != "" {

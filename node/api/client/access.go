@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -27,14 +29,40 @@ func (c *Client) AccessMatrix(ctx context.Context, query url.Values) (permission
 	return get[permissions.AccessMatrix](ctx, c, wire.PathMatrix, query)
 }
 
-// Withdraw takes a permit back, or previews that.
-func (c *Client) Withdraw(ctx context.Context, w wire.WithdrawalRequest, dryRun bool) (wire.WithdrawalAnswer, error) {
-	body, err := json.Marshal(w)
+// GiveAccess gives access, or previews that.
+func (c *Client) GiveAccess(ctx context.Context, g wire.GrantRequest, dryRun bool) (wire.AccessAnswer, error) {
+	answer, err := changeAccess(ctx, c, wire.PathGrant, g, dryRun)
+	if IsNotFound(err) {
+		err = errOlderLeader()
+	}
+	return answer, err
+}
+
+// RemoveAccess removes the access of one holder and nobody else's, or previews that.
+func (c *Client) RemoveAccess(ctx context.Context, w wire.WithdrawalRequest, dryRun bool) (wire.AccessAnswer, error) {
+	w.Method = permissions.MethodOnly
+	answer, err := changeAccess(ctx, c, wire.PathWithdrawal, w, dryRun)
+	isAboutMethod := func(d Detail) bool { return d.Location == "body.method" }
+	if refused, ok := errors.AsType[*Error](err); ok && slices.ContainsFunc(refused.Details, isAboutMethod) {
+		err = errOlderLeader()
+	}
+	return answer, err
+}
+
+func changeAccess[R wire.GrantRequest | wire.WithdrawalRequest](
+	ctx context.Context, c *Client, path string, r R, dryRun bool,
+) (wire.AccessAnswer, error) {
+	body, err := json.Marshal(r)
 	if err != nil {
-		return wire.WithdrawalAnswer{}, err
+		return wire.AccessAnswer{}, err
 	}
 	query := modeQuery(wire.ChangeMode{DryRun: dryRun})
-	return fetch[wire.WithdrawalAnswer](ctx, c, request{method: http.MethodPost, path: wire.PathWithdrawal, query: query, body: body})
+	return fetch[wire.AccessAnswer](ctx, c, request{method: http.MethodPost, path: path, query: query, body: body})
+}
+
+func errOlderLeader() error {
+	return &Error{Status: http.StatusNotImplemented, Detail: "nothing was changed, because this node or the leader runs 0.5.0 or older: " +
+		"finish the upgrade, or edit the policies and apply them"}
 }
 
 // AccessRules reads the permits and forbids that concern an upstream.

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// hostedDomainClaim is the attribute that Rule.HostedDomain is compared with.
-const hostedDomainClaim = "hd"
+// HostedDomainClaim is the attribute that Rule.HostedDomain is compared with.
+const HostedDomainClaim = "hd"
 
 // EveryoneProblems returns the allow rules of a policy whose everyoneAt would let strangers in, or nobody. A provider that does not exist
 // is no problem yet: the check is repeated whenever a provider is written.
@@ -38,9 +38,9 @@ func EveryoneProblem(p *raftfsm.IdentityProvider, hostedDomain string) string {
 		return "anybody can register at " + p.Issuer + ", the issuer of " + p.Name + ": give access to groups or users instead"
 	case NeedsHostedDomain(p.Issuer) && hostedDomain == "":
 		return "anybody can have an account at Google, the issuer of " + p.Name + ": give your Workspace domain as hostedDomain (--hosted-domain)"
-	case hostedDomain != "" && !slices.Contains(p.Attributes, hostedDomainClaim):
+	case hostedDomain != "" && !slices.Contains(p.Attributes, HostedDomainClaim):
 		return fmt.Sprintf("hostedDomain needs the attribute %s: run `sallyport set identityprovider %s claims.attributes+=%[1]s`",
-			hostedDomainClaim, p.Name)
+			HostedDomainClaim, p.Name)
 	}
 	return ""
 }

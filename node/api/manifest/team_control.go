@@ -30,6 +30,11 @@ func (t *Team) MayChange(stored Resource) bool {
 // MayNameGroup reports whether a team's policies and roles may name a group, which is given as IDP#NAME.
 func MayNameGroup(t *raftfsm.Team, id string) bool { return matchesAny(t.Callers, "group", id) }
 
+// MayNameAgent reports whether a team's policies and roles may name an agent.
+func MayNameAgent(t *raftfsm.Team, name string) bool {
+	return textFits(t, "", "caller:agent", name) == nil
+}
+
 // UnlistedCallers returns the problem of a team's stored policy or role that names a caller outside spec.callers, or nil.
 func UnlistedCallers(v raftfsm.View, t *raftfsm.Team, r Resource) Problems {
 	if head := r.Head(); head.Kind != KindPolicy && head.Kind != KindRole || !Controls(v, t, head.Kind, head.Metadata.Name) {

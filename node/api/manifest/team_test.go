@@ -74,7 +74,7 @@ func TestOnlyTheListedFieldsAreOpenToTeams(t *testing.T) {
 	approval := &raftfsm.PolicyApproval{By: "user"}
 	policy := &raftfsm.Policy{Name: name, Rules: []raftfsm.PolicyRule{{Approval: approval}}}
 	checkOpenFields(t, policy, policy, common+"Cedar Shadow")
-	checkOpenFields(t, policy, &policy.Rules[0], "Arguments Until")
+	checkOpenFields(t, policy, &policy.Rules[0], "Arguments Until HostedDomain")
 	checkOpenFields(t, policy, approval, "Unless")
 	redaction := &raftfsm.Redaction{Name: name, Upstreams: []string{name}}
 	checkOpenFields(t, redaction, redaction, common+"Agents Groups Tools Arguments Fields Classes Patterns Action HashKey")

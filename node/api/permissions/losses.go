@@ -2,7 +2,6 @@ package permissions
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -24,13 +23,11 @@ const maxLosses = 200
 // Losses compares everyone's access before and after a plan, beginning with the plan's own grantee. notes say what it did not examine,
 // for example because ctx ended.
 func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, notes []string, err error) {
-	after := Inspector{Now: in.Now}
-	after.View, err = p.applyTo(in.View)
+	after, err := in.after(p)
 	if err != nil {
 		return nil, nil, err
 	}
-	after.Policies = in.Policies.At(after.View)
-	own := p.withdrawal.Grantee
+	own := p.party.Grantee
 	for _, holder := range slices.Compact(slices.Sorted(slices.Values(p.holders))) {
 		if holder != own.String() {
 			notes = append(notes, "A removed permit is for "+holder+". That includes future members, and users whose groups are not known now.")
@@ -52,22 +49,6 @@ func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, no
 		}
 	}
 	return losses, notes, nil
-}
-
-func (p Plan) applyTo(v raftfsm.View) (raftfsm.View, error) {
-	var failures []error
-	draft := v.Draft()
-	for _, name := range p.Delete {
-		failures = append(failures, draft.Apply(&raftfsm.DeletePolicy{Name: name}))
-	}
-	for _, document := range p.Put {
-		record := document.Record()
-		if len(record.Rules) > 0 {
-			record.Cedar = policy.RulesToCedar(record.Rules)
-		}
-		failures = append(failures, draft.Apply(&raftfsm.PutPolicy{Policy: record}))
-	}
-	return draft.Read(), errors.Join(failures...)
 }
 
 func lossOf(before, after *UpstreamAccess) AccessLoss {

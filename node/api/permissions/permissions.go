@@ -1,5 +1,5 @@
-// Package permissions answers who may use what, from the policies that decide calls, and plans how to take a permit back. The admin API
-// serves its answers to the console and to `sallyport describe`.
+// Package permissions answers who may use what, from the policies that decide calls, and plans how to give and remove access. The
+// admin API serves its answers to the console and the command line.
 package permissions
 
 import (
@@ -95,6 +95,7 @@ type Inspector struct {
 	View     raftfsm.View
 	Policies policy.Version // those of View
 	Now      time.Time
+	Team     *raftfsm.Team // set if plans are made for a team
 }
 
 // Page selects a part of a list. A Limit of 0 means all.
@@ -118,8 +119,8 @@ func (in Inspector) subject(g Grantee) *subject {
 	s.request.User = g.User
 	if user, ok := in.View.User(g.User); ok {
 		s.isBarred = in.View.StandingOf(user).IsBlocked
-		s.request.Facts = identity.FactsOf(in.View, g.User, in.Now)
 	}
+	s.request.Facts = identity.FactsOf(in.View, g.User, in.Now)
 	s.survey = in.Policies.Survey(s.request)
 	return s
 }

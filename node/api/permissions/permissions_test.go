@@ -172,9 +172,9 @@ func TestWithdrawalChoosesTheNarrowChangeAndNamesWhoLoses(t *testing.T) {
 		},
 		{[]raftfsm.Command{written}, "crm/get", "", "edit, 0 deleted: A crm[get]"},
 		{[]raftfsm.Command{written}, "hr/pay", "", "forbid, 0 deleted: A hr[pay]"},
-		{[]raftfsm.Command{byRole}, "crm/put", "", ErrNotPermitted.Error()},
+		{[]raftfsm.Command{byRole}, "crm/put", "", "no policy permits crm/put to agent A, so there is nothing to take back"},
 	} {
-		in, w := inspect(t, c.policies...), Withdrawal{Grantee: Grantee{Agent: "A"}, Method: c.method}
+		in, w := inspect(t, c.policies...), Withdrawal{Holder: Holder{Grantee: Grantee{Agent: "A"}}, Method: c.method}
 		w.Upstream, w.Tool, _ = strings.Cut(c.target, "/")
 		plan, err := in.Plan(w)
 		var losses []AccessLoss
@@ -196,7 +196,7 @@ func TestWithdrawalChoosesTheNarrowChangeAndNamesWhoLoses(t *testing.T) {
 
 func TestLossesSayWhenTheyAreIncomplete(t *testing.T) {
 	in := inspect(t, rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"crm/get"}}))
-	plan, _ := in.Plan(Withdrawal{Grantee: Grantee{Agent: "A"}, Upstream: "crm"})
+	plan, _ := in.Plan(Withdrawal{Holder: Holder{Grantee: Grantee{Agent: "A"}}, Upstream: "crm"})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, notes, err := in.Losses(ctx, plan); err != nil || !strings.Contains(fmt.Sprint(notes), "incomplete") {

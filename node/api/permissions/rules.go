@@ -39,14 +39,17 @@ func (a AccessRules) Groups() (ids []string) {
 	return ids
 }
 
-// AccessRule is a Cedar statement, or an allow rule as far as it concerns one principal and one upstream.
+// AccessRule is a Cedar statement, or a rule as far as it concerns one principal and one upstream.
 type AccessRule struct {
 	Policy   string `json:"policy"`
 	Effect   string `json:"effect" enum:"permit,forbid,approval"`
-	Holder   string `json:"holder" doc:"The principal, such as group corp#sales, agent A, role finance or every user."`
+	Holder   string `json:"holder" doc:"The principal, such as group corp#sales, agent A, role finance, provider corp or every user."`
 	UserName string `json:"userName,omitempty" doc:"The name of a holder who is a user. Teams do not get it."`
 	Needs    string `json:"needs,omitempty" doc:"Who must approve calls."`
 	Cedar    string `json:"cedar,omitempty" doc:"The statement, if the policy is written in Cedar."`
+
+	HostedDomain string `json:"hostedDomain,omitempty" doc:"Limits a holder that is a provider."`
+	Approver     string `json:"approver,omitempty" doc:"The role that must approve the calls of an allow rule, or user."`
 
 	Digest     string                       `json:"digest,omitempty" doc:"Identifies an allow rule within its policy."`
 	Tools      []string                     `json:"tools,omitempty" nullable:"false" doc:"Names and patterns, without the upstream."`
@@ -66,7 +69,7 @@ type RoleMembers struct {
 	Users  int      `json:"users" doc:"How many users the role names directly."`
 }
 
-// Principal splits the holder into agent, role, group or user, and its name. Both are empty for a holder such as "every user".
+// Principal splits the holder into agent, role, group, user or provider, and its name. Both are empty for one such as "every user".
 func (r *AccessRule) Principal() (kind, name string) {
 	if strings.HasPrefix(r.Holder, "every") {
 		return "", ""
@@ -80,7 +83,7 @@ func (r *AccessRule) IsPermit() bool { return r.Effect == policy.EffectPermit }
 
 // rank puts first the rules that override others, and then those that concern the most callers.
 func (r *AccessRule) rank() int {
-	kinds := []string{"", "group", "role", "user", "agent"}
+	kinds := []string{"", "provider", "group", "role", "user", "agent"}
 	switch {
 	case r.HasEnded:
 		return len(kinds)
@@ -105,8 +108,8 @@ func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
 		if stored.Shadow {
 			continue
 		}
-		for _, r := range manifest.PolicyOf(stored).Spec.Allow {
-			list.Items = append(list.Items, describeRule(stored.Name, r, u.Name)...)
+		for _, r := range manifest.PolicyOf(stored).Spec.Rules() {
+			list.Items = append(list.Items, describeRule(stored, r, u.Name)...)
 		}
 	}
 	for _, item := range list.Items {
@@ -118,7 +121,7 @@ func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
 }
 
 // describeRule returns one item for each principal of a rule, or none if the rule does not concern the upstream.
-func describeRule(policyName string, r manifest.Rule, upstream string) (items []*AccessRule) {
+func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (items []*AccessRule) {
 	isWildcard := false
 	namesThere := func(ids []string) (names []string) {
 		for _, id := range ids {
@@ -130,21 +133,29 @@ func describeRule(policyName string, r manifest.Rule, upstream string) (items []
 		return names
 	}
 	item := AccessRule{
-		Policy: policyName, Effect: policy.EffectPermit, End: r.End(),
+		Policy: stored.Name, Effect: policy.EffectPermit, End: r.End(),
 		Tools: namesThere(r.Tools), Prompts: namesThere(r.Prompts), Resources: namesThere(r.Resources),
 	}
 	if len(item.Tools)+len(item.Prompts)+len(item.Resources) == 0 {
 		return nil
 	}
 	item.Digest, item.ByWildcard = digestOf(r), isWildcard
+	if stored.HasDenyRules() {
+		item.Effect = policy.EffectForbid
+	}
 	if len(item.Tools) > 0 {
 		item.Arguments = r.Arguments
 	}
 	if r.Approval != nil {
 		item.Needs, item.Exempt = policy.DescribeApprovers([]string{r.Approval.By}), r.Approval.Unless
+		item.Approver = r.Approval.By
 	}
-	for kind, names := range map[string][]string{"agent": r.Agents, "role": r.Roles, "group": r.Groups, "user": r.Users} {
-		for _, name := range names {
+	for kind, names := range callersOf(&r) {
+		item.HostedDomain = ""
+		if kind == "provider" {
+			item.HostedDomain = r.HostedDomain
+		}
+		for _, name := range *names {
 			item.Holder = kind + " " + name
 			items = append(items, new(item))
 		}
@@ -155,7 +166,14 @@ func describeRule(policyName string, r manifest.Rule, upstream string) (items []
 func (in Inspector) membersOfRoles(items []*AccessRule) map[string]RoleMembers {
 	roles := map[string]RoleMembers{}
 	for _, item := range items {
+		var names []string
+		if item.Approver != "" && item.Approver != policy.ApproverUser {
+			names = append(names, item.Approver)
+		}
 		if kind, name := item.Principal(); kind == "role" {
+			names = append(names, name)
+		}
+		for _, name := range names {
 			role, _ := in.View.Role(name)
 			role = cmp.Or(role, &raftfsm.Role{}) // agents can have a role that no resource defines
 			roles[name] = RoleMembers{Groups: role.Groups, Agents: slices.Clip(role.Agents), Users: len(role.Users)}
@@ -180,16 +198,4 @@ func (in Inspector) membersOfRoles(items []*AccessRule) map[string]RoleMembers {
 func digestOf(r manifest.Rule) string {
 	text, _ := json.Marshal(r) // cannot fail: the rule comes from a stored policy
 	return fmt.Sprintf("%.8x", sha256.Sum256(text))
-}
-
-// WithoutRule returns a policy's rules without the AccessRule of this digest and holder. The rule's other principals and other upstreams
-// keep their access. ok is false if there is no such rule, or if a wildcard ties the upstream to others.
-func WithoutRule(rules []manifest.Rule, digest, holder, upstream string) (left []manifest.Rule, ok bool) {
-	i := slices.IndexFunc(rules, func(r manifest.Rule) bool { return digestOf(r) == digest })
-	if i < 0 {
-		return nil, false
-	}
-	plan := Plan{withdrawal: Withdrawal{Upstream: upstream}}
-	left = slices.Concat(rules[:i], plan.split(rules[i], []string{holder}), rules[i+1:])
-	return left, len(plan.removed) > 0 && !slices.ContainsFunc(plan.removed, plan.withdrawal.isExceededBy)
 }

@@ -53,12 +53,17 @@ func TestTakingARuleAwaySparesOtherHoldersUpstreamsAndRules(t *testing.T) {
 		{Groups: list{"i#b"}, Tools: shared.Tools, Until: shared.Until},
 		{Groups: list{"i#a"}, Tools: list{"hr/pay"}, Until: shared.Until},
 	}
-	if got, ok := WithoutRule(all, digestOf(shared), "group i#a", "crm"); !ok || !reflect.DeepEqual(got, want) {
-		t.Errorf("WithoutRule = %+v, %t, want %+v", got, ok, want)
+	in := inspect(t, rules("p", (&manifest.Policy{Spec: manifest.PolicySpec{Allow: all}}).Record().Rules...))
+	remove := func(digest string, h Holder) (Plan, error) {
+		return in.Remove(Withdrawal{Upstream: "crm", Policy: "p", Rule: digest}, Party{Holder: h})
 	}
-	for digest, holder := range map[string]string{digestOf(wide): "group i#a", "outdated": "group i#a", digestOf(shared): "user i#a"} {
-		if got, ok := WithoutRule(all, digest, holder, "crm"); ok {
-			t.Errorf("WithoutRule(%s, %s) = %+v, want a refusal", digest, holder, got)
+	group := Holder{Group: "i#a"}
+	if got, err := remove(digestOf(shared), group); err != nil || !reflect.DeepEqual(got.Put[0].Spec.Allow, want) {
+		t.Errorf("Remove = %+v, %v, want the rules %+v", got, err, want)
+	}
+	for digest, h := range map[string]Holder{digestOf(wide): group, "outdated": group, digestOf(shared): {Grantee: Grantee{User: "i#a"}}} {
+		if got, err := remove(digest, h); err == nil {
+			t.Errorf("Remove(%s, %s) = %+v, want a refusal", digest, h, got)
 		}
 	}
 }

@@ -10,21 +10,39 @@ import (
 const (
 	PathAccess     = "/v1/access"
 	PathMatrix     = PathAccess + "/matrix"
+	PathGrant      = PathAccess + "/grant"
 	PathWithdrawal = PathAccess + "/withdrawal"
 )
 
-// WithdrawalRequest asks to take a permit back.
+// GrantRequest asks to give access.
+type GrantRequest struct {
+	permissions.Grant
+	AccessTerms
+}
+
+// WithdrawalRequest asks to remove access.
 type WithdrawalRequest struct {
 	permissions.Withdrawal
+	AccessTerms
+}
+
+// AccessTerms holds the options that giving and removing access share.
+type AccessTerms struct {
 	Digest  string `json:"digest,omitempty" maxLength:"64" doc:"From a dry run. Nothing is changed if the edits would now be others."`
 	Message string `json:"message,omitempty" maxLength:"1024" doc:"The reason, for the history and the audit log."`
 }
 
-// WithdrawalAnswer is the change of policies that takes a permit back. Losses and Notes are set only in a dry run.
-type WithdrawalAnswer struct {
+// AccessAnswer is the change that gives or removes access.
+type AccessAnswer struct {
 	ChangeAnswer
-	Method string                   `json:"method" enum:"edit,forbid"`
-	Digest string                   `json:"digest"`
+	Digest  string                     `json:"digest"`
+	Preview *permissions.AccessPreview `json:"preview,omitempty" doc:"Withdrawals have it only with the method only."`
+}
+
+// WithdrawalAnswer is the AccessAnswer of a withdrawal. A dry run of the methods edit and forbid has Losses, with Notes about them.
+type WithdrawalAnswer struct {
+	AccessAnswer
+	Method string                   `json:"method" enum:"edit,forbid,only"`
 	Losses []permissions.AccessLoss `json:"losses,omitempty" nullable:"false"`
 	Notes  []string                 `json:"notes,omitempty" nullable:"false" doc:"Who may lose access without being in losses."`
 }

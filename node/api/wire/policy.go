@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -42,6 +43,8 @@ type PolicyDecision struct {
 	Errors []string `json:"errors,omitempty" nullable:"false"`
 	// Missing is a suggested policy that would permit the call.
 	Missing string `json:"missing,omitempty"`
+	// MissingGrant is Missing as a request to give access. It is set only for tools, and if the names are plain.
+	MissingGrant *permissions.Grant `json:"missingGrant,omitempty"`
 	// Unmet lists the policies that would permit the call if their conditions were true.
 	Unmet []string `json:"unmet,omitempty" nullable:"false"`
 	// Causes says which arguments are missing, have the wrong type or are over a limit.

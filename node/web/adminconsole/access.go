@@ -2,12 +2,10 @@ package adminconsole
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // addAccess adds what an agent or user may use, or who may use an upstream. A failure is shown in place of the answer, so that the rest of
@@ -46,38 +44,4 @@ func granteeLink(g permissions.Grantee, upstream string) string {
 		return link("users/show", "id", g.User, "only", upstream)
 	}
 	return link("agents/show", "name", g.Agent, "only", upstream)
-}
-
-func withdrawalOf(q *request) wire.WithdrawalRequest {
-	return wire.WithdrawalRequest{
-		Withdrawal: permissions.Withdrawal{
-			Grantee:  permissions.Grantee{Agent: q.Value("agent"), User: q.Value("user")},
-			Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), Method: q.Value("method"),
-		},
-	}
-}
-
-// withdrawalPage asks for confirmation. If one method fails, for example at a policy's size limit, it still offers the other.
-func withdrawalPage(q *request) error {
-	w := withdrawalOf(q)
-	preview, err := q.api.Withdraw(q.ctx, w, true)
-	if err != nil {
-		q.report(err)
-	}
-	q.Here = link("access/withdraw", "agent", w.Agent, "user", w.User, "upstream", w.Upstream, "tool", w.Tool)
-	return q.render("withdraw", "Take back a permit", data{"Withdrawal": w, "Preview": &preview})
-}
-
-func withdraw(q *request) error {
-	w := withdrawalOf(q)
-	w.Digest, w.Message = q.Value("digest"), q.Value("message")
-	if w.Digest == "" {
-		return invalid("Review the change before you confirm it.")
-	}
-	answer, err := q.api.Withdraw(q.ctx, w, false)
-	if err != nil {
-		return err
-	}
-	notice := fmt.Sprintf("%s is taken back from %s. You can undo this under History.", w.Target(), w.Grantee)
-	return q.done(granteeLink(w.Grantee, ""), notice, answer.WarningsAndNotes()...)
 }

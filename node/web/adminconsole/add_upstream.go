@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
+
+var notInName = regexp.MustCompile(`[^A-Za-z0-9]+`)
 
 // discover probes a URL, and shows its name, its tools, the credential that it needs, and the form to add it as an upstream.
 func discover(q *request) error {

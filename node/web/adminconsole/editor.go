@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -38,9 +37,6 @@ func (e editor) open(q *request) (err error) {
 	text, etag := e.Kind.Example(), ""
 	if name := q.Value("name"); name != "" {
 		r, etag, err = q.api.Get(q.ctx, e.Kind, name)
-	} else if cedar := q.Value("cedar"); cedar != "" && e.Kind == manifest.KindPolicy {
-		name := "permit-" + time.Now().UTC().Format("20060102-150405")
-		r = &manifest.Policy{Envelope: envelope(e.Kind, name), Spec: manifest.PolicySpec{Cedar: cedar + "\n"}}
 	}
 	if err == nil && r != nil {
 		text, err = yamlOf(r)

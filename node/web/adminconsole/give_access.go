@@ -1,38 +1,45 @@
 package adminconsole
 
 import (
-	"cmp"
-	"fmt"
+	"maps"
 	"net/http"
-	"reflect"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// giveAccessPage asks who may use which tools of an upstream, and for how long.
+// maxServerChoices limits the list of servers. Each server's own page also leads to the form.
+const maxServerChoices = 1000
+
+// giveAccessPage asks who may use which tools of an upstream, and on what terms.
 func giveAccessPage(q *request) (err error) {
 	name := q.Value("name")
+	if name == "" {
+		names, err := q.ownResources(manifest.KindUpstream, maxServerChoices)
+		if err != nil {
+			return err
+		}
+		return q.render("give_where", "Give access", data{"Upstreams": names})
+	}
 	if _, _, err := q.api.Get(q.ctx, manifest.KindUpstream, name); err != nil {
 		return err
 	}
-	d := data{"Chosen": q.checkedTools(), "Today": time.Now().UTC().Format(time.DateOnly)}
+	chosen := map[string]bool{}
+	for _, tool := range q.r.Form["tool"] {
+		chosen[tool] = true
+	}
+	d := data{"Chosen": chosen, "Today": time.Now().UTC().Format(time.DateOnly)}
 	d["Tools"], err = q.api.ToolPage(q.ctx, client.ToolQuery{Upstream: name, Schemas: true}, client.Page{})
 	if err != nil {
 		return err
 	}
-	providers, err := q.providerNames()
-	if err != nil {
-		return err
-	}
-	d["HasProviders"], d["Kind"] = len(providers) > 0, cmp.Or(q.Value("kind"), "group")
-	if len(providers) == 0 {
-		d["Kind"] = cmp.Or(q.Value("kind"), "agent")
-	}
-	d["Choosers"], err = q.choosers()
+	d["Recipient"], err = q.recipientForm()
 	if err != nil {
 		return err
 	}
@@ -40,111 +47,81 @@ func giveAccessPage(q *request) (err error) {
 	return q.render("give_access", "Give access to "+name, d)
 }
 
-// giveAccess writes a policy of its own, so that it never changes one that is managed in files.
+// giveToAgentPage serves the address at which earlier releases permitted tools.
+func giveToAgentPage(q *request) error {
+	http.Redirect(q.w, q.r, link("upstreams/give", "kind", "agent", "agent", q.Value("name")), http.StatusSeeOther)
+	return nil
+}
+
+// giveLink opens the form for a grant to an agent or a user.
+func giveLink(g *permissions.Grant) string {
+	kind, name := g.Principal()
+	query := queryOf([]string{"name", g.Upstream, "kind", kind, kind, name, "tools", "chosen", "pattern", strings.Join(g.Tools, ", ")})
+	if g.PromptsAndResources {
+		query.Set("others", "on")
+	}
+	if g.LiftException {
+		query.Set("lift", "on")
+	}
+	return link("upstreams/give") + "?" + query.Encode()
+}
+
+// giveAccess shows the preview of a grant, or makes it if the form has the digest of that preview.
 func giveAccess(q *request) error {
-	upstream := q.Value("name")
-	who, err := q.chosenRecipient()
+	switch q.Value("step") {
+	case "form":
+		return giveAccessPage(q)
+	case "lift":
+		q.r.Form.Set("lift", "on")
+		q.r.Form.Del("digest")
+	}
+	g, err := q.enteredGrant()
 	if err != nil {
 		return err
 	}
-	tools, err := q.toolsToGive()
+	terms := wire.AccessTerms{Digest: q.Value("digest"), Message: q.Value("message")}
+	answer, err := q.api.GiveAccess(q.ctx, wire.GrantRequest{Grant: g, AccessTerms: terms}, terms.Digest == "")
 	if err != nil {
 		return err
 	}
-	var others []string // prompts and resources
-	if q.Value("others") != "" {
-		others = []string{"*"}
+	if terms.Digest != "" {
+		return q.accessChanged(link("upstreams/show", "name", g.Upstream), answer)
 	}
-	rule, period := who.rule, "without an end date"
-	rule.Until = q.Value("until")
-	if rule.Until != "" {
-		if !rule.End().After(time.Now()) {
-			return invalid("The last day must be today or later, written like %s.", time.Now().UTC().Format(time.DateOnly))
-		}
-		period = "through " + rule.Until + " (UTC)"
+	entered := maps.Clone(q.r.Form)
+	for _, own := range []string{"csrf", "back", "name", "step", "message"} {
+		entered.Del(own)
 	}
-	name := q.newPolicyName(upstream+"-"+who.slug, fmt.Sprintf("%q", [][]string{{upstream, q.Value("kind"), who.id}, tools, others}))
-	name, err = q.earlierPolicyName(name, upstream, who)
-	if err != nil {
-		return err
-	}
-	document := &manifest.Policy{Envelope: envelope(manifest.KindPolicy, name)}
-	document.Spec.Allow = rulesFor(rule, withUpstream(upstream, tools), withUpstream(upstream, others))
-	p := proposal{
-		Resource: document, Title: "Give access to " + upstream,
-		Summary: fmt.Sprintf("%s may use %s of %s, %s. %s", who.description, describeItems(tools, others, others), upstream, period, who.note),
-		Next:    link("upstreams/show", "name", upstream), Notice: fmt.Sprintf("%s now has access, by policy %s.", who.description, name),
-	}
-	p.ETag, err = q.adoptEarlierPolicy(document)
-	if err != nil {
-		return err
-	}
-	if p.ETag != "" {
-		p.Summary += " This access was given before, so only its end date is replaced."
-	}
-	return q.propose(p)
+	q.Here = link("upstreams/give", "name", g.Upstream)
+	return q.render("give_preview", "Give access to "+g.Upstream, data{"Answer": &answer, "Entered": entered})
 }
 
-// toolsToGive returns names and patterns without their upstream.
-func (q *request) toolsToGive() ([]string, error) {
-	if q.Value("tools") == "all" {
-		return []string{"*"}, nil
-	}
-	patterns := q.words("pattern")
-	for i, pattern := range patterns {
-		patterns[i] = strings.TrimPrefix(pattern, q.Value("name")+"/")
-	}
-	return q.chosenTools(patterns)
+// accessChanged leads to the page that follows a change of access. It repeats the caveats, so that it never reports a bare success.
+func (q *request) accessChanged(next string, answer wire.AccessAnswer) error {
+	return q.done(next, answer.Preview.Summary+" You can undo this under History.", append(answer.Preview.Caveats, answer.AllWarnings()...)...)
 }
 
-func withUpstream(upstream string, names []string) (ids []string) {
-	for _, name := range names {
-		ids = append(ids, upstream+"/"+name)
+func (q *request) enteredGrant() (permissions.Grant, error) {
+	holder, isChosen := q.chosenHolder()
+	g := permissions.Grant{
+		Holder: holder, Upstream: q.Value("name"), Tools: []string{"*"}, Until: q.Value("until"), ApproverGroup: q.Value("approvers"),
+		PromptsAndResources: q.Value("tools") == "everything", LiftException: q.Value("lift") != "",
 	}
-	return ids
-}
-
-// rulesFor repeats a rule as often as the limit on its list of tools requires. others are its prompts and resources.
-func rulesFor(rule manifest.Rule, tools, others []string) (rules []manifest.Rule) {
-	const maxTools = 64
-	for part := range slices.Chunk(tools, maxTools) {
-		rule.Tools = part
-		rules = append(rules, rule)
+	if !isChosen {
+		return g, invalid("Choose the group, person or agent who gets access.")
 	}
-	rules[0].Prompts, rules[0].Resources = others, others
-	return rules
-}
-
-// earlierPolicyName returns the name under which the same access was given before, or else name. The two differ after a group is renamed,
-// but end with the same digest. A second policy could not shorten the access that the first one gives.
-func (q *request) earlierPolicyName(name, upstream string, who recipient) (string, error) {
-	rules, err := q.api.AccessRules(q.ctx, upstream)
-	digest := name[strings.LastIndex(name, "-"):]
-	for _, r := range rules.Items {
-		if _, id := r.Principal(); id == who.id && strings.HasSuffix(r.Policy, digest) && q.isOwn(manifest.KindPolicy, r.Policy) {
-			return r.Policy, nil
-		}
+	if holder.EveryoneAt != "" {
+		g.HostedDomain = q.Value("domain")
 	}
-	return name, err
-}
-
-// adoptEarlierPolicy turns next into an edit of the policy that gave the same access with any end date, and returns that policy's ETag.
-// It returns "" if there is none.
-func (q *request) adoptEarlierPolicy(next *manifest.Policy) (etag string, err error) {
-	stored, etag, err := q.api.Get(q.ctx, manifest.KindPolicy, next.Metadata.Name)
-	if statusOf(err) == http.StatusNotFound {
-		return "", nil
+	if g.PromptsAndResources || q.Value("tools") == "all" {
+		return g, nil
 	}
-	if err != nil {
-		return "", err
+	g.Tools, g.PromptsAndResources = slices.Clone(q.r.Form["tool"]), q.Value("others") != ""
+	// An upstream chooses the names of its tools, and a rule would read a * in one as a pattern.
+	if i := slices.IndexFunc(g.Tools, toolname.IsPattern); i >= 0 {
+		return g, invalid("The name %q would also match other tools. Permit it with a Cedar policy instead.", g.Tools[i])
 	}
-	earlier := manifest.Declared(stored).(*manifest.Policy)
-	for i := range earlier.Spec.Allow {
-		earlier.Spec.Allow[i].Until = next.Spec.Allow[0].Until
+	for _, pattern := range q.words("pattern") {
+		g.Tools = append(g.Tools, strings.TrimPrefix(pattern, g.Upstream+"/"))
 	}
-	if !reflect.DeepEqual(earlier.Spec, next.Spec) {
-		return "", invalid("Policy %s gave this access, and has been edited since. Change it under Policies.", next.Metadata.Name)
-	}
-	next.Metadata = earlier.Metadata
-	return etag, nil
+	return g, nil
 }

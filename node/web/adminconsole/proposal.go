@@ -1,12 +1,10 @@
 package adminconsole
 
 import (
-	"context"
 	"encoding/base64"
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
@@ -39,17 +37,14 @@ type proposal struct {
 	After func(*client.Applied) string
 	// IsDirect skips the preview, unless the change has losses or the form sends the field "preview".
 	IsDirect bool
-	// IsDeletion deletes Resource, which is then the stored version.
-	IsDeletion bool
 }
 
 // previewed is what a preview has shown. It travels through the browser encrypted, because the form and the resource can hold secrets.
 type previewed struct {
-	form       url.Values
-	resource   manifest.Resource
-	etag       string
-	losses     string
-	isDeletion bool
+	form     url.Values
+	resource manifest.Resource
+	etag     string
+	losses   string
 }
 
 // propose shows the preview of a write, or makes the write if the request confirms that preview.
@@ -57,7 +52,6 @@ func (q *request) propose(p proposal) error {
 	var accepted string
 	if q.previewed != nil {
 		p.Resource, p.ETag, accepted = q.previewed.resource, q.previewed.etag, q.previewed.losses
-		p.IsDeletion = q.previewed.isDeletion
 	}
 	planned, err := q.put(p, true)
 	if err != nil {
@@ -86,11 +80,7 @@ func joinLosses(planned client.Applied) string {
 }
 
 func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
-	write := q.api.Put
-	if p.IsDeletion {
-		write = q.deleteVersion
-	}
-	applied, err := write(q.ctx, p.Resource, client.PutOptions{DryRun: dryRun, IfMatch: p.ETag, Create: p.ETag == ""})
+	applied, err := q.api.Put(q.ctx, p.Resource, client.PutOptions{DryRun: dryRun, IfMatch: p.ETag, Create: p.ETag == ""})
 	if statusOf(err) != http.StatusPreconditionFailed {
 		return applied, err
 	}
@@ -99,22 +89,6 @@ func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 		text = "%s %s exists already, so nothing was written. Edit it, or choose another name."
 	}
 	return applied, refuse(http.StatusPreconditionFailed, fmt.Sprintf(text, p.Resource.Head().Kind, p.Resource.Head().Metadata.Name))
-}
-
-// deleteVersion deletes r if it still has the ETag how.IfMatch. A change has no conditional deletion, so an edit in the moment between the
-// two requests is deleted too. The history can bring it back.
-func (q *request) deleteVersion(ctx context.Context, r manifest.Resource, how client.PutOptions) (client.Applied, error) {
-	name := wire.ResourceName{Kind: r.Head().Kind, Name: r.Head().Metadata.Name}
-	_, etag, err := q.api.Get(ctx, name.Kind, name.Name)
-	if err != nil {
-		return client.Applied{}, err
-	}
-	if etag != how.IfMatch {
-		return client.Applied{}, refuse(http.StatusPreconditionFailed, "The resource was changed meanwhile.")
-	}
-	deleted, err := q.api.Delete(ctx, name, how.DryRun)
-	deleted.Resource = r
-	return deleted, err
 }
 
 // written leads to the page that follows a write.
@@ -135,7 +109,7 @@ func (q *request) showPreview(p proposal, planned client.Applied, button string)
 		return err
 	}
 	sealed, err := q.sealPreview(previewed{
-		form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: joinLosses(planned), isDeletion: p.IsDeletion,
+		form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: joinLosses(planned),
 	})
 	if err != nil {
 		return err
@@ -146,7 +120,7 @@ func (q *request) showPreview(p proposal, planned client.Applied, button string)
 	return q.render("proposal", p.Title, data{
 		"Command": p.Command,
 		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == wire.Unchanged,
-		"HasForm": q.console.routes["POST "+path].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "", "IsDeletion": p.IsDeletion,
+		"HasForm": q.console.routes["POST "+path].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "",
 	})
 }
 
@@ -161,7 +135,6 @@ func (q *request) sealPreview(p previewed) (string, error) {
 		return "", err
 	}
 	values := url.Values{"form": {p.form.Encode()}, "resource": {string(resource)}, "etag": {p.etag}, "losses": {p.losses}}
-	values.Set("deletion", strconv.FormatBool(p.isDeletion))
 	sealed, err := q.console.Sealer.Seal(crypto.SecretString(values.Encode()), q.previewBinding())
 	if err != nil {
 		return "", fmt.Errorf("seal a preview: %w", err)
@@ -186,7 +159,6 @@ func (q *request) resumePreview() (wantsForm bool, err error) {
 	q.r.Form, q.r.PostForm = form, form
 	if !wantsForm {
 		q.previewed = &previewed{resource: resource, etag: values.Get("etag"), losses: values.Get("losses")}
-		q.previewed.isDeletion = values.Get("deletion") == "true"
 	}
 	return wantsForm, nil
 }

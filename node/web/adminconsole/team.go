@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -22,23 +23,13 @@ func teamRules() map[string]teamRule {
 	}
 	callsAsOwnAgent := func(q *request, p url.Values) bool { return q.canChange(manifest.KindAgent, p.Get("agent")) }
 	changesAgent := func(q *request, p url.Values) bool { return q.canChange(manifest.KindAgent, p.Get("name")) }
-	permitsAgent := func(q *request, p url.Values) bool {
-		agent := p.Get("name")
-		spec := manifest.PolicySpec{Allow: []manifest.Rule{{Agents: []string{agent}}}}
-		return len(q.team.Fits(&manifest.Policy{Envelope: envelope(manifest.KindPolicy, q.ownPolicyName(agent+"-tool")), Spec: spec})) == 0
-	}
-	givesAccess := func(q *request, p url.Values) bool {
-		name := p.Get("name")
-		return q.team.Owns(manifest.KindUpstream, name) && q.team.Owns(manifest.KindPolicy, q.ownPolicyName(name+"-access"))
-	}
 	changesUpstream := func(q *request, p url.Values) bool { return q.canChange(manifest.KindUpstream, p.Get("name")) }
 	rules := map[string]teamRule{
 		"GET audit": namesOwnCalls, "GET audit/record": namesOwnCalls, "GET audit/export": namesOwnCalls,
 		"GET try": callsAsOwnAgent, "POST agents/roles": changesAgent, "POST agents/token": changesAgent,
-		"GET agents/permit": permitsAgent, "POST agents/permit": permitsAgent,
-		"GET upstreams/give": givesAccess, "POST upstreams/give": givesAccess,
+		"GET access/withdraw": (*request).canRemoveAccess, "POST access/withdraw": (*request).canRemoveAccess,
+		"GET upstreams/give": (*request).canGiveAccess, "POST upstreams/give": (*request).canGiveAccess,
 		"GET upstreams/key": changesUpstream, "POST upstreams/key": changesUpstream,
-		"POST upstreams/take":      func(q *request, p url.Values) bool { return q.canChange(manifest.KindPolicy, p.Get("policy")) },
 		"POST upstreams/test":      func(q *request, p url.Values) bool { return q.team.Owns(manifest.KindUpstream, p.Get("name")) },
 		"POST credentials/refresh": func(q *request, p url.Values) bool { return q.ownsCredential(p.Get("id")) },
 		"POST revoke":              (*request).canRevoke,
@@ -48,7 +39,7 @@ func teamRules() map[string]teamRule {
 		"POST signout", "GET ", "GET find", "GET usage", "GET approvals", "GET credentials", "GET revocation", "GET agents", "POST agents",
 		"GET agents/show", "GET upstreams", "POST upstreams/discover", "POST upstreams", "GET upstreams/show", "GET tools", "GET review",
 		"GET access", "GET history", "GET history/show", "GET history/rollback", "POST history/rollback", "GET policies", "POST try",
-		"POST try/json", "GET settings", "GET upstreams/grantees",
+		"POST try/json", "GET settings", "GET upstreams/grantees", "GET agents/permit",
 	} {
 		rules[key] = always
 	}
@@ -133,17 +124,16 @@ func (q *request) isOwn(k manifest.Kind, name string) bool {
 	return q.team == nil || q.team.Owns(k, name)
 }
 
-// ownPolicyName prefixes the name of a new policy, if the team would not own it otherwise.
-func (q *request) ownPolicyName(name string) string {
-	if q.isOwn(manifest.KindPolicy, name) {
-		return name
-	}
-	for _, pattern := range q.team.Record().Owns {
-		if _, prefix, isPrefix := pattern.Split(); isPrefix && q.team.Owns(manifest.KindPolicy, prefix+name) {
-			return prefix + name
-		}
-	}
-	return name
+func (q *request) canGiveAccess(p url.Values) bool {
+	upstream, agent := p.Get("name"), p.Get("agent")
+	policy := upstream + "-access"
+	policy = permissions.TeamPrefix(new(q.team.Record()), manifest.KindPolicy, policy) + policy
+	return (upstream == "" || q.team.Owns(manifest.KindUpstream, upstream)) && (agent == "" || q.mayNameAgent(agent)) &&
+		q.team.Owns(manifest.KindPolicy, policy)
+}
+
+func (q *request) canRemoveAccess(p url.Values) bool {
+	return q.team.Owns(manifest.KindUpstream, p.Get("upstream")) && q.canChange(manifest.KindPolicy, p.Get("policy"))
 }
 
 // ownResources returns the first resources of a kind. A team gets only its own.

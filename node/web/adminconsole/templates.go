@@ -26,7 +26,7 @@ func parseTemplates() map[string]*template.Template {
 		"suggest":  func(options []string, f field) field { f.Suggestions = options; return f },
 		"preset":   func(value string, f field) field { f.Value = cmp.Or(f.Value, value); return f },
 		"relative": relative, "breakable": breakable, "limits": describeLimits, "withoutProvider": withoutProvider, "trimPrefix": strings.TrimPrefix, "summary": summary,
-		"granteeLink": granteeLink, "resourceLink": resourceLink, "diffLines": diffLines,
+		"granteeLink": granteeLink, "giveLink": giveLink, "resourceLink": resourceLink, "diffLines": diffLines,
 		// confirm marks an action as destructive. ask is for other actions that need a confirmation.
 		"confirm": func(question string, a action) action { a.Question, a.Destructive = question, true; return a },
 		"ask":     func(question string, a action) action { a.Question = question; return a },

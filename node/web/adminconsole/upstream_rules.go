@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +31,10 @@ type ruleRow struct {
 	// FormerGroups explains each group of the row that was renamed or deleted. IsVoid is set if the row therefore permits nothing.
 	FormerGroups []string
 	IsVoid       bool
+	// Approvers is set if the approving role stands for one group.
+	Approvers string
+	// Remove and Lift are the links that end a permit or an exception. Both are empty if the policy must be edited instead.
+	Remove, Lift string
 }
 
 // holder is a principal as the page shows it. Link is empty if there is no page that the reader could open.
@@ -68,12 +71,14 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 				row.FormerGroups = []string{fate}
 				row.IsVoid = r.IsPermit()
 			}
+		case "provider":
+			row.Who = holder{Name: "Everyone at " + name, Detail: cmp.Or(r.HostedDomain, "including guests")}
 		case "agent":
 			row.Who = agentHolder(name, upstream)
 		case "user":
 			row.Who = holder{Name: name, Detail: "person"}
 			if r.UserName != "" {
-				row.Who = holder{Name: r.UserName, Detail: "person " + name, Link: granteeLink(permissions.Grantee{User: name}, upstream)}
+				row.Who = holder{Name: r.UserName, Detail: "person", Link: granteeLink(permissions.Grantee{User: name}, upstream)}
 			}
 		case "role":
 			row.Who, row.Members = holder{Name: name, Detail: "role"}, q.roleMembers(rules.Roles[name], groups, upstream)
@@ -83,9 +88,26 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 				}
 			}
 		}
+		if role := rules.Roles[r.Approver]; len(role.Groups) == 1 && role.Users == 0 {
+			row.Approvers = "approval by the group " + q.groupHolder(role.Groups[0], groups[role.Groups[0]]).Name
+		}
+		row.Remove, row.Lift = q.linksToEnd(r, upstream)
 		t.Rows = append(t.Rows, row)
 	}
 	return t, nil
+}
+
+func (q *request) linksToEnd(r *permissions.AccessRule, upstream string) (remove, lift string) {
+	switch kind, name := r.Principal(); {
+	case r.Cedar != "" || r.ByWildcard:
+	case r.IsPermit():
+		remove = q.OfferedForm("access/withdraw", "upstream", upstream, kind, name, "policy", r.Policy, "rule", r.Digest)
+	case q.team == nil && !r.HasEnded && len(r.Tools) > 0 && (kind == "user" || kind == "agent") && q.Why("POST upstreams/give") == "":
+		g := permissions.Grant{Upstream: upstream, Tools: r.Tools, PromptsAndResources: slices.Contains(r.Prompts, "*"), LiftException: true}
+		g.Grantee = map[string]permissions.Grantee{"user": {User: name}, "agent": {Agent: name}}[kind]
+		lift = giveLink(&g)
+	}
+	return remove, lift
 }
 
 // groupsByRuleName reads the groups only if the rules name any, because counting claimed groups reads every user.
@@ -109,7 +131,7 @@ func (q *request) groupHolder(id string, g *wire.Group) holder {
 		_, name, _ := strings.Cut(id, "#")
 		return holder{Name: cmp.Or(name, id), Size: "members not known", Detail: "group " + id}
 	}
-	h := holder{Name: g.Name, Size: headcount(g.Members), Detail: "group " + id, Link: q.Offered("groups/show", "id", g.ID)}
+	h := holder{Name: g.Name, Size: headcount(g.Members), Detail: "group at " + g.IdP, Link: q.Offered("groups/show", "id", g.ID)}
 	if g.Source == wire.GroupsFromClaim {
 		h.Detail += ", counted at sign-in"
 	}
@@ -147,31 +169,8 @@ func headcount(n int) string {
 	return number(uint64(n)) + " people"
 }
 
-// describeItems returns a phrase such as "all tools; the prompt summary". The names lack their upstream.
-func describeItems(tools, prompts, resources []string) string {
-	const most = 12
-	var parts []string
-	add := func(kind string, names []string) {
-		switch {
-		case len(names) == 0:
-		case slices.Contains(names, "*"):
-			parts = append(parts, "all "+kind+"s")
-		case len(names) == 1 && !strings.Contains(names[0], "*"):
-			parts = append(parts, "the "+kind+" "+names[0])
-		case len(names) > most:
-			parts = append(parts, fmt.Sprintf("the %ss %s and %d more", kind, strings.Join(names[:most], ", "), len(names)-most))
-		default:
-			parts = append(parts, "the "+kind+"s "+strings.Join(names, ", "))
-		}
-	}
-	add("tool", tools)
-	add("prompt", prompts)
-	add("resource", resources)
-	return strings.Join(parts, "; ")
-}
-
-// Items describes what an allow rule permits.
-func (r ruleRow) Items() string { return describeItems(r.Tools, r.Prompts, r.Resources) }
+// Items describes what a rule permits or denies.
+func (r ruleRow) Items() string { return permissions.DescribeItems(r.Tools, r.Prompts, r.Resources) }
 
 // Terms lists the conditions of the rule. The policy's own page has their values.
 func (r ruleRow) Terms() (terms []string) {
@@ -182,9 +181,9 @@ func (r ruleRow) Terms() (terms []string) {
 		terms = append(terms, "Restricted arguments: "+names(r.Arguments))
 	}
 	if len(r.Exempt) > 0 {
-		terms = append(terms, "Needs "+r.Needs+", depending on "+names(r.Exempt))
+		terms = append(terms, "Needs "+cmp.Or(r.Approvers, r.Needs)+", depending on "+names(r.Exempt))
 	} else if r.Needs != "" {
-		terms = append(terms, "Needs "+r.Needs)
+		terms = append(terms, "Needs "+cmp.Or(r.Approvers, r.Needs))
 	}
 	return terms
 }
@@ -202,31 +201,4 @@ func granteesPage(q *request) error {
 	d, name := data{}, q.Value("name")
 	addAccess(q, d, client.AccessQuery{Upstream: name})
 	return q.render("grantees", "Who may use "+name, d)
-}
-
-// takeAway removes one row of the table from its policy, and the policy if nothing else is in it.
-func takeAway(q *request) error {
-	upstream, who, name := q.Value("name"), q.Value("id"), q.Value("policy")
-	stored, etag, err := q.api.Get(q.ctx, manifest.KindPolicy, name)
-	if err != nil {
-		return err
-	}
-	document := stored.(*manifest.Policy)
-	manifest.DropTranslation(document)
-	left, ok := permissions.WithoutRule(document.Spec.Allow, q.Value("rule"), q.r.Form.Get("holder"), upstream)
-	if !ok {
-		return refuse(http.StatusConflict, "Policy "+name+" was changed meanwhile, so nothing was taken away. Look at the rules again.")
-	}
-	p := proposal{
-		Resource: document, ETag: etag, Title: "Take away access to " + upstream, IsDeletion: len(left) == 0,
-		Summary: fmt.Sprintf("This rule of policy %s will no longer apply to %s at %s. Access through other rules stays.", name, who, upstream),
-		Next:    link("upstreams/show", "name", upstream), Notice: "The rule for " + who + " is taken away. You can undo this under History.",
-	}
-	if q.Value("needs") != "" {
-		p.Summary += " Calls that those permit will no longer wait for this rule's approval."
-	}
-	if !p.IsDeletion {
-		document.Spec.Allow = left
-	}
-	return q.propose(p)
 }

@@ -20,16 +20,15 @@ func upstreamRoutes() map[string]route {
 		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
 		"GET upstreams/grantees":  {handle: granteesPage},
 		"GET upstreams/give":      {handle: giveAccessPage},
-		"POST upstreams/give":     {handle: giveAccess, again: giveAccessPage, operation: "putPolicy"},
-		"POST upstreams/take":     {handle: takeAway, operation: "putPolicy"},
+		"POST upstreams/give":     {handle: giveAccess, again: giveAccessPage, operation: "grantAccess"},
 		"GET upstreams/key":       {handle: replaceKeyPage},
 		"POST upstreams/key":      {handle: replaceKey, again: replaceKeyPage, operation: "putUpstream"},
 		"GET tools":               {handle: toolsPage},
 		"POST tools/approve":      {handle: approveTool, operation: "approveTools"},
 		"POST tools/close":        {handle: closePin, operation: "approveTools"},
 		"GET access":              {handle: matrixPage},
-		"GET access/withdraw":     {handle: withdrawalPage, operation: "withdrawAccess"},
-		"POST access/withdraw":    {handle: withdraw, again: withdrawalPage, operation: "withdrawAccess"},
+		"GET access/withdraw":     {handle: removeAccessPage, operation: "withdrawAccess"},
+		"POST access/withdraw":    {handle: removeAccess, again: removeAccessPage, operation: "withdrawAccess"},
 	}
 }
 

@@ -3,6 +3,7 @@ package people
 import (
 	"context"
 	"fmt"
+	"regexp"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
@@ -10,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -26,12 +28,29 @@ func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire
 	_, d := policy.CheckAllForms(a.Policies.Check, question)
 	decision := wire.PolicyDecision{
 		Allowed: d.Allowed, Policies: d.Policies, Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet, Shadow: d.Shadow,
-		Causes: d.Causes, Approvers: d.Approvers,
+		Causes: d.Causes, Approvers: d.Approvers, MissingGrant: missingGrant(question, d),
 	}
 	if question.User != "" {
 		a.explainUser(&decision, question, assumesGroups(in.Body))
 	}
 	return &decision, nil
+}
+
+// plainName matches the names that mean only themselves in a rule, in a form's list and between a shell's quotes.
+var plainName = regexp.MustCompile(`^[\w.#@|:/+-]+$`)
+
+// missingGrant returns the narrowest grant that a denied call lacks, or nil.
+func missingGrant(r policy.Request, d policy.Decision) *permissions.Grant {
+	g := &permissions.Grant{Upstream: r.Upstream, Tools: []string{r.Item}}
+	g.Agent = r.Agent
+	if user := (permissions.Grantee{User: r.User}); r.User != "" && d.DeniedPrincipal == user.String() {
+		g.Grantee = user
+	}
+	if d.SuggestedPolicy == "" || r.Action != "tools/call" || g.Agent == raftfsm.AgentInteractive ||
+		!plainName.MatchString(g.Agent+g.User+r.Upstream+r.Item) {
+		return nil
+	}
+	return g
 }
 
 func (a *API) serveGetPolicySchema(context.Context, *struct{}) (*wire.PolicySchema, error) {

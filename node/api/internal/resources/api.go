@@ -5,7 +5,7 @@
 //	resource, apply      the routes that all kinds share, and that translate their requests into changes
 //	change               planning and committing an atomic change
 //	history, rollback    the revisions that changes leave, and undoing one
-//	policy, withdrawal   previewing a change of the rules, and the change that takes access away
+//	policy, access       previewing a change of the rules, and the changes that give and remove access
 //	privilege, team      refusing a write that would give its author more authority
 //	upstream, secret     upstreams, their secrets, and references to secrets in Vault
 package resources
@@ -65,8 +65,10 @@ func (a *API) Register(routes route.Table) {
 	route.Handle(routes, route.Operation(anyRole, http.MethodPost, wire.PathRevisions+"/{id}/rollback", "rollback",
 		"Undo one revision as a new revision, authorizing each resource"), a.serveRollback)
 
-	route.Handle(routes, route.Operation(route.Security, http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
-		"Take a tool or an upstream away from an agent or user, as one revision of the policies"), a.serveWithdrawAccess)
+	route.Handle(routes, route.Operation(route.Security.AndTeams(), http.MethodPost, wire.PathGrant, "grantAccess",
+		"Give a caller access to an upstream or its tools, as one revision"), a.serveGrantAccess)
+	route.Handle(routes, route.Operation(route.Security.AndTeams(), http.MethodPost, wire.PathWithdrawal, "withdrawAccess",
+		"Take a tool or an upstream away from a caller, as one revision of the policies"), a.serveWithdrawAccess)
 
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathWarnings, "listWarnings",
 		"List the parts of resources that have no effect"), a.serveListWarnings)

@@ -86,6 +86,8 @@ type change struct {
 	wire.ChangeMode
 	wire.ChangeTerms
 	undoes string // the id of the revision that the change rolls back, if any
+	// isDerived says that the edits follow from the state, and so cannot be listed again after they are committed.
+	isDerived bool
 	// list returns new, unplanned edits for each attempt.
 	list func(raftfsm.View) ([]*edit, error)
 }
@@ -142,7 +144,7 @@ func (a *API) answerChange(ctx context.Context, c change) (*wire.ChangeAnswer, e
 // recall rebuilds the plan of a retried request from the history. Its first attempt was committed at index, but the response was lost.
 func (c change) recall(v raftfsm.View, index uint64) (p *changePlan, err error) {
 	p = &changePlan{before: v, draft: v.Draft(), index: index, isRepeat: true}
-	if c.undoes == "" { // a revision that has been undone cannot be listed again
+	if !c.isDerived {
 		p.edits, err = c.list(v)
 	}
 	requested := map[wire.ResourceName]*edit{}

@@ -24,7 +24,7 @@ type rollbackInput struct {
 
 func (a *API) serveRollback(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
 	list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
-	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, undoes: in.ID, list: list})
+	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, isDerived: true, undoes: in.ID, list: list})
 }
 
 // maxNamedConflicts is how many changed resources the refusal of a rollback names.

@@ -1,0 +1,198 @@
+package cli
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
+
+func (a *app) access() *cobra.Command {
+	return a.group("access", "Give or remove access to a server or its tools", a.accessGive(), a.accessRemove())
+}
+
+// accessFlags holds the flags that giving and removing share.
+type accessFlags struct {
+	holder      permissions.Holder
+	message     string
+	dryRun, yes bool
+}
+
+func (f *accessFlags) add(c *cobra.Command) {
+	flags := c.Flags()
+	flags.Var(onceValue{&f.holder.Group}, "group", "a group, by its name or as IDP#NAME")
+	flags.Var(onceValue{&f.holder.User}, "user", "a person, by email address, login or id")
+	flags.Var(onceValue{&f.holder.Agent}, "agent", "an agent")
+	flags.Var(onceValue{&f.holder.Role}, "role", "the members of a role")
+	flags.Var(onceValue{&f.holder.EveryoneAt}, "everyone-at", "all users of this identity provider, including guests")
+	flags.StringVarP(&f.message, "message", "m", "", "reason for the change, for the history and the audit log")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "show the effect and the edits, and change nothing")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	c.Args = cobra.MatchAll(c.Args, func(*cobra.Command, []string) error {
+		if kind, _ := f.holder.Principal(); kind == "" {
+			return usagef("give exactly one of --group, --user, --agent, --role and --everyone-at")
+		}
+		return nil
+	})
+}
+
+// onceValue is a string flag that cannot be repeated. With a plain one, "--user ann --user bob" would silently leave ann her access.
+type onceValue struct{ text *string }
+
+func (v onceValue) Set(text string) error {
+	if *v.text != "" {
+		return usagef("it is given twice: run the command once for each")
+	}
+	*v.text = text
+	return nil
+}
+
+func (v onceValue) String() string { return *v.text }
+func (onceValue) Type() string     { return "string" }
+
+// splitTarget reads UPSTREAM or UPSTREAM/TOOL.
+func splitTarget(text string) (upstream, tool string, err error) {
+	upstream, tool, hasTool := strings.Cut(toolname.Canonical(text), "/")
+	if upstream == "" || hasTool && tool == "" {
+		return "", "", usagef("%q names no server or tool: write UPSTREAM or UPSTREAM/TOOL", text)
+	}
+	return upstream, tool, nil
+}
+
+func (a *app) accessGive() *cobra.Command {
+	var f accessFlags
+	var g permissions.Grant
+	c := streamingCommand(&cobra.Command{
+		Use:   "give UPSTREAM[/TOOL]...",
+		Short: "Let a group, a person, an agent or everyone use a server",
+		Long: `Give access to all tools, prompts and resources of a server, or to some of its tools. A * in a tool matches anything.
+The command shows who can use what afterwards, and at a terminal it asks before it changes anything.
+
+The access gets a policy of its own. Giving the same access again replaces its end date, and keeps its approval.`,
+		Args: args(1, -1, "a server, or some of its tools"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
+		for _, name := range []string{"until", "approver-group", "hosted-domain"} {
+			if flag := c.Flag(name); flag.Changed && flag.Value.String() == "" { // an unset variable must not widen the access
+				return usagef("--%s is empty: give a value, or omit the flag", name)
+			}
+		}
+		g.Holder = f.holder
+		for _, text := range targets {
+			upstream, tool, err := splitTarget(text)
+			switch {
+			case err != nil:
+				return err
+			case g.Upstream != "" && g.Upstream != upstream:
+				return usagef("%s and %s are two servers: run the command once for each", g.Upstream, upstream)
+			case tool == "":
+				tool, g.PromptsAndResources = "*", true
+			}
+			g.Upstream, g.Tools = upstream, append(g.Tools, tool)
+		}
+		return a.changeAccess(ctx, c, f, func(ctx context.Context, terms wire.AccessTerms, dryRun bool) (wire.AccessAnswer, error) {
+			return node.GiveAccess(ctx, wire.GrantRequest{Grant: g, AccessTerms: terms}, dryRun)
+		})
+	})
+	f.add(c)
+	c.Flags().StringVar(&g.Until, "until", "", "last day of the access in UTC, such as 2027-03-31")
+	c.Flags().Var(onceValue{&g.ApproverGroup}, "approver-group", "make each tool call wait until a member of this group approves it")
+	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "with --everyone-at at Google: your Workspace domain")
+	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, `undo an exception that "access remove" has made for exactly this`)
+	return c
+}
+
+func (a *app) accessRemove() *cobra.Command {
+	var f accessFlags
+	c := streamingCommand(&cobra.Command{
+		Use:   "remove UPSTREAM[/TOOL]",
+		Short: "Take a server or a tool away from a group, a person, an agent or everyone",
+		Long: `Remove the caller from the rules that name it. A person or an agent who would keep the access through a group, a role or
+a wider rule gets an exception, so that nobody else loses anything. For other callers, the command names the access that remains.
+At a terminal, it asks before it changes anything.`,
+		Args: args(1, 1, "a server or a tool"),
+	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
+		upstream, tool, err := splitTarget(targets[0])
+		if err != nil {
+			return err
+		}
+		w := permissions.Withdrawal{Holder: f.holder, Upstream: upstream, Tool: tool}
+		return a.changeAccess(ctx, c, f, func(ctx context.Context, terms wire.AccessTerms, dryRun bool) (wire.AccessAnswer, error) {
+			return node.RemoveAccess(ctx, wire.WithdrawalRequest{Withdrawal: w, AccessTerms: terms}, dryRun)
+		})
+	})
+	f.add(c)
+	return c
+}
+
+type accessRequest func(ctx context.Context, terms wire.AccessTerms, dryRun bool) (wire.AccessAnswer, error)
+
+// changeAccess previews a change, asks if it must, and makes exactly the change of the preview.
+func (a *app) changeAccess(ctx context.Context, c *cobra.Command, f accessFlags, request accessRequest) error {
+	send := func(digest string, dryRun bool) (wire.AccessAnswer, error) {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		return request(ctx, wire.AccessTerms{Digest: digest, Message: f.message}, dryRun)
+	}
+	answer, err := send("", f.dryRun || !f.yes)
+	if err != nil {
+		return err
+	}
+	notePreview(c, answer.Preview)
+	if err := noteChange(c, answer.ChangeAnswer, false); err != nil {
+		return err
+	}
+	if !f.dryRun && !f.yes {
+		if isAttended(c) {
+			err = confirm(c, "make this change")
+		} else if answer.Preview.EndsApproval {
+			err = usagef("nothing was changed, because calls would no longer wait for approval: give --yes to accept that")
+		}
+		if err != nil {
+			return err
+		}
+		if answer, err = send(answer.Digest, false); err != nil {
+			return err
+		}
+		if answer.Revision != "" {
+			note(c, "recorded as revision %s", answer.Revision)
+		}
+	}
+	return a.printAccessChange(c, answer, f.dryRun)
+}
+
+func notePreview(c *cobra.Command, p *permissions.AccessPreview) {
+	note(c, "%s", p.Summary)
+	for _, o := range p.Outcomes {
+		note(c, "  %s: %s", o.Who(), o.Description)
+	}
+	for _, remark := range p.Remarks {
+		note(c, "note: %s", remark)
+	}
+	for _, caveat := range p.Caveats {
+		note(c, "warning: %s", caveat)
+	}
+	for _, name := range p.Exceptions {
+		note(c, "warning: To end the exception in policy %s, add --lift-exception.", name)
+	}
+}
+
+func (a *app) printAccessChange(c *cobra.Command, answer wire.AccessAnswer, dryRun bool) error {
+	results, suffix := resultsOf(answer.ChangeAnswer), ""
+	if dryRun {
+		suffix = " (dry run)"
+		if err := addDiffs(results, answer.Items, func(int) string { return "afterwards" }); err != nil {
+			return err
+		}
+	}
+	return a.print(c, answer, func(t *table) {
+		for _, r := range results {
+			t.line(r.reference() + " " + r.Outcome + suffix)
+			r.printDetails(t)
+		}
+	})
+}

@@ -1,0 +1,94 @@
+package permissions
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// exception returns the policy that denies the target of a withdrawal to its agent or user, and whether that is stored already. It is a
+// policy of its own, so that applying the permit's files again does not remove it.
+func (in Inspector) exception(w Withdrawal) (_ *manifest.Policy, isStored bool) {
+	name := in.newName(manifest.KindPolicy, "forbid-"+w.Agent+w.User+"-"+w.Target(), policy.Forbid(w.Agent, w.User, w.Upstream, w.Tool))
+	plain, cedar := documentOf(&raftfsm.Policy{Name: name}), documentOf(&raftfsm.Policy{Name: name, Cedar: w.forbid()})
+	plain.Spec.Deny = w.target().rules(w.rule())
+	isLiteralStar := toolname.IsPattern(w.Tool) && w.Method != MethodOnly
+	if !in.View.UsesLevel(raftfsm.LeaverLevel) || isLiteralStar || len(plain.Validate()) > 0 {
+		plain = cedar
+	}
+	for stored := range in.View.Policies() {
+		if d := documentOf(stored); reflect.DeepEqual(d.Spec, plain.Spec) || reflect.DeepEqual(d.Spec, cedar.Spec) {
+			return d, true
+		}
+	}
+	return plain, false
+}
+
+// forbid returns the exception in Cedar, which all releases can read.
+func (w Withdrawal) forbid() string {
+	if toolname.IsPattern(w.Tool) && w.Method == MethodOnly {
+		document := manifest.Policy{Spec: manifest.PolicySpec{Deny: w.target().rules(w.rule())}}
+		return policy.RulesToCedar(document.Record().Rules)
+	}
+	return policy.Forbid(w.Agent, w.User, w.Upstream, w.Tool)
+}
+
+// liftExceptions offers the exceptions for exactly the party and the items of a grant, and removes them if the grant says so. Any other
+// forbid has a purpose that the grant's author may not know. isEnough reports that the party then needs no new permit, which would outlast
+// their membership in the group that gives them access.
+func (in Inspector) liftExceptions(p *Plan) (isEnough bool, err error) {
+	for stored := range in.View.Policies() {
+		if in.Team != nil || stored.Shadow {
+			continue
+		}
+		if left, isLifted := p.withoutException(stored); isLifted && p.grant.LiftException {
+			p.write(left)
+		} else if isLifted {
+			p.preview.Exceptions = append(p.preview.Exceptions, stored.Name)
+		}
+	}
+	if len(p.policies()) == 0 {
+		return false, nil
+	}
+	p.preview.Summary = fmt.Sprintf("The exception for %s is lifted in %s. ", p.party.Description, describePolicies(p.policies()))
+	after, err := in.after(*p)
+	if err != nil || p.grant.Until+p.grant.ApproverGroup != "" {
+		return false, err
+	}
+	s := after.standIn(p.party, p.grant.HostedDomain)
+	for _, it := range p.target.items() {
+		if s.survey.Outlook(it.action, p.target.upstream, it.name).Verdict != policy.Allowed {
+			return false, nil
+		}
+	}
+	p.preview.Summary += fmt.Sprintf("Other rules then permit %s, so none is added.", p.target)
+	return true, nil
+}
+
+func (p *Plan) withoutException(stored *raftfsm.Policy) (left *manifest.Policy, isLifted bool) {
+	left = documentOf(stored)
+	rules := left.Spec.Deny
+	left.Spec.Deny = nil
+	for _, r := range rules {
+		kept, removed := cut(r, p.party.holders(), p.target.equals)
+		left.Spec.Deny, isLifted = append(left.Spec.Deny, kept...), isLifted || len(removed) > 0
+	}
+	if left.Spec.Cedar == "" || !p.party.IsSingle() {
+		return left, isLifted
+	}
+	tools := slices.Clone(p.target.tools)
+	if slices.Contains(tools, "*") && p.target.others != nil {
+		tools = append(tools, "") // the whole upstream
+	}
+	left.Spec.Cedar = ""
+	return left, slices.ContainsFunc(tools, func(tool string) bool {
+		w := Withdrawal{Holder: p.party.Holder, Upstream: p.target.upstream, Tool: tool, Method: MethodOnly}
+		return strings.TrimSpace(stored.Cedar) == strings.TrimSpace(w.forbid())
+	})
+}

@@ -1,0 +1,127 @@
+package permissions
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Grant gives a holder access to a part of an upstream.
+type Grant struct {
+	Holder
+	HostedDomain        string   `json:"hostedDomain,omitempty" maxLength:"253" doc:"With everyoneAt: the Google Workspace domain."`
+	Upstream            string   `json:"upstream" minLength:"1" maxLength:"31"`
+	Tools               []string `json:"tools,omitempty" maxItems:"1024" nullable:"false" doc:"Names and patterns, without the upstream."`
+	PromptsAndResources bool     `json:"promptsAndResources,omitempty" doc:"Also give all prompts and resources."`
+	Until               string   `json:"until,omitempty" maxLength:"64" doc:"The last day in UTC, or a time with its zone."`
+	ApproverGroup       string   `json:"approverGroup,omitempty" maxLength:"320" doc:"A group of which a member must approve each tool call."`
+	LiftException       bool     `json:"liftException,omitempty" doc:"Remove the exceptions for exactly this holder and these items."`
+}
+
+// Give plans a grant to a party. approvers is zero unless the grant has an ApproverGroup. The access gets a policy of its own, so that a
+// policy which is kept in files never changes.
+func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
+	p := Plan{party: who, grant: &g, target: target{upstream: g.Upstream}}
+	for _, tool := range g.Tools {
+		p.target.tools = append(p.target.tools, policy.FullToolName(in.View, g.Upstream, tool))
+	}
+	p.target.tools = sortedSet(p.target.tools)
+	if g.PromptsAndResources {
+		p.target.others = []string{"*"}
+	}
+	if err := in.checkGrant(g, who); err != nil {
+		return p, err
+	}
+	if isEnough, err := in.liftExceptions(&p); isEnough || err != nil {
+		return p, err
+	}
+
+	rule := who.rule()
+	rule.HostedDomain, rule.Until = g.HostedDomain, g.Until
+	document := in.policyFor(p, rule)
+	terms := "without an end date"
+	if g.Until != "" {
+		terms = "until " + g.Until
+	}
+	if len(document.Spec.Allow) > 0 {
+		rule.Approval = document.Spec.Allow[0].Approval // a new end date must not end an approval
+		p.preview.remark("This access was given before, so its terms are replaced.")
+	}
+	if approvers.Group != "" {
+		rule.Approval = &manifest.Approval{By: in.roleOf(approvers, &p)}
+		terms += ". Each tool call needs approval by another person in " + approvers.Description
+	} else if rule.Approval != nil {
+		terms += ". Tool calls still need " + policy.DescribeApprovers([]string{rule.Approval.By}) + ": to end that, remove this access first"
+	}
+	document.Spec.Allow = p.target.rules(rule)
+	p.write(document)
+	p.preview.Summary += fmt.Sprintf("Policy %s permits %s to use %s, %s.", document.Metadata.Name, who.Description, p.target, terms)
+	return p, in.dropUnusedRoles(&p)
+}
+
+func (in Inspector) checkGrant(g Grant, who Party) error {
+	switch provider, isEveryone := in.View.IdentityProvider(who.EveryoneAt); {
+	case len(g.Tools) == 0 && (!g.PromptsAndResources || g.ApproverGroup != ""), slices.Contains(g.Tools, ""):
+		return refusef("choose at least one tool, or * for all")
+	case g.Until != "" && !(manifest.Rule{Until: g.Until}).End().After(in.Now):
+		return refusef("the last day must be today or later, written like %s", in.Now.UTC().Format(time.DateOnly))
+	case g.HostedDomain != "" && !isEveryone:
+		return refusef("a hosted domain applies only to everyone at a provider: omit it")
+	case isEveryone && manifest.EveryoneProblem(provider, g.HostedDomain) != "":
+		return Refusal(manifest.EveryoneProblem(provider, g.HostedDomain))
+	}
+	return nil
+}
+
+// rules repeats a rule as often as the limit on its list of tools requires, and adds the target's items.
+func (t target) rules(rule manifest.Rule) (rules []manifest.Rule) {
+	const maxTools = 64
+	for part := range slices.Chunk(t.ids(t.tools), maxTools) {
+		rule.Tools = part
+		rules = append(rules, rule)
+	}
+	if t.others == nil {
+		return rules
+	}
+	if rule.Approval != nil || len(rules) == 0 { // only tool calls can wait for an approval
+		rule.Tools, rule.Approval = nil, nil
+		rules = append(rules, rule)
+	}
+	last := &rules[len(rules)-1]
+	last.Prompts, last.Resources = t.ids(t.others), t.ids(t.others)
+	return rules
+}
+
+// policyFor returns the policy that gave the same access before, because a second one could not shorten it. Otherwise it returns a new
+// policy without rules.
+func (in Inspector) policyFor(p Plan, rule manifest.Rule) *manifest.Policy {
+	// A team could delete an administrator's requirement of approval if it had one of the team's names.
+	isUnsafe := func(name string) bool {
+		return in.Team == nil && p.grant.ApproverGroup != "" && manifest.Owner(in.View, manifest.KindPolicy, name) != nil
+	}
+	for stored := range in.View.Policies() {
+		if !generatedName.MatchString(stored.Name) || stored.Shadow || len(stored.Rules) == 0 || stored.HasDenyRules() {
+			continue
+		}
+		earlier := documentOf(stored)
+		rule.Until, rule.Approval = earlier.Spec.Allow[0].Until, earlier.Spec.Allow[0].Approval
+		if reflect.DeepEqual(earlier.Spec.Allow, p.target.rules(rule)) && in.mayEdit(manifest.KindPolicy, stored.Name) && !isUnsafe(stored.Name) {
+			return earlier
+		}
+	}
+	kind, id := p.party.Principal()
+	words := p.target.upstream + "-" + p.party.Slug
+	content := fmt.Sprintf("%q", [][]string{{p.target.upstream, kind, id}, p.target.tools, p.target.others})
+	name := in.newName(manifest.KindPolicy, words, content)
+	if isUnsafe(name) {
+		name = in.newName(manifest.KindPolicy, "approval-"+words, content)
+	}
+	return documentOf(&raftfsm.Policy{Name: name})
+}
+
+func sortedSet(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }

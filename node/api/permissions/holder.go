@@ -1,0 +1,116 @@
+package permissions
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Holder is a caller as rules name it. Exactly one field is set.
+type Holder struct {
+	Grantee
+	Group      string `json:"group,omitempty" maxLength:"320" doc:"IDP#NAME, or a name that only one identity provider has."`
+	Role       string `json:"role,omitempty" maxLength:"63"`
+	EveryoneAt string `json:"everyoneAt,omitempty" maxLength:"63" doc:"An identity provider, for all its users."`
+}
+
+// Principal returns the kind of the holder, in the words of policy.Clause.Holder, and its name. Both are empty unless exactly one field
+// is set.
+func (h Holder) Principal() (kind, name string) {
+	for k, n := range map[string]string{"agent": h.Agent, "user": h.User, "group": h.Group, "role": h.Role, "provider": h.EveryoneAt} {
+		if n != "" && name != "" {
+			return "", ""
+		}
+		if n != "" {
+			kind, name = k, n
+		}
+	}
+	return kind, name
+}
+
+// String returns the holder as policy.Clause.Holder has it.
+func (h Holder) String() string {
+	kind, name := h.Principal()
+	return kind + " " + name
+}
+
+// IsSingle reports whether the holder is one agent or one user.
+func (h Holder) IsSingle() bool { return h.Grantee != Grantee{} }
+
+// rule returns a rule that has only this caller, and no items yet.
+func (h Holder) rule() (r manifest.Rule) {
+	kind, name := h.Principal()
+	*callersOf(&r)[kind] = []string{name}
+	return r
+}
+
+// callersOf returns the lists of callers in a rule, by their kinds.
+func callersOf(r *manifest.Rule) map[string]*[]string {
+	return map[string]*[]string{"agent": &r.Agents, "user": &r.Users, "group": &r.Groups, "role": &r.Roles, "provider": &r.EveryoneAt}
+}
+
+// Party is a holder that has been looked up.
+type Party struct {
+	Holder
+	// GroupNames has each name by which rules can refer to a group.
+	GroupNames []string
+	// Slug goes into the names of policies. It is never a person's name, because teams read policies and the history outlasts an erasure.
+	Slug string
+	// Description is a phrase such as "the group sales (60 people)".
+	Description string
+	// Doubt is a sentence, if the holder may be misspelt.
+	Doubt string
+}
+
+// holders returns each form of the party in policy.Clause.Holder.
+func (p Party) holders() []string {
+	all := []string{p.String()}
+	for _, name := range p.GroupNames {
+		all = append(all, Holder{Group: name}.String())
+	}
+	return all
+}
+
+// standIn returns a subject that has only the party's own permits and those of everybody like it. It lets a preview say something about a
+// group without known members, and to a team, which must not learn the facts about a user.
+func (in Inspector) standIn(p Party, hostedDomain string) *subject {
+	if p.Agent != "" || p.User != "" && in.Team == nil {
+		return in.subject(p.Grantee)
+	}
+	s := &subject{request: policy.NewRequest(&raftfsm.Agent{Roles: []string{p.Role}}, in.Now)}
+	if p.Role == "" {
+		idp, _, _ := strings.Cut(cmp.Or(p.Group, p.EveryoneAt), "#")
+		s.request = policy.NewRequest(in.View.AgentOrEmpty(raftfsm.AgentInteractive), in.Now)
+		s.request.User, s.request.Groups = cmp.Or(p.User, raftfsm.UserID(idp, "")), p.GroupNames
+	}
+	if hostedDomain != "" {
+		s.request.Claims = map[string]string{manifest.HostedDomainClaim: hostedDomain}
+	}
+	s.survey = in.Policies.Survey(s.request)
+	return s
+}
+
+// includes reports whether an agent or user is the party, or one of its members.
+func (in Inspector) includes(p Party, s *subject) bool {
+	isInAny := func(groups []string) bool {
+		return slices.ContainsFunc(groups, func(group string) bool { return slices.Contains(s.request.Groups, group) })
+	}
+	switch {
+	case p.IsSingle():
+		return p.Grantee == s.Grantee
+	case p.Group != "":
+		return isInAny(p.GroupNames)
+	case p.EveryoneAt != "":
+		return strings.HasPrefix(s.User, raftfsm.UserID(p.EveryoneAt, ""))
+	}
+	role, _ := in.View.Role(p.Role)
+	role = cmp.Or(role, &raftfsm.Role{})
+	if s.User != "" {
+		return slices.Contains(role.Users, s.User) || isInAny(role.Groups)
+	}
+	return slices.Contains(role.Agents, s.Agent) || slices.Contains(s.request.Roles, p.Role)
+}

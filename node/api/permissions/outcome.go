@@ -1,0 +1,164 @@
+package permissions
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// AccessOutcome is what some callers may use at one upstream directly after a change. The items are tools, and the classes "prompts",
+// "resources" and "any other tool".
+type AccessOutcome struct {
+	Crowd
+	Allowed       []string `json:"allowed,omitempty" nullable:"false"`
+	Conditional   []string `json:"conditional,omitempty" nullable:"false" doc:"The decision depends on the call."`
+	AfterApproval []string `json:"afterApproval,omitempty" nullable:"false"`
+	Lost          []string `json:"lost,omitempty" nullable:"false" doc:"Usable before, and denied afterwards."`
+	IsChanged     bool     `json:"isChanged"`
+	Description   string   `json:"description" doc:"The lists in words."`
+}
+
+// Crowd is any number of callers.
+type Crowd struct {
+	Count   int            `json:"count"`
+	Callers []NamedGrantee `json:"callers" nullable:"false" doc:"The first 200."`
+}
+
+// NamedGrantee is an agent, or a user with their name.
+type NamedGrantee struct {
+	Grantee
+	Name string `json:"name,omitempty"`
+}
+
+// Label returns the name by which administrators know the caller.
+func (g NamedGrantee) Label() string { return cmp.Or(g.Name, g.User, "the agent "+g.Agent) }
+
+func (c *Crowd) add(who NamedGrantee) {
+	const most = 200
+	c.Count++
+	if len(c.Callers) < most {
+		c.Callers = append(c.Callers, who)
+	}
+}
+
+// Who names the first callers, and counts the others.
+func (c Crowd) Who() string {
+	var names []string
+	for _, g := range c.Callers {
+		names = append(names, g.Label())
+	}
+	return someOf(names, c.Count)
+}
+
+// item is one thing at an upstream whose access is compared.
+type item struct {
+	// A pattern as a name stands for the tools that it matches and that no narrower item names. An empty name stands for all items.
+	action, name string
+	isTarget     bool
+}
+
+func (i item) label() string {
+	if i.name == "*" {
+		return anyOtherTool
+	}
+	kind, _, _ := strings.Cut(i.action, "/")
+	return cmp.Or(i.name, kind)
+}
+
+const anyOtherTool = "any other tool"
+
+func (t target) items() (items []item) {
+	for _, name := range t.tools {
+		items = append(items, item{action: callTool, name: name})
+	}
+	if t.others != nil {
+		items = append(items, item{action: "prompts/get"}, item{action: "resources/read"})
+	}
+	return items
+}
+
+// itemsAt returns the items of the target's upstream. Besides the listed tools, they have those that the target and the policies name,
+// because a new upstream has not listed any.
+func (in Inspector) itemsAt(t target) []item {
+	names := slices.Clone(t.tools)
+	for tool := range in.View.Tools(t.upstream) {
+		names = append(names, tool.Name)
+	}
+	for p := range in.View.Policies() {
+		for _, rule := range p.Rules {
+			for _, id := range rule.Tools {
+				if upstream, name, _ := strings.Cut(id, "/"); toolname.Match(upstream, t.upstream) {
+					names = append(names, name)
+				}
+			}
+		}
+	}
+	names = slices.DeleteFunc(sortedSet(names), func(name string) bool { return name == "*" })
+	items := target{tools: append(names, "*"), others: []string{"*"}}.items()
+	for i, it := range items {
+		items[i].isTarget = t.covers(raftfsm.ToolID(t.upstream, it.name), it.action == callTool)
+	}
+	return items
+}
+
+// outlooksOf returns how a caller's calls of each item are decided at present.
+func outlooksOf(s *subject, upstream string, items []item) []policy.Outlook {
+	outlooks := slices.Repeat([]policy.Outlook{{Verdict: policy.Denied}}, len(items))
+	if !s.survey.MayConcern(upstream) {
+		return outlooks
+	}
+	survey := s.survey.ForNow()
+	all := survey.Outlook(callTool, upstream, "")
+	for i, it := range items {
+		outlooks[i] = all
+		if isUniform := all.Verdict == policy.Allowed && len(all.Clauses) == 1; !isUniform || it.action != callTool {
+			outlooks[i] = survey.Outlook(it.action, upstream, it.name)
+		}
+	}
+	return outlooks
+}
+
+// permitsOf names the policies with a permit for the caller and a part of the target, even if a forbid overrides it.
+func (in Inspector) permitsOf(s *subject, t target) (names []string) {
+	items := slices.DeleteFunc(in.itemsAt(t), func(it item) bool { return !it.isTarget })
+	if slices.Contains(t.tools, "*") {
+		items = append(items, item{action: callTool}) // Cedar can name tools that are not listed
+	}
+	for _, o := range outlooksOf(s, t.upstream, items) {
+		names = append(names, policiesWith(o, policy.EffectPermit)...)
+	}
+	return names
+}
+
+func policiesWith(o policy.Outlook, effect string) (names []string) {
+	for _, c := range o.Clauses {
+		if c.Effect == effect {
+			names = append(names, c.Policy)
+		}
+	}
+	return names
+}
+
+func newOutcome(items []item, before, after []policy.Outlook) *AccessOutcome {
+	o := &AccessOutcome{}
+	lists := map[string]*[]string{
+		policy.Allowed: &o.Allowed, policy.Conditional: &o.Conditional, policy.AfterApproval: &o.AfterApproval, policy.Denied: &o.Lost,
+	}
+	var denied []string
+	for i, it := range items {
+		verdict := after[i].Verdict
+		isChanged := before[i].Verdict != verdict
+		if isChanged || verdict != policy.Denied {
+			*lists[verdict] = append(*lists[verdict], it.label())
+		} else if it.action == callTool {
+			denied = append(denied, it.label())
+		}
+		o.IsChanged = o.IsChanged || isChanged
+	}
+	o.Description = o.describe(len(items), denied)
+	return o
+}

@@ -1,0 +1,82 @@
+package permissions
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// someOf joins the first names of a list that has total entries.
+func someOf(names []string, total int) string {
+	const most = 12
+	if total > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), total-most)
+	}
+	return strings.Join(names, ", ")
+}
+
+func describePolicies(names []string) string {
+	names = sortedSet(names)
+	if len(names) == 1 {
+		return "policy " + names[0]
+	}
+	return "the policies " + someOf(names, len(names))
+}
+
+// DescribeItems returns a phrase such as "all tools; the prompt summary". The names lack their upstream.
+func DescribeItems(tools, prompts, resources []string) string {
+	var parts []string
+	add := func(kind string, names []string) {
+		switch {
+		case len(names) == 0:
+		case slices.Contains(names, "*"):
+			parts = append(parts, "all "+kind+"s")
+		case len(names) == 1 && !strings.Contains(names[0], "*"):
+			parts = append(parts, "the "+kind+" "+names[0])
+		default:
+			parts = append(parts, "the "+kind+"s "+someOf(names, len(names)))
+		}
+	}
+	add("tool", tools)
+	add("prompt", prompts)
+	add("resource", resources)
+	if slices.Equal(parts, []string{"all tools", "all prompts", "all resources"}) {
+		return "all tools, prompts and resources"
+	}
+	return strings.Join(parts, "; ")
+}
+
+// describe puts an outcome into sentences. total is the number of items, of which two are not tools. denied has the tools that were denied
+// before too, without which "any other tool" would say too much.
+func (o *AccessOutcome) describe(total int, denied []string) string {
+	var sentences []string
+	add := func(format string, labels []string) {
+		tools := slices.Index(labels, anyOtherTool) + 1
+		switch {
+		case len(labels) == 0:
+			return
+		case len(labels) == total:
+			labels = []string{"everything"}
+		case tools == total-2:
+			labels = append([]string{"all tools"}, labels[tools:]...)
+		case tools > 0:
+			labels = append([]string{"all other tools"}, labels[tools:]...)
+		}
+		sentences = append(sentences, fmt.Sprintf(format, someOf(labels, len(labels))))
+	}
+	usable := slices.Concat(o.Allowed, o.Conditional, o.AfterApproval)
+	if len(usable) == 0 {
+		sentences = []string{"May use nothing."}
+	}
+	if !slices.Contains(denied, anyOtherTool) {
+		add("May still not use %s.", denied)
+	}
+	add("Loses %s.", o.Lost)
+	add("Needs approval for %s.", o.AfterApproval)
+	add("May use %s under conditions.", o.Conditional)
+	add("May use %s.", o.Allowed)
+	if !o.IsChanged {
+		sentences = append(sentences, "That is as before.")
+	}
+	return strings.Join(sentences, " ")
+}

@@ -1,0 +1,234 @@
+package permissions
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// AccessPreview says what giving or removing access does. The console and the command line only print it.
+type AccessPreview struct {
+	Summary      string           `json:"summary" doc:"What changes in the policies."`
+	Caveats      []string         `json:"caveats,omitempty" nullable:"false" doc:"Where the result is not what was asked for."`
+	Remarks      []string         `json:"remarks,omitempty" nullable:"false"`
+	Outcomes     []*AccessOutcome `json:"outcomes,omitempty" nullable:"false" doc:"The members, and others whose access changes."`
+	Exceptions   []string         `json:"exceptions,omitempty" nullable:"false" doc:"The policies that liftException would change."`
+	EndsApproval bool             `json:"endsApproval,omitempty" doc:"Calls that need an approval now will pass without one."`
+}
+
+func (p *AccessPreview) caveat(sentence string) {
+	if sentence != "" && !slices.Contains(p.Caveats, sentence) {
+		p.Caveats = append(p.Caveats, sentence)
+	}
+}
+
+func (p *AccessPreview) remark(sentence string) {
+	if !slices.Contains(p.Remarks, sentence) {
+		p.Remarks = append(p.Remarks, sentence)
+	}
+}
+
+// finding is something that a preview must say about some callers. Its sentence has %s in their place.
+type finding struct {
+	sentence string
+	crowd    Crowd
+}
+
+// comparison evaluates the policies before and after a plan.
+type comparison struct {
+	Plan
+	before, after Inspector
+	upstream      *raftfsm.Upstream
+	items         []item
+	findings      []*finding
+	outcomes      map[string]*AccessOutcome // by their access before and after
+}
+
+// Preview compares everybody's access before and after a plan, until ctx ends. nameOf returns the name of a user.
+func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) string) (*AccessPreview, error) {
+	after, err := in.after(p)
+	if err != nil {
+		return nil, err
+	}
+	u, exists := in.View.Upstream(p.target.upstream)
+	if !exists {
+		return &p.preview, nil // it was deleted a moment ago
+	}
+	c := &comparison{Plan: p, before: in, after: after, upstream: u, items: in.itemsAt(p.target), outcomes: map[string]*AccessOutcome{}}
+	c.preview.Summary = strings.TrimSpace(c.preview.Summary)
+	c.preview.caveat(p.party.Doubt)
+	for _, g := range c.grantees() {
+		if ctx.Err() != nil {
+			c.preview.caveat("This preview ran out of time, so it does not name everybody who is affected.")
+			break
+		}
+		c.compare(NamedGrantee{Grantee: g, Name: nameOf(g.User)})
+	}
+	c.describeFindings()
+	c.describeLimits()
+	return &c.preview, nil
+}
+
+// grantees lists those who must be examined. A rule for one caller changes nothing for others, but they may bypass its approval.
+func (c *comparison) grantees() (all []Grantee) {
+	if c.party.Agent != "" || c.party.User != "" && c.before.Team == nil {
+		all = []Grantee{c.party.Grantee}
+	}
+	if c.party.IsSingle() && !c.requiresApproval() {
+		return all
+	}
+	for g := range c.before.grantees(true, c.before.Team == nil) {
+		if g != c.party.Grantee && g.Agent != raftfsm.AgentInteractive {
+			all = append(all, g)
+		}
+	}
+	return all
+}
+
+func (c *comparison) requiresApproval() bool { return c.grant != nil && c.grant.ApproverGroup != "" }
+
+func (c *comparison) compare(who NamedGrantee) {
+	now, then := c.before.subject(who.Grantee), c.after.subject(who.Grantee)
+	isMember := c.after.includes(c.party, then)
+	if then.isBarred {
+		if isMember && c.party.IsSingle() {
+			c.find("%s is blocked, and can use nothing until that ends.", who)
+		}
+		return
+	}
+	before, after := c.outlooks(now), c.outlooks(then)
+	outcome := newOutcome(c.items, before, after)
+	for _, sentence := range c.judge(isMember, before, after) {
+		c.find(sentence, who)
+	}
+	if !isMember && len(outcome.Lost) > 0 {
+		c.find("The change also takes access from %s, because their groups are unknown or in doubt until they sign in again.", who)
+	}
+	if !isMember && !outcome.IsChanged {
+		return
+	}
+	key := fmt.Sprintf("%q %t", [][]string{outcome.Allowed, outcome.Conditional, outcome.AfterApproval, outcome.Lost}, outcome.IsChanged)
+	if c.outcomes[key] == nil {
+		c.outcomes[key] = outcome
+		c.preview.Outcomes = append(c.preview.Outcomes, outcome)
+	}
+	c.outcomes[key].add(who)
+}
+
+func (c *comparison) outlooks(s *subject) []policy.Outlook {
+	return outlooksOf(s, c.upstream.Name, c.items)
+}
+
+// judge returns the sentences that say where a caller's access is not what the author of the plan expects.
+func (c *comparison) judge(isMember bool, before, after []policy.Outlook) (sentences []string) {
+	var forbids, permits []string
+	for i, it := range c.items {
+		if !it.isTarget {
+			continue
+		}
+		forbids = append(forbids, policiesWith(after[i], policy.EffectForbid)...)
+		if after[i].Verdict == policy.Denied {
+			continue
+		}
+		permits = append(permits, policiesWith(after[i], policy.EffectPermit)...)
+		if after[i].Verdict == policy.AfterApproval {
+			continue
+		}
+		if len(policiesWith(after[i], policy.EffectApproval)) < len(policiesWith(before[i], policy.EffectApproval)) {
+			c.preview.EndsApproval = true
+			sentences = append(sentences, "Calls by %s will no longer wait for approval.")
+		}
+		if c.requiresApproval() && it.action == callTool {
+			sentences = append(sentences, "Other rules still let %s call without approval.")
+		}
+	}
+	switch {
+	case !isMember:
+	case c.grant == nil && len(permits) > 0:
+		sentences = append(sentences, "Access remains for %s, through "+describePolicies(permits)+".")
+	case c.grant != nil && len(forbids) > 0:
+		sentences = append(sentences, "Calls by %s are still denied where a forbid matches, in "+describePolicies(forbids)+".")
+	}
+	others := slices.DeleteFunc(permits, func(name string) bool { return slices.Contains(c.policies(), name) })
+	if isMember && c.grant != nil && c.grant.Until != "" && len(others) > 0 {
+		sentences = append(sentences, "The end date does not end the access of %s through "+describePolicies(others)+".")
+	}
+	return sortedSet(sentences)
+}
+
+func (c *comparison) find(sentence string, who NamedGrantee) {
+	i := slices.IndexFunc(c.findings, func(f *finding) bool { return f.sentence == sentence })
+	if i < 0 {
+		i, c.findings = len(c.findings), append(c.findings, &finding{sentence: sentence})
+	}
+	c.findings[i].crowd.add(who)
+}
+
+// describeFindings adds the findings about known callers, and those that hold for any member of the party.
+func (c *comparison) describeFindings() {
+	domain := cmp.Or(c.grant, &Grant{}).HostedDomain
+	general := c.judge(true, c.outlooks(c.before.standIn(c.party, domain)), c.outlooks(c.after.standIn(c.party, domain)))
+	for _, f := range c.findings {
+		c.preview.caveat(fmt.Sprintf(f.sentence, f.crowd.Who()))
+		general = slices.DeleteFunc(general, func(sentence string) bool { return sentence == f.sentence })
+	}
+	for _, sentence := range general {
+		c.preview.caveat(fmt.Sprintf(sentence, c.party.Description))
+	}
+}
+
+// describeLimits adds what the outcomes do not show.
+func (c *comparison) describeLimits() {
+	u, p := c.upstream, &c.preview
+	for _, note := range c.after.notes() {
+		p.caveat(note)
+	}
+	switch {
+	case c.party.Agent != "":
+	case c.before.Team != nil:
+		c.describeOtherRules()
+	case c.party.User == "":
+		p.remark("The change also holds for future members, and for those who are not known as members until they sign in.")
+	}
+	if c.grant == nil {
+		return
+	}
+	if _, isStopped := c.after.View.Stopped(u.Name); isStopped {
+		p.caveat("Calls to " + u.Name + " are stopped, whatever the policies say.")
+	}
+	for t := range c.after.View.Tools(u.Name) {
+		if u.Pin && t.Changed() && c.target.covers(raftfsm.ToolID(u.Name, t.Name), true) {
+			p.caveat("Some of these tools are refused until their definitions are approved, because " + u.Name + " is pinned.")
+		}
+	}
+	switch {
+	case c.party.Agent != "" && (u.PerUser() || u.ActAsUser):
+		p.caveat(u.Name + " serves each person with their own identity, so the agent can call it only for a user who has access too. " +
+			"On its own, it needs a shared account.")
+	case c.party.Agent != "":
+		p.remark("When the agent acts for a person, that person needs access too.")
+	case c.requiresApproval() && c.party.Group+c.party.Role != "":
+		p.remark("While the groups of a provider's user are unknown, these tools are denied to that user, who might need the approval.")
+	}
+}
+
+// describeOtherRules stands in for the list of users, which a team must not get.
+func (c *comparison) describeOtherRules() {
+	var names []string
+	for _, s := range c.after.Policies.StatementsOn(c.upstream.Name) {
+		isRelevant := s.Effect == policy.EffectForbid && c.grant != nil ||
+			s.Effect == policy.EffectPermit && (c.grant == nil || c.requiresApproval() && !slices.Contains(c.policies(), s.Policy))
+		if isRelevant && !strings.HasPrefix(s.Holder, "agent ") && (s.End.IsZero() || s.End.After(c.after.Now)) {
+			names = append(names, s.Policy)
+		}
+	}
+	c.preview.remark("Teams are not shown which people are affected.")
+	if len(names) > 0 {
+		c.preview.caveat("The rules for " + c.upstream.Name + " in " + describePolicies(names) + " stay, and may apply to the same people.")
+	}
+}

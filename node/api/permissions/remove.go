@@ -1,0 +1,119 @@
+package permissions
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Remove plans a withdrawal by MethodOnly. It edits the rules that name the party. If permits remain, one agent or user gets an exception.
+// A group gets none, because that would also deny everybody whose groups are unknown.
+func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
+	w.Holder, w.Tool = who.Holder, policy.FullToolName(in.View, w.Upstream, w.Tool)
+	p := Plan{Method: MethodOnly, party: who, target: w.target()}
+	statements := in.Policies.StatementsOn(w.Upstream)
+	for stored := range in.View.Policies() {
+		if stored.Shadow || w.Policy != "" && w.Policy != stored.Name || !in.mayEdit(manifest.KindPolicy, stored.Name) {
+			continue
+		}
+		if len(stored.Rules) > 0 || w.Rule != "" {
+			p.removeRules(stored, w.Rule)
+		} else if err := p.removeStatements(stored, statements); err != nil {
+			return p, fmt.Errorf("edit policy %s: %w", stored.Name, err)
+		}
+	}
+	if edited := p.policies(); len(edited) > 0 {
+		p.preview.Summary = fmt.Sprintf("The permit of %s for %s is removed from %s. ", who.Description, p.target, describePolicies(edited))
+	}
+	after, err := in.after(p)
+	if err != nil {
+		return p, err
+	}
+	if who.IsSingle() && in.Team == nil && w.Policy+w.Rule == "" && after.mayStillUse(p) {
+		exception, isStored := in.exception(w)
+		if isStored && len(p.policies()) == 0 {
+			return p, refusef("policy %s denies %s to %s already", exception.Metadata.Name, p.target, who.Description)
+		}
+		p.write(exception)
+		p.preview.Summary += fmt.Sprintf("Policy %s denies %s to %s, as an exception to the rules that stay.",
+			exception.Metadata.Name, p.target, who.Description)
+	}
+	if len(p.policies()) == 0 {
+		return p, in.explainEmptyRemoval(w, p)
+	}
+	return p, in.dropUnusedRoles(&p)
+}
+
+// removeRules takes the party out of the allow rules of a policy, or only out of the rule with a digest.
+func (p *Plan) removeRules(stored *raftfsm.Policy, digest string) {
+	document, isChanged := documentOf(stored), false
+	var left []manifest.Rule
+	for _, r := range document.Spec.Allow {
+		kept, removed := cut(r, p.party.holders(), p.target.covers)
+		if len(removed) == 0 || digest != "" && digestOf(r) != digest {
+			left = append(left, r)
+			continue
+		}
+		left, isChanged = append(left, kept...), true
+		if r.Approval != nil {
+			p.preview.remark("Calls that other rules permit will no longer wait for the approval of policy " + stored.Name + ".")
+		}
+	}
+	if isChanged {
+		document.Spec.Allow = left
+		p.write(document)
+	}
+}
+
+// removeStatements removes the Cedar permits whose scope has only the party and only items of the target.
+func (p *Plan) removeStatements(stored *raftfsm.Policy, statements []policy.WrittenClause) (err error) {
+	var positions []int
+	for _, c := range statements {
+		isCovered := p.target.covers(c.Scope, false) || c.IsOfTools && p.target.covers(c.Scope, true)
+		if c.Policy == stored.Name && c.Effect == policy.EffectPermit && slices.Contains(p.party.holders(), c.Holder) && isCovered {
+			positions = append(positions, c.Statement)
+		}
+	}
+	if len(positions) > 0 {
+		document := documentOf(stored)
+		document.Spec.Cedar, err = policy.WithoutStatements(stored.Cedar, positions)
+		p.write(document)
+	}
+	return err
+}
+
+// mayStillUse reports whether a permit for the target applies to an agent or user, or could as soon as more is known about the user.
+// Otherwise somebody who is on holiday would get their group's access back at the next sign-in.
+func (in Inspector) mayStillUse(p Plan) bool {
+	s := in.subject(p.party.Grantee)
+	if len(in.permitsOf(s, p.target)) > 0 {
+		return true
+	}
+	isShared := func(c policy.Clause) bool {
+		return !strings.HasPrefix(c.Holder, "agent ") && !strings.HasPrefix(c.Holder, "user ")
+	}
+	isUncertain := s.survey.DependsOnUnknownGroups() || s.survey.UnknownFact() != "" || s.request.Doubts != nil
+	return isUncertain && slices.ContainsFunc(in.Policies.PermitsOn(p.target.upstream, in.Now), isShared)
+}
+
+func (in Inspector) explainEmptyRemoval(w Withdrawal, p Plan) error {
+	who := p.party.Description
+	permits := in.permitsOf(in.standIn(p.party, ""), p.target)
+	switch {
+	case w.Policy+w.Rule != "":
+		return refusef("nothing was removed, because policy %s was changed meanwhile or has no such rule: look at the rules again", w.Policy)
+	case in.Team != nil:
+		return refusef("nothing was removed, because no rule of team %s gives just %s to %s: remove a wider rule and give again what should "+
+			"stay, or ask an administrator for an exception", in.Team.Name, p.target, who)
+	case len(permits) == 0 && p.party.Doubt != "":
+		return refusef("no rule gives %s to %s. %s", p.target, who, p.party.Doubt)
+	case len(permits) > 0:
+		return refusef("nothing was removed, because %s has %s through a wider rule, in %s: remove that access and give again what should "+
+			"stay, or remove the access of single people", who, p.target, describePolicies(permits))
+	}
+	return refusef("no rule gives %s to %s, so there is nothing to remove", p.target, who)
+}
