@@ -20,6 +20,7 @@ const capIsSpent = `"code":1005`
 
 // reserveCalls is the leader's side of daily caps in a rig.
 func (r *rig) reserveCalls(ctx context.Context, request dailycap.Request) (dailycap.Reply, error) {
+	r.reservationGate.pass()
 	leader := dailycap.Leader{
 		Store: newApprovalDesk(r), Authenticate: r.config.Authenticator.Authenticate, MayUse: r.gateway.policies.MayUseInCappedCall,
 	}
@@ -221,6 +222,23 @@ func TestANodeCannotReserveUnderTheCapOfAToolThatItsCallerMayNotUse(t *testing.T
 			if !errors.Is(err, want) {
 				t.Errorf("a reservation for the tool %s got %v, want %v", tool, err, want)
 			}
+		}
+	})
+}
+
+func TestTheWaitForADailyCapCountsAsTheGatewaysTime(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true})
+		c := r.agent("A", "u")
+		r.capAgent(2)
+		r.reservationGate.lock()
+		call := c.call("t")
+		time.Sleep(time.Second)
+		r.reservationGate.unlock()
+		call.wants(`"result"`)
+		got := audit.MergeCalls(append(r.recorded(audit.KindUse, "tools/call"), r.recorded(audit.KindOutcome, "tools/call")...))[0]
+		if got.InGateway() != time.Second || got.AtServer() != 0 {
+			t.Errorf("the call took %s in the gateway and %s at the server, want 1s and 0s", got.InGateway(), got.AtServer())
 		}
 	})
 }

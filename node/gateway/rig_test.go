@@ -56,8 +56,8 @@ type rig struct {
 
 	stale, auditFails atomic.Bool
 	generation        atomic.Uint64 // of every credential
-	// While a gate is locked, calls wait for their credential or for their connection.
-	credentialGate, connectionGate gate
+	// While a gate is locked, calls wait for their credential, their connection, or their share of a daily cap.
+	credentialGate, connectionGate, reservationGate gate
 	// peer serves the upstreams that have regions. If it is nil, no node of those regions is alive.
 	peer func(*http.Request) (*http.Response, error)
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -60,4 +61,23 @@ func TestFirstClientIsServedAfterADelay(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAHostsAnswerDuringAnInstallationIsNotTakenForTheServers(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
+		installed := time.Now().Add(time.Minute)
+		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if time.Now().After(installed) && m.Method != "initialize" { // a modern server never accepts initialize
+				return false
+			}
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"error":{"code":%d,"message":"is still being installed"}}`, m.ID, mcp.CodeUpstream)
+			return true
+		}
+		const params = `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`
+		c.send(http.MethodPost, `{"jsonrpc":"2.0","id":0,"method":"initialize","params":`+params+`}`, http.Header{}).wants("being installed")
+		time.Sleep(2 * time.Minute)
+		c.initialize().call("t").wants(`"result"`)
+	})
 }
