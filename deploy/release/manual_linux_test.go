@@ -106,5 +106,5 @@ func firstCall(t *testing.T, shell func(script string) string) {
 
 	out := shell(pageScript(t, "quickstart.md", "Make a first call"))
 	t.Log(out)
-	wantText(t, out, "Greets a person", "Hello, Ada", "policy [first]")
+	wantText(t, out, "Greets a person", "Hello, Ada", "mine/greet")
 }

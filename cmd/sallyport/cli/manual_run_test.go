@@ -240,6 +240,9 @@ func (w *walkthrough) serve(at, machine, code string) {
 	cmd := w.shell(context.Background(), machine, startsNode.ReplaceAllString(strings.TrimSuffix(code, " &\n"), "exec $0"))
 	cmd.Env = append(cmd.Env, "SALLYPORT_LISTEN="+n.Public, "SALLYPORT_CLUSTER_LISTEN="+n.Cluster,
 		"SALLYPORT_GOSSIP_LISTEN=127.0.0.1:0", "SALLYPORT_OPS_LISTEN=127.0.0.1:0")
+	if !strings.Contains(code, "--data-dir") && !strings.Contains(code, "--config") { // the reader has a terminal, and so gets this default
+		cmd.Env = append(cmd.Env, "SALLYPORT_DATA_DIR="+filepath.Join(w.dir, ".local", "state", "sallyport"))
+	}
 	cmd.Stdout, cmd.Stderr = out, out
 	process, err := testnode.Start(cmd)
 	if err == nil {
