@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 
@@ -262,11 +261,7 @@ func (q AuditQuery) values() url.Values {
 
 // SearchAudit finds audit records, oldest first.
 func (c *Client) SearchAudit(ctx context.Context, q AuditQuery) (wire.AuditList, error) {
-	list, err := get[wire.AuditList](ctx, c, wire.PathAudit, q.values())
-	if q.SlowerThan > 0 { // an older node ignores the parameter
-		list.Records = slices.DeleteFunc(list.Records, func(r wire.AuditRecord) bool { return !r.IsSlowerThan(q.SlowerThan) })
-	}
-	return list, err
+	return get[wire.AuditList](ctx, c, wire.PathAudit, q.values())
 }
 
 // AuditHeads lists the cluster's checkpoints of each node's audit log.
