@@ -31,15 +31,20 @@ func findUserNode(p profile.Profile) string {
 	if dir == "" {
 		return ""
 	}
-	chosen, _ := profile.Origin(p.Addr()) // an invalid address matches no node
 	for _, file := range []string{addressFile, listenFile} {
 		text, err := readSmallFile(filepath.Join(dir, file))
-		if err != nil {
-			continue
-		}
-		if origin, err := profile.Origin(strings.TrimSpace(string(text))); err == nil && (p.Addr() == "" || origin == chosen) {
+		if err == nil && (p.Addr() == "" || isSameOrigin(p.Addr(), strings.TrimSpace(string(text)))) {
 			return dir
 		}
 	}
 	return ""
+}
+
+// isSameOrigin takes localhost for 127.0.0.1, because a node changes to that name when it begins to listen on all interfaces.
+func isSameOrigin(a, b string) bool {
+	origin := func(address string) string {
+		found, _ := profile.Origin(address) // an invalid address matches no node
+		return strings.Replace(found, "//localhost:", "//127.0.0.1:", 1)
+	}
+	return origin(a) != "" && origin(a) == origin(b)
 }
