@@ -26,13 +26,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
 var (
-	runMark    = regexp.MustCompile(`^run(?: on ([abc]))?( stopped)?(?:, (prints|fails with) "(.+)")?$`)
-	startsNode = regexp.MustCompile(`(?m)^sallyport node (start|join) `)
-	urlHost    = regexp.MustCompile(`https?://([\w.-]+)`)
+	runMark         = regexp.MustCompile(`^run(?: on ([abc]))?( stopped)?(?:, (prints|fails with) "(.+)")?$`)
+	startsNode      = regexp.MustCompile(`(?m)^sallyport node (start|join) `)
+	createsResource = regexp.MustCompile(`sallyport create (\w+ [\w-]+)`)
+	urlHost         = regexp.MustCompile(`https?://([\w.-]+)`)
 )
 
 func TestManualQuickstartRunsAsDocumented(t *testing.T) {
@@ -176,8 +176,8 @@ func (w *walkthrough) follow(block manual.Block) {
 		w.serveProgram(block.At, code)
 		return
 	}
-	if block.Mark == "settings" {
-		block.Mark, code = "apply", w.withSettings(block.At, code)
+	for _, created := range createsResource.FindAllStringSubmatch(code, -1) {
+		_ = w.shell(w.t.Context(), "a", "sallyport delete --yes "+created[1]).Run() // fails unless manual.sh has that resource
 	}
 	if block.Mark == "apply" {
 		block.Mark, code = "run", "sallyport apply -f - <<'EOF'\n"+code+"EOF\n"
@@ -209,28 +209,6 @@ func (w *walkthrough) follow(block manual.Block) {
 		w.t.Fatalf("%s (%s): err = %v, want failure = %v and %q in the output:\n%s", block.At, block.Mark, err, fails, want, out)
 	}
 	w.t.Logf("%s\n%s", block.At, out)
-}
-
-// withSettings returns the stored Cluster document with more fields in its spec.
-func (w *walkthrough) withSettings(at, fields string) string {
-	stored, err := w.shell(w.t.Context(), "a", "sallyport get cluster default -o json").Output()
-	var cluster manifest.Cluster
-	if err := cmp.Or(err, json.Unmarshal(stored, &cluster)); err != nil {
-		w.t.Fatalf("%s: read the cluster's settings: %v", at, err)
-	}
-	documents, err := manifest.ParseYAML("block", []byte(clusterDocument(fields)))
-	if err != nil {
-		w.t.Fatalf("%s: the settings are invalid: %v", at, err)
-	}
-	added, err := json.Marshal(documents[0].Resource)
-	if err := cmp.Or(err, json.Unmarshal(added, &cluster)); err != nil {
-		w.t.Fatalf("%s: add the settings: %v", at, err)
-	}
-	merged, err := json.Marshal(manifest.Declared(&cluster))
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	return string(merged) + "\n"
 }
 
 // serve runs a block that ends by starting a node, as in a terminal of its own.

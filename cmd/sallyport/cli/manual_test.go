@@ -83,12 +83,17 @@ func commandExists(line string) error {
 			return usagef("unknown flag %s", word)
 		}
 	}
+	path := strings.Join(commandPath(c), " ")
+	if (path == "set" || path == "create") && strings.Contains(line, "=") && !strings.Contains(line, "FIELD") {
+		return understood(path, line) // which also checks the names of the fields
+	}
 	return nil
 }
 
 func TestManualMistakesAreFound(t *testing.T) {
 	for _, line := range []string{
 		"sallyport node begin", "A=$(cat a) sallyport get --all", "a=$(sallyport tokens issue)", "kubectl exec a -- sallyport get -z",
+		"sallyport set agent a role=b",
 	} {
 		if call := invocation.FindStringSubmatch(line); call == nil || commandExists(call[1]) == nil {
 			t.Errorf("the invalid command %s was accepted", line)
@@ -96,8 +101,28 @@ func TestManualMistakesAreFound(t *testing.T) {
 	}
 }
 
-func clusterDocument(fields string) string {
-	return "apiVersion: sallyport/v1\nkind: Cluster\nmetadata: {name: default}\nspec:\n  " + strings.ReplaceAll(fields, "\n", "\n  ")
+// A document replaces its whole resource, so a second one would remove what the reader has set since the first.
+func TestManualDeclaresEachResourceOnce(t *testing.T) {
+	declaration := regexp.MustCompile(`kind: (\w+),?\s+metadata:\s+\{?name: ([\w-]+)`)
+	declared := map[string]string{"Cluster/default": "every cluster"}
+	for _, page := range manualPages(t) {
+		// A reader follows only one of the recipes, and the reference only shows the form of a document.
+		if !strings.HasPrefix(page.Path, "docs/") || page.Path == "docs/providers.md" || page.Path == "docs/resources.md" {
+			continue
+		}
+		for _, block := range page.Blocks {
+			for _, found := range declaration.FindAllStringSubmatch(block.Code, -1) {
+				name := found[1] + "/" + found[2]
+				if first, ok := declared[name]; ok {
+					t.Errorf("%s replaces the %s of %s: use sallyport set, or another name", block.At, name, first)
+				}
+				declared[name] = block.At
+			}
+		}
+	}
+	if len(declared) == 1 {
+		t.Error("found no documents in the manual")
+	}
 }
 
 func TestManualResourcesAreValid(t *testing.T) {
@@ -107,9 +132,6 @@ func TestManualResourcesAreValid(t *testing.T) {
 			text := block.Code
 			if strings.HasPrefix(text, "credential:") {
 				text = upstream + strings.ReplaceAll(text, "\n", "\n  ")
-			}
-			if strings.HasPrefix(text, "publicURL:") || strings.HasPrefix(text, "secretPaths:") {
-				text = clusterDocument(text)
 			}
 			if !strings.HasPrefix(text, "apiVersion: sallyport/") {
 				continue
