@@ -1,10 +1,15 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"runtime"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
 // isAttended reports whether a person can answer a question. Some CI systems give their jobs a terminal.
@@ -32,5 +37,29 @@ func reopenTerminal(c *cobra.Command) (restore func()) {
 	return func() {
 		c.SetIn(before)
 		_ = keyboard.Close()
+	}
+}
+
+// askSecret reads a line from the terminal without echoing it. An interrupt ends the wait, and turns the echo on again.
+func askSecret(c *cobra.Command, what string) (crypto.Secret, error) {
+	in, _ := terminal(c)
+	fd := int(in.Fd())
+	echoing, err := term.GetState(fd)
+	if err != nil {
+		return crypto.Secret{}, err
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "%s: ", escapeInvisible(what, ""))
+	defer fmt.Fprintln(c.ErrOrStderr())
+	var line []byte
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		line, err = term.ReadPassword(fd)
+	}()
+	select {
+	case <-done:
+		return crypto.NewSecret(line), err
+	case <-c.Context().Done():
+		return crypto.Secret{}, errors.Join(c.Context().Err(), term.Restore(fd, echoing))
 	}
 }

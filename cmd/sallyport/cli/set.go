@@ -239,6 +239,9 @@ func (e *fieldEdit) confirm(c *cobra.Command, planned wire.ChangedResource, test
 	if len(planned.Losses) > 0 {
 		notePlannedLosses(c, planned)
 	}
+	if planned.Losses.HasAccountsOrUsers() {
+		note(c, "if only its address has changed, an owner can keep the accounts with `sallyport apply --keep-accounts %s`", planned.ResourceName)
+	}
 	if tested.HasFailed {
 		return confirm(c, "store the key anyway")
 	}

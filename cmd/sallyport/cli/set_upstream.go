@@ -9,7 +9,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/importer"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -30,14 +29,16 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 	u.Spec.Credential.Grant = client.NeededGrant(found)
 	switch u.Spec.Credential.Grant {
 	case raftfsm.GrantStatic:
-		return fmt.Errorf("the server wants a key (HTTP %d): add --key with the name of its header, such as --key Authorization", found.Status)
+		return fmt.Errorf("the server wants a credential (HTTP %d), and names no OAuth server: add --key with the header of its key, "+
+			"such as --key Authorization, or give credential.grant and credential.issuer", found.Status)
 	case raftfsm.GrantAuthorizationCode:
 		if !slices.ContainsFunc(e.assignments, func(a manifest.Assignment) bool { return a.Field.Path == "userData" }) {
 			u.Spec.UserData = true
 		}
 		note(c, "the server uses OAuth at %s, so each user connects their own account, at /connect/%s of the gateway", found.Issuer, e.Name)
 		if !found.Registers && u.Spec.Credential.ClientID == "" {
-			note(c, "note: the authorization server offers no registration: you may have to register a client, and set credential.clientID")
+			note(c, "note: the authorization server offers no registration: you may have to register a client, "+
+				"and set credential.issuer and credential.clientID")
 		}
 	}
 	return nil
@@ -102,11 +103,11 @@ func readKeyValues(c *cobra.Command, keys []client.SharedKey) (values []string, 
 		return values, err
 	}
 	for _, key := range keys {
-		typed, err := prompt(c, []importer.Input{{ID: key.Name, Description: "Value of the " + key.Label() + ", with any scheme such as Bearer"}})
+		value, err := askSecret(c, "Value of the "+key.Label()+", with any scheme such as Bearer")
 		if err != nil {
 			return nil, err
 		}
-		values = append(values, typed[key.Name].ExposeString())
+		values = append(values, value.ExposeString())
 	}
 	return values, nil
 }

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestCreateChoosesTheGrantUnlessItIsGiven(t *testing.T) {
+	const oauth = `{"status":401,"issuer":"https://as.example"}`
+	for _, c := range []struct {
+		discovery, assignment string
+		grant                 raftfsm.Grant
+		userData              bool
+	}{
+		{`{"status":200}`, "pin=true", raftfsm.GrantNone, false},
+		{oauth, "credential.scopes=read", raftfsm.GrantAuthorizationCode, true},
+		{oauth, "userData=false", raftfsm.GrantAuthorizationCode, false},
+		{oauth, "credential.grant=assertion", raftfsm.GrantAssertion, false},
+	} {
+		routes := http.NewServeMux()
+		routes.HandleFunc("POST /v1/discovery", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, c.discovery) })
+		node := httptest.NewServer(routes)
+		t.Cleanup(node.Close)
+		e, command := fieldEdit{isNew: true}, &cobra.Command{}
+		command.SetErr(io.Discard)
+		if err := e.parse([]string{"upstream", "a", "url=https://a.example", c.assignment}); err != nil {
+			t.Fatal(err)
+		}
+		draft, err := e.prepare(t.Context(), command, client.New(node.URL, crypto.Secret{}, node.Client().Transport))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s := draft.Resource.(*manifest.Upstream).Spec; s.Credential.Grant != c.grant || s.UserData != c.userData {
+			t.Errorf("%s: got the grant %s and userData %t, want %s and %t", c.assignment, s.Credential.Grant, s.UserData, c.grant, c.userData)
+		}
+	}
+}
