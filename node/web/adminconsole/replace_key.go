@@ -55,5 +55,3 @@ func replaceKey(q *request) error {
 		After: func(applied *client.Applied) string { return "The key is saved." + q.tryListing(u, applied) },
 	})
 }
-
-func sharedKeys(u *manifest.Upstream) []client.SharedKey { return client.SharedKeys(u) }

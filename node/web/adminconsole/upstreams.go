@@ -75,7 +75,7 @@ func showUpstream(q *request, d data) error {
 	if err != nil {
 		return err
 	}
-	d["Keys"] = sharedKeys(u.(*manifest.Upstream))
+	d["Keys"] = client.SharedKeys(u.(*manifest.Upstream))
 	d["Upstream"], q.Here = u, link("upstreams/show", "name", name, "after", q.Value("after"))
 	d["Rules"] = ruleTable{}
 	if !q.isLiveUpdate() { // a live update uses only the tools, and must not count the groups every few seconds
