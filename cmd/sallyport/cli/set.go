@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func (a *app) set() *cobra.Command {
@@ -105,7 +104,7 @@ func cutResourceName(args []string) (name wire.ResourceName, rest []string, err 
 	}
 	k, err := manifest.ParseKind(kind)
 	if k == manifest.KindCluster && given == "" {
-		given = raftfsm.SettingsName
+		given = "default"
 	}
 	return wire.ResourceName{Kind: k, Name: given}, rest, err
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // discoverGrant asks a new upstream what credential it needs.
@@ -28,10 +27,10 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 	}
 	u.Spec.Credential.Grant = client.NeededGrant(found)
 	switch u.Spec.Credential.Grant {
-	case raftfsm.GrantStatic:
+	case "static":
 		return fmt.Errorf("the server wants a credential (HTTP %d), and names no OAuth server: add --key with the header of its key, "+
 			"such as --key Authorization, or give credential.grant and credential.issuer", found.Status)
-	case raftfsm.GrantAuthorizationCode:
+	case "authorization_code":
 		if !slices.ContainsFunc(e.assignments, func(a manifest.Assignment) bool { return a.Field.Path == "userData" }) {
 			u.Spec.UserData = true
 		}
@@ -67,8 +66,8 @@ func readKeys(c *cobra.Command, u *manifest.Upstream, names []string) error {
 // findKeys adds the headers only to an upstream that has no keys. Otherwise a mistyped name would leave the old key in use.
 func findKeys(u *manifest.Upstream, names []string) (keys []client.SharedKey, err error) {
 	if credential := &u.Spec.Credential; len(client.SharedKeys(u)) == 0 {
-		if credential.Grant == "" || credential.Grant == raftfsm.GrantNone {
-			credential.Grant = raftfsm.GrantStatic
+		if credential.Grant == "" || credential.Grant == "none" {
+			credential.Grant = "static"
 		}
 		for _, name := range names {
 			credential.Headers = append(credential.Headers, manifest.StaticHeader{Name: name, Value: manifest.StoredSecret()})

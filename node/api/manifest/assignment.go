@@ -43,7 +43,8 @@ func ParseAssignment(k Kind, text string) (a Assignment, err error) {
 	} else if rest, ok := strings.CutSuffix(path, "-"); ok {
 		path, a.Operator = rest, Remove
 	}
-	if a.Field, err = k.Field(path); err != nil {
+	a.Field, err = k.Field(path)
+	if err != nil {
 		return a, err
 	}
 	switch {

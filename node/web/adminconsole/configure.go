@@ -10,7 +10,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // configureRoutes returns the routes of the form that changes one section of a resource, as `sallyport set` does.
@@ -106,7 +105,7 @@ func configurePage(q *request) error {
 func (q *request) namesOfAdmins(provider string, entries []string) map[string]string {
 	names := map[string]string{}
 	for _, entry := range entries[:min(len(entries), pageSize)] {
-		subject, isUser := strings.CutPrefix(entry, raftfsm.AdminUser)
+		subject, isUser := strings.CutPrefix(entry, "user:")
 		if !isUser {
 			continue
 		}
