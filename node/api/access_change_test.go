@@ -3,6 +3,7 @@ package api
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -141,7 +142,8 @@ func (b *bench) tryAccessStep(s accessStep) (fault string) {
 	before, isRemoval := b.decisions(), s.path == wire.PathWithdrawal
 	planned := wire.AccessAnswer{Preview: &permissions.AccessPreview{}}
 	got := b.do(wire.RoleSecurity, http.MethodPost, s.path+"?dryRun=true", "{"+s.fields+"}")
-	isRefused := isRemoval && got.StatusCode == http.StatusConflict
+	isLift := strings.Contains(s.fields, "liftException")
+	isRefused := isRemoval && got.StatusCode == http.StatusConflict || isLift && strings.Contains(got.body, "has no exception")
 	if !isRefused {
 		if err := json.Unmarshal([]byte(got.body), &planned); err != nil || got.StatusCode != http.StatusOK {
 			return "the preview failed: " + got.body
@@ -160,7 +162,7 @@ func (b *bench) tryAccessStep(s accessStep) (fault string) {
 		case !isMeant:
 		case isRemoval && verdict != policy.Denied && (len(s.callers) == 1 || !isRefused && !strings.Contains(caveats, "Access remains")):
 			fault = "want it denied, or for a group a caveat"
-		case !isRemoval && verdict == policy.Denied && !strings.Contains(caveats, "still denied"):
+		case !isRemoval && !isLift && verdict == policy.Denied && !strings.Contains(caveats, "still denied"):
 			fault = "want a caveat"
 		case before[c] == policy.AfterApproval && verdict == policy.Allowed && !planned.Preview.EndsApproval:
 			fault = "want the end of its approval announced"
@@ -185,19 +187,23 @@ const wholeServer = `"tools":["*"],"promptsAndResources":true`
 func TestExceptionHoldsForAPersonOnHolidayAndIsLiftedOnlyExactly(t *testing.T) {
 	for _, level := range []uint16{raftfsm.ReleasedLevel, raftfsm.Level} {
 		b, call := newHelpDesk(t, level), possibleCall{"corp#ann", "desk", "refund"}
-		b.wants(b.give(wire.RoleOwner, `"group":"sales",`+wholeServer), http.StatusOK, "Dr. ann")
+		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Dr. ann")
+		b.give(wire.RoleOwner, `"user":"corp#ann","tools":["refund"],"approverGroup":"leads"`)
+		before := b.decisions()
+		b.wants(b.removeAccess(wire.RoleOwner, `"group":"leads"`), http.StatusConflict, "Members have it through policy desk-sales-")
 		b.recordSignIn("ann", 1, "sales")
 		b.wants(b.removeAccess(wire.RoleOwner, `"user":"corp#ann"`), http.StatusOK, "as an exception")
 		b.recordSignIn("ann", b.now.UnixMilli(), "sales")
 		b.wants(b.removeAccess(wire.RoleOwner, `"user":"corp#ann"`), http.StatusConflict, "already")
-		b.wants(b.give(wire.RoleOwner, `"group":"sales","liftException":true,`+wholeServer), http.StatusOK, "Calls by Dr. ann are still denied")
-		b.wants(b.give(wire.RoleOwner, `"user":"corp#ann","liftException":true,"tools":["refund"]`), http.StatusOK, "still denied")
+		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Calls by Dr. ann are still denied")
+		const lift = `"user":"corp#ann","liftException":true,`
+		b.wants(b.give(wire.RoleOwner, lift+`"tools":["refund"]`), http.StatusUnprocessableEntity, "no exception for exactly")
 		if got := b.decisions()[call]; got != policy.Denied {
 			t.Errorf("level %d: the excepted call is %s, want it denied", level, got)
 		}
-		b.wants(b.give(wire.RoleOwner, `"user":"corp#ann","liftException":true,`+wholeServer), http.StatusOK, "so none is added")
-		if got := b.decisions()[call]; got != policy.Allowed {
-			t.Errorf("level %d: after the exception is lifted, the call is %s, want it allowed", level, got)
+		b.wants(b.give(wire.RoleOwner, lift+wholeServer), http.StatusOK, "is lifted")
+		if got := b.decisions(); !maps.Equal(got, before) {
+			t.Errorf("level %d: after the exception is lifted, the decisions are %v, want %v as before", level, got, before)
 		}
 	}
 }
@@ -209,6 +215,7 @@ func TestApprovingGroupGetsARoleOfItsOwn(t *testing.T) {
 	b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer)
 	b.wants(b.give(wire.RoleOwner, refund+`,"approverGroup":"leads"`), http.StatusOK, "let Dr. cy, Dr. dee call without approval")
 	b.wants(b.give(wire.RoleOwner, refund+`,"until":"2200-01-01"`), http.StatusOK, `"afterApproval":["refund"]`)
+	b.wants(b.give(wire.RoleOwner, refund+`,"approverGroup":"leads"`), http.StatusOK, "The end date does end the approval")
 	widened := roles()[0].Name
 	b.put("/v1/roles/"+widened, `{"protected":true,"groups":["corp#leads"],"users":["corp#dee"]}`)
 	b.give(wire.RoleOwner, refund+`,"approverGroup":"leads"`)

@@ -90,6 +90,17 @@ func (s *Survey) ForNow() *Survey {
 	return &now
 }
 
+// Audience identifies the callers who have the same outlooks at an upstream. ok is false if they may hold for this caller alone.
+func (s *Survey) Audience(upstream string) (audience string, ok bool) {
+	r := s.caller
+	if r.GroupsUnknown != "" { // an outlook does not have the reason, so all such users of a provider are alike
+		audience, _ = splitUser(r.User)
+	}
+	r.Upstream, r.GroupsUnknown = upstream, ""
+	mentioned, ok := s.c.audienceOf(&r)
+	return audience + "#" + mentioned, ok && len(s.doubtful) == 0
+}
+
 // Problem returns the reason that these policies deny every call, or nil.
 func (v Version) Problem() error { return v.compiled.broken }
 

@@ -102,7 +102,7 @@ The access gets a policy of its own. Giving the same access again replaces its e
 	c.Flags().StringVar(&g.Until, "until", "", "last day of the access in UTC, such as 2027-03-31")
 	c.Flags().Var(onceValue{&g.ApproverGroup}, "approver-group", "make each tool call wait until a member of this group approves it")
 	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "with --everyone-at at Google: your Workspace domain")
-	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, `undo an exception that "access remove" has made for exactly this`)
+	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, "only undo the exception for exactly this, and add no permit")
 	return c
 }
 
@@ -177,7 +177,7 @@ func notePreview(c *cobra.Command, p *permissions.AccessPreview) {
 		note(c, "warning: %s", caveat)
 	}
 	for _, name := range p.Exceptions {
-		note(c, "warning: To end the exception in policy %s, add --lift-exception.", name)
+		note(c, "warning: To end the exception in policy %s, repeat this with --lift-exception.", name)
 	}
 }
 

@@ -39,10 +39,9 @@ func (w Withdrawal) forbid() string {
 	return policy.Forbid(w.Agent, w.User, w.Upstream, w.Tool)
 }
 
-// liftExceptions offers the exceptions for exactly the party and the items of a grant, and removes them if the grant says so. Any other
-// forbid has a purpose that the grant's author may not know. isEnough reports that the party then needs no new permit, which would outlast
-// their membership in the group that gives them access.
-func (in Inspector) liftExceptions(p *Plan) (isEnough bool, err error) {
+// findExceptions offers the exceptions for exactly the party and the items of a grant, or removes them if the grant says so. Any other
+// forbid has a purpose that the grant's author may not know.
+func (in Inspector) findExceptions(p *Plan) {
 	for stored := range in.View.Policies() {
 		if in.Team != nil || stored.Shadow {
 			continue
@@ -53,22 +52,22 @@ func (in Inspector) liftExceptions(p *Plan) (isEnough bool, err error) {
 			p.preview.Exceptions = append(p.preview.Exceptions, stored.Name)
 		}
 	}
-	if len(p.policies()) == 0 {
-		return false, nil
+}
+
+// finishLifting adds no permit. An exception for a whole upstream usually overrides much narrower rules, and a personal permit would also
+// outlast the membership in the group that gives the access.
+func (in Inspector) finishLifting(p *Plan) error {
+	switch {
+	case in.Team != nil:
+		return refusef("teams cannot lift exceptions: ask an administrator")
+	case p.grant.Until+p.grant.ApproverGroup != "":
+		return refusef("lifting an exception adds no permit, so it takes no end date or approvers: give that access separately")
+	case len(p.policies()) == 0:
+		return refusef("%s has no exception for exactly %s: name the server or tool that was removed", p.party.Description, p.target)
 	}
-	p.preview.Summary = fmt.Sprintf("The exception for %s is lifted in %s. ", p.party.Description, describePolicies(p.policies()))
-	after, err := in.after(*p)
-	if err != nil || p.grant.Until+p.grant.ApproverGroup != "" {
-		return false, err
-	}
-	s := after.standIn(p.party, p.grant.HostedDomain)
-	for _, it := range p.target.items() {
-		if s.survey.Outlook(it.action, p.target.upstream, it.name).Verdict != policy.Allowed {
-			return false, nil
-		}
-	}
-	p.preview.Summary += fmt.Sprintf("Other rules then permit %s, so none is added.", p.target)
-	return true, nil
+	p.preview.Summary = fmt.Sprintf("The exception for %s is lifted in %s. No permit is added, so the other rules decide.",
+		p.party.Description, describePolicies(p.policies()))
+	return nil
 }
 
 func (p *Plan) withoutException(stored *raftfsm.Policy) (left *manifest.Policy, isLifted bool) {

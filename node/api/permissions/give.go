@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -20,7 +21,7 @@ type Grant struct {
 	PromptsAndResources bool     `json:"promptsAndResources,omitempty" doc:"Also give all prompts and resources."`
 	Until               string   `json:"until,omitempty" maxLength:"64" doc:"The last day in UTC, or a time with its zone."`
 	ApproverGroup       string   `json:"approverGroup,omitempty" maxLength:"320" doc:"A group of which a member must approve each tool call."`
-	LiftException       bool     `json:"liftException,omitempty" doc:"Remove the exceptions for exactly this holder and these items."`
+	LiftException       bool     `json:"liftException,omitempty" doc:"Remove the exceptions for exactly this, and add no permit."`
 }
 
 // Give plans a grant to a party. approvers is zero unless the grant has an ApproverGroup. The access gets a policy of its own, so that a
@@ -37,31 +38,47 @@ func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
 	if err := in.checkGrant(g, who); err != nil {
 		return p, err
 	}
-	if isEnough, err := in.liftExceptions(&p); isEnough || err != nil {
+	in.findExceptions(&p)
+	if g.LiftException {
+		err := in.finishLifting(&p)
 		return p, err
 	}
 
 	rule := who.rule()
 	rule.HostedDomain, rule.Until = g.HostedDomain, g.Until
 	document := in.policyFor(p, rule)
-	terms := "without an end date"
-	if g.Until != "" {
-		terms = "until " + g.Until
-	}
 	if len(document.Spec.Allow) > 0 {
-		rule.Approval = document.Spec.Allow[0].Approval // a new end date must not end an approval
-		p.preview.remark("This access was given before, so its terms are replaced.")
+		p.inheritTerms(&rule, document.Spec.Allow[0], in.Now)
+	}
+	terms := "without an end date"
+	if rule.Until != "" {
+		terms = "until " + rule.Until
 	}
 	if approvers.Group != "" {
 		rule.Approval = &manifest.Approval{By: in.roleOf(approvers, &p)}
 		terms += ". Each tool call needs approval by another person in " + approvers.Description
 	} else if rule.Approval != nil {
-		terms += ". Tool calls still need " + policy.DescribeApprovers([]string{rule.Approval.By}) + ": to end that, remove this access first"
+		terms += ". Tool calls still need " + policy.DescribeApprovers([]string{rule.Approval.By})
 	}
 	document.Spec.Allow = p.target.rules(rule)
 	p.write(document)
-	p.preview.Summary += fmt.Sprintf("Policy %s permits %s to use %s, %s.", document.Metadata.Name, who.Description, p.target, terms)
-	return p, in.dropUnusedRoles(&p)
+	p.rule = rule
+	p.preview.Summary = fmt.Sprintf("Policy %s permits %s to use %s, %s.", document.Metadata.Name, who.Description, p.target, terms)
+	err := in.dropUnusedRoles(&p)
+	return p, err
+}
+
+// inheritTerms makes sure that a new end date does not end an approval, and that a new approval does not remove an end date.
+func (p *Plan) inheritTerms(rule *manifest.Rule, earlier manifest.Rule, now time.Time) {
+	p.preview.remark("This access was given before, so only its terms can change.")
+	rule.Approval = earlier.Approval
+	switch {
+	case rule.Until != "" || !earlier.End().After(now):
+	case p.grant.ApproverGroup != "":
+		rule.Until = earlier.Until
+	default:
+		p.preview.caveat("This access was to end with " + earlier.Until + ", and now has no end.")
+	}
 }
 
 func (in Inspector) checkGrant(g Grant, who Party) error {
@@ -105,7 +122,8 @@ func (in Inspector) policyFor(p Plan, rule manifest.Rule) *manifest.Policy {
 		return in.Team == nil && p.grant.ApproverGroup != "" && manifest.Owner(in.View, manifest.KindPolicy, name) != nil
 	}
 	for stored := range in.View.Policies() {
-		if !generatedName.MatchString(stored.Name) || stored.Shadow || len(stored.Rules) == 0 || stored.HasDenyRules() {
+		isGenerated := generatedName.MatchString(stored.Name) && strings.Contains(stored.Name, p.target.upstream+"-")
+		if !isGenerated || stored.Shadow || len(stored.Rules) == 0 || stored.HasDenyRules() {
 			continue
 		}
 		earlier := documentOf(stored)

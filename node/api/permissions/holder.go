@@ -87,11 +87,24 @@ func (in Inspector) standIn(p Party, hostedDomain string) *subject {
 		s.request = policy.NewRequest(in.View.AgentOrEmpty(raftfsm.AgentInteractive), in.Now)
 		s.request.User, s.request.Groups = cmp.Or(p.User, raftfsm.UserID(idp, "")), p.GroupNames
 	}
-	if hostedDomain != "" {
+	if hostedDomain := cmp.Or(hostedDomain, in.hostedDomainOf(s.request.User)); hostedDomain != "" {
 		s.request.Claims = map[string]string{manifest.HostedDomainClaim: hostedDomain}
 	}
 	s.survey = in.Policies.Survey(s.request)
 	return s
+}
+
+// hostedDomainOf returns a domain to which rules limit everyone at a user's provider, or "".
+func (in Inspector) hostedDomainOf(user string) string {
+	idp, _, _ := strings.Cut(user, "#")
+	for p := range in.View.Policies() {
+		for _, rule := range p.Rules {
+			if rule.HostedDomain != "" && slices.Contains(rule.EveryoneAt, idp) {
+				return rule.HostedDomain
+			}
+		}
+	}
+	return ""
 }
 
 // includes reports whether an agent or user is the party, or one of its members.

@@ -105,6 +105,14 @@ func (in Inspector) itemsAt(t target) []item {
 	return items
 }
 
+// audience is equal for subjects whose outlooks at an upstream are equal.
+func (s *subject) audience(upstream string) string {
+	if shared, ok := s.survey.Audience(upstream); ok {
+		return "shared " + shared
+	}
+	return s.String()
+}
+
 // outlooksOf returns how a caller's calls of each item are decided at present.
 func outlooksOf(s *subject, upstream string, items []item) []policy.Outlook {
 	outlooks := slices.Repeat([]policy.Outlook{{Verdict: policy.Denied}}, len(items))

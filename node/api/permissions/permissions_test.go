@@ -243,3 +243,25 @@ func BenchmarkMatrix(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkPreview requires an approval from one of 2,000 people, who may all use an upstream of 200 tools.
+func BenchmarkPreview(b *testing.B) {
+	var tools []string
+	for i := range 200 {
+		tools = append(tools, fmt.Sprint("tool", i))
+	}
+	commands := append(upstream("big", tools...), rules("all", raftfsm.PolicyRule{EveryoneAt: list{"i"}, Tools: list{"big/tool*"}}))
+	for i := range 2000 {
+		commands = append(commands, &raftfsm.PutUser{User: raftfsm.User{ID: fmt.Sprint("i#", i), IdP: "i", Subject: fmt.Sprint(i)}})
+	}
+	in, who := inspect(b, commands...), Party{Holder: Holder{Grantee: Grantee{User: "i#u"}}}
+	plan, err := in.Give(Grant{Upstream: "big", Tools: list{"tool1"}, ApproverGroup: "g"}, who, Party{Holder: Holder{Group: "i#g"}})
+	if err != nil {
+		b.Fatal(err)
+	}
+	for b.Loop() {
+		if p, err := in.Preview(b.Context(), plan, strings.ToUpper); err != nil || !strings.Contains(fmt.Sprint(p.Caveats), "1988 more") {
+			b.Fatalf("got %+v, %v, want a caveat that counts the others", p, err)
+		}
+	}
+}

@@ -22,10 +22,12 @@ type Plan struct {
 	PutRoles    []*manifest.Role
 	DeleteRoles []string
 
-	party   Party
-	target  target
-	grant   *Grant        // nil for a withdrawal
-	preview AccessPreview // the part that is known without evaluating the policies
+	party     Party
+	target    target
+	grant     *Grant        // nil for a withdrawal
+	rule      manifest.Rule // the caller and terms that a grant writes
+	approvals []string      // the policies from which a withdrawal removes an approval
+	preview   AccessPreview // the part that is known without evaluating the policies
 
 	removed []string // the items that the removed permits cover, as patterns
 	holders []string // the principals of the removed permits

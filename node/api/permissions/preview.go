@@ -18,7 +18,7 @@ type AccessPreview struct {
 	Remarks      []string         `json:"remarks,omitempty" nullable:"false"`
 	Outcomes     []*AccessOutcome `json:"outcomes,omitempty" nullable:"false" doc:"The members, and others whose access changes."`
 	Exceptions   []string         `json:"exceptions,omitempty" nullable:"false" doc:"The policies that liftException would change."`
-	EndsApproval bool             `json:"endsApproval,omitempty" doc:"Calls that need an approval now will pass without one."`
+	EndsApproval bool             `json:"endsApproval,omitempty" doc:"Calls will pass without their approval, now or after the end date."`
 }
 
 func (p *AccessPreview) caveat(sentence string) {
@@ -47,6 +47,18 @@ type comparison struct {
 	items         []item
 	findings      []*finding
 	outcomes      map[string]*AccessOutcome // by their access before and after
+	results       map[situation]result
+}
+
+// situation is shared by the callers whom a comparison cannot tell apart, so that thousands of people cost a few evaluations.
+type situation struct {
+	before, after string // the audiences
+	isMember      bool
+}
+
+type result struct {
+	outcome   *AccessOutcome // nil if the callers are not concerned
+	sentences []string
 }
 
 // Preview compares everybody's access before and after a plan, until ctx ends. nameOf returns the name of a user.
@@ -59,12 +71,16 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 	if !exists {
 		return &p.preview, nil // it was deleted a moment ago
 	}
-	c := &comparison{Plan: p, before: in, after: after, upstream: u, items: in.itemsAt(p.target), outcomes: map[string]*AccessOutcome{}}
+	c := &comparison{
+		Plan: p, before: in, after: after, upstream: u, items: in.itemsAt(p.target),
+		outcomes: map[string]*AccessOutcome{}, results: map[situation]result{},
+	}
 	c.preview.Summary = strings.TrimSpace(c.preview.Summary)
 	c.preview.caveat(p.party.Doubt)
 	for _, g := range c.grantees() {
 		if ctx.Err() != nil {
 			c.preview.caveat("This preview ran out of time, so it does not name everybody who is affected.")
+			c.assumeApprovalEnds()
 			break
 		}
 		c.compare(NamedGrantee{Grantee: g, Name: nameOf(g.User)})
@@ -72,6 +88,11 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 	c.describeFindings()
 	c.describeLimits()
 	return &c.preview, nil
+}
+
+// assumeApprovalEnds is the safe answer if some callers were not examined.
+func (c *comparison) assumeApprovalEnds() {
+	c.preview.EndsApproval = c.preview.EndsApproval || len(c.approvals) > 0
 }
 
 // grantees lists those who must be examined. A rule for one caller changes nothing for others, but they may bypass its approval.
@@ -101,23 +122,34 @@ func (c *comparison) compare(who NamedGrantee) {
 		}
 		return
 	}
-	before, after := c.outlooks(now), c.outlooks(then)
-	outcome := newOutcome(c.items, before, after)
-	for _, sentence := range c.judge(isMember, before, after) {
+	key := situation{now.audience(c.upstream.Name), then.audience(c.upstream.Name), isMember}
+	r, isKnown := c.results[key]
+	if !isKnown {
+		r = c.evaluate(isMember, c.outlooks(now), c.outlooks(then))
+		c.results[key] = r
+	}
+	for _, sentence := range r.sentences {
 		c.find(sentence, who)
 	}
+	if r.outcome != nil {
+		r.outcome.add(who)
+	}
+}
+
+func (c *comparison) evaluate(isMember bool, before, after []policy.Outlook) result {
+	outcome, sentences := newOutcome(c.items, before, after), c.judge(isMember, before, after)
 	if !isMember && len(outcome.Lost) > 0 {
-		c.find("The change also takes access from %s, because their groups are unknown or in doubt until they sign in again.", who)
+		sentences = append(sentences, "The change also takes access from %s, for as long as their groups are unknown or in doubt.")
 	}
 	if !isMember && !outcome.IsChanged {
-		return
+		return result{sentences: sentences}
 	}
 	key := fmt.Sprintf("%q %t", [][]string{outcome.Allowed, outcome.Conditional, outcome.AfterApproval, outcome.Lost}, outcome.IsChanged)
 	if c.outcomes[key] == nil {
 		c.outcomes[key] = outcome
 		c.preview.Outcomes = append(c.preview.Outcomes, outcome)
 	}
-	c.outcomes[key].add(who)
+	return result{c.outcomes[key], sentences}
 }
 
 func (c *comparison) outlooks(s *subject) []policy.Outlook {
@@ -154,9 +186,16 @@ func (c *comparison) judge(isMember bool, before, after []policy.Outlook) (sente
 	case c.grant != nil && len(forbids) > 0:
 		sentences = append(sentences, "Calls by %s are still denied where a forbid matches, in "+describePolicies(forbids)+".")
 	}
+	if isMember && c.grant != nil && c.grant.LiftException && len(permits)+len(forbids) == 0 {
+		sentences = append(sentences, "No rule permits this to %s at present: give the access too.")
+	}
 	others := slices.DeleteFunc(permits, func(name string) bool { return slices.Contains(c.policies(), name) })
-	if isMember && c.grant != nil && c.grant.Until != "" && len(others) > 0 {
+	if isMember && c.rule.Until != "" && len(others) > 0 {
 		sentences = append(sentences, "The end date does not end the access of %s through "+describePolicies(others)+".")
+		if c.rule.Approval != nil {
+			c.preview.EndsApproval = true
+			sentences = append(sentences, "The end date does end the approval, so calls by %s then pass without one.")
+		}
 	}
 	return sortedSet(sentences)
 }
@@ -229,6 +268,7 @@ func (c *comparison) describeOtherRules() {
 	}
 	c.preview.remark("Teams are not shown which people are affected.")
 	if len(names) > 0 {
+		c.assumeApprovalEnds()
 		c.preview.caveat("The rules for " + c.upstream.Name + " in " + describePolicies(names) + " stay, and may apply to the same people.")
 	}
 }

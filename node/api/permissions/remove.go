@@ -14,14 +14,57 @@ import (
 // A group gets none, because that would also deny everybody whose groups are unknown.
 func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
 	w.Holder, w.Tool = who.Holder, policy.FullToolName(in.View, w.Upstream, w.Tool)
+	p, err := in.withoutPermits(w, who, false)
+	if err != nil {
+		return p, err
+	}
+	after, err := in.after(p)
+	if err != nil {
+		return p, err
+	}
+	isOfOnePolicy := w.Policy+w.Rule != ""
+	switch {
+	case who.IsSingle() && in.Team == nil && !isOfOnePolicy && after.mayStillUse(p):
+		return in.withException(w, who)
+	case len(p.policies()) == 0:
+		return p, in.explainEmptyRemoval(w, p)
+	case len(p.approvals) > 0 && w.Tool != "" && !isOfOnePolicy && len(after.permitsOf(after.standIn(who, ""), p.target)) > 0:
+		return p, refusef("nothing was removed, because %s would keep %s through a wider rule, and no longer need approval: remove that "+
+			"access first. To end only the approval, delete its rule in %s", who.Description, p.target, describePolicies(p.approvals))
+	}
+	err = in.dropUnusedRoles(&p)
+	return p, err
+}
+
+// withException keeps the party's rules that require an approval, so that they hold again if the exception is lifted.
+func (in Inspector) withException(w Withdrawal, who Party) (Plan, error) {
+	p, err := in.withoutPermits(w, who, true)
+	if err != nil {
+		return p, err
+	}
+	exception, isStored := in.exception(w)
+	if isStored && len(p.policies()) == 0 {
+		return p, refusef("policy %s denies %s to %s already", exception.Metadata.Name, p.target, who.Description)
+	}
+	p.write(exception)
+	p.preview.Summary += fmt.Sprintf("Policy %s denies %s to %s, as an exception to the rules that stay.",
+		exception.Metadata.Name, p.target, who.Description)
+	return p, nil
+}
+
+// withoutPermits plans the edits of the policies that name the party.
+func (in Inspector) withoutPermits(w Withdrawal, who Party, keepApprovals bool) (Plan, error) {
 	p := Plan{Method: MethodOnly, party: who, target: w.target()}
 	statements := in.Policies.StatementsOn(w.Upstream)
+	isKept := func(r manifest.Rule) bool {
+		return keepApprovals && r.Approval != nil || w.Rule != "" && digestOf(r) != w.Rule
+	}
 	for stored := range in.View.Policies() {
 		if stored.Shadow || w.Policy != "" && w.Policy != stored.Name || !in.mayEdit(manifest.KindPolicy, stored.Name) {
 			continue
 		}
 		if len(stored.Rules) > 0 || w.Rule != "" {
-			p.removeRules(stored, w.Rule)
+			p.removeRules(stored, isKept)
 		} else if err := p.removeStatements(stored, statements); err != nil {
 			return p, fmt.Errorf("edit policy %s: %w", stored.Name, err)
 		}
@@ -29,37 +72,22 @@ func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
 	if edited := p.policies(); len(edited) > 0 {
 		p.preview.Summary = fmt.Sprintf("The permit of %s for %s is removed from %s. ", who.Description, p.target, describePolicies(edited))
 	}
-	after, err := in.after(p)
-	if err != nil {
-		return p, err
-	}
-	if who.IsSingle() && in.Team == nil && w.Policy+w.Rule == "" && after.mayStillUse(p) {
-		exception, isStored := in.exception(w)
-		if isStored && len(p.policies()) == 0 {
-			return p, refusef("policy %s denies %s to %s already", exception.Metadata.Name, p.target, who.Description)
-		}
-		p.write(exception)
-		p.preview.Summary += fmt.Sprintf("Policy %s denies %s to %s, as an exception to the rules that stay.",
-			exception.Metadata.Name, p.target, who.Description)
-	}
-	if len(p.policies()) == 0 {
-		return p, in.explainEmptyRemoval(w, p)
-	}
-	return p, in.dropUnusedRoles(&p)
+	return p, nil
 }
 
-// removeRules takes the party out of the allow rules of a policy, or only out of the rule with a digest.
-func (p *Plan) removeRules(stored *raftfsm.Policy, digest string) {
+// removeRules takes the party out of the allow rules of a policy.
+func (p *Plan) removeRules(stored *raftfsm.Policy, isKept func(manifest.Rule) bool) {
 	document, isChanged := documentOf(stored), false
 	var left []manifest.Rule
 	for _, r := range document.Spec.Allow {
 		kept, removed := cut(r, p.party.holders(), p.target.covers)
-		if len(removed) == 0 || digest != "" && digestOf(r) != digest {
+		if len(removed) == 0 || isKept(r) {
 			left = append(left, r)
 			continue
 		}
 		left, isChanged = append(left, kept...), true
 		if r.Approval != nil {
+			p.approvals = append(p.approvals, stored.Name)
 			p.preview.remark("Calls that other rules permit will no longer wait for the approval of policy " + stored.Name + ".")
 		}
 	}
@@ -115,5 +143,22 @@ func (in Inspector) explainEmptyRemoval(w Withdrawal, p Plan) error {
 		return refusef("nothing was removed, because %s has %s through a wider rule, in %s: remove that access and give again what should "+
 			"stay, or remove the access of single people", who, p.target, describePolicies(permits))
 	}
+	if permits := in.permitsOfMembers(p); len(permits) > 0 {
+		return refusef("nothing was removed, because no rule gives %s to %s itself. Members have it through %s: remove that access, or the "+
+			"access of single people", p.target, who, describePolicies(permits))
+	}
 	return refusef("no rule gives %s to %s, so there is nothing to remove", p.target, who)
+}
+
+// permitsOfMembers names the policies that permit a part of the target to any known member of the party.
+func (in Inspector) permitsOfMembers(p Plan) (names []string) {
+	examined := map[string]bool{}
+	for g := range in.grantees(true, true) {
+		s := in.subject(g)
+		if audience := s.audience(p.target.upstream); in.includes(p.party, s) && !s.isBarred && !examined[audience] {
+			examined[audience] = true
+			names = sortedSet(append(names, in.permitsOf(s, p.target)...))
+		}
+	}
+	return names
 }

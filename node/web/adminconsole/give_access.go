@@ -73,7 +73,9 @@ func giveAccess(q *request) error {
 		return giveAccessPage(q)
 	case "lift":
 		q.r.Form.Set("lift", "on")
-		q.r.Form.Del("digest")
+		for _, name := range []string{"digest", "until", "approvers"} {
+			q.r.Form.Del(name)
+		}
 	}
 	g, err := q.enteredGrant()
 	if err != nil {
