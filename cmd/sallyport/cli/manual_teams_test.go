@@ -28,6 +28,7 @@ func teamLimit(t *testing.T, tag string) string {
 		"own":      "Its own names",
 		"caller":   "Its own agents and roles, and its `callers`",
 		"approver": "`user`, its own roles, and its `callers`",
+		"everyone": "Providers for which its `callers` have `user/IDP#*`",
 		"url":      "Its `urls`",
 		"issuer":   "Its `issuers`",
 		"refuse":   "`refuse`",
@@ -83,9 +84,9 @@ func eachTeamTag(t *testing.T, document, record reflect.Type, prefix string, fou
 		switch tag := stored.Tag.Get("team"); {
 		case key == "Upstream.Credential":
 			eachTeamTag(t, inner, record, name+".", found)
-		case key == "Upstream.Grant": // manifest.Fits has its own rules for these two
+		case key == "Upstream.Grant": // manifest.Fits has its own rules for these three
 			found(prefix+name, "grant")
-		case key == "Policy.Cedar":
+		case key == "Policy.Cedar", key == "Policy.Deny":
 			found(prefix+name, "")
 		case !ok:
 			t.Errorf("%s is not a field of the record: add it to storedAs", key)
