@@ -122,7 +122,7 @@ func (in *installer) awaitBriefly(ctx context.Context, s *hosted) error {
 	if isClosed(i.done) {
 		return nil
 	}
-	patience := min(installPatience, s.StartTimeout.or(defaultStartTimeout))
+	patience := s.StartTimeout.or(installPatience)
 	select {
 	case <-i.done:
 		return nil
