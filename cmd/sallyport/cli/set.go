@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -179,7 +180,30 @@ func (e *fieldEdit) assign(ctx context.Context, node *client.Client) (*client.Dr
 	case e.isNew:
 		return nil, fmt.Errorf("%s exists already: change it with `sallyport set`, or choose another name", e.ResourceName)
 	}
+	if err := e.refuseNarrowing(draft.Stored); err != nil {
+		return nil, err
+	}
 	return draft, node.Assign(ctx, draft, e.assignments...)
+}
+
+// refuseNarrowing catches a += that is meant to extend a redaction or a check, and would end it everywhere else.
+func (e *fieldEdit) refuseNarrowing(stored manifest.Resource) error {
+	if stored == nil || !e.Kind.Info().IsGuard {
+		return nil
+	}
+	isSet := func(path string) bool {
+		field, err := e.Kind.Field(path)
+		return err == nil && len(field.ValuesIn(stored)) > 0
+	}
+	for _, a := range e.assignments {
+		for _, selection := range [][]string{{"upstreams"}, {"tools"}, {"agents", "groups"}} {
+			if a.Operator == manifest.Add && slices.Contains(selection, a.Field.Path) && !slices.ContainsFunc(selection, isSet) {
+				return fmt.Errorf("%s applies to all %s already, because that list is empty: to narrow it, write %[2]s=VALUE",
+					e.ResourceName, a.Field.Path)
+			}
+		}
+	}
+	return nil
 }
 
 // write makes the change after its dry run and any question. With --dry-run, it returns the result of that dry run.
