@@ -67,3 +67,24 @@ func TestConsoleRotatesAToken(t *testing.T) {
 		}
 	}
 }
+
+func TestConsoleOffersEachRoleWhatItMayDo(t *testing.T) {
+	t.Parallel()
+	f, p, owner := newWiki(t)
+	controls := regexp.MustCompile(`">(Show its calls|Give access|Rotate|Issue token)<`) // a disabled button has no quote there
+	for role, want := range map[string]string{
+		"viewer": "", "auditor": "Show its calls", "operator": "Rotate,Issue token", "security": "Show its calls,Give access,Rotate,Issue token",
+	} {
+		o := p.operator(f)
+		o.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role="+role).text))
+		var got []string
+		for _, found := range controls.FindAllStringSubmatch(o.open(o.base+"agents/show?name=A").text, -1) {
+			got = append(got, found[1])
+		}
+		if strings.Join(got, ",") != want {
+			t.Errorf("the role %s is offered %q, want %q", role, got, want)
+		}
+		mayAudit := o.open(o.base+"audit").StatusCode == http.StatusOK
+		hold(t, "the audit log to open for "+role+" only if it is offered", mayAudit == strings.Contains(want, "calls"))
+	}
+}

@@ -1,4 +1,5 @@
 // Uses the console of a running demo as an operator does. console_test.go starts it. The steps build on each other.
+// The everyday tasks are in everyday.mjs.
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -39,7 +40,8 @@ const control = (name, within = main()) => within.locator('a, button, summary').
 async function press(name, within) {
   await Promise.all([page.waitForEvent('load'), control(name, within).press('Enter')]);
 }
-const menu = (name) => press(name, page.locator('nav'));
+const menu = (name) => press(name, page.locator('nav').first());
+const tab = (name) => press(name, page.locator('.tabs'));
 
 async function submit(fields, button) {
   for (const [label, value] of Object.entries(fields)) await main().getByLabel(label, { exact: true }).first().fill(value);
@@ -64,6 +66,11 @@ async function download(name) {
 
 let inspected = 0;
 
+// checked has the kinds of pages whose layout was checked, and linked has an address for each kind that those link to.
+const checked = new Set();
+const linked = new Map([['/console/find', '/console/find?q=a']]);
+const kindOf = (address) => new URL(address, GATEWAY).pathname.replace(/resources\/\w+/, 'resources');
+
 // checkLayout checks that the page fits a phone. With SCREENSHOTS it saves the page in both themes and at phone width.
 async function checkLayout() {
   const viewport = page.viewportSize();
@@ -76,6 +83,10 @@ async function checkLayout() {
   findings.push(...(await page.evaluate(layoutFaults)).map((fault) => `${page.url()}: ${fault}`));
   if (SCREENSHOTS) await page.screenshot({ path: `${file}.phone.png`, fullPage: true });
   await page.setViewportSize(viewport);
+  checked.add(kindOf(page.url()));
+  for (const href of await page.locator('a[href^="/console/"]').evaluateAll((links) => links.map((a) => a.getAttribute('href')))) {
+    linked.set(kindOf(href), href);
+  }
 }
 
 // inspect checks the page's layout, and its accessibility with axe.
@@ -145,7 +156,7 @@ for (const flags of [[], ['--device']]) {
   });
 }
 
-step('a newcomer adds an upstream, an agent and a permit', async () => {
+step('a newcomer adds a server with OAuth, and an agent', async () => {
   await page.goto('/console/upstreams');
   await inspect();
   await submit({ 'URL of the MCP endpoint': await row('accounting').locator('code').innerText() }, 'Preview');
@@ -161,47 +172,37 @@ step('a newcomer adds an upstream, an agent and a permit', async () => {
   await sees('Tools found');
   await press('Test');
   await sees('ledger/query_ledger');
-  await inspect();
   await menu('Agents');
   await inspect();
   await submit({ Name: 'Newcomer' }, 'Create agent');
-  await press('Permit tools');
-  await page.getByLabel('ledger/query_ledger').check();
-  await inspect();
-  await submit({}, 'Permit');
-  await sees('permits Newcomer');
-  await press('Issue token');
-  await sees(/^spt_/);
-  await inspect();
-  await press('Go back');
-  assert.doesNotMatch(await page.content(), /spt_/);
-  await inspect();
 });
 
-step('makes a call, and finds out why another is denied', async () => {
+step('finds out why a call is denied, and gives access from there', async () => {
   await page.emulateMedia({ colorScheme: 'dark' }); // from here on axe checks the dark colours
   await press('Try a call');
   await press('ledger/query_ledger');
-  await submit({ 'account string, required': 'travel', 'limit integer': '1' }, 'Call');
-  await sees('structuredContent');
-  await sees('allowed');
-  await inspect();
-  await press('Choose another tool');
-  await press('ledger/write_transaction');
-  await submit({ 'amount integer, required': '-5' }, 'Edit as JSON');
-  assert.deepEqual(JSON.parse(await page.getByLabel('Arguments (JSON)').inputValue()), { amount: -5 });
+  const form = page.url();
+  await submit({ 'account string, required': 'travel', 'limit integer': '1' }, 'Edit as JSON');
+  assert.deepEqual(JSON.parse(await page.getByLabel('Arguments (JSON)').inputValue()), { account: 'travel', limit: 1 });
   await submit({}, 'Call');
-  await inspect();
   await press('Explain');
-  await sees('This policy would permit it');
-  await sees('principal == Agent::"Newcomer"');
   await inspect();
   await picture('denial');
-  await press('Write this policy');
-  await press('Check');
-  await sees('would be decided differently');
-  await submit({ YAML: (await page.getByLabel('YAML').inputValue()).replace('permit (', 'permit ((') }, 'Apply');
-  await sees('spec.cedar', page.locator('.lines li', { hasText: 'permit ((' }));
+  await press('Give access');
+  await submit({}, 'Preview');
+  await submit({}, 'Apply');
+  await page.goto(form);
+  await submit({ 'account string, required': 'travel' }, 'Call');
+  await sees('structuredContent');
+  await inspect();
+});
+
+step('the editor marks a mistake, and tries a redaction on a sample', async () => {
+  await page.goto('/console/resources/redactions/edit?name=support-no-pii');
+  await submit({ 'Sample to check it on (JSON)': '{"to": "ada@example.com"}' }, 'Check');
+  await sees('"to": "[email]"');
+  await submit({ YAML: (await page.getByLabel('YAML').inputValue()).replace('classes:', 'clases:') }, 'Apply');
+  await page.locator('.lines li', { hasText: 'clases:' }).locator('.problem').first().waitFor();
   await inspect();
 });
 
@@ -221,7 +222,7 @@ step('revokes the agent, which the live audit shows', async () => {
   page = tail;
   await sees('user corp#grace', row('<b>done</b>'));
   await inspect();
-  assert.match(String(await download('Export')), /"item":"write_transaction"/);
+  assert.match(String(await download('Export')), /"item":"query_ledger"/);
 });
 
 step('credentials, users and the access review', async () => {
@@ -231,41 +232,35 @@ step('credentials, users and the access review', async () => {
   await control('Agree as Grace').press('Enter');
   await sees('calendar is connected');
   await page.goto('/console/credentials?upstream=calendar');
-  await press('Refresh', row('corp#grace'));
+  await press('Refresh', row('Grace'));
   await sees('is renewed');
   await inspect();
-  await menu('Groups');
+  await menu('People');
+  const shownAfter = (selector) => row('Ada').locator(selector).first().evaluate((e) => getComputedStyle(e, '::after').content);
+  assert.equal(await shownAfter('a'), 'none');
+  await page.getByLabel('Ids and exact times').check();
+  await page.reload();
+  assert.match(await shownAfter('a'), /corp#ada/);
+  assert.match(await shownAfter('time'), /\d\d:\d\d:\d\d UTC/);
   await inspect();
-  await menu('Users');
-  await press(/./, row('corp#ada'));
-  await inspect();
-  await confirm('Revoke all access');
-  await revoked('user corp#ada');
-  await menu(/^Access$/);
+  await page.getByLabel('Ids and exact times').uncheck();
+  await menu('Rules');
   await inspect();
   assert.match(String(await download('who can use what')), /agent,FinanceAgent,,accounting crm\b/);
   assert.equal(String(await download('unused')).trim(), 'type,id,of,known since (UTC)'); // nothing in the demo is 90 days old
-  await page.goto('/servers?name=calendar');
-  await sees('Add to VS Code');
-  await inspect();
-  await menu('Servers');
-  await inspect();
-  await menu('Your connections');
+  await page.goto('/connect');
   await inspect();
 });
 
-step('a permit is taken back, and the change is found and rolled back', async () => {
+step('access to one tool is removed, and the change is found and rolled back', async () => {
   await page.goto('/console/agents/show?name=FinanceAgent');
   await sees('limit <= 1000', row('query_ledger'));
-  await press('Take back', row('query_ledger'));
-  await sees('query_ledger', row('FinanceAgent'));
-  await inspect();
-  await press(/^Take back$/);
-  await sees('is taken back');
+  await press('Remove', row('query_ledger'));
+  await checkLayout();
+  await press(/^Remove access$/);
   assert.equal(await row('query_ledger').count(), 0);
-  await menu('History');
-  await inspect();
-  await press(/^finance$/, row('Take back accounting/query_ledger'));
+  await page.goto('/console/history');
+  await press(/^finance$/, row('accounting/query_ledger'));
   await inspect();
   await press('Roll back');
   await inspect();
@@ -275,47 +270,18 @@ step('a permit is taken back, and the change is found and rolled back', async ()
   await sees('query_ledger', row('FinanceAgent'));
 });
 
-step('a group and a person are given access, and a rule is taken away', async () => {
-  await press('Give access');
-  await page.getByLabel('Only the tools').check();
-  await page.getByLabel('query_ledger').check();
-  await inspect();
-  await submit({ Group: '<i>auditors', 'Last day (optional)': '2200-01-31' }, 'Preview');
-  await inspect();
-  await press('Back to the form');
-  await submit({}, 'Preview');
-  await submit({}, 'Apply');
-  await sees('the tool query_ledger', row('<i>auditors, members not known').filter({ hasText: '2200-01-31' }));
+step('the form that gives access suggests people as one types', async () => {
+  await picture('server', { ...desktop, height: 1040 });
   await press('Give access');
   await page.getByLabel('A person').check();
   assert.equal(await page.locator('option[value="corp#ada"]').count(), 1);
   await page.getByLabel('Person', { exact: true }).fill('grac');
   await page.locator('option[value="corp#ada"]').waitFor({ state: 'detached' });
-  await submit({ Person: await page.locator('#s-user option').getAttribute('value') }, 'Preview');
-  await submit({}, 'Apply');
-  await sees('all tools', row('corp#grace'));
-  await inspect();
-  await press('Take away', row('auditors'));
   await checkLayout();
-  await submit({}, 'Apply');
-  await sees('is taken away');
-  assert.equal(await row('auditors').count(), 0);
 });
 
-step('a key is replaced, and a command in the place of a URL leads to the host', async () => {
-  await menu('Upstreams');
-  await submit({ 'URL of the MCP endpoint': await row('accounting').locator('code').innerText() }, 'Preview');
-  await page.getByLabel('One API key').check();
-  await submit({ Name: 'keyed', 'Complete header value': 'Bearer the-first-key' }, 'Show the YAML first');
-  await submit({}, 'Apply');
-  await press('Replace key');
-  await inspect();
-  await submit({ 'New value of the header Authorization': 'Bearer the-wrong-key' }, 'Preview');
-  await submit({}, 'Apply');
-  await sees('did not list its tools');
-  await press('Edit YAML');
-  await confirm('Delete');
-  await menu('Upstreams');
+step('a command in the place of a URL leads to the host', async () => {
+  await menu('Servers');
   await submit({ 'URL of the MCP endpoint': `npx -y @example/server-notes "it's" '$(false) \\n'` }, 'Preview');
   await inspect();
   const save = await page.locator('pre').first().innerText();
@@ -323,82 +289,48 @@ step('a key is replaced, and a command in the place of a URL leads to the host',
   assert.deepEqual(JSON.parse(saved).mcpServers.notes, { command: 'npx', args: ['-y', '@example/server-notes', "it's", '$(false) \\n'] });
 });
 
-step('policies and redactions', async () => {
+step('the overview counts denials, and policies read as sentences', async () => {
   await page.goto('/console/');
   await sees(/^[1-9]/, page.locator('.tile', { hasText: 'Denied' }));
   await picture('overview');
   await picture('phone', phone);
-  await menu('Policies');
-  await submit({ Agent: 'FinanceAgent', Tool: 'accounting/query_ledger', 'Arguments (JSON)': '{"limit": 5}' }, 'Ask');
-  await sees('allowed by finance');
+  await page.goto('/console/policies');
+  await sees('The agent Newcomer may use the tool query_ledger of ledger.');
   await inspect();
-  await menu('Redactions');
-  await press('support-no-pii');
-  await submit({ 'Sample to check it on (JSON)': '{"to": "ada@example.com"}' }, 'Check');
-  await sees('"to": "[email]"');
 });
 
 step('nodes, keys and backup', async () => {
-  await menu('Nodes');
+  await menu('Settings');
+  await inspect();
+  await tab('Nodes');
   await inspect();
   await press('Create join token');
   await sees('--join-token-file');
-  await menu('Keys and backup');
+  await tab('Keys');
   assert.deepEqual([...(await download('Download a backup')).subarray(0, 2)], [0x1f, 0x8b]);
   await confirm('Rotate', row('control'));
   await sees('The rotation has begun');
   await inspect();
-  await menu('Settings');
-  await inspect();
 });
 
-step('every page that a link leads to fits a phone', async () => {
+step('every other page that a link leads to fits a phone', async () => {
   await page.setViewportSize(phone);
   await page.getByRole('button', { name: 'Menu' }).click();
-  await menu('Overview');
+  await menu('Agents');
+  await sees('revoked', row('Newcomer'));
   if (SCREENSHOTS) await page.setViewportSize(desktop);
-  const pages = new Map([['/console/find', '/console/find?q=a']]);
-  for (const address of pages.values()) { // also visits the entries that are added meanwhile
+  for (const [kind, address] of linked) { // also visits the entries that are added meanwhile
+    if (checked.has(kind) || /\/(export|unused)$/.test(kind)) continue;
     assert.ok((await page.goto(address)).ok(), address);
     await checkLayout();
-    for (const href of await page.locator('a[href^="/console/"]').evaluateAll((links) => links.map((a) => a.getAttribute('href')))) {
-      const { pathname } = new URL(href, GATEWAY);
-      if (!pages.has(pathname) && !/\/(export|unused)$/.test(pathname)) pages.set(pathname, href);
-    }
   }
   await page.setViewportSize(desktop);
-  assert.ok(pages.size > 30, `visited only ${[...pages.keys()]}`);
-  await page.goto('/console/agents');
-  await sees('revoked', row('Newcomer'));
+  assert.ok(checked.size > 30, `checked only ${[...checked]}`);
 });
 
-let owner;
-
-step('each role sees what it may do, without script', async () => {
-  const mayPermit = () => press('Permit tools').then(() => control(/^Permit$/).isEnabled());
-  const plain = await newPage({ javaScriptEnabled: false });
-  owner = page;
-  const roles = { viewer: [false, false], auditor: [false, false], operator: [true, false], security: [true, true] };
-  for (const [role, enabled] of Object.entries(roles)) {
-    page = owner;
-    await page.goto('/console/settings');
-    await page.getByLabel('Role').selectOption(role);
-    await press('Issue admin token');
-    const token = await page.locator('#token pre').innerText();
-    page = plain;
-    await page.goto('/console/agents/show?name=Newcomer');
-    await submit({ 'Admin token': token }, 'Sign in');
-    assert.deepEqual([await control('Issue token').isEnabled(), await mayPermit()], enabled, role);
-    assert.equal((await page.goto('/console/audit')).ok(), ['auditor', 'security'].includes(role), role);
-    await press('Sign out', page);
-    await sees('You are signed out');
-  }
-});
-
-step('a team starts with its own resources, and sees only its own buttons', async () => {
-  page = owner;
+step('a member switches to a team, and signs out', async () => {
   await page.goto('/console/resources/teams/edit');
-  const team = { admins: ['corp#user:grace'], owns: ['finance-*', 'agent/FinanceAgent', 'upstream/ledger'], labels: ['env=*'] };
+  const team = { admins: ['corp#user:grace'], owns: ['finance-*', 'agent/FinanceAgent', 'upstream/ledger'] };
   const document = (kind, metadata, spec) => JSON.stringify({ apiVersion: 'sallyport/v1', kind, metadata, spec });
   await submit({ YAML: document('Team', { name: 'finance' }, team) }, 'Apply');
   await logIn('--team', 'finance');
@@ -409,25 +341,9 @@ step('a team starts with its own resources, and sees only its own buttons', asyn
   await press('Sign in with your account');
   await control('Confirm').press('Enter');
   await sees('team finance', page.locator('header'));
-  await page.goto('/console/resources/agents/edit');
-  await submit({ YAML: document('Agent', { name: 'finance-bot', labels: { env: 'prod' } }, { limits: { perMinute: 60 } }) }, 'Apply');
-  await menu('Overview');
   await inspect();
-  await menu('Agents');
-  assert.equal(await row('Newcomer').count(), 0);
-  await inspect();
-  await press('finance-bot');
-  await sees('60 on each node');
-  await inspect();
-  await menu('Agents');
-  await page.getByLabel('Team').selectOption('all');
-  await press('Search');
-  await press('Newcomer');
-  assert.deepEqual(await main().locator('button, summary.action').filter({ visible: true }).allInnerTexts(), []);
-  for (const list of ['upstreams', 'policies']) {
-    await page.goto(`/console/${list}?team=&sort=team`);
-    await inspect();
-  }
+  await press('Sign out', page);
+  await sees('You are signed out');
 });
 
 test('no accessibility, layout, script or CSP findings', () => assert.deepEqual(findings, []));

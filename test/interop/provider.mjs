@@ -7,6 +7,7 @@
 //   lifetime  of access tokens without a resource and of ID tokens, in seconds; an hour if it is left out
 //   trusts, knownAs are for identity assertions: see grants.mjs
 //   groups    {subject: the claim groups}
+//   verified  whether it vouches for email addresses
 //   documents whether clients may be metadata documents instead of registering themselves
 // What happens it prints, one line each: "event NAME JSON".
 import { generateKeyPairSync } from 'node:crypto';
@@ -15,7 +16,7 @@ import { register } from './grants.mjs';
 
 const [port, configuration] = process.argv.slice(2);
 const {
-  issuer = `http://127.0.0.1:${port}`, clients, resources, documents, lifetime = 3600, trusts, knownAs, groups,
+  issuer = `http://127.0.0.1:${port}`, clients, resources, documents, lifetime = 3600, trusts, knownAs, groups, verified,
 } = JSON.parse(configuration);
 
 const { privateKey: key } = generateKeyPairSync('rsa', { modulusLength: 2048 });
@@ -27,10 +28,13 @@ const provider = new Provider(issuer, {
   ttl: { AccessToken: (ctx, token) => token.resourceServer?.accessTokenTTL ?? lifetime, IdToken: lifetime },
   extraTokenClaims: (ctx) => ctx.actor && { act: { sub: ctx.actor } },
   scopes: ['openid', 'offline_access'],
-  claims: { openid: ['sub'], profile: ['name', 'groups'], email: ['email'] },
+  claims: { openid: ['sub'], profile: ['name', 'groups'], email: ['email', 'email_verified'] },
   findAccount: (ctx, sub) => ({
     accountId: sub,
-    claims: () => ({ sub, name: `${sub[0].toUpperCase()}${sub.slice(1)} Example`, email: `${sub}@corp.example`, groups: groups?.[sub] }),
+    claims: () => ({
+      sub, name: `${sub[0].toUpperCase()}${sub.slice(1)} Example`, groups: groups?.[sub],
+      email: `${sub}@corp.example`, email_verified: verified,
+    }),
   }),
   // Scripts expect the claims of the scopes in the ID token.
   conformIdTokenClaims: false,

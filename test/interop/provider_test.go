@@ -37,6 +37,7 @@ type provided struct {
 	Lifetime  int                       `json:"lifetime,omitempty"` // seconds
 	Trusts    []string                  `json:"trusts,omitempty"`
 	Groups    map[string][]string       `json:"groups,omitempty"` // by subject
+	Verified  bool                      `json:"verified,omitempty"`
 	KnownAs   map[string]string         `json:"knownAs,omitempty"`
 }
 

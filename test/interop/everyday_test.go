@@ -1,0 +1,65 @@
+//go:build interop
+
+package interop
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
+)
+
+// TestEverydayTasksInBrowser takes a new node through an administrator's everyday tasks, all in the console's forms, first as an owner and
+// then as a team. People sign in at oidc-provider, and their apps' real calls show the effect of each task.
+func TestEverydayTasksInBrowser(t *testing.T) {
+	t.Parallel()
+	chromium := findChromium(t)
+	n := launchNode(t, "start", "--bootstrap")
+	n.readAdmin(t)
+	client := gatewayClient(n.url)
+	client["grant_types"] = []string{"authorization_code", "refresh_token"}
+	idp := startProvider(t, testnode.FreeAddr(), nil, provided{
+		Clients:  []map[string]any{client},
+		Groups:   map[string][]string{"grace": {"it", "<b>R&D</b>"}, "kim": {"engineering"}},
+		Verified: true,
+	})
+	server := startKeyedDesk(t)
+	n.apply(t, fmt.Sprintf(`{apiVersion: sallyport/v1, kind: Team, metadata: {name: sales},
+  spec: {owns: [sales-*], urls: [%q], callers: ["group/corp#*", "user/corp#*"]}}`, server))
+	teamToken := regexp.MustCompile(`spa_\w+`).FindString(n.sallyport(t, "token", "issue", "--admin", "team", "--team", "sales"))
+	runBrowserScript(t, "everyday.mjs", "CHROMIUM="+chromium, "GATEWAY="+n.url, "ADMIN_TOKEN="+n.admin, "NODE_EXTRA_CA_CERTS="+n.CAFile(),
+		"ISSUER="+idp.issuer, fmt.Sprint("CLIENT_ID=", client["client_id"]), fmt.Sprint("CLIENT_SECRET=", client["client_secret"]),
+		"SERVER="+server, "TEAM_TOKEN="+teamToken)
+}
+
+// startKeyedDesk starts a server that accepts two keys. Its tools answer with an email address and the key's number, and report is slow.
+func startKeyedDesk(t *testing.T) (endpoint string) {
+	keys := map[string]int{"Bearer the-first-key": 1, "Bearer the-second-key": 2}
+	server := mcp.NewServer(&mcp.Implementation{Name: "desk", Version: "1"}, nil)
+	for name, delay := range map[string]time.Duration{"lookup": 0, "refund": 0, "report": 300 * time.Millisecond} {
+		mcp.AddTool(server, &mcp.Tool{Name: name}, func(_ context.Context, r *mcp.CallToolRequest, _ struct{}) (*mcp.CallToolResult, any, error) {
+			time.Sleep(delay)
+			return answer(fmt.Sprint("done for pat@customer.example with key ", keys[r.Extra.Header.Get("Authorization")])), nil, nil
+		})
+	}
+	handler := mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, &mcp.StreamableHTTPOptions{Stateless: true})
+	listener := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if keys[r.Header.Get("Authorization")] == 0 {
+			http.Error(w, "unknown key", http.StatusUnauthorized)
+			return
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	t.Cleanup(func() {
+		listener.CloseClientConnections()
+		listener.Close()
+	})
+	return listener.URL
+}
