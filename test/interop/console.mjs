@@ -258,7 +258,9 @@ step('access to one tool is removed, and the change is found and rolled back', a
   await press('Remove', row('query_ledger'));
   await checkLayout();
   await press(/^Remove access$/);
-  assert.equal(await row('query_ledger').count(), 0);
+  await sees('You can undo this');
+  await page.goto('/console/agents/show?name=FinanceAgent');
+  assert.equal(await row('query_ledger').getByRole('link', { name: 'Remove' }).count(), 0);
   await page.goto('/console/history');
   await press(/^finance$/, row('accounting/query_ledger'));
   await inspect();

@@ -1,5 +1,5 @@
 // Grace takes a new node to Kim's first call, and then does an administrator's everyday tasks. A team repeats those that it may do, in a
-// browser without scripts. Nobody types YAML. everyday_test.go starts the node, the provider and the server.
+// browser without scripts. Nobody types YAML. everyday_test.go starts the node, the provider and the servers.
 // With SCREENSHOTS=DIR it saves the pages there, in both themes and at phone width.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -11,7 +11,7 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import { chromium } from 'playwright-core';
 import { accessibilityFaults, layoutFaults } from './page_checks.mjs';
 
-const { CHROMIUM, GATEWAY, ADMIN_TOKEN, TEAM_TOKEN, ISSUER, CLIENT_ID, CLIENT_SECRET, SERVER, SCREENSHOTS } = process.env;
+const { CHROMIUM, GATEWAY, ADMIN_TOKEN, TEAM_TOKEN, ISSUER, CLIENT_ID, CLIENT_SECRET, SERVER, TEAM_SERVER, SCREENSHOTS } = process.env;
 const desktop = { width: 1180, height: 740 };
 const browser = await chromium.launch({
   executablePath: CHROMIUM,
@@ -168,7 +168,7 @@ async function callWithToken(token, server) {
 
 async function assertUsers(server, expected) {
   for (const name of ['grace', 'kim']) {
-    assert.match(await call(apps[name], server), expected.includes(name) ? /^done/ : /not allowed|unknown tool/i);
+    assert.match(await call(apps[name], server), expected.includes(name) ? /^done/ : /there is no upstream|not allowed/);
   }
 }
 
@@ -176,8 +176,8 @@ const openServer = (server) => page.goto(`/console/upstreams/show?name=${server}
 
 // Owners and teams do the following tasks alike. All but the first begin on the server's page.
 
-async function addServer(server) {
-  await fill('URL of the MCP endpoint', SERVER);
+async function addServer(server, url) {
+  await fill('URL of the MCP endpoint', url);
   await press('Preview');
   await page.getByLabel('One API key').check();
   await fill('Name', server);
@@ -194,14 +194,14 @@ async function giveToGroup() {
 
 async function removeFromGroup(server) {
   await assertUsers(server, ['kim']);
-  await press(/^Remove access/, row('engineering'));
+  await press('Remove this rule for engineering');
   await press('Remove access');
   await assertUsers(server, []);
 }
 
 async function giveToEveryone(server) {
   await press('Give access');
-  await page.getByLabel('Everyone').first().check();
+  await page.getByLabel('Everyone').check();
   await press('Preview');
   await inspect('give-preview');
   await press('Apply');
@@ -229,7 +229,7 @@ async function requireApproval(server) {
   await fill('Group', 'engineering');
   await page.getByLabel('Only the tools').check();
   await page.getByLabel('refund').check();
-  await page.getByLabel(/approv/i).fill('it');
+  await fill('Needs approval by (optional)', 'it');
   await inspect('give');
   await previewAndApply();
   const refund = call(apps.kim, server, 'refund');
@@ -259,7 +259,8 @@ async function rotateToken(server) {
   await press('Create agent');
   const agentPage = page.url();
   await press('Give access');
-  await press(server);
+  await page.getByLabel('Server', { exact: true }).selectOption(server);
+  await press('Continue');
   await previewAndApply();
   await page.goto(agentPage);
   await press('Issue token');
@@ -299,7 +300,7 @@ function sharedTasks(who, server) {
 
 step('she adds a server with a key, and gives it to a group that she is not in', async () => {
   await press('Overview');
-  await addServer('desk');
+  await addServer('desk', SERVER);
   await giveToGroup();
 });
 
@@ -321,6 +322,7 @@ step('Kim signs in, sets up an app and calls a tool', async (t) => {
 step('the settings with search reach the same tool', async (t) => {
   page = kim;
   await page.goto('/servers');
+  await inspect('servers');
   await press('Set up desk');
   await press('Use search instead');
   await inspect('search');
@@ -337,7 +339,7 @@ step('the team adds a server with a key, and gives it to a group', async () => {
   page = sales;
   await signInToConsole(TEAM_TOKEN);
   await press('Servers');
-  await addServer('sales-desk');
+  await addServer('sales-desk', TEAM_SERVER);
   await giveToGroup();
 });
 
@@ -359,6 +361,7 @@ step('Grace excludes Kim, and nobody else', async () => {
 });
 
 step("she tries Kim's access", async () => {
+  await findKim();
   await press('Try their access');
   await press('desk/lookup');
   await sees('No. The rules do not allow it.');
@@ -379,6 +382,8 @@ step('she appoints Kim as an operator', async () => {
   page = kim;
   await page.goto('/console/');
   await press('Sign in with your account');
+  await control('Confirm').or(control('Continue')).waitFor();
+  if (page.url().startsWith(ISSUER)) await press('Continue');
   await control('Confirm').press('Enter');
   await sees('Kim Example, role operator');
 });

@@ -30,13 +30,13 @@ func TestEverydayTasksInBrowser(t *testing.T) {
 		Groups:   map[string][]string{"grace": {"it", "<b>R&D</b>"}, "kim": {"engineering"}},
 		Verified: true,
 	})
-	server := startKeyedDesk(t)
+	teamServer := startKeyedDesk(t)
 	n.apply(t, fmt.Sprintf(`{apiVersion: sallyport/v1, kind: Team, metadata: {name: sales},
-  spec: {owns: [sales-*], urls: [%q], callers: ["group/corp#*", "user/corp#*"]}}`, server))
+  spec: {owns: [sales-*], urls: [%q], callers: ["group/corp#*", "user/corp#*"]}}`, teamServer))
 	teamToken := regexp.MustCompile(`spa_\w+`).FindString(n.sallyport(t, "token", "issue", "--admin", "team", "--team", "sales"))
 	runBrowserScript(t, "everyday.mjs", "CHROMIUM="+chromium, "GATEWAY="+n.url, "ADMIN_TOKEN="+n.admin, "NODE_EXTRA_CA_CERTS="+n.CAFile(),
 		"ISSUER="+idp.issuer, fmt.Sprint("CLIENT_ID=", client["client_id"]), fmt.Sprint("CLIENT_SECRET=", client["client_secret"]),
-		"SERVER="+server, "TEAM_TOKEN="+teamToken)
+		"SERVER="+startKeyedDesk(t), "TEAM_SERVER="+teamServer, "TEAM_TOKEN="+teamToken)
 }
 
 // startKeyedDesk starts a server that accepts two keys. Its tools answer with an email address and the key's number, and report is slow.
