@@ -14,8 +14,8 @@ import (
 
 var anchorPattern = regexp.MustCompile(`<a\s[^>]*?href="([^"]*)"`)
 
-// followEveryLink opens all pages of the console that can be reached from the overview, and returns their addresses. Only names with "gone"
-// in them may turn out not to exist.
+// followEveryLink opens all pages of the console that can be reached from the overview, and returns their addresses. Only names with
+// "gone" in them may turn out not to exist.
 func (o operator) followEveryLink() (visited []string) {
 	const mostOfAFilter = 6 // the filters of these two pages combine without end
 	count, source := map[string]int{}, map[string]string{}

@@ -93,7 +93,7 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 		`>(Edit YAML|Show its calls|Revoke agent|Revoke|Issue token|Save roles|Test|Stop calls|Apply|Delete|Roll back|` +
 			`Give access|Remove access|Remove|New \w+)<`)
 	for path, want := range map[string]string{
-		"agents/show?name=finance-bot":               "Show its calls,Edit YAML,Revoke agent,Give access,Save roles,Revoke,Issue token",
+		"agents/show?name=finance-bot":               "Show its calls,Edit YAML,Revoke agent,Give access,Revoke,Issue token,Save roles",
 		"agents/show?name=A":                         "Give access",
 		"agents/show?name=zeta-bot":                  "",
 		"upstreams/show?name=ledger":                 "Test,Show its calls,Edit YAML,Stop calls,Remove access,Give access,Remove",

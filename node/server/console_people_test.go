@@ -27,7 +27,9 @@ func TestConsoleListsGroupsAndManagesTheirMembers_Long(t *testing.T) {
 	o := p.operator(f)
 	o.post("signin", "token="+f.owner)
 	group := "groups/show?id=" + url.QueryEscape("dir#"+name)
-	for path, says := range map[string]string{"groups": "policy/ops", group: "allows crm/*", "find?q=ops": html.EscapeString(name)} {
+	for path, says := range map[string]string{
+		"groups": "<td>51", group: "Members may use all tools of", "find?q=ops": html.EscapeString(name),
+	} {
 		got := o.open(o.base + path)
 		o.shows(got, http.StatusOK, says)
 		hold(t, "the names in "+path+" to stay text", !strings.Contains(got.text, "<i>"), got.text)

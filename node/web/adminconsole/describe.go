@@ -66,8 +66,8 @@ func (d *directory) callers(r manifest.Rule) phrase {
 	if r.HostedDomain != "" {
 		everyone = everyone.then(" in the domain ", named(r.HostedDomain))
 	}
-	return series("and", everyone, withNoun("group", r.Groups, d.group), withNoun("role", r.Roles, named),
-		withNoun("agent", r.Agents, agentPhrase), allOf(r.Users, d.User))
+	return series("and", allOf(r.Users, d.User), everyone, withNoun("group", r.Groups, d.group), withNoun("role", r.Roles, named),
+		withNoun("agent", r.Agents, agentPhrase))
 }
 
 // upstreamsOfRule returns the names and patterns of the upstreams that a rule covers, in order.

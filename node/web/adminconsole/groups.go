@@ -15,22 +15,16 @@ import (
 type groupRow struct {
 	*wire.Group
 	Size string
-	// Resources are the first resources that name the group, and More counts the others.
-	Resources []wire.ResourceName
-	More      int
 }
 
 func groupsPage(q *request) error {
-	const maxResources = 3
 	list, err := q.api.GroupPage(q.ctx, q.page())
 	if err != nil {
 		return err
 	}
 	var rows []groupRow
 	for _, g := range list.Items {
-		names := g.NamedBy()
-		shown := min(len(names), maxResources)
-		rows = append(rows, groupRow{g, number(uint64(g.Members)), names[:shown], len(names) - shown})
+		rows = append(rows, groupRow{g, number(uint64(g.Members))})
 	}
 	return q.render("groups", "Groups", data{"Groups": rows, "Next": list.Next})
 }
@@ -39,26 +33,30 @@ func groupsPage(q *request) error {
 type groupRuleRow struct {
 	references.GroupRule
 	Resource wire.ResourceName
+	Sentence phrase
 	// Upstreams are those to which the rule gives access by name.
 	Upstreams []string
 }
 
-// upstreamsGivenBy returns none if the rule is not an enforced allow rule, or if its policy cannot be read.
-func (q *request) upstreamsGivenBy(rule references.GroupRule) []string {
+// describeGroupRule words an enforced allow rule as the page of policies does. Any other rule keeps the API's summary.
+func (q *request) describeGroupRule(rule references.GroupRule) groupRuleRow {
+	row := groupRuleRow{GroupRule: rule, Resource: wire.ResourceName{Kind: rule.Kind, Name: rule.Name}}
+	row.Sentence = say(textfile.Visible(rule.Summary)).sentence()
 	if rule.Kind != manifest.KindPolicy {
-		return nil
+		return row
 	}
 	stored, _, err := q.api.Get(q.ctx, rule.Kind, rule.Name)
 	if err != nil {
-		return nil
+		return row
 	}
 	spec := stored.(*manifest.Policy).Spec
 	for i, allow := range spec.Allow {
 		if !spec.Shadow && rule.Pointer == fmt.Sprint("/spec/allow/", i, "/groups") {
-			return slices.DeleteFunc(upstreamsOfRule(allow), toolname.IsPattern)
+			row.Sentence = say("members").then(" may use ", itemsPhrase(allow), termsPhrase(allow)).sentence()
+			row.Upstreams = slices.DeleteFunc(upstreamsOfRule(allow), toolname.IsPattern)
 		}
 	}
-	return nil
+	return row
 }
 
 func groupPage(q *request) error {
@@ -72,7 +70,7 @@ func groupPage(q *request) error {
 	}
 	var rules []groupRuleRow
 	for _, rule := range group.Rules {
-		rules = append(rules, groupRuleRow{rule, wire.ResourceName{Kind: rule.Kind, Name: rule.Name}, q.upstreamsGivenBy(rule)})
+		rules = append(rules, q.describeGroupRule(rule))
 	}
 	d := data{"Group": group, "Size": number(uint64(group.Members)), "Rules": rules}
 	if role, isRefused := q.Self.Needs["listGroupMembers"]; isRefused {

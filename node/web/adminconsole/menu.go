@@ -72,7 +72,10 @@ func (q *request) CurrentEntry() menuEntry {
 // IsCurrentTab reports whether this page belongs to a tab.
 func (q *request) IsCurrentTab(t tab) bool {
 	topic := topicOf(strings.TrimPrefix(q.r.URL.Path, Path))
-	if topic == "configure" {
+	switch {
+	case q.r.URL.Path == link("access/withdraw"): // like giving access, it ends on the server's page
+		topic = "upstreams"
+	case topic == "configure":
 		topic = topicOf(q.Value("section"))
 	}
 	return topic == topicOf(t.Path)
