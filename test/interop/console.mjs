@@ -262,18 +262,17 @@ step('access to one tool is removed, and the change is found and rolled back', a
   await page.goto('/console/agents/show?name=FinanceAgent');
   assert.equal(await row('query_ledger').getByRole('link', { name: 'Remove' }).count(), 0);
   await page.goto('/console/history');
-  await press(/^finance$/, row('accounting/query_ledger'));
+  await press(/^forbid-FinanceAgent/);
   await inspect();
   await press('Roll back');
   await inspect();
   await press(/^Roll back$/);
   await sees('is rolled back');
   await page.goto('/console/upstreams/show?name=accounting');
-  await sees('query_ledger', row('FinanceAgent'));
+  assert.equal(await row('forbid-FinanceAgent').count(), 0);
 });
 
 step('the form that gives access suggests people as one types', async () => {
-  await picture('server', { ...desktop, height: 1040 });
   await press('Give access');
   await page.getByLabel('A person').check();
   assert.equal(await page.locator('option[value="corp#ada"]').count(), 1);

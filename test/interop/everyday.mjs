@@ -11,7 +11,8 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import { chromium } from 'playwright-core';
 import { accessibilityFaults, layoutFaults } from './page_checks.mjs';
 
-const { CHROMIUM, GATEWAY, ADMIN_TOKEN, TEAM_TOKEN, ISSUER, CLIENT_ID, CLIENT_SECRET, SERVER, TEAM_SERVER, SCREENSHOTS } = process.env;
+const { CHROMIUM, PICTURES, SCREENSHOTS } = process.env;
+const { GATEWAY, ADMIN_TOKEN, TEAM_TOKEN, ISSUER, CLIENT_ID, CLIENT_SECRET, SERVER, TEAM_SERVER } = process.env;
 const desktop = { width: 1180, height: 740 };
 const browser = await chromium.launch({
   executablePath: CHROMIUM,
@@ -370,7 +371,13 @@ step("she tries Kim's access", async () => {
   await sees(/^Yes\.$/);
 });
 
-step('she sets a limit', () => setLimit('desk'));
+step('she sets a limit', async () => {
+  await setLimit('desk');
+  if (!PICTURES) return;
+  await page.reload(); // without the notice
+  await page.setViewportSize({ ...desktop, height: 1240 });
+  await page.screenshot({ path: `${PICTURES}/console-server.png` });
+});
 
 step('she appoints Kim as an operator', async () => {
   await press('People');

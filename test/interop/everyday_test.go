@@ -43,8 +43,9 @@ func TestEverydayTasksInBrowser(t *testing.T) {
 func startKeyedDesk(t *testing.T) (endpoint string) {
 	keys := map[string]int{"Bearer the-first-key": 1, "Bearer the-second-key": 2}
 	server := mcp.NewServer(&mcp.Implementation{Name: "desk", Version: "1"}, nil)
+	type request = mcp.CallToolRequest
 	for name, delay := range map[string]time.Duration{"lookup": 0, "refund": 0, "report": 300 * time.Millisecond} {
-		mcp.AddTool(server, &mcp.Tool{Name: name}, func(_ context.Context, r *mcp.CallToolRequest, _ struct{}) (*mcp.CallToolResult, any, error) {
+		mcp.AddTool(server, &mcp.Tool{Name: name}, func(_ context.Context, r *request, _ struct{}) (*mcp.CallToolResult, any, error) {
 			time.Sleep(delay)
 			return answer(fmt.Sprint("done for pat@customer.example with key ", keys[r.Extra.Header.Get("Authorization")])), nil, nil
 		})
