@@ -148,7 +148,13 @@ func (b *bench) tryAccessStep(s accessStep) (fault string) {
 		if err := json.Unmarshal([]byte(got.body), &planned); err != nil || got.StatusCode != http.StatusOK {
 			return "the preview failed: " + got.body
 		}
-		b.wants(b.do(wire.RoleSecurity, http.MethodPost, s.path, fmt.Sprintf(`{%s,"digest":%q}`, s.fields, planned.Digest)), http.StatusOK, "")
+		done := b.do(wire.RoleSecurity, http.MethodPost, s.path, fmt.Sprintf(`{%s,"digest":%q}`, s.fields, planned.Digest))
+		if len(planned.Preview.Exceptions) > 0 {
+			b.wants(done, http.StatusUnprocessableEntity, "lift it first")
+			s.callers = nil
+		} else {
+			b.wants(done, http.StatusOK, "")
+		}
 	}
 	caveats := strings.Join(planned.Preview.Caveats, " ")
 	for c, verdict := range b.decisions() {
@@ -213,7 +219,7 @@ func TestApprovingGroupGetsARoleOfItsOwn(t *testing.T) {
 	const refund = `"group":"sales","tools":["refund"]`
 	roles := func() []*raftfsm.Role { return slices.Collect(b.store.Read().Roles()) }
 	b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer)
-	b.wants(b.give(wire.RoleOwner, refund+`,"approverGroup":"leads"`), http.StatusOK, "let Dr. cy, Dr. dee call without approval")
+	b.wants(b.give(wire.RoleOwner, refund+`,"approverGroup":"leads"`), http.StatusOK, "let Dr. cy and Dr. dee call without approval")
 	b.wants(b.give(wire.RoleOwner, refund+`,"until":"2200-01-01"`), http.StatusOK, `"afterApproval":["refund"]`)
 	b.wants(b.give(wire.RoleOwner, refund+`,"approverGroup":"leads"`), http.StatusOK, "The end date does end the approval")
 	widened := roles()[0].Name
@@ -222,7 +228,7 @@ func TestApprovingGroupGetsARoleOfItsOwn(t *testing.T) {
 	if got := roles(); len(got) != 2 || !got[0].Protected || !got[1].Protected {
 		t.Errorf("got the roles %+v, want a second protected one, because the first has another member", got)
 	}
-	b.wants(b.removeAccess(wire.RoleOwner, `"group":"sales"`), http.StatusOK, "Calls by Dr. ann, Dr. bob will no longer wait")
+	b.wants(b.removeAccess(wire.RoleOwner, `"group":"sales"`), http.StatusOK, "Calls by Dr. ann and Dr. bob will no longer wait")
 	if got := roles(); len(got) != 1 || got[0].Name != widened {
 		t.Errorf("got the roles %+v, want only the one that was edited", got)
 	}
@@ -251,4 +257,12 @@ func TestTeamChangesOnlyItsOwnRulesAndLearnsNoNames(t *testing.T) {
 			t.Errorf("the team got %s, want no person named", c.got.body)
 		}
 	}
+}
+
+func TestPreviewIsExactForPeopleWithoutGroups(t *testing.T) {
+	b := newHelpDesk(t, raftfsm.Level)
+	b.recordSignIn("dee", 1)
+	b.give(wire.RoleOwner, `"group":"sales","tools":["refund"],"approverGroup":"leads"`)
+	const want = "May still not use refund. May use all other tools, prompts and resources."
+	b.wants(b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer), http.StatusOK, want)
 }

@@ -204,7 +204,7 @@ func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {
 		}
 		isUncertain = isUncertain || !always
 		if s.DependsOnUnknownGroups() && item == "" {
-			isUncertain = true
+			isUncertain = isUncertain || slices.ContainsFunc(q.dependentOnGroups(), func(p *source) bool { return p.mayForbid(action) })
 		} else if s.DependsOnUnknownGroups() {
 			forbids, isCertain := q.forbidsOfUnknownGroups(who)
 			clauses = append(clauses, forbids...)
@@ -221,6 +221,12 @@ func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {
 		return Outlook{Conditional, clauses}
 	}
 	return Outlook{Allowed, clauses}
+}
+
+// mayForbid reports whether a statement is an enforced forbid that is not limited to another action.
+func (s *source) mayForbid(action string) bool {
+	only := scopeOf(s.tree.Action)
+	return s.forbid && !s.shadow && (only.ID == "" || only == actionUID(action))
 }
 
 // forbidsOfUnknownGroups returns the forbids that can deny a call because the user's groups are unknown, and whether one is certain to.

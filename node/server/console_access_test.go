@@ -93,7 +93,7 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 	o.shows(o.open(o.base+"upstreams/grantees?name=wiki"), http.StatusOK, "corp#ann")
 
 	extended := o.confirmAccess(o.post("upstreams/give", give))
-	hold(t, "the end date to be replaced", !strings.Contains(extended.text, "2200-01-31"), extended.text)
+	hold(t, "the end date to be replaced", !strings.Contains(extended.text, ">2200-01-31<"), extended.text)
 	o.shows(o.previewRemoval(shown, "<eng>"), http.StatusOK, "changed meanwhile")
 	o.shows(o.confirmAccess(o.previewRemoval(extended, "<eng>")), http.StatusOK, "is removed")
 	hold(t, "no access after the rule is taken away", !mayCall())

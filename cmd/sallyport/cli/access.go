@@ -147,9 +147,11 @@ func (a *app) changeAccess(ctx context.Context, c *cobra.Command, f accessFlags,
 		return err
 	}
 	if !f.dryRun && !f.yes {
-		if isAttended(c) {
+		switch {
+		case len(answer.Preview.Exceptions) > 0: // the node refuses the change
+		case isAttended(c):
 			err = confirm(c, "make this change")
-		} else if answer.Preview.EndsApproval {
+		case answer.Preview.EndsApproval:
 			err = usagef("nothing was changed, because calls would no longer wait for approval: give --yes to accept that")
 		}
 		if err != nil {

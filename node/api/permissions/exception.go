@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -46,12 +47,22 @@ func (in Inspector) findExceptions(p *Plan) {
 		if in.Team != nil || stored.Shadow {
 			continue
 		}
-		if left, isLifted := p.withoutException(stored); isLifted && p.grant.LiftException {
+		if left, isLifted := p.withoutException(stored, in.Now); isLifted && p.grant.LiftException {
 			p.write(left)
 		} else if isLifted {
 			p.preview.Exceptions = append(p.preview.Exceptions, stored.Name)
 		}
 	}
+}
+
+// CheckExceptions refuses a grant that its holder's own exception overrides. The permit would do nothing now, and would surprise whoever
+// lifts the exception later.
+func (p Plan) CheckExceptions() error {
+	if len(p.preview.Exceptions) == 0 {
+		return nil
+	}
+	return refusef("nothing was changed, because of the exception in %s: lift it first (--lift-exception)",
+		describePolicies(p.preview.Exceptions))
 }
 
 // finishLifting adds no permit. An exception for a whole upstream usually overrides much narrower rules, and a personal permit would also
@@ -70,11 +81,15 @@ func (in Inspector) finishLifting(p *Plan) error {
 	return nil
 }
 
-func (p *Plan) withoutException(stored *raftfsm.Policy) (left *manifest.Policy, isLifted bool) {
+func (p *Plan) withoutException(stored *raftfsm.Policy, now time.Time) (left *manifest.Policy, isLifted bool) {
 	left = documentOf(stored)
 	rules := left.Spec.Deny
 	left.Spec.Deny = nil
 	for _, r := range rules {
+		if r.Until != "" && !r.End().After(now) {
+			left.Spec.Deny = append(left.Spec.Deny, r)
+			continue
+		}
 		kept, removed := cut(r, p.party.holders(), p.target.equals)
 		left.Spec.Deny, isLifted = append(left.Spec.Deny, kept...), isLifted || len(removed) > 0
 	}

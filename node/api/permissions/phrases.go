@@ -12,7 +12,10 @@ func someOf(names []string, total int) string {
 	if total > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), total-most)
 	}
-	return strings.Join(names, ", ")
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return strings.Join(names, "")
 }
 
 func describePolicies(names []string) string {
@@ -49,7 +52,13 @@ func DescribeItems(tools, prompts, resources []string) string {
 // describe puts an outcome into sentences. total is the number of items, of which two are not tools. denied has the tools that were denied
 // before too, without which "any other tool" would say too much.
 func (o *AccessOutcome) describe(total int, denied []string) string {
-	var sentences []string
+	if len(o.Allowed)+len(o.Conditional)+len(o.AfterApproval) == 0 {
+		if o.IsChanged {
+			return "Loses all access to this server."
+		}
+		return "Still has no access to this server."
+	}
+	var sentences, ofOtherTools []string // "all other tools" must follow the named ones
 	add := func(format string, labels []string) {
 		tools := slices.Index(labels, anyOtherTool) + 1
 		switch {
@@ -61,12 +70,10 @@ func (o *AccessOutcome) describe(total int, denied []string) string {
 			labels = append([]string{"all tools"}, labels[tools:]...)
 		case tools > 0:
 			labels = append([]string{"all other tools"}, labels[tools:]...)
+			ofOtherTools = []string{fmt.Sprintf(format, someOf(labels, len(labels)))}
+			return
 		}
 		sentences = append(sentences, fmt.Sprintf(format, someOf(labels, len(labels))))
-	}
-	usable := slices.Concat(o.Allowed, o.Conditional, o.AfterApproval)
-	if len(usable) == 0 {
-		sentences = []string{"May use nothing."}
 	}
 	if !slices.Contains(denied, anyOtherTool) {
 		add("May still not use %s.", denied)
@@ -75,6 +82,7 @@ func (o *AccessOutcome) describe(total int, denied []string) string {
 	add("Needs approval for %s.", o.AfterApproval)
 	add("May use %s under conditions.", o.Conditional)
 	add("May use %s.", o.Allowed)
+	sentences = append(sentences, ofOtherTools...)
 	if !o.IsChanged {
 		sentences = append(sentences, "That is as before.")
 	}

@@ -17,7 +17,7 @@ type AccessPreview struct {
 	Caveats      []string         `json:"caveats,omitempty" nullable:"false" doc:"Where the result is not what was asked for."`
 	Remarks      []string         `json:"remarks,omitempty" nullable:"false"`
 	Outcomes     []*AccessOutcome `json:"outcomes,omitempty" nullable:"false" doc:"The members, and others whose access changes."`
-	Exceptions   []string         `json:"exceptions,omitempty" nullable:"false" doc:"The policies that liftException would change."`
+	Exceptions   []string         `json:"exceptions,omitempty" nullable:"false" doc:"Policies that must first be lifted, with liftException."`
 	EndsApproval bool             `json:"endsApproval,omitempty" doc:"Calls will pass without their approval, now or after the end date."`
 }
 

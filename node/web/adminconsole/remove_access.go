@@ -1,6 +1,7 @@
 package adminconsole
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -20,7 +21,7 @@ func removeAccessPage(q *request) (err error) {
 	w, isComplete := q.enteredWithdrawal()
 	kind, name := w.Principal()
 	q.Here = link("access/withdraw", "upstream", w.Upstream)
-	d, title := data{"Withdrawal": w, "Kind": kind, "Name": name}, "Remove access to "+w.Upstream
+	d, title := data{"Withdrawal": w, "Kind": kind, "Name": name, "Command": removalCommand(w.Withdrawal)}, "Remove access to "+w.Upstream
 	if isComplete {
 		switch answer, err := q.api.RemoveAccess(q.ctx, w, true); {
 		case err == nil:
@@ -38,6 +39,18 @@ func removeAccessPage(q *request) (err error) {
 		return err
 	}
 	return q.render("withdraw", title, d)
+}
+
+func removalCommand(w permissions.Withdrawal) string {
+	target := w.Upstream
+	if w.Tool != "" {
+		target = w.Target()
+	}
+	flag, name := w.Principal()
+	if w.EveryoneAt != "" {
+		flag = "everyone-at"
+	}
+	return "sallyport access remove " + shellWord(target) + " --" + cmp.Or(flag, "user") + " " + shellWord(cmp.Or(name, "ADDRESS"))
 }
 
 func removeAccess(q *request) error {

@@ -65,6 +65,9 @@ func (a *API) serveGrantAccess(ctx context.Context, in *grantInput) (*wire.Acces
 	c.Message = cmp.Or(c.Message, fmt.Sprintf("Give %s access to %s", who.Holder, g.Upstream))
 	c.makePlan = func(inspector permissions.Inspector) (permissions.Plan, error) {
 		plan, err := inspector.Give(g, who, approvers)
+		if err == nil && !in.DryRun {
+			err = plan.CheckExceptions()
+		}
 		return plan, withStatus(http.StatusUnprocessableEntity, err)
 	}
 	return a.answerAccessChange(ctx, c)
