@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -29,6 +30,8 @@ type Preview struct {
 	Tools        []PreviewedTool
 	MoreTools    bool
 	ToolsProblem string
+	// ToolsStatus is set if that problem is an HTTP status.
+	ToolsStatus int
 }
 
 // PreviewCredential is a credential for one preview. Secret is the value of Header, or else the client secret of ClientID.
@@ -73,6 +76,9 @@ func (m *Manager) Preview(ctx context.Context, u *raftfsm.Upstream, c PreviewCre
 	}
 	if err != nil {
 		p.ToolsProblem = err.Error()
+	}
+	if status, ok := errors.AsType[listStatusError](err); ok {
+		p.ToolsStatus = int(status)
 	}
 	return p, nil
 }

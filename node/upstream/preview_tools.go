@@ -108,6 +108,13 @@ func (l *previewLister) notify(ctx context.Context, method string, body []byte) 
 	}
 }
 
+// listStatusError is the HTTP status with which an upstream has refused a request of a preview.
+type listStatusError int
+
+func (e listStatusError) Error() string {
+	return fmt.Sprintf("the upstream responded with HTTP %d", int(e))
+}
+
 // request returns the result of a JSON-RPC request. Its errors do not quote the upstream, which might echo the credential.
 func (l *previewLister) request(ctx context.Context, h http.Header, body string) (mcp.Object, error) {
 	resp, err := l.send(ctx, http.MethodPost, h, []byte(body))
@@ -116,7 +123,7 @@ func (l *previewLister) request(ctx context.Context, h http.Header, body string)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the upstream responded with HTTP %d", resp.StatusCode)
+		return nil, listStatusError(resp.StatusCode)
 	}
 	if session := resp.Header.Get(mcp.HeaderSession); session != "" {
 		l.session = session

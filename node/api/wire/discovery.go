@@ -24,6 +24,7 @@ type Discovery struct {
 	Tools        []DiscoveredTool `json:"tools,omitempty" nullable:"false"`
 	MoreTools    bool             `json:"moreTools,omitempty" doc:"The upstream has more tools than those listed."`
 	ToolsProblem string           `json:"toolsProblem,omitempty" doc:"Why the tools could not be listed."`
+	ToolsStatus  int              `json:"toolsStatus,omitempty" doc:"The HTTP status with which the upstream refused to list its tools."`
 }
 
 // DiscoveredTool is a tool of an MCP server that has not been added yet.

@@ -47,7 +47,7 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	}
 	out := wire.Discovery{
 		Status: found.Status, Issuer: found.Issuer, Problem: found.Problem, Scopes: found.Scopes, Registers: found.Registers,
-		Name: found.Name, MoreTools: found.MoreTools, ToolsProblem: found.ToolsProblem,
+		Name: found.Name, MoreTools: found.MoreTools, ToolsProblem: found.ToolsProblem, ToolsStatus: found.ToolsStatus,
 	}
 	for _, t := range found.Tools {
 		out.Tools = append(out.Tools, wire.DiscoveredTool(t))
