@@ -17,6 +17,8 @@ func addDesk(t *testing.T, p *people) string {
 	succeeds(t, err)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case r.Header.Get("X-Key") == "throttled-key":
+			w.WriteHeader(http.StatusTooManyRequests)
 		case !strings.HasPrefix(r.Header.Get("X-Key"), "good"):
 			w.WriteHeader(http.StatusUnauthorized)
 		case r.Header.Get("Mcp-Method") == "tools/list":
@@ -53,7 +55,7 @@ func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {
 	for _, c := range []struct{ query, shows, fields, path, stored string }{
 		{limits, "Limits of desk", "limits.perMinute=60&limits.atOnce=2", "upstreams/desk", `"limits":{"perMinute":60,"atOnce":2}`},
 		{listing, "Run by", "listing.summary=<b>", "upstreams/desk", `"listing":{"summary":`},
-		{"section=pin&name=desk", "Refuse changed", "pin=true", "upstreams/desk", `"atOnce":2},"pin":true`},
+		{"section=pin&name=desk", "New tools pass", "pin=true", "upstreams/desk", `"atOnce":2},"pin":true`},
 		{limits, `value="60"`, "limits.perMinute=60&limits.atOnce=", "upstreams/desk", `"limits":{"perMinute":60},"pin":true`},
 		{listing, `value="&lt;b&gt;"`, "listing.summary=", "upstreams/desk", `","limits"`},
 		{"section=pin&name=desk", "checked", "", "upstreams/desk", `"limits":{"perMinute":60},"credential"`},
@@ -71,6 +73,10 @@ func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {
 		f.wants(f.admin(http.MethodGet, "/v1/"+c.path, ""), http.StatusOK, c.stored)
 	}
 	f.serves(f.protocols()["HTTP/2.0"], "desk")
+	o.shows(o.applyProposal(o.openSection(admins, "")("admins.viewer=user:ann")), http.StatusOK, "<dt>Administrators<dd><div>viewer: ")
+	o.shows(o.openSection("section=redaction&name=pii", "")("classes=card&tools=a"), http.StatusOK, "--unset=upstreams")
+	p.apply("Redaction", "redactions/desk-personal-data", `{"classes":["card"]}`)
+	o.openSection("section=redaction&upstream=desk", `value="desk-personal-data-2"`)
 	o.shows(outdated("limits.perDay=5"), http.StatusPreconditionFailed, `value="60"`)
 	o.shows(o.openSection(limits, "")("limits.perDay=many"), http.StatusUnprocessableEntity, "Calls per day: must be")
 	o.shows(o.openSection(listing, "")("listing.title=Kept"), http.StatusUnprocessableEntity, `value="Kept"`)
@@ -103,8 +109,16 @@ func TestConsoleAsksBeforeItGivesUpAWorkingKey(t *testing.T) {
 	o.shows(edit(keyedSpec(address, "mistyped-key")), http.StatusOK, "failed its test")
 	o.shows(o.post("upstreams/key", "name=desk&header=good-second-key"), http.StatusOK, "The new key works")
 	o.shows(o.post("upstreams", "name=new&grant=static&header=X-Key&value=mistyped-key&url="+address), http.StatusOK, "Store anyway")
+	o.shows(o.post("upstreams/key", "name=desk&header=throttled-key"), http.StatusOK, "try again later")
 	refused := o.post("upstreams/key", "name=desk&header=mistyped-key")
 	o.shows(refused, http.StatusOK, "HTTP 401")
 	f.serves(f.protocols()["HTTP/2.0"], "desk")
 	o.shows(o.submitForm(refused, "Store anyway"), http.StatusOK, "The key is saved")
+
+	down := scripted(t, onlyModernEra, finished)
+	down.Close() // so that no key can be tested
+	p.apply("Upstream", "upstreams/desk", `{"pin":true,`+keyedSpec(down.URL, "first-key")[1:])
+	o.shows(edit(keyedSpec(down.URL, "first-key")), http.StatusOK, "This change removes these settings: pin.")
+	asked := edit(`{"pin":true,` + keyedSpec(down.URL, "second-key")[1:])
+	o.shows(asked, http.StatusOK, "This change overwrites spec.credential.header.value with an untested value")
 }

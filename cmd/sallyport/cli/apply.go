@@ -34,9 +34,9 @@ An edit or prune that invalidates users' accounts sets them aside for 7 days, an
 
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 
-At a terminal, the command asks before it costs secrets, tokens, accounts or anything else, before a Cluster document
-removes settings, and before it replaces a key with one that fails a test, unless the variable CI is set. Once a Team
-exists, a prune that destroys anything needs --yes wherever it cannot ask. A team's token implies --team.
+At a terminal, the command asks before it costs secrets, tokens, accounts or anything else, before a document removes
+settings by omitting them, and before an untested or failing secret replaces one, unless the variable CI is set. Once a
+Team exists, a prune that destroys anything needs --yes wherever it cannot ask. A team's token implies --team.
 
 One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
 refused if a subdirectory has documents that were not read.`,
@@ -102,11 +102,7 @@ func changeFiles(
 			return nil, result, explainChangeError(err, wanted, true)
 		}
 	}
-	var notes []string
-	removed, _ := node.RemovedSettings(ctx, change.Documents...) // the change will meet the same error
-	if len(removed) > 0 {
-		notes = append(notes, "cluster/default: the document replaces all settings, and removes these: "+strings.Join(removed, ", "))
-	}
+	notes := clusterNotes(ctx, node, change.Documents)
 	if slices.Contains(from.paths, "-") {
 		defer reopenTerminal(c)()
 	}
@@ -138,6 +134,19 @@ func changeFiles(
 		err = errors.New(strings.Join(append([]string{wire.MessageStrict}, result.AllWarnings()...), "\n  "))
 	}
 	return wanted, result, err
+}
+
+// clusterNotes names the settings that a Cluster among documents removes, also where no question is asked.
+func clusterNotes(ctx context.Context, node *client.Client, documents []manifest.Resource) []string {
+	i := slices.IndexFunc(documents, func(r manifest.Resource) bool { return r.Head().Kind == manifest.KindCluster })
+	if i < 0 {
+		return nil
+	}
+	replacement, _ := node.ReadReplacement(ctx, documents[i], documents[i]) // the change will meet the same error
+	if removed := replacement.RemovedSettings(); len(removed) > 0 {
+		return []string{"cluster/default: the document replaces all settings, and removes these: " + strings.Join(removed, ", ")}
+	}
+	return nil
 }
 
 // explainChangeError adds file positions to the problems of documents, and says what to do if the outcome of a change is unknown.

@@ -12,15 +12,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// confirmLosses asks at a terminal before a change that has any loss, removes settings of the cluster, or replaces a key with one that
-// fails its test. It reports whether the user was asked and has agreed. Elsewhere it lets the change go on, so pipelines need no --yes.
+// confirmLosses asks at a terminal before a change that has any loss, removes settings, or replaces a secret with one that is not known to
+// work. It reports whether the user was asked and has agreed. Elsewhere it lets the change go on, so pipelines need no --yes.
 func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, change client.Change) (isConfirmed bool, err error) {
 	if change.Yes || change.DryRun || !isAttended(c) {
 		return false, nil
-	}
-	removed, err := node.RemovedSettings(ctx, change.Documents...)
-	if err != nil {
-		return false, err
 	}
 	change.ChangeMode = wire.ChangeMode{DryRun: true}
 	planned, err := node.Change(ctx, change)
@@ -33,22 +29,23 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 		}
 		return len(item.Losses) > 0
 	}
-	badKeys := testReplacedKeys(ctx, c, node, change.Documents, planned)
-	if len(removed)+len(badKeys) == 0 && !slices.ContainsFunc(planned.Items, needsConsent) {
+	risks, omitsSettings, err := examineDocuments(ctx, c, node, change.Documents, planned)
+	if err != nil {
+		return false, err
+	}
+	if len(risks) == 0 && !slices.ContainsFunc(planned.Items, needsConsent) {
 		return false, nil
 	}
 	verb, listed := "delete ", 0
 	for _, item := range planned.Items {
 		switch {
-		case item.Kind == manifest.KindCluster && len(removed) > 0:
-			effects := append(item.Losses.Effects(), "removes these settings: "+strings.Join(removed, ", "))
+		case len(risks[item.ResourceName]) > 0:
+			effects := append(item.Losses.Effects(), risks[item.ResourceName]...)
 			note(c, "%s would be replaced, which %s", item.ResourceName, strings.Join(effects, " and "))
 		case len(item.Losses) > 0:
 			notePlannedLosses(c, item)
 		case item.Outcome == wire.Deleted:
 			note(c, "%s would be deleted", item.ResourceName)
-		case slices.Contains(badKeys, item.ResourceName):
-			note(c, "%s would lose its present key permanently", item.ResourceName)
 		default:
 			continue
 		}
@@ -57,7 +54,7 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 			verb = "change "
 		}
 	}
-	if len(removed) > 0 || slices.ContainsFunc(planned.Items, omitsSecret) {
+	if omitsSettings || slices.ContainsFunc(planned.Items, omitsSecret) {
 		note(c, "a document replaces its whole resource: to change single fields, use `sallyport set`")
 	}
 	noteAccounts(c, planned)
@@ -72,16 +69,29 @@ func notePlannedLosses(c *cobra.Command, item wire.ChangedResource) {
 	note(c, "%s would be %s, which %s", item.ResourceName, item.Outcome, strings.Join(item.Losses.Effects(), " and "))
 }
 
-// testReplacedKeys returns the existing upstreams whose new keys fail their tests.
-func testReplacedKeys(
+// examineDocuments returns what each document puts at risk besides its losses, as phrases that continue "the change". It tests new keys.
+func examineDocuments(
 	ctx context.Context, c *cobra.Command, node *client.Client, documents []manifest.Resource, planned wire.ChangeAnswer,
-) (failed []wire.ResourceName) {
-	for i, item := range planned.Items {
-		if i < len(documents) && item.Outcome == wire.Changed && item.SecretChanged && testKey(ctx, c, node, documents[i]).HasFailed {
-			failed = append(failed, item.ResourceName)
+) (risks map[wire.ResourceName][]string, omitsSettings bool, err error) {
+	risks = map[wire.ResourceName][]string{}
+	for i, item := range planned.Items[:min(len(documents), len(planned.Items))] {
+		replacement, err := client.PlannedReplacement(documents[i], item)
+		if err != nil {
+			return nil, false, err
+		}
+		var phrases []string
+		if item.Outcome == wire.Changed && item.SecretChanged {
+			phrases = testKey(ctx, c, node, documents[i]).Risks(replacement)
+		}
+		if removed := replacement.RemovedSettings(); len(removed) > 0 {
+			phrases = append(phrases, "removes these settings: "+strings.Join(removed, ", "))
+			omitsSettings = true
+		}
+		if len(phrases) > 0 {
+			risks[item.ResourceName] = phrases
 		}
 	}
-	return failed
+	return risks, omitsSettings, nil
 }
 
 // testKey tests the key in r, if it has one, and prints the verdict.

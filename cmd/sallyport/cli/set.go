@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,7 +32,8 @@ The cluster's settings need no name: "sallyport set cluster FIELD=VALUE".
 An identity provider's admins can be given by verified address. --key reads a key from a prompt or from stdin, and tests it
 at the upstream first. A key that fails is stored only if you confirm that, or with --yes.
 
-At a terminal, the command asks before any loss. It fails if somebody else changes the resource meanwhile.`,
+At a terminal, the command asks before any loss, before = drops items of a list, and before an untested secret replaces
+a stored one. It fails if somebody else changes the resource meanwhile.`,
 	})
 	c.Flags().StringArrayVar(&e.unset, "unset", nil, "remove `FIELD`; may be repeated")
 	return c
@@ -72,8 +72,7 @@ func (a *app) editCommand(e *fieldEdit, c *cobra.Command) *cobra.Command {
 		if err := a.printEdit(c, item, calls, e.dryRun); err != nil || e.dryRun || item.Outcome == wire.Unchanged {
 			return err
 		}
-		noteWritten(ctx, c, node, draft.Resource, item)
-		return nil
+		return reportWritten(ctx, c, node, draft.Resource, item)
 	}).RunE
 	c.Args = args(1, -1, "a kind: "+strings.ToLower(strings.Join(manifest.KindNames(), ", ")))
 	c.PreRunE = func(_ *cobra.Command, args []string) error {
@@ -180,45 +179,39 @@ func (e *fieldEdit) assign(ctx context.Context, node *client.Client) (*client.Dr
 	case e.isNew:
 		return nil, fmt.Errorf("%s exists already: change it with `sallyport set`, or choose another name", e.ResourceName)
 	}
-	if err := e.refuseNarrowing(draft.Stored); err != nil {
+	if err := node.Assign(ctx, draft, e.assignments...); err != nil {
 		return nil, err
 	}
-	return draft, node.Assign(ctx, draft, e.assignments...)
-}
-
-// refuseNarrowing catches a += that is meant to extend a redaction or a check, and would end it everywhere else.
-func (e *fieldEdit) refuseNarrowing(stored manifest.Resource) error {
-	if stored == nil || !e.Kind.Info().IsGuard {
-		return nil
-	}
-	isSet := func(path string) bool {
-		field, err := e.Kind.Field(path)
-		return err == nil && len(field.ValuesIn(stored)) > 0
-	}
-	for _, a := range e.assignments {
-		for _, selection := range [][]string{{"upstreams"}, {"tools"}, {"agents", "groups"}} {
-			if a.Operator == manifest.Add && slices.Contains(selection, a.Field.Path) && !slices.ContainsFunc(selection, isSet) {
-				return fmt.Errorf("%s applies to all %s already, because that list is empty: to narrow it, write %[2]s=VALUE",
-					e.ResourceName, a.Field.Path)
-			}
-		}
-	}
-	return nil
+	return draft, e.refuseReversal(draft)
 }
 
 // write makes the change after its dry run and any question. With --dry-run, it returns the result of that dry run.
 func (e *fieldEdit) write(
 	ctx context.Context, c *cobra.Command, node *client.Client, draft *client.Draft,
 ) (wire.ChangedResource, []wire.CallChange, error) {
-	if e.dryRun || client.MayHaveLosses(e.Kind) {
-		planned, calls, err := e.put(ctx, node, draft, true)
-		if err != nil {
-			return planned, nil, err
-		}
-		tested := testKey(ctx, c, node, draft.Resource)
-		if e.dryRun {
-			return planned, calls, nil
-		}
+	risks := e.droppedItems(draft)
+	if !e.dryRun && !client.MayHaveLosses(e.Kind) && len(risks) == 0 {
+		return e.put(ctx, node, draft, false)
+	}
+	planned, calls, err := e.put(ctx, node, draft, true)
+	if err != nil {
+		return planned, nil, err
+	}
+	replacement, err := client.PlannedReplacement(draft.Resource, planned)
+	if err != nil {
+		return planned, nil, err
+	}
+	tested := testKey(ctx, c, node, draft.Resource)
+	if planned.Outcome == wire.Changed && planned.SecretChanged {
+		risks = append(risks, tested.Risks(replacement)...)
+	}
+	for _, risk := range risks {
+		note(c, "%s: the change %s", e.ResourceName, risk)
+	}
+	if e.dryRun {
+		return planned, calls, nil
+	}
+	if !e.yes && (len(risks)+len(planned.Losses) > 0 || tested.HasFailed()) {
 		if err := e.confirm(c, planned, tested); err != nil {
 			return planned, nil, err
 		}
@@ -244,18 +237,14 @@ func (e *fieldEdit) put(
 	}, applied.Calls, err
 }
 
-// confirm asks about losses as apply does. A key that has failed its test also stops a pipeline.
+// confirm asks at a terminal, as apply does. A key that has failed its test also stops a pipeline.
 func (e *fieldEdit) confirm(c *cobra.Command, planned wire.ChangedResource, tested client.KeyTest) error {
-	if e.yes || len(planned.Losses) == 0 && !tested.HasFailed {
-		return nil
-	}
 	if len(e.keys) > 0 {
 		defer reopenTerminal(c)()
 	}
 	if !isAttended(c) {
-		if tested.HasFailed {
-			return errors.New("nothing was changed: check that the key is complete, with a scheme such as Bearer if it needs one, " +
-				"or give --yes to store it anyway")
+		if tested.HasFailed() {
+			return fmt.Errorf("nothing was changed: %s, or give --yes to store the key anyway", tested.Remedy())
 		}
 		return nil
 	}
@@ -265,7 +254,7 @@ func (e *fieldEdit) confirm(c *cobra.Command, planned wire.ChangedResource, test
 	if planned.Losses.HasAccountsOrUsers() {
 		note(c, "if only its address has changed, an owner can keep the accounts with `sallyport apply --keep-accounts %s`", planned.ResourceName)
 	}
-	if tested.HasFailed {
+	if tested.HasFailed() {
 		return confirm(c, "store the key anyway")
 	}
 	return confirm(c, "change "+planned.String())

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -52,8 +53,9 @@ func (a *app) printEdit(c *cobra.Command, item wire.ChangedResource, calls []wir
 	return a.printChange(c, change, results, dryRun, false)
 }
 
-// noteWritten says what a write has cost, and whether the servers that the resource names can be used.
-func noteWritten(ctx context.Context, c *cobra.Command, node *client.Client, r manifest.Resource, item wire.ChangedResource) {
+// reportWritten says what a write has cost, and whether the servers that the resource names can be used.
+// It fails if an existing upstream does not work with its new key, so that a script does not go on to delete the old one.
+func reportWritten(ctx context.Context, c *cobra.Command, node *client.Client, r manifest.Resource, item wire.ChangedResource) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for _, effect := range item.Losses.Effects() {
@@ -69,12 +71,17 @@ func noteWritten(ctx context.Context, c *cobra.Command, node *client.Client, r m
 			note(c, "note: %s: %s", item.ResourceName, text)
 		}
 		if record := r.Record(); record.PerUser() || item.Outcome != wire.Created && !item.SecretChanged {
-			return
+			return nil
 		}
-		if tools, err := node.FetchTools(ctx, item.Name); err != nil {
-			note(c, "warning: %s did not list its tools: %s", item.ResourceName, err)
-		} else {
+		switch tools, err := node.FetchTools(ctx, item.Name); {
+		case err == nil:
 			note(c, "%s has %s", item.ResourceName, counted(len(tools), "tool"))
+		case item.Outcome == wire.Changed && client.HasNewKey(r):
+			return fmt.Errorf("the new key is stored, but %s did not list its tools (%s): "+
+				"try again with `sallyport tool list %s`, or set another key", item.ResourceName, err.Error(), item.Name)
+		default:
+			note(c, "warning: %s did not list its tools: %s", item.ResourceName, err)
 		}
 	}
+	return nil
 }

@@ -31,9 +31,6 @@ type Applied struct {
 	Calls         []wire.CallChange
 	Losses        wire.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
-
-	// RemovedSettings is set in the dry run of a Cluster.
-	RemovedSettings []string
 }
 
 // Put creates or replaces a resource. The request contains its secrets, protected only by TLS.
@@ -58,16 +55,10 @@ func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (
 	if err != nil {
 		return Applied{}, err
 	}
-	var removed []string
-	if how.DryRun {
-		if removed, err = c.RemovedSettings(ctx, r); err != nil {
-			return Applied{}, err
-		}
-	}
 	resource, err := decodeResource(r.Head().Kind, answer.Resource)
 	return Applied{
 		Outcome: answer.Outcome, SecretChanged: answer.SecretChanged, Warnings: answer.Warnings, Calls: answer.Calls, Resource: resource,
-		Losses: lossesOf(answer.Losses, answer.Destroys), RemovedSettings: removed,
+		Losses: lossesOf(answer.Losses, answer.Destroys),
 	}, err
 }
 

@@ -65,10 +65,52 @@ func DiscoveryObstacle(u *manifest.Upstream) string {
 
 // KeyTest is the result of trying a new key at its upstream. It is zero if there is no new key.
 type KeyTest struct {
-	// HasFailed says that the key should be stored only if a person insists.
-	HasFailed bool
+	Outcome KeyOutcome
 	// Verdict continues "the new key".
 	Verdict string
+}
+
+// KeyOutcome classifies a KeyTest.
+type KeyOutcome int
+
+// The outcomes of a KeyTest.
+const (
+	KeyUntested KeyOutcome = iota
+	KeyWorks
+	KeyRejected
+	KeyServerUnavailable
+)
+
+// HasFailed reports whether the key should be stored only if a person insists.
+func (t KeyTest) HasFailed() bool {
+	return t.Outcome == KeyRejected || t.Outcome == KeyServerUnavailable
+}
+
+// Remedy returns the advice for a test that has failed.
+func (t KeyTest) Remedy() string {
+	if t.Outcome == KeyServerUnavailable {
+		return "try again later, because the server is busy or unavailable"
+	}
+	return "check that the key is complete, with a scheme such as Bearer if it needs one"
+}
+
+// Risks returns a phrase that continues "the change" if r stores a key that has failed, or overwrites secrets with untested ones.
+func (t KeyTest) Risks(r manifest.Replacement) []string {
+	const permanently = " (no rollback brings the old one back)"
+	switch fields := strings.Join(r.OverwrittenSecrets(), ", "); {
+	case t.HasFailed() && fields == "":
+		return []string{"stores a key that has failed its test"}
+	case t.HasFailed():
+		return []string{"overwrites " + fields + " with a key that has failed its test" + permanently}
+	case t.Outcome == KeyUntested && fields != "":
+		return []string{"overwrites " + fields + " with an untested value" + permanently}
+	}
+	return nil
+}
+
+// HasNewKey reports whether u contains the value of a shared key.
+func HasNewKey(u *manifest.Upstream) bool {
+	return slices.ContainsFunc(SharedKeys(u), func(k SharedKey) bool { return !k.Secret.Value().Empty() })
 }
 
 // TestKey lists an upstream's tools with the key that r contains, and stores nothing. Any failure to list counts against the key, because
@@ -81,7 +123,7 @@ func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
 	untested := func(reason string) KeyTest { return KeyTest{Verdict: "was not tested: " + reason} }
 	keys, credential := SharedKeys(u), &u.Spec.Credential
 	switch obstacle := DiscoveryObstacle(u); {
-	case !slices.ContainsFunc(keys, func(k SharedKey) bool { return !k.Secret.Value().Empty() }):
+	case !HasNewKey(u):
 		return KeyTest{}
 	case obstacle != "":
 		return untested(obstacle)
@@ -93,9 +135,17 @@ func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
 	case err != nil:
 		return untested(err.Error())
 	case found.ToolsProblem != "":
-		return KeyTest{HasFailed: true, Verdict: "failed its test: " + found.ToolsProblem}
+		return KeyTest{Outcome: failureOf(found.ToolsStatus), Verdict: "failed its test: " + found.ToolsProblem}
 	case NeededGrant(found) == raftfsm.GrantNone:
 		return untested("the upstream also answers without a key")
 	}
-	return KeyTest{Verdict: "works: the upstream lists its tools with it"}
+	return KeyTest{Outcome: KeyWorks, Verdict: "works: the upstream lists its tools with it"}
+}
+
+func failureOf(status int) KeyOutcome {
+	switch status {
+	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return KeyServerUnavailable
+	}
+	return KeyRejected
 }

@@ -74,16 +74,22 @@ func (a Assignment) applyBelow(v jsontext.Value, steps []step) (jsontext.Value, 
 	return object.JSON(), nil
 }
 
-func (a Assignment) applyInList(list jsontext.Value, steps []step) (jsontext.Value, error) {
-	items := mcp.ArrayOrEmpty(list)
-	i, err := strconv.Atoi(steps[0].name)
+// findItem returns the index of the item that a step selects by number or name.
+func (s step) findItem(items []jsontext.Value) (index int, ok bool) {
+	i, err := strconv.Atoi(s.name)
 	if err != nil {
 		i = slices.IndexFunc(items, func(item jsontext.Value) bool {
 			name, _ := mcp.ObjectOrEmpty(item).Text("name")
-			return strings.EqualFold(name, steps[0].name)
+			return strings.EqualFold(name, s.name)
 		})
 	}
-	if i < 0 || i >= len(items) {
+	return i, 0 <= i && i < len(items)
+}
+
+func (a Assignment) applyInList(list jsontext.Value, steps []step) (_ jsontext.Value, err error) {
+	items := mcp.ArrayOrEmpty(list)
+	i, ok := steps[0].findItem(items)
+	if !ok {
 		return nil, fmt.Errorf("%s: the list has no item %q: give an item's name or its number from 0, or add one with +=",
 			a.Field.Path, steps[0].name)
 	}

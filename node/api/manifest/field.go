@@ -122,12 +122,42 @@ func (s *schema) child(names []string) (child *schema, used int) {
 	return s.Entries, len(names)
 }
 
+// SelectsAllIn reports whether the field is a list that means "all" in r, because it is empty.
+func (f Field) SelectsAllIn(r Resource) bool {
+	k := r.Head().Kind
+	var selections [][]string // each selects everything if all of its lists are empty
+	switch k {
+	case KindRedaction, KindCheck:
+		selections = [][]string{{"upstreams"}, {"tools"}, {"agents", "groups"}}
+	case KindUpstream:
+		selections = [][]string{{"regions"}, {"credential.assertion.groups"}}
+	case KindCluster:
+		selections = [][]string{{"podRegions"}}
+	}
+	hasItems := func(path string) bool {
+		list, _ := k.findField(path)
+		return len(list.ValuesIn(r)) > 0
+	}
+	return slices.ContainsFunc(selections, func(paths []string) bool {
+		return slices.Contains(paths, f.Path) && !slices.ContainsFunc(paths, hasItems)
+	})
+}
+
 // ValuesIn returns the field's value in r as text: one for each item of a list, and none if the field is absent.
 func (f Field) ValuesIn(r Resource) (texts []string) {
 	var v jsontext.Value
 	v, _ = json.Marshal(r) // a resource that was decoded can be encoded
 	for _, s := range f.steps {
-		v = mcp.ObjectOrEmpty(v).Get(s.name)
+		if s.parent.Items == nil {
+			v = mcp.ObjectOrEmpty(v).Get(s.name)
+			continue
+		}
+		items := mcp.ArrayOrEmpty(v)
+		i, ok := s.findItem(items)
+		if !ok {
+			return nil
+		}
+		v = items[i]
 	}
 	if v != nil && !f.IsList {
 		return []string{textOf(v)}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -74,7 +75,11 @@ func configurePage(q *request) error {
 	}
 	isNew, isSubmitted := f.draft.Stored == nil, q.r.Method == http.MethodPost
 	if isNew && !isSubmitted {
-		q.r.Form.Set("new", strings.TrimPrefix(q.Value("upstream")+"-personal-data", "-"))
+		name, err := q.unusedName(f.kind, strings.TrimPrefix(q.Value("upstream")+"-personal-data", "-"))
+		if err != nil {
+			return err
+		}
+		q.r.Form.Set("new", name)
 		q.r.Form.Set("upstreams", q.Value("upstream"))
 		q.r.Form["classes"] = []string{"email", "phone"}
 	}
@@ -99,6 +104,16 @@ func configurePage(q *request) error {
 		"Introduction": f.introduction, "Inputs": f.inputs, "IsNew": isNew, "Submit": submit, "Next": f.next,
 		"Editor": q.Offered(editor{f.kind}.Path()+"/edit", "name", q.Value("name")),
 	})
+}
+
+// unusedName returns base, with a number if a resource of the kind has that name.
+func (q *request) unusedName(k manifest.Kind, base string) (string, error) {
+	all, err := q.api.List(q.ctx, k)
+	name := base
+	for n := 2; slices.ContainsFunc(all, func(r manifest.Resource) bool { return r.Head().Metadata.Name == name }); n++ {
+		name = base + "-" + strconv.Itoa(n)
+	}
+	return name, err
 }
 
 // namesOfAdmins returns the names of the users among the first entries of spec.admins, by entry.
@@ -132,7 +147,7 @@ func configure(q *request) error {
 	var sentences []string
 	for _, input := range f.inputs {
 		entered := input.entered(q.r.Form)
-		if changes := input.changesTo(entered); len(changes) > 0 {
+		if changes := input.changesTo(entered, f.draft.Resource); len(changes) > 0 {
 			assignments = append(assignments, changes...)
 			sentences = append(sentences, input.describe(entered))
 		}

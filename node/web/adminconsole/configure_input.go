@@ -40,9 +40,10 @@ func (in *sectionInput) entered(form url.Values) (values []string) {
 	return values
 }
 
-// changesTo returns the assignments that turn the stored values into the entered ones. An emptied field is removed.
-func (in *sectionInput) changesTo(entered []string) (changes []manifest.Assignment) {
-	if !in.IsList {
+// changesTo returns the assignments that turn the values in stored into the entered ones. An emptied field is removed.
+func (in *sectionInput) changesTo(entered []string, stored manifest.Resource) (changes []manifest.Assignment) {
+	// The preview shows the assignments as a command, and `sallyport set` refuses += and -= where an empty list means "all".
+	if !in.IsList || len(entered) == 0 || in.SelectsAllIn(stored) {
 		if slices.Equal(in.Values, entered) {
 			return nil
 		}

@@ -41,7 +41,10 @@ func formSections() map[string]formSection {
 			kind: manifest.KindUpstream, page: "upstreams/show", title: "Pin the tools of",
 			introduction: "A server can change what its tools tell a model at any time. A pin lets you review such changes first.",
 			fields: []fieldCaption{
-				{"pin", "Refuse changed and new tools until they are approved", "You approve them on the server's page."},
+				{
+					"pin", "Refuse changed tools until they are approved",
+					"New tools pass while the pin is open. Approving the tools on the server's page closes it, and new ones then need approval too.",
+				},
 			},
 		},
 		"redaction": {

@@ -91,31 +91,44 @@ func (e editor) put(q *request, d *manifest.Document, dryRun bool) (client.Appli
 
 func (q *request) document() string { return strings.ReplaceAll(q.Value("text"), "\r\n", "\n") + "\n" }
 
-// apply asks first if the change has any loss, or replaces a key with one that fails its test. The form then names the losses that were
-// shown, so that others are asked again.
+// apply asks first if the change has any loss, removes settings, or replaces a secret with one that is not known to work. The form then
+// names the losses that were shown, so that others are asked again.
 func (e editor) apply(q *request) error {
 	document, err := e.parse(q)
 	if err != nil {
 		return e.refused(q, err)
 	}
+	planned := client.Applied{Resource: document.Resource}
 	if client.MayHaveLosses(e.Kind) {
-		planned, err := e.put(q, document, true)
-		if err != nil {
+		if planned, err = e.put(q, document, true); err != nil {
 			return e.refused(q, err)
 		}
-		lost := joinLosses(planned)
-		if planned.Outcome == wire.Changed && planned.SecretChanged && q.testKey(document.Resource).HasFailed {
-			lost += "; the present key"
-		}
-		if lost != "" && q.Value("accepted") != lost {
-			return e.show(q, data{"Checked": planned, "Losses": lost})
-		}
+	}
+	replacement, err := e.readReplacement(q, document, planned)
+	if err != nil {
+		return e.refused(q, err)
+	}
+	var risks []string
+	if planned.Outcome == wire.Changed && planned.SecretChanged {
+		risks = q.testKey(document.Resource).Risks(replacement)
+	}
+	removed := replacement.RemovedSettings()
+	lost := strings.Trim(planned.Losses.Describe()+", "+strings.Join(slices.Concat(removed, risks), ", "), ", ")
+	if lost != "" && q.Value("accepted") != lost {
+		return e.show(q, data{"Checked": planned, "Removed": removed, "Risks": risks, "Losses": lost})
 	}
 	applied, err := e.put(q, document, false)
 	if err != nil {
 		return e.refused(q, err)
 	}
 	return q.written(link(e.Path()+"/edit", "name", applied.Resource.Head().Metadata.Name), "", applied)
+}
+
+func (editor) readReplacement(q *request, d *manifest.Document, planned client.Applied) (manifest.Replacement, error) {
+	if d.Head().Metadata.Name != q.Value("name") { // a changed name creates a new resource
+		return manifest.Replacement{}, nil
+	}
+	return q.api.ReadReplacement(q.ctx, d.Resource, planned.Resource)
 }
 
 // check validates the document with a dry run. For a redaction, it also applies the redaction to the sample.
@@ -128,7 +141,11 @@ func (e editor) check(q *request) error {
 	if err != nil {
 		return e.refused(q, err)
 	}
-	d := data{"Checked": applied}
+	replacement, err := e.readReplacement(q, document, applied)
+	if err != nil {
+		return e.refused(q, err)
+	}
+	d := data{"Checked": applied, "Removed": replacement.RemovedSettings()}
 	if r, ok := applied.Resource.(*manifest.Redaction); ok && q.Value("sample") != "" {
 		sample := json.RawMessage(q.Value("sample"))
 		if !json.Valid(sample) {

@@ -58,10 +58,10 @@ func (q *request) propose(p proposal) error {
 		return err
 	}
 	isAgreed := q.previewed != nil || p.IsDirect && q.Value("preview") == ""
-	if q.previewed == nil && q.testKey(p.Resource).HasFailed {
+	if q.previewed == nil && q.testKey(p.Resource).HasFailed() {
 		return q.showPreview(p, planned, "Store anyway")
 	}
-	if lost := joinLosses(planned); !isAgreed || lost != "" && lost != accepted {
+	if lost := planned.Losses.Describe(); !isAgreed || lost != "" && lost != accepted {
 		return q.showPreview(p, planned, "Apply")
 	}
 	applied, err := q.put(p, false)
@@ -72,11 +72,6 @@ func (q *request) propose(p proposal) error {
 		p.Notice = p.After(&applied)
 	}
 	return q.written(p.Next, p.Notice, applied)
-}
-
-// joinLosses lists all that a planned write takes away. A confirmation holds only while this text stays the same.
-func joinLosses(planned client.Applied) string {
-	return strings.Trim(planned.Losses.Describe()+", "+strings.Join(planned.RemovedSettings, ", "), ", ")
 }
 
 func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
@@ -109,7 +104,7 @@ func (q *request) showPreview(p proposal, planned client.Applied, button string)
 		return err
 	}
 	sealed, err := q.sealPreview(previewed{
-		form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: joinLosses(planned),
+		form: q.r.Form, resource: p.Resource, etag: p.ETag, losses: planned.Losses.Describe(),
 	})
 	if err != nil {
 		return err

@@ -11,8 +11,8 @@ import (
 // testKey tests the key in r, if it has one, and puts the verdict at the top of the page.
 func (q *request) testKey(r manifest.Resource) client.KeyTest {
 	tested := q.api.TestKey(q.ctx, r)
-	if tested.HasFailed {
-		q.Problem = "The new key " + tested.Verdict + ". Check that you have entered all of it, with a scheme such as Bearer if it needs one."
+	if tested.HasFailed() {
+		q.Problem = "The new key " + tested.Verdict + ". Before you store it, " + tested.Remedy() + "."
 	} else if tested.Verdict != "" {
 		q.Notice = "The new key " + tested.Verdict + "."
 	}
