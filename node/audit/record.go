@@ -186,7 +186,7 @@ type Filter struct {
 	// Merge copies each outcome into its use record, and omits the outcome record unless Kind or Only asks for it. It requires Limit. Older
 	// nodes ignore it.
 	Merge bool `json:"Merge,omitempty"`
-	// SlowerThan selects the outcomes of calls that took longer. Older nodes ignore it.
+	// SlowerThan selects the outcomes and refusals of calls that took longer. Older nodes ignore it.
 	SlowerThan time.Duration `json:"SlowerThan,omitempty"`
 	// Tokens selects calls made with any of these token ids, and changes to those tokens.
 	Tokens []string `json:"Tokens"`

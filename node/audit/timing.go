@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Took returns the duration of a call, or zero if the record has no outcome.
+// Took returns the duration of a call, or zero if the record does not say how the call ended.
 func (r Record) Took() time.Duration { return time.Duration(r.Micros) * time.Microsecond }
 
 // InGateway returns the part of Took that passed before the call was sent.
@@ -16,7 +16,7 @@ func (r Record) InGateway() time.Duration { return time.Duration(r.GatewayMicros
 // AtServer returns the rest of Took.
 func (r Record) AtServer() time.Duration { return time.Duration(r.ServerMicros) * time.Microsecond }
 
-// HasParts reports whether InGateway and AtServer are known. They need both the use record and the outcome.
+// HasParts reports whether InGateway and AtServer are known. For a call that was sent, they need its use record and its outcome.
 func (r Record) HasParts() bool { return r.GatewayMicros+r.ServerMicros > 0 }
 
 // IsSlowerThan reports whether the record is about a call that took longer than limit. Streams are no calls, however long they last.
@@ -29,19 +29,26 @@ func (r *Record) splitDuration(used, ended time.Time) {
 	r.GatewayMicros = r.Micros - r.ServerMicros
 }
 
-// isQuick reports, without decoding a line, that it has a duration of at most limit.
+// isQuick reports, without decoding a line, that it has no duration above limit.
 func isQuick(line []byte, limit time.Duration) bool {
-	_, rest, _ := bytes.Cut(line, []byte(`"micros":`))
+	_, rest, hasDuration := bytes.Cut(line, []byte(`"micros":`))
+	if !hasDuration {
+		return true
+	}
 	digits, _, _ := bytes.Cut(rest, []byte(","))
 	micros, err := strconv.ParseInt(string(digits), 10, 64)
 	return err == nil && micros <= limit.Microseconds()
 }
 
 // addUses completes the outcomes among records with what only their use records know: the parts of the duration, and the approval.
+// A refused call was never sent, so all of its time is the gateway's.
 func (l *Log) addUses(ctx context.Context, records []Record, damaged *DamagedError) error {
 	f := Filter{Kind: string(KindUse), ids: map[string]bool{}}
 	outcomes := map[string]*Record{}
 	for i, r := range records {
+		if r.Decision == Denied {
+			records[i].GatewayMicros = r.Micros
+		}
 		if r.Kind != KindOutcome {
 			continue
 		}

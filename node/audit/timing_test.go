@@ -32,12 +32,13 @@ func TestSearchSplitsTheDurationOfCalls(t *testing.T) {
 		micros := (c.took * time.Second).Microseconds()
 		l.must(t, Record{Time: began.Add(c.ended * time.Second), ID: c.id, Kind: KindOutcome, Method: c.method, Status: "ok", Micros: micros})
 	}
+	l.must(t, Record{Time: began.Add(time.Hour), ID: "refused", Kind: KindUse, Decision: Denied, Method: "tools/call", Micros: 3e6})
 	const slow = "server 1s+4m59s, gateway 4s+1s ap, repeated 1s+4s, clock-back 5s+0s, clock-ahead 0s+5s, "
 	for want, f := range map[string]Filter{
-		slow + "no-use 0s+0s":                {SlowerThan: 2 * time.Second, Limit: 20},
-		"server 1s+4m59s":                    {SlowerThan: time.Minute, Limit: 1},
-		slow + "quick 1s+1s, stream 0s+1m0s": {Merge: true, Limit: 20},
-		"repeated 1s+4s":                     {ID: "repeated", Kind: string(KindOutcome), Limit: 20},
+		slow + "no-use 0s+0s, refused 3s+0s":                {SlowerThan: 2 * time.Second, Limit: 20},
+		"server 1s+4m59s":                                   {SlowerThan: time.Minute, Limit: 1},
+		slow + "quick 1s+1s, stream 0s+1m0s, refused 3s+0s": {Merge: true, Limit: 20},
+		"repeated 1s+4s":                                    {ID: "repeated", Kind: string(KindOutcome), Limit: 20},
 	} {
 		var found []Record
 		err := l.Search(t.Context(), f, func(r Record) bool { found = append(found, r); return true })

@@ -55,6 +55,7 @@ type rig struct {
 	approvals struct{ permit.Approvals }
 
 	stale, auditFails atomic.Bool
+	credentialFails   atomic.Bool
 	generation        atomic.Uint64 // of every credential
 	// While a gate is locked, calls wait for their credential, their connection, or their share of a daily cap.
 	credentialGate, connectionGate, reservationGate gate
@@ -146,6 +147,9 @@ const upstreamKey = "key0f9a8b7c6d5e4"
 
 func (r *rig) Credential(_ context.Context, u *raftfsm.Upstream, _ string) (upstream.Credential, error) {
 	r.credentialGate.pass()
+	if r.credentialFails.Load() {
+		return upstream.Credential{}, upstream.ErrNoCredential
+	}
 	return upstream.Credential{
 		ID: raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway), Generation: r.generation.Load(),
 		Header: []upstream.Field{{Name: "Authorization", Value: crypto.SecretString("Token token=" + upstreamKey)}},

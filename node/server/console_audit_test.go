@@ -30,3 +30,13 @@ func TestConsoleFindsASlowCallAndSplitsItsTime(t *testing.T) {
 	o.post("resources/agents/delete", "id=bot&name=bot")
 	hold(t, "no link to a deleted agent", !strings.Contains(o.open(record).text, "agents/show"))
 }
+
+func TestConsoleFindsASlowCallThatWasRefused(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+p.token("corp#bob").Token))
+	link := regexp.MustCompile(`audit/record\?[^"]+`).FindString(o.open(o.base + "audit?user=corp%23bob&slower-than=1us").text)
+	page := o.open(o.base + html.UnescapeString(link))
+	o.shows(page, http.StatusOK, "denied")
+	o.shows(page, http.StatusOK, "In the gateway")
+}

@@ -302,18 +302,19 @@ func recordRow(t *table, r wire.AuditRecord) {
 
 func recordTime(r wire.AuditRecord) string { return r.Time.Local().Format("2006-01-02 15:04:05.000") }
 
-func slowCallTable(t *table, outcomes []wire.AuditRecord) {
+func slowCallTable(t *table, calls []wire.AuditRecord) {
 	t.row("TIME", "WHO", "WHAT", "RESULT", "TOOK", "GATEWAY", "SERVER", "ID", "APPROVAL")
-	for _, r := range outcomes {
+	for _, r := range calls {
 		var gateway, server string
 		if r.HasParts() {
 			gateway, server = roundDuration(r.InGateway()), roundDuration(r.AtServer())
 		}
-		t.row(recordTime(r), cmp.Or(r.Caller, r.Agent), subjectOfCall(r), r.Status, roundDuration(r.Took()), gateway, server, r.ID, r.Approval)
+		result := cmp.Or(r.Status, r.Decision)
+		t.row(recordTime(r), cmp.Or(r.Caller, r.Agent), subjectOfCall(r), result, roundDuration(r.Took()), gateway, server, r.ID, r.Approval)
 	}
 }
 
-// describeDuration says how long a request took, or returns "" if the record is no outcome.
+// describeDuration says how long a request took, or returns "" if the record has no duration.
 func describeDuration(r wire.AuditRecord) string {
 	if r.Took() == 0 {
 		return ""

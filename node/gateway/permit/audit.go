@@ -121,6 +121,10 @@ func (d *Authorized) appendDenial(r audit.Record, reason string) {
 }
 
 func (d *Authorized) appendDenialOf(who audit.DeniedCaller, r audit.Record, reason string) {
+	// A refused call gets no outcome record, so this one has its duration. The wait for an approver is not the gateway's time.
+	if audit.IsCall(r.Method) && r.Approval == "" && !d.out.Outcome.IsUse {
+		r.Micros = r.Time.Sub(d.req.Began).Microseconds()
+	}
 	if d.authority.cfg.Auditor.appendDenial(who, r, reason) {
 		d.out.Outcome.RecordID = r.ID
 		d.req.AnnounceRecord(r.ID)

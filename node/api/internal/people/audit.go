@@ -79,8 +79,8 @@ func (in *auditInput) filter(ctx context.Context, v raftfsm.View) (f audit.Filte
 	return f, nil
 }
 
-// selectSlowCalls applies the parameter slowerThan. Only outcome records have a duration, so it refuses the filters that none of them
-// matches: an empty result would suggest that no call was slow.
+// selectSlowCalls applies the parameter slowerThan. The duration of a call that was sent is in its outcome record, so it refuses the
+// filters that no outcome matches: an empty result would suggest that no call was slow.
 func (in *auditInput) selectSlowCalls(f *audit.Filter) (err error) {
 	if in.SlowerThan == "" {
 		return nil
@@ -89,8 +89,8 @@ func (in *auditInput) selectSlowCalls(f *audit.Filter) (err error) {
 	if err != nil || f.SlowerThan <= 0 {
 		return huma.Error422UnprocessableEntity("a search for slow calls needs a positive duration, such as 2s or 500ms")
 	}
-	f.Kind = string(audit.KindOutcome)
-	if in.Token+in.Trace+in.Approval+in.Decision != "" || in.Kind != "" && in.Kind != f.Kind {
+	f.Merge = false // it would leave out the outcomes
+	if in.Token+in.Trace+in.Approval+in.Decision != "" || in.Kind != "" && in.Kind != string(audit.KindOutcome) {
 		return huma.Error422UnprocessableEntity(
 			"slow calls cannot be selected by token, trace, approval, decision or kind: select them by agent, user, upstream or tool",
 		)

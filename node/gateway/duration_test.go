@@ -1,0 +1,24 @@
+package gateway
+
+import (
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+)
+
+func TestARefusedCallHasItsDuration(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true})
+		c := r.agent("A", "u")
+		r.credentialFails.Store(true)
+		r.credentialGate.lock()
+		call := c.call("t")
+		time.Sleep(time.Second)
+		r.credentialGate.unlock()
+		call.wants("error")
+		if got := r.recorded(audit.KindUse, "tools/call")[0]; got.Decision != audit.Denied || got.Took() != time.Second {
+			t.Errorf("the call was %s after %s, want denied after 1s", got.Decision, got.Took())
+		}
+	})
+}
