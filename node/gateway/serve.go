@@ -342,6 +342,9 @@ func (s subrequests) IsLocal(u *raftfsm.Upstream) bool {
 	return nodes == nil && err == nil
 }
 
+// IsInstalling implements aggregate.Upstreams.
+func (s subrequests) IsInstalling(u *raftfsm.Upstream) bool { return s.backend.IsInstalling(u) }
+
 // HasOwnSession implements aggregate.Upstreams.
 func (s subrequests) HasOwnSession(req *pipeline.Request, u *raftfsm.Upstream) bool {
 	routed := *req

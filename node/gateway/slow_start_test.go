@@ -81,3 +81,40 @@ func TestAHostsAnswerDuringAnInstallationIsNotTakenForTheServers(t *testing.T) {
 		c.initialize().call("t").wants(`"result"`)
 	})
 }
+
+func TestAListNamesTheInstallationForWhichCallsWait(t *testing.T) {
+	for _, isModern := range []bool{false, true} {
+		withRig(t, func(_ *testing.T, r *rig) {
+			s, installed := r.upstream("u", &server{modern: isModern}), time.Now().Add(12*time.Second)
+			s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+				if m.Method == "server/discover" && time.Now().Before(installed) {
+					w.Header().Set("Content-Type", "text/event-stream")
+					w.Header().Set("Sallyport-Installing", "true")
+					fmt.Fprint(w, ":\n\n")
+					<-r.Context().Done()
+					return true
+				}
+				time.Sleep(time.Until(installed))
+				if m.Method == "tools/list" {
+					<-r.Context().Done()
+					return true
+				}
+				isUnknown := isModern && m.Method == "initialize"
+				if isUnknown {
+					w.WriteHeader(http.StatusNotFound)
+				}
+				return isUnknown
+			}
+			lister, call := r.agent("A", ""), r.agent("B", "u").call("t")
+			listSays := func(text string) {
+				list := lister.ask("tools/list", "")
+				time.Sleep(5 * time.Second)
+				list.wants(text)
+			}
+			listSays("still being installed")
+			time.Sleep(time.Until(installed) + time.Second)
+			call.wants(`"result"`)
+			listSays("did not respond in time")
+		})
+	}
+}

@@ -26,6 +26,9 @@ const (
 	// installPatience is for how long after the start of an installation requests wait for it. Later ones are told about it at once, because
 	// clients give up after 30 or 60 seconds, and then show no cause.
 	installPatience = 15 * time.Second
+
+	// headerInstalling marks a response that waits for an installation.
+	headerInstalling = "Sallyport-Installing"
 )
 
 // installed is a complete installation, which servers can only read.
@@ -114,13 +117,20 @@ func (in *installer) hasFailed(s *hosted) bool {
 }
 
 // awaitBriefly returns an error for the caller if the server's installation takes long. That is no failure of the server.
-func (in *installer) awaitBriefly(ctx context.Context, s *hosted) error {
+func (in *installer) awaitBriefly(r *request) error {
+	ctx, s := r.ctx, r.server
 	if s.npx == nil {
 		return nil
 	}
 	i := in.start(s)
 	if isClosed(i.done) {
 		return nil
+	}
+	// The gateway's lists give up before this wait ends, so its probe gets the reason at once. Only that response can begin early: the
+	// others need a status or a session id that depends on the server.
+	if r.message.Method == methodDiscover {
+		r.w.Header().Set(headerInstalling, "true")
+		r.stream(nil)
 	}
 	patience := s.StartTimeout.or(installPatience)
 	select {

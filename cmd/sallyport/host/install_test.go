@@ -4,6 +4,7 @@ package host
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -96,6 +97,21 @@ func TestCallersAreToldOfALongInstallation(t *testing.T) {
 	if status := f.host.Status()[0]; status.Failures > 0 || status.Problem != "" {
 		t.Errorf("the status is %+v, want no failure", status)
 	}
+}
+
+func TestAProbeLearnsOfAnInstallationAndStillGetsItsAnswer(t *testing.T) {
+	needLandlock(t)
+	dir := t.TempDir()
+	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nuntil [ -e "+dir+"/bin/end ]; do sleep 0.05; done; exit 1")
+	s := Server{Command: []string{writeFile(t, dir+"/bin/npx", ""), "-y", "@a/b"}}
+	f := start(t, "legacy", s, isolated, func(c *Config) { c.DataDir = dir + "/data" })
+	probe := f.client("ada").post(
+		`"id":1,"method":"server/discover","params":{"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28"}}`,
+	)
+	defer probe.Body.Close()
+	wantIn(t, probe.Header.Get("Sallyport-Installing"), "true")
+	writeFile(t, dir+"/bin/end", "")
+	wantIn(t, string(must(io.ReadAll(probe.Body))), "could not be installed")
 }
 
 func TestParseNPX(t *testing.T) {

@@ -26,6 +26,8 @@ type Upstreams interface {
 	Subrequest(ctx context.Context, req *pipeline.Request, to pipeline.Sink) error
 	// IsLocal reports whether this node serves an upstream itself.
 	IsLocal(*raftfsm.Upstream) bool
+	// IsInstalling reports whether this node's requests to an upstream wait for the installation of its server.
+	IsInstalling(*raftfsm.Upstream) bool
 	// HasOwnSession reports whether this node keeps a session at an upstream for the request's client alone.
 	HasOwnSession(*pipeline.Request, *raftfsm.Upstream) bool
 }

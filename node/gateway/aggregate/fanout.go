@@ -25,7 +25,10 @@ const (
 	slotTimeout = 250 * time.Millisecond
 )
 
-var errSlow = errors.New("the upstream did not respond in time")
+var (
+	errSlow       = errors.New("the upstream did not respond in time")
+	errInstalling = errors.New("the server is still being installed: repeat the request in a minute")
+)
 
 // callersKey names the callers that an upstream cannot tell apart. They share the memory of its slowness and of its gaps.
 type callersKey struct {
@@ -55,7 +58,11 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 			giveUp()
 		})()
 	}
-	return r.load(ctx, d)
+	got := r.load(ctx, d)
+	if errors.Is(got.err, errSlow) && r.upstreams.IsInstalling(got.Upstream) {
+		got.err = errInstalling
+	}
+	return got
 }
 
 // fanOut loads the lists of the upstreams concurrently, and returns them in the same order. An upstream that fails or is late gets an error

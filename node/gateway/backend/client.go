@@ -67,6 +67,8 @@ type Client struct {
 	noticeBytes atomic.Int64
 	// usesEventStreams records whether a session-based upstream has ever answered a call with an event stream.
 	usesEventStreams *lru.Cache[pipeline.UpstreamVersion, bool]
+	// installing holds the upstreams whose host has announced an installation.
+	installing *lru.Cache[pipeline.UpstreamVersion, struct{}]
 }
 
 // New returns a Client. version is the program's version.
@@ -78,6 +80,7 @@ func New(t Transport, observer Observer, retries *pacing.Retries, version string
 		shared: sharedStreams{streams: map[sharedKey]variants{}}, cleanup: newCleanup(),
 		habits: newHabitMemory(), pages: awaitedPages{byKey: map[pageKey][]*awaitedPage{}},
 		usesEventStreams: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams}),
+		installing:       lru.New[pipeline.UpstreamVersion, struct{}](lru.Limits{Entries: maxUpstreams, TTL: installingTTL}),
 	}
 }
 
@@ -218,6 +221,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	}
 	p.NoteStatus(resp.StatusCode)
 	c.noteFraming(version, &out, resp)
+	c.noteInstallation(version, resp)
 	out.Cookies.update(resp.Header)
 	concealHeader(resp.Header, secrets)
 	t.body, t.status = responseBody{Reader: secrets.Reader(resp.Body), permit: p}, resp.StatusCode

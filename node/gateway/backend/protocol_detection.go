@@ -57,6 +57,7 @@ func (c *Client) Eras(ctx context.Context, p *permit.Permit) (Eras, error) {
 	}
 	p.ForgetRefusal() // that of the probe only showed what the upstream speaks
 	key, shared := erasKeys(p.Request())
+	c.installing.Delete(shared.upstream)
 	if !found.isGuess {
 		c.eras.Delete(key)
 		key = shared

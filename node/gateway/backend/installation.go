@@ -1,0 +1,28 @@
+package backend
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const (
+	// headerInstalling marks a response that `sallyport host` delays until it has installed the server's package.
+	headerInstalling = "Sallyport-Installing"
+	// installingTTL ends the memory of an installation if no probe has waited for its end.
+	installingTTL = 2 * time.Minute
+)
+
+func (c *Client) noteInstallation(version pipeline.UpstreamVersion, resp *http.Response) {
+	if resp.Header[headerInstalling] != nil {
+		c.installing.Put(version, struct{}{})
+	}
+}
+
+// IsInstalling reports whether requests to an upstream wait for the installation of its server, which all callers share.
+func (c *Client) IsInstalling(u *raftfsm.Upstream) bool {
+	_, ok := c.installing.Get(pipeline.VersionOf(u))
+	return ok
+}
