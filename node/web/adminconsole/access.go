@@ -2,6 +2,7 @@ package adminconsole
 
 import (
 	"cmp"
+	"errors"
 	"net/url"
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -12,6 +13,10 @@ import (
 // the page, such as revoking, still works.
 func addAccess(q *request, d data, query client.AccessQuery) {
 	const limit = 20
+	if query.User != "" && q.WhyNotAllRecords() != "" { // asking would leave a denial in the audit log
+		d["AccessProblem"] = errors.New("what users may use is shown only to the roles auditor, security and owner")
+		return
+	}
 	d["Access"], d["AccessProblem"] = q.api.Access(q.ctx, query, client.Page{Limit: limit, After: q.Value("access")})
 }
 

@@ -2,9 +2,7 @@ package adminconsole
 
 import (
 	"cmp"
-	"errors"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -137,7 +135,10 @@ func usagePage(q *request) error {
 		if q.Value("more") == by {
 			v.Query.Limit = many
 		}
-		asking.Go(func() { v.Usage, errs[i] = q.api.Usage(q.ctx, v.Query) })
+		v.Refusal = q.whyNotUsage(v.Query)
+		if v.Refusal == "" {
+			asking.Go(func() { v.Usage, errs[i] = q.api.Usage(q.ctx, v.Query) })
+		}
 	}
 	asking.Wait()
 	charted := slices.Index(breakdowns, "agent")
@@ -145,12 +146,20 @@ func usagePage(q *request) error {
 		return err
 	}
 	for i, err := range errs[:charted] { // the page is of use without the tables of people
-		if refused, ok := errors.AsType[*client.Error](err); ok && refused.Status == http.StatusForbidden {
-			views[i].Refusal = err.Error()
-		} else if err != nil {
+		if err != nil {
 			views[i].Problem = err.Error()
 		}
 		maps.DeleteFunc(views[i].Missing, func(node, why string) bool { return views[charted].Missing[node] == why })
 	}
 	return q.render("usage", "Usage", data{"Usage": views[charted], "Views": views})
+}
+
+// whyNotUsage returns the reason that the reader may not see a table of people, or "". Asking would leave a denial in the audit log.
+func (q *request) whyNotUsage(query client.UsageQuery) string {
+	why := q.WhyNotAllRecords()
+	mayReadCalls := q.Offered("audit", "agent", query.Agent, "upstream", query.Upstream) != ""
+	if query.By == "group" && why != "" || query.By == "user" && !mayReadCalls {
+		return "seeing them " + why
+	}
+	return ""
 }
