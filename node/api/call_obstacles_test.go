@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestPolicyCheckNamesOnlyTheObstaclesOfThatCall(t *testing.T) {
@@ -29,4 +30,34 @@ func TestPolicyCheckNamesOnlyTheObstaclesOfThatCall(t *testing.T) {
 	wants("wiki", "")
 	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"ada.e"}`)
 	wants("wiki", "access was revoked")
+}
+
+func TestPolicyCheckDoesNotMislead(t *testing.T) {
+	b := newOffice(t, ada(), raftfsm.User{Subject: "barred"})
+	b.apply(&raftfsm.PutAccess{User: "corp#barred", Barred: true})
+	b.put("/v1/upstreams/notes", `{"url":"https://notes.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`)
+	b.put("/v1/upstreams/desk", `{"url":"https://desk.example/mcp","actAsUser":true}`)
+	b.put("/v1/upstreams/wiki", `{"url":"https://wiki.example/mcp"}`)
+	b.apply(&raftfsm.PutTools{Upstream: "wiki", Tools: []raftfsm.Tool{{Name: "read", Digest: []byte{1}}}})
+	b.put("/v1/policies/p", `{"allow":[{"agents":["A"],"groups":["corp#sales"],"users":["corp#new"],"tools":["notes/*","desk/*","wiki/*"]}]}`)
+	b.put("/v1/policies/temps", `{"cedar":"forbid (principal in Group::\"corp#temps\", action, resource in Upstream::\"wiki\");"}`)
+	b.put("/v1/policies/eve", `{"cedar":"forbid (principal == User::\"corp#eve\", action, resource);"}`)
+	const agent, user = `"agent":"A"`, `"agent":"interactive","user":`
+	for _, c := range []struct{ caller, upstream, tool, says, omits string }{
+		{user + `"corp#new"`, "wiki", "read", "temps: the groups of user", `"policies"`},
+		{user + `"corp#eve"`, "wiki", "read", `"policies":["eve"]`, "missingGr"},
+		{user + `"corp#barred"`, "notes", "read", `"kind":"access"`, "missingGr"},
+		{user + `"corp#barred"`, "notes", "read", `"allowed":false`, "/connect/"},
+		{user + `"ada.e","groups":["sales"]`, "wiki", "read", `"allowed":true`, `"note"`},
+		{agent, "wiki", "raed", "wiki has listed no tool", "obstacles"},
+		{agent, "notes", "read", "acts for a user", `"allowed":false`},
+		{agent, "desk", "read", "acts for a user", `"note"`},
+		{agent, "gone", "read", "There is no upstream gone", "missingGrant"},
+	} {
+		question := `{` + c.caller + `,"upstream":"` + c.upstream + `","item":"` + c.tool + `"}`
+		got := b.do(wire.RoleAuditor, "POST", wire.PathPolicyCheck, question).body
+		if !strings.Contains(got, c.says) || strings.Contains(got, c.omits) {
+			t.Errorf("%s: got %s, want %s and no %s", question, got, c.says, c.omits)
+		}
+	}
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"net/http"
+	"strings"
 	"testing"
 )
 
@@ -18,5 +19,7 @@ func TestConsoleChecksAPersonWithoutCalling(t *testing.T) {
 	o.shows(o.open(o.base+"audit?user=corp%23ann&kind=use"), http.StatusOK, "No records match")
 
 	o.post("revoke", "kind=user&id=corp%23ann&suspend=true")
-	o.shows(o.post("try/check", ann), http.StatusOK, "An administrator has suspended the user")
+	suspended := o.post("try/check", ann)
+	o.shows(suspended, http.StatusOK, "An administrator has suspended the user")
+	hold(t, "no other reason", strings.Count(suspended.text, "suspended") == 1 && !strings.Contains(suspended.text, "The rules"))
 }

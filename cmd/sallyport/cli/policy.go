@@ -162,6 +162,9 @@ func decisionLines(t *table, d wire.PolicyDecision, about string) {
 	for _, p := range d.Policies {
 		t.line("  by policy " + p)
 	}
+	if d.IsUserRefused() { // the rest repeats the obstacle, or follows from it
+		return
+	}
 	for _, e := range d.Errors {
 		t.line("  error in " + e)
 	}
@@ -183,8 +186,8 @@ func decisionLines(t *table, d wire.PolicyDecision, about string) {
 	if g := d.MissingGrant; g != nil {
 		kind, name := g.Principal()
 		t.text(fmt.Sprintf("  this would permit it:\n    sallyport access give '%s/%s' --%s '%s'", g.Upstream, g.Tools[0], kind, name))
-	} else if d.Missing != "" {
-		t.text("  this would permit it:\n    " + d.Missing)
+	} else if cedar := d.SuggestedCedar(); cedar != "" {
+		t.text("  this would permit it:\n    " + cedar)
 	}
 	if d.Shadow != "" {
 		t.line("  with the policies in shadow mode it " + d.Shadow)

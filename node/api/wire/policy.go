@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/json"
 	"net/netip"
+	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -56,15 +57,30 @@ type PolicyDecision struct {
 	Groups *UserGroups `json:"groups,omitempty"`
 	// MissingGroups lists groups of which each would permit the call.
 	MissingGroups []string `json:"missingGroups,omitempty" nullable:"false"`
-	// Note says why a real call of this user would be refused whatever the policies decide, or that the user is not known.
+	// Note says why a real call of this user would be refused whatever the policies decide, or that the user or tool is not known.
 	Note string `json:"note,omitempty"`
-	// Obstacles would stop the user's call now even if the policies allow it, such as an account that is not connected.
+	// Obstacles would stop the call now even if the policies allow it, such as an account that is not connected.
 	Obstacles []UserFinding `json:"obstacles,omitempty" nullable:"false"`
 }
 
 // Summary returns "allowed", "denied", or a text such as "needs approval by role leads".
 func (d PolicyDecision) Summary() string {
 	return policy.Decision{Allowed: d.Allowed, Approvers: d.Approvers}.Summary()
+}
+
+// IsUserRefused reports whether the user can make no call at all. The first obstacle then says why.
+func (d PolicyDecision) IsUserRefused() bool { return d.hasObstacle("access") }
+
+// SuggestedCedar returns Missing, unless a new policy would not help, because the user is refused or the upstream is absent or stopped.
+func (d PolicyDecision) SuggestedCedar() string {
+	if d.IsUserRefused() || d.hasObstacle("upstream") {
+		return ""
+	}
+	return d.Missing
+}
+
+func (d PolicyDecision) hasObstacle(kind string) bool {
+	return slices.ContainsFunc(d.Obstacles, func(f UserFinding) bool { return f.Kind == kind })
 }
 
 // PolicySchema is the schema of the entities and actions that policies can refer to.

@@ -8,22 +8,40 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// findObstacles returns what would stop a user's call apart from the policies. It only reads the state: a real call would use the user's
+// findObstacles returns what would stop a call apart from the policies. It only reads the state: a real call would use the user's
 // account, and would look like one from their own app.
-func findObstacles(v raftfsm.View, u *raftfsm.User, call policy.Request) []wire.UserFinding {
+func findObstacles(v raftfsm.View, call policy.Request) []wire.UserFinding {
+	var p wire.UserProblems
+	u, hasUser := v.User(call.User)
+	if hasUser {
+		if refusal := findUserRefusal(v, u, call); len(refusal) > 0 {
+			return refusal // no other remedy helps before this one
+		}
+		addUserCap(&p, v, u)
+	}
+	addAgentCap(&p, v, call.Agent)
+	upstream, exists := v.Upstream(call.Upstream)
+	switch {
+	case !exists:
+		add(&p, "upstream", call.Upstream, "There is no upstream "+call.Upstream+".", "Check the name, or add the server.")
+		return p.Findings
+	case hasUser:
+		addAccountAt(&p, v, u, upstream, call)
+	case call.User == "" && (upstream.PerUser() || upstream.ActAsUser):
+		add(&p, "account", upstream.Name, "An agent can call "+upstream.Name+" only while it acts for a user.",
+			"Check again with that user, and issue the agent's token with `--user`.")
+	}
+	addUpstreamLimits(&p, v, upstream, call)
+	return p.Findings
+}
+
+// findUserRefusal returns what stops all of a user's calls through the call's agent.
+func findUserRefusal(v raftfsm.View, u *raftfsm.User, call policy.Request) []wire.UserFinding {
 	var p wire.UserProblems
 	// A user who only has to sign in again can still be represented by an agent with a token of its own.
 	status := statusOf(v, u, call.Time)
 	if call.Agent == raftfsm.AgentInteractive || status != wire.UserActive && status != wire.UserRevoked {
 		addAccess(&p, v, u, call.Time)
-	}
-	addUserCap(&p, v, u)
-	addAgentCap(&p, v, call.Agent)
-	if upstream, ok := v.Upstream(call.Upstream); ok {
-		addAccountAt(&p, v, u, upstream, call)
-		addUpstreamLimits(&p, v, upstream, call)
-	} else {
-		add(&p, "upstream", call.Upstream, "There is no upstream "+call.Upstream+".", "Check the name, or add the server.")
 	}
 	// Unknown groups are already part of the decision.
 	return slices.DeleteFunc(p.Findings, func(f wire.UserFinding) bool { return f.Kind == "groups" })

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
@@ -26,14 +28,46 @@ func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire
 		return nil, err
 	}
 	_, d := policy.CheckAllForms(a.Policies.Check, question)
+	view := a.Store.Read()
 	decision := wire.PolicyDecision{
-		Allowed: d.Allowed, Policies: d.Policies, Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet, Shadow: d.Shadow,
-		Causes: d.Causes, Approvers: d.Approvers, MissingGrant: missingGrant(question, d),
+		Allowed: d.Allowed, Policies: decidingPolicies(view, d), Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet,
+		Shadow: d.Shadow, Causes: d.Causes, Approvers: d.Approvers, Obstacles: findObstacles(view, question),
 	}
 	if question.User != "" {
 		a.explainUser(&decision, question, assumesGroups(in.Body))
 	}
+	if _, exists := view.Upstream(question.Upstream); exists && !decision.IsUserRefused() {
+		decision.MissingGrant = missingGrant(question, d)
+	}
+	if isUnlistedTool(view, question) {
+		note := fmt.Sprintf("%s has listed no tool %q, so check its name", question.Upstream, question.Item)
+		decision.Note = strings.TrimPrefix(decision.Note+"; "+note, "; ")
+	}
 	return &decision, nil
+}
+
+// decidingPolicies leaves out the permits that have matched a call which is denied because a forbid could not be evaluated.
+func decidingPolicies(v raftfsm.View, d policy.Decision) []string {
+	if len(d.Errors) == 0 {
+		return d.Policies
+	}
+	return slices.DeleteFunc(slices.Clone(d.Policies), func(id string) bool {
+		name, _, _ := strings.Cut(id, "#")
+		p, ok := v.Policy(name)
+		return ok && !slices.ContainsFunc(policy.Forbids(p), func(f policy.Prohibition) bool { return f.ID == id })
+	})
+}
+
+// isUnlistedTool reports whether the upstream has listed tools, but not the called one. That is no obstacle, because the tool may be new,
+// or be listed only for some accounts.
+func isUnlistedTool(v raftfsm.View, call policy.Request) bool {
+	if _, isListed := v.Tool(call.Upstream, call.Item); isListed || call.Action != "tools/call" {
+		return false
+	}
+	for range v.Tools(call.Upstream) {
+		return true
+	}
+	return false
 }
 
 // plainName matches the names that mean only themselves in a rule, in a form's list and between a shell's quotes.
@@ -62,7 +96,10 @@ func assumesGroups(in wire.PolicyRequest) bool { return in.Groups != nil && !in.
 // explainUser adds to a decision what it knows about the request's user.
 func (a *API) explainUser(d *wire.PolicyDecision, question policy.Request, assumesGroups bool) {
 	view := a.Store.Read()
-	d.User, d.MissingGroups = question.User, a.Policies.MissingGroups(question)
+	d.User = question.User
+	if !d.IsUserRefused() { // such a user may be a member already, whose groups are only forgotten
+		d.MissingGroups = a.Policies.MissingGroups(question)
+	}
 	d.Groups = &wire.UserGroups{Names: question.Groups, Source: "request"}
 	if !assumesGroups {
 		d.Groups = groupsOfUser(view, question.User, question.Time)
@@ -72,7 +109,6 @@ func (a *API) explainUser(d *wire.PolicyDecision, question policy.Request, assum
 		d.Note = "no known user has the id " + question.User
 		return
 	}
-	d.Obstacles = findObstacles(view, u, question)
 	switch status := statusOf(view, u, question.Time); status {
 	case wire.UserActive:
 	case wire.UserRevoked:
@@ -97,7 +133,7 @@ func (a *API) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ polic
 	}
 	facts := identity.FactsOf(view, in.User, a.Clock())
 	if assumesGroups(in) {
-		facts = facts.WithGroups(in.Groups)
+		facts = facts.WithGroups(qualifyGroups(in.Groups, in.User))
 	}
 	out := policy.NewRequest(view.AgentOrEmpty(in.Agent), a.Clock())
 	if in.Roles != nil {
@@ -111,4 +147,16 @@ func (a *API) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ polic
 		out.Item = policy.FullToolName(view, in.Upstream, in.Item)
 	}
 	return out, nil
+}
+
+// qualifyGroups puts the user's identity provider before the groups that name none.
+func qualifyGroups(groups []string, user string) []string {
+	provider, _, _ := strings.Cut(user, "#")
+	qualified := slices.Clone(groups)
+	for i, group := range groups {
+		if !strings.Contains(group, "#") {
+			qualified[i] = provider + "#" + group
+		}
+	}
+	return qualified
 }
