@@ -334,7 +334,7 @@ func (s *Server) drain(ctx context.Context, serving bool) (cutOff int64) {
 	var both task.Background
 	var tcp, quic int64
 	both.Go(func() {
-		if s.tcpServer.Shutdown(ctx) != nil {
+		if s.drainTCP(ctx) != nil {
 			tcp = s.tcpCalls.inFlight.Load()
 			s.closeTCP()
 		}
@@ -350,6 +350,19 @@ func (s *Server) drain(ctx context.Context, serving bool) (cutOff int64) {
 	})
 	both.Wait()
 	return tcp + quic
+}
+
+// drainTCP repeats the shutdown, because net/http sends GOAWAY only to the HTTP/2 connections that exist when it begins. One that was still
+// in its TLS handshake would stay open until ctx is done.
+func (s *Server) drainTCP(ctx context.Context) error {
+	for {
+		round, cancel := context.WithTimeout(ctx, time.Second)
+		err := s.tcpServer.Shutdown(round)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return err
+		}
+	}
 }
 
 // drainQUIC shuts down the HTTP/3 server and returns how many calls were cut off. http3.Server waits for clients to close their

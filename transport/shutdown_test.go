@@ -2,11 +2,13 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
@@ -242,4 +244,25 @@ func TestStatelessResetNotifiesClientsOfARestart(t *testing.T) {
 		t.Errorf("the client took %s to notice that its connection is gone: %v", waited, err)
 	}
 	get(t, client, server.url, "at once")
+}
+
+func TestShutdownDoesNotWaitForAClientThatWasInItsHandshake(t *testing.T) {
+	server := startServer(t, newBlockingHandler().serve, nil)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	stopped := make(chan error, 1)
+	beginShutdown := func(tls.ConnectionState) error {
+		go func() { stopped <- server.Shutdown(ctx) }()
+		server.served <- await(t, "Serve to return", server.served)
+		return nil
+	}
+	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}, VerifyConnection: beginShutdown}
+	if conn, err := tls.Dial("tcp", strings.TrimPrefix(server.url, "https://"), config); err == nil { // the server may also close it
+		defer conn.Close()
+		const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+		_, _ = io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+emptySettings)
+	}
+	if err := await(t, "Shutdown to return", stopped); err != nil || ctx.Err() != nil {
+		t.Errorf("Shutdown returned %v with the context's error %v, want it to succeed before its deadline", err, ctx.Err())
+	}
 }
