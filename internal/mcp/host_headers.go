@@ -8,4 +8,6 @@ const (
 	HeaderStateLost = "Sallyport-State-Lost"
 	// HeaderServerFailing marks the errors of a server whose installation or every start fails.
 	HeaderServerFailing = "Sallyport-Server-Failing"
+	// HeaderInstalling marks a response that waits until the server's package is installed.
+	HeaderInstalling = "Sallyport-Installing"
 )

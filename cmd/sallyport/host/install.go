@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
@@ -26,9 +27,6 @@ const (
 	// installPatience is for how long after the start of an installation requests wait for it. Later ones are told about it at once, because
 	// clients give up after 30 or 60 seconds, and then show no cause.
 	installPatience = 15 * time.Second
-
-	// headerInstalling marks a response that waits for an installation.
-	headerInstalling = "Sallyport-Installing"
 )
 
 // installed is a complete installation, which servers can only read.
@@ -129,7 +127,7 @@ func (in *installer) awaitBriefly(r *request) error {
 	// The gateway's lists give up before this wait ends, so its probe gets the reason at once. Only that response can begin early: the
 	// others need a status or a session id that depends on the server.
 	if r.message.Method == methodDiscover {
-		r.w.Header().Set(headerInstalling, "true")
+		r.w.Header().Set(mcp.HeaderInstalling, "true")
 		r.stream(nil)
 	}
 	patience := s.StartTimeout.or(installPatience)

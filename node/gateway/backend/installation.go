@@ -4,19 +4,16 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-const (
-	// headerInstalling marks a response that `sallyport host` delays until it has installed the server's package.
-	headerInstalling = "Sallyport-Installing"
-	// installingTTL ends the memory of an installation if no probe has waited for its end.
-	installingTTL = 2 * time.Minute
-)
+// installingTTL ends the memory of an installation if no probe has waited for its end.
+const installingTTL = 2 * time.Minute
 
 func (c *Client) noteInstallation(version pipeline.UpstreamVersion, resp *http.Response) {
-	if resp.Header[headerInstalling] != nil {
+	if resp.Header[mcp.HeaderInstalling] != nil {
 		c.installing.Put(version, struct{}{})
 	}
 }
