@@ -115,7 +115,7 @@ func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
 		denied string // empty: allowed
 	}{
 		"an open tool":               {f.modern("u", "1", "open", `{}`), ""},
-		"a closed tool":              {f.modern("u", "1", "closed", `{}`), `resource == Tool::"u/closed"`},
+		"a closed tool":              {f.modern("u", "1", "closed", `{}`), `access to u/closed`},
 		"a tool in another case":     {f.modern("u", "1", "Open", `{}`), "no policy permits it"},
 		"a tool of a longer name":    {f.modern("u", "1", "open/x", `{}`), "no policy permits it"},
 		"a tool without name":        {f.modern("u", "1", "", `{}`, "Mcp-Name", " "), "no policy permits it"},
@@ -146,7 +146,7 @@ func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
 		"listening to one too many":   {listen(`"test://open","test://closed"`), `Resource::"u/test://closed"`},
 		"subscribing":                 {legacy("resources/subscribe", `{"uri":"test://open"}`), ""},
 		"subscribing to a closed one": {legacy("resources/subscribe", `{"uri":"test://closed"}`), `Action::"resources/read"`},
-		"a closed tool, legacy":       {legacy("tools/call", `{"name":"closed"}`), `Tool::"u/closed"`},
+		"a closed tool, legacy":       {legacy("tools/call", `{"name":"closed"}`), `access to u/closed`},
 	} {
 		before := len(u.got(""))
 		resp, body := f.do(rt, c.r)
@@ -209,7 +209,7 @@ func TestPolicyChangesApplyToTheNextCall(t *testing.T) {
 	}
 	f.apply(&raftfsm.DeletePolicy{Name: "all"})
 	resp, body := f.do(rt, f.modern("u", "1", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1001, `permit (principal == Agent::"A", action == Action::"tools/call", resource == Tool::"u/t");`)
+	want(t, resp, body, http.StatusOK, 1001, "give agent A access to u/t")
 }
 
 // Servers built on the official SDKs resolve "u://x/a/../b" to "u://x/b".

@@ -109,7 +109,7 @@ func (s *environment) read(t *testing.T, name string) []byte {
 	return content
 }
 
-// permit.yaml must also agree with the policy that the denial suggests.
+// permit.yaml must also agree with the advice of the denial.
 func TestPermitFileAllowsTheDeniedCall_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
@@ -130,8 +130,9 @@ func TestPermitFileAllowsTheDeniedCall_Long(t *testing.T) {
 	if !ok {
 		t.Fatalf("the document is a %T, want a policy", documents[0].Resource)
 	}
-	if flat := strings.Join(strings.Fields(policy.Spec.Cedar), " "); !got.denied() || !strings.HasSuffix(got.advice(), flat) {
-		t.Errorf("advice = %q, want a denial that ends with the file's policy %q", got.advice(), flat)
+	rule := policy.Spec.Allow[0]
+	if want := rule.Agents[0] + " access to " + rule.Tools[0]; !got.denied() || !strings.HasSuffix(got.advice(), want) {
+		t.Errorf("advice = %q, want a denial that ends with %q", got.advice(), want)
 	}
 	if _, err := s.admin.Put(t.Context(), policy, client.PutOptions{}); err != nil {
 		t.Fatal(err)

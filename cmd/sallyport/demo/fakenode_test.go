@@ -317,7 +317,7 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !allowed {
 		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"error":{"code":1001,"message":"`+agent+` is not allowed to call the tool `+target+
 			`: no policy permits it",`+
-			`"data":{"advice":"ask an operator for a policy such as: permit (principal, action, resource == Tool::\"`+target+`\");"}}}`)
+			`"data":{"advice":"ask an operator to give the agent access to `+target+`"}}}`)
 		return
 	}
 	ended := n.ended

@@ -3,7 +3,6 @@ apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: finance-writes}
 spec:
-  cedar: |
-    permit (principal == Agent::"FinanceAgent",
-            action == Action::"tools/call",
-            resource == Tool::"accounting/write_transaction");
+  allow:
+  - agents: [FinanceAgent]
+    tools: [accounting/write_transaction]

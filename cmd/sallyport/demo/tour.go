@@ -150,7 +150,7 @@ func (t *tour) showPermittedCall(ctx context.Context) error {
 	return t.auditUse(ctx, t.finance, "accounting/query_ledger", began, caller.Time)
 }
 
-// showDenial shows that a call is denied by default, and that the error suggests a policy.
+// showDenial shows that a call is denied by default, and that the error says what to ask for.
 func (t *tour) showDenial(ctx context.Context) error {
 	listed, err := t.call(ctx, t.finance, request{upstream: "accounting", method: "tools/list"})
 	if err != nil {
@@ -166,7 +166,7 @@ func (t *tour) showDenial(ctx context.Context) error {
 		return err
 	}
 	t.screen.check(got.denied(), "denied: no policy permits it")
-	t.screen.check(strings.Contains(got.advice(), `Tool::"accounting/write_transaction"`), "the error suggests a policy that would")
+	t.screen.check(strings.Contains(got.advice(), "access to accounting/write_transaction"), "the error says what to ask for")
 	t.screen.check(t.accounting.Calls() == before, "the call never reached accounting")
 	return t.auditDenial(ctx, t.finance, "accounting/write_transaction", began)
 }

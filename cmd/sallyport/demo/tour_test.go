@@ -106,7 +106,7 @@ func TestTourPassesOnACorrectNode(t *testing.T) {
 		"1  FinanceAgent reads the ledger", "6  FinanceAgent's large payment", "7  The leader dies", "8  FinanceAgent's token is revoked",
 		"9  Ada lets Assistant use her calendar",
 		"10 Ada leaves the company",
-		"with token spt_…klmn", "no policy permits", `Tool::"accounting/write_transaction"`,
+		"with token spt_…klmn", "no policy permits", "ask an operator to give",
 		"L-19999", "tools: query_ledger\n", "the gateway token has been revoked\n", "the open stream ended",
 		"the user must open\n", "/connect/calendar?token=gt-1\n", "use your account at calendar.\n",
 		"the provider saw 1 refresh token, and none twice",

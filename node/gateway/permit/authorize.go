@@ -2,6 +2,7 @@ package permit
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -88,7 +89,10 @@ func (d *Authorized) denyByPolicy(query policy.Request) error {
 		}
 		return d.Deny(reason, unknownFactsAdvice)
 	}
-	if d.decision.SuggestedPolicy != "" {
+	if d.decision.SuggestedPolicy != "" && query.Action == "tools/call" {
+		who := cmp.Or(d.decision.DeniedPrincipal, "agent "+query.Agent)
+		advice = "ask an operator to give " + who + " access to " + query.Upstream + "/" + query.Item
+	} else if d.decision.SuggestedPolicy != "" {
 		advice = "ask an operator for a policy such as: " + d.decision.SuggestedPolicy
 	}
 	return d.denyAccess(reason, advice)
