@@ -26,7 +26,7 @@ type gossiper struct {
 
 	// Only runGossip uses the following.
 	advertised string             // the address with which gossip was started
-	unwatch    context.CancelFunc // stops notifyReachable
+	unwatch    context.CancelFunc // stops notifyReachable and contactMembers
 }
 
 // runGossip starts gossip as soon as this node can decrypt the gossip keys, and switches keys when they are rotated. When the node stops,
@@ -34,12 +34,12 @@ type gossiper struct {
 func (gs *gossiper) runGossip(ctx context.Context) {
 	for {
 		view := gs.Read()
-		watch := view.WatchCluster()
+		cluster, keyrings := view.WatchCluster(), view.WatchKeyrings()
 		if _, formed := view.Cluster(); formed {
 			health.ReportJob(ctx, gs.syncGossipKeys())
 		}
 		bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
-		_ = watch.Wait(bounded)
+		waitAny(bounded, cluster, keyrings)
 		cancel()
 		if ctx.Err() != nil {
 			gs.stopGossip()
@@ -77,10 +77,18 @@ func (gs *gossiper) syncGossipKeys() error {
 	watching, unwatch := context.WithCancel(gs.ctx)
 	gs.advertised, gs.unwatch = addr, unwatch
 	gs.work.Keep(watching, func(ctx context.Context) { gs.notifyReachable(ctx, g) })
+	gs.work.Go(func() { gs.contactMembers(watching, g) })
+	return nil
+}
+
+// contactMembers introduces this node to the others. It runs beside runGossip, because a member that does not answer holds it up for many
+// seconds, during which runGossip must report its health and follow key rotations. After a failure, gossip tries again by itself.
+func (gs *gossiper) contactMembers(ctx context.Context, g *gossip.Gossip) {
 	const enough = 16 // how many members to contact; each of them reports all the others
 	addrs := gs.dir.GossipAddrs()
-	_, err = g.Join(gs.ctx, addrs[:min(enough, len(addrs))])
-	return err
+	if _, err := g.Join(ctx, addrs[:min(enough, len(addrs))]); err != nil {
+		gs.log.Debug("gossip has reached no other member yet", "error", err)
+	}
 }
 
 // Broadcast sends a message to all nodes; see gossip.Gossip.Broadcast. The message is dropped if gossip is not running.
