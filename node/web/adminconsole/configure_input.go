@@ -73,20 +73,29 @@ func difference(a, b []string) (rest []string) {
 	return rest
 }
 
-// describe returns the preview's sentence about the new values.
+// describe returns the preview's sentences about the new values, and about the items that a list loses.
 func (in *sectionInput) describe(entered []string) string {
-	words := slices.Clone(entered)
+	text := in.Label + ": " + in.phrase(entered) + "."
+	if removed := difference(in.Values, entered); in.IsList && len(removed) > 0 {
+		text += " This removes " + in.phrase(removed) + "."
+	}
+	return text
+}
+
+// phrase returns the words for values of the field.
+func (in *sectionInput) phrase(values []string) string {
+	words := slices.Clone(values)
 	switch {
-	case in.Type == manifest.TypeBoolean && slices.Contains(entered, "true"):
+	case in.Type == manifest.TypeBoolean && slices.Contains(values, "true"):
 		words = []string{"yes"}
 	case in.Type == manifest.TypeBoolean:
 		words = []string{"no"}
-	case len(entered) == 0:
+	case len(values) == 0:
 		words = []string{"no longer set"}
 	case len(in.Choices) > 0:
-		for i, choice := range entered {
+		for i, choice := range values {
 			words[i] = in.LabelOf(choice)
 		}
 	}
-	return in.Label + ": " + strings.TrimSuffix(strings.Join(words, ", "), ".") + "."
+	return strings.TrimSuffix(strings.Join(words, ", "), ".")
 }
