@@ -3,6 +3,7 @@ package gateway
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -117,4 +118,29 @@ func TestAListNamesTheInstallationForWhichCallsWait(t *testing.T) {
 			listSays("did not respond in time")
 		})
 	}
+}
+
+func TestRequestsThatOutwaitAnInstallationNameIt(t *testing.T) {
+	const hostPatience = 119 * time.Second
+	withRig(t, func(t *testing.T, r *rig) {
+		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			w.Header().Set("Content-Type", "text/event-stream")
+			if m.Method == "server/discover" {
+				w.Header().Set(mcp.HeaderInstalling, "true")
+				fmt.Fprint(w, ":\n\n")
+			}
+			select {
+			case <-r.Context().Done():
+			case <-time.After(hostPatience):
+				fmt.Fprintf(w, "data: %s\n\n", mcp.ErrorBody([]byte(m.ID), mcp.CodeUpstream, "is still being installed", nil))
+			}
+			return true
+		}
+		if _, err := r.gateway.ListTools(t.Context(), "u", "admin"); !strings.Contains(fmt.Sprint(err), "still being installed") {
+			t.Errorf("an administrator's list fails with %v, want the installation as the reason", err)
+		}
+		call := r.agent("A", "u").call("t")
+		time.Sleep(hostPatience + 5*time.Second)
+		call.wants("still being installed")
+	})
 }

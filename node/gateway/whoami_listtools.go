@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -131,7 +132,11 @@ func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]m
 	}
 	tools, err := g.aggregate.FetchTools(ctx, req, u)
 	if err != nil && ctx.Err() != nil {
-		err = pipeline.UpstreamFailure(&pipeline.Request{Upstream: u}, pipeline.ErrTimeout, "")
+		cause := pipeline.ErrTimeout
+		if g.backend.IsInstalling(u) {
+			cause = aggregate.ErrInstalling
+		}
+		err = pipeline.UpstreamFailure(&pipeline.Request{Upstream: u}, cause, "")
 	}
 	return tools, err
 }

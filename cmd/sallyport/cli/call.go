@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -50,6 +51,9 @@ that looks like JSON, quote it: NAME='"10"'.`,
 			var requestID string
 			caller := mcpclient.Client{Transport: network, Endpoint: endpoint, Token: access.Token, Version: a.version, RequestID: &requestID}
 			result, err := caller.CallTool(ctx, tool, arguments)
+			if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				note(c, "no result arrived within %s: `sallyport tools` says if the server is unavailable or still being installed", requestTimeout)
+			}
 			if err != nil {
 				err = fmt.Errorf("call %s: %w", given[0], err)
 			} else {

@@ -81,7 +81,7 @@ func legacyCatalogKey(r *request) catalogKey {
 
 // get returns the catalog for a request. A read goes on if the client leaves, so that a later list finds a slow server.
 func (cs *catalogs) get(r *request) (*catalog, error) {
-	if err := cs.pool.installer.awaitBriefly(r); err != nil {
+	if err := cs.pool.installer.holdRequest(r); err != nil {
 		return nil, err
 	}
 	key, meta := legacyCatalogKey(r), mcp.Object(nil)

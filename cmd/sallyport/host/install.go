@@ -24,9 +24,9 @@ const (
 	maxConcurrentInstalls = 4
 	// installRetryDelay is how long calls get the error of a failed installation before one of them starts it again.
 	installRetryDelay = 5 * time.Second
-	// installPatience is for how long after the start of an installation requests wait for it. Later ones are told about it at once, because
-	// clients give up after 30 or 60 seconds, and then show no cause.
-	installPatience = 15 * time.Second
+	// installPatience is how long a request waits for an installation, unless startTimeout is set. Scripts rely on their first call waiting,
+	// so the host gives up only just before the gateway's default timeout, whose error would name no cause.
+	installPatience = defaultStartTimeout - time.Second
 )
 
 // installed is a complete installation, which servers can only read.
@@ -114,8 +114,9 @@ func (in *installer) hasFailed(s *hosted) bool {
 	return i != nil && isClosed(i.done) && i.err != nil
 }
 
-// awaitBriefly returns an error for the caller if the server's installation takes long. That is no failure of the server.
-func (in *installer) awaitBriefly(r *request) error {
+// holdRequest waits for the server's installation, and returns an error for the caller if it takes too long. That does not count as a
+// failure of the server.
+func (in *installer) holdRequest(r *request) error {
 	ctx, s := r.ctx, r.server
 	if s.npx == nil {
 		return nil
@@ -130,13 +131,12 @@ func (in *installer) awaitBriefly(r *request) error {
 		r.w.Header().Set(mcp.HeaderInstalling, "true")
 		r.stream(nil)
 	}
-	patience := s.StartTimeout.or(installPatience)
 	select {
 	case <-i.done:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-time.After(time.Until(i.began.Add(patience))):
+	case <-time.After(s.StartTimeout.or(installPatience)):
 		return fmt.Errorf("is still being installed (for %s so far): repeat the request in a minute", time.Since(i.began).Round(time.Second))
 	}
 }

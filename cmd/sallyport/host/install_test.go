@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 // fakeNPM installs a package whose program is the test binary. It stops halfway if the file "stall" is beside it, and fails at "fail".
@@ -82,15 +83,8 @@ func TestCallersAreToldOfALongInstallation(t *testing.T) {
 	needLandlock(t)
 	dir := t.TempDir()
 	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nsleep 600")
-	s := Server{Command: []string{writeFile(t, dir+"/bin/npx", ""), "-y", "@a/b"}}
+	s := Server{Command: []string{writeFile(t, dir+"/bin/npx", ""), "-y", "@a/b"}, StartTimeout: Duration(time.Millisecond)}
 	f := start(t, "legacy", s, isolated, func(c *Config) { c.DataDir = dir + "/data" })
-	f.waitForLog("installing the server")
-	in := f.host.pool.installer
-	in.mu.Lock()
-	for _, i := range in.latest {
-		i.began = i.began.Add(-installPatience)
-	}
-	in.mu.Unlock()
 	for _, caller := range []string{"ada", "bob"} {
 		wantIn(t, f.client(caller).initialize(), "is still being installed")
 	}
@@ -105,6 +99,13 @@ func TestAProbeLearnsOfAnInstallationAndStillGetsItsAnswer(t *testing.T) {
 	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nuntil [ -e "+dir+"/bin/end ]; do sleep 0.05; done; exit 1")
 	s := Server{Command: []string{writeFile(t, dir+"/bin/npx", ""), "-y", "@a/b"}}
 	f := start(t, "legacy", s, isolated, func(c *Config) { c.DataDir = dir + "/data" })
+	f.waitForLog("installing the server")
+	in := f.host.pool.installer
+	in.mu.Lock()
+	for _, i := range in.latest {
+		i.began = i.began.Add(-installTimeout / 2) // a request waits however long the installation has taken so far
+	}
+	in.mu.Unlock()
 	probe := f.client("ada").post(
 		`"id":1,"method":"server/discover","params":{"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28"}}`,
 	)

@@ -295,7 +295,7 @@ func (h *Host) list(r *request, s *session) error {
 
 // call serves a request that needs the caller's process.
 func (h *Host) call(r *request, s *session) error {
-	if err := h.pool.installer.awaitBriefly(r); err != nil {
+	if err := h.pool.installer.holdRequest(r); err != nil {
 		return err
 	}
 	p, err := h.pool.acquire(r.key(), r.assertion, r.credential)

@@ -25,10 +25,10 @@ const (
 	slotTimeout = 250 * time.Millisecond
 )
 
-var (
-	errSlow       = errors.New("the upstream did not respond in time")
-	errInstalling = errors.New("the server is still being installed: repeat the request in a minute")
-)
+var errSlow = errors.New("the upstream did not respond in time")
+
+// ErrInstalling is the reason for a late list while `sallyport host` installs the server.
+var ErrInstalling = errors.New("the server is still being installed: repeat the request in a minute")
 
 // callersKey names the callers that an upstream cannot tell apart. They share the memory of its slowness and of its gaps.
 type callersKey struct {
@@ -60,7 +60,7 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 	}
 	got := r.load(ctx, d)
 	if errors.Is(got.err, errSlow) && r.upstreams.IsInstalling(got.Upstream) {
-		got.err = errInstalling
+		got.err = ErrInstalling
 	}
 	return got
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// installingTTL ends the memory of an installation if no probe has waited for its end.
-const installingTTL = 2 * time.Minute
+// installingTTL ends the memory of an installation if no probe has waited for its end. It outlasts the two minutes for which requests wait.
+const installingTTL = 3 * time.Minute
 
 func (c *Client) noteInstallation(version pipeline.UpstreamVersion, resp *http.Response) {
 	if resp.Header[mcp.HeaderInstalling] != nil {

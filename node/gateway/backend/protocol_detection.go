@@ -99,6 +99,8 @@ func (c *Client) confirmSilence(ctx context.Context, p *permit.Permit, guess pro
 		return guess, nil
 	case errors.Is(err, pipeline.ErrTimeout): // the client must not wait for spec.timeout twice
 		return probed{}, err
+	case c.IsInstalling(p.Request().Upstream) && errors.As(err, new(*pipeline.Error)): // nor twice for the host to give up
+		return probed{}, err
 	}
 	return c.probe(ctx, p)
 }
