@@ -178,6 +178,10 @@ func (w *walkthrough) follow(block manual.Block) {
 	}
 	for _, created := range createsResource.FindAllStringSubmatch(code, -1) {
 		_ = w.shell(w.t.Context(), "a", "sallyport delete --yes "+created[1]).Run() // fails unless manual.sh has that resource
+		if created[1] == "identityprovider corp" {
+			// The user of manual.sh was deleted with the provider. A token makes them known again, as the reader's sign-in would.
+			code += "\n[ ! -f user.token ] || sallyport token issue --agent SupportAgent --user 'corp#248289761001' > user.token"
+		}
 	}
 	if block.Mark == "apply" {
 		block.Mark, code = "run", "sallyport apply -f - <<'EOF'\n"+code+"EOF\n"
