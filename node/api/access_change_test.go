@@ -266,3 +266,18 @@ func TestPreviewIsExactForPeopleWithoutGroups(t *testing.T) {
 	const want = "May still not use refund. May use all other tools, prompts and resources."
 	b.wants(b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer), http.StatusOK, want)
 }
+
+func TestExceptionForAnUnknownNameMustBeMeant(t *testing.T) {
+	b := newHelpDesk(t, raftfsm.Level)
+	b.wants(b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer), http.StatusOK, "")
+	for fields, says := range map[string]string{
+		`"user":"corp#anm"`:                 "no known person has the id corp#anm",
+		`"user":"corp#ann","tool":"refnud"`: "desk has listed no tool that matches refnud",
+		`"user":"corp#ann","tool":"gte_*"`:  "desk has listed no tool that matches gte_*",
+	} {
+		b.wants(b.removeAccess(wire.RoleOwner, fields), http.StatusConflict, says)
+		b.wants(b.removeAccess(wire.RoleOwner, fields+`,"allowUnknown":true`), http.StatusOK, "as an exception")
+	}
+	b.wants(b.give(wire.RoleOwner, `"user":"corp#new","tools":["next"]`), http.StatusOK, "")
+	b.wants(b.removeAccess(wire.RoleOwner, `"user":"corp#new","tool":"next"`), http.StatusOK, "is removed")
+}

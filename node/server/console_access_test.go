@@ -105,6 +105,10 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/*"]},{"agents":["A"],"tools":["crm/*"]}]}`)
 	o.shows(o.confirmAccess(preview), http.StatusConflict, "changed since the preview")
 
+	const newcomer = "upstream=wiki&kind=user&user=corp%23new"
+	o.shows(o.post("access/withdraw", newcomer), http.StatusOK, "Deny in advance")
+	o.shows(o.confirmAccess(o.post("access/withdraw", newcomer+"&unknown=on")), http.StatusOK, "Exception: denies")
+
 	var many strings.Builder
 	for i := range 70 {
 		fmt.Fprintf(&many, "&tool=t%02d", i)

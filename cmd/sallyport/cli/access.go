@@ -108,6 +108,7 @@ The access gets a policy of its own. Giving the same access again replaces its e
 
 func (a *app) accessRemove() *cobra.Command {
 	var f accessFlags
+	var allowUnknown bool
 	c := streamingCommand(&cobra.Command{
 		Use:   "remove UPSTREAM[/TOOL]",
 		Short: "Take a server or a tool away from a group, a person, an agent or everyone",
@@ -120,12 +121,13 @@ At a terminal, it asks before it changes anything.`,
 		if err != nil {
 			return err
 		}
-		w := permissions.Withdrawal{Holder: f.holder, Upstream: upstream, Tool: tool}
+		w := permissions.Withdrawal{Holder: f.holder, Upstream: upstream, Tool: tool, AllowUnknown: allowUnknown}
 		return a.changeAccess(ctx, c, f, func(ctx context.Context, terms wire.AccessTerms, dryRun bool) (wire.AccessAnswer, error) {
 			return node.RemoveAccess(ctx, wire.WithdrawalRequest{Withdrawal: w, AccessTerms: terms}, dryRun)
 		})
 	})
 	f.add(c)
+	c.Flags().BoolVar(&allowUnknown, "allow-unknown", false, "add the exception even if the person's id or the tool is not known yet")
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -46,10 +47,28 @@ func (in Inspector) withException(w Withdrawal, who Party) (Plan, error) {
 	if isStored && len(p.policies()) == 0 {
 		return p, refusef("policy %s denies %s to %s already", exception.Metadata.Name, p.target, who.Description)
 	}
+	// An exception for a mistyped name would leave the access in place. A name that one of the edited rules has is evidently meant.
+	if problem := in.describeUnknownName(w); problem != "" && !w.AllowUnknown && len(p.policies()) == 0 {
+		return p, refusef("nothing was removed, because %s: check the spelling, or deny it in advance (--allow-unknown)", problem)
+	}
 	p.write(exception)
 	p.preview.Summary += fmt.Sprintf("Policy %s denies %s to %s, as an exception to the rules that stay.",
 		exception.Metadata.Name, p.target, who.Description)
 	return p, nil
+}
+
+// describeUnknownName says which name of a withdrawal matches no user or tool, or returns "". If the upstream has listed no tools, their
+// names cannot be checked, and the change gets a note about that.
+func (in Inspector) describeUnknownName(w Withdrawal) string {
+	if _, isKnown := in.View.User(w.User); w.User != "" && !isKnown {
+		return "no known person has the id " + w.User
+	}
+	tools := slices.Collect(in.View.Tools(w.Upstream))
+	isMeant := func(t *raftfsm.Tool) bool { return toolname.Match(w.Tool, t.Name) }
+	if w.Tool != "" && len(tools) > 0 && !slices.ContainsFunc(tools, isMeant) {
+		return w.Upstream + " has listed no tool that matches " + w.Tool
+	}
+	return ""
 }
 
 // withoutPermits plans the edits of the policies that name the party.

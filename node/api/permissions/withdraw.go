@@ -25,6 +25,8 @@ type Withdrawal struct {
 	Method   string `json:"method,omitempty" enum:"edit,forbid,only" doc:"The default is edit, unless the permits cover other items too."`
 	Policy   string `json:"policy,omitempty" maxLength:"63" doc:"With only: change just this policy, and add no exception."`
 	Rule     string `json:"rule,omitempty" maxLength:"64" doc:"With policy: change just the rule that has this digest in the list of rules."`
+
+	AllowUnknown bool `json:"allowUnknown,omitempty" doc:"With only: add an exception even if the user or the tool is not known yet."`
 }
 
 // Target returns UPSTREAM/TOOL, or UPSTREAM/* for the whole upstream.

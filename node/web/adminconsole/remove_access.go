@@ -11,6 +11,7 @@ import (
 func (q *request) enteredWithdrawal() (w wire.WithdrawalRequest, isComplete bool) {
 	w.Withdrawal = permissions.Withdrawal{
 		Upstream: q.Value("upstream"), Tool: q.r.Form.Get("tool"), Policy: q.Value("policy"), Rule: q.Value("rule"),
+		AllowUnknown: q.Value("unknown") != "",
 	}
 	w.Holder, isComplete = q.chosenHolder()
 	return w, isComplete
@@ -50,7 +51,11 @@ func removalCommand(w permissions.Withdrawal) string {
 	if w.EveryoneAt != "" {
 		flag = "everyone-at"
 	}
-	return "sallyport access remove " + shellWord(target) + " --" + cmp.Or(flag, "user") + " " + shellWord(cmp.Or(name, "ADDRESS"))
+	command := "sallyport access remove " + shellWord(target) + " --" + cmp.Or(flag, "user") + " " + shellWord(cmp.Or(name, "ADDRESS"))
+	if w.AllowUnknown {
+		command += " --allow-unknown"
+	}
+	return command
 }
 
 func removeAccess(q *request) error {
