@@ -281,3 +281,21 @@ func TestExceptionForAnUnknownNameMustBeMeant(t *testing.T) {
 	b.wants(b.give(wire.RoleOwner, `"user":"corp#new","tools":["next"]`), http.StatusOK, "")
 	b.wants(b.removeAccess(wire.RoleOwner, `"user":"corp#new","tool":"next"`), http.StatusOK, "is removed")
 }
+
+func TestGivingAccessAgainCorrectsTheHostedDomain(t *testing.T) {
+	b := newHelpDesk(t, raftfsm.Level)
+	b.put("/v1/identityproviders/google", `{"clientID":"c","issuer":"https://accounts.google.com","claims":{"attributes":["hd"]}}`)
+	const everyone = wholeServer + `,"everyoneAt":"google","hostedDomain":`
+	b.wants(b.give(wire.RoleOwner, everyone+`"crop.example"`), http.StatusOK, "")
+	corrected := b.give(wire.RoleOwner, everyone+`"corp.example"`)
+	for domain, want := range map[string]bool{"crop.example": false, "corp.example": true} {
+		r := policy.NewRequest(&raftfsm.Agent{Name: raftfsm.AgentInteractive}, b.now)
+		r.User, r.Claims = "google#1", map[string]string{"hd": domain}
+		r.Action, r.Upstream, r.Item = "tools/call", "desk", "refund"
+		if got := policy.New(b.store).Check(r).Allowed; got != want {
+			t.Errorf("a user of %s may call: got %t, want %t", domain, got, want)
+		}
+	}
+	b.wants(corrected, http.StatusOK, "permits everyone at google in the domain corp.example")
+	b.wants(corrected, http.StatusOK, "The domain crop.example loses this access")
+}

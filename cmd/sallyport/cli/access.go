@@ -73,7 +73,7 @@ func (a *app) accessGive() *cobra.Command {
 		Long: `Give access to all tools, prompts and resources of a server, or to some of its tools. A * in a tool matches anything.
 The command shows who can use what afterwards, and at a terminal it asks before it changes anything.
 
-The access gets a policy of its own. Giving the same access again replaces its end date, and keeps its approval.`,
+The access gets a policy of its own. Giving the same access again replaces its end date and domain, and keeps its approval.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		for _, name := range []string{"until", "approver-group", "hosted-domain"} {

@@ -27,6 +27,9 @@ type Grant struct {
 // Give plans a grant to a party. approvers is zero unless the grant has an ApproverGroup. The access gets a policy of its own, so that a
 // policy which is kept in files never changes.
 func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
+	if g.HostedDomain != "" {
+		who.Description += " in the domain " + g.HostedDomain
+	}
 	p := Plan{party: who, grant: &g, target: target{upstream: g.Upstream}}
 	for _, tool := range g.Tools {
 		p.target.tools = append(p.target.tools, policy.FullToolName(in.View, g.Upstream, tool))
@@ -71,6 +74,9 @@ func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
 // inheritTerms makes sure that a new end date does not end an approval, and that a new approval does not remove an end date.
 func (p *Plan) inheritTerms(rule *manifest.Rule, earlier manifest.Rule, now time.Time) {
 	p.preview.remark("This access was given before, so only its terms can change.")
+	if earlier.HostedDomain != "" && rule.HostedDomain != "" && earlier.HostedDomain != rule.HostedDomain {
+		p.preview.caveat("The domain " + earlier.HostedDomain + " loses this access. For several domains, write a policy with a rule for each.")
+	}
 	rule.Approval = earlier.Approval
 	switch {
 	case rule.Until != "" || !earlier.End().After(now):
@@ -114,8 +120,8 @@ func (t target) rules(rule manifest.Rule) (rules []manifest.Rule) {
 	return rules
 }
 
-// policyFor returns the policy that gave the same access before, because a second one could not shorten it. Otherwise it returns a new
-// policy without rules.
+// policyFor returns the policy that gave the same access before, because a second one could neither shorten it nor correct its domain.
+// Otherwise it returns a new policy without rules.
 func (in Inspector) policyFor(p Plan, rule manifest.Rule) *manifest.Policy {
 	// A team could delete an administrator's requirement of approval if it had one of the team's names.
 	isUnsafe := func(name string) bool {
@@ -128,6 +134,7 @@ func (in Inspector) policyFor(p Plan, rule manifest.Rule) *manifest.Policy {
 		}
 		earlier := documentOf(stored)
 		rule.Until, rule.Approval = earlier.Spec.Allow[0].Until, earlier.Spec.Allow[0].Approval
+		rule.HostedDomain = earlier.Spec.Allow[0].HostedDomain
 		if reflect.DeepEqual(earlier.Spec.Allow, p.target.rules(rule)) && in.mayEdit(manifest.KindPolicy, stored.Name) && !isUnsafe(stored.Name) {
 			return earlier
 		}
