@@ -354,7 +354,7 @@ func (a *app) printImported(c *cobra.Command, taken importResult, agent string) 
 		note(c, "%s: %s", s.Server, s.Reason)
 	}
 	if agent == "" && len(taken.Upstreams) > 0 {
-		note(c, "no agent may use these upstreams yet: apply a policy that permits it, or run import again with --agent NAME")
+		note(c, "no agent may use these upstreams yet: run `sallyport access give`, or run import again with --agent NAME")
 	}
 	if len(taken.Upstreams) == 0 {
 		return nil
