@@ -61,3 +61,26 @@ func TestPolicyCheckDoesNotMislead(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicyCheckSuggestsAPlainRuleWhereOneServes(t *testing.T) {
+	b := newHelpDesk(t, raftfsm.Level)
+	const agent, user = `"agent":"A",`, `"agent":"interactive","user":"corp#ann",`
+	for _, c := range []struct{ call, rule string }{
+		{agent + `"action":"prompts/get","item":"summary"`, `{"agents":["A"],"prompts":["desk/summary"]}`},
+		{user + `"action":"resources/read","item":"file:///a?b=c"`, `{"users":["corp#ann"],"resources":["desk/file:///a?b=c"]}`},
+		{agent + `"action":"prompts/get","item":"a*"`, ""}, // a rule would read this name as a pattern
+	} {
+		check := func() answer {
+			return b.do(wire.RoleAuditor, "POST", wire.PathPolicyCheck, `{"upstream":"desk",`+c.call+`}`)
+		}
+		if c.rule == "" {
+			if got := check().body; strings.Contains(got, "missingRule") || !strings.Contains(got, `"missing":"permit`) {
+				t.Errorf("%s: got %s, want only Cedar suggested", c.call, got)
+			}
+			continue
+		}
+		b.wants(check(), http.StatusOK, `"missingRule":`+c.rule)
+		b.put("/v1/policies/suggested", `{"allow":[`+c.rule+`]}`)
+		b.wants(check(), http.StatusOK, `"allowed":true`)
+	}
+}

@@ -186,6 +186,8 @@ func decisionLines(t *table, d wire.PolicyDecision, about string) {
 	if g := d.MissingGrant; g != nil {
 		kind, name := g.Principal()
 		t.text(fmt.Sprintf("  this would permit it:\n    sallyport access give '%s/%s' --%s '%s'", g.Upstream, g.Tools[0], kind, name))
+	} else if command := d.SuggestedRuleCommand(); command != "" {
+		t.text("  this would permit it:\n    " + command)
 	} else if cedar := d.SuggestedCedar(); cedar != "" {
 		t.text("  this would permit it:\n    " + cedar)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -46,6 +47,8 @@ type PolicyDecision struct {
 	Missing string `json:"missing,omitempty"`
 	// MissingGrant is Missing as a request to give access. It is set only for tools, and if the names are plain.
 	MissingGrant *permissions.Grant `json:"missingGrant,omitempty"`
+	// MissingRule is Missing as an allow rule. It is set only for prompts and resources whose names have no *.
+	MissingRule *manifest.Rule `json:"missingRule,omitempty"`
 	// Unmet lists the policies that would permit the call if their conditions were true.
 	Unmet []string `json:"unmet,omitempty" nullable:"false"`
 	// Causes says which arguments are missing, have the wrong type or are over a limit.
@@ -77,6 +80,16 @@ func (d PolicyDecision) SuggestedCedar() string {
 		return ""
 	}
 	return d.Missing
+}
+
+// SuggestedRuleCommand returns the shell command that creates a policy with MissingRule, or "" if that would not help.
+func (d PolicyDecision) SuggestedRuleCommand() string {
+	if d.MissingRule == nil || d.SuggestedCedar() == "" {
+		return ""
+	}
+	rule, _ := json.Marshal(d.MissingRule) // cannot fail: the rule has only names
+	// The denied caller has chosen the item's name, which must not end the shell's quotes.
+	return "sallyport create policy NAME 'allow+=" + strings.ReplaceAll(string(rule), "'", `\u0027`) + "'"
 }
 
 func (d PolicyDecision) hasObstacle(kind string) bool {

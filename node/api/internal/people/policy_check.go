@@ -10,6 +10,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -27,7 +28,7 @@ func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire
 	if err != nil {
 		return nil, err
 	}
-	_, d := policy.CheckAllForms(a.Policies.Check, question)
+	decided, d := policy.CheckAllForms(a.Policies.Check, question)
 	view := a.Store.Read()
 	decision := wire.PolicyDecision{
 		Allowed: d.Allowed, Policies: decidingPolicies(view, d), Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet,
@@ -38,6 +39,7 @@ func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire
 	}
 	if _, exists := view.Upstream(question.Upstream); exists && !decision.IsUserRefused() {
 		decision.MissingGrant = missingGrant(question, d)
+		decision.MissingRule = missingRule(decided, d)
 	}
 	if isUnlistedTool(view, question) {
 		note := fmt.Sprintf("%s has listed no tool %q, so check its name", question.Upstream, question.Item)
@@ -73,18 +75,43 @@ func isUnlistedTool(v raftfsm.View, call policy.Request) bool {
 // plainName matches the names that mean only themselves in a rule, in a form's list and between a shell's quotes.
 var plainName = regexp.MustCompile(`^[\w.#@|:/+-]+$`)
 
-// missingGrant returns the narrowest grant that a denied call lacks, or nil.
-func missingGrant(r policy.Request, d policy.Decision) *permissions.Grant {
-	g := &permissions.Grant{Upstream: r.Upstream, Tools: []string{r.Item}}
+// granteeWithoutPermit returns the agent or user for whom a denied call lacks a permit. ok is false if no rule would help.
+func granteeWithoutPermit(r policy.Request, d policy.Decision) (g permissions.Grantee, ok bool) {
 	g.Agent = r.Agent
 	if user := (permissions.Grantee{User: r.User}); r.User != "" && d.DeniedPrincipal == user.String() {
-		g.Grantee = user
+		g = user
 	}
-	if d.SuggestedPolicy == "" || r.Action != "tools/call" || g.Agent == raftfsm.AgentInteractive ||
-		!plainName.MatchString(g.Agent+g.User+r.Upstream+r.Item) {
+	return g, d.SuggestedPolicy != "" && g.Agent != raftfsm.AgentInteractive
+}
+
+// missingGrant returns the narrowest grant that a denied tool call lacks, or nil.
+func missingGrant(r policy.Request, d policy.Decision) *permissions.Grant {
+	who, ok := granteeWithoutPermit(r, d)
+	if !ok || r.Action != "tools/call" || !plainName.MatchString(who.Agent+who.User+r.Upstream+r.Item) {
 		return nil
 	}
-	return g
+	return &permissions.Grant{Holder: permissions.Holder{Grantee: who}, Upstream: r.Upstream, Tools: []string{r.Item}}
+}
+
+// missingRule returns the rule that a denied prompt or resource lacks, or nil. A grant would be too wide, because it gives all of them.
+func missingRule(r policy.Request, d policy.Decision) *manifest.Rule {
+	who, ok := granteeWithoutPermit(r, d)
+	if !ok || r.Item == "" || toolname.IsPattern(r.Item) {
+		return nil
+	}
+	rule := &manifest.Rule{Agents: []string{who.Agent}}
+	if who.User != "" {
+		rule = &manifest.Rule{Users: []string{who.User}}
+	}
+	switch items := []string{r.Upstream + "/" + r.Item}; r.Action {
+	case "prompts/get":
+		rule.Prompts = items
+	case "resources/read":
+		rule.Resources = items
+	default:
+		return nil
+	}
+	return rule
 }
 
 func (a *API) serveGetPolicySchema(context.Context, *struct{}) (*wire.PolicySchema, error) {
