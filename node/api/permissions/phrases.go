@@ -26,25 +26,43 @@ func describePolicies(names []string) string {
 	return "the policies " + someOf(names, len(names))
 }
 
-// DescribeItems returns a phrase such as "all tools; the prompt summary". The names lack their upstream.
-func DescribeItems(tools, prompts, resources []string) string {
-	var parts []string
+// Selection is a part of the items of a rule, such as "all tools", or "the prompt" with its name. The names are kept apart from the
+// words, so that a page can mark them.
+type Selection struct {
+	Words string
+	Names []string
+}
+
+// SelectionsOf puts the items of a rule at one upstream into words. The names lack their upstream.
+func SelectionsOf(tools, prompts, resources []string) (parts []Selection) {
+	if slices.Contains(tools, "*") && slices.Contains(prompts, "*") && slices.Contains(resources, "*") {
+		return []Selection{{Words: "all tools, prompts and resources"}}
+	}
 	add := func(kind string, names []string) {
 		switch {
 		case len(names) == 0:
 		case slices.Contains(names, "*"):
-			parts = append(parts, "all "+kind+"s")
+			parts = append(parts, Selection{Words: "all " + kind + "s"})
 		case len(names) == 1 && !strings.Contains(names[0], "*"):
-			parts = append(parts, "the "+kind+" "+names[0])
+			parts = append(parts, Selection{"the " + kind, names})
 		default:
-			parts = append(parts, "the "+kind+"s "+someOf(names, len(names)))
+			parts = append(parts, Selection{"the " + kind + "s", names})
 		}
 	}
 	add("tool", tools)
 	add("prompt", prompts)
 	add("resource", resources)
-	if slices.Equal(parts, []string{"all tools", "all prompts", "all resources"}) {
-		return "all tools, prompts and resources"
+	return parts
+}
+
+// DescribeItems returns SelectionsOf as plain text, such as "all tools; the prompt summary".
+func DescribeItems(tools, prompts, resources []string) string {
+	var parts []string
+	for _, s := range SelectionsOf(tools, prompts, resources) {
+		if len(s.Names) > 0 {
+			s.Words += " " + someOf(s.Names, len(s.Names))
+		}
+		parts = append(parts, s.Words)
 	}
 	return strings.Join(parts, "; ")
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 )
 
 // Describe says in sentences what a resource does. It returns none for Cedar text, and for the kinds that have a page of their own.
@@ -104,25 +105,23 @@ func itemsPhrase(r manifest.Rule) (p phrase) {
 
 // selectionAt describes the items that a rule names at one upstream.
 func selectionAt(upstream string, r manifest.Rule) phrase {
-	wholeKinds := 0
-	describe := func(kind string, items []string) phrase {
-		var names []string
+	namesThere := func(items []string) (names []string) {
 		for _, item := range items {
 			if name, isThere := strings.CutPrefix(toolname.Canonical(item), upstream+"/"); isThere {
 				names = append(names, name)
 			}
 		}
-		if slices.Contains(names, "*") {
-			wholeKinds++
-			return say("all " + kind + "s")
+		return names
+	}
+	var parts []phrase
+	for _, s := range permissions.SelectionsOf(namesThere(r.Tools), namesThere(r.Prompts), namesThere(r.Resources)) {
+		part := say(s.Words)
+		if len(s.Names) > 0 {
+			part = part.then(" ", allOf(s.Names, named))
 		}
-		return withNoun(kind, names, named)
+		parts = append(parts, part)
 	}
-	kinds := []phrase{describe("tool", r.Tools), describe("prompt", r.Prompts), describe("resource", r.Resources)}
-	if wholeKinds == len(kinds) {
-		return say("all")
-	}
-	return series("and", kinds...)
+	return series("and", parts...)
 }
 
 // termsPhrase describes a rule's conditions, approval and end. Each begins with a comma.

@@ -30,7 +30,7 @@ func TestResourcesReadAsSentences(t *testing.T) {
 		},
 		{
 			"Policy", `deny: [{users: [corp#1, corp#2], tools: [wiki/*], prompts: [wiki/*], resources: [wiki/*], until: 2200-01-31}]`,
-			"Access is denied to ada and corp#2 for all of wiki, until 2200-01-31.",
+			"Access is denied to ada and corp#2 for all tools, prompts and resources of wiki, until 2200-01-31.",
 		},
 		{
 			"Policy", `deny: [{agents: [a], tools: [crm/*, wiki/*, desk/x, desk/y]}]`,
