@@ -89,13 +89,25 @@ func (d *Authorized) denyByPolicy(query policy.Request) error {
 		}
 		return d.Deny(reason, unknownFactsAdvice)
 	}
-	if d.decision.SuggestedPolicy != "" && query.Action == "tools/call" {
-		who := cmp.Or(d.decision.DeniedPrincipal, "agent "+query.Agent)
-		advice = "ask an operator to give " + who + " access to " + query.Upstream + "/" + query.Item
-	} else if d.decision.SuggestedPolicy != "" {
-		advice = "ask an operator for a policy such as: " + d.decision.SuggestedPolicy
+	if d.decision.SuggestedPolicy != "" {
+		advice = adviseOnMissingPermit(query, d.decision)
 	}
 	return d.denyAccess(reason, advice)
+}
+
+// adviseOnMissingPermit quotes Cedar only for custom methods, which no plain rule can permit.
+func adviseOnMissingPermit(query policy.Request, decision policy.Decision) string {
+	item := query.Upstream + "/" + query.Item
+	switch query.Action {
+	case "tools/call":
+	case "prompts/get":
+		item = "the prompt " + item
+	case "resources/read":
+		item = "the resource " + item
+	default:
+		return "ask an operator for a policy such as: " + decision.SuggestedPolicy
+	}
+	return "ask an operator to give " + cmp.Or(decision.DeniedPrincipal, "agent "+query.Agent) + " access to " + item
 }
 
 // NotAllowed returns the first sentence of a denial, such as "MyAgent is not allowed to call the tool crm/delete".
