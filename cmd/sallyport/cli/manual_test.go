@@ -126,9 +126,6 @@ func demoResources(t *testing.T) map[string]string {
 // A document replaces its whole resource, so a second one would remove what the reader has set since the first.
 func TestManualDeclaresEachResourceOnce(t *testing.T) {
 	declared := demoResources(t) // readers try the examples there
-	// docs/policies.md still shares these two names with the demo.
-	delete(declared, "Role/support")
-	delete(declared, "Policy/support")
 	inDemo := len(declared)
 	for _, page := range manualPages(t) {
 		// A reader follows only one of the recipes, and the reference only shows the form of a document.
