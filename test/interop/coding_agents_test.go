@@ -82,9 +82,9 @@ var codingAgents = map[string]codingAgent{
 		file:   ".gemini/settings.json",
 		config: `{"security": {"auth": {"selectedType": "gemini-api-key"}}, "general": {"enableAutoUpdate": false}}`,
 		login:  "gemini", dialogue: []exchange{
-			{"Type your message", "/mcp auth"},
-			{"Authenticate with an OAuth-enabled MCP server", " everything"},
-			{"meverything", "\r"}, // the end of a colour, and what it suggests: before, Enter would take another suggestion
+			// Enter can still take a suggestion that has just left the screen. A command that is typed at once gets only the right one.
+			{"Type your message", "/mcp auth everything"},
+			{"meverything", "\r"}, // the end of a colour, and the suggestion, which shows that the commands are loaded
 			{"Do you want to continue", "\r"},
 		},
 		bye:  exchange{"Successfully authenticated", "\x04\x04"},
