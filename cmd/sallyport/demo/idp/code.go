@@ -79,7 +79,8 @@ func (p *Provider) answer(granted *grant, lifetime time.Duration) (*op.Response,
 func (p *Provider) idToken(granted *grant, now time.Time) (string, error) {
 	claims := map[string]any{
 		"iss": p.issuer, "sub": granted.person.Subject, "aud": granted.asked.ClientID, "nonce": granted.asked.Nonce,
-		"iat": now.Unix(), "exp": now.Add(p.config.PersonLifetime).Unix(), "name": granted.person.Name, "email": granted.person.Email,
+		"iat": now.Unix(), "exp": now.Add(p.config.PersonLifetime).Unix(),
+		"name": granted.person.Name, "email": granted.person.Email, "email_verified": true,
 	}
 	token, err := zcrypto.Sign(claims, p.identity)
 	if err != nil {

@@ -171,6 +171,9 @@ func TestUserSignsIn(t *testing.T) {
 	if claims["sub"] != "ada" || claims["name"] != "Ada" || claims["email"] != "ada@example.com" || claims["nonce"] != "n1" {
 		t.Errorf("claims %v, want Ada's sub, name and email, and the nonce", claims)
 	}
+	if claims["email_verified"] != true {
+		t.Errorf("claims %v, want a verified address, so that commands accept it as Ada's name", claims)
+	}
 	p.claims(t, answer["access_token"], p.Issuer())
 }
 
