@@ -55,6 +55,7 @@ func eachEnding(t *testing.T, test func(*testing.T, *server, caller, ending)) {
 }
 
 func TestEndOfAccessStopsACallBeforeItIsSent(t *testing.T) {
+	t.Parallel()
 	for stage, gateOf := range map[string]func(*rig) *gate{
 		"waiting for a credential": func(r *rig) *gate { return &r.credentialGate },
 		"waiting for a connection": func(r *rig) *gate { return &r.connectionGate },
@@ -76,6 +77,7 @@ func TestEndOfAccessStopsACallBeforeItIsSent(t *testing.T) {
 }
 
 func TestEndOfAccessStopsACallInFlight(t *testing.T) {
+	t.Parallel()
 	for _, tool := range []string{"waiting", "streaming"} {
 		// If the result arrives in the same instant, only the check before the write can stop it.
 		for timing, delay := range map[string]time.Duration{"idle": time.Second, "result arrives at once": 0} {

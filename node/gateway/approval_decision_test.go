@@ -32,6 +32,7 @@ func (d *approvalDesk) wantSummary(status approval.Status, outcome approval.Outc
 }
 
 func TestADenialHoldsWhateverChanges(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(*approvalDesk){
 		"nothing asks": func(d *approvalDesk) { d.apply(&raftfsm.DeletePolicy{Name: "large"}) },
 		"another role is asked": func(d *approvalDesk) {

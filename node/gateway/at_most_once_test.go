@@ -76,10 +76,12 @@ func disturbances(isForwarded bool) []disturbance {
 }
 
 func TestACallRunsAtMostOnce(t *testing.T) {
+	t.Parallel()
 	disturbCalls(t, func(kind string) bool { return kind == "signed-in" })
 }
 
 func TestACallRunsAtMostOnceWithOtherTokens_Long(t *testing.T) {
+	t.Parallel()
 	disturbCalls(t, func(kind string) bool { return kind != "signed-in" })
 }
 

@@ -35,6 +35,7 @@ func (r *rig) resourceUpstream(name string, modern bool, uri string) *server {
 func (c caller) readResource(uri string) *received { return c.ask("resources/read", `"uri":"`+uri+`"`) }
 
 func TestBareAddressGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T) {
+	t.Parallel()
 	const forbidRules = `forbid (principal, action, resource == Resource::"u/` + rulesURI + `");`
 	ambiguous := []string{"u+" + rulesURI, "rival+" + rulesURI, "!read at"}
 	for name, test := range map[string]func(s *server, c caller){

@@ -14,10 +14,14 @@ import (
 // Once changes stop, a client that listens at /mcp has the tools that it may use. The test plays random sequences of changes, and judges
 // only what the clients and the server see. This file holds the promises, and converge_sequence_test.go the steps.
 func TestListeningClientsConverge(t *testing.T) {
+	t.Parallel()
 	playSequences(t, numberFromEnv(t, "CONVERGE_SEED", 1), numberFromEnv(t, "CONVERGE_SEQUENCES", 15))
 }
 
-func TestListeningClientsWithMoreSeeds_Long(t *testing.T) { playSequences(t, 16, 85) }
+func TestListeningClientsWithMoreSeeds_Long(t *testing.T) {
+	t.Parallel()
+	playSequences(t, 16, 85)
+}
 
 func playSequences(t *testing.T, first, count uint64) {
 	for i := range count {

@@ -95,6 +95,7 @@ func TestSlowListShortensTheWaitOnlyOfCallersWhoShareIt(t *testing.T) {
 }
 
 func TestIdleClientsShareTheirRetries_Long(t *testing.T) {
+	t.Parallel()
 	for _, when := range []string{"before they connect", "while they listen"} {
 		t.Run("the upstream fails "+when, func(t *testing.T) {
 			eachEra(t, func(t *testing.T, r *rig, modern bool) {
@@ -152,6 +153,7 @@ func TestClientWhoseListAloneFailsRetriesRarely(t *testing.T) {
 }
 
 func TestChangeOfPoliciesIsJudgedWithoutTheUpstream_Long(t *testing.T) {
+	t.Parallel()
 	for _, region := range []string{"this region", "another region"} {
 		t.Run(region, func(t *testing.T) {
 			eachEra(t, func(t *testing.T, r *rig, modern bool) {

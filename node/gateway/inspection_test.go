@@ -109,6 +109,7 @@ type callBuilder func(tool string) (string, http.Header)
 const plantedMessages = 40
 
 func TestAMarkedValueNeverReachesAnUpstreamUninspected(t *testing.T) {
+	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 0))
 	eachInspection(t, true, func(t *testing.T, s *server, c caller, values []string, request callBuilder) {
 		tap := c.tapUpstreams()
@@ -128,6 +129,7 @@ func TestAMarkedValueNeverReachesAnUpstreamUninspected(t *testing.T) {
 }
 
 func TestAMarkedValueNeverReachesAClientUninspected(t *testing.T) {
+	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 0))
 	const reply = `{"jsonrpc":"2.0","id":"$ID","result":{"content":[{"type":"text","text":"{\"a\":\"%s\"}"}],` +
 		`"structuredContent":{"a":1,"b":[{}]}}}`

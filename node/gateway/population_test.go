@@ -383,6 +383,7 @@ func TestSlowUpstreamKeepsItsToolsForAClientThatSharedItsList(t *testing.T) {
 
 // The upstreams stand in for a busy processor: together they finish 333 lists a second.
 func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
+	t.Parallel()
 	withRig(t, func(t *testing.T, r *rig) {
 		processor := make(chan struct{}, 1)
 		for i := range 20 {
@@ -410,6 +411,7 @@ func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
 }
 
 func TestSessionInUseOutlastsDays_Long(t *testing.T) {
+	t.Parallel()
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "").initialize()

@@ -14,6 +14,7 @@ import (
 )
 
 func TestSentCallOutlivesItsTokenByAnHourAtMost_Long(t *testing.T) {
+	t.Parallel()
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		call := c.call("streaming")
 		time.Sleep(tokenLifetime + access.ExpiryGrace - time.Second)
