@@ -11,6 +11,7 @@ import (
 
 // Pipelines and laptops are upgraded later than the cluster, and the previous release does not know deny rules.
 func TestUpgradeKeepsDenyRulesFromAnOlderCommandLine(t *testing.T) {
+	t.Parallel()
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"agents": []string{"intern"}, "tools": []string{"ledger/pay"}}}
 	u.must(u.Cluster.put(ctx, "policies", "Policy", "except", object{"deny": rules}))

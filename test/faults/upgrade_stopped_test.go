@@ -23,6 +23,7 @@ import (
 
 // There is no rolling upgrade from a release before the previous one. The cluster is stopped, and then started with the current version.
 func TestUpgradeOfAStoppedClusterSkipsARelease(t *testing.T) {
+	t.Parallel()
 	releases := strings.Fields(os.Getenv("EARLIER"))
 	if len(releases) == 0 {
 		t.Fatal("EARLIER names no directory with an earlier release: run make test-upgrade, which builds them")
@@ -53,6 +54,7 @@ func formEarlier(t *testing.T, earlier string) (context.Context, *upgrade) {
 // A stopped cluster of 0.4.0 that starts with compatible-with gains the features of the previous release, and can go on with that release
 // until the upgrade is finished.
 func TestUpgradeOfAStoppedClusterCanBeHeldAtThePreviousRelease(t *testing.T) {
+	t.Parallel()
 	ctx, u := formEarlier(t, filepath.Join(os.Getenv("OLDEST_HELD"), "sallyport"))
 	released, before := filepath.Join(os.Getenv("RELEASED"), "sallyport"), u.freshToken(ctx)
 	u.Cluster.program = u.today
