@@ -99,14 +99,12 @@ var authorizeURL = regexp.MustCompile(`https://127\.0\.0\.1:\d+/oauth/authorize\
 
 // The agents know only the gateway's URL.
 func TestCodingAgentsSignInByURL(t *testing.T) {
-	t.Run("at home", func(t *testing.T) {
-		gateway := startNode(t, everythingServer(t, modern))
-		idp := startEmbedded(t, gateway, "alice")
-		gateway.apply(t, fmt.Sprintf(forAgents, gateway.url, idp.Issuer(), idp.ClientSecret("sallyport").ExposeString()))
-		comeBack := useCodingAgents(t, gateway, newPerson(t, gateway, "corp", "alice"))
-		time.Sleep(lifetime) // of what they have: all have to renew it
-		comeBack()
-	})
+	home := startNode(t, everythingServer(t, modern))
+	idp := startEmbedded(t, home, "alice")
+	home.apply(t, fmt.Sprintf(forAgents, home.url, idp.Issuer(), idp.ClientSecret("sallyport").ExposeString()))
+	comeBack := useCodingAgents(t, home, newPerson(t, home, "corp", "alice"))
+	tokensExpired := time.After(lifetime)
+
 	t.Run("behind a proxy", func(t *testing.T) {
 		company := startCompany(t)
 		gateway := startNode(t, everythingServer(t, modern))
@@ -114,6 +112,9 @@ func TestCodingAgentsSignInByURL(t *testing.T) {
 		gateway.apply(t, fmt.Sprintf(forAgents, gateway.url, company.issuer, oddSecret))
 		useCodingAgents(t, gateway, alice)
 	})
+
+	<-tokensExpired // so that every agent at home has to renew its token
+	comeBack()
 }
 
 // useCodingAgents has a user sign in with each coding agent, and returns a function that uses them again.
