@@ -159,7 +159,7 @@ func (n *writingNode) byConsole(e resourceEdit) editReport {
 	}
 	got := o.post(path+action, form.Encode())
 	if asked := regexp.MustCompile(`name="accepted" value="([^"]+)"`).FindStringSubmatch(got.text); asked != nil {
-		form.Set("accepted", asked[1])
+		form.Set("accepted", html.UnescapeString(asked[1]))
 		got = o.post(path+action, form.Encode())
 	}
 	text := html.UnescapeString(regexp.MustCompile(`</?code>`).ReplaceAllString(got.text, "`"))
