@@ -72,6 +72,7 @@ func TestUnresponsivePeerTimesOutButAQuietStreamStaysOpen(t *testing.T) {
 		if took < 3*time.Second || took > peerIdleTimeout+peerKeepAlive {
 			t.Errorf("the dead peer was detected after %s, want about 6s", took)
 		}
+		synctest.Wait() // quic-go fails the streams before it ends the connection's context
 		if _, ok := a.RTT("node-b"); ok {
 			t.Error("RTT is known for a dead connection")
 		}
