@@ -14,11 +14,17 @@ func TestConsoleShowsFirstStepsUntilTheFirstCall(t *testing.T) {
 	f, p, o := newWiki(t)
 	f.apply(&raftfsm.DeletePolicy{Name: "all"})
 	first := o.open(o.base)
-	o.shows(first, http.StatusOK, "Give access to crm")
+	awaitStep := func(step string) { // the steps appear only once the node has counted its audit records
+		f.reached("the step "+step, func() bool {
+			first = o.open(o.base)
+			return strings.Contains(first.text, step)
+		})
+	}
+	awaitStep("Give access to crm")
 	o.shows(first, http.StatusOK, "<h2>Health")
 	hold(t, "two steps done and no charts", strings.Count(first.text, "(done)") == 2 && !strings.Contains(first.text, "chart"), first.text)
 	p.apply("Policy", "policies/a", `{"allow":[{"agents":["A"],"tools":["wiki/*"]}]}`)
-	o.shows(o.open(o.base), http.StatusOK, "Issue a token for A")
+	awaitStep("Issue a token for A")
 	f.serves(p.rt, "wiki")
 	f.reached("the charts", func() bool { return strings.Contains(o.open(o.base).text, "chart") })
 }

@@ -38,6 +38,15 @@ const control = (name, within = page) =>
 const press = (name, within) => Promise.all([page.waitForEvent('load'), control(name, within).press('Enter')]);
 const unfold = (name) => page.locator('summary').filter({ hasText: name }).first().press('Enter');
 
+// reloadUntil waits for an element that depends on the node's background work, on a page that does not update itself.
+async function reloadUntil(element) {
+  const deadline = Date.now() + 60_000;
+  while (!(await element.count())) {
+    assert.ok(Date.now() < deadline, `${element} has not appeared`);
+    await element.page().reload();
+  }
+}
+
 async function previewAndApply() {
   await press('Preview');
   await press('Apply');
@@ -119,6 +128,7 @@ async function connectApp(t, address) {
 
 step('Grace confirms the address', async () => {
   await signInToConsole(ADMIN_TOKEN);
+  await reloadUntil(page.getByText('Four steps'));
   await inspect('first-steps');
   await press('Set up sign-in');
   await inspect('address');
@@ -184,7 +194,7 @@ async function addServer(server, url) {
   await fill('Name', server);
   await fill('Complete header value', 'Bearer the-first-key');
   await press('Add upstream');
-  await sees(`${server}/refund`);
+  await reloadUntil(page.getByText(`${server}/refund`).filter({ visible: true }));
 }
 
 async function giveToGroup() {
@@ -236,7 +246,8 @@ async function requireApproval(server) {
   const refund = call(apps.kim, server, 'refund');
   const approver = await grace.context().newPage();
   const request = approver.locator('main a[href*="/approvals/"]').filter({ hasText: server });
-  for (let tries = 0; tries < 100 && !(await request.count()); tries++) await approver.goto('/approvals');
+  await approver.goto('/approvals');
+  await reloadUntil(request);
   await request.first().click();
   await control('Approve this one call', approver).click();
   await approver.getByText('Approved by').waitFor();
@@ -301,6 +312,7 @@ function sharedTasks(who, server) {
 
 step('she adds a server with a key, and gives it to a group that she is not in', async () => {
   await press('Overview');
+  await reloadUntil(page.getByText('Four steps'));
   await addServer('desk', SERVER);
   await giveToGroup();
 });
