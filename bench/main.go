@@ -1,5 +1,5 @@
 // Command sallyport-bench generates load and measures gateways: either ones that it starts on this machine, or any URL that it is given.
-// See docs/benchmarks.md.
+// See docs/review/benchmarks.md.
 package main
 
 import (

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// In these tests, an edge tries what the table in docs/security.md says that it cannot do. node/server/compromised_edge_test.go lists the
-// tests for all its cells.
+// In these tests, an edge tries what the table in docs/review/security.md says that it cannot do. node/server/compromised_edge_test.go
+// lists the tests for all its cells.
 
 func TestEdgeCannotRenewItsWayToAnotherNameOrURL(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {

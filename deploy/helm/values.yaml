@@ -1,4 +1,4 @@
-# The manual is docs/kubernetes.md. NAME below is the release's name, with "-sallyport" added unless it contains that word.
+# The manual is docs/operate/kubernetes.md. NAME below is the release's name, with "-sallyport" added unless it contains that word.
 
 # Replaces NAME. At most 45 characters.
 fullnameOverride: ""

@@ -18,10 +18,10 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// manual returns the shell blocks of a section of docs/install.md as one script.
+// manual returns the shell blocks of a section of docs/operate/install.md as one script.
 func manual(t *testing.T, heading string) string {
 	t.Helper()
-	return pageScript(t, "install.md", heading)
+	return pageScript(t, "operate/install.md", heading)
 }
 
 func pageScript(t *testing.T, page, heading string) string {
@@ -104,7 +104,7 @@ func firstCall(t *testing.T, shell func(script string) string) {
 	defer listener.Close()
 	go http.Serve(listener, mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, nil))
 
-	out := shell(pageScript(t, "quickstart.md", "Make a first call"))
+	out := shell(pageScript(t, "start/quickstart.md", "Make a first call"))
 	t.Log(out)
 	wantText(t, out, "Greets a person", "Hello, Ada", "mine/greet")
 }

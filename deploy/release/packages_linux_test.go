@@ -39,10 +39,10 @@ func TestInstallDeb(t *testing.T) {
 		r.write(t, name, control[name].Data, control[name].Mode)
 		return run(t, r.command(user{}, nil, append([]string{"/" + name}, args...)...))
 	}
-	wantText(t, maintainerScript("postinst", "configure", ""), "/usr/share/doc/sallyport/install.md")
+	wantText(t, maintainerScript("postinst", "configure", ""), "/usr/share/doc/sallyport/operate/install.md")
 
 	for name, text := range map[string]string{
-		"doc/sallyport/install.md":                 "From a package",
+		"doc/sallyport/operate/install.md":         "From a package",
 		"doc/sallyport/copyright":                  "github.com/hashicorp/raft v",
 		"bash-completion/completions/sallyport":    "__start_sallyport",
 		"zsh/vendor-completions/_sallyport":        "#compdef sallyport",

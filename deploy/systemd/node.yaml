@@ -1,7 +1,7 @@
 # Settings of this node. The keys are the flags of `sallyport node start`: see `man sallyport-node-start`.
 #
 # Do not add `bootstrap` here: if the data disk were ever not mounted, the node would create a new, empty cluster.
-# /usr/share/doc/sallyport/install.md shows how to create a cluster or join one.
+# /usr/share/doc/sallyport/operate/install.md shows how to create a cluster or join one.
 
 data-dir: /var/lib/sallyport
 

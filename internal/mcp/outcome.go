@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// MayHaveRun are the words by which a failure says that a tool call is not safe to repeat. docs/errors.md promises them to clients.
+	// MayHaveRun are the words by which a failure says that a tool call is not safe to repeat. docs/reference/errors.md promises them to
+	// clients.
 	MayHaveRun = "the call may have run"
 	// AdviceMayHaveRun is the whole warning.
 	AdviceMayHaveRun = MayHaveRun + ": check its effects before you repeat it"

@@ -53,7 +53,7 @@ const (
 	settleTime  = 4 * time.Minute
 	silenceTime = 2 * time.Minute
 
-	// These times are from docs/upstreams.md. No sequence reaches the two hours for which a legacy client's call counts.
+	// These times are from docs/reference/mcp.md. No sequence reaches the two hours for which a legacy client's call counts.
 	modernUseTime   = 10 * time.Minute
 	defaultListTime = time.Minute
 )

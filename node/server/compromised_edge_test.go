@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Each cell under "It cannot" in the table of a compromised edge (docs/security.md) has tests in which an edge tries it:
+// Each cell under "It cannot" in the table of a compromised edge (docs/review/security.md) has tests in which an edge tries it:
 //
 //	read secrets                   TestEdgeCannotReadOtherRegionsOrTheVotersSecrets
 //	change resources               TestEdgeCannotAdministerWithoutAToken

@@ -14,7 +14,7 @@ import (
 )
 
 // routesBetweenNodes lists every request between nodes: its callers, its size in KiB, and the rate for each edge. Before you open one to
-// edges, check it against the table of a compromised edge in docs/security.md.
+// edges, check it against the table of a compromised edge in docs/review/security.md.
 const routesBetweenNodes = `
 POST /approvals/decide             voters        64
 POST /approvals/withdraw           voters        64

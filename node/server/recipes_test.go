@@ -16,7 +16,7 @@ import (
 // applyEntraRecipe applies the manual's recipe for the tenant, without SCIM. changes are further replacements.
 func (x *tenant) applyEntraRecipe(changes ...string) {
 	x.t.Helper()
-	x.applyRecipe("docs/providers.md", "Entra ID", append(changes,
+	x.applyRecipe("docs/reference/providers.md", "Entra ID", append(changes,
 		"https://login.microsoftonline.com/TENANT/v2.0", x.company.Issuer(), "CLIENT-ID", oauthtest.ClientID,
 		"https://files.example/mcp", x.files.URL, "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}, grace: 72h}\n", "",
 		"spec:\n", "spec:\n  caCert: {valueFrom: {env: CA}}\n")...)
@@ -90,7 +90,7 @@ func TestRecipeAdmitsOnlyChosenClients(t *testing.T) {
 	_, typed := x.send(n, http.MethodPost, "/oauth/register", metadata, "Content-Type", "application/json")
 	id, _ := typed["client_id"].(string)
 	secret, _ := typed["client_secret"].(string)
-	x.applyRecipe("docs/clients.md", "Admit only chosen clients", "CLIENT-ID", id)
+	x.applyRecipe("docs/reference/clients.md", "Admit only chosen clients", "CLIENT-ID", id)
 	x.opens("notes", x.userToken("bob", map[string]any{"azp": id}))
 	x.answers("notes", x.userToken("bob", nil), http.StatusOK, "is not allowed")
 	withoutUser := (&platform{c: x.callers, name: id, token: secret}).ask(n, "", map[string]string{"grant_type": "client_credentials"})

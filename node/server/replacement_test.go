@@ -27,7 +27,7 @@ type editorSession struct {
 	tool string
 }
 
-// The operator follows "Replace a machine" in docs/cluster.md for every voter and an edge. The last of each role is dead by then.
+// The operator follows "Replace a machine" in docs/operate/add-nodes.md for every voter and an edge. The last of each role is dead by then.
 func TestReplacingEveryMachineEndsNoSessionAndLosesNoAccount_Long(t *testing.T) {
 	d := newDrill(t)
 	r := &replacement{drill: d, people: []*leaver{d.busy, d.idle, d.gone}, sessions: map[*fixture][]editorSession{}}

@@ -28,14 +28,14 @@
 // A sixth test races retries of approved calls at three nodes while leaders die, and checks that the upstream sees each call at most once,
 // and none that was not approved.
 //
-// A seventh test goes through the table in docs/production.md, including disks without free bytes or inodes.
+// A seventh test goes through the table in docs/operate/production.md, including disks without free bytes or inodes.
 //
 // Another overloads the leader with large results and uploads, and checks its memory, its leadership and a bystander's calls.
 //
 // Another injects panics into the parser of tool lists and into a background job, and checks the conditions and a bystander's calls.
 //
 // Two tests make a command panic. The leader must refuse it while a bystander's calls succeed. If it is committed nevertheless, the steps
-// in docs/cluster.md must bring the cluster back.
+// in docs/operate/add-nodes.md must bring the cluster back.
 //
 // With the additional tag upgrade, a cluster of the last release is upgraded node by node while clients work: run make test-upgrade.
 //

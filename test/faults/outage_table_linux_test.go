@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// outages is a cluster with everything that the table in docs/production.md speaks of.
+// outages is a cluster with everything that the table in docs/operate/production.md speaks of.
 type outages struct {
 	scenario
 	hub     *hub
@@ -31,7 +31,7 @@ type outages struct {
 	job     token // a token of the identity provider
 }
 
-// TestOutagesStopOnlyWhatTheManualSays has one subtest for each row of the table in docs/production.md. Other tests cover the rest:
+// TestOutagesStopOnlyWhatTheManualSays has one subtest for each row of the table in docs/operate/production.md. Other tests cover the rest:
 //
 //   - revocations without a majority or in a region that is cut off: TestRevocationsHoldThroughPartitionsAndPauses
 //   - allowances: TestEdgeServesThroughAPartitionUnderAnAllowance

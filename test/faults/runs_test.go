@@ -19,7 +19,7 @@ import (
 const (
 	// payTime is how long the tool pay runs. Most faults and revocations meet such a call before its response has begun.
 	payTime = 1500 * time.Millisecond
-	// mayHaveRun are the words without which docs/promises.md calls a failure safe to repeat.
+	// mayHaveRun are the words without which docs/review/promises.md calls a failure safe to repeat.
 	mayHaveRun = "the call may have run"
 )
 

@@ -37,8 +37,8 @@ const (
 	books           = "books"         // the upstream that takes the gateway's own tokens
 )
 
-// The nodes are replaced one after another, as docs/upgrade.md describes. Whichever version leads, no call may fail, no write may be lost,
-// no refresh token may be sent twice, and revoked tokens must stay refused.
+// The nodes are replaced one after another, as docs/operate/upgrade.md describes. Whichever version leads, no call may fail, no write
+// may be lost, no refresh token may be sent twice, and revoked tokens must stay refused.
 func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 	u := newUpgrade(t)
 	var busy sync.WaitGroup

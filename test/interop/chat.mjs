@@ -169,7 +169,7 @@ test('a form without its token and a callback with the wrong state are refused, 
 });
 
 test('the program in "Build an agent" acts for each user', () => {
-  const page = readFileSync(`${REPOSITORY}/docs/build-an-agent.md`, 'utf8');
+  const page = readFileSync(`${REPOSITORY}/docs/start/build-an-agent.md`, 'utf8');
   const program = page.match(/`call\.mjs`:\s+```js\n(.+?)```/s)[1].replace('https://gateway.example', gateway);
   for (const [user, appointment] of [['kim', /Welcome, with IT/], ['grace', /Lunch with Howard/]]) {
     writeFileSync(`${app.dir}/user.token`, sallyport(['token', 'issue', '--agent', 'Chat', '--user', `corp#${user}`]));

@@ -63,7 +63,7 @@ func TestManualListsThePermittedDifferences(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/upstreams.md")
+	page, err := os.ReadFile("../../docs/reference/mcp.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestManualListsThePermittedDifferences(t *testing.T) {
 		fmt.Fprintln(&listed, strings.TrimSpace(cells[1]), "|", strings.TrimSpace(cells[2]))
 	}
 	if listed.String() != printed {
-		t.Errorf("docs/upstreams.md lists the differences\n%s\nwant those that the test permits:\n%s", &listed, printed)
+		t.Errorf("docs/reference/mcp.md lists the differences\n%s\nwant those that the test permits:\n%s", &listed, printed)
 	}
 }
 

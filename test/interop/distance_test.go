@@ -91,7 +91,8 @@ metadata: {name: oauth%[1]d}
 spec: {url: %[2]q, credential: {grant: client_credentials, tokenURL: %[3]q, clientID: gateway, clientSecret: made-up-secret}}
 `
 
-// TestRoundTripsAtADistantEdge measures the round trips that docs/cluster.md lists. It depends on time, so it needs ROUND_TRIPS=1.
+// TestRoundTripsAtADistantEdge measures the round trips that docs/operate/add-nodes.md lists. It depends on time, so it needs
+// ROUND_TRIPS=1.
 func TestRoundTripsAtADistantEdge(t *testing.T) {
 	if os.Getenv("ROUND_TRIPS") == "" {
 		t.Skip("set ROUND_TRIPS=1 to measure")

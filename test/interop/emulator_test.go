@@ -69,7 +69,7 @@ func TestRecipesSignInAtEmulators(t *testing.T) {
 			seed := fmt.Sprintf(`{%s,"oauth_clients":[{"client_id":"gateway","client_secret":"secret","name":"Gateway",`+
 				`"redirect_uris":["%s/callback"],"auth_server_id":"org"}]}`, c.seed, n.url)
 			provider.startScript(t, nil, func(port string) []string { return []string{"emulator.mjs", c.service, port, provider.URL, seed} })
-			recipe, err := manual.Recipe(os.DirFS("../.."), "docs/providers.md", c.heading,
+			recipe, err := manual.Recipe(os.DirFS("../.."), "docs/reference/providers.md", c.heading,
 				append(c.replacements, c.host, provider.URL, "CLIENT-ID", "gateway", "{valueFrom: {env: CORP_SECRET}}", "secret")...)
 			if err != nil {
 				t.Fatal(err)

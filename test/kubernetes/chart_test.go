@@ -66,7 +66,7 @@ metadata: {name: greet}
 spec: {allow: [{agents: [Tester], tools: [greeter/greet]}]}
 `
 
-// TestChart follows docs/kubernetes.md. All steps share one installation.
+// TestChart follows docs/operate/kubernetes.md. All steps share one installation.
 func TestChart(t *testing.T) {
 	t.Setenv("SALLYPORT_CACERT", caFile)
 	step := func(name string, f func(*testing.T)) bool {

@@ -30,12 +30,12 @@ const generatedMark = "<!-- The rest of this page is generated from the code by 
 func TestManualReference(t *testing.T) {
 	auditComments := fieldComments(t, repository+"/node/audit")
 	for name, generated := range map[string]string{
-		"commands.md":  commandReference(),
-		"resources.md": resourceReference(t),
-		"teams.md":     teamReference(t),
-		"errors.md":    errorReference(t),
-		"providers.md": providerReference(),
-		"audit.md":     fieldHeader + fieldRows(t, auditComments, reflect.TypeFor[audit.Record](), "", map[reflect.Type]string{}),
+		"reference/commands.md":  commandReference(),
+		"reference/resources.md": resourceReference(t),
+		"guides/teams.md":        teamReference(t),
+		"reference/errors.md":    errorReference(t),
+		"reference/providers.md": providerReference(),
+		"reference/audit.md":     fieldHeader + fieldRows(t, auditComments, reflect.TypeFor[audit.Record](), "", map[reflect.Type]string{}),
 	} {
 		path := filepath.Join(repository, "docs", name)
 		page, err := os.ReadFile(path)

@@ -129,7 +129,7 @@ func TestManualDeclaresEachResourceOnce(t *testing.T) {
 	inDemo := len(declared)
 	for _, page := range manualPages(t) {
 		// A reader follows only one of the recipes, and the reference only shows the form of a document.
-		if !strings.HasPrefix(page.Path, "docs/") || page.Path == "docs/providers.md" || page.Path == "docs/resources.md" {
+		if !strings.HasPrefix(page.Path, "docs/") || page.Path == "docs/reference/providers.md" || page.Path == "docs/reference/resources.md" {
 			continue
 		}
 		for _, block := range page.Blocks {
@@ -188,7 +188,7 @@ func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	page, err := fs.ReadFile(root, "docs/troubleshooting.md")
+	page, err := fs.ReadFile(root, "docs/reference/troubleshooting.md")
 	firstCells := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllSubmatch(page, -1)
 	if err != nil || len(firstCells) == 0 {
 		t.Fatalf("found %d messages (err %v), want some", len(firstCells), err)

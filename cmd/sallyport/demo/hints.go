@@ -44,7 +44,7 @@ func briefHints(s *screen, p location) {
 	s.verbatim(" " + p.gateway + "/servers")
 	s.gap()
 	s.paragraph("`sallyport demo --verbose` shows every request and check, and more to try.\n" +
-		"Ctrl-C stops the demo. For your own servers, see docs/quickstart.md.")
+		"Ctrl-C stops the demo. For your own servers, see docs/start/quickstart.md.")
 }
 
 // hints prints example commands and client settings for the running demo.
@@ -139,11 +139,11 @@ npx -y @modelcontextprotocol/inspector --cli --method tools/list \
 // nextSteps prints the last section of the demo.
 func nextSteps(s *screen) {
 	s.heading("Where to go next")
-	s.verbatim(`Run a node of your own             docs/quickstart.md
-Build an agent for your users      docs/build-an-agent.md
+	s.verbatim(`Run a node of your own             docs/start/quickstart.md
+Build an agent for your users      docs/start/build-an-agent.md
 Take over a client's servers       sallyport import --help
-Let users sign in                  docs/identity-providers.md
-Run three nodes in production      docs/cluster.md
+Let users sign in                  docs/reference/identity.md
+Run three nodes in production      docs/operate/add-nodes.md
 `)
 	s.gap()
 }

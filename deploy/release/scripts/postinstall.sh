@@ -24,5 +24,5 @@ fi
 
 # A first installation: dpkg names no previous version, rpm counts one instance.
 case "$1:${2-}" in
-configure: | 1:) echo 'sallyport: to create a cluster or join one, see /usr/share/doc/sallyport/install.md' ;;
+configure: | 1:) echo 'sallyport: to create a cluster or join one, see /usr/share/doc/sallyport/operate/install.md' ;;
 esac

@@ -16,7 +16,7 @@ var (
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
 	// mention is a page that code or a deployment file names, in the repository or as a package installs it.
-	mention = regexp.MustCompile(`(?:[^/\w]docs|\.\./docs|/doc/sallyport)/([a-z-]+\.md(?:#[\w-]+)?)`)
+	mention = regexp.MustCompile(`(?:[^/\w]docs|\.\./docs|/doc/sallyport)/([a-z0-9/-]+\.md(?:#[\w-]+)?)`)
 )
 
 func TestDocumentationHasNoBrokenLinks(t *testing.T) {

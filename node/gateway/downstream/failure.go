@@ -22,7 +22,8 @@ const connectInput, confirmInput = "sallyport-connect", "sallyport-confirm"
 
 var contentProblem = []string{"application/problem+json"}
 
-// Fail implements pipeline.Sink. It writes an HTTP error, a JSON-RPC error or a failed tool result; docs/errors.md says which is used when.
+// Fail implements pipeline.Sink. It writes an HTTP error, a JSON-RPC error or a failed tool result; docs/reference/errors.md says
+// which is used when.
 func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 // Classes returns the sorted names of the built-in data classes.
 func Classes() []string { return slices.Sorted(maps.Keys(classes())) }
 
-// classes returns the search function of each built-in class. docs/redaction.md lists the formats that they match. Every match
+// classes returns the search function of each built-in class. docs/reference/redaction.md lists the formats that they match. Every match
 // must contain a digit or an @: see mayHaveClass.
 func classes() map[string]search {
 	return map[string]search{

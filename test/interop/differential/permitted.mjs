@@ -1,4 +1,4 @@
-// The permitted differences from a direct connection. A test compares their names and endpoints with the table in docs/upstreams.md.
+// The permitted differences from a direct connection. A test compares their names and endpoints with the table in docs/reference/mcp.md.
 // hide removes one difference from a session's events. It is applied to the direct session too.
 import { isDeepStrictEqual } from 'node:util';
 
