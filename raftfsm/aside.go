@@ -20,7 +20,7 @@ type Aside struct {
 	Until int64 `cbor:"1,keyasint"`
 	// Recipient is the recipientDigest of the upstream that the user accepted.
 	Recipient [sha256.Size]byte `cbor:"2,keyasint"`
-	// UserIssuer is the issuer at which the user's subject names the account's owner.
+	// UserIssuer is the issuer at which the user's subject names the account's owner. It is empty for a shared account.
 	UserIssuer string `cbor:"3,keyasint"`
 	// NeedsSignIn is set from when the user's record is deleted until the user signs in at UserIssuer. They may have left meanwhile.
 	NeedsSignIn bool `cbor:"4,keyasint,omitempty"`
@@ -53,6 +53,9 @@ func (u *Upstream) recipientDigest() [sha256.Size]byte {
 	for _, name := range slices.Sorted(maps.Keys(u.TokenParams)) {
 		fields = append(fields, "parameter "+name, u.TokenParams[name])
 	}
+	if u.SharedAccount {
+		fields = append(fields, "shared")
+	}
 	var encoded []byte
 	for _, field := range fields {
 		encoded = fmt.Appendf(encoded, "%d:%s", len(field), field)
@@ -72,10 +75,10 @@ func (u *Upstream) IsMoveOf(o *Upstream) bool {
 	return unmoved.sameBinding(o)
 }
 
-// IsAccount reports whether a user connected or entered the credential, so that only that user can replace it.
+// IsAccount reports whether a person connected or entered the credential, so that the gateway cannot replace it by itself.
 func (r *Credential) IsAccount() bool { return !r.Shared() && !r.IsIdentity() && !r.Grant.OnBehalf() }
 
-// User returns the id of the user whose credential this is. It has no meaning for a shared credential.
+// User returns the id of the user whose credential this is. It has no meaning for a shared credential or a shared account.
 func (r *Credential) User() string { return strings.TrimPrefix(r.Subject, UserSubject("")) }
 
 // asideDeadline returns 0 unless the credential is set aside.
@@ -98,18 +101,30 @@ func setAside(tx *txn, before View, list []*Credential, now, until int64) {
 			continue
 		}
 		u, hasUpstream := before.Upstream(old.Upstream)
-		p, hasProvider := before.IdentityProvider(providerName(old.User()))
-		if !hasUpstream || !hasProvider {
+		userIssuer, isKnown := before.userIssuerOf(old)
+		if !hasUpstream || !isKnown {
 			continue
 		}
 		if _, known := digests[u.Name]; !known {
 			digests[u.Name] = u.recipientDigest()
 		}
 		next := *old
-		next.Aside = &Aside{Until: until, Recipient: digests[u.Name], UserIssuer: p.Issuer, RefreshTime: old.RefreshTime}
+		next.Aside = &Aside{Until: until, Recipient: digests[u.Name], UserIssuer: userIssuer, RefreshTime: old.RefreshTime}
 		next.State, next.RefreshTime = CredentialAside, 0
 		next.save(tx, now)
 	}
+}
+
+// userIssuerOf returns the Aside.UserIssuer for an account. ok is false if its user's identity provider no longer exists.
+func (v View) userIssuerOf(c *Credential) (issuer string, ok bool) {
+	if c.IsSharedAccount() {
+		return "", true
+	}
+	p, ok := v.IdentityProvider(providerName(c.User()))
+	if !ok {
+		return "", false
+	}
+	return p.Issuer, true
 }
 
 // setNeedsSignIn changes Aside.NeedsSignIn in a copy of a credential, and returns that copy.

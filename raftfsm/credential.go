@@ -89,6 +89,8 @@ type Credential struct {
 	FirstGeneration uint64 `cbor:"125,keyasint,omitempty" since:"12"`
 	// RenewalWindow is how soon a refresh must follow the previous one to keep the grant, in milliseconds, or 0 if no such time is known.
 	RenewalWindow int64 `cbor:"130,keyasint,omitempty" since:"12"`
+	// ConnectedBy is the id of the administrator who connected a shared account. The account outlives that user.
+	ConnectedBy string `cbor:"200,keyasint,omitempty" since:"13"`
 }
 
 // SameAccountSince returns the earliest generation that belongs to the same account as the present one. A refresh keeps the account, but a
@@ -103,7 +105,7 @@ func (r *Credential) SameAccountSince() uint64 {
 	return r.Generation
 }
 
-// The subjects of the credentials that all callers of an upstream share.
+// The subjects of the credentials that come from an upstream's configuration, and that all its callers share.
 const (
 	SubjectGateway = "gateway" // the result of the upstream's grant
 	SubjectURL     = "url"     // the query of the upstream's URL
@@ -111,7 +113,7 @@ const (
 	SubjectTLS     = "tls"     // the key of Upstream.ClientCert
 )
 
-// Shared reports whether the credential belongs to the gateway rather than to a user.
+// Shared reports whether the credential comes from the upstream's configuration. It is false for accounts, even a shared account.
 func (r *Credential) Shared() bool {
 	return r.Subject == SubjectGateway || r.Subject == SubjectURL || r.Subject == SubjectHeaders || r.Subject == SubjectTLS
 }
@@ -148,8 +150,10 @@ func (v View) WatchCredential(id string) Watch {
 }
 
 // WatchAccounts fires when one of a user's credentials is created, changed or deleted.
-func (v View) WatchAccounts(user string) Watch {
-	return Watch{store.WatchKey(v.db, credentialsBySubject, UserSubject(user))}
+func (v View) WatchAccounts(user string) Watch { return v.watchSubject(UserSubject(user)) }
+
+func (v View) watchSubject(subject string) Watch {
+	return Watch{store.WatchKey(v.db, credentialsBySubject, subject)}
 }
 
 // CredentialsOf lists the credentials of a subject.
@@ -184,11 +188,17 @@ func (v View) CredentialsAt(upstream string) iter.Seq[*Credential] {
 // WatchCredentials fires when any credential changes.
 func (v View) WatchCredentials() Watch { return watchTable(v, tableCredentials) }
 
-// Connecting reports whether d's user is about to receive new tokens from the same issuer and client: an authorization code arrived at or
-// after since, in Unix milliseconds, and its flow has not finished.
+// Connecting reports whether d's subject is about to receive new tokens from the same issuer and client: an authorization code arrived
+// at or after since, in Unix milliseconds, and its flow has not finished.
 func (v View) Connecting(d *PendingTokenRevocation, since int64) bool {
-	user := strings.TrimPrefix(d.subject(), UserSubject(""))
-	for f := range v.FlowsOf(user) {
+	flows := v.Flows() // any administrator may be connecting a shared account
+	if user, ok := strings.CutPrefix(d.subject(), UserSubject("")); ok {
+		flows = v.FlowsOf(user)
+	}
+	for f := range flows {
+		if f.Subject() != d.subject() {
+			continue
+		}
 		if f.Attempt != nil && f.Attempt.BeginTime >= since && !f.Done && f.Issuer == d.Issuer && f.ClientID == d.ClientID {
 			return true
 		}
@@ -196,9 +206,9 @@ func (v View) Connecting(d *PendingTokenRevocation, since int64) bool {
 	return false
 }
 
-// isUsable reports whether the credential still gives access, or will if an edit is undone, through an unexpired access token or a
+// IsUsable reports whether the credential still gives access, or will if an edit is undone, through an unexpired access token or a
 // usable refresh token.
-func (r *Credential) isUsable(now int64) bool {
+func (r *Credential) IsUsable(now int64) bool {
 	switch r.State {
 	case CredentialActive, CredentialAside:
 		return len(r.RefreshHash) > 0 || r.ExpireTime == 0 || r.ExpireTime > now

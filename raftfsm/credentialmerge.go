@@ -25,6 +25,8 @@ func (m *merge) credentials() error {
 		next.Attempt = nil // an outbox may still have the response, with a refresh token that has been spent since
 		if m.credentialRevoked(c) {
 			next.State, next.RevokedIndex = CredentialRevoked, m.tx.index
+		}
+		if m.credentialRevoked(c) || c.IsSharedAccount() && m.userRevoked(c.ConnectedBy) {
 			next.Account, next.Claims, next.Problem = "", "", "" // the user may have been erased since
 		}
 		hasValue, err := m.restoreValue(&next)

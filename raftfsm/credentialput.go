@@ -96,11 +96,11 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if n.Upstream != f.Upstream || n.Subject != UserSubject(f.User) || n.ID != CredentialID(n.Upstream, n.Subject) ||
+	if n.Upstream != f.Upstream || n.Subject != f.Subject() || n.ID != CredentialID(n.Upstream, n.Subject) ||
 		n.State != CredentialActive || len(n.Sealed) == 0 {
 		return nil, ErrInvalid
 	}
-	if u.Grant != GrantAuthorizationCode || u.BindingIndex != f.UpstreamIndex {
+	if u.Grant != GrantAuthorizationCode || u.BindingIndex != f.UpstreamIndex || n.Subject != u.SubjectFor(f.User) {
 		return nil, ErrConflict
 	}
 	if err := checkSealed(tx, n, u.Regions); err != nil {
@@ -131,6 +131,9 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	n.RevocationURL = f.RevocationURL
 	n.ClientID = f.ClientID
 	n.Resource = f.Resource
+	if f.Shared {
+		n.ConnectedBy = f.User
+	}
 	n.UpstreamIndex, n.ObtainTime = u.BindingIndex, c.Time
 	n.Attempt = nil
 	n.LastAttempt = c.Attempt

@@ -51,7 +51,7 @@ func (u *User) erase(tx *txn, now int64) error {
 }
 
 func eraseFromCredentials(tx *txn, user string) {
-	for _, held := range credentialsOfUser(tx, user) {
+	for _, held := range append(credentialsOfUser(tx, user), sharedAccountsConnectedBy(tx, user)...) {
 		next := *held
 		next.Account, next.Claims, next.Problem = "", "", "" // the last two can quote the authorization server
 		put(tx, tableCredentials, &next)

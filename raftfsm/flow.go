@@ -42,6 +42,17 @@ type Flow struct {
 	Done       bool     `cbor:"19,keyasint,omitempty"`
 	// Resource is the resource indicator (RFC 8707), or empty if none is sent.
 	Resource string `cbor:"20,keyasint,omitempty"`
+	// Shared means that User has consented to connect the account for all callers, and not for themselves.
+	Shared bool `cbor:"21,keyasint,omitempty" since:"13"`
+}
+
+// Subject returns the subject of the credential that a FlowConnect obtains. It follows the consent that was given, whatever the upstream's
+// configuration has become since.
+func (f *Flow) Subject() string {
+	if f.Shared {
+		return SubjectAccount
+	}
+	return UserSubject(f.User)
 }
 
 // PutFlow records a flow, with its sealed FlowSecret in Sealed. It fails with ErrNotFound if the flow's user or identity provider no longer

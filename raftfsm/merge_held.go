@@ -29,7 +29,7 @@ func (m *merge) heldCredentials() error {
 		if len(c.RefreshHash) > 0 || c.Revocable {
 			m.keepSecret(RefreshSecret(c.ID, c.Generation))
 		}
-		isBound := hasSameRecipient[c.Upstream] && m.sameIssuer(providerName(c.User()))
+		isBound := hasSameRecipient[c.Upstream] && m.hasSameOwner(c)
 		if c.IsIdentity() {
 			m.keepSecret(IdentitySecret(c.ID, c.Generation))
 			isBound = m.keepsSignIns(providerName(c.User()))
@@ -45,6 +45,11 @@ func (m *merge) heldCredentials() error {
 		reactivateAt(m.tx, u, m.opts.Time)
 	}
 	return nil
+}
+
+// hasSameOwner reports whether a credential's subject still names the same person after the restore. A shared account names no person.
+func (m *merge) hasSameOwner(c *Credential) bool {
+	return c.IsSharedAccount() || m.sameIssuer(providerName(c.User()))
 }
 
 // abandonRepeatableRefresh returns a credential without its refresh in flight if the stored token stays valid whatever the outcome. Only an
@@ -84,7 +89,7 @@ func (m *merge) unbind(list []*Credential) error {
 	for _, old := range list {
 		c, _ := view.Credential(old.ID)
 		if c.Aside != nil {
-			if !m.sameIssuer(providerName(c.User())) {
+			if !m.hasSameOwner(c) {
 				c.setNeedsSignIn(m.tx, now, true)
 			}
 			continue

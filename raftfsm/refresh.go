@@ -351,7 +351,7 @@ func (v View) CredentialsDue(now int64) iter.Seq[*Credential] {
 // along with d.
 func (v View) SiblingCredential(d *PendingTokenRevocation, now int64) (credential string, ok bool) {
 	for c := range v.CredentialsOf(d.subject()) {
-		if c.Issuer == d.Issuer && c.ClientID == d.ClientID && c.isUsable(now) {
+		if c.Issuer == d.Issuer && c.ClientID == d.ClientID && c.IsUsable(now) {
 			return c.ID, true
 		}
 	}

@@ -29,7 +29,7 @@ func (g Grant) OnBehalf() bool {
 	return g == GrantTokenExchange || g == GrantJWTBearerOBO || g == GrantIDJAG
 }
 
-// PerUser reports whether the grant yields a separate credential for each user.
+// PerUser reports whether the grant yields a separate credential for each user, unless Upstream.SharedAccount is set.
 func (g Grant) PerUser() bool { return g == GrantAuthorizationCode || g.OnBehalf() }
 
 // ClientAuth is how Sallyport authenticates to a token endpoint (RFC 6749 section 2.3, RFC 7523 section 2.2).
@@ -95,6 +95,8 @@ type Upstream struct {
 	PresentedToken bool `cbor:"89,keyasint,omitempty" since:"11" affects:"target"`
 	// EachUser makes each user enter their own value for the static grant.
 	EachUser bool `cbor:"32,keyasint,omitempty" affects:"nothing" team:"free"`
+	// SharedAccount makes all callers use one account of the authorization code grant, which an administrator connects. See SubjectAccount.
+	SharedAccount bool `cbor:"200,keyasint,omitempty" since:"13" affects:"nothing" team:"free"`
 	// ActAsUser refuses agents that do not act on behalf of a user.
 	ActAsUser bool   `cbor:"33,keyasint,omitempty" affects:"nothing" team:"free"`
 	Limits    Limits `cbor:"34,keyasint,omitzero" affects:"nothing" team:"free"`
@@ -162,7 +164,7 @@ func (u *Upstream) IsListed() bool { return u.Listing != Listing{} }
 func (u *Upstream) ConfigurationIndex() uint64 { return cmp.Or(u.RelabelledFrom, u.ModifyIndex) }
 
 // PerUser reports whether the credentials of the upstream belong to users.
-func (u *Upstream) PerUser() bool { return u.Grant.PerUser() || u.EachUser }
+func (u *Upstream) PerUser() bool { return u.Grant.PerUser() && !u.SharedAccount || u.EachUser }
 
 // DistinguishesCallers reports whether the upstream learns who calls, so that its answers may differ between callers.
 func (u *Upstream) DistinguishesCallers() bool {
@@ -175,7 +177,7 @@ func (u *Upstream) sameBinding(o *Upstream) bool {
 	return u.HasSameURL(o) && u.Insecure == o.Insecure && u.Grant == o.Grant &&
 		u.Issuer == o.Issuer && u.TokenURL == o.TokenURL && u.ClientID == o.ClientID &&
 		u.Resource == o.Resource && u.OmitResource == o.OmitResource && u.Audience == o.Audience && u.SubjectToken == o.SubjectToken &&
-		u.Actor == o.Actor &&
+		u.Actor == o.Actor && u.SharedAccount == o.SharedAccount &&
 		u.EachUser == o.EachUser && u.Header == o.Header && (!u.EachUser || slices.Equal(u.Headers, o.Headers)) &&
 		u.TokenHeader == o.TokenHeader && u.TokenScheme == o.TokenScheme && u.AuthorizeURL == o.AuthorizeURL &&
 		u.RevocationURL == o.RevocationURL && maps.Equal(u.TokenParams, o.TokenParams)
@@ -220,7 +222,7 @@ type DeleteUpstream struct {
 }
 
 func (c *PutUpstream) apply(tx *txn) (any, error) {
-	if !isValidName(c.Upstream.Name) {
+	if !isValidName(c.Upstream.Name) || c.Upstream.SharedAccount && c.Upstream.Grant != GrantAuthorizationCode {
 		return nil, ErrInvalid
 	}
 	var before *Meta
