@@ -144,7 +144,7 @@ func (m *Manager) redeem(ctx context.Context, view raftfsm.View, u *raftfsm.Upst
 		}
 		return tokenclient.Response{}, err
 	}
-	id := raftfsm.CredentialID(f.Upstream, raftfsm.UserSubject(f.User))
+	id := raftfsm.CredentialID(f.Upstream, f.Subject())
 	if err := m.outbox.Mark(outbox.Mark{
 		Attempt: f.Attempt.ID, Credential: id, Kind: kindCode, Time: m.now(), Incarnation: m.process,
 	}); err != nil {
@@ -180,7 +180,7 @@ func (m *Manager) redeem(ctx context.Context, view raftfsm.View, u *raftfsm.Upst
 
 // revokeUnusedToken revokes a newly issued refresh token that the gateway cannot store or use.
 func (m *Manager) revokeUnusedToken(ctx context.Context, f *raftfsm.Flow, refreshToken crypto.Secret) {
-	id := raftfsm.CredentialID(f.Upstream, raftfsm.UserSubject(f.User))
+	id := raftfsm.CredentialID(f.Upstream, f.Subject())
 	d := &raftfsm.PendingTokenRevocation{
 		ID: raftfsm.RefreshSecret(id, 0), Upstream: f.Upstream, Issuer: f.Issuer, RevocationURL: f.RevocationURL, ClientID: f.ClientID,
 	}
@@ -192,11 +192,14 @@ func (m *Manager) revokeUnusedToken(ctx context.Context, f *raftfsm.Flow, refres
 // connectCommand builds the command that stores the tokens of a new connection.
 func (m *Manager) connectCommand(f *raftfsm.Flow, u *raftfsm.Upstream, got tokenclient.Response) (*raftfsm.ConnectCredential, error) {
 	c := raftfsm.Credential{
-		ID: raftfsm.CredentialID(u.Name, raftfsm.UserSubject(f.User)), Upstream: u.Name, Subject: raftfsm.UserSubject(f.User), Grant: u.Grant,
+		ID: raftfsm.CredentialID(u.Name, f.Subject()), Upstream: u.Name, Subject: f.Subject(), Grant: u.Grant,
 		State: raftfsm.CredentialActive, Scope: strings.Join(f.Scopes, " "),
 		Issuer: f.Issuer, TokenURL: f.TokenURL, RevocationURL: f.RevocationURL, ClientID: f.ClientID, Account: accountIn(got.IDToken),
 	}
 	c.Header, c.Scheme = u.AccessTokenHeader()
+	if f.Shared {
+		c.ConnectedBy = f.User
+	}
 	if got.ScopeGiven {
 		c.Scope = strings.Join(got.Scopes, " ")
 		old, _ := m.store.Read().Credential(c.ID)

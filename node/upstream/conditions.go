@@ -121,11 +121,19 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	if reason == raftfsm.FailureUnreachable || reason == raftfsm.FailureAnswer {
 		failed = health.TokenEndpoint
 	}
+	var account health.Condition
+	if u.SharedAccount {
+		account = SharedAccountCondition(view, u, now)
+	}
 	switch {
 	case u.Grant == raftfsm.GrantNone, u.Grant == raftfsm.GrantAssertion && reason == "":
 		return nil
 	case u.SecretWithdrawn():
 		add(failed, u.Name, health.Failing, problem, "Restore the secret in Vault and its entry in spec.secretPaths of the Cluster.")
+	case u.SharedAccount && (account.State == health.Failing || reason == ""):
+		all = append(all, account)
+	case u.SharedAccount && reason == raftfsm.FailureRejected:
+		add(failed, u.Name, health.Failing, problem, "Check the shared account at the server, or connect it again at "+ConnectPage(view, u.Name))
 	case reason != "" && u.PerUser() && now.Sub(time.UnixMilli(shared.ModifyTime)) > failureLifetime:
 		add(failed, u.Name, health.Unknown, "no token was requested in the hour since this failure: "+shared.Problem, remedyFor(reason))
 	case reason != "":
@@ -150,7 +158,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 		add(health.UserCredentials, u.Name, health.Warning,
 			fmt.Sprintf("upstream %s rejects the credentials of %d of %d users", u.Name, users.rejected, users.usable),
 			list+" names the users. Check their accounts at the upstream, and have them connect again.")
-	case users.usable > 0:
+	case users.usable > 0 && !u.SharedAccount:
 		add(health.UserCredentials, u.Name, health.OK, "", "")
 	}
 	if users.unrevoked > 0 {

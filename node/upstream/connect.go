@@ -44,6 +44,8 @@ var (
 // ConnectRequest starts connecting a user's account at an upstream.
 type ConnectRequest struct {
 	User, Upstream string
+	// Shared means that the user has consented to connect the account for all callers. The caller has checked that they may.
+	Shared bool
 	// Browser is the SHA-256 of the cookie that binds the flow to the browser.
 	Browser [32]byte
 	// Return is the path of the page that started the flow.
@@ -72,7 +74,7 @@ type Connection struct {
 	// Issuer is the authorization server that the user will be sent to. Scopes are the scopes that will be requested.
 	Issuer string
 	Scopes []string
-	// Credential is the user's existing credential, or nil.
+	// Credential is the credential that the connection would replace, or nil.
 	Credential *raftfsm.Credential
 }
 
@@ -84,7 +86,7 @@ func (m *Manager) Describe(ctx context.Context, user, upstream string) (_ Connec
 	if err != nil {
 		return Connection{}, err
 	}
-	c, ok := view.Credential(raftfsm.CredentialID(upstream, raftfsm.UserSubject(user)))
+	c, ok := view.Credential(t.upstream.CredentialFor(user))
 	if ok && c.Aside != nil {
 		c = nil
 	}
@@ -231,6 +233,9 @@ func (m *Manager) Connect(ctx context.Context, r ConnectRequest) (authorizeURL s
 	if err != nil {
 		return "", err
 	}
+	if r.Shared != t.upstream.SharedAccount {
+		return "", ErrChanged
+	}
 	t.scopes = append(slices.Clone(t.scopes), missing(t.scopes, r.Scopes)...)
 	client, err := registrar{m, t, base, r.User}.clientID(ctx)
 	if err != nil {
@@ -242,13 +247,13 @@ func (m *Manager) Connect(ctx context.Context, r ConnectRequest) (authorizeURL s
 		Issuer: t.server.Issuer, TokenURL: t.server.TokenEndpoint, RevocationURL: t.server.RevocationEndpoint, ClientID: client,
 		RedirectURI: redirectURI(m.store.Read(), base, t.upstream, t.server.Issuer, client),
 		Scopes:      t.scopes, IssuerSent: t.server.AuthorizationResponseIssParamSupported,
-		Resource: t.resource, Browser: r.Browser, Return: r.Return, ExpireTime: m.now().Add(flowLifetime).UnixMilli(),
+		Resource: t.resource, Shared: r.Shared, Browser: r.Browser, Return: r.Return, ExpireTime: m.now().Add(flowLifetime).UnixMilli(),
 	}
 	sealed, err := m.sealing.seal(raftfsm.FlowSecret(f.ID), 1, crypto.SecretString(verifier))
 	if err != nil {
 		return "", err
 	}
-	if c, ok := view.Credential(raftfsm.CredentialID(r.Upstream, raftfsm.UserSubject(r.User))); ok && r.Claims == "" {
+	if c, ok := view.Credential(t.upstream.CredentialFor(r.User)); ok && r.Claims == "" {
 		r.Claims = c.Claims
 	}
 	authorizeURL, err = authorizationURL(t, &f, state, verifier, r.Claims)

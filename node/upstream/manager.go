@@ -163,15 +163,11 @@ func (m *Manager) RunRefresh(ctx context.Context) { m.refresh.Run(ctx) }
 
 // idFor returns the id of the credential for a call: the user's own if the upstream has per-user credentials, else the shared one.
 func idFor(u *raftfsm.Upstream, user string) (string, error) {
-	switch {
-	case !u.PerUser():
-		return raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway), nil
-	case user == "":
-		return "", fmt.Errorf("%w: upstream %s has per-user credentials, but this token has no user: an operator can issue one with --user",
-			ErrNoCredential, u.Name)
-	default:
-		return raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user)), nil
+	if u.PerUser() && user == "" {
+		return "", fmt.Errorf("%w: upstream %s has per-user credentials, but this token has no user: "+
+			"an operator can issue one with --user, or give the server a shared account or key", ErrNoCredential, u.Name)
 	}
+	return u.CredentialFor(user), nil
 }
 
 // Credential returns the credential for a call to an upstream, and obtains one if necessary. user is empty if the agent acts for no user.
@@ -284,6 +280,9 @@ func (m *Manager) explainFailure(u *raftfsm.Upstream, user, id string, met error
 func (m *Manager) missingCredential(u *raftfsm.Upstream, why string) error {
 	if u.PerUser() {
 		return fmt.Errorf("%w %s: %s", ErrConnect, u.Name, why)
+	}
+	if u.SharedAccount {
+		why = "an administrator must connect its shared account, because " + why
 	}
 	return fmt.Errorf("%w for upstream %s: %s", ErrNoCredential, u.Name, why)
 }

@@ -197,7 +197,7 @@ func (r registrar) tokenEndpointRejects(ctx context.Context, auth tokenclient.Cl
 			"code_verifier": {rand.Text() + rand.Text()},
 		},
 		BeforeFirstByte: func() error {
-			return r.mayUse(ctx, t.upstream.Name, raftfsm.CredentialID(t.upstream.Name, raftfsm.UserSubject(r.user)))
+			return r.mayUse(ctx, t.upstream.Name, t.upstream.CredentialFor(r.user))
 		},
 	})
 	var failed *tokenclient.Error

@@ -136,8 +136,8 @@ func (m *Manager) Obtain(ctx context.Context, id string, after uint64) error {
 	if exists && c.Generation > after {
 		return nil
 	}
-	user, ofUser := strings.CutPrefix(subject, raftfsm.UserSubject(""))
-	if u.PerUser() != ofUser {
+	user := strings.TrimPrefix(subject, raftfsm.UserSubject(""))
+	if subject != u.SubjectFor(user) {
 		return m.missingCredential(u, "the upstream does not use a credential for "+subject)
 	}
 	if err := m.checkRenewable(u, user, c); err != nil {

@@ -166,7 +166,7 @@ func (d *detector) checkAgainAt(t time.Time) {
 	}
 }
 
-// Run wakes all detectors whenever the configuration changes, until ctx ends.
+// Run wakes all detectors whenever the configuration or a shared account changes, until ctx ends.
 func (a *Aggregate) Run(ctx context.Context) {
 	var rules []raftfsm.Watch
 	for ctx.Err() == nil {
@@ -183,7 +183,7 @@ func (a *Aggregate) Run(ctx context.Context) {
 				cancel()
 			})
 		}
-		<-changed.Done()
+		a.awaitOtherSharedAccounts(changed, view)
 		cancel()
 	}
 }

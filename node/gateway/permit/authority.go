@@ -175,10 +175,7 @@ func (a *Authority) CheckStored(guard *access.Guard, req *pipeline.Request, u *r
 
 // CredentialsFor names the secrets that an upstream would get for a request now.
 func CredentialsFor(req *pipeline.Request, u *raftfsm.Upstream) access.CredentialUse {
-	use := access.CredentialUse{Grant: raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway), Since: raftfsm.Now}
-	if u.PerUser() {
-		use.Grant = raftfsm.CredentialID(u.Name, raftfsm.UserSubject(req.Caller.UserID()))
-	}
+	use := access.CredentialUse{Grant: u.CredentialFor(req.Caller.UserID()), Since: raftfsm.Now}
 	if u.Query != "" {
 		use.URL = raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
 	}

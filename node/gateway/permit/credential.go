@@ -157,6 +157,9 @@ func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 	if !t.permit.req.Upstream.Grant.PerUser() || claims == "" || t.containsSecret(claims) {
 		return nil
 	}
+	if t.permit.req.Upstream.SharedAccount {
+		return nil // the caller cannot sign in for that account, so this counts as any other rejection of a shared credential
+	}
 	if req := t.permit.req; presented.Applies(req.Upstream, req.Caller) {
 		return pipeline.InsufficientClaims("upstream "+req.Upstream.Name+" wants further claims about the user", claims)
 	}
@@ -172,6 +175,11 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	challenge := oauthmeta.ParseChallenge(resp.Header)
 	if !challenge.InsufficientScope() || len(challenge.Scopes) == 0 || t.containsSecret(strings.Join(challenge.Scopes, " ")) {
 		return nil
+	}
+	if req.Upstream.SharedAccount {
+		cause := fmt.Errorf("the server wants the scopes %s: an administrator must add them to credential.scopes, "+
+			"and connect the shared account again", strings.Join(challenge.Scopes, " "))
+		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceAskOperator)
 	}
 	stored, ok := t.permit.authority.cfg.State.Read().Credential(t.credential.ID)
 	if !ok {

@@ -177,13 +177,10 @@ func VersionOf(u *raftfsm.Upstream) UpstreamVersion { return UpstreamVersion{u.N
 // AccountCredentialID returns the id of the stored credential that the caller needs for an upstream: the user's sign-in at their identity
 // provider, the user's own account, or the credential that all callers share.
 func (r *Request) AccountCredentialID(u *raftfsm.Upstream) string {
-	switch user := raftfsm.UserSubject(r.Caller.UserID()); {
-	case u.Grant.OnBehalf() && r.Caller.User != nil && !presented.Applies(u, r.Caller):
-		return raftfsm.CredentialID(raftfsm.IdentityUpstream(r.Caller.User.IdP), user)
-	case u.PerUser():
-		return raftfsm.CredentialID(u.Name, user)
+	if u.Grant.OnBehalf() && r.Caller.User != nil && !presented.Applies(u, r.Caller) {
+		return raftfsm.CredentialID(raftfsm.IdentityUpstream(r.Caller.User.IdP), raftfsm.UserSubject(r.Caller.UserID()))
 	}
-	return raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway)
+	return u.CredentialFor(r.Caller.UserID())
 }
 
 // HasSameAccount reports whether the user's credential still belongs to the upstream account that it belonged to at an earlier version
@@ -193,6 +190,6 @@ func (r *Request) HasSameAccount(view raftfsm.View, generation uint64) bool {
 	if r.Upstream.Grant != raftfsm.GrantAuthorizationCode && !r.Upstream.EachUser {
 		return true
 	}
-	c, ok := view.Credential(raftfsm.CredentialID(r.Upstream.Name, raftfsm.UserSubject(r.Caller.UserID())))
+	c, ok := view.Credential(r.Upstream.CredentialFor(r.Caller.UserID()))
 	return ok && generation >= c.SameAccountSince()
 }

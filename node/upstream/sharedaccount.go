@@ -1,0 +1,52 @@
+package upstream
+
+import (
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// ConnectPage returns the address at which an account is connected. It is only a path if the cluster has no public URL.
+func ConnectPage(view raftfsm.View, upstream string) string {
+	base, _ := publicURL(view)
+	return base + "/connect/" + upstream
+}
+
+// SharedAccountCondition describes the shared account of an upstream that has one. Its state is health.OK unless an administrator must act.
+//
+// An account that can no longer be refreshed fails at once, although its access token may still work: the token's remaining lifetime
+// is all the time that an administrator has before every caller stops.
+func SharedAccountCondition(view raftfsm.View, u *raftfsm.Upstream, now time.Time) health.Condition {
+	state, problem := health.Failing, ""
+	c, ok := view.SharedAccount(u.Name)
+	hasExpired := ok && c.ExpireTime != 0 && c.ExpireTime <= now.UnixMilli()
+	switch {
+	case !ok, c.State == raftfsm.CredentialEmpty:
+		problem = "is not connected"
+	case c.State == raftfsm.CredentialRevoked:
+		state, problem = health.Warning, "is revoked"
+	case c.Aside != nil:
+		problem = "was connected under other settings, and is recoverable until " + formatMillis(c.Aside.Until) + " by undoing that change"
+	case c.State != raftfsm.CredentialActive, IsWithheld(view, c) && !view.AllowsTrials():
+		problem = "must reconnect, because it can no longer be refreshed"
+		if len(c.Sealed) > 0 && c.ExpireTime > now.UnixMilli() {
+			problem += ": all calls stop at " + formatMillis(c.ExpireTime)
+		}
+	case len(c.RefreshHash) == 0 && hasExpired:
+		problem = "must reconnect, because it has expired without a refresh token"
+	case len(c.RefreshHash) == 0 && c.ExpireTime != 0:
+		state = health.Warning
+		problem = "has no refresh token, so all calls stop at " + formatMillis(c.ExpireTime) + ": it may need the scope offline_access"
+	default:
+		return health.Condition{Kind: health.Credential, Subject: u.Name, State: health.OK}
+	}
+	return health.Condition{
+		Kind: health.Credential, Subject: u.Name, State: state, Message: "the shared account of " + u.Name + " " + problem,
+		Remedy: "An administrator connects it at " + ConnectPage(view, u.Name),
+	}
+}
+
+func formatMillis(unixMilli int64) string {
+	return time.UnixMilli(unixMilli).UTC().Format(time.RFC3339)
+}
