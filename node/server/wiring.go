@@ -179,7 +179,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	confirmations := new(admins.Confirmations)
 	users := userpages.New(userpages.Config{
 		Store: c, Logger: log, Connections: n.creds, Access: userAccess, AdminHome: publicConsolePath(n.cfg), SignIn: signIn,
-		UsesClusterCA: n.cfg.ShowsClusterCA(),
+		UsesClusterCA: n.cfg.ShowsClusterCA(), MayShareAccount: api.MayShareAccount,
 	})
 	users.AddConsentPage(authServer)
 	users.AddApprovalPages(approvals)

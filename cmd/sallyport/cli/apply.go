@@ -51,6 +51,9 @@ refused if a subdirectory has documents that were not read.`,
 			if u, ok := d.Resource.(*manifest.Upstream); ok && result.Items[i].Outcome != wire.Unchanged && u.MaskingNote() != "" {
 				note(c, "note: upstream/%s: %s", u.Metadata.Name, u.MaskingNote())
 			}
+			if u, ok := d.Resource.(*manifest.Upstream); ok && u.Spec.Credential.Shared && !change.DryRun {
+				noteSharedAccount(ctx, c, node, u.Metadata.Name)
+			}
 		}
 		noteIssuerProblems(ctx, c, node, wanted, result)
 		return a.printChange(c, result, resultsOf(result), change.DryRun, change.Strict)

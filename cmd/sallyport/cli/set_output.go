@@ -70,6 +70,10 @@ func reportWritten(ctx context.Context, c *cobra.Command, node *client.Client, r
 		if text := r.MaskingNote(); text != "" && item.SecretChanged {
 			note(c, "note: %s: %s", item.ResourceName, text)
 		}
+		if r.Spec.Credential.Shared {
+			noteSharedAccount(ctx, c, node, item.Name)
+			return nil
+		}
 		if record := r.Record(); record.PerUser() || item.Outcome != wire.Created && !item.SecretChanged {
 			return nil
 		}

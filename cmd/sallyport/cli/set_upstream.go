@@ -31,10 +31,12 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 		return fmt.Errorf("the server wants a credential (HTTP %d), and names no OAuth server: add --key with the header of its key, "+
 			"such as --key Authorization, or give credential.grant and credential.issuer", found.Status)
 	case "authorization_code":
-		if !slices.ContainsFunc(e.assignments, func(a manifest.Assignment) bool { return a.Field.Path == "userData" }) {
-			u.Spec.UserData = true
+		if !u.Spec.Credential.Shared {
+			if !slices.ContainsFunc(e.assignments, func(a manifest.Assignment) bool { return a.Field.Path == "userData" }) {
+				u.Spec.UserData = true
+			}
+			note(c, "the server uses OAuth at %s, so each user connects their own account, at /connect/%s of the gateway", found.Issuer, e.Name)
 		}
-		note(c, "the server uses OAuth at %s, so each user connects their own account, at /connect/%s of the gateway", found.Issuer, e.Name)
 		if !found.Registers && u.Spec.Credential.ClientID == "" {
 			note(c, "note: the authorization server offers no registration: you may have to register a client, "+
 				"and set credential.issuer and credential.clientID")

@@ -26,7 +26,7 @@ var grants = []grantInfo{
 	{raftfsm.GrantStatic, "headers header query eachUser", (*CredentialSpec).validateStatic},
 	{raftfsm.GrantClientCredentials, oauthFields + "audience", (*CredentialSpec).validateClient},
 	{
-		raftfsm.GrantAuthorizationCode, oauthFields + "authorizeURL revocationURL reuse registration allowSilentPKCE authorizeParams",
+		raftfsm.GrantAuthorizationCode, oauthFields + "authorizeURL revocationURL reuse registration allowSilentPKCE authorizeParams shared",
 		(*CredentialSpec).validateCode,
 	},
 	{

@@ -75,6 +75,7 @@ func (u *Upstream) Record() raftfsm.Upstream {
 	// Validate has made sure that the fields of other grants are empty.
 	r.Header = c.Header.Name
 	r.EachUser = c.EachUser
+	r.SharedAccount = c.Shared
 	r.Parameters = namesOf(c.Query)
 	r.Cloud = c.recordCloud()
 	r.Issuer = c.Issuer
@@ -156,6 +157,7 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 				SubjectToken: r.SubjectToken,
 				Actor:        r.Actor,
 				EachUser:     r.EachUser,
+				Shared:       r.SharedAccount,
 			},
 		},
 	}

@@ -64,7 +64,7 @@ func TestOnlyTheListedFieldsAreOpenToTeams(t *testing.T) {
 	const name, common = "finance-a", "Meta Description "
 	upstream := &raftfsm.Upstream{Name: name, Grant: raftfsm.GrantNone}
 	checkOpenFields(t, upstream, upstream, common+`Insecure UserData AllowService ActAsUser Limits ToolLimits Pin TimeoutMillis
-		CACert ClientCert Header Headers FixedHeaders PlainHeaders Query Parameters EachUser TokenHeader TokenScheme NoCompression
+		CACert ClientCert Header Headers FixedHeaders PlainHeaders Query Parameters EachUser SharedAccount TokenHeader TokenScheme NoCompression
 		ClientID ClientAuth ClientSecret KeyID PrivateKeyAlg Certificate AssertionAudience Scopes Audience Reuse AllowSilentPKCE Registration
 		SecretGeneration BindingIndex LastError RelabelledFrom Listing OmitResource Regions StaleMillis`)
 	agent := &raftfsm.Agent{Name: name}

@@ -32,6 +32,20 @@ type UpstreamStatus struct {
 	ToolsToday map[string]DailyUse `json:"toolsToday,omitempty" maxProperties:"256"`
 	// Pin is the state of `spec.pin`.
 	Pin PinStatus `json:"pin,omitzero"`
+	// SharedAccount is the state of `spec.credential.shared`.
+	SharedAccount SharedAccountStatus `json:"sharedAccount,omitzero"`
+}
+
+// SharedAccountStatus describes the OAuth account that all callers of an upstream share.
+type SharedAccountStatus struct {
+	// ConnectURL is the page on which an administrator connects or replaces the account.
+	ConnectURL string `json:"connectURL,omitempty"`
+	// Problem says why the account must be connected. It is omitted while the account works.
+	Problem string `json:"problem,omitempty"`
+	// Account is the account's subject at the authorization server, if that server has sent an ID token.
+	Account string `json:"account,omitempty"`
+	// ConnectedBy is the id of the administrator who connected the account.
+	ConnectedBy string `json:"connectedBy,omitempty"`
 }
 
 // The states of a pin.
@@ -160,6 +174,8 @@ type CredentialSpec struct {
 	TokenHeader TokenHeader `json:"tokenHeader,omitzero"`
 	// Actor names the gateway's client as the actor in a token exchange (RFC 8693, section 4.1).
 	Actor bool `json:"actor,omitempty"`
+	// Shared makes all permitted callers use one OAuth account, which an administrator connects at `/connect/NAME`.
+	Shared bool `json:"shared,omitempty"`
 	// EachUser makes each user enter their own value for the static grant, on the connect page.
 	EachUser bool `json:"eachUser,omitempty"`
 	// Header is another way to write one entry of `headers`, for the static grant. If you move a stored header from one field to the

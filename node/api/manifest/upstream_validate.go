@@ -57,6 +57,10 @@ func (u *Upstream) validateCredential(p *Problems) {
 	u.Spec.validateGrant(p)
 	c.validateHeaders(p)
 	c.Assertion.validate("/spec/credential/assertion", p)
+	if c.Shared && u.Spec.UserData && !u.Spec.AllowService {
+		p.add("/spec/credential/shared", "gives all callers the data of one account, which userData: true forbids: "+
+			"set allowService: true to share it anyway")
+	}
 	if service := c.Grant == raftfsm.GrantStatic && !c.EachUser || c.Grant.IsFetched(); service && u.Spec.UserData &&
 		!u.Spec.AllowService {
 		p.add("/spec/credential/grant", "%s gives all callers the same access, which userData: true forbids: "+

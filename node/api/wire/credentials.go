@@ -10,7 +10,7 @@ import (
 type Credential struct {
 	ID         string                  `json:"id"`
 	Upstream   string                  `json:"upstream"`
-	Subject    string                  `json:"subject" doc:"gateway, url (the URL's query), headers (fixed), tls (clientKey) or user/IDP#SUB."`
+	Subject    string                  `json:"subject" doc:"gateway, account (shared), url (its query), headers, tls or user/IDP#SUB."`
 	UserName   string                  `json:"userName,omitempty" doc:"The name of the subject's user; only in lists."`
 	Grant      raftfsm.Grant           `json:"grant"`
 	State      raftfsm.CredentialState `json:"state" enum:"active,uncertain,ended,revoked,empty,aside"`

@@ -45,6 +45,7 @@ var featuresOfLevel = map[uint16][]string{
 		"the grace after a change of subject",
 		"the condition for a replaced provisioning token",
 		"sessions that outlast a retired node",
+		"shared accounts",
 		"deny rules",
 		"rules for everyone",
 	},

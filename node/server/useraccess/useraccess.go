@@ -85,14 +85,14 @@ func (a Access) Disconnect(ctx context.Context, user, name string) error {
 }
 
 // Connected implements userpages.Access. A failed audit write does not undo the connection: no credential has left the node.
-func (a Access) Connected(ctx context.Context, user, name string) {
+func (a Access) Connected(ctx context.Context, user, credential string) {
 	const change = "connect"
 	err := a.Audit.Append(context.WithoutCancel(ctx), audit.Record{
 		ID: rand.Text(), Kind: audit.KindAdmin, User: user, Change: change,
-		Subject: "credential/" + raftfsm.CredentialID(name, raftfsm.UserSubject(user)), Decision: audit.Allowed,
+		Subject: "credential/" + credential, Decision: audit.Allowed,
 	})
 	if err != nil {
-		a.Logger.Warn("a user's connection cannot be recorded in the audit log", "user", user, "change", change, "upstream", name, "error", err)
+		a.Logger.Warn("a connection cannot be recorded in the audit log", "user", user, "change", change, "credential", credential, "error", err)
 	}
 }
 

@@ -81,6 +81,8 @@ func addUpstream(q *request) error {
 		c.Grant = "client_credentials"
 	case "authorization_code":
 		c.Grant, u.Spec.UserData = "authorization_code", true
+	case "shared":
+		c.Grant, c.Shared = "authorization_code", true
 	}
 	if c.Grant != "" && c.Grant != "static" {
 		c.ClientID = q.Value("client")
@@ -96,15 +98,18 @@ func addUpstream(q *request) error {
 			if u.Spec.UserData {
 				notice += " Users connect their accounts at " + q.PublicURL() + "/connect/" + name + "."
 			}
+			if c.Shared {
+				return notice + " Next, connect its shared account, and choose who may use it."
+			}
 			return notice + " Next, choose who may use it."
 		},
 	})
 }
 
-// tryListing tests an upstream that was just written, unless that needs a user. It returns a sentence to append to the notice, or adds a
-// warning.
+// tryListing tests an upstream that was just written, unless that needs an account. It returns a sentence to append to the notice, or
+// adds a warning.
 func (q *request) tryListing(u *manifest.Upstream, applied *client.Applied) string {
-	if record := u.Record(); record.PerUser() {
+	if record := u.Record(); record.PerUser() || record.SharedAccount {
 		return ""
 	}
 	tools, err := q.api.FetchTools(q.ctx, u.Metadata.Name)

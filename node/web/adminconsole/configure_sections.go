@@ -27,6 +27,14 @@ func formSections() map[string]formSection {
 				{"limits.perDay", "Calls per day", ""},
 			},
 		},
+		"account": {
+			kind: manifest.KindUpstream, page: "upstreams/show", title: "Whose account to use at",
+			introduction: "Either each person connects their own account, or an administrator connects one for all permitted callers, such as bots.",
+			fields: []fieldCaption{
+				{"credential.shared", "All callers share one account", "Accounts that are connected now stop working. None becomes the shared one."},
+				{"allowService", "Share it even if it holds personal data", "This sets `allowService`, which a server with `userData` needs."},
+			},
+		},
 		"listing": {
 			kind: manifest.KindUpstream, page: "upstreams/show", title: "Listing of",
 			introduction: "Everybody who signs in sees a listed server in the catalogue. Empty all fields to show it only to those who may use it.",

@@ -25,7 +25,7 @@ type Access interface {
 	SignOutConsole(r *http.Request, session *raftfsm.Session) error
 	// Disconnect revokes the user's credential for an upstream. Connected records that the user has connected one.
 	Disconnect(ctx context.Context, user, upstream string) error
-	Connected(ctx context.Context, user, upstream string)
+	Connected(ctx context.Context, user, credential string)
 	// Usable returns a function that reports whether the policies could allow an agent to use an upstream for the user.
 	Usable(user, agent string) func(upstream string) bool
 	// UsableTools returns a function that reports whether the policies could allow the user's apps to call a tool.

@@ -40,8 +40,8 @@ func (a *access) Disconnect(_ context.Context, user, upstream string) error {
 }
 
 // Connected implements Access.
-func (a *access) Connected(_ context.Context, user, upstream string) {
-	a.connected = append(a.connected, user+" "+upstream)
+func (a *access) Connected(_ context.Context, user, credential string) {
+	a.connected = append(a.connected, user+" "+credential)
 }
 
 // Usable implements Access.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -32,10 +33,17 @@ func (c *Handler) finishConnect(w http.ResponseWriter, r *http.Request, flow *ra
 		)
 		return
 	}
+	if flow.Shared && !c.admitToShare(w, r, v, flow.Upstream, time.UnixMilli(flow.CreateTime)) {
+		return
+	}
 	if err := c.connections.Finish(r.Context(), flow, answer); err != nil {
 		c.failLink(w, r, err, l)
 		return
 	}
-	c.access.Connected(r.Context(), flow.User, flow.Upstream)
+	c.access.Connected(r.Context(), flow.User, raftfsm.CredentialID(flow.Upstream, flow.Subject()))
+	if flow.Shared {
+		c.showShared(w, r, flow.Upstream)
+		return
+	}
 	c.showConnected(w, r, v, l)
 }

@@ -166,7 +166,7 @@ func (c *Handler) checkLinkToken(view raftfsm.View, l link, v *viewer) (name str
 
 // connectable reports whether each user connects their own account to an upstream.
 func connectable(u *raftfsm.Upstream) bool {
-	return u.Grant == raftfsm.GrantAuthorizationCode || u.EachUser
+	return u.PerUser() && !u.Grant.OnBehalf()
 }
 
 // mayConnect reports whether a user may connect an account at an upstream. To others the upstream looks like one that does not exist.
@@ -213,6 +213,10 @@ func (c *Handler) connect(w http.ResponseWriter, r *http.Request) {
 	v := c.viewerOf(r)
 	if v == nil {
 		http.Redirect(w, r, PathLogin+"?return="+escape(l.path()), http.StatusSeeOther)
+		return
+	}
+	if c.hasSharedAccount(l.upstream) {
+		c.showShare(w, r, v, l.upstream)
 		return
 	}
 	a, err := c.authorizeLink(l, v)
@@ -262,6 +266,8 @@ func (c *Handler) handleConnectForm(w http.ResponseWriter, r *http.Request) {
 	switch r.PostForm.Get("do") {
 	case "connect":
 		c.startConnect(w, r, l, v)
+	case "share":
+		c.startShare(w, r, v, l.upstream)
 	case "enter":
 		c.enter(w, r, l, v)
 	case "disconnect":
@@ -309,7 +315,7 @@ func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewe
 		c.failLink(w, r, err, l)
 		return
 	}
-	c.access.Connected(r.Context(), v.user.ID, l.upstream)
+	c.access.Connected(r.Context(), v.user.ID, a.upstream.CredentialFor(v.user.ID))
 	c.showConnected(w, r, v, l)
 }
 

@@ -159,7 +159,8 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		NoUpstream: {
 			http.StatusNotFound, "There is nothing to connect",
-			"This server does not exist, is not offered to you, or needs no personal account. Check the link.",
+			"This server does not exist, is not offered to you, or needs no personal account. Check the link. " +
+				"An account that all callers share can be connected only by an administrator.",
 		},
 		badLink: {http.StatusBadRequest, "This link is not complete", "The link was cut off or altered. Ask your agent for a new one."},
 		deadLink: {

@@ -62,6 +62,8 @@ type Config struct {
 	Connections Connections
 	Access      Access
 	Logger      *slog.Logger
+	// MayShareAccount returns nil if a user may connect the account that all callers of an upstream share.
+	MayShareAccount func(v raftfsm.View, user, upstream string, now time.Time) error
 	// AdminHome is where "/" redirects administrators. It is empty if the admin console is not served on this address.
 	AdminHome string
 	// UsesClusterCA is set if clients see a certificate from the cluster's own CA, which no app trusts by itself.
@@ -89,7 +91,8 @@ type Handler struct {
 	routes      *http.ServeMux
 	adminHome   string
 
-	usesClusterCA bool
+	usesClusterCA   bool
+	mayShareAccount func(v raftfsm.View, user, upstream string, now time.Time) error
 }
 
 //go:embed pages
@@ -100,6 +103,7 @@ func New(conf Config) *Handler {
 	c := &Handler{
 		store: conf.Store, signIn: conf.SignIn, connections: conf.Connections, access: conf.Access, log: conf.Logger, now: time.Now,
 		pages: parsePages(), routes: http.NewServeMux(), adminHome: conf.AdminHome, usesClusterCA: conf.UsesClusterCA,
+		mayShareAccount: conf.MayShareAccount,
 	}
 	c.routes.HandleFunc("GET "+PathLogin, c.login)
 	c.routes.HandleFunc("GET "+PathLogout, c.signedOut)

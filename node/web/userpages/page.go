@@ -58,7 +58,9 @@ func (c *Handler) viewerOf(r *http.Request) *viewer {
 
 func parsePages() map[string]*template.Template {
 	pages := map[string]*template.Template{}
-	for _, name := range []string{"choose", "connected", "consent", "enter", "leave", "list", "message", "servers", "setup", "signout"} {
+	for _, name := range []string{
+		"choose", "connected", "consent", "enter", "leave", "list", "message", "servers", "setup", "share", "shared", "signout",
+	} {
 		pages[name] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/entry.html", "pages/"+name+".html"))
 	}
 	return pages

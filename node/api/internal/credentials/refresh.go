@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -162,12 +163,10 @@ func replacementAdvice(v raftfsm.View, c *raftfsm.Credential) string {
 	switch {
 	case c.IsIdentity():
 		return "the user has to sign in again"
+	case c.IsSharedAccount():
+		return "an administrator must reconnect it, at " + upstream.ConnectPage(v, c.Upstream)
 	case c.Subject != raftfsm.SubjectGateway:
-		base := ""
-		if s, ok := v.Settings(); ok {
-			base = s.PublicURL
-		}
-		return "the user has to connect again, at " + base + "/connect/" + c.Upstream
+		return "the user has to connect again, at " + upstream.ConnectPage(v, c.Upstream)
 	case c.State == raftfsm.CredentialRevoked, c.Grant == raftfsm.GrantStatic:
 		return applyAgain(c)
 	default:

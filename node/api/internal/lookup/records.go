@@ -38,12 +38,18 @@ func DailyUse(v raftfsm.View, kind raftfsm.CapKind, name string) manifest.DailyU
 	return manifest.DailyUse{Reserved: v.DailyCount(key, day).Reserved, PerDay: perDay, Resets: day.End()}
 }
 
-// RepairedBy returns NeedsUser or NeedsOperator if the credential needs repair, and "" otherwise. A user's revoked credential needs none,
+// RepairedBy returns NeedsUser or NeedsOperator if the credential needs repair, and "" otherwise. A revoked account needs none,
 // because the revocation was deliberate.
 func RepairedBy(c *raftfsm.Credential, now int64) string {
 	lost := c.State == raftfsm.CredentialEnded || c.State == raftfsm.CredentialUncertain
+	expired := c.ExpireTime != 0 && c.ExpireTime <= now && len(c.RefreshHash) == 0
+	if c.IsSharedAccount() {
+		if lost || expired && c.State == raftfsm.CredentialActive {
+			return wire.NeedsOperator
+		}
+		return ""
+	}
 	if strings.HasPrefix(c.Subject, raftfsm.UserSubject("")) {
-		expired := c.ExpireTime != 0 && c.ExpireTime <= now && len(c.RefreshHash) == 0
 		if lost || c.IsRejected() ||
 			expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity() {
 			return wire.NeedsUser

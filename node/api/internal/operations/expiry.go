@@ -31,7 +31,7 @@ func expiryRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	if !ok {
 		return nil
 	}
-	return slices.Concat(caRisks(cluster, now), tokenRisks(v, now), accountRisks(v, now), asideRisks(v))
+	return slices.Concat(caRisks(cluster, now), tokenRisks(v, now), accountRisks(v, now), connectorRisks(v), asideRisks(v))
 }
 
 func caRisks(c *raftfsm.Cluster, now time.Time) []wire.Risk {
@@ -95,12 +95,15 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 			}
 		}
 		reconnect := "Ask the users to connect again at /connect/" + u.Name
+		if u.SharedAccount {
+			reconnect = "Connect the shared account again at /connect/" + u.Name
+		}
 		for _, expires := range slices.Sorted(maps.Keys(expiring)) {
 			risks = append(risks, wire.Risk{
 				Kind: "expiry", Subject: "upstream/" + u.Name,
 				Message: fmt.Sprintf("the secret of the gateway's registered client expires at %s, which ends %s",
 					wire.FormatTime(expires), wire.Count(expiring[expires], "connected account")),
-				Remedy: reconnect + ", which gives them a new client. A client in spec.credential.clientID avoids this in future.",
+				Remedy: reconnect + ", which registers a new client. A client in spec.credential.clientID avoids this in future.",
 			})
 		}
 		for _, scope := range slices.Sorted(maps.Keys(lacking)) {

@@ -29,7 +29,7 @@ func findObstacles(v raftfsm.View, call policy.Request) []wire.UserFinding {
 		addAccountAt(&p, v, u, upstream, call)
 	case call.User == "" && (upstream.PerUser() || upstream.ActAsUser):
 		add(&p, "account", upstream.Name, "An agent can call "+upstream.Name+" only while it acts for a user.",
-			"Check again with that user, and issue the agent's token with `--user`.")
+			"Check again with that user, and issue the agent's token with `--user`. A bot needs a server with a shared account or key.")
 	}
 	addUpstreamLimits(&p, v, upstream, call)
 	return p.Findings
@@ -68,6 +68,7 @@ func addAccountAt(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, upstrea
 func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.Upstream, call policy.Request) {
 	name := upstream.Name
 	addEmergencyStop(p, v, name)
+	addSharedAccount(p, v, upstream, call)
 	addSpentCap(p, v, raftfsm.CapUpstream, name, "Upstream "+name+"'s", "limits.perDay of that upstream")
 	if call.Action != "tools/call" {
 		return
@@ -77,4 +78,13 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 		add(p, "upstream", name, "Upstream "+name+" is pinned, and the tool's definition is not approved.",
 			"Review it with `sallyport tool approve`.")
 	}
+}
+
+// addSharedAccount reports a shared account that has no token for the call, and cannot get one.
+func addSharedAccount(p *wire.UserProblems, v raftfsm.View, u *raftfsm.Upstream, call policy.Request) {
+	if c, ok := v.SharedAccount(u.Name); !u.SharedAccount || ok && c.Aside == nil && c.IsUsable(call.Time.UnixMilli()) {
+		return
+	}
+	add(p, "account", u.Name, "The shared account of "+u.Name+" is not connected.",
+		"An administrator connects it at "+publicURL(v)+"/connect/"+u.Name)
 }

@@ -35,12 +35,17 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 			}
 			d := UpstreamDocument(v, r)
 			d.Status.Pin = PinStatus(v, r)
+			d.Status.SharedAccount = sharedAccountStatus(v, r, a.Clock())
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
 			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
 			d.Status.Today, d.Status.ToolsToday = lookup.DailyUse(v, raftfsm.CapUpstream, name), dailyUseOfTools(v, r)
 			return d, r.ModifyIndex, true
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
+			if d.Spec.Credential.Shared && !v.UsesLevel(raftfsm.LeaverLevel) {
+				return plan[manifest.Upstream]{}, huma.Error409Conflict("credential.shared needs the upgrade from 0.5.0 to be finished: " +
+					"`sallyport doctor` names the nodes that hold it back")
+			}
 			p, err := a.planUpstream(ctx, v, d)
 			p.warnings = append(p.warnings, d.Warnings()...)
 			return p, err
@@ -193,9 +198,9 @@ func redirectsSignIns(old, next *raftfsm.Upstream) bool {
 		raftfsm.FirstChange(old, next, raftfsm.AffectsTarget, raftfsm.AffectsRouting) != ""
 }
 
-// needsRebind reports whether users must connect their accounts again because a new CA could certify a different server.
+// needsRebind reports whether accounts must be connected again because a new CA could certify a different server.
 func needsRebind(old, next *raftfsm.Upstream) bool {
-	return next.PerUser() && raftfsm.FirstChange(old, next, raftfsm.AffectsTrust) != ""
+	return (next.PerUser() || next.SharedAccount) && raftfsm.FirstChange(old, next, raftfsm.AffectsTrust) != ""
 }
 
 // sealValues encrypts the values of a static credential. Unchanged values are encrypted again, because the ciphertext is bound to the
