@@ -25,7 +25,8 @@ func (f fixedView) Read() raftfsm.View { return f.view }
 // keySettleTimeout limits how long a backup waits for the keys after a voter has joined or been removed.
 const keySettleTimeout = 10 * time.Second
 
-// backupSaver creates archives, publishes this node's key for those of other voters, and records completed backups.
+// backupSaver creates archives and records completed backups. It also publishes this node's public backup key, so that the archives which
+// other voters create can be opened with this node's key-encryption key.
 type backupSaver struct {
 	*replica
 	leadership  *leadership
@@ -56,7 +57,8 @@ func (bs *backupSaver) Backup(ctx context.Context) (*backup.Writer, error) {
 	})
 }
 
-// awaitSettledKeys gives up without an error, because a cluster in trouble needs its backup most. The archive says what was unsettled.
+// awaitSettledKeys waits until backup.AreKeysSettled is true. After keySettleTimeout it lets the backup go ahead anyway, because a cluster
+// in trouble needs its backup most. The archive then reports the problem in Meta.VotersLeftOut or Meta.Exposed.
 func (bs *backupSaver) awaitSettledKeys(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, keySettleTimeout)
 	defer cancel()

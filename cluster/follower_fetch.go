@@ -178,9 +178,11 @@ func (fl *follower) fetch(source string) error {
 	return nil
 }
 
-// applyStored applies the entries that this node's log holds beyond its state, as it does after a restart, if the source shows that they
-// are committed. That spares fetching everything since this node's snapshot. Two logs that agree in one entry's index and term agree in
-// all earlier entries (Raft's Log Matching Property), so comparing the last entry is enough.
+// applyStored applies the entries that are in this node's log but not yet in its state, as after a restart, provided that source shows
+// them to be committed. The node would otherwise have to fetch everything since its snapshot.
+//
+// Two logs that agree in one entry's index and term agree in all earlier entries (Raft's Log Matching Property), so
+// comparing the last entry is enough.
 func (fl *follower) applyStored(ctx context.Context, source string) (applied bool, err error) {
 	last := fl.currentRaft().LastIndex()
 	if last <= fl.currentRaft().AppliedIndex() {

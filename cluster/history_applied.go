@@ -19,11 +19,12 @@ import (
 type appliedEntry struct {
 	Index uint64 `cbor:"1,keyasint"`
 	Term  uint64 `cbor:"2,keyasint"`
-	// Period ends with the last command up to the entry. It is zero below raftfsm.RecoveryLevel.
+	// Period is the current period of the node's history once the entry is applied. It is zero below raftfsm.RecoveryLevel.
 	Period raftfsm.Period `cbor:"3,keyasint,omitzero"`
 }
 
-// appliedSaveInterval bounds how many applied writes a voter forgets in a crash. Revocations are never among them.
+// appliedSaveInterval is how often a voter saves which entry it has applied last. After a crash, logGuard does not protect the entries
+// applied since the last save. Revocations are therefore saved at once: see saveRevocation.
 const appliedSaveInterval = 2 * time.Second
 
 // appliedTracker knows the last entry that this node has applied. Raft forgets that at a restart, and would let a leader replace the entry.
@@ -38,8 +39,10 @@ type appliedTracker struct {
 	saved  appliedEntry
 }
 
-// isDurable reports whether the node defends what it has applied also after a restart. A cluster is never recovered from an edge, and the
-// operator has given up the later writes of a node that is marked as rolled back. So those nodes may start again and follow the leader.
+// isDurable reports whether the node remembers its last applied entry across restarts, so that logGuard goes on protecting the entry.
+//
+// Two kinds of node have nothing worth protecting, and simply follow the leader after a restart: an edge, from which a cluster is never
+// recovered, and a voter that is marked as rolled back, whose later writes the operator has given up.
 func (at *appliedTracker) isDurable() bool { return at.isVoter(at.id) && at.dataDir.Rollback() == nil }
 
 // load reads the last applied entry from the disk. It is called before Raft starts, and whenever the state has loaded a snapshot.
@@ -77,7 +80,8 @@ func (at *appliedTracker) raise(next appliedEntry) {
 	}
 }
 
-// saveRevocation stores the end of a committed batch with a revocation, which the node confirms as soon as it has applied the batch.
+// saveRevocation saves the last entry of a committed batch that contains a revocation. This cannot wait for the periodic save, because the
+// node confirms the revocation as soon as it has applied the batch, and must not forget it in a crash.
 func (at *appliedTracker) saveRevocation(batch []*raft.Log) {
 	view := at.state.Read()
 	period := view.Period()

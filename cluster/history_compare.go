@@ -33,7 +33,9 @@ type historyCheck struct {
 	writer  *writer
 	runner  *raftRunner
 
-	disputed   atomic.Bool   // set from a difference until a leader or a majority has confirmed this node's history
+	// disputed is set when this node's history differs from the leader's and the voters cannot decide which is right. It is cleared once a
+	// leader or a majority has confirmed this node's history.
+	disputed   atomic.Bool
 	challenged chan struct{} // signalled on the leader when a voter reports another history
 }
 
@@ -45,8 +47,10 @@ type historyVerdict struct {
 	Differs bool `cbor:"2,keyasint,omitempty"`
 }
 
-// judge runs on the leader. commit was confirmed after the caller had read its point, so a correct caller is beyond it only with the
-// snapshot of a running restore.
+// judge runs on the leader, and compares the point that another node has reported with the leader's history.
+//
+// The commit index was confirmed after that node had read its point, so a point beyond commit also counts as a difference. The exception
+// is a running restore, whose snapshot can reach the node before the restore is committed.
 func (hc *historyCheck) judge(who Peer, reported raftfsm.Point, commit uint64) (v historyVerdict) {
 	if reported != (raftfsm.Point{}) {
 		own, known := hc.state.PointAt(reported.Index)
@@ -95,14 +99,16 @@ func (hc *historyCheck) dispute(ctx context.Context, leaders raftfsm.Point) erro
 	case decided && agreed == leaders:
 		return hc.stopAsDiverged()
 	case decided && hc.hasPoint(agreed):
-		return errLeaderDiverged // the last proof stays valid, so callers need not notice the election
+		// The leader is the one that has diverged. Keep the last proof of freshness, so that calls continue during the election.
+		return errLeaderDiverged
 	}
 	hc.disputed.Store(true)
 	hc.fresh.Discard()
 	return errHistoryDisputed
 }
 
-// knownVoters reads the list of peers and not the Raft configuration, of which a node that is behind has an early version.
+// knownVoters returns the ids of the voters according to the list of peers. It avoids the Raft configuration, which is
+// outdated on a node that is behind.
 func (hc *historyCheck) knownVoters() []string {
 	voters := hc.dir.OtherVoters()
 	if hc.isVoter(hc.id) {
@@ -111,7 +117,8 @@ func (hc *historyCheck) knownVoters() []string {
 	return voters
 }
 
-// raftVoters is for a present or former leader, whose Raft configuration is current. Voters that it has dropped have no say.
+// raftVoters returns the ids of the voters in the Raft configuration, which leaves out those that a recovery has dropped. Use it only on a
+// present or former leader, whose configuration is current.
 func (hc *historyCheck) raftVoters() (voters []string) {
 	servers, _ := votersOf(hc.currentRaft()) // without voters, nothing is decided
 	for _, id := range servers {

@@ -29,10 +29,14 @@ var (
 	errLeaderBeforeUpgrade = errors.New("the leader runs an earlier release, although its follower has seen the upgrade end")
 )
 
-// logGuard keeps a leader from overwriting entries that this node has applied. In Raft every leader has all committed entries, so a
-// node obeys without looking. That no longer holds after a recovery, an interrupted restore, or when voters return from old disks.
+// logGuard inspects incoming Raft requests, and stops the node rather than let a leader overwrite entries that the node has applied.
 //
-// The guard stops the node but leaves no mark, because it has heard only one leader. At its next start the node judges anew.
+// Raft guarantees that every leader has all committed entries, so a follower replaces conflicting entries without question. The guarantee
+// fails after a recovery, an interrupted restore, or when voters are started from old disks. The overwritten entries could then be the
+// last copy of acknowledged writes, including revocations.
+//
+// Unlike historyCheck, the guard does not mark the data directory as diverged: it has heard only from one leader, which may be the one
+// that is wrong. The check is repeated at the node's next start.
 type logGuard struct {
 	*replica
 	peerNet *peerNet
@@ -50,7 +54,8 @@ type leaderInTerm struct {
 	term uint64
 }
 
-// filter passes on the requests that a Raft instance may see, until it stops. Heartbeats take another way.
+// filter forwards the requests that pass check to the Raft instance r, until r stops. Heartbeats bypass it, because the transport hands
+// them to Raft directly.
 func (lg *logGuard) filter(r *raftInstance, from <-chan raft.RPC, to chan<- raft.RPC) {
 	for {
 		select {
@@ -74,7 +79,8 @@ func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
 	if lg.stopped != nil {
 		return lg.stopped
 	}
-	// A deposed leader may lack entries, and Raft refuses its term. The entry is read first, so that it is not newer than the term.
+	// Requests from earlier terms are not checked: a deposed leader may rightly lack entries, and Raft rejects its requests anyway. Read
+	// the applied entry before the term, so that the entry cannot be from a later term than the one compared below.
 	applied := *lg.runner.applied.last.Load()
 	term := lg.currentRaft().CurrentTerm()
 	switch request := call.Command.(type) {
@@ -96,8 +102,11 @@ func (lg *logGuard) check(ctx context.Context, call raft.RPC) error {
 // maxQuestions limits the attempts of checkEntries to ask one leader. Its entries are refused meanwhile, which can hold up commits.
 const maxQuestions = 3
 
-// checkEntries asks each new leader, and compares the entries that it sends. Neither is enough alone: the question can fail, and a leader
-// from an old disk may send no entry that conflicts, because its log is too short or it uses a term for the second time.
+// checkEntries stops the node if the sender of request lacks an entry that the node has applied. It finds out in two ways: it asks each
+// new leader whether it has the last applied entry, and it compares the entries in every request with the node's own.
+//
+// Neither is enough alone. The question can fail. And a leader that was started from an old disk may never send a conflicting entry,
+// because its log is too short or it uses a term for the second time.
 func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntriesRequest, applied appliedEntry) error {
 	leader := leaderInTerm{string(request.ID), request.Term}
 	if lg.leader != leader {
@@ -138,10 +147,12 @@ func (lg *logGuard) tellLeader(ctx context.Context, leader string, applied appli
 	}
 }
 
-// givesWay reports whether the node has nothing to defend against a leader. A recovery applies each survivor's uncommitted entries too,
-// and those give way to the survivor that is elected.
+// givesWay reports whether leader may overwrite this node's log unchecked. It may if the node has applied nothing, or if both have
+// survived a recovery and the node has applied nothing since. A recovery makes each survivor apply its whole log, including uncommitted
+// entries. The survivors may therefore differ, and the log of the one that is elected wins.
 func (lg *logGuard) givesWay(applied appliedEntry, leader string) bool {
-	recovered, _ := lg.runner.recoveredIndex() // after an error, the entries are defended
+	// If the index cannot be read, assume no recovery, so that no leader may overwrite applied entries.
+	recovered, _ := lg.runner.recoveredIndex()
 	survivors, _ := votersOf(lg.currentRaft())
 	return applied.Index == 0 || applied.Index == recovered && slices.Contains(survivors, raft.ServerID(leader))
 }
@@ -159,8 +170,9 @@ func (lg *logGuard) replaces(l *raft.Log, applied appliedEntry) bool {
 	return l.Term > applied.Term
 }
 
-// checkSnapshot asks the leader before its snapshot replaces the whole log. The snapshot alone does not tell: a correct leader's may be
-// older than this node's state, and that of another history may be newer.
+// checkSnapshot asks the leader whether it has this node's last applied entry, before the leader's snapshot replaces the whole log. The
+// snapshot's index does not answer that: a correct leader's snapshot may be older than this node's state, and a snapshot of another
+// history may be newer.
 func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnapshotRequest, applied appliedEntry) error {
 	leader, own := string(request.ID), lg.runner.snapshots.Newest()
 	isOlder := request.LastLogTerm < own.Term || request.LastLogTerm == own.Term && request.LastLogIndex < own.Index
@@ -168,7 +180,8 @@ func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnap
 	var err error
 	switch {
 	case isOlder && !lg.isVoter(lg.id):
-		// An edge defends no entries. But its snapshot, such as an interrupted restore's, would remain the newest and return at each start.
+		// An edge normally accepts any snapshot. But here its own snapshot is newer than the leader's, and would be loaded again at every
+		// start. So the leader's history must include it, which is not the case after an interrupted restore.
 		lacks, err = lg.askIfEntryIsLost(ctx, leader, appliedEntry{Index: own.Index, Term: own.Term})
 	case !lg.givesWay(applied, leader):
 		lacks, err = lg.askIfDefendedEntryIsLost(ctx, leader, applied)
@@ -190,10 +203,11 @@ func (lg *logGuard) askIfDefendedEntryIsLost(ctx context.Context, leader string,
 	return lg.askIfEntryIsLost(ctx, leader, applied)
 }
 
-// askIfEntryIsLost asks the leader whether it lacks an entry. A leader of the previous release cannot tell. It is trusted unless this node
-// has seen the upgrade end.
+// askIfEntryIsLost asks the leader whether it lacks an entry. A leader of version 0.4.0 cannot answer, and is trusted. The exception is an
+// entry that was applied at raftfsm.RecoveryLevel: the upgrade had finished by then, so such a leader must be outdated.
 func (lg *logGuard) askIfEntryIsLost(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2) // the leader waits for the response to its own request
+	// Use only half of the timeout, because the leader's Raft request is waiting for this node's response meanwhile.
+	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2)
 	defer cancel()
 	lacks, err = ask[bool](ctx, lg.peerNet.peer, leader, pathLacks, applied)
 	if err != nil && lg.peerNet.lacksRoute(ctx, leader, pathLacks) {
@@ -204,7 +218,9 @@ func (lg *logGuard) askIfEntryIsLost(ctx context.Context, leader string, applied
 		return false, nil
 	}
 	if err != nil {
-		lg.callers.locate(lg.dir, leader) // a node that is behind would learn the leader's address only from what it is checking
+		// The leader may have moved, and its new address may be in the very entries that are being held back. Send the next attempt to the
+		// address from which the leader has called.
+		lg.callers.locate(lg.dir, leader)
 	}
 	return lacks, err
 }
@@ -225,7 +241,8 @@ func (lg *logGuard) stop() error {
 // lostWritesNotice is how long the leader reports a voter's lost writes after that voter has last asked.
 const lostWritesNotice = time.Hour
 
-// handleLacks answers askIfEntryIsLost. The leader need not be established, because it may need the caller to commit its first entry.
+// handleLacks answers askIfEntryIsLost. It does not wait until this leader has committed the first entry of its term, because that commit
+// may need the asking node, which accepts no entries before it has the answer.
 func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEntry) (bool, error) {
 	r := rr.currentRaft()
 	if r.State() != raft.Leader {

@@ -188,7 +188,8 @@ func TestEdgeStopsIfNoSnapshotCanReplaceOneOfAnotherHistory(t *testing.T) {
 func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
-		for _, id := range names("t", 3) { // the periodic write cannot cover all of them
+		// Revoke several tokens, so that the test cannot pass because a periodic save happened to follow the revocation.
+		for _, id := range names("t", 3) {
 			s.gatewayToken(id)
 			progress, err := s.leader().revoke(id, false, 10*time.Second)
 			if err != nil {

@@ -69,13 +69,15 @@ func (w *writer) clearRestoreMark(isSettled func(storage.HistoryMark) bool) erro
 	return w.dataDir.ClearRestoring()
 }
 
-// settleRestores removes the mark of a restore without the help of a leader, because this node may be the only one that can be elected.
-// That is safe if the restored state was never stored, or if a majority of the voters has it.
+// settleRestores clears the Restoring mark that an interrupted restore has left. It cannot wait for a leader to confirm this node's
+// history: a marked node does not campaign, and may be the only one that can win an election. Clearing the mark is safe if the restored
+// state was never stored, or if a majority of the voters has it.
 func (hc *historyCheck) settleRestores(ctx context.Context) {
 	isSettled := func(mark storage.HistoryMark) bool {
 		view := hc.state.Read()
 		if c, formed := view.Cluster(); !formed || c.Incarnation <= mark.Incarnation {
-			return ctx.Err() == nil // a shutdown can come between storing the state and loading it
+			// The restore has not taken effect here. But during a shutdown its state may be stored and not loaded, so keep the mark then.
+			return ctx.Err() == nil
 		}
 		own := view.Period().Last
 		agreed, decided := hc.askVoters(ctx, hc.raftVoters(), own.Index)

@@ -63,7 +63,7 @@ func (d *disasters) voters() []*simNode {
 	return voters
 }
 
-// work is an ordinary day.
+// work makes the writes of an ordinary day: it connects an account, refreshes all accounts, revokes a token, and may take a backup.
 func (d *disasters) work() {
 	token := d.name("t")
 	d.gatewayToken(token)
@@ -140,7 +140,7 @@ func (d *disasters) crash() {
 	startAll(victims...)
 }
 
-// restore has a crash at any moment of a restore, or after it.
+// restore begins a restore, and crashes the leader at a random moment during or after it.
 func (d *disasters) restore() {
 	leader := d.leader()
 	after := time.Duration(d.random.IntN(70)) * time.Millisecond
@@ -155,7 +155,7 @@ func (d *disasters) restore() {
 	d.crash()
 }
 
-// recover continues from a voter that has missed a day. The lost voters then return, at first without a link.
+// recover recovers the cluster from a voter that has missed the latest writes. The lost voters then return, at first cut off from it.
 func (d *disasters) recover() {
 	voters, edge := d.voters(), d.edge()
 	survivor, lost := voters[0], voters[1:]

@@ -19,7 +19,8 @@ func TestSessionKeyOutlastsARetiredVoterUntilItIsCompromised(t *testing.T) {
 		first, _ := leader.Read().Keyring(raftfsm.KeyringSession)
 		gone.stop()
 
-		// remove returns the session key that sealed the next gossip key when that appeared, and the session key that remains.
+		// remove removes a node, and returns the ids of two session keys: the one with which the new gossip key was first sealed, and the
+		// one that remains in the keyring afterwards.
 		remove := func(r Removal) (sealedGossip, remaining uint32) {
 			before, _ := leader.Read().Cluster()
 			if _, err := leader.RemoveNode(testContext(t), r); err != nil {

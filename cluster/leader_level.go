@@ -14,7 +14,8 @@ func (w *writer) raiseLevel(ctx context.Context) error {
 	level := min(raftfsm.Level, w.self.Load().Level, lowestLevel(view))
 	for _, id := range w.dir.OtherVoters() {
 		if got, ok := w.reports.latest(id); ok {
-			level = min(level, got.Self.Level) // the voter may have just gone back, which its record does not say yet
+			// The voter may have just been downgraded, which its report shows before its record does.
+			level = min(level, got.Self.Level)
 		}
 	}
 	if level <= view.LevelInUse() {

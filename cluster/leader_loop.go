@@ -97,7 +97,8 @@ func (ll *leaderLoop) establish(ctx context.Context) error {
 		return err
 	}
 	c := &raftfsm.Barrier{Node: ll.id, Recovered: index}
-	// With a random id, the period that begins here has its own hash even if this node returns from an old disk and is elected again.
+	// The Barrier begins a raftfsm.Period, which is identified by a hash. If this node were started from an old disk and elected again, it
+	// could write the same Barrier at the same index. The random id keeps the two periods apart.
 	var id raftfsm.RequestID
 	rand.Read(id[:])
 	if _, err := ll.writer.commit(ctx, c, id, ""); err != nil || c.Recovered == 0 {

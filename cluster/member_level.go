@@ -12,8 +12,9 @@ import (
 var errUpgradeFinished = errors.New("compatible-with is set, but the cluster has finished its upgrade, " +
 	"so that release can no longer read its data: remove the setting, or name the later release at which the cluster is held")
 
-// watchHeldLevel stops the node once the cluster uses a higher level than the node reports. The node understands the data, but the operator
-// would rely on a way back that no longer exists. A check at the start would miss what the cluster did while the node was down.
+// watchHeldLevel stops a node that runs with --compatible-with once the cluster uses a higher level than the node reports. The node could
+// read the newer data, but its operator would go on believing that a downgrade is possible. One check at the start is not enough, because
+// the node learns only later what the cluster did while it was down.
 func (rp *replica) watchHeldLevel() {
 	level := rp.self.Load().Level
 	isHeld := raftfsm.OldestLevel <= level && level < raftfsm.Level

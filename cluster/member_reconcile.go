@@ -179,8 +179,9 @@ func (mb *membership) isStable(healthy map[string]time.Duration, id string) bool
 	return ok && mb.bootTime()-since >= stableFor && mb.sharesHistory(id, since)
 }
 
-// sharesHistory reports whether a node has shown that it has this leader's history. A voter that was given up in a recovery can return with
-// another, and then stops. With a vote, it would take the majority with it.
+// sharesHistory reports whether a node has shown that it has this leader's history, which it must before it gets a vote. A voter that was
+// dropped in a recovery can return with another history, and stops once it notices. If it counted towards the quorum by then, the cluster
+// could lose its majority.
 func (mb *membership) sharesHistory(id string, healthySince time.Duration) bool {
 	got, _ := mb.reports.latest(id)
 	own, known := mb.state.PointAt(got.Point.Index)

@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Voters that were given up in a recovery can return together. They elect a leader among themselves, so nothing seems wrong to them.
+// A recovery drops the voters that seem lost. If enough of them come back, they elect a leader among themselves and notice nothing wrong.
+// The code in this file lets them find out that they were removed, and tells the operator that they are running.
 
 // stopIfRefused stops this node if a voter has refused it as removed. An edge is not believed, because a compromised one could otherwise
 // stop the cluster.
@@ -21,7 +22,8 @@ func (dp *departure) stopIfRefused(peer string, err error) {
 	}
 }
 
-// pingVoters keeps calling the other voters, which Raft does only on a leader or candidate.
+// pingVoters calls the other voters periodically, so that a removed voter is refused and learns of its removal. Raft's own traffic is not
+// enough, because a Raft follower never dials a peer.
 func (dp *departure) pingVoters() {
 	for range retry.Poll(dp.ctx, dp.timing.rpc) {
 		if !dp.isVoter(dp.id) {

@@ -26,7 +26,7 @@ func (rc *raftCallers) add(voter transport.PeerConn) {
 	rc.voters[voter.Peer()] = directory.Entry{ClusterAddr: voter.RemoteAddr().String(), Role: raftfsm.RoleVoter, KeyHash: key[:], Index: 1}
 }
 
-// locate has the list of peers use the address from which a voter has called.
+// locate enters into peers the address from which the voter id has last called.
 func (rc *raftCallers) locate(peers *directory.Directory, id string) {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// EntryError names a log entry whose command panics, which a draft can miss because it lacks the entries in flight. The error has nothing
-// of the command's content.
+// EntryError names a log entry whose command panics. The leader tries every command on a draft of the state first, but the draft lacks the
+// entries in flight, so such a command can still reach the log. The error includes none of the command's content.
 type EntryError struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`

@@ -38,8 +38,11 @@ func (l *livelock) restored(index uint64) {
 	}
 }
 
-// matchWithSnapshot does Raft's check of the previous entry, if that entry is the last of the snapshot and the log begins after it. Raft
-// looks only in the log, so it could never replace an uncommitted first entry, and would reject the leader until that sends a snapshot.
+// matchWithSnapshot works around a livelock in the Raft library. A follower checks that it has the entry which precedes those in a
+// request. If that entry is the last of its snapshot, and its log holds later entries, the library looks for it only in the log and fails.
+// The follower would then reject the leader's entries until the leader sends a snapshot.
+//
+// In that case, matchWithSnapshot compares the entry with the snapshot, and changes the request so that the library skips its check.
 func (rr *raftRunner) matchWithSnapshot(request *raft.AppendEntriesRequest) {
 	snapshot := rr.snapshots.Newest()
 	if snapshot.Index == 0 || request.PrevLogEntry != snapshot.Index || request.PrevLogTerm != snapshot.Term {

@@ -20,7 +20,8 @@ type snapshotWriter struct {
 //
 // The size of a snapshot is known only once it is encoded. If room is short, write therefore encodes it twice, first only to measure it.
 func (sw *snapshotWriter) write(sink io.Writer, encode func(io.Writer) error, previousBytes int64) (err error) {
-	const growthBytes = 32 << 20                                                               // by which a small state may have grown
+	// growthBytes allows for a small state, which can more than double between snapshots.
+	const growthBytes = 32 << 20
 	encodeUntilStop := func(w io.Writer) error { return encode(cancellableWriter{sw.ctx, w}) } // Raft's shutdown waits for the snapshot
 	if sw.lackedRoom.Load() || sw.disk.CheckRoomToSpare(uint64(2*previousBytes+growthBytes)) != nil {
 		err = checkRoomForSnapshot(sw.disk, encodeUntilStop)

@@ -27,7 +27,8 @@ type logTrimmer struct {
 	applied logSpan    // the entries since the newest snapshot
 }
 
-// count is called with the entries that Raft applies. After a restart those begin at the newest snapshot, so the count needs no storage.
+// count adds the entries that Raft applies to the total since the newest snapshot. The total need not be stored, because after a restart
+// Raft applies those entries again.
 func (lt *logTrimmer) count(logs []*raft.Log) {
 	lt.mu.Lock()
 	defer lt.mu.Unlock()
@@ -103,7 +104,8 @@ func (lt *logTrimmer) trim() error {
 	}
 	lt.discount(covered)
 	newest := snapshots.Newest()
-	keepFrom := previous.Index // that entry's term is sent with the next entry
+	// Keep the previous snapshot's last entry too, because Raft needs its term to send the entry after it.
+	keepFrom := previous.Index
 	if limit := lt.policy.maxKept(previous.Size, lt.disk.Low()); covered.bytes > limit {
 		keepFrom = store.StartOfTail(newest.Index, limit)
 	}

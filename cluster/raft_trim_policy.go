@@ -2,11 +2,11 @@ package cluster
 
 import "math/rand/v2"
 
-// A node takes a snapshot after each interval of the log, whose length is a share of the state. So snapshots cost a fixed multiple of the
-// writes, and a restart replays at most one interval.
+// A node takes a snapshot whenever the log has grown by a fixed fraction of the state's size. This amount of log is called an interval.
+// The cost of snapshots is thus proportional to the bytes written, however large the state is, and a restart replays at most one interval.
 //
-// The node then keeps the log back to its previous snapshot. Another node may have begun to install that one a moment ago, and has a
-// whole interval's time before the entries that follow it are deleted.
+// After a snapshot, the node keeps the log back to its previous snapshot. Another node may have just begun to install that one, and will
+// need the entries that follow it. This gives it a whole interval before they are deleted.
 
 // logSpan is the size of a run of log entries.
 type logSpan struct{ entries, bytes int64 }
@@ -30,8 +30,8 @@ func (p trimPolicy) isDue(applied logSpan, stateBytes int64) bool {
 	return applied.bytes >= p.shareOf(stateBytes) && (applied.bytes >= p.least.bytes || applied.entries >= p.least.entries)
 }
 
-// maxKept returns how many bytes of the entries since the previous snapshot may stay after the next. That is all of them, unless the next
-// snapshot is long overdue, or the log must reuse its space because the disk is nearly full.
+// maxKept returns how many bytes of the log may remain after a snapshot. That normally covers all entries since the previous snapshot. It
+// does not if the new snapshot was long overdue, or if the disk is so full that the log must reuse its space.
 func (p trimPolicy) maxKept(stateBytes int64, isDiskLow bool) int64 {
 	interval := max(p.least.bytes, p.shareOf(stateBytes))
 	if isDiskLow {

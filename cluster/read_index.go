@@ -285,7 +285,8 @@ func (ri *readIndexer) readIndexBriefly(ctx context.Context) (uint64, error) {
 	return ri.AwaitReadIndex(ctx)
 }
 
-// catchUpTimeout allows for the distance to the leader: a caller waits for the running round, and for its own.
+// catchUpTimeout returns how long a request waits for the leader's read index. It grows with the round trip to the leader, because the
+// request may have to wait for a poll that is already running, and then for its own.
 func (ri *readIndexer) catchUpTimeout() time.Duration {
 	roundTrip, _ := ri.forwarder.peerNet.sock.RTT(ri.leadership.Leader())
 	return time.Second + 4*roundTrip

@@ -236,7 +236,7 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 	})
 }
 
-// TestLinearizableUnderPartitions_Long cuts at random.
+// TestLinearizableUnderPartitions_Long partitions the network at random.
 func TestLinearizableUnderPartitions_Long(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 2) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {

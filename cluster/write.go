@@ -68,7 +68,8 @@ func (w *writer) commit(ctx context.Context, c raftfsm.Command, id raftfsm.Reque
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
-	// No type of command is exempt: after a recovery, jobs, outboxes and pending revocations submit their commands again.
+	// Try every command on a draft, because one that panics would stop every replica. That includes the cluster's own commands: if a
+	// recovery discarded the entry, background jobs, outboxes and pending revocations would just submit it again.
 	if err := w.state.Try(data); err != nil {
 		return raftfsm.Result{}, err
 	}

@@ -15,11 +15,11 @@ type Commit struct {
 // IsRepair reports whether the command must work on a failing disk, as a revocation must.
 func (c Commit) IsRepair() bool { return isAllowedOnFullDisk(c.Command) }
 
-// awaitedCommits passes the states around a command from the state machine to the command's writer. Only the state machine can see them,
-// because other commands are applied before the writer runs again.
+// awaitedCommits passes the states before and after a command from the state machine to the goroutine that submitted the command. That
+// goroutine cannot read them itself, because other commands are applied before it runs again.
 //
-// The states must not travel in Raft's response. Raft's log cache points into the futures of the latest 512 entries, and each state would
-// keep every record that has been replaced since.
+// Returning the states in Raft's response would hold too much memory. Raft's log cache keeps the responses of the latest 512 entries
+// reachable, and each state would keep every record that has been replaced since.
 type awaitedCommits struct {
 	// byData maps the address of an entry's data to its *Commit. The index is not known in advance, but the leader's state machine gets the
 	// very slice that the writer gave to Raft.

@@ -61,7 +61,8 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 		return nil
 	}
 	if p, ok := tx.view().IdentityProvider(providerName(c.Token.User)); ok && p.PeopleIndex > c.CheckedIndex {
-		return ErrRevoked // the check was of a namesake
+		// The provider's issuer has changed since the check, so the user id may now name another person.
+		return ErrRevoked
 	}
 	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
 	if !ok || tx.view().refusesGrantTo(u) || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||

@@ -6,8 +6,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// issuerRetention bounds the chain of expired tokens that regular rotation leaves. It is the longest lifetime of an admin token, so a
-// token that links two valid ones is never purged.
+// issuerRetention is how long an expired admin token is kept while a valid token derives from it. Without a limit, issuing each token with
+// its predecessor would leave an ever longer chain. The value is the longest lifetime of an admin token, so a token that links two valid
+// ones is never purged.
 const issuerRetention = 365 * 24 * time.Hour
 
 // AdminTokensIssuedWith lists the admin tokens that were issued with a token, directly or through others. An issuer precedes its tokens.
@@ -23,8 +24,9 @@ func (v View) AdminTokensIssuedWith(id string) (issued []*AdminToken) {
 	return issued
 }
 
-// purgeAdminTokens deletes expired admin tokens, except those from which a valid one derives. Otherwise a thief could hide a token by
-// issuing it with a short-lived one.
+// purgeAdminTokens deletes expired admin tokens, but keeps those from which a valid token derives for issuerRetention. Otherwise a thief
+// could use a stolen token to issue a short-lived one, and that to issue a third. Once the middle one was purged, AdminTokensIssuedWith
+// could no longer trace the third to the stolen token.
 func purgeAdminTokens(tx *txn, expiredBefore int64) int {
 	isIssuer := map[string]bool{}
 	if tx.view().UsesLevel(RecoveryLevel) {

@@ -8,7 +8,7 @@ func setUserAccountsAside(tx *txn, now int64, user string, until int64) {
 	awaitUser(tx, credentialsOfUser(tx, user), now, until)
 }
 
-// awaitUser is setUserAccountsAside for those listed accounts that are aside already.
+// awaitUser makes the listed accounts that are already set aside wait for their user's next sign-in, at most until the given time.
 func awaitUser(tx *txn, list []*Credential, now, until int64) {
 	for _, c := range list {
 		if c.Aside == nil {
@@ -35,7 +35,8 @@ func destroyAccountsAside(tx *txn, now int64, user string) error {
 	return nil
 }
 
-// moveAwaitingAccounts includes in a move with PutUpstream.KeepAccounts the accounts that wait only for their users.
+// moveAwaitingAccounts is called when an upstream moves with PutUpstream.KeepAccounts. It binds the accounts that wait for their user's
+// sign-in to the new configuration, so that they can still return.
 func moveAwaitingAccounts(tx *txn, from, to *Upstream, now int64) {
 	recipient := from.recipientDigest()
 	for _, c := range credentialsOf(tx, to.Name) {

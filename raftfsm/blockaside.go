@@ -9,10 +9,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// BlockAside keeps a person out after an edit or prune of their identity provider has been undone. It has no effect meanwhile, because the
-// same subject at another issuer is another person. Exactly one of User and SCIMUser is set.
+// BlockAside remembers that a person was blocked when their identity provider got a new issuer or was pruned, so that undoing that edit
+// does not let them back in. It has no effect until then, because the same subject at another issuer is another person. Exactly one of
+// User and SCIMUser is set.
 //
-// From level 12 on, edits write a DormantDirectory instead, but existing records still return.
+// From level 12 on, edits write a DormantDirectory instead, but existing records are still honoured.
 type BlockAside struct {
 	ID  string `cbor:"1,keyasint"`
 	IdP string `cbor:"2,keyasint"`
@@ -106,8 +107,9 @@ func returnSCIMUser(tx *txn, a SCIMUser, now int64) {
 	put(tx, tableSCIMUsers, &a)
 }
 
-// returnedIndex returns the log index that an admission or a deactivation has once it is in force again. The previous release forgets
-// their order, so that the admission always wins.
+// returnedIndex returns the log index to store for an admission or a deactivation that comes back from a BlockAside. From RecoveryLevel
+// on, each keeps its original index, so the later of the two wins. Below that level both get the current index, as in version 0.4.0, so
+// the admission always wins.
 func returnedIndex(tx *txn, index uint64) uint64 {
 	if tx.view().UsesLevel(RecoveryLevel) {
 		return min(index, tx.index)

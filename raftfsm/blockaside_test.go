@@ -14,7 +14,7 @@ func annWithEmail() User {
 	return u
 }
 
-// annsSCIMUser returns the put of a provisioned account that matches ann by her email address, and is linked to user.
+// annsSCIMUser returns the command that stores a SCIM user who matches ann by her email address, and is linked to user.
 func annsSCIMUser(user string, active bool) *PutSCIMUser {
 	record := SCIMUser{ID: "ac", IdP: "corp", UserName: annsEmail, User: user, Active: active}
 	return &PutSCIMUser{Time: 25, SCIMUser: record, MatchByName: true}

@@ -213,7 +213,8 @@ func (m *merge) cluster() error {
 	if m.current.UsesLevel(RecoveryLevel) {
 		next.RestoreIndex = m.tx.index
 	}
-	// An archive that is ahead of its own cluster, with no recovery to explain that, reveals a rollback that was not marked.
+	// If the backup has writes that this cluster lacks, and no recovery dropped them, then the cluster was started from old disks. Treat
+	// that as a recovery, just like a rollback that the operator has declared.
 	if m.opts.rolledBack || m.sameCluster && !m.sameLog && here.RecoveredIndex <= there.RecoveredIndex {
 		next.RecoveredIndex = m.current.index
 	}

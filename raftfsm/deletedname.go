@@ -93,7 +93,8 @@ func (m *merge) deletedNames() error {
 	return nil
 }
 
-// missedDeletion reports whether one state has deleted a SCIM user that is active in the other. merge.leavers handles linked SCIM users.
+// missedDeletion reports whether a SCIM user is active in one of the merged states and was deleted in the other. It is false for a SCIM
+// user that is linked to a user, because merge.leavers handles those.
 func (m *merge) missedDeletion(a *SCIMUser) bool {
 	if !a.Active || a.User != "" || !m.samePeople(a.IdP) || m.hasCurrentDirectory(a.IdP) {
 		return false

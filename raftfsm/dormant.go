@@ -14,7 +14,8 @@ import (
 
 // DormantDirectory describes the dormant people of one identity provider at one issuer.
 type DormantDirectory struct {
-	// Provider is the record that the provider had. Its CreateIndex is as in merge.hasCurrentDirectory.
+	// Provider is the provider's record at the time when the directory went dormant. Its CreateIndex is the log index since which the
+	// directory has lost no records: see merge.hasCurrentDirectory.
 	Provider IdentityProvider `cbor:"1,keyasint"`
 	// Until is when Purge reduces the directory to its blocked users, in Unix milliseconds. It is 0 afterwards.
 	Until int64 `cbor:"2,keyasint,omitempty"`
@@ -127,8 +128,8 @@ func setPeopleAside(tx *txn, p *IdentityProvider, until int64) error {
 	return nil
 }
 
-// wakePeople moves the people who are dormant at any of p's issuers from tx into the live tables of target, and updates p, which must not
-// be stored yet. hasPeople says that p already has a directory there.
+// wakePeople moves the people who are dormant at any of p's issuers from tx into the live tables of target. If hasPeople is true, target
+// already has people of p, and the two sets are merged. wakePeople modifies p, so the caller must store p afterwards.
 func wakePeople(tx, target *txn, p *IdentityProvider, hasPeople bool, now int64) error {
 	for _, d := range tx.view().DirectoriesWokenBy(p) {
 		if hasPeople {
@@ -149,7 +150,7 @@ func wakePeople(tx, target *txn, p *IdentityProvider, hasPeople bool, now int64)
 	return nil
 }
 
-// continueFrom adds to p what another record of the provider knows about the same people.
+// continueFrom copies to p the issuers and HadGroups of o, which is another record of the provider for the same people.
 func (p *IdentityProvider) continueFrom(o *IdentityProvider) {
 	p.HadGroups = (p.HadGroups || o.HadGroups) && p.Provisions()
 	for _, issuer := range append([]string{o.Issuer}, o.FormerIssuers...) {
@@ -177,7 +178,8 @@ func purgeDormant(tx *txn, now int64) int {
 			if block == (Block{}) {
 				continue
 			}
-			kept := u.withoutPersonalData() // a block by name becomes the user's own, because the names go away
+			// The purge deletes the names by which a SCIM user blocks this user, so record the block on the user instead.
+			kept := u.withoutPersonalData()
 			kept.Disabled = u.Disabled || block.SCIMUser != "" || block.HasDeletedName
 			kept.Suspended = u.Suspended || block.Suspended != ""
 			put(blocked, tableUsers, kept)

@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// After a mistyped issuer, the live and the dormant holder of an id are probably one person. Whatever ends access therefore reaches both.
-// Nothing that gives access reaches a dormant record.
+// A user id can have both a live and a dormant record. If the provider's issuer was changed by mistake, the two are probably one person,
+// who must not regain access when the mistake is undone. So a command that ends access applies to both records, while a command that gives
+// access applies only to the live one.
 
 // DeactivateDormantSCIMUser deactivates a dormant SCIM user, and ends the access of the same person in the provider's other directories.
 type DeactivateDormantSCIMUser struct {
@@ -33,7 +34,8 @@ func (c *DeactivateDormantSCIMUser) apply(tx *txn) (any, error) {
 	if err := d.applyToLive(tx); err != nil {
 		return nil, err
 	}
-	for _, name := range a.deletedNames(tx, c.Time) { // the leaver may use an app at the new issuer without having signed in
+	// Block the names in the live directory too. The leaver may call with a token of the new issuer without having a user record there.
+	for _, name := range a.deletedNames(tx, c.Time) {
 		putDeletedName(tx, *name)
 	}
 	return nil, d.applyToDormant(tx)

@@ -56,7 +56,8 @@ func endDormantAccess(tx *txn, idp string, keys []string, now, asideUntil int64,
 	for _, d := range tx.view().DormantAt(idp) {
 		records := d.recordsOfPerson(tx.view(), keys)
 		if d.Until == 0 && len(records) == 0 {
-			continue // a purged directory must not collect the leavers of its successor forever
+			// A purged directory is kept forever, so it must not gain a record for everyone who leaves under the provider's new issuer.
+			continue
 		}
 		private := d.open(tx.index, slices.Values(records))
 		if err := end(private); err != nil {
@@ -79,7 +80,8 @@ func endDormantAccess(tx *txn, idp string, keys []string, now, asideUntil int64,
 	return revoked, nil
 }
 
-// accountsAsideOf returns the connected accounts of the directory's user, without those of a namesake.
+// accountsAsideOf returns the accounts that are set aside for a user of this directory. It omits those of a person who has
+// the same id at another issuer.
 func (d *DormantDirectory) accountsAsideOf(tx *txn, user string) []*Credential {
 	return slices.DeleteFunc(credentialsOfUser(tx, user), func(c *Credential) bool {
 		return c.Aside == nil || !d.Provider.HasUsersOf(c.Aside.UserIssuer)

@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// Rules refer to groups by name, and a directory renames and deletes groups without regard to them. A renamed group therefore remembers
-// its former names, and the members of a deleted group remember its names, until another group takes them.
+// Policy rules refer to groups by name, but an identity provider can rename or delete a group at any time. A rule that forbids something
+// to the group would then silently stop applying. So a renamed group remembers its former names, and the members of a deleted group
+// remember its names, until another group takes those names.
 
 var uuidPattern = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
 
@@ -77,8 +78,8 @@ func (g *Group) namesAmong(v View, wanted []string) []string {
 	return filter(uniteNames(v.GroupNames(g), g.FormerNames), func(name string) bool { return slices.Contains(wanted, name) })
 }
 
-// takeNames makes all groups and SCIM users forget the names that a stored group has now. Their versions stay, because SCIM shows neither
-// field.
+// takeNames removes the present names of g, which must be stored, from every Group.FormerNames and SCIMUser.DeletedGroups. The changed
+// records keep their ModifyIndex, because SCIM clients see neither field.
 func (g *Group) takeNames(tx *txn) {
 	for _, name := range tx.view().GroupNames(g) {
 		isOther := func(other string) bool { return other != name }
@@ -95,7 +96,8 @@ func (g *Group) takeNames(tx *txn) {
 	}
 }
 
-// formerGroupNames gives the groups and SCIM users that both states have the names that only the archive remembers.
+// formerGroupNames adds the archive's Group.FormerNames and SCIMUser.DeletedGroups to the merged records. groupIDs maps the archive's
+// group ids to the merged ones.
 func (m *merge) formerGroupNames(groupIDs map[string]string) {
 	for then := range m.archive.Groups() {
 		if now, ok := store.Get(m.tx.db, tableGroups, groupIDs[then.ID]); ok && len(then.FormerNames) > 0 && !m.hasCurrentDirectory(then.IdP) {

@@ -8,9 +8,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// Raft keeps replicas equal only as long as nothing goes around it. After a restore, a recovery or the return of an old disk, two replicas
-// can have different states at one index. So from RecoveryLevel on, the state holds a running hash of the commands that have produced it.
-// The hash covers the bytes of the log entries and not the records, so that all versions agree on it.
+// Raft keeps replicas equal only as long as every change goes through its log. After a restore, a recovery or a start from an old disk,
+// two replicas can have different states at the same index. To detect that, the state holds a running hash of the commands that have
+// produced it, from RecoveryLevel on. The hash covers the bytes of the log entries and not the records, so that all versions agree on it.
 
 // Point identifies a history up to and including the command at Index. It is zero below RecoveryLevel.
 type Point struct {
@@ -87,7 +87,8 @@ func (v View) earlierHistory() []byte {
 	return summary
 }
 
-// history continues the current history. The time tells two restores apart that two leaders have begun from the same state.
+// history adds the restore to the current state's history, as a new period. The hash includes the time of the restore, so that it differs
+// if two leaders each begin a restore from the same state.
 func (m *merge) history() error {
 	h := m.current.history()
 	point := h.Current.Last.next(m.tx.index, binary.BigEndian.AppendUint64([]byte("restore"), uint64(m.opts.Time)))
@@ -98,8 +99,8 @@ func (m *merge) history() error {
 // Period returns the current period of the view's history.
 func (v View) Period() Period { return v.history().Current }
 
-// Excludes reports whether the view's history is certain never to contain the end of another replica's period. It is false if that period
-// may have been dropped from the list, or may still lie ahead.
+// Excludes reports whether another replica, whose current period is other, has certainly applied a command that is not part of this view's
+// history. It is false if the view cannot tell, because that period is too old to be listed or may still lie ahead.
 func (v View) Excludes(other Period) bool {
 	h := v.history()
 	if other == (Period{}) || other.First == h.Current.First {

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// raised is clustered at RecoveryLevel.
+// raised returns the replica of clustered, raised to RecoveryLevel.
 func raised(t testing.TB) *replica {
 	r := clustered(t)
 	r.must(&RaiseLevel{Time: 20, Level: RecoveryLevel})

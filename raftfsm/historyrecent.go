@@ -25,7 +25,7 @@ func (r *recentPoints) add(v View) {
 	}
 }
 
-// forget must precede a view that does not follow from the previous one.
+// forget drops all points. Call it before adding a view that does not follow from the previous one, such as a loaded snapshot.
 func (r *recentPoints) forget() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

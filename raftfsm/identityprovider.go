@@ -71,9 +71,13 @@ type IdentityProvider struct {
 	Description string `cbor:"60,keyasint,omitempty"`
 	// FormerIssuers are the issuers from which the provider has moved with its users. A command cannot choose them.
 	FormerIssuers []string `cbor:"91,keyasint,omitempty" since:"11"`
-	// PeopleIndex is the log index since which the provider's subjects have named the same people. The gateway's JWTs with a lower index are
-	// refused. ClaimsIndex is the index since which its claims have been read in the same way. Facts that were traded at a lower index are
-	// doubted. Both are 0 until the provider is first written at level 12, and a command cannot choose them.
+	// PeopleIndex is the log index since which the provider's subjects have named the same people. A JWT that the gateway issued at a
+	// lower index is refused, because its subject may now be another person.
+	//
+	// ClaimsIndex is the log index since which the provider's claims have been read in the same way. The groups and claims in a JWT that
+	// was issued at a lower index can take access away, but no longer give it.
+	//
+	// Both are 0 until the provider is first written at level 12. Values that a command carries are ignored.
 	PeopleIndex uint64 `cbor:"125,keyasint,omitempty" since:"12"`
 	ClaimsIndex uint64 `cbor:"126,keyasint,omitempty" since:"12"`
 }
@@ -273,7 +277,8 @@ func (m *merge) identityProviders() error {
 			next.continueFrom(m.directories[p.Name])
 		}
 		if !m.hasCurrentDirectory(p.Name) {
-			next.CreateIndex = m.tx.index // other archives from before this restore may still know more
+			// Another archive may have people whom both of these states lack. Make hasCurrentDirectory false for a later restore of it.
+			next.CreateIndex = m.tx.index
 		}
 		if _, err := m.secret(IdentityProviderSecret(p.Name), p.SecretGeneration); err != nil {
 			return err

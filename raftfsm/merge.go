@@ -85,7 +85,8 @@ type merge struct {
 	// sameCluster is true if this cluster created the archive, so that current shows the later history of its records. sameLog is true if, in
 	// addition, the archive's indexes refer to current's log.
 	sameCluster, sameLog bool
-	// knowsArchive is true if current continues the archive's state. It is false for a backup from a part of the log that was lost since.
+	// knowsArchive is true if the archive is an earlier state of current, which has therefore seen everything in it. It is false for a
+	// backup of another cluster, or from a part of the log that was lost since.
 	knowsArchive bool
 	// directories holds, by name, the provider of each directory that is live in both current and archive. See merge.swapPeople.
 	directories map[string]*IdentityProvider

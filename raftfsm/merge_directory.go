@@ -10,9 +10,12 @@ import (
 // These steps merge users, and SCIM's users and groups. If the current state continues the archive's, it alone shows who has left since
 // the backup. Otherwise each state may know of departures that the other lacks, so the result is their union, in which a deactivation wins.
 
-// hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people.
-// A directory loses records when it is deleted or purged. It has had them without a break, live or dormant, since the provider's
-// CreateIndex. PeopleIndex is no substitute, because it also rises when a complete directory wakes.
+// hasCurrentDirectory reports whether the current state has everything that the archive knows about an identity provider's people. If so,
+// the archive's records of them need not be merged.
+//
+// Being later than the archive is not enough, because a directory loses records when it is deleted or purged. Both reset the provider's
+// CreateIndex, so a CreateIndex from before the backup shows that nothing was lost since. PeopleIndex cannot show that, because it also
+// rises when a dormant directory wakes with all its records.
 func (m *merge) hasCurrentDirectory(idp string) bool {
 	return m.knowsArchive && m.samePeople(idp) && m.directories[idp].CreateIndex <= m.archive.index
 }
@@ -20,8 +23,11 @@ func (m *merge) hasCurrentDirectory(idp string) bool {
 // samePeople reports whether a provider's user ids name the same people in m.current and m.archive.
 func (m *merge) samePeople(idp string) bool { return m.directories[idp] != nil }
 
-// directory merges everything about people except their user records. It must follow the steps for users and everything that they hold.
-// Commands run it and merge.users too, through unitePeople, so a change of their results needs a new level.
+// directory merges everything about people except their user records. It must follow the steps for users and for their credentials,
+// sessions and tokens, which it may revoke.
+//
+// This function and merge.users also run in ordinary commands, through unitePeople. Replicas of different versions must agree on their
+// results, so changing those needs a new level.
 func (m *merge) directory() error {
 	for _, step := range []func() error{m.scimUsers, m.deletedNames, m.leavers, m.suspensions, m.refusals} {
 		if err := step(); err != nil {
@@ -64,7 +70,8 @@ func (m *merge) restoredUser(u *User) *User {
 	return &next
 }
 
-// wasConfirmed reports whether nothing in the archive suggests that a user has left. A restore must not postpone the pause of the others.
+// wasConfirmed reports whether nothing in the archive suggests that a user has left. Only such users get a new RestoreTime. For a user who
+// may have left, that would restart the period after which their access is paused.
 func (m *merge) wasConfirmed(u *User) bool {
 	if u.HasOwnBlock() || m.archive.IsUnconfirmed(u) {
 		return false
@@ -73,7 +80,8 @@ func (m *merge) wasConfirmed(u *User) bool {
 	return !ok || m.archive.IsProvisioned(u) || signIn.State == CredentialActive && signIn.Failures == 0
 }
 
-// unitedUser combines the details of the later sign-in with the current marks of access. merge.leavers adds the archive's departures.
+// unitedUser merges a user's current and archived records. Details such as name and groups come from the record with the later sign-in.
+// Blocks come from the current record, and merge.leavers adds those of the archive afterwards.
 func (m *merge) unitedUser(now, then *User) *User {
 	next := *now
 	if !now.Disabled && then.LoginTime > max(now.LoginTime, now.RevokedTime) {
@@ -168,7 +176,8 @@ func (m *merge) unitedSCIMUser(now, then *SCIMUser, groups []string) SCIMUser {
 	case then.ModifyTime > now.ModifyTime:
 		next.Groups, next.ModifyTime = groups, then.ModifyTime
 	case now.ID != then.ID:
-		// The provider has created the SCIM user again, and has reported the members of the groups that it has created again.
+		// The provider has provisioned this person again since the backup. It has also reported the members of every group that the
+		// current state has, so take from the archive only the memberships in other groups.
 		next.Groups = slices.Concat(now.Groups, filter(groups, func(id string) bool {
 			_, isCurrent := m.current.Group(id)
 			return !isCurrent
@@ -188,7 +197,8 @@ func (m *merge) wasDeleted(a *SCIMUser) bool {
 	return ok && known && m.samePeople(a.IdP) && now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
 }
 
-// leavers applies each state's departures to the other's records. It must follow the steps for everything that users hold.
+// leavers ends the access of users who have left according to either state. It must follow the steps for users' credentials, sessions and
+// tokens, so that it revokes those too.
 func (m *merge) leavers() error {
 	view := m.tx.view()
 	shared := matching(m.tx, tableUsers, func(u *User) bool { return m.samePeople(u.IdP) && !m.hasCurrentDirectory(u.IdP) })
@@ -257,8 +267,9 @@ func (u *User) knowsDepartureOf(then *User) bool {
 	return u.Disabled || u.RevokedIndex != 0 && u.RevokedTime == then.RevokedTime
 }
 
-// spares reports whether v has both a user and an inactive SCIM user, and so has already decided that they are different people.
-// It has not if its record of the user lacks the name that matches, unless an operator has admitted them.
+// spares reports whether v has already decided that the inactive SCIM user a does not block u. That requires v to have
+// both records. In addition, either u was explicitly admitted, or the two already match by name in v. If they match only
+// after the merge, v never had to decide.
 func (v View) spares(u *User, a *SCIMUser) bool {
 	known, hasUser := v.User(u.ID)
 	scimUser, hasSCIMUser := v.SCIMUser(a.ID)

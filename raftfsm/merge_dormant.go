@@ -2,8 +2,11 @@ package raftfsm
 
 import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
-// swapPeople must be the first step. To people, a restore is an edit of the identity providers, so it replaces m.current with a copy in
-// which the same directories are live as in the archive. The copy keeps the current providers, to which sessions and tokens belong.
+// swapPeople prepares m.current for the other steps, and must run first.
+//
+// A restore can change a provider's issuer, or add or remove a provider. As with an edit, the people of the old issuer then go dormant,
+// and those of the new one wake. swapPeople does that in a copy of m.current, so that the other steps find the same directories live in
+// both states. The copy keeps the current provider records, because the current sessions and tokens were issued under those.
 func (m *merge) swapPeople() error {
 	tx := &txn{db: m.current.db.Fork(), index: m.tx.index}
 	m.directories = map[string]*IdentityProvider{}

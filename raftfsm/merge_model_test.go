@@ -16,7 +16,7 @@ var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
 
 // personFacts is what a state has learned about the ann of one issuer.
 type personFacts struct {
-	// departures has a bit for each step that shut her out. lifted has those that a cluster knew when it let her in again.
+	// departures has a bit for each step that ended ann's access. lifted has the bits that were set when she was last let in again.
 	departures, lifted uint64
 	mayBeOut           bool // a deactivation in either state wins, even over a later return
 	// These are the times of the last such steps.
@@ -36,7 +36,7 @@ type modelArchive struct {
 
 type directoryModel struct {
 	r        *replica
-	link     string // Account.User of ann's accounts: empty if they match her only by name
+	link     string // the SCIMUser.User of ann's SCIM users, or empty if they match her only by name
 	steps    int
 	facts    directoryFacts
 	archives map[string]modelArchive
@@ -117,7 +117,8 @@ func (m *directoryModel) applyProvider(issuer int) {
 // swapDirectory notes that a later restore may unite directories. Dormant people keep their blocks and groups.
 func (m *directoryModel) swapDirectory() { m.facts.since = m.now() }
 
-// runForAnn takes the effect of a command on her access from the state, because other tests cover the commands themselves.
+// runForAnn runs a step that concerns ann, and updates p. It reads from the state whether she still has access instead of predicting that,
+// because this model is about restores, and other tests cover the commands.
 func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	now, wasOut, accountID := m.now(), m.isOut(), m.newID()
 	account, hasAccount := m.r.Read().SCIMUserNamed("corp", annsEmail)

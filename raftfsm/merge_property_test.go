@@ -441,7 +441,8 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 				refused = true
 			}
 			if u, ok := after.User(x.User); ok {
-				a, isBarred := before.SCIMUser(u.BarredBy) // this cluster has deactivated an account with the user's name
+				// This cluster may have deactivated a SCIM user with the user's name.
+				a, isBarred := before.SCIMUser(u.BarredBy)
 				// A revocation without a later sign-in is repeated for a user whom both states have.
 				then, isArchived := old.User(x.User)
 				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index

@@ -27,8 +27,10 @@ func (p *IdentityProvider) hasClaimSettingsOf(o *IdentityProvider) bool {
 		p.MissingGroupsAreEmpty == o.MissingGroupsAreEmpty && slices.Equal(p.Attributes, o.Attributes)
 }
 
-// peopleIndexOf returns a provider's PeopleIndex, or the value with which an older record starts. ModifyIndex is safe, but would end valid
-// tokens of stored users. A new issuer deleted all users, so the people have been the same since the oldest user was stored.
+// peopleIndexOf returns a provider's PeopleIndex, or derives one for a record from before RecoveryLevel.
+//
+// The record's ModifyIndex would be safe, but would invalidate all tokens from before the last edit, however harmless that was. A change
+// of issuer has always deleted the provider's users, so subjects have named the same people at least since the oldest user was stored.
 func (v View) peopleIndexOf(p *IdentityProvider) uint64 {
 	if p.PeopleIndex != 0 {
 		return p.PeopleIndex

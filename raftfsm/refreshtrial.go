@@ -2,11 +2,13 @@ package raftfsm
 
 import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
-// A restore, a rollback and a recovery all leave refresh tokens that lost nodes may have spent. One rule covers them: such a token is sent
-// only if its provider accepts it repeatedly, or as a trial that an owner has allowed with TryRefreshTokens.
+// After a restore, a rollback or a recovery, the state can hold refresh tokens that were already used in the part of the history that was
+// lost. Sending one again can make the provider revoke the whole grant. So such a token is sent only if its provider allows reuse, or
+// once, as a trial, after an owner has accepted the risk with TryRefreshTokens.
 
-// outsideLog is the Secret.ModifyIndex of a refresh token whose later use this cluster's log cannot show. It is never above
-// Cluster.RecoveredIndex, so a restore puts the archive's tokens in doubt and leaves the cluster's own alone.
+// outsideLog is the Secret.ModifyIndex of a refresh token that may have been used without a trace in this cluster's log, such as one from
+// a backup. It is never above Cluster.RecoveredIndex, so View.MayBeSpent is true for the token. A restore can thus mark the archive's
+// tokens without raising RecoveredIndex, which would mark the cluster's own too.
 const outsideLog = 0
 
 // TryRefreshTokens allows one trial of each refresh token that may be spent, and schedules it for the expiry of the access token. The next
@@ -49,7 +51,8 @@ func (c *TryRefreshTokens) apply(tx *txn) (any, error) {
 func (r *Credential) scheduleTrial(now int64) {
 	due := r.ExpireTime
 	if check := now + SignInCheckInterval.Milliseconds(); r.IsIdentity() && (due == 0 || due > check) {
-		due = check // the user would otherwise be paused first
+		// Try a sign-in by its next regular check, or the user could be paused for lack of a refresh before the trial.
+		due = check
 	}
 	if r.Aside != nil {
 		aside := *r.Aside

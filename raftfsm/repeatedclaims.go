@@ -2,8 +2,9 @@ package raftfsm
 
 import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
-// RepeatsClaim reports whether an identity provider is known to send a claim with refreshes, because it has done so for a sign-in that is
-// still active. Anybody's sign-in counts: a user can lose a claim before their own first refresh.
+// RepeatsClaim reports whether an identity provider is known to include a claim when it refreshes a sign-in. If it is, a refresh without
+// the claim means that the user has lost it. The evidence may come from any user whose sign-in is still active, because a user can lose a
+// claim before their own first refresh.
 func (v View) RepeatsClaim(idp, claim string) bool {
 	for u := range store.Lookup(v.db, usersByRepeatedClaim, UserID(idp, claim)) {
 		if signIn, ok := v.SignInOf(u); ok && signIn.State == CredentialActive {

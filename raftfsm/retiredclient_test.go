@@ -13,7 +13,7 @@ func ledgerWithClient(id, secret string, generation uint64) *PutUpstream {
 	})
 }
 
-// connectedWithSecret is connected at the current level, and ledger's client has the secret "old".
+// connectedWithSecret returns the replica of connected at the current level, with the secret "old" for ledger's client.
 func connectedWithSecret(t *testing.T) *replica {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel}, ledgerWithClient("client", "old", 1))

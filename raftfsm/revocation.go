@@ -107,7 +107,8 @@ func superseded(tx *txn, r Revocation) bool {
 		return false
 	}
 	if c, ok := tx.view().Cluster(); ok {
-		r.OriginIndex = max(r.OriginIndex, c.RestoreIndex) // a restore gives old decisions new indexes, so only those after it count
+		// A restore gives old records new indexes. They must not be mistaken for access that was granted after this revocation began.
+		r.OriginIndex = max(r.OriginIndex, c.RestoreIndex)
 	}
 	switch r.Kind {
 	case RevokeAgent:

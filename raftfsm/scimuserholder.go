@@ -6,8 +6,8 @@ import "time"
 // user, and a person who returns under a new login gets a second one. In both cases the provider assumes that the SCIM user is in no
 // group, and would never remove the earlier memberships.
 
-// handoverPeriod is how long a SCIM user can still pass to another person after its reactivation, because a provider may reactivate it in
-// one request and name the newcomer in the next.
+// handoverPeriod is how long after a SCIM user's reactivation a change of its subject still counts as a handover to another person. A
+// provider may reactivate the SCIM user in one request, and name the newcomer only in the next.
 const handoverPeriod = time.Hour
 
 // isHandover reports whether next gives a leaver's SCIM user to another person. Any other new subject corrects the id of the same person.
@@ -77,7 +77,9 @@ func (c *PutSCIMUser) releasePreviousUser(tx *txn, old *SCIMUser, isHandover boo
 		}
 	}
 	switch {
-	case old.User == a.User && isHandover: // logins are the subjects, so the newcomer's sign-in would bring back the leaver's accounts
+	// The provider uses logins as subjects, so the newcomer has the leaver's user id. The newcomer's first sign-in would bring back the
+	// accounts that were set aside for the leaver.
+	case old.User == a.User && isHandover:
 		return destroyAccountsAside(tx, c.Time, old.User)
 	case old.User == a.User, tx.view().AreAliases(old.User, a.User):
 		return nil

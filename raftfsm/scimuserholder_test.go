@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// directoryWrite returns a write of the account "ac" under a grace.
+// directoryWrite returns the command that stores the SCIM user "ac", with a grace period for connected accounts.
 func directoryWrite(user, externalID string, active bool) *PutSCIMUser {
 	c := annsSCIMUser(user, active)
 	c.SCIMUser.ExternalID, c.AsideUntil = externalID, asideUntil

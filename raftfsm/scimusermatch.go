@@ -49,8 +49,9 @@ func matchingUsers(db *store.DB, a *SCIMUser) []*User {
 	})
 }
 
-// matchByName returns the active SCIM users that have a name of a user who has no SCIM user of their own. Only if there are none do former
-// names count, and can an inactive or deleted SCIM user block the user.
+// matchByName matches a user who has no SCIM user of their own against SCIM users by name. If active SCIM users have one of the user's
+// names now, it returns them and no block. Otherwise it also searches former names, and returns a block if a matching SCIM user was
+// deactivated or deleted after the user's last admission.
 func (v View) matchByName(u *User) (active []*SCIMUser, block Block) {
 	keys := u.matchKeys()
 	search := func(index store.Index[SCIMUser]) {

@@ -44,7 +44,8 @@ func (v View) formerNames(a *SCIMUser, earlier ...*SCIMUser) (former []string) {
 			}
 		}
 	}
-	// Names of stored users go last, because people who can edit their addresses could otherwise push out the one that matches them.
+	// Drop the oldest names first, but keep those that match a stored user for as long as possible. Otherwise a person who can edit their
+	// own addresses could push out the name that matches them, and so escape a later deactivation.
 	for len(former) > maxFormerNames {
 		oldest := max(0, slices.IndexFunc(former, func(name string) bool {
 			_, isInUse := store.First(v.db, usersByMatchKey, scimUserName(a.IdP, name))
@@ -62,8 +63,9 @@ func hasActiveMatch(db *store.DB, u *User, except string) bool {
 	})
 }
 
-// passOnRevocation gives a SCIM user's new user the last revocation of its previous one, which may be nil. Tokens that the revocation
-// ended by name would otherwise be valid again.
+// passOnRevocation is called when a SCIM user is linked to another user, id. It copies the last revocation of the
+// previously linked user, who may be nil. Users who match the SCIM user by name inherit the linked user's revocation, so
+// their revoked tokens would otherwise become valid again.
 func passOnRevocation(tx *txn, now int64, previous *User, id string) {
 	u, ok := tx.view().User(id)
 	if !ok || previous == nil || !tx.view().UsesLevel(RecoveryLevel) {

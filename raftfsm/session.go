@@ -82,7 +82,8 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if tx.view().refusesGrantTo(&c.User) {
 		return nil, ErrRevoked
 	}
-	// The previous release judges only this id. StandingOf also counts the admissions of its aliases.
+	// Below RecoveryLevel, check only this user id, as version 0.4.0 does. From that level on, StandingOf decides, which also counts the
+	// admissions of the user's aliases.
 	if _, barred := tx.view().BlockingSCIMUser(&c.User); c.MatchByName && barred && !tx.view().UsesLevel(RecoveryLevel) {
 		return nil, ErrRevoked
 	}
@@ -174,8 +175,11 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 	return nil
 }
 
-// isFreeGeneration reports whether a new sign-in may store its tokens under the generation for which they were sealed. If the previous
-// sign-in has ended since then, it has taken that generation, but holds no tokens. Dropping the new ones would end the checks of the user.
+// isFreeGeneration reports whether a new sign-in may store its tokens under the generation for which they were sealed.
+//
+// Normally that must be the next generation. But if the previous sign-in has ended since the tokens were sealed, its end has used up that
+// generation without storing tokens under it. The new tokens are accepted then too, because without them the gateway could no longer ask
+// the provider whether the user has left.
 func (v View) isFreeGeneration(signIn string, generation uint64) bool {
 	next := v.NextGeneration(signIn)
 	if generation == next {

@@ -6,9 +6,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// An identity provider's refusal to refresh a sign-in is often the only news of a leaver. But providers give the same answer when a
-// sign-in has merely grown old. A refusal therefore ends only what the next sign-in replaces, and unlike a revocation it keeps the
-// person's connected accounts and their agents' tokens.
+// When a person leaves, often the only sign is that their identity provider refuses to refresh their sign-in. But providers give the same
+// answer when a sign-in has merely grown old. A refusal therefore ends only what the person gets back by signing in again: see
+// signOutEverywhere. Unlike a revocation, it keeps their connected accounts and their agents' tokens.
 
 // RefusedTime returns when the identity provider refused a person under any of their ids, in Unix milliseconds. It returns 0 if it has
 // not, or if they have signed in since. The user need not be stored.
@@ -88,7 +88,8 @@ func (u *User) refusalAfterSignInOf(other *User) int64 {
 	return u.RefusedTime
 }
 
-// refusals applies each state's refusals to what people hold in the other.
+// refusals signs out the users whom their identity provider has refused according to either state. The other state may have contributed
+// sessions and authorizations that the refusal has not ended yet.
 func (m *merge) refusals() error {
 	for _, u := range matching(m.tx, tableUsers, func(u *User) bool { return u.RefusedTime != 0 }) {
 		if err := signOutEverywhere(m.tx, m.opts.Time, u.ID); err != nil {

@@ -7,7 +7,8 @@ import (
 
 const annsOtherID = "corp#ann@corp.example"
 
-// beingChecked is connected, with a refresh of ann's sign-in in flight. Ann, her other id and bob have each authorized an editor.
+// beingChecked returns the replica of connected, with a refresh of ann's sign-in in flight. Ann, her other id and bob have
+// each authorized an editor.
 func beingChecked(t *testing.T) *replica {
 	r, other := connected(t), userOf("corp", "ann@corp.example")
 	other.Sub = "ann"

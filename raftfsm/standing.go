@@ -72,7 +72,8 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 	inherit(&u, true, true)
 	_, hasSCIMUser := v.SCIMUserOf(u.ID)
 	for _, alias := range v.AliasesOf(&u) {
-		inherit(alias, !hasSCIMUser, true) // moving a SCIM user to the person's new id disables the old id
+		// A user with their own SCIM user does not inherit Disabled, because moving the SCIM user to a new id disables the old id.
+		inherit(alias, !hasSCIMUser, true)
 		if v.UsesLevel(RecoveryLevel) {
 			u.AdmitIndex = max(u.AdmitIndex, alias.AdmitIndex) // the person may have been admitted before they had this id
 			u.LiftIndex = max(u.LiftIndex, alias.LiftIndex)
@@ -85,7 +86,9 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 				inherit(linked, false, u.inheritsSuspensionOf(linked))
 			}
 		}
-		if u.AdmitIndex > u.LiftIndex && !hasActiveMatch(v.db, &u, "") { // a provider's event has exempted the user from inactive SCIM users
+		// The user was last admitted by their provider, and not by an operator. That overrides inactive SCIM users, but must not lift a
+		// suspension that the user inherits through them.
+		if u.AdmitIndex > u.LiftIndex && !hasActiveMatch(v.db, &u, "") {
 			for _, a := range v.MatchingSCIMUsers(&u) {
 				if linked, ok := v.User(a.User); ok && u.inheritsSuspensionOf(linked) {
 					inherit(linked, false, true)
@@ -123,7 +126,8 @@ func (v View) AreAliases(id, other string) bool {
 	return slices.ContainsFunc(v.aliasesToUpdate(id), func(alias *User) bool { return alias.ID == other })
 }
 
-// aliasesToUpdate is AliasesOf for commands. The previous release applies a command only to the user whom it names.
+// aliasesToUpdate returns the aliases to which a command about the user id also applies. Below RecoveryLevel there are none, because
+// version 0.4.0 applies a command only to the user whom it names.
 func (v View) aliasesToUpdate(id string) []*User {
 	if id == "" || !v.UsesLevel(RecoveryLevel) {
 		return nil
@@ -151,7 +155,8 @@ func (v View) RevokedWith(id string) []string {
 	if !ok || !v.UsesLevel(RecoveryLevel) {
 		return ids
 	}
-	if !own.Active { // their accounts may be aside for a grace period
+	// Include the users whom the SCIM user has already blocked by name, because their accounts may still be set aside.
+	if !own.Active {
 		return append(ids, filter(v.leaversNamedBy(own), func(leaver string) bool { return !slices.Contains(ids, leaver) })...)
 	}
 	for _, u := range append(findByMatchKeys(v.db, usersByMatchKey, own.matchKeys()), matchingUsers(v.db, own)...) {

@@ -10,7 +10,7 @@ import (
 // annsNewID is ann's id after a change of the claim that identifies users.
 const annsNewID = "corp#object-1"
 
-// annsNick is the user of ann's account at a provider whose SCIM does not send her subject.
+// annsNick is the user to whom ann's SCIM user is linked if the provider does not send her subject by SCIM.
 const annsNick = "corp#nick"
 
 func connectedAtLevel(t testing.TB) *replica { return upgraded(connected(t)) }

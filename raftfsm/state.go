@@ -62,8 +62,8 @@ func (s *State) Read() View {
 	return *s.current.Load()
 }
 
-// publish commits db as the state at index. Readers wait meanwhile, because caches rely on two things: a reader of the new view finds the
-// watches of its changes fired, and a reader that such a watch wakes gets the new view.
+// publish commits db as the state at index. Readers wait meanwhile, so that the view changes and the watches fire in one step. Caches rely
+// on both directions: a reader that sees the new view finds the watches already fired, and a reader that a watch wakes sees the new view.
 func (s *State) publish(db *store.DB, index uint64) {
 	next := newView(db, index)
 	s.recent.add(next)

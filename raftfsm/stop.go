@@ -88,8 +88,9 @@ func (v View) Stopped(upstream string) (SubjectKind, bool) {
 // WatchStops fires when a stop is imposed or lifted.
 func (v View) WatchStops() Watch { return watchTable(v, tableStops) }
 
-// stops keeps the current stops, and adds those that are in effect in the archive unless this cluster has lifted them since. The archive's
-// lifted stops lose their indexes, which could supersede a delayed revocation.
+// stops keeps the current stops, and adds those that are in effect in the archive unless this cluster has lifted them since. A stop that
+// the archive shows as lifted is restored without its indexes. Otherwise the old lifting could look newer than a revocation that has yet
+// to be committed, and cancel it.
 func (m *merge) stops() error {
 	putAll(m.tx, tableStops, store.All(m.current.db, tableStops))
 	for s := range store.All(m.archive.db, tableStops) {

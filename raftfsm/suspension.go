@@ -29,8 +29,8 @@ func (u *User) inheritsSuspensionOf(linked *User) bool {
 	return linked.Suspended && u.LiftIndex < linked.RevokedIndex
 }
 
-// usersEscapingSuspension returns the ids under which a suspended person would have access once a SCIM user replaces old: that of a newly
-// linked user, and those that inherit the suspension by a name or a link that goes away.
+// usersEscapingSuspension returns the user ids under which a suspended person would gain access when the SCIM user old is replaced with
+// next. These are the user whom next newly links, and the users who inherit the suspension through a name or link that only old has.
 func (v View) usersEscapingSuspension(old, next *SCIMUser) (ids []string) {
 	linked, ok := v.User(old.User)
 	if !ok || !linked.Suspended {

@@ -9,8 +9,8 @@ import (
 // maxAge is the age beyond which the latest backup is overdue. A daily backup may be late, but not fail twice.
 const maxAge = 48 * time.Hour
 
-// IsOverdue reports whether users' accounts, which no file can bring back, have gone without a backup for two days. Backups are recorded
-// only from raftfsm.RecoveryLevel on, so the time before that does not count.
+// IsOverdue reports whether users' connected accounts have gone without a backup for two days. Unlike the configuration, accounts cannot
+// be applied again from files. Backups are recorded only from raftfsm.RecoveryLevel on, so the time before that does not count.
 func IsOverdue(v raftfsm.View, now time.Time) bool {
 	limit := now.Add(-maxAge)
 	// A time far in the future comes from a wrong clock, and must not silence the alert until then.
@@ -25,7 +25,8 @@ func IsExpected(v raftfsm.View, now time.Time) bool {
 
 func hasAccountBefore(v raftfsm.View, limit time.Time) bool {
 	for u := range v.Upstreams() {
-		if u.Grant.OnBehalf() { // it can have a credential for each user, but no account
+		// Such an upstream has credentials for users, but the gateway obtains them by itself, so they need no backup.
+		if u.Grant.OnBehalf() {
 			continue
 		}
 		for c := range v.CredentialsAt(u.Name) {

@@ -36,7 +36,8 @@ func (w *Writer) wrapKeyrings(c Content) (err error) {
 	return nil
 }
 
-// newArchiveKey generates a key and wraps it for the current voters. No two archives share a key, so a removal takes effect at once.
+// newArchiveKey generates the archive's key and wraps it for the current voters. No two archives share a key, so a removed voter cannot
+// open any archive made after its removal.
 func (w *Writer) newArchiveKey(c Content) (*crypto.KEK, error) {
 	key, err := crypto.NewKEK()
 	if err != nil {
@@ -60,7 +61,8 @@ func (w *Writer) newArchiveKey(c Content) (*crypto.KEK, error) {
 }
 
 func (w *Writer) findRecipient(c Content, node string) (VoterKey, crypto.BackupRecipient, error) {
-	if node == c.Node { // its record may be missing, or predate a move of its key
+	// This node's published BackupKey may be missing, or predate a move of the key to another service, so use the key itself.
+	if node == c.Node {
 		recipient, err := c.KEK.BackupRecipient(w.meta.Cluster)
 		return VoterKey{Node: node, KEK: c.KEK.ID(), WrappedKEK: c.WrappedKEK}, recipient, err
 	}

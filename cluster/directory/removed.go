@@ -38,7 +38,7 @@ func (d *Directory) IsRemoved(id string) bool {
 	return d.nodes[id].Removed
 }
 
-// SetSelfRemoved records or forgets that this node was told of its removal. Save makes that last.
+// SetSelfRemoved records or forgets that this node was told of its removal. Call Save to write the change to disk.
 func (d *Directory) SetSelfRemoved(removed bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

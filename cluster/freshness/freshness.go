@@ -92,8 +92,8 @@ func (f *Tracker) IsOverdue() bool {
 	return !ok || p.resumed || age > f.bound/5+roundTrip
 }
 
-// IsCatchingUp reports whether no check since the start has succeeded within half of the bound. The proof of a slower check can expire
-// before the next one ends, so the node would serve calls only now and then.
+// IsCatchingUp reports whether the node has yet to complete a freshness check within half of the staleness bound. While checks take
+// longer, the result of one can expire before the next one ends, so the node would serve calls only now and then.
 func (f *Tracker) IsCatchingUp() bool { return !f.hasKeptUp.Load() }
 
 // Wait blocks until Check succeeds or ctx ends.

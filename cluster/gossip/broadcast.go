@@ -46,7 +46,8 @@ func (broadcast) Finished() {}
 // NotifyMsg implements memberlist.Delegate. It copies the message, because memberlist reuses the buffer.
 func (d delegate) NotifyMsg(message []byte) {
 	if d.g.cfg.OnBroadcast != nil {
-		_ = task.Try(func() { d.g.cfg.OnBroadcast(append([]byte(nil), message...)) }) // the goroutine is memberlist's
+		// This runs on memberlist's goroutine, where a panic would end the process.
+		_ = task.Try(func() { d.g.cfg.OnBroadcast(append([]byte(nil), message...)) })
 	}
 }
 

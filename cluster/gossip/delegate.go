@@ -32,7 +32,7 @@ func (d delegate) NodeMeta(int) []byte {
 
 // NotifyAlive vetoes alive messages about non-members and about nodes with an invalid address or metadata.
 func (d delegate) NotifyAlive(peer *memberlist.Node) (err error) {
-	defer task.Recover(&err) // the goroutine is memberlist's
+	defer task.Recover(&err) // a panic on memberlist's goroutine would end the process
 	if !d.g.isMember(peer.Name) {
 		return errNotAllowed
 	}

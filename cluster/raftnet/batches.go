@@ -7,8 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A node that is behind gets one batch for each round trip. On a busy leader or a long link, batches that suit the slowest link carry
-// barely more than a large company writes, and the node never catches up. So a peer's batches grow while it answers them in good time.
+// A node that is behind gets one batch of entries for each round trip. MaxBatchBytes is sized for the slowest link. With a busy leader or
+// a long round trip, batches of that size barely keep pace with a large cluster's writes, and the node would never catch up. So a peer's
+// batches grow for as long as it acknowledges them well within the timeout.
 
 // maxCatchUpBytes limits the growth of batches.
 const maxCatchUpBytes = 8 * MaxBatchBytes

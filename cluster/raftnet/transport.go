@@ -83,8 +83,9 @@ func (t *Transport) AppendEntries(
 	return err
 }
 
-// AppendEntriesPipeline implements raft.Transport. A pipeline sends only one small batch for each new write, so a peer that is behind gets
-// none. Raft then sends what it has in a round of plain calls, and asks again.
+// AppendEntriesPipeline implements raft.Transport. It refuses a pipeline to a peer that is behind, because a pipeline
+// sends only one small batch for each new write. After a refusal, Raft sends the backlog in a round of plain AppendEntries
+// calls, and then asks for a pipeline again.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
 	if t.batches.endRound(id) {
 		return nil, raft.ErrPipelineReplicationNotSupported

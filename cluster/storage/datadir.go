@@ -30,7 +30,8 @@ import (
 // markerFile records which node owns the data directory. It is the first file that a node writes.
 const markerFile = "node.json"
 
-// markerFile has the lowest format that knows all fields which are set, so that an older version does not ignore one.
+// These are the format versions of markerFile. It is written with the lowest one that has all the fields in use. An older release then
+// refuses the directory if it would otherwise ignore a field, and opens it in any other case.
 const dataFormat, copyFormat, historyFormat = 2, 3, 4
 
 type marker struct {

@@ -57,7 +57,8 @@ const shrinkAboveBytes = 64 << 20
 func (s *Log) Shrink(disk *Disk, log *slog.Logger) error {
 	st, err := os.Stat(s.path)
 	unused := int64(s.Stats().FreePageN) * int64(os.Getpagesize())
-	if err != nil || unused < max(shrinkAboveBytes, st.Size()*2/3) { // half is unused after every snapshot
+	// Up to half of the file is unused after every snapshot, and fills up again. Only more than that is worth a copy.
+	if err != nil || unused < max(shrinkAboveBytes, st.Size()*2/3) {
 		return err
 	}
 	if err := s.Close(); err != nil {

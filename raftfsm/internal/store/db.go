@@ -66,8 +66,10 @@ func (db *DB) Fork() *DB {
 // Freeze makes a version read-only without committing it, so no watch fires.
 func (db *DB) Freeze() { db.writes = nil }
 
-// Commit freezes db, makes it the successor of the latest version, and fires the watches of what it has changed. db is either a fork of
-// latest, or comes from New. In that case all watches on latest and its predecessors fire, also future ones, and latest may be nil.
+// Commit freezes db, makes it the successor of latest, and fires the watches of the records that db has changed.
+//
+// Usually db is a fork of latest. If db comes from New instead, it replaces the whole state: every watch on latest or an earlier version
+// fires, even one that is created afterwards. Only then may latest be nil.
 func (db *DB) Commit(latest *DB) {
 	h := db.history
 	h.mu.Lock()

@@ -34,7 +34,8 @@ func (s *Signal) Fired() bool {
 
 // Wait returns nil once the signal has fired, or the context's error.
 func (s *Signal) Wait(ctx context.Context) error {
-	defer runtime.KeepAlive(s) // keySignals forgets a signal of which only the channel is reachable
+	// keySignals holds s only weakly. If s were collected during the wait, nothing would ever close its channel.
+	defer runtime.KeepAlive(s)
 	select {
 	case <-s.channel():
 		return nil
