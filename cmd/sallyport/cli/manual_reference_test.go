@@ -32,7 +32,7 @@ func TestManualReference(t *testing.T) {
 	for name, generated := range map[string]string{
 		"reference/commands.md":  commandReference(),
 		"reference/resources.md": resourceReference(t),
-		"guides/teams.md":        teamReference(t),
+		"reference/teams.md":     teamReference(t),
 		"reference/errors.md":    errorReference(t),
 		"reference/providers.md": providerReference(),
 		"reference/audit.md":     fieldHeader + fieldRows(t, auditComments, reflect.TypeFor[audit.Record](), "", map[reflect.Type]string{}),

@@ -142,7 +142,7 @@ func nextSteps(s *screen) {
 	s.verbatim(`Run a node of your own             docs/start/quickstart.md
 Build an agent for your users      docs/start/build-an-agent.md
 Take over a client's servers       sallyport import --help
-Let users sign in                  docs/reference/identity.md
+Let users sign in                  docs/start/sign-in.md
 Run three nodes in production      docs/operate/add-nodes.md
 `)
 	s.gap()
