@@ -34,7 +34,7 @@ func (in *inbound) readMessage(w http.ResponseWriter, r *http.Request) (err erro
 	return nil
 }
 
-// route finds the upstream of a request at /mcp. That is charged only if it has to wait for a list.
+// route finds the upstream of a request at /mcp. Routing counts against the memory budget only if it has to wait for a list.
 func (in *inbound) route(req *pipeline.Request) (*pipeline.Request, error) {
 	routed, err := in.gateway.aggregate.Route(in.response.Guard, req)
 	return routed, in.shedIfFull(routed, err)
@@ -49,7 +49,8 @@ func (in *inbound) admit(req *pipeline.Request) (err error) {
 	} else {
 		err = in.awaitTurn(req, call.Size)
 	}
-	if err == nil && req.IsAboutItem() && !call.IsControl { // after the turn, by when the first results of a burst may have piled up
+	// Check the backlog only after the wait, because the first results of a burst may have piled up during it.
+	if err == nil && req.IsAboutItem() && !call.IsControl {
 		err = req.Payer().CheckBacklog()
 	}
 	if err == nil && !req.IsStream() {
@@ -80,7 +81,8 @@ func (in *inbound) awaitTurnIfRoom(req *pipeline.Request, size int64) error {
 	return req.AwaitTurn(in.response.Guard.Context(), turn.Calls)
 }
 
-// awaitTurnToRefuse slows a flood of requests that cannot be decoded. A request that is shed must give up its memory at once.
+// awaitTurnToRefuse delays the refusal of a request until its turn, so that a flood of bad requests cannot take all the CPU. A request
+// that is refused because of a limit does not wait, since it must give up its memory at once.
 func (in *inbound) awaitTurnToRefuse(ctx context.Context, reason error) {
 	req := &in.request
 	if in.response.Guard == nil {
@@ -107,7 +109,9 @@ func (in *inbound) shedIfFull(req *pipeline.Request, err error) error {
 }
 
 // isControl reports whether a request lets earlier calls continue or end: it cancels them, or answers the question of a waiting call.
-// The answer to a stateless upstream is no such request. It is a whole call, for which nothing waits, and could crowd out cancellations.
+//
+// An answer to the question of a stateless upstream does not count. No call is waiting for it: the client sends the whole call again with
+// the answer, and many of those could crowd out cancellations.
 func (g *Gateway) isControl(req *pipeline.Request) bool {
 	switch req.Method() {
 	case http.MethodDelete, "notifications/cancelled", "response", "tasks/cancel", "tasks/update":

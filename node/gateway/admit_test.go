@@ -45,7 +45,7 @@ func TestCallsAtACrowdedUpstreamAreRefusedUnsent(t *testing.T) {
 	})
 }
 
-// Such a call would otherwise wait for a hanging server's list before it is admitted.
+// A call to a shortened tool name needs the upstream's list. Unless that wait is charged, such calls pile up at a hanging server.
 func TestALookupOfAShortenedNameIsRefusedAtACrowdedUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "")

@@ -18,7 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// briefLifetime ends before a slow call becomes an event stream, whose status could no longer invite a repeat.
+// briefLifetime makes a token expire before the response to a slow call becomes an event stream. From then on the status is 200, so the
+// test could not catch a status that makes the client repeat the call.
 const briefLifetime = 3 * time.Second
 
 // callStage is where a call is held while it is disturbed.

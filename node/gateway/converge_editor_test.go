@@ -204,8 +204,9 @@ func (e *modelEditor) readStream(ctx context.Context) {
 	e.note("has no stream")
 }
 
-// listIfOvertaken follows the manual's advice only where it is needed. No server can tell one caller's modern clients apart, so it must
-// take a new stream for that of the client which listed last.
+// listIfOvertaken lists again if another of the user's modern editors has got different tools since. No server can tell one caller's
+// modern clients apart, so the gateway assumes that a new stream belongs to the client that listed last. The manual advises such clients
+// to list after opening a stream. Doing so only in this case keeps the extra list from hiding faults.
 func (e *modelEditor) listIfOvertaken() {
 	if !slices.Equal(e.user.lastModernTools, e.tools) {
 		e.requestList()

@@ -114,7 +114,8 @@ func (w *world) settle() {
 		e.openStream()
 	}
 	w.pass(settleTime)
-	// The end of a modern client's use is a change too, so it must not fall into the checks.
+	// The gateway stops watching an upstream modernUseTime after a modern client's call. That can cause traffic, so it
+	// must not happen during the checks.
 	endsNearChecks := func(use time.Time) bool { return time.Until(use.Add(modernUseTime)).Abs() <= silenceTime+time.Minute }
 	for minutes := 0; minutes < 30 && slices.ContainsFunc(w.modernUses, endsNearChecks); minutes++ {
 		w.pass(time.Minute)

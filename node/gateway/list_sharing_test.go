@@ -128,7 +128,8 @@ func TestBackgroundFetchDoesNotAnswerAClientThatListsAgain(t *testing.T) {
 		arrange()
 		c := r.agent("A", "").initialize()
 		c.ask("tools/list", "").wants("u__t0")
-		c.listen().wants("!list_changed") // the start of its watcher ends a gap
+		// The new watcher may have missed a change, which causes a background fetch.
+		c.listen().wants("!list_changed")
 		version.Add(1)
 		c.ask("tools/list", "").wants("u__t1")
 	})

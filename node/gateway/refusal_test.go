@@ -214,7 +214,8 @@ func TestRefusalInAnUnknownEncodingIsRecordedWithoutItsText(t *testing.T) {
 	})
 }
 
-// refusingHandshakes returns a server without sessions. Once isRefusing is set, it refuses each handshake after a second, by number.
+// refusingHandshakes returns a server without sessions. Once isRefusing is set, it refuses each handshake after a second,
+// with a numbered reason.
 func refusingHandshakes(isRefusing *atomic.Bool) *server {
 	var refused atomic.Int32
 	return &server{stateless: true, intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {

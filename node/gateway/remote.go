@@ -77,7 +77,8 @@ func (g *Gateway) cancelElsewhere(ctx context.Context, req *pipeline.Request, ke
 // StopListening closes the upstream streams that this node has open for a client that has left another node.
 func (g *Gateway) StopListening(clientSession string) { g.backend.StopListening(clientSession) }
 
-// reportDepartureLater remembers the nodes at which a request may open a session of the client's own. They never see the client's stream.
+// reportDepartureLater arranges to tell the given nodes when the request's client has left, if the request may make them open an upstream
+// session for that client. They cannot notice it themselves, because the client's stream ends at this node.
 func (g *Gateway) reportDepartureLater(req *pipeline.Request, nodes []string) {
 	mayOpenSession := req.Prefixed && req.IsAboutItem() || req.Subrequest && req.IsStream()
 	if !mayOpenSession || req.Client.SessionName == "" {

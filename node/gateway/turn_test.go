@@ -154,7 +154,8 @@ func TestLargeResultWaitsForItsTurn(t *testing.T) {
 	}
 }
 
-// listUntilItsPage lists an upstream with one tool of a size, in a stalled queue, and serves the turns up to that of the page.
+// listUntilItsPage lists an upstream that has one tool of the given size. It stalls the queue, and lets the request advance until only the
+// sending of its page is left.
 func (r *rig) listUntilItsPage(size int) *received {
 	r.t.Helper()
 	description := `"description":"` + strings.Repeat("x", size) + `"`

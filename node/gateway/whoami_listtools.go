@@ -102,7 +102,8 @@ func (g *Gateway) describeCaller(in *inbound, r *http.Request) error {
 	return in.response.Reply(http.StatusOK, body)
 }
 
-// reachOfToken returns what a token that is valid at path can reach. Its audience may be that path alone, which the policies do not know.
+// reachOfToken returns the upstreams that can be reached with a token that is valid at path. A token's audience can restrict it to one
+// endpoint below /mcp, so the policies alone would promise too much.
 func (g *Gateway) reachOfToken(r *http.Request, path string) pipeline.Scope {
 	name, isBelow := strings.CutPrefix(path, "/mcp/")
 	if !isBelow {

@@ -32,8 +32,11 @@ type Unknown struct {
 	Reason string
 }
 
-// Doubts holds what the sources of lower precedence say about a user, as far as it differs. Together with the other facts it forms
-// further readings of the user. Policies must allow every reading.
+// Doubts holds what less authoritative sources say about a user, where that differs from the Facts. For example, a token's groups claim
+// may name a group in which SCIM does not list the user.
+//
+// A reading is the Facts with none, some or all of the doubts assumed to be true. A call is allowed only if the policies allow it in every
+// reading, so a doubt can take access away but never give it.
 type Doubts struct {
 	// ClaimedGroups are in a groups claim, but not among the user's groups in SCIM. FormerGroups are the earlier names of the user's groups.
 	ClaimedGroups, FormerGroups []string
@@ -68,8 +71,10 @@ func (d *Doubts) Describe() (sources []string) {
 	return sources
 }
 
-// Combinations returns the doubts for each way in which some of their sources can be right, each combination after its own parts. One
-// source must not cancel another, as an outdated claim of an exempt group would cancel the forbid for a renamed group.
+// Combinations returns every non-empty subset of the doubts' sources, each after its own subsets.
+//
+// Assuming all doubts at once is not enough, because one can cancel another. Suppose that a policy forbids a call to a group's former
+// name, unless the user is in an exempt group. An outdated claim of the exempt group would then hide the forbid.
 func (d *Doubts) Combinations() (combinations []Doubts) {
 	combine := func(differs bool, add func(Doubts) Doubts) {
 		if !differs {
@@ -143,7 +148,7 @@ func (u *Unknown) equal(other *Unknown) bool {
 
 // AppendCacheKey appends bytes that differ whenever any of the facts does.
 func (f *Facts) AppendCacheKey(key []byte) []byte {
-	// Each group follows its length, because quoting dozens of them would be a tenth of the cost of a cached list.
+	// Prefix each group with its length instead of quoting it. Quoting dozens of groups would be a tenth of the cost of a cached list.
 	key = binary.AppendUvarint(key, uint64(len(f.Groups)))
 	for _, group := range f.Groups {
 		key = append(binary.AppendUvarint(key, uint64(len(group))), group...)

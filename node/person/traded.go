@@ -1,7 +1,7 @@
 package person
 
-// Traded is what an access token of the gateway says about the identity provider's token that was traded for it. It is zero in every other
-// token. The JSON names are claims of signed tokens, which nodes of the previous release read too.
+// Traded holds the claims that the gateway copies from an identity provider's token into the access token that it issues in exchange. It
+// is zero in every other token. The JSON names are claims of signed tokens, which nodes of the previous release read too.
 type Traded struct {
 	Names
 
@@ -18,7 +18,8 @@ type Traded struct {
 	Attributes map[string]string `json:"attributes,omitempty"`
 	// AttributesOmitted is set if the provider's token may have had more attributes.
 	AttributesOmitted bool `json:"attributes_omitted,omitempty"`
-	// IsOfAccessToken is set if the provider's token could have been presented itself, unlike an ID token or an assertion.
+	// IsOfAccessToken is set if the provider's token was an access token that the gateway would also have accepted directly, and not an ID
+	// token or an assertion.
 	IsOfAccessToken bool `json:"of_access_token,omitempty"`
 }
 

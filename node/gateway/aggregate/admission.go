@@ -44,7 +44,8 @@ func (a *admission) admit(ctx context.Context, caller string, count int, isLater
 		waiting, lane = a.laterPages, turn.Steps
 	}
 	return waiting.inTurn(ctx, caller, func() error {
-		// All other lists that need fetches wait behind this ticket, so it has no Since, and alternates with the waiting pages.
+		// Every other list that needs fetches is queued behind this one. The ticket therefore has no Since, which puts it ahead of the
+		// caller's other work.
 		if err := a.turns.Wait(ctx, turn.Ticket{Lane: lane, Party: caller}); err != nil {
 			return err
 		}
@@ -63,7 +64,8 @@ func (a *admission) admitPage(ctx context.Context, caller string, isFirst bool) 
 	})
 }
 
-// admitCheck waits until a detector may compare its client's lists. All detectors are one party, because one edit wakes them all.
+// admitCheck waits until a detector may compare its client's lists. One edit wakes all detectors, so together they get
+// only one caller's share of the turns.
 func (a *admission) admitCheck(ctx context.Context) error {
 	return a.turns.Wait(ctx, turn.Ticket{Lane: turn.Lists, Party: "all detectors", Since: time.Now()})
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A tool's description may tell the model to read a resource, by the address that the upstream knows. This file finds the upstream of such
-// a bare address. The model will follow what it reads there, so one upstream must never get the reads that are meant for another.
+// At /mcp, the gateway prefixes each resource's URI with the name of its upstream. But a tool's description may tell the model to read a
+// resource by the upstream's own URI, without the prefix. This file finds the upstream of such a bare address. The model will act on what
+// it reads there, so one upstream must never get the reads that are meant for another.
 
 const (
 	listResources = "resources/list"
@@ -85,12 +86,12 @@ func (r reader) loadResourceLists(ctx context.Context) ([]loaded, error) {
 	return append(lists, stopped...), err
 }
 
-// findOwner returns the only upstream that lists an address. The policies play no part in that, because a rule against one upstream's
-// resource must not hand its address to another.
+// findOwner returns the only upstream that lists an address. It ignores the policies, because a rule that hides one upstream's resource
+// must not hand the address to another upstream. If an upstream's present list is unknown, its last known list counts.
 //
-// An upstream whose present list is unknown counts with its last one. This node may never have seen that, so the upstream also contests
-// the addresses that its tools mention. It contests no others, or one dead server would fail the reads at all the rest. Any other
-// upstream contests an address that its tools mention only if it may serve that address by a template.
+// The address is ambiguous if two upstreams list it, or if another upstream might serve it without listing it. That is assumed if one of
+// the other upstream's tools mentions the address, and it either may have a matching template or its present list is unknown. An unknown
+// list alone is not enough, or one dead server would fail the reads at all the others.
 func (r reader) findOwner(ctx context.Context, lists []loaded, uri string) (*raftfsm.Upstream, error) {
 	var owners, contenders []*raftfsm.Upstream
 	for _, got := range lists {

@@ -21,7 +21,7 @@ type comparison struct {
 	isOpening bool
 }
 
-// differs advances the cells of the tools, prompts or resources, and reports whether the client must list them again.
+// differs brings the client's cells for "tools", "prompts" or "resources" up to date, and reports whether the client must list them again.
 func (c comparison) differs(ctx context.Context, list string) (differs bool) {
 	hasListedHere, isAnnounced := false, c.news.announced > c.detector.checked
 	for _, method := range listMethods(list) {
@@ -30,10 +30,12 @@ func (c comparison) differs(ctx context.Context, list string) (differs bool) {
 		switch {
 		case cell.Certainty != catalog.Unknown && cell.Certainty != catalog.Guessed:
 			hasListedHere = true
-		case method != "tools/list": // the client may have listed at another node, but only its tools are fetched on that assumption
+		// The client has not listed here, but may have at another node. Only for tools is that chance worth a background fetch.
+		case method != "tools/list":
 			continue
 		case isAnnounced:
-			cell.Certainty = catalog.Unknown // one notification is enough
+			// The announcement notifies the client below. Drop the guess, or the new list would cause a second notification.
+			cell.Certainty = catalog.Unknown
 		}
 		isRefiltered := c.refilter(&cell)
 		isRenewed := c.renew(ctx, &cell)
@@ -57,7 +59,8 @@ func (c comparison) refilter(cell *catalog.Cell) (differs bool) {
 	return c.adopt(cell, list)
 }
 
-// renew gives an outdated cell a newer list, if its entry has one. Otherwise the detector is woken when it has.
+// renew marks a cell as outdated if its list may have changed, and gives it a newer list if the entry has one. If the entry has none yet,
+// the detector checks again when a fetch has finished. renew reports whether the client must list again.
 func (c comparison) renew(ctx context.Context, cell *catalog.Cell) (differs bool) {
 	if c.target.source.Continues(cell.Source) {
 		cell.Source = c.target.source.Present
@@ -66,7 +69,8 @@ func (c comparison) renew(ctx context.Context, cell *catalog.Cell) (differs bool
 	case c.isOpening:
 		c.detector.checkAgainAt(time.Now().Add(handshakeTimeout))
 		return false
-	case cell.IsOutdated: // AsOf stays, or no list would ever be new enough at an upstream that keeps announcing changes
+	// Keep AsOf. If each announcement advanced it, no list would ever be new enough at an upstream that keeps announcing changes.
+	case cell.IsOutdated:
 	case cell.AsOf < c.news.latest(), cell.Source != c.target.source.Present:
 		cell.IsOutdated, cell.AsOf = true, c.news.latest()
 	default:
@@ -119,7 +123,8 @@ func (c comparison) takeTurn(method string, status catalog.Status) bool {
 		c.detector.checkAgainAt(notBefore)
 		return false
 	}
-	if status.IsRetry { // thousands of private entries may be failing at this upstream
+	// Each user may have a failing entry of their own at this upstream, so retries are also paced across entries.
+	if status.IsRetry {
 		if next, ok := c.retries.TakeTurn(c.req, c.target.Upstream, method, c.detector.wake); !ok {
 			c.detector.checkAgainAt(next)
 			return false

@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// maxSessionAge is the age at which a client's fetch replaces a list session. A client that lists again suspects a change.
+// When a client's request causes a fetch, the upstream session that is used for lists is replaced if it is older than this, because some
+// servers choose their tools when a session begins. The limit is lower for a client that lists again, since it probably expects a change.
 const maxSessionAge, maxSessionAgeForRepeat = 5 * time.Minute, 30 * time.Second
 
 // demand describes the list that a client's request needs of one upstream.
@@ -35,7 +36,8 @@ func (r reader) demand(u *raftfsm.Upstream, method string) *demand {
 	return &demand{target: t, query: r.query(t, method)}
 }
 
-// recentTools returns the demand of search and policies, which read the same list again and again.
+// recentTools returns a demand for an upstream's tools that accepts a list up to maxAge old, or a recent failure. Search and policies use
+// it, because they need the same list for request after request.
 func (r reader) recentTools(t target, maxAge time.Duration) *demand {
 	d := &demand{target: t, query: r.query(t, "tools/list"), acceptsFailure: true}
 	d.query.MaxAge = maxAge
@@ -63,8 +65,8 @@ func (r reader) toolsForCall(u *raftfsm.Upstream, maxAge time.Duration) *demand 
 	return d
 }
 
-// clientDemand returns the demand of a client's own list or handshake. A list within its ttlMs always meets it. The cases below say when
-// another list does.
+// clientDemand returns the demand of a client's own list or handshake. A stored list within its ttlMs always meets it. The cases below
+// decide how recent a list must be once its ttlMs has ended.
 func (r reader) clientDemand(client catalog.ClientKey, m *mcp.Message, u *raftfsm.Upstream) *demand {
 	d := r.demand(u, m.Method)
 	q, watched := &d.query, r.watchers.find(r.watcherKey(d.target))

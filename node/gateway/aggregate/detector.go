@@ -79,8 +79,9 @@ func (d *detector) check(ctx context.Context) (changed []string) {
 	return changed
 }
 
-// awaitsFirstList reports whether the list with which the client starts is still queued. Until it is served, a check would find every
-// cell outdated, and hold memory for each. The wait is limited, because the queued lists may be those of the caller's other clients.
+// awaitsFirstList reports whether the client has never listed here, and its first list request may still be queued. A check before that
+// request is served would find every cell outdated, and hold memory for each. The queue knows only callers, so the request may belong to
+// another client of the same caller. The wait therefore ends after maxCheckInterval.
 func (d *detector) awaitsFirstList() bool {
 	if !d.row.IsEmpty() {
 		return false

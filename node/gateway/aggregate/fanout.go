@@ -30,7 +30,8 @@ var errSlow = errors.New("the upstream did not respond in time")
 // ErrInstalling is the reason for a late list while `sallyport host` installs the server.
 var ErrInstalling = errors.New("the server is still being installed: repeat the request in a minute")
 
-// callersKey names the callers that an upstream cannot tell apart. They share the memory of its slowness and of its gaps.
+// callersKey identifies a group of callers that an upstream cannot tell apart. The node remembers for each such group whether the upstream
+// is slow, and when its stream last had a gap.
 type callersKey struct {
 	upstream pipeline.UpstreamVersion
 	visible  pipeline.VisibleCaller
@@ -54,7 +55,8 @@ func (r reader) loadInTime(ctx context.Context, d *demand) loaded {
 		defer r.admission.afterTimeout(handshakeTimeout, giveUp)()
 	default:
 		defer r.admission.afterTimeout(listTimeout, func() {
-			r.slow.Put(d.callersKey(), struct{}{}) // the fetch's own timer may fire after the client's next list
+			// Do not leave this to markIfSlow, whose timer may fire only after the client has listed again.
+			r.slow.Put(d.callersKey(), struct{}{})
 			giveUp()
 		})()
 	}

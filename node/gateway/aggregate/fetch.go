@@ -47,8 +47,8 @@ func (r reader) fetcher(t target, q catalog.Query, maxSessionAge time.Duration) 
 	}
 }
 
-// limitRemoteCache tells another region how new a cached list must be. The list will count as requested now, so it must be from after every
-// change and gap that this node has heard of, through whichever stream.
+// limitRemoteCache sets the fields of req that tell a node in another region how recent a list from its cache must be. This node will
+// treat the answer as freshly fetched, so the list must be newer than every change and gap that any stream here has reported.
 func (a *Aggregate) limitRemoteCache(req *pipeline.Request, t target, q catalog.Query) {
 	changes := a.catalog.Changes
 	gap, _ := a.remoteGaps.Get(t.callersKey())
@@ -99,7 +99,8 @@ func (a *Aggregate) readList(ctx context.Context, req *pipeline.Request, t targe
 	if err != nil {
 		return nil, 0, err
 	}
-	// A subrequest follows the newest state, in which the answer may be the caller's own.
+	// Subrequests use the latest configuration. If that has changed since t was chosen, the list may be specific to this caller, and must
+	// not be stored in an entry that all callers share.
 	u, exists := a.state.Read().Upstream(t.Name)
 	if t.isLocal && t.sharing == byAll && (!exists || u.ModifyIndex != t.ModifyIndex || read.filtered != nil) {
 		return nil, 0, reconfigured()

@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// This file handles the lists that arrive filtered. This node can hide more of their items, but only a new fetch can add or reshape any.
+// This file handles lists that arrive already filtered for one caller, mostly by a node in another region. When the rules change, this
+// node can hide more of their items. To show a hidden item or apply other redactions, it must fetch the list again.
 
 // asksToConnect reports whether a list has only the tool that tells the user where to connect an account.
 func asksToConnect(u *raftfsm.Upstream, list *content.List) bool {
@@ -64,7 +65,8 @@ func (r reader) describeFilter(u *raftfsm.Upstream, method string, before basis,
 		return
 	}
 	filtered.Rules = before.hash(filtered.IsHiddenUnknown)
-	// The other node sees another address than the client's, so it may always hide an item that this node would show.
+	// The other node sees this node's IP address and not the client's, so a policy may make it hide an item that this node would show.
+	// Fetching again would not bring such an item. Forget it, or the list would look incomplete forever.
 	if r.basis(u, method) == before {
 		filtered.Hidden = slices.DeleteFunc(filtered.Hidden, func(item content.Item) bool { return r.mayList(u, method, item) })
 	}

@@ -11,7 +11,8 @@ import (
 // maxGapPause limits the work that a proxy causes by cutting every client's quiet stream each minute.
 const minGapPause, maxGapPause = time.Second, 5 * time.Minute
 
-// gapReports paces the reports of a stream's gaps. They get rarer while the stream keeps breaking, but one always follows the last gap.
+// gapReports paces the reports of a stream's gaps, the times in which it was closed and may have missed a change. Reports get rarer while
+// the stream keeps breaking, but one always follows the last gap.
 type gapReports struct {
 	// The last report is made at reported, and the next no earlier than pauseUntil.
 	reported, pauseUntil time.Time

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 )
 
-// news says when a stream last gave reason to doubt one of an upstream's lists.
+// news holds the last times at which a stream showed that one of an upstream's lists has changed, or may have.
 type news struct {
 	// announced is the last announcement of a change. gap is the end of the last time in which one could have been missed.
 	announced, gap catalog.Moment

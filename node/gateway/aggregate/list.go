@@ -167,7 +167,8 @@ func (p *mergedPage) serve(got loaded) *content.Listing {
 	return listing
 }
 
-// leaveForLater notes an upstream of a later page. That page may take the last good list without asking, so this one reports the failure.
+// leaveForLater notes an upstream whose items belong to a later page. If its fetch has failed, this page reports that, because the later
+// page may serve the last good list without learning of the failure.
 func (p *mergedPage) leaveForLater(got loaded) {
 	p.next = cmp.Or(p.next, got.Name)
 	if got.err != nil && got.list != nil {

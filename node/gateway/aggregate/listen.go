@@ -169,7 +169,8 @@ func (s *subscription) adjust(ctx context.Context, current *pipeline.Request, us
 	isWanted := map[string]bool{}
 	for _, u := range usable {
 		isSubscribed := len(s.uris[u.Name])+len(s.tasks[u.Name]) > 0 && len(s.filterFor(u, nil)) > 0
-		if isSubscribed && !s.isInUse(current, u) { // the session that it may open outlasts the subscription
+		// A subscription counts as use, because it may open an upstream session that remains after the subscription has ended.
+		if isSubscribed && !s.isInUse(current, u) {
 			s.noteUse(current, u, true)
 		}
 		isUsed := len(s.lists) > 0 && s.isInUse(current, u)
@@ -177,7 +178,8 @@ func (s *subscription) adjust(ctx context.Context, current *pipeline.Request, us
 			isWanted[u.Name] = true
 			s.startOwn(ctx, u)
 		}
-		// A personal upstream would need a watcher for each idle user. A user who must sign in again has no list that could change.
+		// Personal upstreams get no watcher, because each idle user would need their own. Nor does a user who must sign in again, who has
+		// no list that could change.
 		if len(s.lists) > 0 && !isPersonal(u) && !current.Caller.Paused {
 			keys = append(keys, watcherKey{u.Name, current.VisibleCaller(u), capabilities})
 		}

@@ -109,8 +109,8 @@ func (a *Aggregate) endGap(sub *pipeline.Request, l listener) {
 	l.opened()
 }
 
-// announce expires all of an upstream's entries, but outdates only the cells of the listener's clients. Otherwise one person's stream would
-// cause everybody's fetches.
+// announce handles an upstream's notification that a list has changed. It expires every caller's stored copy of the list, but only the
+// clients behind l fetch it again right away. Otherwise a notification on one user's stream would cause a fetch for every user.
 func (a *Aggregate) announce(u *raftfsm.Upstream, list string, l listener) {
 	l.changed(list, a.catalog.Changes.Announce(u.Name, list))
 }

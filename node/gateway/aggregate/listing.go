@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// listingOf returns the listing of a loaded list, which may stand in. If there is none, it returns an empty listing and the reason.
+// listingOf returns what the client sees of a loaded list, which after a failure may be the last good one. If there is no list, it returns
+// an empty listing and the reason.
 func (r reader) listingOf(got loaded, method string) (listing *content.Listing, err error) {
 	defer task.Recover(&err)
 	listing = r.noItems

@@ -21,7 +21,7 @@ const (
 	maxAttempts = 2
 )
 
-// loaded is an upstream's list as one request gets it. If err is set, list is nil or stands in.
+// loaded is an upstream's list as one request gets it. If err is set, list is nil or the last good list.
 type loaded struct {
 	target
 	list *content.List
@@ -63,7 +63,8 @@ func (r reader) load(ctx context.Context, d *demand) loaded {
 	return r.loadAlone(ctx, d)
 }
 
-// loadAlone fetches a list without its entry. If the caller has no access, its own subrequest gives the reason.
+// loadAlone fetches a list for this request alone, bypassing the catalog's entry. If the caller has no access, the subrequest fails with
+// the error that explains why.
 func (r reader) loadAlone(ctx context.Context, d *demand) loaded {
 	asOf := r.catalog.Changes.Now()
 	list, ttl, err := r.fetcher(d.target, d.query, d.maxSessionAge()).Get(ctx)

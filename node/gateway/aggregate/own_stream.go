@@ -24,7 +24,8 @@ type ownStream struct {
 
 	// accepted holds the resources that the upstream has last acknowledged, as the client names them.
 	accepted atomic.Pointer[[]string]
-	// A session reports the gaps in its stream for resources itself, so resourceGaps are only those between two attempts to listen.
+	// listGaps and resourceGaps pace what follows a gap: comparing the lists, and reporting all resources as updated. resourceGaps covers
+	// only the gaps between two subrequests, because an upstream session reports those in its own GET stream itself.
 	listGaps, resourceGaps gapReports
 }
 

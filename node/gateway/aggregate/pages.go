@@ -69,9 +69,10 @@ func (a *Aggregate) readPage(ctx context.Context, req *pipeline.Request, t targe
 	}
 	var page *content.Page
 	sub.TakePage = func(taken *content.Page) { page = taken }
-	sub.IsShared = t.sharing != bySession // even if a call opens the client's own session meanwhile
+	// Keep to the kind of session that t names, even if a call has opened the client's own session since t was chosen.
+	sub.IsShared = t.sharing != bySession
 	if t.sharing == byAll && !t.isLocal {
-		sub.Watch = new(pipeline.Watch) // tells the other node the same
+		sub.Watch = new(pipeline.Watch) // makes the other node use its shared session too
 	}
 	var receiver pipeline.Receiver
 	if err := a.upstreams.Subrequest(ctx, sub, &receiver); err != nil {

@@ -55,7 +55,8 @@ func waitOrRequeue(ctx context.Context, wait func(context.Context) error) error 
 	if wait(first) == nil {
 		return nil
 	}
-	return wait(ctx) // a client that stays is patient, and keeps this place
+	// A client that has not given up by now has a long timeout, so it is not sent to the end again.
+	return wait(ctx)
 }
 
 func (q *queue) join(caller string) *callerQueue {

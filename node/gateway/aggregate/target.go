@@ -32,7 +32,8 @@ const timeStep = 15 * time.Minute
 
 // newReader returns a reader with the present configuration.
 func (a *Aggregate) newReader(req *pipeline.Request, guard *access.Guard) reader {
-	edits := a.edits.Load() // before the view, so that the version is never too new
+	// Read the counter before the view. In the other order, a list filtered under old rules could get the version of a later edit.
+	edits := a.edits.Load()
 	r := reader{Aggregate: a, req: req.WithoutMessage(), guard: guard, capabilities: string(req.Capabilities())}
 	r.req.Began = time.Now()
 	r.req.Policies, r.view = a.filters.Policies.Decider.Current()

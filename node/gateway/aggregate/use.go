@@ -11,7 +11,8 @@ import (
 
 const (
 	maxUses = 100_000
-	// sessionEndDelay is how long after the end of a use its session is gone: the client's stream must let go of it, and a sweep must find it.
+	// sessionEndDelay is how long after use.until the upstream session is certainly gone. The client's stream releases the session at its
+	// next check, and the pool then closes it in its next sweep.
 	sessionEndDelay = maxCheckInterval + 20*time.Second
 )
 
@@ -60,7 +61,8 @@ func (a *Aggregate) prolongUse(req *pipeline.Request, u *raftfsm.Upstream) {
 func (a *Aggregate) storeUse(req *pipeline.Request, u *raftfsm.Upstream, last use) {
 	wasInUse, idleTimeout := a.isInUse(req, u), session.IdleTimeout(req.Client.SessionName)
 	last.until = a.catalog.Changes.Now().Add(idleTimeout)
-	a.uses.PutSized(useKey{clientNameOf(req), u.Name}, last, 0, idleTimeout+time.Hour) // a later stream must still learn of its end
+	// Keep the record beyond the idle timeout, so that a stream which opens later still learns that the session has ended.
+	a.uses.PutSized(useKey{clientNameOf(req), u.Name}, last, 0, idleTimeout+time.Hour)
 	if last.needsOwnStream && !wasInUse {
 		a.watchers.wakeClient(clientNameOf(req))
 	}

@@ -105,9 +105,11 @@ func (w *watcher) opened() {
 	w.wakeMembers()
 }
 
-// closeGaps reports the gaps between two streams. Many proxies cut every quiet stream after a minute, so it fetches the tools first. If
-// they are unchanged, the members need not be woken. For an upstream in another region the gap is then ignored, because each member
-// would have to fetch its own lists from there.
+// closeGaps runs until ctx ends, and handles each reopening of the watcher's stream, before which a change may have been missed.
+//
+// Many proxies cut every quiet stream after a minute, and waking all members each time would be costly. So closeGaps fetches the tools
+// once, and wakes the members only if those may have changed. Otherwise it just records the gap, for their next regular check. For an
+// upstream in another region it does not even do that, because each member would have to fetch its own lists from there.
 func (w *watcher) closeGaps(ctx context.Context) {
 	var lastHash string
 	var lastGap catalog.Moment

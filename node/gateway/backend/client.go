@@ -107,7 +107,8 @@ type Request struct {
 	Cookies *Cookies
 
 	wantsLogs bool // the gateway has put a log level into a stateless request
-	isInquiry bool // the request looks into an earlier refusal, which stays the reason on record
+	// isInquiry marks a request that only investigates an earlier refusal. If it fails too, the audit record keeps the earlier reason.
+	isInquiry bool
 
 	replyTimer *replyTimer // see withReplyTimeout
 }
@@ -195,7 +196,8 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	out.Cookies.addTo(out.Header)
 	t.call = transport.Call{Method: out.HTTPMethod, URL: req.Upstream.URL, Header: out.Header, Body: out.Body, Authorizer: t}
 	t.call.MayCompress = c.mayCompress(req, &out)
-	isFirstRound := out.IsCall && !p.Delivery().MayBeRunning() // the refusal of a later round does not undo the earlier ones
+	// A call takes several rounds if the upstream asks for input. Only a refusal of the first round shows that the tool has not run.
+	isFirstRound := out.IsCall && !p.Delivery().MayBeRunning()
 	resp, err := c.transport.Do(ctx, req.Upstream, &t.call)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // drop the URL from the error, because the URL may contain a credential
@@ -347,8 +349,8 @@ func (t *roundTrip) Close() error {
 	return err
 }
 
-// Discard closes a response's body. It first reads a short remainder, if that arrives quickly, so that the connection can be reused. The
-// text of a refusal gets longer to arrive.
+// Discard closes a response's body. It first reads a short remainder, if that arrives quickly, so that the connection can be reused. It
+// waits longer for the body of a refusal, whose text goes into the audit record.
 func Discard(resp *http.Response) {
 	rest, isAtEnd, maxWait := io.Reader(resp.Body), false, 200*time.Millisecond
 	if t, ok := resp.Body.(*roundTrip); ok {

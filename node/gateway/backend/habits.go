@@ -14,7 +14,8 @@ const (
 	probeInterval = time.Hour
 )
 
-// habits is what an upstream does unprompted within settleTime after a session has begun.
+// habits records what an upstream sends by itself in the first settleTime of a session, such as a request for the client's roots. Later
+// sessions wait for the same messages before their first request: see settling.
 type habits struct {
 	asksForRoots, announcesChange bool
 	sendsRequests                 bool // of any kind, on the GET stream

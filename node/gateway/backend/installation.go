@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// installingTTL ends the memory of an installation if no probe has waited for its end. It outlasts the two minutes for which requests wait.
+// installingTTL is how long an upstream counts as being installed, unless a probe succeeds earlier. It is longer than the two minutes for
+// which requests wait for an installation.
 const installingTTL = 3 * time.Minute
 
 func (c *Client) noteInstallation(version pipeline.UpstreamVersion, resp *http.Response) {

@@ -55,7 +55,8 @@ func (c *Client) Eras(ctx context.Context, p *permit.Permit) (Eras, error) {
 	if err != nil {
 		return Eras{}, err
 	}
-	p.ForgetRefusal() // that of the probe only showed what the upstream speaks
+	// A refused probe only showed which protocol the upstream speaks, and must not be recorded as the cause of a later failure.
+	p.ForgetRefusal()
 	key, shared := erasKeys(p.Request())
 	c.installing.Delete(shared.upstream)
 	if !found.isGuess {
@@ -91,15 +92,19 @@ type probed struct {
 	isSilent bool // the upstream has not responded within probeTimeout
 }
 
-// confirmSilence tells a legacy server that ignores the probe from a server that is still starting, because it scales to zero or runs
-// under `sallyport host`. Both respond to initialize in the end. A server that refuses it is awake by then, and is probed again.
+// confirmSilence is called when the probe got no response. The upstream may be a legacy server that ignores unknown methods. Or it may
+// have been starting, because it scales to zero or runs under `sallyport host`.
+//
+// Both kinds respond to initialize in the end. If the upstream accepts it, the guess stands. If it refuses, it is at least running by now,
+// and is probed again.
 func (c *Client) confirmSilence(ctx context.Context, p *permit.Permit, guess probed) (probed, error) {
 	switch err := c.tryInitialize(ctx, p); {
 	case err == nil:
 		return guess, nil
 	case errors.Is(err, pipeline.ErrTimeout): // the client must not wait for spec.timeout twice
 		return probed{}, err
-	case c.IsInstalling(p.Request().Upstream) && errors.As(err, new(*pipeline.Error)): // nor twice for the host to give up
+	// The host has given up waiting for the installation. Another probe would make the client wait as long again.
+	case c.IsInstalling(p.Request().Upstream) && errors.As(err, new(*pipeline.Error)):
 		return probed{}, err
 	}
 	return c.probe(ctx, p)

@@ -25,7 +25,8 @@ type router struct {
 	noticeExpiry *time.Timer // set while notices may be waiting
 }
 
-// outlet is one way to the client. The zero outlet receives nothing.
+// outlet is a path on which the router can send messages to the client: the response to a call, or the client's GET stream. The zero
+// outlet receives nothing.
 type outlet struct {
 	ready    chan struct{}      // signals that router.take may have a message
 	requests []*upstreamRequest // protected by router.mu

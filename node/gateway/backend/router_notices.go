@@ -36,7 +36,8 @@ func (r *router) routeNotice(m *mcp.Message, body []byte) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// A notice does not outlast its outlet if it is large, or if a later call could be another client's.
+	// A notice whose outlet ends normally waits for the next one. It is dropped instead if it is large, or if several clients share the
+	// session, because the next outlet could then be another client's.
 	to, mayReroute := r.noticeOutletLocked(), r.session.hasOneClient() && len(body) <= r.notices.maxBytes()
 	switch m.Method {
 	case methodProgress: // the token is the id of an exchange, and only that call can restore the client's token

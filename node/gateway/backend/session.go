@@ -61,7 +61,8 @@ func (c *Client) newSession(key pipeline.Identity) *Session {
 // isShared reports whether several callers may use the session, so that a message on its stream could concern any of them.
 func (s *Session) isShared() bool { return s.IsStateless() || s.key.Caller == "" }
 
-// hasOneClient reports whether the session belongs to one client's session. The clients without a session of one caller share theirs.
+// hasOneClient reports whether exactly one client uses the session. That needs a client with a session at the gateway, because all of a
+// caller's sessionless clients share one upstream session.
 func (s *Session) hasOneClient() bool { return !s.isShared() && s.key.ClientSession != "" }
 
 // isForLists reports whether s is a list session at an upstream that keeps state.

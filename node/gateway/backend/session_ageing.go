@@ -49,7 +49,8 @@ func (s *Session) isTooOldFor(req *pipeline.Request) bool {
 	return isList && req.Message.Cursor == "" && s.openedAt.Before(req.SessionAfter) && s.isForLists()
 }
 
-// replace retires a list session once its successor is open. If none can be opened, old tools are better than none.
+// replace opens a successor for a list session, retires s once that is open, and waits up to replaceTimeout for the result. If no
+// successor can be opened, s stays in use, because outdated tools are better than none.
 func (s *Session) replace(ctx context.Context, p *permit.Permit) {
 	r := &s.replacing
 	var wait context.Context
@@ -143,8 +144,10 @@ func (a *awaitedPages) add(key pageKey, page *awaitedPage) {
 	})
 }
 
-// take returns the session that has issued a cursor, or nil. The caller must release it. Two sessions may issue the same cursor, so the
-// client's own list comes first. Any other fits too, since clients share the pages that they fetch.
+// take returns the session that has issued a cursor, or nil. The caller must release it.
+//
+// Two sessions may issue the same cursor, so take prefers the one that served this client's previous page. Failing that, any of them will
+// do, because the client may have got that page from another client's fetch.
 func (a *awaitedPages) take(p *permit.Permit, cursor string) *Session {
 	req := p.Request()
 	if cursor == "" || !req.IsShared {

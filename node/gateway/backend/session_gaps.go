@@ -18,7 +18,8 @@ type gapUpdates struct {
 	pauseUntil time.Time
 }
 
-// endGapLocked is called when the stream has opened. A subscription that is still waiting for that has had no gap.
+// endGapLocked is called when the GET stream has opened, and tells the subscribers that they may have missed changes. It skips
+// subscriptions that are not acknowledged yet, which have been promised nothing so far.
 func (s *sessionStream) endGapLocked() {
 	owesUpdates := s.session.hasOneClient() && len(s.session.resources.requestedURIs()) > 0 // the client may be between two streams
 	for sub := range s.subscriptionsLocked {
@@ -26,7 +27,8 @@ func (s *sessionStream) endGapLocked() {
 			continue
 		}
 		owesUpdates = owesUpdates || len(sub.uris) > 0
-		if sub.listener.permit.Request().IsForAggregate() { // MCP allows a client only one acknowledgement
+		// A repeated acknowledgement tells /mcp of the gap. Only its subrequests get one, because MCP allows a client just the first.
+		if sub.listener.permit.Request().IsForAggregate() {
 			signal(sub.gapEnded)
 		}
 	}

@@ -22,9 +22,11 @@ func (s *Session) needsKeeper(req *pipeline.Request) bool {
 		return true
 	case req.IsStream() && s.isShared(): // the subscription reads the stream
 		return false
-	case req.IsStream() && s.hasOneClient(): // the client's subscription restarts whenever its resources change
+	// The client's subscription restarts whenever it subscribes to other resources, and the stream must stay open in between.
+	case req.IsStream() && s.hasOneClient():
 		return true
-	case req.IsShared && s.key.Account != "" && s.client.habits.get(s.key).isQuiet(): // each editor's start would open such a stream
+	// Every starting editor lists with its user's account. Do not open a stream for each if the upstream sends nothing on it.
+	case req.IsShared && s.key.Account != "" && s.client.habits.get(s.key).isQuiet():
 		return false
 	}
 	return mcp.AcceptsAnyRequest(req.Capabilities()) || s.settling.awaitsChange() || req.IsAboutItem() && req.Message.Meta.ProgressToken != nil
@@ -69,7 +71,8 @@ func (s *sessionStream) isKeptLocked(p *permit.Permit) bool {
 	switch {
 	case s.endCause != nil:
 		return true
-	case s.session.isShared(): // there is no state to lose, and each change of the reader is a gap for all subscribers
+	// Any reader will do. A shared session has no caller's state to lose, and a new reader would mean a gap for all subscribers.
+	case s.session.isShared():
 		return s.readerLocked() != nil
 	case s.keeper == nil || s.keeper.ctx.Err() != nil:
 		return false

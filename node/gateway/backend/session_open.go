@@ -44,14 +44,15 @@ func (o opener) IsPassive() bool {
 	return req.IsForAggregate() && req.IsStream() || req.IsBackgroundList() && !req.IsShared
 }
 
-// refusedHandshakeError takes an upstream's reason through the pool to the requests that wait for the session.
+// refusedHandshakeError carries the upstream's reason for refusing a handshake to all requests that wait in the pool for that session.
 type refusedHandshakeError struct {
 	error
 	refusal permit.SharedRefusal
 }
 
-// getSession returns the pool's session for a key. If it has waited for a handshake in which another credential was refused, it tries its
-// own: a key outlasts an edit of the upstream, and a caller's change of token.
+// getSession returns the pool's session for a key. Requests with the same key share one handshake, but may have different credentials,
+// because the key stays the same after an edit of the upstream or a change of the caller's token. So if a handshake was refused with
+// another credential than this request's, getSession tries again.
 func (o opener) getSession(key pipeline.Identity) (*Session, error) {
 	for {
 		s, err := o.client.sessions.Get(o.ctx, key, o)

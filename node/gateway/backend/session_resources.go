@@ -156,7 +156,8 @@ func (r *resourceSubscriptions) beginSubscribing(one *resource) (isNeeded bool) 
 	return true
 }
 
-// subscribeOne does not fail if the upstream refuses, which would cost the listener its other resources. The next listener asks again.
+// subscribeOne subscribes to one resource at the upstream. A refusal is reported to onRefusal and is no error, so that the listener keeps
+// its other resources. The next listener asks again.
 func (r *resourceSubscriptions) subscribeOne(l *listener, one *resource) error {
 	if err := one.turn.take(l.ctx); err != nil {
 		return err
@@ -243,7 +244,8 @@ func (r *resourceSubscriptions) unsubscribeIfDue(lastSubscriber *permit.Permit, 
 	}
 }
 
-// noteMissed remembers an update that has found no subscriber. In a shared session, the next subscriber could be another caller.
+// noteMissed keeps an update that has found no subscriber for the next one. It does nothing in a shared session, where the next subscriber
+// could be another caller.
 func (r *resourceSubscriptions) noteMissed(uri string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,12 +16,16 @@ import (
 const (
 	// settleTime is how long a new session is observed, and the longest that a request waits for it.
 	settleTime = 2 * time.Second
-	// rootsHeadStart lets an upstream apply the roots, which servers do only after they have accepted the response.
+	// rootsHeadStart is how long a call waits after the upstream has accepted the client's roots, because servers apply
+	// them only afterwards.
 	rootsHeadStart = 50 * time.Millisecond
 )
 
-// settling delays the first requests in a session until the upstream has set the session up. A client that connects directly does so long
-// before its first call, but the gateway opens the session only for that call. It waits only for an upstream's known habits.
+// settling delays the first requests in a session until the upstream has finished setting the session up.
+//
+// Right after the handshake, some servers ask for the client's roots, or add tools and announce the change. With a direct connection, that
+// is over long before the first call. But the gateway opens the session only when that call arrives, so the call would overtake the setup.
+// Requests wait only for what the upstream is known to do (see habits), and at most for settleTime.
 type settling struct {
 	session *Session
 	// change ends when the upstream has announced a changed list, and roots when it has the client's roots. Both also end when the wait is
@@ -52,7 +56,8 @@ func (t *settling) awaitsChange() bool { return t.change != nil && t.change.Err(
 
 func (t *settling) awaitsRoots() bool { return t.roots != nil && t.roots.Err() == nil }
 
-// revealsHabits reports whether the upstream's messages are unprompted. In a client's own session, a call may have caused them.
+// revealsHabits reports whether a message that arrives now shows what the upstream does by itself in a new session. That holds only early
+// in a list session. In a client's own session, a call may have caused the message.
 func (t *settling) revealsHabits() bool {
 	return time.Since(t.session.openedAt) < settleTime && t.session.isForLists()
 }
@@ -61,8 +66,8 @@ func (t *settling) updateHabits(change func(*habits)) {
 	t.session.client.habits.update(t.session.key, change)
 }
 
-// probe begins the observation of an upstream's first list session. It makes the upstream repeat a request for roots, which is lost if it
-// was sent before the stream opened.
+// probe finds out, once in each probeInterval, whether the upstream asks for roots. A request that it sent before the GET stream opened is
+// lost, so probe announces that the roots have changed, which makes such an upstream ask again.
 func (t *settling) probe(reader *listener, hasStream bool) {
 	if !t.revealsHabits() {
 		return
@@ -119,7 +124,8 @@ func (t *settling) noteResponse(body []byte) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	isFinal := m.Error == nil || t.rootsTimeout != nil // after an earlier refusal, the first call makes the upstream ask again
+	// An error response ends the wait only if a call is already waiting. Otherwise the first call will make the upstream ask again.
+	isFinal := m.Error == nil || t.rootsTimeout != nil
 	if isFinal && slices.ContainsFunc(t.rootsRequests, func(id jsontext.Value) bool { return mcp.SameID(id, m.ID) }) {
 		task.AfterFunc(rootsHeadStart, t.endRoots)
 	}
@@ -144,7 +150,8 @@ func (t *settling) wait(x *Exchange) {
 	}
 }
 
-// giveUpRoots forgets the habit only if the upstream has not asked. One client that does not answer must not spoil others' first calls.
+// giveUpRoots ends the wait for the roots after settleTime. If the upstream never asked for them, later sessions do not wait. If it asked
+// and this client did not answer, the habit stays, because other clients' first calls still need the wait.
 func (t *settling) giveUpRoots() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

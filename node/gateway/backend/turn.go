@@ -4,7 +4,7 @@ import (
 	"context"
 )
 
-// turn is a lock that is held during a request to an upstream, so the wait for it ends with a context.
+// turn is a mutex whose wait can be cancelled with a context. It is needed where the lock is held during a request to an upstream.
 type turn chan struct{}
 
 func newTurn() turn { return make(turn, 1) }

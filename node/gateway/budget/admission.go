@@ -24,7 +24,7 @@ type Call struct {
 	// IsControl is set for a request that lets a call in flight continue or end, such as a cancellation. Such requests have a ledger of their
 	// own, so that the calls never shut them out.
 	IsControl bool
-	// Upload is the reader through which the body came. It is nil if the body's hold, if any, is to stay as it is.
+	// Upload is the reader that has charged the body so far. Admit takes over that charge, unless Upload is nil.
 	Upload *Reader
 }
 

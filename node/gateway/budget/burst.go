@@ -42,7 +42,7 @@ func (p Payer) EndWait(size int64) {
 }
 
 func waitingCharge(size int64) int64 {
-	return waitingOverhead + min(size, Small) // a larger body has a hold
+	return waitingOverhead + min(size, Small) // a larger body is already charged through its Hold
 }
 
 func (b *bursts) describeCallers() string {

@@ -31,7 +31,8 @@ func (l *ledger) fits(r route, charge, size int64) bool {
 	case own > 0 && own+charge > (upstreamRoom+own)/2: // a caller's only call at an upstream may use all of the room
 		return false
 	case own+charge <= free/8:
-		// The caller's calls at a hanging upstream exceed its half once others have piled up there too. That must not stop its calls elsewhere.
+		// Admit a small charge whatever the caller holds elsewhere. Its calls at a hanging upstream can come to exceed its half of the
+		// budget as other callers pile up there too, and that must not block its calls to healthy upstreams.
 		return true
 	}
 	ofCaller := l.byCaller[r.caller]

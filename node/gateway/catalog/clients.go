@@ -24,8 +24,8 @@ type ClientKey struct {
 	Variant [sha256.Size]byte
 }
 
-// Clients has a row for each client of /mcp, with what that has got in its lists. The row outlasts a stream, because a client opens a new
-// one with each access token.
+// Clients has a row for each client of /mcp, which records the lists that the client has been sent. The row outlasts a stream, because a
+// client opens a new stream with each access token.
 type Clients struct {
 	mu        sync.Mutex // protects the following, and the fields of all clients and copies
 	listening map[ClientKey]*client
@@ -84,7 +84,8 @@ func (k *Clients) NoteServed(key ClientKey, served Cell) {
 	defer k.mu.Unlock()
 	c := k.findLocked(key)
 	for _, r := range c.copies {
-		// Without a session, the list may go to another client than the stream does.
+		// A caller's sessionless clients share one row, so this list may go to another client than the one that holds the stream. The
+		// stream's copy must then allow for both the old and the new list.
 		if either := r.getLocked(served.Slot).orElse(served); key.Session == "" && either != served {
 			r.differences.put(either)
 		} else {
@@ -96,7 +97,8 @@ func (k *Clients) NoteServed(key ClientKey, served Cell) {
 	k.keepIfQuietLocked(key, c)
 }
 
-// RowCopy is one stream's copy of its client's row. A notification advances only the copy, because it may be lost with the stream.
+// RowCopy is one stream's copy of its client's row. When the stream notifies the client of a change, only the copy is updated. The
+// notification may be lost with the stream, and the next stream must then find the same difference in the row and notify again.
 type RowCopy struct {
 	clients     *Clients
 	key         ClientKey

@@ -24,14 +24,15 @@ type Key struct {
 	Sharers content.Digest
 }
 
-// Source is a hash of the upstream's version, the account and the kind of session from which a list comes. No list outlasts its source.
+// Source is a hash of the upstream's version, the account and the kind of session from which a list comes. Once any of those changes, the
+// stored list is no longer served.
 type Source struct {
 	Present uint64
 	// BeforeRefresh is the hash from before the credential's last change if that was a refresh, and otherwise equals Present.
 	BeforeRefresh uint64
 }
 
-// Continues reports whether a list from an earlier source is still of this one.
+// Continues reports whether a list that was fetched under the source hash earlier is still valid for s.
 func (s Source) Continues(earlier uint64) bool {
 	return earlier == s.Present || earlier == s.BeforeRefresh
 }

@@ -12,10 +12,12 @@ import (
 const (
 	// standInTime is how long after the first failure the last good list is still served.
 	standInTime = 10 * time.Minute
-	// maxJoinTime is how long clients wait for the same fetch. After that, it may hang although its upstream has recovered.
+	// maxJoinTime is the age up to which clients join a running fetch. An older fetch may be stuck although its upstream has recovered, so
+	// they start a new one.
 	maxJoinTime = 10 * time.Second
 
-	// Background fetches pause for longer and longer while they fail, or find no change. That is forgotten after calmTime without one.
+	// The pause between background fetches grows from minPause while they find no change, and from minRetry while they fail. The former
+	// starts over if no fetch is needed for calmTime after a pause.
 	minPause, minRetry, maxPause = 250 * time.Millisecond, 2 * time.Second, time.Minute
 	calmTime                     = 15 * time.Second
 
@@ -52,13 +54,17 @@ type Query struct {
 	Key    Key
 	Source Source
 	Cause  Cause
-	// Changed is the last change that concerns the reader. The list must have been requested after it, and a stream demands no more.
+	// Changed is the last change that concerns the reader. The list must have been requested after it. Unless Cause is
+	// ForClient, that is the only condition.
 	Changed Moment
 	// Once its ttlMs has ended, a client's list must also have been requested after After, and have arrived within MaxAge.
 	After  Moment
 	MaxAge time.Duration
-	// RenewedAfter demands that a client's request has caused a fetch since then, because background fetches keep an old list session. That
-	// is waived if the client has the list Known, and the entry has another.
+	// RenewedAfter is a further condition for a list beyond its ttlMs: a client's request must have caused a fetch since then. Background
+	// fetches do not count, because they reuse the old upstream session, in which some servers never change their tools.
+	//
+	// Known is the list that the client already has. If the entry has a different one, the change has been found, and
+	// RenewedAfter is ignored.
 	RenewedAfter Moment
 	Known        content.Digest
 	// Wake, if set, gets a signal when the fetch ends for which the reader has to wait.
@@ -94,8 +100,9 @@ type entry struct {
 	failure *failure // nil after a success
 	isRetry bool
 
-	pauses    [AfterGap + 1]pause // by Cause, so that gaps do not delay announcements
-	renewed   Moment              // when a client last caused a fetch
+	// pauses has one backoff for each Cause: a stream that keeps reconnecting must not delay the fetch after list_changed.
+	pauses    [AfterGap + 1]pause
+	renewed   Moment // when a client last caused a fetch
 	keepUntil Moment
 	listeners map[chan<- struct{}]struct{}
 }
@@ -146,7 +153,8 @@ func (e *entry) isNewEnough(q Query, now Moment) bool {
 	return isRenewed && e.times.AsOf > q.After && now.Sub(e.times.Arrived) < q.MaxAge
 }
 
-// isFetching reports whether the reader should wait for the running fetch. A stream also lets a recent one end that began too early.
+// isFetching reports whether the reader should wait for the running fetch instead of starting another. A client waits only if the fetch is
+// recent and began late enough for its query. A background reader is in no hurry, so either is enough for it.
 func (e *entry) isFetching(q Query, now Moment) bool {
 	if e.running == nil {
 		return false
@@ -208,7 +216,8 @@ func (e *entry) fail(f *Fetch) {
 	if !pipeline.IsOutage(f.Err) {
 		e.failure.standInUntil, e.failure.refusedAsOf = 0, f.AsOf
 	}
-	if f.Arrived >= e.failure.pause.until { // many clients may meet the same failure
+	// Lengthen the backoff only once for each pause, however many clients meet the failure during it.
+	if f.Arrived >= e.failure.pause.until {
 		e.failure.pause.lengthen(f.Arrived, minRetry)
 	}
 	e.failure.err = errors.New(pipeline.Truncate(f.Err.Error(), maxErrorBytes)) // an upstream chooses the text

@@ -32,8 +32,9 @@ type Credential struct {
 	Generation uint64
 }
 
-// Replies caches single results of list methods and server/discover, before filtering, for as long as their ttlMs allows (MCP 2026-07-28,
-// server/utilities/caching). It serves those who turn the pages themselves: clients of /mcp/UPSTREAM, and the nodes of other regions.
+// Replies caches single results of list methods and server/discover, before filtering, for as long as their ttlMs allows
+// (MCP 2026-07-28, server/utilities/caching). It serves requests for one page at a time, which come from clients of
+// /mcp/UPSTREAM and from the nodes of other regions.
 type Replies struct {
 	cache   *lru.Cache[listKey, cachedList]
 	store   *content.Store
@@ -109,8 +110,8 @@ func (r *Replies) Put(req *pipeline.Request, cursor string, rest mcp.Object, pag
 	r.cache.PutSized(key, list, cap(list.rest)+key.identity.Size()+entryOverhead, keepFor)
 }
 
-// UsesReplies reports whether Replies may serve a request. An entry's fetch always asks the upstream, and a list in a client's own session
-// may depend on its calls.
+// UsesReplies reports whether Replies may serve a request. It may not serve a fetch for Entries, which must reach the upstream, nor a list
+// that /mcp reads in a client's own session, which may depend on that client's calls.
 func UsesReplies(req *pipeline.Request) bool {
 	return IsCacheable(req) && req.TakePage == nil && (req.IsShared || !req.IsForAggregate())
 }

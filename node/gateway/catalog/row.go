@@ -50,7 +50,7 @@ type Items struct {
 	// List is the upstream's list, and Listing what the client sees of it. List is zero if the policies have nothing to filter.
 	List, Listing content.Digest
 	Certainty     Certainty
-	// IsOutdated means that the client is owed a comparison with a list that is requested after AsOf.
+	// IsOutdated means that the client's list may have changed, and must still be compared with one that is requested after AsOf.
 	IsOutdated bool
 }
 
@@ -60,7 +60,7 @@ type Basis struct {
 	Source, Stamp uint64
 }
 
-// orElse returns the cell of a client that has either c or a later one.
+// orElse returns the cell for a client that may have either c's items or later's. It is Ambiguous if the two are known to differ.
 func (c Cell) orElse(later Cell) Cell {
 	if c.Certainty == Unknown || c.Certainty == Incomplete || c.Certainty != Ambiguous && c.Listing == later.Listing {
 		return later

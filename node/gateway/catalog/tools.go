@@ -44,8 +44,9 @@ type toolKey struct {
 	name     string
 }
 
-// Tools remembers the tools that upstreams have listed through this node. A credential only points to the pages that it was sent. They
-// survive an edit that keeps the URL, so that an edit cannot make the node forget a changed definition.
+// Tools remembers the tools that upstreams have listed through this node. Each page of tools is stored once, and each credential has only
+// the digests of the pages that were listed with it. The tools survive an edit of the upstream that keeps its URL, so that an edit cannot
+// make the node forget a changed definition.
 type Tools struct {
 	learning sync.Mutex                               // keeps one call of Learn from undoing another
 	sources  *lru.Cache[toolSource, []content.Digest] // the newest page comes first
@@ -125,7 +126,8 @@ func (t *Tools) noteSighting(u *raftfsm.Upstream, name string, seen Sighting) {
 	}
 }
 
-// pagesOf yields the pages of a request's credential, the newest first. It stops at an evicted one, which may have replaced definitions.
+// pagesOf yields the pages of a request's credential, the newest first. It stops at an evicted page, because that page may have replaced
+// definitions in the older ones.
 func (t *Tools) pagesOf(req *pipeline.Request, u *raftfsm.Upstream) iter.Seq2[content.Digest, *content.Tools] {
 	return func(yield func(content.Digest, *content.Tools) bool) {
 		pages, _ := t.sources.Get(toolSource{pipeline.UpstreamOf(u), req.VisibleCaller(u)})

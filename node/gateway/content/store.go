@@ -74,7 +74,8 @@ func (s *Store) intern(listing *Listing) *Listing {
 	return listing
 }
 
-// putListing stores a new listing. Its compressed chunks count as they are made, because a node without distant clients makes none.
+// putListing stores a new listing. Its chunks are compressed on first use, which may never come, so each adds to the
+// entry's size only then.
 func (s *Store) putListing(listing *Listing) {
 	var mu sync.Mutex // protects size
 	var size int

@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
-// feeds holds the subscriptions to upstream sessions that supply a client's GET stream. They are stopped before that stream subscribes
-// again, because cancelling it would drop the messages that they have already taken from their sessions.
+// feeds holds the subscriptions to upstream sessions that supply a client's GET stream. That stream restarts whenever the client
+// subscribes to other resources. The feeds are drained first, because simply cancelling them would drop the messages that they have
+// already taken from their sessions.
 type feeds struct {
 	mu         sync.Mutex // protects the following
 	isDraining bool

@@ -23,8 +23,8 @@ const (
 	// proxies close silent requests.
 	maxSilence        = 10 * time.Second
 	keepAliveInterval = 15 * time.Second
-	// maxEndWait is how long a reply in an event stream waits for the end of the response, with which it shares a write. The end is late
-	// only if the upstream keeps its own stream open.
+	// maxEndWait is how long the flush of a reply in an event stream is delayed, so that the reply and the end of the response go out in
+	// one write. The end takes longer only if the upstream keeps its own stream open.
 	maxEndWait = time.Millisecond
 	// writeTimeout is how long a client may take to read one write.
 	writeTimeout = 30 * time.Second

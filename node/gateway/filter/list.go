@@ -143,7 +143,8 @@ func (f *Filter) nextCursor(result mcp.Object, page *content.Page, cursor string
 		return next, hasNext && (next != "" || page.IsModern), false
 	case len(page.Items) > 0 && f.Sealer.PreviousPage(f.req) == page.ShortHash: // the upstream ignores cursors
 		return "", false, true
-	case hasNext && next == cursor: // the list does not advance, and an empty cursor was taken for none
+	// The cursor does not advance, so stop. If it is empty, the upstream has taken it for no cursor, and sent the first page again.
+	case hasNext && next == cursor:
 		return "", false, next == ""
 	}
 	return next, next != "", false

@@ -30,7 +30,9 @@ func (c *Config) Listing(q ListQuery, list *content.List, form string, build fun
 		return content.ListingKey{List: list.Digest, Class: sha256.Sum256([]byte(common + policies))}
 	}
 	byDecisions := func() *content.Listing { return c.Catalog.Content.Listing(key(c.decisions(q, list)), build) }
-	_, isSingle := list.OnlyItem() // such as each user's own tool for connecting an account, which is not worth a second key
+	// Caching by class saves a policy decision for each item. That is not worth a cache entry for a list of one item, such as each user's
+	// own tool for connecting an account.
+	_, isSingle := list.OnlyItem()
 	if class, ok := c.Policies.ListClass(q.Request, q.Upstream); ok && !isSingle {
 		return c.Catalog.Content.Listing(key("class "+class), byDecisions)
 	}
@@ -76,7 +78,8 @@ func (q ListQuery) HashRules() content.Digest {
 func (f *Filter) pageListing(page *content.Page) *content.Listing {
 	q := ListQuery{Request: f.req, View: f.State.Read(), Upstream: f.req.Upstream, Method: f.req.Message.Method}
 	build := func() *content.Listing { return f.SortItems(q.View, page).listing() }
-	// A view's domain depends on the client's URL and User-Agent. The rules of an unbound request could change during the build.
+	// Two listings cannot be cached. The domain of an MCP Apps view depends on the client's URL and User-Agent. And if the request is not
+	// bound to one version of the redactions, they could change during the build.
 	if isBound := f.req.RedactionQuery().Version != (redaction.Version{}); page.HasViewDomain || !isBound {
 		return build()
 	}

@@ -7,8 +7,9 @@ import (
 
 // A list for another region's /mcp carries these members in its _meta. No client gets them.
 const (
-	// metaVerdicts says whether the policies show each item, with all that they read of it. It lets that node find out without the upstream
-	// whether other policies would change the list. A verdict is a letter for the decision, a letter for a tool's annotations, and the name.
+	// metaVerdicts has a verdict for each item: whether the policies show it, and the facts about it that policies can read. The receiving
+	// node can then tell whether a change of policy affects the list, without fetching it again. A verdict is a letter for the decision, a
+	// letter for a tool's annotations, and the name.
 	metaVerdicts = "sallyport/verdicts"
 	// metaPageHash is the hash of the upstream's page of tools, before any filter.
 	metaPageHash = "sallyport/pageHash"

@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 )
 
-// A tool call runs at most once. This file records whether a call may have run, and keeps the answers to such a call free of everything at
-// which clients and proxies send a request again: a status other than 200, a challenge, Retry-After, code 1002, and a link to open first.
+// A tool call must run at most once. This file records whether a call may have run. If so, the response must contain nothing that makes
+// clients or proxies send the request again by themselves: a status other than 200, an authentication challenge, Retry-After, code 1002,
+// or a link to open first.
 
 // Delivery records whether a client's request may have reached its upstream. It is safe for concurrent use.
 type Delivery struct{ state atomic.Int32 }
@@ -51,8 +52,9 @@ func (r *Request) ToolCall(delivery *Delivery) access.ToolCalls {
 	return delivery
 }
 
-// markMayHaveRun turns any failure into a plain JSON-RPC error or failed result. It lists the fields that stay, so that a field which is
-// added to Error cannot invite a repeat. If the client needs a new token or session, its next request is told so.
+// markMayHaveRun turns any failure into a plain JSON-RPC error or failed result, which no client retries by itself. It copies only the
+// fields that are known to be safe, so a field that is added to Error later is dropped by default. If the client needs a new token or
+// session, its next request is told so.
 func (e *Error) markMayHaveRun() {
 	code := e.Code
 	switch {

@@ -206,7 +206,8 @@ func classify(req *Request, guard *access.Guard, err error, wasSent bool) *Error
 	case !req.Is("tools/call"):
 	case wasSent:
 		e.markMayHaveRun()
-	case req.Message.HasState: // the client may safely repeat this round, but the model would repeat the earlier rounds too
+	// This round was not sent, but earlier rounds of the same call were. A model that retries would start again from the first.
+	case req.Message.HasState:
 		e.MayHaveRun = true
 	}
 	return &e

@@ -25,7 +25,8 @@ func (r *Request) HeldBytes() int64 {
 // AdmitLookup charges a request that has not been admitted yet, while it waits for the list that leads to its upstream. The upstream is
 // empty if the request waits for several. The caller must release the admission.
 func (r *Request) AdmitLookup(upstream string) (budget.Admission, error) {
-	return r.Payer().Admit(budget.Call{Upstream: upstream, Size: min(r.HeldBytes(), budget.Small)}) // a larger body has a hold
+	// A body larger than budget.Small is already charged through its Hold.
+	return r.Payer().Admit(budget.Call{Upstream: upstream, Size: min(r.HeldBytes(), budget.Small)})
 }
 
 // SettleCharge is called before the request is sent. From then on, only HeldBytes count towards the memory budget.

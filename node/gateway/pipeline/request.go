@@ -181,7 +181,8 @@ type Request struct {
 	// ListedAfter, unless it is zero, lets a subrequest be answered with a list that was requested after that time for any caller with the
 	// same credential, headers and capabilities, even if its ttlMs has ended.
 	ListedAfter time.Time
-	// ChangedAt ends the ttlMs of the lists that were requested before it. The node that has cached one may not have heard of a change.
+	// ChangedAt is when the list was last known to change. A cached list that was requested earlier counts as expired, whatever its ttlMs.
+	// It is forwarded, because the node that has cached the list may not have heard of the change.
 	ChangedAt time.Time
 	// SessionAfter, unless it is zero, replaces a list session that was opened before it, since some servers choose tools for each session.
 	SessionAfter time.Time

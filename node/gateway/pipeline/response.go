@@ -209,7 +209,7 @@ func (r *Response) replyInParts(httpStatus int, e mcp.Event, parts [][]byte) (in
 	return true, r.sink.EndBody()
 }
 
-// headOf returns the event for Sink.BeginBody.
+// headOf returns the event for Sink.BeginBody, or nil if the parts do not fit into one line of a server-sent event.
 func headOf[Part []byte | content.Run](e mcp.Event, parts []Part, isOneLine func(Part) bool) *mcp.Event {
 	if slices.ContainsFunc(parts, func(part Part) bool { return !isOneLine(part) }) {
 		return nil

@@ -14,13 +14,15 @@ func (r *Request) AwaitTurn(ctx context.Context, lane turn.Lane) error {
 		return nil
 	}
 	ticket := turn.Ticket{Lane: lane, Party: r.Caller.Principal(), Since: r.Began}
-	if r.Subrequest { // its list waits only a few seconds, and other callers may share it
+	// A subrequest goes ahead of its caller's other work: a merged list waits only a few seconds for it, and other callers
+	// may be waiting for the same fetch.
+	if r.Subrequest {
 		ticket.Since = time.Time{}
 	}
 	return r.Node.Turns.Wait(ctx, ticket)
 }
 
-// TakeTurnsFor makes a large response take turns, as steps of req.
+// TakeTurnsFor makes a large response wait for a turn at the processors between its chunks, on behalf of req.
 func (r *Response) TakeTurnsFor(req *Request) { r.paced = req }
 
 // awaitTurnToWrite precedes a write of size bytes, and takes a turn for each BodyChunk.

@@ -137,7 +137,8 @@ func (p permitted) sendInClientSession(
 			return resp, nil
 		}
 		if mayHaveRun {
-			if req.Is("tools/call") { // its client gets no 404, and so will not start a new session
+			// The client will not see the 404, at which it would repeat the call. So the gateway must replace the session for it.
+			if req.Is("tools/call") {
 				p.replaceSession(req, replacement)
 			}
 			return resp, nil

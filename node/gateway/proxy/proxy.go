@@ -272,7 +272,7 @@ func sourceOf(x *backend.Exchange) source {
 	return source{Stream: x, awaited: x.ID, respond: x.Respond}
 }
 
-// costlyMessage is the size, in bytes, from which filtering a message takes a turn.
+// costlyMessage is the size, in bytes, from which a message waits for a turn at the processors before it is filtered.
 const costlyMessage = 4 << 10
 
 // deliver reads an upstream's messages and calls next for each, until next reports that it is done. Every message first passes the access

@@ -16,7 +16,7 @@ type presenceState int
 const (
 	neverListened presenceState = iota // the client has had no stream at this node, so its silence means nothing
 	present                            // a stream is open or a call is running
-	leaving                            // neither has been the case for less than departureDelay
+	leaving                            // the last stream or call ended less than departureDelay ago
 	departed
 )
 
