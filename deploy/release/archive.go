@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -19,11 +20,12 @@ type entry struct {
 }
 
 func (r release) writeArchive(w io.Writer, dir string, target platform, contents []content) error {
+	contents = slices.DeleteFunc(slices.Clone(contents), func(c content) bool {
+		return target.os != "linux" && strings.HasPrefix(c.archived, "deploy/systemd/")
+	})
 	var entries []entry
-	for _, c := range contents {
-		if target.os == "linux" || !strings.HasPrefix(c.archived, "deploy/systemd/") {
-			entries = append(entries, entry{name: path.Join(dir, c.archived), mode: int64(c.mode()), data: c.data})
-		}
+	for _, c := range adaptLinks(contents, archivedPath) {
+		entries = append(entries, entry{name: path.Join(dir, c.archived), mode: int64(c.mode()), data: c.data})
 	}
 	zip := gzip.NewWriter(w)
 	return errors.Join(r.writeTar(zip, entries), zip.Close())

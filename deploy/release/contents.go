@@ -4,7 +4,6 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"path"
 )
 
 const (
@@ -70,14 +69,11 @@ func (r release) sharedContents(executable string) ([]content, error) {
 		{archived: alertsFile, installed: docDir + "/alerts.yaml"},
 		{archived: dashboardFile, installed: docDir + "/dashboard.json"},
 	}
-	docs, err := fs.Glob(source, "docs/*.md")
+	docs, err := manualFiles(source)
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range append(docs, "README.md", "CHANGELOG.md") {
-		copied = append(copied, content{archived: name, installed: path.Join(docDir, path.Base(name))})
-	}
-	for _, c := range copied {
+	for _, c := range append(copied, docs...) {
 		c.data, err = fs.ReadFile(source, c.archived)
 		if err != nil {
 			return nil, err

@@ -36,13 +36,20 @@ func (r release) writeDeb(w io.Writer, arch string, contents []content) error {
 
 // debianContents adapts the files to Debian's policy.
 func (r release) debianContents(contents []content) ([]content, error) {
+	const changelog = docDir + "/changelog.gz"
 	contents = slices.Clone(contents)
 	for i, c := range contents {
 		switch c.installed {
 		case zshPath: // Debian's zsh does not search this directory
 			contents[i].installed = "/usr/share/zsh/vendor-completions/_sallyport"
 		case docDir + "/CHANGELOG.md":
-			contents[i] = content{installed: docDir + "/changelog.gz", data: compress(c.data)}
+			contents[i].installed = changelog
+		}
+	}
+	contents = adaptLinks(contents, installedPath)
+	for i, c := range contents {
+		if c.installed == changelog {
+			contents[i].data = compress(c.data)
 		}
 	}
 	changes := fmt.Appendf(nil, "sallyport (%s-1) stable; urgency=medium\n\n  * See changelog.gz.\n\n -- %s  %s\n",
@@ -55,7 +62,7 @@ func (r release) debianContents(contents []content) ([]content, error) {
 }
 
 func (r release) writeRPM(w io.Writer, arch string, contents []content) error {
-	info, err := r.packageInfo(arch, contents)
+	info, err := r.packageInfo(arch, adaptLinks(contents, installedPath))
 	if err != nil {
 		return err
 	}
@@ -63,6 +70,7 @@ func (r release) writeRPM(w io.Writer, arch string, contents []content) error {
 	info.RPM.BuildHost = "localhost"
 	for _, c := range info.Contents {
 		switch {
+		case c.Type == files.TypeDir: // it must stay a directory
 		case c.Destination == licensePath:
 			c.Type = files.TypeRPMLicense
 		case strings.HasPrefix(c.Destination, docDir+"/"), strings.HasPrefix(c.Destination, manDir):
@@ -82,8 +90,9 @@ func (r release) packageInfo(arch string, contents []content) (*nfpm.Info, error
 	info.Recommends = []string{"ca-certificates"}
 	script := func(name string) string { return filepath.Join(r.source, "deploy", "release", "scripts", name+".sh") }
 	info.Scripts = nfpm.Scripts{PostInstall: script("postinstall"), PreRemove: script("preremove"), PostRemove: script("postremove")}
-	// rpm removes only the directories that a package lists.
-	info.Contents = files.Contents{{Destination: path.Dir(configPath), Type: files.TypeDir}, {Destination: docDir, Type: files.TypeDir}}
+	for _, dir := range ownDirectories(contents) {
+		info.Contents = append(info.Contents, &files.Content{Destination: dir, Type: files.TypeDir})
+	}
 	for i, c := range contents {
 		file := &files.Content{
 			Source: filepath.Join(r.work, strconv.Itoa(i)), Destination: c.installed,
@@ -98,4 +107,16 @@ func (r release) packageInfo(arch string, contents []content) (*nfpm.Info, error
 		info.Contents = append(info.Contents, file)
 	}
 	return info, nil
+}
+
+// ownDirectories returns the directories of the configuration and the manual, because rpm removes only those that a package lists.
+func ownDirectories(contents []content) []string {
+	dirs := []string{path.Dir(configPath)}
+	for _, c := range contents {
+		for dir := path.Dir(c.installed); strings.HasPrefix(dir, docDir); dir = path.Dir(dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	slices.Sort(dirs)
+	return slices.Compact(dirs)
 }

@@ -20,11 +20,14 @@ import (
 // buildStandIn builds a release from a new source tree, whose files have the given mode.
 func buildStandIn(t *testing.T, platforms string, mode fs.FileMode) release {
 	r := release{source: t.TempDir(), out: t.TempDir(), version: "1.2.3-rc.1", date: time.Unix(1700000000, 0).UTC()}
-	copies := map[string]string{mainPackage: "testdata/standin", "deploy": ".."}
+	copies := map[string]string{mainPackage: "testdata/standin", "deploy": "..", "docs": "../../docs"}
 	for to, from := range copies {
 		check(t, os.CopyFS(filepath.Join(r.source, to), os.DirFS(from)))
 	}
-	texts := map[string]string{"go.mod": "module standin\ngo 1.26\n", "LICENSE": "l", "README.md": "r", "CHANGELOG.md": "c"}
+	texts := map[string]string{"go.mod": "module standin\ngo 1.26\n", "LICENSE": "l"}
+	for _, name := range []string{"README.md", "CHANGELOG.md", "SECURITY.md"} {
+		texts[name] = string(read(t, "../..", name))
+	}
 	for name, text := range texts {
 		check(t, os.WriteFile(filepath.Join(r.source, name), []byte(text), mode))
 	}
@@ -46,7 +49,7 @@ func archivedProgram(t *testing.T, dir, name string, p platform) []byte {
 	defer archive.Close()
 	names, err := fs.Glob(archive, "*")
 	check(t, err)
-	if got, want := strings.Join(names, " "), "CHANGELOG.md LICENSE README.md sallyport.exe sallyport.schema.json"; got != want {
+	if got, want := strings.Join(names, " "), "CHANGELOG.md LICENSE README.md SECURITY.md docs sallyport.exe sallyport.schema.json"; got != want {
 		t.Errorf("the archive has %s, want %s", got, want)
 	}
 	binary, err := fs.ReadFile(archive, "sallyport.exe")

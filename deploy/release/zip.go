@@ -9,12 +9,13 @@ import (
 
 // writeZip writes the archive for Windows. It has no top directory, because Explorer and Expand-Archive create one.
 func (r release) writeZip(w io.Writer, contents []content) error {
+	contents = slices.DeleteFunc(slices.Clone(contents), func(c content) bool {
+		dir, _, _ := strings.Cut(c.archived, "/")
+		return slices.Contains([]string{"man", "completions", "deploy"}, dir) // these serve Unix shells and nodes
+	})
 	archive := zip.NewWriter(w)
-	for _, c := range contents {
+	for _, c := range adaptLinks(contents, archivedPath) {
 		name := c.archived
-		if dir, _, _ := strings.Cut(name, "/"); slices.Contains([]string{"man", "completions", "deploy"}, dir) {
-			continue // these serve Unix shells and nodes
-		}
 		if c.installed == binaryPath {
 			name += ".exe"
 		}
