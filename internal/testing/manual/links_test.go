@@ -11,89 +11,124 @@ import (
 	"testing/fstest"
 )
 
+const repository = "../../.."
+
 var (
 	link        = regexp.MustCompile(`\]\(([^):\s]+)\)`) // without a scheme
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
-	// mention is a page that code or a deployment file names, in the repository or as a package installs it.
-	mention = regexp.MustCompile(`(?:[^/\w]docs|\.\./docs|/doc/sallyport)/([a-z0-9/-]+\.md(?:#[\w-]+)?)`)
+	// mention is a page that a message, a comment or a deployment file names: by its path in the repository, by the path at which a
+	// package installs it, or by its address on the web.
+	mention = regexp.MustCompile(`(?:(?:^|[^/\w]|\\[nt]|[.}]/|/sallyport/blob/[^/]+/)docs|/doc/sallyport)/([\w/-]+\.md(?:#[\w-]+)?)`)
+	// quotedSection is a mention such as `"Replace a machine" in docs/operate/add-nodes.md`.
+	quotedSection = regexp.MustCompile(`"([^"]+)" (?:in|of) (docs/[\w/-]+\.md)`)
 )
 
 func TestDocumentationHasNoBrokenLinks(t *testing.T) {
-	for _, problem := range brokenLinks(t, os.DirFS("../../..")) {
+	for _, problem := range brokenLinks(t, os.DirFS(repository)) {
 		t.Error(problem)
 	}
 }
 
 func TestBrokenLinksAreFound(t *testing.T) {
-	got := brokenLinks(t, fstest.MapFS{
-		"README.md":     {Data: []byte("[a](docs/a.md#a-nodes-key) [b](docs/a.md#comment) [c](https://example.com) [d](gone.md)")},
-		"docs/a.md":     {Data: []byte("# A node's `key`\n[up](../README.md) [here](#a-nodes-key)\n```sh\n# comment\n```\n")},
-		"docs/b.md":     {},
-		"deploy/x.yaml": {Data: []byte("# See docs/a.md and docs/moved.md.")},
-	})
-	want := []string{
-		"README.md: broken link to docs/a.md#comment", "README.md: broken link to gone.md", "README.md does not list docs/b.md",
-		"deploy/x.yaml: broken link to docs/moved.md",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+	for _, c := range []struct{ file, text, broken string }{
+		{"README.md", "[a](docs/guides/a.md#a-nodes-key) [b](https://example.com/gone.md)", ""},
+		{"README.md", "[a](docs/guides/a.md#comment)", "docs/guides/a.md#comment"},
+		{"docs/guides/providers/b.md", "[a](../a.md) ![b](../../images/gone.png)", "docs/images/gone.png"},
+		{"docs/b.md", "# Here\n[a](#here) [b](#gone)", "docs/b.md#gone"},
+		{"deploy/examples/a/README.md", "[a](../../../docs/guides/a.md) [b](../../docs/guides/a.md)", "deploy/docs/guides/a.md"},
+		{"deploy/examples/a/README.md", "[b](../b/README.md)", "deploy/examples/b/README.md"},
+		{"deploy/values.yaml", "# See docs/guides/a.md and docs/a.md.", "docs/a.md"},
+		{"deploy/values.yaml", `# See "A node's key" in docs/guides/a.md, and "Old title" of docs/guides/a.md.`, "docs/guides/a.md#old-title"},
+		{"deploy/a.service", "Documentation=file:/usr/share/doc/sallyport/a.md", "docs/a.md"},
+		{"deploy/alerts.yaml", "runbook_url: https://github.com/sallyport-gateway/sallyport/blob/HEAD/docs/a.md#b", "docs/a.md#b"},
+		{"deploy/NOTES.txt", "docs/README.md lists the pages.", "docs/README.md"},
+		{"cmd/hints.go", `print("See\ndocs/a.md")`, "docs/a.md"},
+		{"test/a.mjs", "read(`${REPOSITORY}/docs/a.md`)", "docs/a.md"},
+		{"Makefile", "cat ../docs/a.md", "docs/a.md"},
+		{"node/sources.go", "// https://github.com/other/project/blob/main/docs/a.md", ""},
+	} {
+		got := brokenLinks(t, fstest.MapFS{
+			"docs/guides/a.md": {Data: []byte("# A node's `key`\n```sh\n# comment\n```\n")},
+			c.file:             {Data: []byte(c.text)},
+		})
+		var want []string
+		if c.broken != "" {
+			want = []string{c.file + ": broken link to " + c.broken}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", c.text, got, want)
+		}
 	}
 }
 
+// brokenLinks checks the links of every Markdown file, and the mentions of pages in all other files.
 func brokenLinks(t *testing.T, root fs.FS) (problems []string) {
 	t.Helper()
-	pages, err := Read(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	anchors, readme := map[string]bool{}, ""
-	for _, page := range pages {
-		if page.Path == "README.md" {
-			readme = page.Prose
-		}
-		for _, h := range heading.FindAllStringSubmatch(page.Prose, -1) {
-			anchors[page.Path+"#"+strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-")] = true
-		}
-	}
-	check := func(from, target string) {
-		if _, err := fs.Stat(root, target); err != nil && !anchors[target] {
-			problems = append(problems, from+": broken link to "+target)
-		}
-	}
-	for _, page := range pages {
-		for _, l := range link.FindAllStringSubmatch(page.Prose, -1) {
-			if strings.HasPrefix(l[1], "#") {
-				check(page.Path, page.Path+l[1])
-			} else {
-				check(page.Path, path.Join(path.Dir(page.Path), l[1]))
-			}
-		}
-		if path.Dir(page.Path) == "docs" && !strings.Contains(readme, "("+page.Path) {
-			problems = append(problems, "README.md does not list "+page.Path)
-		}
-	}
-	err = fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+	targets, anchors := map[string][]string{}, map[string]bool{}
+	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case entry.IsDir() && slices.Contains([]string{".git", "bin", "docs", "manual", "node_modules", "testdata"}, entry.Name()):
+		case entry.IsDir() && slices.Contains([]string{".git", "bin", "manual", "node_modules", "testdata"}, entry.Name()):
 			return fs.SkipDir
-		case !entry.Type().IsRegular() || path.Dir(name) == ".":
+		case !entry.Type().IsRegular():
 			return nil
 		}
 		text, err := fs.ReadFile(root, name)
-		for line := range strings.Lines(string(text)) {
-			if strings.Contains(line, ".md") { // much faster than the expression
-				for _, m := range mention.FindAllStringSubmatch(line, -1) {
-					check(name, "docs/"+m[1])
-				}
-			}
+		if path.Ext(name) != ".md" {
+			targets[name] = mentionedPages(string(text))
+			return err
+		}
+		page := parse(name, string(text))
+		targets[name] = linkTargets(page)
+		for _, h := range heading.FindAllStringSubmatch(page.Prose, -1) {
+			anchors[name+anchor(h[1])] = true
 		}
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
+	for name, linked := range targets {
+		for _, target := range linked {
+			if _, err := fs.Stat(root, target); err != nil && !anchors[target] {
+				problems = append(problems, name+": broken link to "+target)
+			}
+		}
+	}
+	slices.Sort(problems)
 	return problems
+}
+
+// anchor returns the fragment that GitHub gives to a heading.
+func anchor(title string) string {
+	return "#" + strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(title), ""), " ", "-")
+}
+
+// linkTargets returns the targets of a page's links, relative to the repository's root.
+func linkTargets(page Page) (targets []string) {
+	for _, l := range link.FindAllStringSubmatch(page.Prose, -1) {
+		if strings.HasPrefix(l[1], "#") {
+			targets = append(targets, page.Path+l[1])
+		} else {
+			targets = append(targets, path.Join(path.Dir(page.Path), l[1]))
+		}
+	}
+	return targets
+}
+
+func mentionedPages(text string) (targets []string) {
+	for line := range strings.Lines(text) {
+		if !strings.Contains(line, ".md") { // much faster than the expressions
+			continue
+		}
+		for _, m := range mention.FindAllStringSubmatch(line, -1) {
+			targets = append(targets, "docs/"+m[1])
+		}
+		for _, m := range quotedSection.FindAllStringSubmatch(line, -1) {
+			targets = append(targets, m[2]+anchor(m[1]))
+		}
+	}
+	return targets
 }

@@ -11,7 +11,7 @@ import (
 var linkToTest = regexp.MustCompile(`\[(Test\w+)\]\(([^)]+)\)`)
 
 func TestEveryPromiseNamesTestsThatExist(t *testing.T) {
-	const docs = "../../../docs"
+	const docs = repository + "/docs/review"
 	page, err := os.ReadFile(path.Join(docs, "promises.md"))
 	if err != nil {
 		t.Fatal(err)
