@@ -1,4 +1,4 @@
-# Three voters on one machine, at https://localhost:8443, :8444 and :8445. The manual is docs/operate/kubernetes.md.
+# Three voters on one machine, at https://localhost:8443, :8444 and :8445. The manual is docs/operate/compose.md.
 #
 #   docker compose up -d
 #   docker compose exec node1 sallyport node list --data-dir /var/lib/sallyport

@@ -43,7 +43,7 @@ voters:
   settings: {} # override the top-level settings
   extraEnv: [] # likewise
   storage:
-    size: 10Gi # to change it later, see "Enlarge volumes" in the manual
+    size: 10Gi # to change it later, see "Enlarge volumes" in docs/operate/kubernetes.md
     className: ""
     # Scaling to zero by mistake must not delete the cluster's state.
     retention: {whenDeleted: Retain, whenScaled: Retain}

@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// drill is a company that goes through a procedure of docs/operate/backup.md. Each person has a single-use sign-in, an account with
+// drill is a company that goes through a procedure of docs/operate/recover.md. Each person has a single-use sign-in, an account with
 // single-use refresh tokens at crm, and one with a repeatable refresh token at wiki.
 type drill struct {
 	*callers
@@ -224,7 +224,7 @@ func (d *drill) hasRisk(kind, says string) bool {
 	return slices.ContainsFunc(found.Risks, func(r wire.Risk) bool { return r.Kind == kind && strings.Contains(r.Message, says) })
 }
 
-// The table "Who keeps their accounts" of docs/operate/backup.md states these results.
+// The table "Who keeps their accounts" of docs/reference/restore.md states these results.
 func TestProceduresKeepAccountsAndShutOutLeavers_Long(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

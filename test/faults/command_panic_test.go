@@ -92,7 +92,7 @@ func TestACommandThatPanicsIsRefusedAndCostsNoCall(t *testing.T) {
 	}
 }
 
-// The test follows the section "An entry that stops every node" of docs/operate/add-nodes.md. The bug stays in place throughout.
+// The test follows the section "An entry that stops every node" of docs/operate/recover.md. The bug stays in place throughout.
 func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
 	t.Parallel()
 	r := startPoisonRun(t, 1)

@@ -35,7 +35,7 @@
 // Another injects panics into the parser of tool lists and into a background job, and checks the conditions and a bystander's calls.
 //
 // Two tests make a command panic. The leader must refuse it while a bystander's calls succeed. If it is committed nevertheless, the steps
-// in docs/operate/add-nodes.md must bring the cluster back.
+// in docs/operate/recover.md must bring the cluster back.
 //
 // With the additional tag upgrade, a cluster of the last release is upgraded node by node while clients work: run make test-upgrade.
 //

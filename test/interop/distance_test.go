@@ -91,7 +91,7 @@ metadata: {name: oauth%[1]d}
 spec: {url: %[2]q, credential: {grant: client_credentials, tokenURL: %[3]q, clientID: gateway, clientSecret: made-up-secret}}
 `
 
-// TestRoundTripsAtADistantEdge measures the round trips that docs/operate/add-nodes.md lists. It depends on time, so it needs
+// TestRoundTripsAtADistantEdge measures the round trips that docs/reference/cluster.md lists. It depends on time, so it needs
 // ROUND_TRIPS=1.
 func TestRoundTripsAtADistantEdge(t *testing.T) {
 	if os.Getenv("ROUND_TRIPS") == "" {

@@ -29,11 +29,16 @@ import (
 )
 
 var (
-	runMark         = regexp.MustCompile(`^run(?: on ([abc]))?( stopped)?(?:, (prints|fails with) "(.+)")?$`)
+	runMark         = regexp.MustCompile(`^run(?: on ([a-d]))?( stopped)?(?:, (prints|fails with) "(.+)")?$`)
 	startsNode      = regexp.MustCompile(`(?m)^sallyport node (start|join) `)
 	createsResource = regexp.MustCompile(`sallyport create (\w+ [\w-]+)`)
 	urlHost         = regexp.MustCompile(`https?://([\w.-]+)`)
 )
+
+// prerequisites lists the pages that a reader must have followed before a page. They run as the beginning of that page's test.
+var prerequisites = map[string][]string{
+	"docs/operate/recover.md": {"docs/operate/backup.md", "docs/operate/add-nodes.md"},
+}
 
 func TestManualQuickstartRunsAsDocumented(t *testing.T) {
 	followPages(t, func(name string) bool { return name == "quickstart.md" })
@@ -59,12 +64,11 @@ func followPages(t *testing.T, isChosen func(name string) bool) {
 			}
 		}
 	}
-	for _, page := range manualPages(t) {
-		blocks := slices.DeleteFunc(page.Blocks, func(b manual.Block) bool { return b.Mark == "" || strings.HasPrefix(b.Mark, "not run: ") })
-		if len(blocks) == 0 || !isChosen(filepath.Base(page.Path)) {
+	for page, blocks := range blocksToFollow(t) {
+		if len(blocks) == 0 || !isChosen(filepath.Base(page)) {
 			continue
 		}
-		t.Run(filepath.Base(page.Path), func(t *testing.T) {
+		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
 			w := newWalkthrough(t, freeAddr)
 			if !strings.Contains(blocks[0].Code, "--bootstrap") {
@@ -75,6 +79,22 @@ func followPages(t *testing.T, isChosen func(name string) bool) {
 			}
 		})
 	}
+}
+
+// blocksToFollow returns the blocks that each page's test runs, by the page's path.
+func blocksToFollow(t *testing.T) map[string][]manual.Block {
+	isSkipped := func(b manual.Block) bool { return b.Mark == "" || strings.HasPrefix(b.Mark, "not run: ") }
+	blocks := map[string][]manual.Block{}
+	for _, page := range manualPages(t) {
+		blocks[page.Path] = slices.DeleteFunc(page.Blocks, isSkipped)
+	}
+	for page, earlier := range prerequisites {
+		for _, other := range slices.Backward(earlier) {
+			blocks[page] = slices.Concat(blocks[other], blocks[page])
+			delete(blocks, other)
+		}
+	}
+	return blocks
 }
 
 // walkthrough is a reader's terminal, and the machines and servers that the manual names.
@@ -91,7 +111,7 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 	w := &walkthrough{t: t, dir: t.TempDir(), machines: map[string]testnode.Node{}, running: map[string]*testnode.Process{}}
 	w.service = freeAddr()
 	pairs := []string{"127.0.0.1:9100", w.service}
-	for _, name := range []string{"a", "b", "c"} {
+	for _, name := range []string{"a", "b", "c", "d"} {
 		n := testnode.Node{Dir: filepath.Join(w.dir, name), Public: freeAddr(), Cluster: freeAddr()}
 		w.machines[name] = n
 		pairs = append(pairs, name+".example:8443", n.Public, name+".example:7443", n.Cluster)

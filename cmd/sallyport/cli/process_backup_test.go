@@ -81,7 +81,7 @@ func TestBackupAndRestoreWorkAcrossACluster(t *testing.T) {
 	}
 }
 
-// The operator follows "After losing all nodes" in docs/operate/backup.md twice, and keeps only the first cluster's key.
+// The operator follows "After losing all nodes" in docs/operate/recover.md twice, and keeps only the first cluster's key.
 func TestOneKeptKeyOutlastsTwoDisasters_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)

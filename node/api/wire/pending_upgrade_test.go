@@ -9,13 +9,13 @@ import (
 )
 
 func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operate/upgrade.md")
+	page, err := os.ReadFile("../../../docs/reference/upgrades.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, feature := range slices.Concat(slices.Collect(maps.Values(featuresOfLevel))...) {
 		if !strings.Contains(strings.ToLower(string(page)), "| "+feature+" |") {
-			t.Errorf("docs/operate/upgrade.md has no row for %q", feature)
+			t.Errorf("docs/reference/upgrades.md has no row for %q", feature)
 		}
 	}
 }
