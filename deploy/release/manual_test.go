@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-func TestArchivesAndPackagesHaveTheWholeManualWithWorkingLinks(t *testing.T) {
+// wantWholeManual checks that the archives and the package have every page and picture, and that their links work.
+func wantWholeManual(t *testing.T, r release) {
 	const linux = "sallyport_1.2.3-rc.1_linux_amd64"
-	r := buildStandIn(t, "linux/amd64,windows/amd64", 0o644)
 	windows, err := zip.OpenReader(filepath.Join(r.out, "sallyport_1.2.3-rc.1_windows_amd64.zip"))
 	check(t, err)
 	defer windows.Close()

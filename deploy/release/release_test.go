@@ -96,6 +96,7 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 		wantText(t, string(file("alerts.yaml")), "alert:")
 		wantText(t, string(file("dashboard.json")), `"panels"`)
 	})
+	t.Run("manual", func(t *testing.T) { wantWholeManual(t, r) })
 	t.Run("checksums", func(t *testing.T) {
 		names, err := fs.Glob(os.DirFS(r.out), "sallyport*")
 		check(t, err)
