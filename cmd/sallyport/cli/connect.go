@@ -41,6 +41,9 @@ Without a token, you sign in with your browser if the gateway has an identity pr
 are stored per URL and agent; --agent selects one. Without a token, --save signs you in. With --sign-in it
 does so even if a token is stored, and clients then use that token only with --agent.
 
+Over SSH, run --save, open its link on your own machine, and paste the address of the last page, which does not load.
+The variable BROWSER names the program that opens links.
+
 --print prints the setup for an MCP client, or a starter program, and exits.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, urls []string) error {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
+	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/signin"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -20,6 +21,7 @@ func (a *app) saveAccess(c *cobra.Command, urls []string, as connection) error {
 	if err != nil {
 		return err
 	}
+	paste := newPaste(c)
 	for _, u := range urls {
 		// Resolve without the --agent flag, which would select a stored token instead of the new token to save.
 		access, err := (&connection{addr: u, tokenFile: as.tokenFile}).resolveOptional(crypto.GatewayToken)
@@ -27,7 +29,7 @@ func (a *app) saveAccess(c *cobra.Command, urls []string, as connection) error {
 			return err
 		}
 		if access.Token.Empty() {
-			if err := saveSignIn(c, &p, access); err != nil {
+			if err := saveSignIn(c, &p, access, paste); err != nil {
 				return err
 			}
 			continue
@@ -58,12 +60,13 @@ func switchToSignIn(c *cobra.Command, urls []string) error {
 	if err != nil {
 		return err
 	}
+	paste := newPaste(c)
 	for _, u := range urls {
 		access, err := p.Locate(u)
 		if err != nil {
 			return err
 		}
-		if err := saveSignIn(c, &p, access); err != nil {
+		if err := saveSignIn(c, &p, access, paste); err != nil {
 			return err
 		}
 		if err := p.PreferSignIn(access.Address); err != nil {
@@ -76,8 +79,12 @@ func switchToSignIn(c *cobra.Command, urls []string) error {
 	return nil
 }
 
+func newPaste(c *cobra.Command) *signin.Paste {
+	return signin.NewPaste(c.InOrStdin(), func(format string, args ...any) { note(c, format, args...) })
+}
+
 // saveSignIn signs the user in and stores the session.
-func saveSignIn(c *cobra.Command, p *profile.Profile, access profile.Access) error {
+func saveSignIn(c *cobra.Command, p *profile.Profile, access profile.Access, paste *signin.Paste) error {
 	if _, err := endpoint(access.Address); err != nil {
 		return err
 	}
@@ -87,10 +94,12 @@ func saveSignIn(c *cobra.Command, p *profile.Profile, access profile.Access) err
 	if err != nil {
 		return err
 	}
+	user.paste = paste
 	if err := saveNode(c, p, access, os.Getenv("SALLYPORT_CACERT")); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(c.Context(), signInTimeout)
+	ctx, cancel := context.WithTimeoutCause(c.Context(), signInTimeout,
+		fmt.Errorf("the sign-in was not completed within %s: run the command again", signInTimeout))
 	defer cancel()
 	if _, err := user.obtainSession(ctx, crypto.Secret{}); err != nil {
 		return err

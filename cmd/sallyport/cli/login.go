@@ -63,6 +63,7 @@ func logIn(c *cobra.Command, address, team string, device bool) (none wire.Admin
 			note(c, "open %s and enter the code %s", page, code)
 		case signin.OpenBrowser(page):
 			note(c, "sign in with the browser that opens, or at %s", page)
+			note(c, "if the last page does not load, as over SSH, run the command again with --device")
 		default:
 			note(c, "use --device if this machine has no browser, or open %s", page)
 		}

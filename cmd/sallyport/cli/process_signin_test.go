@@ -121,7 +121,7 @@ func (b browser) does(resp *http.Response, err error) (*url.URL, http.Header, st
 }
 
 // noBrowser is the environment of a machine without a screen. On others the command would open a real browser.
-func noBrowser() []string { return []string{"DISPLAY=", "WAYLAND_DISPLAY="} }
+func noBrowser() []string { return []string{"DISPLAY=", "WAYLAND_DISPLAY=", "BROWSER="} }
 
 // A user without a token signs in once. Neither the next start nor the expiry of the access token needs another sign-in.
 func TestConnectSignsIn(t *testing.T) {
@@ -183,6 +183,48 @@ func expireSignIn(t *testing.T, profile string) string {
 		t.Fatal(err)
 	}
 	return fmt.Sprint(kept["refresh"])
+}
+
+// remoteNetwork is the network of a browser that cannot reach the command's port. The page that it shows there is the address.
+type remoteNetwork struct{ http.RoundTripper }
+
+func (n remoteNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Scheme != "http" || r.URL.Path != "/callback" {
+		return n.RoundTripper.RoundTrip(r)
+	}
+	return &http.Response{StatusCode: http.StatusBadGateway, Request: r, Body: io.NopCloser(strings.NewReader(r.URL.String()))}, nil
+}
+
+func TestSaveSignsInOverSSH_Long(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.start()
+	n.serve(newServer(t))
+	n.signsPeopleIn()
+	dir := filepath.Join(t.TempDir(), "profile")
+	cmd := sallyport(t, "connect", "--save", n.url+"/mcp")
+	cmd.Env = append(append(cmd.Env, noBrowser()...), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+dir)
+	keyboard, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := launch(t, cmd)
+	_, link, _ := strings.Cut(p.says("sign in at "), "sign in at ")
+	p.says("paste its address here")
+	fmt.Fprintln(keyboard, link)
+	p.says("that is the link to open")
+
+	laptop := newBrowser(t, n)
+	laptop.http.Transport = remoteNetwork{laptop.http.Transport}
+	address := laptop.signsIn(link)
+	if len(address) >= 1024 {
+		t.Errorf("the address has %d bytes, want fewer than the 1024 that a terminal of macOS takes in a line", len(address))
+	}
+	fmt.Fprintln(keyboard, address)
+	if status := p.exits(); status != 0 {
+		t.Fatalf("exit status %d, want 0:\n%s", status, p.errOut)
+	}
+	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").tour("u__")
 }
 
 // In a terminal, the user signs in before any client is started.

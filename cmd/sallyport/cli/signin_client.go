@@ -31,6 +31,7 @@ type signInClient struct {
 	url     string
 	network http.RoundTripper
 	notify  func(format string, args ...any)
+	paste   *signin.Paste // set only by connect --save: in the bridge, stdin carries MCP
 
 	mu      sync.Mutex // protects the following
 	session signin.Session

@@ -52,13 +52,7 @@ func (p *signInClient) signIn(ctx context.Context, refused crypto.Secret) (signi
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go p.watch(ctx, refused, stop)
-	session, err := server.SignIn(ctx, func(page string) {
-		if signin.OpenBrowser(page) {
-			p.notify("sign in with the browser that opens, or at %s", page)
-		} else {
-			p.notify("sign in at %s", page)
-		}
-	})
+	session, err := server.SignIn(ctx, p.paste, p.showLink)
 	switch {
 	case err == nil:
 		p.saveSession(session)
@@ -66,6 +60,21 @@ func (p *signInClient) signIn(ctx context.Context, refused crypto.Secret) (signi
 		return p.loadSession()
 	}
 	return session, err
+}
+
+func (p *signInClient) showLink(page string) {
+	hasBrowser := signin.OpenBrowser(page)
+	if hasBrowser {
+		p.notify("sign in with the browser that opens, or at %s", page)
+	} else {
+		p.notify("sign in at %s", page)
+	}
+	switch {
+	case p.paste != nil:
+		p.notify("If the last page does not load, paste its address here.")
+	case !hasBrowser:
+		p.notify("if your browser is on another machine, run `sallyport connect --save %s` by itself in a terminal", p.url)
+	}
 }
 
 // watch cancels the wait for the browser once the profile holds a valid session.

@@ -44,7 +44,7 @@ func Admin(
 	defer listener.Close()
 	state := rand.Text()
 	show(login.ConfirmURL("http://"+listener.Addr().String()+"/callback", state), "")
-	code, err := awaitCode(ctx, listener, state, login.Issuer())
+	code, err := awaitCode(ctx, listener, nil, state, login.Issuer())
 	if err != nil {
 		return none, err
 	}

@@ -6,10 +6,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 )
 
-// OpenBrowser opens address in the desktop's browser, and reports whether it could start one.
+// OpenBrowser opens address in a browser, and reports whether it could start one. It first tries the commands that BROWSER lists, because
+// remote editors set that variable to reach the browser on the user's own machine.
 func OpenBrowser(address string) bool {
+	for _, entry := range filepath.SplitList(os.Getenv("BROWSER")) {
+		if strings.TrimSpace(entry) != "" && startBrowser(browserCommand(entry, address)) {
+			return true
+		}
+	}
 	var command *exec.Cmd
 	switch runtime.GOOS {
 	case "darwin":
@@ -24,6 +31,28 @@ func OpenBrowser(address string) bool {
 		}
 		command = exec.Command("xdg-open", address)
 	}
+	return startBrowser(command)
+}
+
+// browserCommand returns the command for an entry of BROWSER: a program's path, or words in which %s stands for the address. It uses no
+// shell, because the address comes from the network.
+func browserCommand(entry, address string) *exec.Cmd {
+	if _, err := exec.LookPath(entry); err == nil {
+		return exec.Command(entry, address)
+	}
+	if !strings.Contains(entry, "%s") {
+		entry += " %s"
+	}
+	words := strings.Fields(entry)
+	program, args := words[0], words[1:]
+	for i, arg := range args {
+		args[i] = strings.ReplaceAll(arg, "%s", address)
+	}
+	return exec.Command(program, args...)
+}
+
+// startBrowser gives the command neither stdin nor stdout, which may carry MCP.
+func startBrowser(command *exec.Cmd) bool {
 	if command.Start() != nil {
 		return false
 	}

@@ -15,9 +15,9 @@ import (
 // shutdownTimeout is how long the callback server may take to deliver the final page.
 const shutdownTimeout = 2 * time.Second
 
-// awaitCode serves the loopback redirect URI until it receives an authorization response. A request with the wrong state is rejected and
-// does not end the wait.
-func awaitCode(ctx context.Context, listener net.Listener, state, issuer string) (code string, err error) {
+// awaitCode serves the loopback redirect URI until it receives an authorization response, there or from paste. A response with the wrong
+// state is rejected and does not end the wait. Neither does the end of the input.
+func awaitCode(ctx context.Context, listener net.Listener, paste *Paste, state, issuer string) (code string, err error) {
 	type answer struct {
 		code string
 		err  error
@@ -50,11 +50,17 @@ func awaitCode(ctx context.Context, listener net.Listener, state, issuer string)
 		defer cancel()
 		_ = server.Shutdown(ctx)
 	}()
-	select {
-	case got := <-answers:
-		return got.code, got.err
-	case <-ctx.Done():
-		return "", context.Cause(ctx)
+	for {
+		select {
+		case got := <-answers:
+			return got.code, got.err
+		case line := <-paste.nextLine():
+			if query, ok := paste.accept(line, state, issuer); ok {
+				return parseCallback(query, issuer)
+			}
+		case <-ctx.Done():
+			return "", context.Cause(ctx)
+		}
 	}
 }
 

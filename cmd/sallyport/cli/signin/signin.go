@@ -10,7 +10,8 @@ import (
 )
 
 // SignIn runs the authorization code flow with PKCE and returns the session. show receives the URL that the user must open.
-func (s *Server) SignIn(ctx context.Context, show func(address string)) (Session, error) {
+// paste may be nil.
+func (s *Server) SignIn(ctx context.Context, paste *Paste, show func(address string)) (Session, error) {
 	id, err := s.client(ctx)
 	if err != nil {
 		return Session{}, err
@@ -30,7 +31,7 @@ func (s *Server) SignIn(ctx context.Context, show func(address string)) (Session
 	state := rand.Text()
 	resource := oauth2.SetAuthURLParam("resource", s.resource)
 	show(conf.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), resource))
-	code, err := awaitCode(ctx, listener, state, s.issuer)
+	code, err := awaitCode(ctx, listener, paste, state, s.issuer)
 	if err != nil {
 		return Session{}, fmt.Errorf("sign in at %s: %w", s.issuer, err)
 	}

@@ -110,7 +110,7 @@ func (g *gateway) signIn() (Session, error) {
 	if err != nil {
 		return Session{}, err
 	}
-	return server.SignIn(ctx, func(address string) { go g.browse(address) })
+	return server.SignIn(ctx, nil, func(address string) { go g.browse(address) })
 }
 
 func TestSignIn(t *testing.T) {
