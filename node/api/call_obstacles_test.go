@@ -24,9 +24,9 @@ func TestPolicyCheckNamesOnlyTheObstaclesOfThatCall(t *testing.T) {
 		}
 	}
 	wants("notes", "/connect/notes")
-	wants("gone", "There is no upstream gone")
+	wants("gone", "There is no server gone")
 	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"upstream","id":"notes"}`)
-	wants("notes", "stopped the use of upstream notes")
+	wants("notes", "stopped the use of server notes")
 	wants("wiki", "")
 	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"ada.e"}`)
 	wants("wiki", "access was revoked")
@@ -52,7 +52,7 @@ func TestPolicyCheckDoesNotMislead(t *testing.T) {
 		{agent, "wiki", "raed", "wiki has listed no tool", "obstacles"},
 		{agent, "notes", "read", "acts for a user", `"allowed":false`},
 		{agent, "desk", "read", "acts for a user", `"note"`},
-		{agent, "gone", "read", "There is no upstream gone", "missingGrant"},
+		{agent, "gone", "read", "There is no server gone", "missingGrant"},
 	} {
 		question := `{` + c.caller + `,"upstream":"` + c.upstream + `","item":"` + c.tool + `"}`
 		got := b.do(wire.RoleAuditor, "POST", wire.PathPolicyCheck, question).body

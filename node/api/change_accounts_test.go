@@ -116,7 +116,7 @@ func TestBlockOutlastsAnEditOrPruneOfTheProviderAndItsUndo(t *testing.T) {
 			b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/corp%23alice?block=true", ""), http.StatusNoContent, "")
 			items := b.change(wire.RoleOwner, wire.PathChanges, body).Items
 			corp := items[len(items)-1]
-			if slices.Contains(corp.Destroys, "1 user block") || !strings.Contains(fmt.Sprint(corp.Notes), "sets aside 1 user block") {
+			if slices.Contains(corp.Destroys, "1 user block") || !strings.Contains(fmt.Sprint(corp.Notes), "lifts 1 suspension") {
 				t.Errorf("the change destroys %q with the notes %q, want the block only in a note", corp.Destroys, corp.Notes)
 			}
 			b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
@@ -134,7 +134,7 @@ func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
 		b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: name, IdP: "corp", UserName: name, Active: isActive}})
 	}
 	corp := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0]
-	if !slices.Contains(corp.Destroys, "1 provisioned account") || !strings.Contains(fmt.Sprint(corp.Notes), "sets aside 2 inactive") {
+	if !slices.Contains(corp.Destroys, "1 provisioned account") || !strings.Contains(fmt.Sprint(corp.Notes), "removes 2 directory") {
 		t.Errorf("the change destroys %q with the notes %q, want the two inactive accounts only in a note", corp.Destroys, corp.Notes)
 	}
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
@@ -223,7 +223,7 @@ func TestOnlySecurityErasesAndOnlyDisabledUsers(t *testing.T) {
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice", Name: "Liddell", Email: "al@corp.example"}})
 	const path = "/v1/users/al@corp.example"
 	b.wants(b.do(wire.RoleOperator, http.MethodDelete, path+"?block=true", ""), http.StatusForbidden, "")
-	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusConflict, "is not disabled")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusConflict, "has not left")
 	b.wantsAccount(raftfsm.CredentialActive)
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path+"?block=true", ""), http.StatusNoContent, "")
 	b.wantsAccount(raftfsm.CredentialRevoked)

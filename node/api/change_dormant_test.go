@@ -44,7 +44,7 @@ func TestChangesCountDormantPeople(t *testing.T) {
 func TestDormantUserIsErasedByAddress(t *testing.T) {
 	b := withProvisionedAlice(t)
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
-	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "is not disabled")
+	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "has not left")
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example?block=true", ""), http.StatusNoContent, "")
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusNotFound, "")
 }

@@ -80,6 +80,6 @@ func TestWithdrawalAppliesOnlyWhatWasPreviewed(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathWithdrawal, previewed()), http.StatusForbidden, "security")
 	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal, previewed()), http.StatusOK, `"revision"`)
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/policies/p", ""), http.StatusOK, `"tools":["u/put"]`)
-	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathRevisions, ""), http.StatusOK, "Take back u/get from agent A")
-	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal, request+"}"), http.StatusConflict, "nothing to take back")
+	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathRevisions, ""), http.StatusOK, "Remove access to u/get from agent A")
+	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathWithdrawal, request+"}"), http.StatusConflict, "no access to remove")
 }

@@ -269,7 +269,7 @@ func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 		"aside": {alices, func(b *bench) {
 			b.connect("rt")
 			b.put("/v1/upstreams/u", strings.Replace(connectSpec, "u.example", "v.example", 1))
-		}, http.StatusConflict, "undo that change before 2027-01-22T08:00:00Z, or the user has to connect again"},
+		}, http.StatusConflict, "until 2027-01-22 08:00 UTC by undoing the change; otherwise the user has to connect again"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)

@@ -172,7 +172,7 @@ func TestOperatorStoresAUsersKeys(t *testing.T) {
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name, Sub: "00u4"}})
 	}
 	b.apply(&raftfsm.PutAccess{User: "corp#dan", Barred: true})
-	b.wants(set(wire.RoleOperator, "u:user/corp#daniel", both), 404, "blocked")
+	b.wants(set(wire.RoleOperator, "u:user/corp#daniel", both), 404, "suspended")
 	b.wants(set(wire.RoleOperator, id, `"X-Key":"canary1"`), 422, "X-Key, X-App")
 	b.wants(set(wire.RoleOperator, id, both+`,"X-Gate":"canary3"`), 422, "X-Key, X-App")
 	b.wants(set(wire.RoleOperator, id, both), 200, `"state":"active"`)

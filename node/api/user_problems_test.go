@@ -80,16 +80,16 @@ func TestUserProblemsNameWhatStandsInTheWay(t *testing.T) {
 	wants("A call of notes/share waits for approval by a member of leads")
 
 	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"upstream","id":"notes"}`)
-	wants("stopped the use of upstream notes")
+	wants("stopped the use of server notes")
 
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#00u7", IdP: "corp", Subject: "00u7", Login: "ada.e", GroupsProblem: "too many"}})
-	wants("groups are not known: too many")
+	wants("groups are unverified: too many")
 
 	b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"ada.e"}`)
 	wants("access was revoked")
 
 	b.apply(&raftfsm.PutAccess{User: "corp#00u7", Barred: true})
-	wants("has deactivated the user")
+	wants("has suspended the user")
 }
 
 func TestAuditSearchTellsNamesakesApartAndCanOmitProtocolTraffic(t *testing.T) {

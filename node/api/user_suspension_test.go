@@ -99,5 +99,5 @@ func TestNewUserClaimCountsBlocksWithoutASub(t *testing.T) {
 		return b.put("/v1/identityproviders/corp", strings.Replace(providerSpec, `"claims":{`, `"claims":{"user":"`+claim+`",`, 1))
 	}
 	withClaim("email")
-	b.wants(withClaim("oid"), http.StatusOK, "1 user block may not apply")
+	b.wants(withClaim("oid"), http.StatusOK, "1 suspension may not apply")
 }

@@ -255,8 +255,8 @@ func metadataDocuments(c *callers) {
 		a := &app{c: c, id: id, server: inside}
 		got := b.open(a.address(nil))
 		hold(
-			c.t, "400 \"cannot be approved\" for the client "+id,
-			got.StatusCode == http.StatusBadRequest && strings.Contains(got.text, "cannot be approved"), got.StatusCode,
+			c.t, "400 \"cannot be allowed\" for the client "+id,
+			got.StatusCode == http.StatusBadRequest && strings.Contains(got.text, "cannot be allowed"), got.StatusCode,
 			got.text,
 		)
 	}

@@ -41,7 +41,7 @@ func TestConsoleShowsAllThatAppliesToAServer(t *testing.T) {
 	p.apply("Toolset", "toolsets/elsewhere", `{"include":[{"upstream":"wiki"}]}`)
 	got := o.open(o.base + "upstreams/show?name=desk")
 	for _, says := range []string{
-		"Replace key", "2,000 calls a day", "1 call at once", "within 30s", "&lt;Tickets&gt;", "refused until they are approved",
+		"Replace key", "2,000 calls a day", "1 call at once", "within 30s", "&lt;Tickets&gt;", "refused until they are accepted",
 		">everywhere<", ">scanner<", ">support<",
 	} {
 		o.shows(got, http.StatusOK, says)

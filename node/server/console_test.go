@@ -62,7 +62,7 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 	o := p.operator(edge)
 	o.shows(o.post("signin", "token="+f.token), http.StatusUnauthorized, "this is a gateway token")
 	o.shows(o.post("signin", "token="+f.owner), http.StatusOK, "<h1>Keys and backup")
-	o.shows(o.open(o.base), http.StatusOK, "Tools changed since approval: 1")
+	o.shows(o.open(o.base), http.StatusOK, "Changed tools to review: 1")
 	o.shows(o.open(edge.URL()+"/v1/agents"), http.StatusUnauthorized, "send an admin token")
 	for path, says := range map[string]string{
 		"audit": "policy/trial", "credentials": "No credentials", "agents/show?name=A": "for corp#alice", "tools": "crm/&lt;i&gt;",
@@ -72,7 +72,7 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 		"settings": "(this session)", "resources/identityproviders/edit?name=corp": "set: true", "resources/policies": "<h1>Policies",
 		"access": "name=A", "history": "Roll back", "history?kind=Policy&name=trial": "&#43;  shadow: true",
 		"access/withdraw?agent=A&upstream=crm": "Afterwards", "resources/policies/edit?name=trial": "Last changed by",
-		"tools?state=changed": "Approved: read-only", "upstreams/show?name=crm": "Now: writes",
+		"tools?state=changed": "Accepted: read-only", "upstreams/show?name=crm": "Now: writes",
 	} {
 		o.shows(o.open(o.base+path), http.StatusOK, says)
 	}

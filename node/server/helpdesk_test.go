@@ -47,7 +47,7 @@ func TestHelpdeskExplainsAUsersTroubleOnOnePage(t *testing.T) {
 	}
 	explains(`Membership in the group <code class="name">corp#finance`, func() { call("ledger") })
 	explains("No account is connected yet at crm", func() {})
-	explains("Upstream wiki needs attention", func() { call("wiki") })
+	explains("Server wiki needs attention", func() { call("wiki") })
 	changed.UserLimits.PerDay = 1
 	f.apply(&raftfsm.PutIdentityProvider{Provider: changed})
 	explains("daily cap is spent", func() { call("wiki") })

@@ -25,7 +25,7 @@ func TestRefusedUserMustSignInAgainOnEveryNode_Long(t *testing.T) {
 	})
 	t.Run("agents pause without SCIM", func(t *testing.T) {
 		c := staff.in(t)
-		a := c.refusedByProvider(&leaver{name: "guest", sid: "guest"}, "are paused")
+		a := c.refusedByProvider(&leaver{name: "guest", sid: "guest"}, "are refused until")
 		for _, kind := range []string{gatewayToken, delegatedToken} {
 			for _, n := range c.nodes {
 				_, body := c.try(n, "notes", a.tokens[kind])

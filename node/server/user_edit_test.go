@@ -207,7 +207,7 @@ func TestConsoleAsksBeforeAnEditCostsAccounts(t *testing.T) {
 	form := "name=crm&text=" + url.QueryEscape(upstreamDocument("crm", e.crm.URL+"/mcp/", "", ""))
 	asked := o.post("resources/upstreams/edit", form+"&accepted=other+losses")
 	o.shows(asked, http.StatusOK, `name="accepted" value="1 connected account after 7 days"`)
-	o.shows(asked, http.StatusOK, "This change sets aside 1 connected account for 7 days.")
+	o.shows(asked, http.StatusOK, "This change removes 1 connected account, recoverable for 7 days.")
 	hold(t, "no loss to be called permanent", !strings.Contains(asked.text, "permanently"), asked.text)
 	e.served(e.alice.Token)
 	done := o.post("resources/upstreams/edit", form+"&accepted=1+connected+account+after+7+days")

@@ -76,7 +76,7 @@ func TestRevokedGrantIsDetectedAtRefresh(t *testing.T) {
 	c := p.credential("corp#alice")
 	hold(t, "the credential ended with invalid_grant",
 		c.State == raftfsm.CredentialEnded && strings.Contains(c.Problem, "invalid_grant"), c.State, c.Problem)
-	b.shows(b.open("/connect"), http.StatusOK, "The server has ended the access: connect again.")
+	b.shows(b.open("/connect"), http.StatusOK, "The server has ended the access: you must reconnect.")
 	b.connect(link)
 	p.served(alice.Token)
 	p.at.once()

@@ -47,7 +47,7 @@ func resourceEdits() []resourceEdit {
 		{"a check of nothing", "owner", "Check", "scan", `{"url":"https://scan.example","upstreams":["none"]}`, 0, "none"},
 		{"an edit that destroys a secret", "owner", "Upstream", "wiki", `{"url":"https://wiki.example"}`, 0, "1 stored secret"},
 		{"a deletion that disarms a redaction", "owner", "Upstream", "wiki", "", 0, "redaction/mail"},
-		{"an edit that sets accounts aside", "owner", "Upstream", "crm", moved, 0, "sets aside 1 connected account"},
+		{"an edit that sets accounts aside", "owner", "Upstream", "crm", moved, 0, "removes 1 connected account, recoverable"},
 		{"a deletion that destroys accounts", "owner", "Upstream", "crm", "", 0, "permanently: 1 connected account"},
 		{"a deletion that destroys users", "owner", "IdentityProvider", "corp", "", 0, "1 user"},
 

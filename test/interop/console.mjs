@@ -168,7 +168,7 @@ step('a newcomer adds a server with OAuth, and an agent', async () => {
   await sees('query_ledger', page.locator('#preview'));
   assert.equal(await page.getByLabel('Name', { exact: true }).inputValue(), 'accounting');
   await inspect();
-  await submit({ Name: 'ledger' }, 'Add upstream'); // the form has kept the secret
+  await submit({ Name: 'ledger' }, 'Add server'); // the form has kept the secret
   await sees('Tools found');
   await press('Test');
   await sees('ledger/query_ledger');

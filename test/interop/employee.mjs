@@ -66,7 +66,7 @@ test('the entry in an install link signs in and calls a tool', { timeout: 120_00
   t.after(() => app.kill());
   await page.goto(await firstMatch(app.stderr, /https:\/\/\S+\/oauth\/authorize\S+/));
   await sees('Allow this app?', 'approve');
-  await press('Approve');
+  await press('Allow');
   await page.waitForURL(/^http:/); // the program's own page
   const meta = { 'io.modelcontextprotocol/protocolVersion': '2026-07-28', 'io.modelcontextprotocol/clientCapabilities': {} };
   const call = (id, name) => {

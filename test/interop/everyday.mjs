@@ -118,7 +118,7 @@ async function connectApp(t, address) {
   const newClient = () => new Client({ name: 'editor', version: '1' });
   const refused = new StreamableHTTPClientTransport(address, { authProvider });
   await assert.rejects(newClient().connect(refused), UnauthorizedError);
-  await control('Approve').press('Enter');
+  await control('Allow').press('Enter');
   await page.waitForURL((url) => url.href.startsWith(redirectUrl));
   await refused.finishAuth(new URL(page.url()).searchParams.get('code'));
   const app = newClient();
@@ -193,7 +193,7 @@ async function addServer(server, url) {
   await page.getByLabel('One API key').check();
   await fill('Name', server);
   await fill('Complete header value', 'Bearer the-first-key');
-  await press('Add upstream');
+  await press('Add server');
   await reloadUntil(page.getByText(`${server}/refund`).filter({ visible: true }));
 }
 

@@ -111,7 +111,7 @@ func (a *app) accessRemove() *cobra.Command {
 	var allowUnknown bool
 	c := streamingCommand(&cobra.Command{
 		Use:   "remove UPSTREAM[/TOOL]",
-		Short: "Take a server or a tool away from a group, a person, an agent or everyone",
+		Short: "Remove access to a server or a tool from a group, a person, an agent or everyone",
 		Long: `Remove the caller from the rules that name it. A person or an agent who would keep the access through a group, a role or
 a wider rule gets an exception, so that nobody else loses anything. For other callers, the command names the access that remains.
 At a terminal, it asks before it changes anything.`,

@@ -27,10 +27,10 @@ func (a *app) apply() *cobra.Command {
 All documents and prunes take effect together, as one revision, or none does. valueFrom is read on this machine:
 {env: NAME}, or {file: PATH} relative to the document. The leader reads {vault: {path: PATH, key: KEY}}.
 
---dry-run also reports what would be destroyed or set aside, which recorded calls of the last day would be decided
+--dry-run also reports what would be destroyed or stay recoverable, which recorded calls of the last day would be decided
 differently, and what it could not examine. It examines calls for up to ten seconds.
 
-An edit or prune that invalidates users' accounts sets them aside for 7 days, and undoing it brings them back.
+An edit or prune that invalidates users' accounts leaves them recoverable for 7 days: undoing it brings them back.
 
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 

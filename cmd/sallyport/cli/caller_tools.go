@@ -20,7 +20,7 @@ func (a *app) tools() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "tools",
 		Short: "List the tools that a gateway token may use",
-		Long: `List the tools that a gateway token may use, across all upstreams, as an MCP client sees them. "call NAME"
+		Long: `List the tools that a gateway token may use, across all servers, as an MCP client sees them. "call NAME"
 calls one. -o json includes their schemas.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -47,7 +47,7 @@ func noteAccounts(c *cobra.Command, change wire.ChangeAnswer) {
 				note(c, "note: %s: "+text, item.ResourceName, counted(n, "connected account"))
 			}
 		}
-		say(item.Accounts.SetAside, "the change sets aside %s: "+undo+" within 7 days brings them back")
+		say(item.Accounts.SetAside, "the change removes %s, recoverable for 7 days: "+undo+" brings them back")
 		if item.Accounts.SetAside > 0 && item.Outcome == wire.Changed {
 			note(c, "note: %s: if only its address has changed, an owner can make the change with --keep-accounts %[1]s instead", item.ResourceName)
 		}

@@ -24,7 +24,7 @@ func (a *app) completion() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "completion",
 		Short: "Print a shell completion script",
-		Long: `Print a shell completion script for commands, flags and fields. It also completes the names of agents, upstreams, users and
+		Long: `Print a shell completion script for commands, flags and fields. It also completes the names of agents, servers, users and
 tokens if the node answers within a second.`,
 	}
 	for _, shell := range []struct {

@@ -142,7 +142,7 @@ func endpoint(address string) (string, error) {
 	}
 	if u.Path != "/mcp" && !strings.HasPrefix(u.Path, "/mcp/") {
 		return "", usagef(
-			"%s is not an MCP endpoint: give an upstream's URL, such as %s://%s/mcp/accounting, or /mcp for all upstreams",
+			"%s is not an MCP endpoint: give a server's URL, such as %s://%s/mcp/accounting, or /mcp for all servers",
 			address, u.Scheme, u.Host,
 		)
 	}

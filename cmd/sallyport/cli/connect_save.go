@@ -48,7 +48,7 @@ func (a *app) saveAccess(c *cobra.Command, urls []string, as connection) error {
 		}
 		name, single := strings.CutPrefix(endpointPath(access.Address), "/mcp/")
 		if single && !strings.HasPrefix(name, "sets/") && caller.Upstreams != nil && !slices.Contains(caller.Upstreams, name) {
-			note(c, "warning: agent %s is not yet allowed to use %s, or there is no such upstream", caller.Agent, name)
+			note(c, "warning: agent %s is not yet allowed to use %s, or there is no such server", caller.Agent, name)
 		}
 	}
 	return nil

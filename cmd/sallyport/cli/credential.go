@@ -13,7 +13,7 @@ import (
 
 func (a *app) credential() *cobra.Command {
 	return a.group(
-		"credential", "List, set, refresh and revoke the credentials for upstreams", a.credentialList(), a.credentialRefresh(),
+		"credential", "List, set, refresh and revoke the credentials for servers", a.credentialList(), a.credentialRefresh(),
 		a.credentialSet(), a.credentialDelete(), a.credentialTryOnce(),
 	)
 }
@@ -32,7 +32,7 @@ func (a *app) credentialList() *cobra.Command {
 		noteUnknownUser(ctx, c, node, which.User, len(credentials))
 		return a.print(c, map[string]any{"items": credentials}, func(t *table) { credentialTable(t, credentials) })
 	})
-	c.Flags().StringVar(&which.Upstream, "upstream", "", "only credentials for this upstream")
+	c.Flags().StringVar(&which.Upstream, "upstream", "", "only credentials for this server")
 	c.Flags().StringVar(&which.User, "user", "", "only credentials of this user"+userForms)
 	return c
 }
@@ -49,13 +49,13 @@ func credentialTable(t *table, list []*wire.Credential) {
 
 func credentialProblem(c *wire.Credential) string {
 	if c.Unrevoked == 0 {
-		return c.Problem
+		return c.Cause()
 	}
 	why := "the authorization server could not be reached"
 	if c.WaitsFor != "" {
 		why = c.WaitsFor + " could be revoked with them"
 	}
-	problem := fmt.Sprintf("%s; tokens not revoked at the authorization server yet: %d, because %s", c.Problem, c.Unrevoked, why)
+	problem := fmt.Sprintf("%s; tokens not revoked at the authorization server yet: %d, because %s", c.Cause(), c.Unrevoked, why)
 	return strings.TrimPrefix(problem, "; ")
 }
 
@@ -137,7 +137,7 @@ func (a *app) credentialDelete() *cobra.Command {
 		Use:   "delete ID",
 		Short: "Revoke a credential, here and at its authorization server",
 		Long: `Revoke a credential, like "revoke credential ID". All nodes stop using it, and it is revoked at its authorization
-server. A user can connect again. For a shared credential, apply its upstream again.
+server. A user can connect again. For a shared credential, apply its Upstream again.
 
 Many authorization servers revoke all of a user's tokens together. Revocation there waits until the user's last
 connection ends, unless you pass --now.`,

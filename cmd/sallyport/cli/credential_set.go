@@ -19,8 +19,8 @@ func (a *app) credentialSet() *cobra.Command {
 	var path string
 	c := adminCommand(&cobra.Command{
 		Use:   "set ID",
-		Short: "Store a user's keys for an upstream with eachUser",
-		Long: `Store a user's keys for an upstream with eachUser, as the connect page does.
+		Short: "Store a user's keys for a server with eachUser",
+		Long: `Store a user's keys for a server with eachUser, as the connect page does.
 
 The input has one line of the form "Header: value" for each header that users enter.`,
 		Args: args(1, 1, credentialArg),

@@ -78,7 +78,7 @@ func noteSurvival(c *cobra.Command, accounts []wire.AccountSurvival) {
 			line = fmt.Sprintf("sign-ins at %s: %d continue, %d must sign in again", provider, n.Continue, n.Reconnect)
 		}
 		if n.SetAside > 0 {
-			line += fmt.Sprintf(", %d are set aside for seven days", n.SetAside)
+			line += fmt.Sprintf(", %d are recoverable for seven days", n.SetAside)
 		}
 		note(c, "%s", line)
 	}

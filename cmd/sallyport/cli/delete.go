@@ -24,10 +24,10 @@ func (a *app) delete() *cobra.Command {
 		Use:   "delete KIND NAME | -f FILE|DIR",
 		Short: "Delete a resource or those in files, or erase a user",
 		Long: `Delete a resource, or those in files. Deleting an agent revokes its tokens. Deleting an identity provider ends its
-users' sessions. Deleting that or an upstream destroys users' accounts at once, also those that an edit or a prune has
-set aside. At a terminal, the command asks before that, unless the variable CI is set.
+users' sessions. Deleting that or a server destroys users' accounts at once, also those that are still recoverable after
+an edit or a prune. At a terminal, the command asks before that, unless the variable CI is set.
 
-"delete user USER" erases the name, email address, login and claims of a disabled user, who stays blocked. It needs the
+"delete user USER" erases the name, email address, login and claims of a leaver, who stays suspended. It needs the
 role security.`,
 		Args: func(c *cobra.Command, given []string) error {
 			switch {

@@ -42,7 +42,7 @@ func (a *app) eraseUser(ctx context.Context, c *cobra.Command, node *client.Clie
 	if err := node.EraseUser(ctx, user.ID, change.Message, block); err != nil {
 		return err
 	}
-	note(c, "note: the id stays, so that the user remains blocked. Audit logs, backups and Raft entries that are not yet compacted "+
+	note(c, "note: the id stays, so that the user remains suspended. Audit logs, backups and Raft entries that are not yet compacted "+
 		"are untouched")
 	return a.print(c, erasure{User: user.ID, Outcome: "erased"}, func(t *table) { t.line("user/" + user.ID + " erased") })
 }

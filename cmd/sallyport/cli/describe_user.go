@@ -81,10 +81,10 @@ func userSummary(t *table, u *wire.User) {
 			t.row(field[0], field[1])
 		}
 	}
-	t.row("status", userState(u))
+	t.row("status", u.StateLabel())
 	t.row("last sign-in", formatTime(u.LastLogin))
 	if u.Account != "" {
-		t.row("SCIM account", string(u.Account))
+		t.row("directory entry", string(u.Account))
 	}
 	if u.Today.PerDay > 0 {
 		t.row("calls today", fmt.Sprintf("%d of %d used or reserved", u.Today.Reserved, u.Today.PerDay))
@@ -97,14 +97,14 @@ func userSummary(t *table, u *wire.User) {
 // groupsText returns a user's groups with their source, or the reason why they are unknown.
 func groupsText(g *wire.UserGroups) string {
 	if g.Unknown != "" {
-		return "not known: " + g.Unknown
+		return "unverified: " + g.Unknown
 	}
 	text := cmp.Or(strings.Join(g.Names, ", "), "none") + " (from " + g.Describe()
 	if !g.Time.IsZero() {
 		text += " at " + formatTime(g.Time)
 	}
 	if len(g.Doubtful) > 0 {
-		return text + "); for forbids, redactions and checks also " + strings.Join(g.Doubtful, ", ")
+		return text + "); unverified, so only their restrictions apply: " + strings.Join(g.Doubtful, ", ")
 	}
 	return text + ")"
 }
@@ -125,7 +125,7 @@ func findingLines(t *table, problems *wire.UserProblems) {
 func accountTable(t *table, list []*wire.Credential) {
 	t.row("CREDENTIAL", "STATE", "EXPIRES", "PROBLEM")
 	for _, c := range list {
-		t.row(c.ID, string(c.State), expiry(c), credentialProblem(c))
+		t.row(c.ID, c.StateLabel(), expiry(c), credentialProblem(c))
 	}
 }
 

@@ -17,8 +17,8 @@ func (a *app) diff() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "diff -f FILE|DIR",
 		Short: "Show what apply would change",
-		Long: `Show what apply would change, what that would destroy or set aside, and the warnings that apply would give. The role
-viewer is enough, and secrets are not needed: a missing valueFrom source counts as unchanged.`,
+		Long: `Show what apply would change, what that would destroy or leave recoverable, and the warnings that apply would give.
+The role viewer is enough, and secrets are not needed: a missing valueFrom source counts as unchanged.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		from.missing = func(field, problem string) { note(c, "%s is assumed to be unchanged: %s", field, problem) }

@@ -29,7 +29,7 @@ attention is shown with its remedy. Conditions that are OK or unknown are only c
 The exit status is 0 if nothing needs attention, 3 if something does, and 1 if the cluster could not be examined.
 A risk counts as a warning.
 
---bundle also writes a tar.gz file for a bug report: this result, the nodes, the upstreams and identity providers, and the
+--bundle also writes a tar.gz file for a bug report: this result, the nodes, the servers and identity providers, and the
 addressed node's settings, metrics, goroutines and latest warnings. It has no secret, and URLs are cut to their hosts.
 The warnings can name users. It needs the role security or owner.`,
 		Args: noArgs,

@@ -317,7 +317,7 @@ sallyport profile use https://gateway.example`,
 sallyport revoke agent FinanceAgent
 sallyport revoke token gt-obacm4s4ejyqgvo3 --reason leaked --wait
 sallyport revoke user 'corp#248289761001' --wait
-# stop all calls to an upstream until "sallyport admit upstream accounting"
+# stop all calls to a server until "sallyport admit upstream accounting"
 sallyport revoke upstream accounting`,
 
 		"rollback": `

@@ -141,7 +141,7 @@ func (a *app) rollback() *cobra.Command {
 		Use:   "rollback REVISION",
 		Short: "Undo one revision of the configuration",
 		Long: `Undo one revision of the configuration, as a new revision. It needs the same roles as applying its resources, and is
-refused if any of them has changed since. It brings back the accounts that the revision has set aside, but restores no
+refused if any of them has changed since. It brings back the accounts that the revision left recoverable, but restores no
 secret and lifts no revocation.
 
 A resource whose secret was removed or sent elsewhere is left out: apply it with its secret. A revision above 16 MiB, or

@@ -43,7 +43,7 @@ func (a *app) importCommand() *cobra.Command {
 	var hosted hostFile
 	c := &cobra.Command{
 		Use:   "import [FILE]",
-		Short: "Create upstreams from an MCP client's configuration",
+		Short: "Add the servers from an MCP client's configuration",
 		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials, and print the entry
 that replaces them. The file is not changed. Existing upstreams keep their credentials. An mcp-remote entry counts as
 the server behind it. A header is stored in clear only if neither its name nor its value could be a secret.
@@ -52,7 +52,7 @@ It reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsur
 Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it reads the first configuration found, looking
 in the current directory first.
 
---agent creates the agent, permits it to use the imported upstreams, and stores its token in the profile. The printed
+--agent creates the agent, permits it to use the imported servers, and stores its token in the profile. The printed
 entry then works unchanged.
 
 --host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their
@@ -130,7 +130,7 @@ name is refused until you rename it.`,
 		},
 	}
 	found.flags(c)
-	c.Flags().StringVar(&agent, "agent", "", "create this agent and let it use the imported upstreams")
+	c.Flags().StringVar(&agent, "agent", "", "create this agent and let it use the imported servers")
 	c.Flags().StringVar(&hosted.url, "host", "", "also import stdio servers, for the host at this URL; local means "+localHostURL)
 	c.Flags().StringVar(&hosted.path, "host-file", "sallyport-host.yaml", "the host's file, which --host creates or adds to")
 	c.Flags().BoolVar(&hosted.isolation, "host-isolation", true, "turn on isolation in a new host's file; container engines need false")
@@ -354,7 +354,7 @@ func (a *app) printImported(c *cobra.Command, taken importResult, agent string) 
 		note(c, "%s: %s", s.Server, s.Reason)
 	}
 	if agent == "" && len(taken.Upstreams) > 0 {
-		note(c, "no agent may use these upstreams yet: run `sallyport access give`, or run import again with --agent NAME")
+		note(c, "no agent may use these servers yet: run `sallyport access give`, or run import again with --agent NAME")
 	}
 	if len(taken.Upstreams) == 0 {
 		return nil

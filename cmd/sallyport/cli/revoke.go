@@ -17,7 +17,7 @@ func (a *app) revoke() *cobra.Command {
 	var wait, exact, withIssued bool
 	c := adminCommand(&cobra.Command{
 		Use:   "revoke agent|token|credential|user|upstream ID | everything",
-		Short: "Revoke an agent, token, credential or user, or block one or all upstreams",
+		Short: "Revoke an agent, token, credential or user, or stop calls to one or all servers",
 		Long: `Revoke the access of an agent, token, credential or user, and close its open streams. Revoking a user covers
 all tokens, sessions and clients that act for them, and their connected accounts. A revocation cannot be undone, but you
 can issue a new token, and a user can sign in again.
@@ -28,7 +28,7 @@ the tokens which the identity provider has issued for it so far, but does not pr
 Name a token by its id or its value. An editor's access or refresh token ends that editor's authorization. Revoking an
 admin token names the admin tokens that were issued with it, which stay valid unless you add --with-issued.
 
-"revoke upstream" and "revoke everything" are for emergencies. They block all calls to one or all upstreams until
+"revoke upstream" and "revoke everything" are for emergencies. They stop all calls to one or all servers until
 "sallyport admit".
 
 After a user is revoked, the access tokens that their identity provider issues in the next minute are refused too,
@@ -92,7 +92,7 @@ func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *clie
 		return err
 	}
 	if r.Wait && !answer.Stopped && len(answer.OnStale) > 0 {
-		note(c, "warning: the nodes that did not confirm may keep serving the upstreams %s, whose onStale permits it",
+		note(c, "warning: the nodes that did not confirm may keep serving the servers %s, whose onStale permits it",
 			strings.Join(answer.OnStale, ", "))
 	}
 	return incomplete(answer, r.Wait)

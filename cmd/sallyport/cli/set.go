@@ -30,7 +30,7 @@ The cluster's settings need no name: "sallyport set cluster FIELD=VALUE".
   clientSecret.valueFrom.env=NAME  # reads a secret; there is also .file
 
 An identity provider's admins can be given by verified address. --key reads a key from a prompt or from stdin, and tests it
-at the upstream first. A key that fails is stored only if you confirm that, or with --yes.
+at the server first. A key that fails is stored only if you confirm that, or with --yes.
 
 At a terminal, the command asks before any loss, before = drops items of a list, and before an untested secret replaces
 a stored one. It fails if somebody else changes the resource meanwhile.`,
@@ -87,7 +87,7 @@ func (a *app) editCommand(e *fieldEdit, c *cobra.Command) *cobra.Command {
 		}
 		return write(c, args)
 	}
-	c.Flags().StringArrayVar(&e.keys, "key", nil, "read the upstream's key for `HEADER` from a prompt or a line of stdin; may be repeated")
+	c.Flags().StringArrayVar(&e.keys, "key", nil, "read the server's key for `HEADER` from a prompt or a line of stdin; may be repeated")
 	c.Flags().BoolVar(&e.dryRun, "dry-run", false, "show the change without making it")
 	c.Flags().BoolVar(&e.yes, "yes", false, "do not ask, and store a key that fails its test")
 	return c

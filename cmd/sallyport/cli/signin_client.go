@@ -56,7 +56,7 @@ func newSignInClient(c *cobra.Command, access profile.Access, network http.Round
 	_, err := signin.Find(ctx, p.network, p.url)
 	switch missing := noTokenError(access.Origin, crypto.GatewayToken); {
 	case errors.Is(err, signin.ErrNone):
-		return nil, fmt.Errorf("%w; users cannot sign in for %s either: the gateway has no identity provider, or no such upstream", missing,
+		return nil, fmt.Errorf("%w; users cannot sign in for %s either: the gateway has no identity provider, or no such server", missing,
 			p.url)
 	case err != nil:
 		return nil, fmt.Errorf("%w; signing in is not possible at the moment either: %w", missing, err)

@@ -56,7 +56,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 		case (agent == "") == (role == ""):
 			return usagef("give one of --agent NAME, for a gateway token, and --admin ROLE, for an admin token")
 		case role != "" && len(upstreams) > 0:
-			return usagef("--upstream requires --agent: admin tokens cannot call upstreams")
+			return usagef("--upstream requires --agent: admin tokens cannot call servers")
 		case role != "" && user != "":
 			return usagef("--user requires --agent: an admin token cannot act for a user")
 		case (role == string(wire.RoleTeam)) != (team != ""):
@@ -68,7 +68,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 	}
 	c.Flags().StringVar(&agent, "agent", "", "agent that the gateway token is for")
 	c.Flags().StringVar(&user, "user", "", "user for whom the agent acts with the token: IDP#SUB, or a verified email address")
-	c.Flags().StringArrayVar(&upstreams, "upstream", nil, "limit the gateway token to this upstream; may be repeated")
+	c.Flags().StringArrayVar(&upstreams, "upstream", nil, "limit the gateway token to this server; may be repeated")
 	choiceFlag(c, &role, "admin", "role of an admin token", "viewer", "auditor", "operator", "security", "owner", "backup", "team")
 	c.Flags().StringVar(&team, "team", "", "team that a token of the role team is for")
 	c.Flags().StringVar(&name, "name", "", "name that identifies the token, such as its holder or machine")
@@ -94,7 +94,7 @@ func (a *app) tokenRotate() *cobra.Command {
 		Short: "Replace a gateway token; the new one is shown only once",
 		Long: `Replace a gateway token. The new one is shown only once.
 
-It has the same agent, user, upstreams, name and lifetime. The old token expires after --overlap.`,
+It has the same agent, user, servers, name and lifetime. The old token expires after --overlap.`,
 		Args: args(1, 1, "the id of a gateway token"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		rotated, err := node.RotateToken(ctx, reference, overlap)

@@ -14,19 +14,19 @@ import (
 )
 
 func (a *app) tool() *cobra.Command {
-	return a.group("tool", "List the tools of upstreams and approve their definitions", a.toolList(), a.toolApprove())
+	return a.group("tool", "List the tools of servers and accept their definitions", a.toolList(), a.toolApprove())
 }
 
 func (a *app) toolList() *cobra.Command {
 	var schemas, all bool
 	command := adminCommand(&cobra.Command{
 		Use:   "list [UPSTREAM | --all]",
-		Short: "List tools, and whether their definitions are the approved ones",
-		Long: `List tools, and whether their definitions are the approved ones.
+		Short: "List tools, and whether their definitions are the accepted ones",
+		Long: `List tools, and whether their definitions are the accepted ones.
 
 With UPSTREAM, fetch its tools using the shared credential, so that policies can be tested before the first call.
---all does that for every upstream. Without either, show the tools that agents have listed.`,
-		Args: args(0, 1, "an upstream"),
+--all does that for every server. Without either, show the tools that agents have listed.`,
+		Args: args(0, 1, "a server"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		upstream := strings.Join(args, "")
 		if all {
@@ -55,10 +55,10 @@ With UPSTREAM, fetch its tools using the shared credential, so that policies can
 		return a.print(c, map[string]any{"items": tools}, func(t *table) { toolTable(t, tools) })
 	})
 	command.Flags().BoolVar(&schemas, "schemas", false, "include the input schemas in -o json and -o yaml")
-	command.Flags().BoolVar(&all, "all", false, "fetch the tools of every upstream first")
+	command.Flags().BoolVar(&all, "all", false, "fetch the tools of every server first")
 	command.PreRunE = func(_ *cobra.Command, given []string) error {
 		if all && len(given) > 0 {
-			return usagef("--all cannot be combined with an upstream")
+			return usagef("--all cannot be combined with a server")
 		}
 		return nil
 	}
@@ -98,11 +98,11 @@ func (a *app) toolApprove() *cobra.Command {
 	var digests []string
 	command := adminCommand(&cobra.Command{
 		Use:   "approve UPSTREAM [TOOL...] | UPSTREAM/TOOL...",
-		Short: "Approve the current definitions of the named tools, or of all changed and new tools",
-		Long: `Approve the current definitions of the named tools, or of all changed and new tools.
+		Short: "Accept the current definitions of the named tools, or of all changed and new tools",
+		Long: `Accept the current definitions of the named tools, or of all changed and new tools.
 
-This also closes the upstream's pin, even if there is nothing to approve: tools that appear later then await approval.`,
-		Args: args(1, -1, "an upstream, and the tools"),
+This also closes the server's pin, even if there is nothing to accept: tools that appear later must then be accepted.`,
+		Args: args(1, -1, "a server, and the tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		approval := wire.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}
 		if upstream, _, ok := toolname.Split(args[0]); ok {
@@ -115,13 +115,13 @@ This also closes the upstream's pin, even if there is nothing to approve: tools 
 		defer notePin(ctx, c, node, approval.Upstream)
 		return a.print(c, map[string]any{"items": tools}, func(t *table) {
 			if len(tools) == 0 {
-				t.line("nothing has changed since it was approved")
+				t.line("nothing has changed since it was accepted")
 				return
 			}
 			toolTable(t, tools)
 		})
 	})
-	command.Flags().StringSliceVar(&digests, "digest", nil, "approve only the definitions with these digests, which tool list shows")
+	command.Flags().StringSliceVar(&digests, "digest", nil, "accept only the definitions with these digests, which tool list shows")
 	return command
 }
 
@@ -134,9 +134,9 @@ func notePin(ctx context.Context, c *cobra.Command, node *client.Client, name st
 	}
 	switch pin := resource.(*manifest.Upstream).Status.Pin; pin.State {
 	case manifest.PinClosed:
-		note(c, "the pin of %s is closed, so new tools await approval", name)
+		note(c, "the pin of %s is closed, so new tools must be accepted", name)
 	case manifest.PinOpen:
-		note(c, "the pin of %s is open, so new tools count as approved: %s", name, pin.Reason)
+		note(c, "the pin of %s is open, so new tools count as accepted: %s", name, pin.Reason)
 	}
 }
 
@@ -144,7 +144,7 @@ func notePin(ctx context.Context, c *cobra.Command, node *client.Client, name st
 func approvalHints(t *table, tools []*wire.Tool) {
 	for _, tool := range tools {
 		if !tool.Approved && tool.Digest != "" {
-			t.line("to approve this definition of " + tool.Name + ": sallyport tool approve " + tool.Upstream + " --digest " + tool.Digest)
+			t.line("to accept this definition of " + tool.Name + ": sallyport tool approve " + tool.Upstream + " --digest " + tool.Digest)
 		}
 	}
 }

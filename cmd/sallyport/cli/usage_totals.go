@@ -21,8 +21,8 @@ func (a *app) usageTotals() *cobra.Command {
 	var tool client.AuditQuery
 	c := adminCommand(&cobra.Command{
 		Use:   "usage",
-		Short: "Count calls by user, group, agent, upstream or tool",
-		Long: `Count the calls of all nodes by user, group, agent, upstream or tool.
+		Short: "Count calls by user, group, agent, server or tool",
+		Long: `Count the calls of all nodes by user, group, agent, server or tool.
 
 Without --by, it prints every table that you may see, and -o json has only the totals. Users and groups need the role
 auditor, and cannot be combined with tools. A group counts the calls of its present members.`,
@@ -58,7 +58,7 @@ auditor, and cannot be combined with tools. A group counts the calls of its pres
 	c.Flags().StringVar(&q.User, "user", "", "only the calls of this user"+userForms)
 	c.Flags().StringVar(&q.Group, "group", "", "only the calls of this group's members, as IDP#NAME")
 	c.Flags().StringVar(&q.Agent, "agent", "", "only the calls of this agent")
-	c.Flags().StringVar(&tool.Upstream, "upstream", "", "only the calls to this upstream")
+	c.Flags().StringVar(&tool.Upstream, "upstream", "", "only the calls to this server")
 	c.Flags().Var(toolFilter{&tool}, "tool", "only the calls of this tool, as UPSTREAM/TOOL")
 	c.Flags().IntVar(&q.Limit, "limit", 10, "maximum number of rows in a table, the busiest first; 0 for all")
 	c.PreRunE = func(*cobra.Command, []string) error {

@@ -17,18 +17,8 @@ const userForms = ": IDP#SUB, an email address or a login"
 func userTable(t *table, users []*wire.User) {
 	t.row("USER", "NAME", "EMAIL", "LAST LOGIN", "AGE", "STATE", "ACCOUNT")
 	for _, u := range users {
-		t.row(u.ID, u.Name, u.Email, formatTime(u.LastLogin), age(u.Created), userState(u), string(u.Account))
+		t.row(u.ID, u.Name, u.Email, formatTime(u.LastLogin), age(u.Created), string(u.EffectiveStatus()), string(u.Account))
 	}
-}
-
-func userState(u *wire.User) string {
-	switch {
-	case u.Status != "":
-		return string(u.Status)
-	case u.Disabled: // an older node reports no status
-		return string(wire.UserDisabled)
-	}
-	return string(wire.UserActive)
 }
 
 // nameWithID returns a table cell for a user, such as "Ada Example (corp#00u7)".

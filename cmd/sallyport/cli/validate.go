@@ -26,7 +26,7 @@ type offlineFiles struct {
 
 func (f *offlineFiles) flags(c *cobra.Command) {
 	f.documents.flags(c)
-	c.Flags().StringVar(&f.toolsPath, "tools", "", `file with the upstreams' tools, from "tool list --all --schemas -o json"`)
+	c.Flags().StringVar(&f.toolsPath, "tools", "", `file with the servers' tools, from "tool list --all --schemas -o json"`)
 	c.Flags().StringArrayVar(&f.others, "context", nil, "file or directory with the rest of the configuration; may be repeated")
 	c.Flags().StringVar(&f.team, "team", "", "refuse what this team may not apply; its Team must be in --context")
 	c.Flags().BoolVar(&f.strict, "strict", false, "fail if there is a warning")

@@ -16,7 +16,7 @@ func (a *app) whoami() *cobra.Command {
 	var found connection
 	c := &cobra.Command{
 		Use:   "whoami",
-		Short: "Show the caller behind a gateway token and the upstreams it may use",
+		Short: "Show the caller behind a gateway token and the servers it may use",
 		Args:  noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			access, err := found.callerAccess(c)

@@ -58,7 +58,7 @@ func DiscoveryObstacle(u *manifest.Upstream) string {
 	case strings.Contains(s.URL, "?") || len(s.Credential.Query) > 0:
 		return "a probe cannot send URL parameters"
 	case !s.CACert.IsZero() || !s.ClientCert.IsZero():
-		return "a probe cannot use the upstream's certificates"
+		return "a probe cannot use the server's certificates"
 	}
 	return ""
 }
@@ -128,7 +128,7 @@ func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
 	case obstacle != "":
 		return untested(obstacle)
 	case len(keys) > 1 || credential.Grant != raftfsm.GrantStatic || credential.EachUser || credential.Assertion != nil:
-		return untested("a probe sends only one header, and the upstream's credential has several parts")
+		return untested("a probe sends only one header, and the server's credential has several parts")
 	}
 	probe := wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Header: keys[0].SentAs, Secret: *keys[0].Secret}
 	switch found, err := c.Discover(ctx, probe); {
@@ -137,9 +137,9 @@ func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
 	case found.ToolsProblem != "":
 		return KeyTest{Outcome: failureOf(found.ToolsStatus), Verdict: "failed its test: " + found.ToolsProblem}
 	case NeededGrant(found) == raftfsm.GrantNone:
-		return untested("the upstream also answers without a key")
+		return untested("the server also answers without a key")
 	}
-	return KeyTest{Outcome: KeyWorks, Verdict: "works: the upstream lists its tools with it"}
+	return KeyTest{Outcome: KeyWorks, Verdict: "works: the server lists its tools with it"}
 }
 
 func failureOf(status int) KeyOutcome {

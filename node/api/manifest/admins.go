@@ -12,7 +12,7 @@ type Admins struct {
 	Owner []string `json:"owner,omitempty" maxItems:"1024" nullable:"false"`
 	// Security lists those that, in addition to the operator's rights, manage policies, roles, redactions and checks, and read the audit log.
 	Security []string `json:"security,omitempty" maxItems:"1024" nullable:"false"`
-	// Operator lists the users and groups that manage agents, upstreams and gateway tokens.
+	// Operator lists the users and groups that manage agents, servers and gateway tokens.
 	Operator []string `json:"operator,omitempty" maxItems:"1024" nullable:"false"`
 	// Viewer lists the users and groups that may read resources and status.
 	Viewer []string `json:"viewer,omitempty" maxItems:"1024" nullable:"false"`

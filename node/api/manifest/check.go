@@ -20,7 +20,7 @@ type CheckSpec struct {
 	Agents []string `json:"agents,omitempty" maxItems:"1024" nullable:"false"`
 	// Groups are the groups of users that it applies to, as IDP#NAME.
 	Groups []string `json:"groups,omitempty" maxItems:"1024" nullable:"false"`
-	// Upstreams are the upstreams that it applies to: all by default.
+	// Upstreams are the servers that it applies to: all by default.
 	Upstreams []string `json:"upstreams,omitempty" maxItems:"1024" nullable:"false"`
 	// Tools are the tools that it applies to, by name or pattern: by default all tools, prompts and resources.
 	Tools []string `json:"tools,omitempty" maxItems:"1024" nullable:"false"`

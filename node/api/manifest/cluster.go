@@ -26,30 +26,30 @@ type ClusterSpec struct {
 	// MCPURL is a second base URL for MCP clients, whose name may lead to the nearest edge. Every node gets a certificate for it, and sends
 	// sign-ins and the console to publicURL. Only owners change it.
 	MCPURL string `json:"mcpURL,omitempty" maxLength:"2048"`
-	// Networks are private address ranges (CIDR) from which the gateway may fetch URLs that upstreams or clients name.
+	// Networks are private address ranges (CIDR) from which the gateway may fetch URLs that servers or clients name.
 	Networks []string `json:"networks,omitempty" maxItems:"64" nullable:"false"`
 	// Registration lets MCP clients register themselves (RFC 7591).
 	Registration bool `json:"registration,omitempty"`
 	// ClientDocuments enables Client ID Metadata Documents, which is the default. Set it to false if nodes cannot fetch them.
 	ClientDocuments *bool `json:"clientDocuments,omitempty"`
-	// ProtectedLabels are the labels of agents and upstreams that only the admin roles security and owner may change; `*` means all.
+	// ProtectedLabels are the labels of agents and servers that only the admin roles security and owner may change; `*` means all.
 	ProtectedLabels []string `json:"protectedLabels,omitempty" maxItems:"64" nullable:"false" advice:"* stands for all"`
 	// ProtectedUsers lets only the admin roles security and owner issue tokens that act for users.
 	ProtectedUsers bool `json:"protectedUsers,omitzero"`
 	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. More than 1h applies only to users
 	// provisioned by SCIM, because the gateway learns when they leave.
 	AccessTokenLifetime Duration `json:"accessTokenLifetime,omitzero"`
-	// OnStale is a node's behaviour while it is cut off from the leader, for upstreams that have neither `userData` nor their own `onStale`:
+	// OnStale is a node's behaviour while it is cut off from the leader, for servers that have neither `userData` nor their own `onStale`:
 	// `refuse` (the default), or for example `{serve: 1h}`. Only owners lengthen it.
 	OnStale OnStale `json:"onStale,omitzero"`
-	// Methods are the extension methods to forward, by upstream. A policy must permit each by name.
+	// Methods are the extension methods to forward, by server. A policy must permit each by name.
 	Methods map[string][]string `json:"methods,omitempty" maxProperties:"256" maxItemsEach:"256"`
 	// PodVoters is the maximum number of voters that pods may reach by joining with their own token. The default is the
 	// leader's --pod-voters. Only owners change it.
 	PodVoters *int `json:"podVoters,omitempty"`
 	// PodRegions are the regions in which pods may join as edges with their own token: all by default. Only owners change them.
 	PodRegions []string `json:"podRegions,omitempty" maxItems:"64" nullable:"false"`
-	// SecretPaths are the Vault paths, by upstream, at and below which that upstream may refer to secrets. Only owners change them.
+	// SecretPaths are the Vault paths, by server, at and below which that server may refer to secrets. Only owners change them.
 	SecretPaths map[string][]string `json:"secretPaths,omitempty" maxProperties:"4096" maxItemsEach:"16"`
 	// ApprovalWebhook is the URL to which new requests for approval are posted, such as an incoming webhook of Slack. It is a secret.
 	// A role can have its own.

@@ -51,7 +51,7 @@ type TestCase struct {
 	Arguments jsontext.Value `json:"arguments,omitzero"`
 	// Network is the client's IP address: unknown by default.
 	Network string `json:"network,omitempty"`
-	// Headers are the client's headers. Policies see those that the upstream lists in `passHeaders`.
+	// Headers are the client's headers. Policies see those that the server lists in `passHeaders`.
 	Headers map[string]string `json:"headers,omitempty" maxProperties:"16"`
 	// Time is the time of the call (RFC 3339): now by default.
 	Time time.Time `json:"time,omitzero"`
@@ -62,11 +62,11 @@ type TestCase struct {
 	Expect string `json:"expect" enum:"allowed,asked,denied,withheld"`
 	// Reason is text that the explanation of the outcome must contain, such as the name of a policy.
 	Reason string `json:"reason,omitempty"`
-	// Result is a sample of the upstream's result: structured content, or a string for text.
+	// Result is a sample of the server's result: structured content, or a string for text.
 	Result jsontext.Value `json:"result,omitzero"`
 	// RedactedResult is what the agent must get in place of `result`: the same by default. Hashes appear as masks.
 	RedactedResult jsontext.Value `json:"redactedResult,omitzero"`
-	// RedactedArguments are what the upstream must get in place of `arguments`. They are not compared by default.
+	// RedactedArguments are what the server must get in place of `arguments`. They are not compared by default.
 	RedactedArguments jsontext.Value `json:"redactedArguments,omitzero"`
 }
 

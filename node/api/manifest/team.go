@@ -25,9 +25,9 @@ type TeamSpec struct {
 	// Owns are the team's names: a prefix such as `finance-*` or a single name, for all kinds or for one, as in `upstream/ledger`.
 	// A single name wins over another team's prefix.
 	Owns []string `json:"owns" maxItems:"256" nullable:"false"`
-	// URLs are the addresses that its upstreams may have: origins such as `https://*.finance.example`, or whole URLs.
+	// URLs are the addresses that its servers may have: origins such as `https://*.finance.example`, or whole URLs.
 	URLs []string `json:"urls,omitempty" maxItems:"256" nullable:"false"`
-	// Issuers are the authorization servers and OAuth endpoints that its upstreams may name, in the same form.
+	// Issuers are the authorization servers and OAuth endpoints that its servers may name, in the same form.
 	Issuers []string `json:"issuers,omitempty" maxItems:"256" nullable:"false"`
 	// Callers are those whom it may permit or ask besides its own agents and roles: agent/NAME, role/NAME, group/IDP#NAME or user/IDP#SUB.
 	// A final `*` matches anything.

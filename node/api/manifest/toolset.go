@@ -29,7 +29,7 @@ type ToolsetSpec struct {
 type ToolsetChoice struct {
 	// Upstream is a name, or a pattern in which `*` matches anything.
 	Upstream string `json:"upstream,omitempty"`
-	// Labels are the labels that the upstream must have.
+	// Labels are the labels that the server must have.
 	Labels map[string]string `json:"labels,omitempty" maxProperties:"64"`
 	// Tools are names or patterns. If they have the form UPSTREAM/TOOL, `upstream` may be omitted.
 	Tools []string `json:"tools,omitempty" maxItems:"2048" nullable:"false"`
@@ -49,7 +49,7 @@ type ToolsetItem struct {
 	Resource string `json:"resource,omitempty"`
 	// Name replaces the default name UPSTREAM__NAME. A resource keeps its URI.
 	Name string `json:"name,omitempty"`
-	// Description replaces the upstream's description.
+	// Description replaces the server's description.
 	Description string `json:"description,omitempty"`
 	// Pinned lists the tool even for agents in search mode.
 	Pinned bool `json:"pinned,omitzero"`

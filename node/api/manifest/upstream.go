@@ -70,25 +70,25 @@ type UpstreamSpec struct {
 	URL string `json:"url" maxLength:"2048"`
 	// Insecure permits plain http to hosts other than loopback.
 	Insecure bool `json:"insecure,omitempty"`
-	// Listing shows the upstream at /servers to every signed-in user. Without it, only those who may use the upstream see it there.
+	// Listing shows the server at /servers to every signed-in user. Without it, only those who may use the server see it there.
 	Listing *Listing `json:"listing,omitzero"`
-	// UserData declares that the upstream holds personal data. Shared credentials are then refused.
+	// UserData declares that the server holds personal data. Shared credentials are then refused.
 	UserData bool `json:"userData,omitempty"`
 	// AllowService permits a shared credential despite `userData`.
 	AllowService bool `json:"allowService,omitempty"`
 	// ActAsUser refuses agents that do not act for a user.
 	ActAsUser bool `json:"actAsUser,omitempty"`
-	// Limits bounds the calls to the upstream.
+	// Limits bounds the calls to the server.
 	Limits Limits `json:"limits,omitzero"`
 	// ToolLimits bounds the calls to single tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
-	// Pin refuses changed and new tools until they are approved.
+	// Pin refuses changed and new tools until they are accepted.
 	Pin bool `json:"pin,omitempty"`
 	// PlainHeaders are headers with settings, such as X-MCP-Tools, for any grant. They are stored in clear and not masked in responses.
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`
 	// PassHeaders are the caller's headers to forward, such as X-Tenant. The caller chooses their values.
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`
-	// Compression is `auto` (the default) or `off`, which keeps results uncompressed between the upstream, the nodes and clients.
+	// Compression is `auto` (the default) or `off`, which keeps results uncompressed between the server, the nodes and clients.
 	Compression string `json:"compression,omitempty" enum:"auto,off"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
 	Timeout Duration `json:"timeout,omitzero"`
@@ -98,12 +98,12 @@ type UpstreamSpec struct {
 	ClientCert Text `json:"clientCert,omitzero"`
 	// ClientKey is the PEM key of `clientCert`.
 	ClientKey Secret `json:"clientKey,omitzero"`
-	// Regions are the regions that may decrypt the upstream's credentials: all by default. Nodes elsewhere forward calls to one of them.
+	// Regions are the regions that may decrypt the server's credentials: all by default. Nodes elsewhere forward calls to one of them.
 	Regions []string `json:"regions,omitempty" maxItems:"256" nullable:"false"`
 	// OnStale is a node's behaviour while it is cut off from the leader: `refuse`, or for example `{serve: 10m}`. The default is the
 	// Cluster's, or `refuse` with `userData`. Only owners exceed the default.
 	OnStale OnStale `json:"onStale,omitzero"`
-	// Credential is how the gateway authenticates to the upstream.
+	// Credential is how the gateway authenticates to the server.
 	Credential CredentialSpec `json:"credential,omitzero"`
 }
 
@@ -118,7 +118,7 @@ type CredentialSpec struct {
 	AWS AWSSpec `json:"aws,omitzero"`
 	// Google configures google_id_token. Only owners set it. A stored key goes in privateKey.
 	Google GoogleSpec `json:"google,omitzero"`
-	// Issuer is the authorization server. Without it and `tokenURL`, it is discovered from the upstream (RFC 9728).
+	// Issuer is the authorization server. Without it and `tokenURL`, it is discovered from the MCP server (RFC 9728).
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
 	// TokenURL is the token endpoint, as an alternative to `issuer`, or in place of a cloud's public STS.
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
@@ -145,7 +145,7 @@ type CredentialSpec struct {
 	AssertionAudience string `json:"assertionAudience,omitempty" enum:"endpoint,issuer"`
 	// Scopes are the scopes to request.
 	Scopes []string `json:"scopes,omitempty" maxItems:"64" nullable:"false"`
-	// Resource is the resource to request (RFC 8707): the upstream's URL by default.
+	// Resource is the resource to request (RFC 8707): the server's URL by default.
 	Resource string `json:"resource,omitempty" maxLength:"2048"`
 	// OmitResource omits the resource parameter, for authorization servers that reject it.
 	OmitResource bool `json:"omitResource,omitempty"`
@@ -179,7 +179,7 @@ type CredentialSpec struct {
 	// EachUser makes each user enter their own value for the static grant, on the connect page.
 	EachUser bool `json:"eachUser,omitempty"`
 	// Header is another way to write one entry of `headers`, for the static grant. If you move a stored header from one field to the
-	// other, supply its value again. With `eachUser`, that move also sets users' keys aside.
+	// other, supply its value again. With `eachUser`, that move also removes users' keys, which are recoverable for 7 days.
 	Header StaticHeader `json:"header,omitzero"`
 	// Headers are the keys of the static grant, or secret headers beside any other grant except none. With `eachUser`, users enter
 	// those that have no value.

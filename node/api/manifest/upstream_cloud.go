@@ -11,7 +11,7 @@ import (
 
 // AWSSpec configures the grant aws_sigv4. For a stored key, set clientID to the access key id and clientSecret to the secret access key.
 type AWSSpec struct {
-	// Region is the upstream's region, such as eu-west-1.
+	// Region is the server's region, such as eu-west-1.
 	Region string `json:"region"`
 	// Service is the signing name of its service, such as bedrock-agentcore, lambda or execute-api.
 	Service string `json:"service"`

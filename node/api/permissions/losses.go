@@ -30,7 +30,7 @@ func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, no
 	own := p.party.Grantee
 	for _, holder := range slices.Compact(slices.Sorted(slices.Values(p.holders))) {
 		if holder != own.String() {
-			notes = append(notes, "A removed permit is for "+holder+". That includes future members, and users whose groups are not known now.")
+			notes = append(notes, "A removed permit is for "+holder+". That includes future members, and users whose groups are unverified now.")
 		}
 	}
 	upstreams := slices.DeleteFunc(slices.Collect(in.View.Upstreams()), func(u *raftfsm.Upstream) bool {

@@ -31,7 +31,7 @@ func (in Inspector) notesOn(s *subject) (notes []string) {
 		notes = append(notes, "Agent "+agent.Name+" was revoked. Its OAuth clients are refused until they are admitted again.")
 	}
 	if s.survey.DependsOnUnknownGroups() {
-		notes = append(notes, "The user's groups are not known, so permits for groups do not apply now: "+s.request.GroupsUnknown+".")
+		notes = append(notes, "The user's groups are unverified, so permits for groups do not apply now: "+s.request.GroupsUnknown+".")
 	}
 	if unknown := s.survey.UnknownFact(); unknown != "" {
 		notes = append(notes, "A token of the user may get more access, because "+unknown+".")

@@ -206,7 +206,7 @@ func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool,
 		a.Notes, report.Items = nil, append(report.Items, a)
 	}
 	if undecided > 0 {
-		report.Notes = append(report.Notes, fmt.Sprintf("Users whose groups are not known, and could permit more: %d.", undecided))
+		report.Notes = append(report.Notes, fmt.Sprintf("Users whose groups are unverified, and could permit more: %d.", undecided))
 	}
 	return report, nil
 }
@@ -248,7 +248,7 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *Upstre
 	if len(unmatched) > 0 && all.Verdict != policy.Denied {
 		item := ItemAccess{Name: "unlisted tools", Verdict: Unknown, Clauses: unmatched, Note: "No listed tool matches these permits."}
 		if a.Known == 0 {
-			item.Clauses, item.Note = all.Clauses, "The upstream's tools have never been listed."
+			item.Clauses, item.Note = all.Clauses, "The server's tools have never been listed."
 		}
 		a.Others = append(a.Others, item)
 	}

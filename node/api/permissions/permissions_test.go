@@ -106,7 +106,7 @@ func TestReportOfAnUpstreamPagesAndAdmitsUnknownGroups(t *testing.T) {
 	if got, want := summary(first)+" | "+summary(second), "A hr/pay allowed; B hr/pay allowed | i#u hr/pay allowed"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if len(second.Permits) != 3 || !strings.Contains(fmt.Sprint(second.Notes), "groups are not known") {
+	if len(second.Permits) != 3 || !strings.Contains(fmt.Sprint(second.Notes), "groups are unverified") {
 		t.Errorf("got the permits %v and the notes %q, want 3 permits and a note about groups", second.Permits, second.Notes)
 	}
 }
@@ -172,7 +172,7 @@ func TestWithdrawalChoosesTheNarrowChangeAndNamesWhoLoses(t *testing.T) {
 		},
 		{[]raftfsm.Command{written}, "crm/get", "", "edit, 0 deleted: A crm[get]"},
 		{[]raftfsm.Command{written}, "hr/pay", "", "forbid, 0 deleted: A hr[pay]"},
-		{[]raftfsm.Command{byRole}, "crm/put", "", "no policy permits crm/put to agent A, so there is nothing to take back"},
+		{[]raftfsm.Command{byRole}, "crm/put", "", "no policy permits crm/put to agent A, so there is no access to remove"},
 	} {
 		in, w := inspect(t, c.policies...), Withdrawal{Holder: Holder{Grantee: Grantee{Agent: "A"}}, Method: c.method}
 		w.Upstream, w.Tool, _ = strings.Cut(c.target, "/")

@@ -118,7 +118,7 @@ func (c *comparison) compare(who NamedGrantee) {
 	isMember := c.after.includes(c.party, then)
 	if then.isBarred {
 		if isMember && c.party.IsSingle() {
-			c.find("%s is blocked, and can use nothing until that ends.", who)
+			c.find("%s is suspended, and can use nothing until that ends.", who)
 		}
 		return
 	}
@@ -139,7 +139,7 @@ func (c *comparison) compare(who NamedGrantee) {
 func (c *comparison) evaluate(isMember bool, before, after []policy.Outlook) result {
 	outcome, sentences := newOutcome(c.items, before, after), c.judge(isMember, before, after)
 	if !isMember && len(outcome.Lost) > 0 {
-		sentences = append(sentences, "The change also takes access from %s, for as long as their groups are unknown or in doubt.")
+		sentences = append(sentences, "The change also takes access from %s, for as long as their groups are unverified.")
 	}
 	if !isMember && !outcome.IsChanged {
 		return result{sentences: sentences}
@@ -242,7 +242,7 @@ func (c *comparison) describeLimits() {
 	}
 	for t := range c.after.View.Tools(u.Name) {
 		if u.Pin && t.Changed() && c.target.covers(raftfsm.ToolID(u.Name, t.Name), true) {
-			p.caveat("Some of these tools are refused until their definitions are approved, because " + u.Name + " is pinned.")
+			p.caveat("Some of these tools are refused until their definitions are accepted, because " + u.Name + " is pinned.")
 		}
 	}
 	switch {
@@ -252,7 +252,7 @@ func (c *comparison) describeLimits() {
 	case c.party.Agent != "":
 		p.remark("When the agent acts for a person, that person needs access too.")
 	case c.requiresApproval() && c.party.Group+c.party.Role != "":
-		p.remark("While the groups of a provider's user are unknown, these tools are denied to that user, who might need the approval.")
+		p.remark("While the groups of a provider's user are unverified, these tools are denied to that user, who might need the approval.")
 	}
 }
 

@@ -60,7 +60,7 @@ func (in Inspector) Plan(w Withdrawal) (Plan, error) {
 		}
 	}
 	if len(permits) == 0 {
-		return Plan{}, refusef("no policy permits %s to %s, so there is nothing to take back", w.Target(), w.Grantee)
+		return Plan{}, refusef("no policy permits %s to %s, so there is no access to remove", w.Target(), w.Grantee)
 	}
 	plan := Plan{Method: MethodEdit, party: Party{Holder: w.Holder}}
 	for stored := range in.View.Policies() {

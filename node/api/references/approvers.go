@@ -13,7 +13,7 @@ func (c *checker) checkApproverMembers(pointer, prefix, name string) {
 	if role, ok := c.view.Role(name); ok && name != policy.ApproverUser && c.lacksMembers(role) {
 		c.addWarning(Warning{
 			Pointer: pointer, IsNote: true,
-			Message: prefix + "role " + name + " has no known member who is not blocked, so calls may wait in vain: add an approver to the role",
+			Message: prefix + "role " + name + " has no known member who is not suspended, so calls may wait in vain: add an approver to the role",
 		})
 	}
 }

@@ -61,7 +61,7 @@ func (c *checker) checkDeniedPeople(at string, rule manifest.Rule) {
 		hasGroups = hasGroups || ok && len(role.Groups) > 0
 	}
 	if hasGroups {
-		c.noteForAuthor(at, "also denies the provider's users whose groups are unknown, and those whose membership is in doubt")
+		c.noteForAuthor(at, "also denies the provider's users whose groups, or whose membership in this one, are unverified")
 	}
 }
 

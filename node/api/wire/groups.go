@@ -51,7 +51,7 @@ func (g Group) Notes() (notes []string) {
 		notes = append(notes, "Rules cannot name this group, because its name is another group's id. Rename it at the identity provider.")
 	}
 	if g.Unlinked > 0 {
-		notes = append(notes, "The list omits "+Count(g.Unlinked, "SCIM account")+" without a user's subject, to which no rule applies. "+
+		notes = append(notes, "The list omits "+DirectoryEntries(g.Unlinked)+" without a user's subject, to which no rule applies. "+
 			"Check spec.provisioning of the identity provider.")
 	}
 	return notes

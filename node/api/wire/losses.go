@@ -75,12 +75,23 @@ func (all Losses) Texts() (texts []string) {
 	return texts
 }
 
-// Join returns the Texts with a separator between them.
-func (all Losses) Join(separator string) string { return strings.Join(all.Texts(), separator) }
+func (all Losses) labels() []string {
+	labels := make([]string, len(all))
+	for i, l := range all {
+		labels[i] = l.Label()
+		if l.SetAside {
+			labels[i] += afterAsidePeriod
+		}
+	}
+	return labels
+}
+
+// Join lists the losses for people, with a separator between them.
+func (all Losses) Join(separator string) string { return strings.Join(all.labels(), separator) }
 
 // Describe lists the losses for people, with their fields.
 func (all Losses) Describe() string {
-	texts := all.Texts()
+	texts := all.labels()
 	for i, l := range all {
 		if len(l.Fields) > 0 {
 			texts[i] += " (" + strings.Join(l.Fields, ", ") + ")"
@@ -93,7 +104,7 @@ func (all Losses) Describe() string {
 func (all Losses) Effects() (phrases []string) {
 	for _, l := range all {
 		if l.SetAside {
-			phrases = append(phrases, "sets aside "+l.Amount()+" for 7 days")
+			phrases = append(phrases, "removes "+l.Label()+", "+labelRecoverable+" for 7 days")
 		}
 	}
 	if permanent := all.Permanent(); len(permanent) > 0 {

@@ -43,7 +43,7 @@ func TestOnlyWhatCannotComeBackIsCalledPermanent(t *testing.T) {
 		{Kind: LostStoredSecret, Count: 1, Fields: []string{"spec.clientKey"}},
 	}.Effects()
 	want := []string{
-		"sets aside 2 connected accounts for 7 days", "destroys permanently: 1 connected account, 1 stored secret (spec.clientKey)",
+		"removes 2 connected accounts, recoverable for 7 days", "destroys permanently: 1 connected account, 1 stored secret (spec.clientKey)",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the effects are %q, want %q", got, want)

@@ -39,7 +39,7 @@ func discover(q *request) error {
 		return err
 	}
 	grant := string(client.NeededGrant(found))
-	return q.render("discovered", "Add an upstream", data{
+	return q.render("discovered", "Add a server", data{
 		"Found": found, "Grant": cmp.Or(q.Value("grant"), grant), "Name": suggestName(found.Name, probe.URL), "HasSecret": probe.Secret.Given(),
 	})
 }
@@ -91,10 +91,10 @@ func addUpstream(q *request) error {
 	}
 	name := u.Metadata.Name
 	return q.propose(proposal{
-		Resource: u, IsDirect: true, Title: "Add an upstream", Next: link("upstreams/show", "name", name),
-		Summary: "This adds the upstream " + name + ".",
+		Resource: u, IsDirect: true, Title: "Add a server", Next: link("upstreams/show", "name", name),
+		Summary: "This adds the server " + name + ".",
 		After: func(applied *client.Applied) string {
-			notice := "The upstream was added." + q.tryListing(u, applied)
+			notice := "The server was added." + q.tryListing(u, applied)
 			if u.Spec.UserData {
 				notice += " Users connect their accounts at " + q.PublicURL() + "/connect/" + name + "."
 			}
@@ -114,7 +114,7 @@ func (q *request) tryListing(u *manifest.Upstream, applied *client.Applied) stri
 	}
 	tools, err := q.api.FetchTools(q.ctx, u.Metadata.Name)
 	if err != nil {
-		applied.Warnings = append(applied.Warnings, "the upstream did not list its tools: "+err.Error())
+		applied.Warnings = append(applied.Warnings, "the server did not list its tools: "+err.Error())
 		return ""
 	}
 	return fmt.Sprintf(" Tools found: %d.", len(tools))

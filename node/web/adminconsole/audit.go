@@ -72,7 +72,7 @@ func auditPage(q *request) error {
 	query, command, err := q.auditQuery()
 	isOffered := q.teamCan("GET audit", q.r.Form)
 	if !isOffered {
-		q.Notice = "Enter one of your team's agents or upstreams to see its calls."
+		q.Notice = "Enter one of your team's agents or servers to see its calls."
 	}
 	query.Merge = true
 	if err == nil && isOffered {

@@ -50,8 +50,8 @@ func formSections() map[string]formSection {
 			introduction: "A server can change what its tools tell a model at any time. A pin lets you review such changes first.",
 			fields: []fieldCaption{
 				{
-					"pin", "Refuse changed tools until they are approved",
-					"New tools pass while the pin is open. Approving the tools on the server's page closes it, and new ones then need approval too.",
+					"pin", "Refuse changed tools until they are accepted",
+					"New tools pass while the pin is open. Accepting the tools on the server's page closes it, and new ones must then be accepted too.",
 				},
 			},
 		},

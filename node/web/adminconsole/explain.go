@@ -30,9 +30,9 @@ func took(r wire.AuditRecord) string {
 func nextStep(r wire.AuditRecord) string {
 	switch r.Status {
 	case "tool_error", "error":
-		return "The caller received the upstream's message. The audit log never holds responses: to read it, repeat the call under Try a call."
+		return "The caller received the server's message. The audit log never holds responses: to read it, repeat the call under Try a call."
 	case "upstream_error":
-		return "Check the upstream's health below, and test it on its page."
+		return "Check the server's health below, and test it on its page."
 	case "revoked":
 		return "Access ended during the call. Search the audit log for the kind revocation at this time."
 	case "stale":

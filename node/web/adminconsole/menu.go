@@ -18,7 +18,7 @@ func menuEntries() []menuEntry {
 	return []menuEntry{
 		{"Overview", "M2.5 2.5h5v5h-5zM10.5 2.5h5v5h-5zM2.5 10.5h5v5h-5zM10.5 10.5h5v5h-5z", []tab{{"Overview", ""}}},
 		{"Servers", "M2 2.5h14v5H2zM2 10.5h14v5H2zM5 5h.5M5 13h.5", []tab{
-			{"Upstreams", "upstreams"},
+			{"Servers", "upstreams"},
 			{"Tools", "tools"},
 			{"Tool sets", "resources/toolsets"},
 			{"Credentials", "credentials"},

@@ -13,9 +13,9 @@ import (
 
 func TestEntryOpensTheFirstTabThatItsReaderMaySee(t *testing.T) {
 	for want, q := range map[string]*request{
-		"Overview Upstreams Users Agents Access Audit General":     {},
-		"Overview Upstreams Users Agents Access Approvals General": {Self: wire.Self{Needs: map[string]wire.Role{"searchAudit": "auditor"}}},
-		"Overview Upstreams Teams Agents Access Audit General":     {team: &manifest.Team{}},
+		"Overview Servers Users Agents Access Audit General":     {},
+		"Overview Servers Users Agents Access Approvals General": {Self: wire.Self{Needs: map[string]wire.Role{"searchAudit": "auditor"}}},
+		"Overview Servers Teams Agents Access Audit General":     {team: &manifest.Team{}},
 	} {
 		q.console = New(Config{}).(*console)
 		var got []string

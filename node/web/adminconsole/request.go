@@ -80,7 +80,7 @@ func (q *request) arguments() (jsontext.Value, error) {
 func (q *request) tool() (upstream, name string, err error) {
 	upstream, name, _ = strings.Cut(q.Value("tool"), "/")
 	if upstream == "" || name == "" {
-		err = invalid("Write the tool as UPSTREAM/NAME, such as crm/get_customer.")
+		err = invalid("Write the tool as SERVER/NAME, such as crm/get_customer.")
 	}
 	return upstream, name, err
 }

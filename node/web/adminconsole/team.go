@@ -168,7 +168,7 @@ func (q *request) WithRollback(r wire.Revision) offeredRevision {
 // WhyNotAllRecords returns the reason that the signed-in user cannot read the whole audit log, or "" if they can.
 func (q *request) WhyNotAllRecords() string {
 	if q.team != nil {
-		return "needs one of your team's agents or upstreams"
+		return "needs one of your team's agents or servers"
 	}
 	return q.Why("GET audit")
 }

@@ -25,7 +25,7 @@ func parseTemplates() map[string]*template.Template {
 		"choose":   func(options []string, f field) field { f.Options = options; return f },
 		"suggest":  func(options []string, f field) field { f.Suggestions = options; return f },
 		"preset":   func(value string, f field) field { f.Value = cmp.Or(f.Value, value); return f },
-		"relative": relative, "breakable": breakable, "limits": describeLimits,
+		"relative": relative, "breakable": breakable, "limits": describeLimits, "agentLabel": wire.AgentLabel,
 		"withoutProvider": withoutProvider, "trimPrefix": strings.TrimPrefix, "summary": summary,
 		"granteeLink": granteeLink, "giveLink": giveLink, "resourceLink": resourceLink, "diffLines": diffLines,
 		// confirm marks an action as destructive. ask is for other actions that need a confirmation.

@@ -42,7 +42,7 @@ func upstreamsPage(q *request) (err error) {
 	if err != nil {
 		return err
 	}
-	return q.render("upstreams", "Upstreams", d)
+	return q.render("upstreams", "Servers", d)
 }
 
 func upstreamPage(q *request) error { return showUpstream(q, data{}) }
@@ -53,7 +53,7 @@ func testUpstream(q *request) error {
 	if err != nil {
 		return err
 	}
-	q.Notice = fmt.Sprintf("The upstream responded in %s ms. Tools found: %d.", millis(manifest.Duration(time.Since(began))), len(tools))
+	q.Notice = fmt.Sprintf("The server responded in %s ms. Tools found: %d.", millis(manifest.Duration(time.Since(began))), len(tools))
 	return showUpstream(q, data{"Listed": tools})
 }
 
@@ -83,7 +83,7 @@ func showUpstream(q *request, d data) error {
 		d["Guards"], d["GuardsProblem"] = q.guardsAt(name)
 		d["Toolsets"], d["ToolsetsProblem"] = q.toolsetsAt(u.(*manifest.Upstream))
 	}
-	return q.render("upstream", "Upstream "+name, d)
+	return q.render("upstream", "Server "+name, d)
 }
 
 func (q *request) toolsetsAt(u *manifest.Upstream) ([]string, error) {
@@ -104,7 +104,7 @@ func approveTool(q *request) error {
 	if _, err := q.api.ApproveTools(q.ctx, shown); err != nil {
 		return err
 	}
-	return q.done(q.Back(), "The definition is approved.")
+	return q.done(q.Back(), "The definition is accepted.")
 }
 
 func closePin(q *request) error {
@@ -119,5 +119,5 @@ func closePin(q *request) error {
 	if u.(*manifest.Upstream).Status.Pin.State != manifest.PinClosed {
 		return q.done(q.Back(), "The pin is not closed: it must be set, and the upgrade must be finished on every node.")
 	}
-	return q.done(q.Back(), "The pin is closed. New tools await approval.")
+	return q.done(q.Back(), "The pin is closed. New tools are refused until you accept them.")
 }

@@ -20,7 +20,7 @@ func (q *request) UserActions(u wire.User) (actions []action, err error) {
 	case u.Suspended, u.BarredBy != "":
 		add("admit", "Admit", "", whyNot)
 	case u.Disabled && u.Account != wire.AccountProvisioned: // only the identity provider can reactivate a user's own SCIM account
-		add("admit", "Admit", "This user was blocked as a leaver, and can sign in again if you admit them.", whyNot)
+		add("admit", "Admit", "This user was suspended as a leaver, and can sign in again if you admit them.", whyNot)
 	}
 	if !u.Suspended {
 		add("revoke", "Suspend", "Their access ends until they are admitted. "+
@@ -33,7 +33,7 @@ func (q *request) UserActions(u wire.User) (actions []action, err error) {
 	case u.Account == wire.AccountProvisioned:
 		add("users/erase", "Erase", erasure, cmp.Or(whyNot, "still active in SCIM"))
 	default:
-		add("users/erase", "Block and erase", erasure+" They cannot sign in until they are admitted.", "", "block", "true")
+		add("users/erase", "Suspend and erase", erasure+" They cannot sign in until they are admitted.", "", "block", "true")
 	}
 	return actions, err
 }
@@ -64,5 +64,5 @@ func eraseUser(q *request) error {
 	}
 	// The page that sent the form may have found the user by an address, or be that of a group which had no other member.
 	return q.done(link("users/show", "id", user.ID),
-		"Erased user "+user.ID+". The id stays, so that they remain blocked. Audit logs and backups are untouched.")
+		"Erased user "+user.ID+". The id stays, so that they remain suspended. Audit logs and backups are untouched.")
 }

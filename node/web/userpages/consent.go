@@ -129,7 +129,7 @@ func (c *Handler) handleConsentForm(w http.ResponseWriter, r *http.Request, a Au
 			c.refuse(w, r, err)
 			return
 		}
-		c.redirectToClient(w, r, address, "You have approved the app. Continue there; you can close this page afterwards.", true)
+		c.redirectToClient(w, r, address, "You have allowed the app. Continue there; you can close this page afterwards.", true)
 	case "deny":
 		c.redirectToClient(w, r, a.Deny(asked), "You have denied the app access.", true)
 	default:
@@ -156,10 +156,10 @@ func (c *Handler) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	c.log.Info("an authorization request was refused", "error", err)
 	if refusal.Redirect != "" {
-		c.redirectToClient(w, r, refusal.Redirect, "The app cannot be approved. "+refusal.Description, isLocal(refusal.Redirect))
+		c.redirectToClient(w, r, refusal.Redirect, "The app cannot be allowed. "+refusal.Description, isLocal(refusal.Redirect))
 		return
 	}
-	c.show(w, r, http.StatusBadRequest, "message", "This app cannot be approved", message{Text: refusal.Description})
+	c.show(w, r, http.StatusBadRequest, "message", "This app cannot be allowed", message{Text: refusal.Description})
 }
 
 // redirectToClient shows the page that leads back to the MCP client, whose URL may have an app's own scheme. The browser redirects

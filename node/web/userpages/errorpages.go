@@ -150,7 +150,7 @@ func explain(o Outcome) (explanation, bool) {
 		},
 		Disabled: {
 			http.StatusForbidden, "You have no access",
-			"Your company account is deactivated, or your access is suspended. If that is a mistake, ask your IT team.",
+			"Your access is suspended, by your company's directory or by an administrator. If that is a mistake, ask your IT team.",
 		},
 		Busy: {http.StatusServiceUnavailable, "Too many users are signing in", "Try again in a few minutes."},
 		BadValue: {

@@ -86,17 +86,17 @@ func (c *Handler) stateOf(v *viewer, u *raftfsm.Upstream) state {
 	case cred.State == raftfsm.CredentialRevoked, view.Revoked(raftfsm.RevokeCredential, cred.ID, raftfsm.Now):
 		return state{Text: "Disconnected."}
 	case cred.State == raftfsm.CredentialAside: // without details, because the subject may have been another person's
-		return state{Text: "Not in use: the settings have changed. Connect again, or wait until they are changed back.", Held: true}
+		return state{Text: "Not in use: the settings have changed. Reconnect, or wait until they are changed back.", Held: true}
 	case cred.State == raftfsm.CredentialEmpty:
-		return state{Text: "Not connected: the server's settings have changed. Connect again."}
+		return state{Text: "Not connected: the server's settings have changed. You must reconnect."}
 	case cred.State == raftfsm.CredentialEnded:
-		return state{Text: "The server has ended the access: connect again."}
+		return state{Text: "The server has ended the access: you must reconnect."}
 	case cred.State == raftfsm.CredentialUncertain && over:
-		s.Text = "The access could not be renewed: connect again."
+		s.Text = "The access could not be renewed: you must reconnect."
 	case cred.State == raftfsm.CredentialUncertain:
-		s.Text = "Connected until " + formatTime(cred.ExpireTime) + ", but the access cannot be renewed: connect again."
+		s.Text = "Connected until " + formatTime(cred.ExpireTime) + ", but the access cannot be renewed: you must reconnect."
 	case over && len(cred.RefreshHash) == 0:
-		s.Text = "The access has expired: connect again."
+		s.Text = "The access has expired: you must reconnect."
 	case cred.ExpireTime != 0 && len(cred.RefreshHash) == 0:
 		s.Text, s.Works = "Connected until "+formatTime(cred.ExpireTime)+".", true
 	default:

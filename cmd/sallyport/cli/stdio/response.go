@@ -169,7 +169,7 @@ func httpFailure(resp *http.Response, body []byte) *failure {
 			codeHTTP, "%s returned a redirect (%s), which is not followed because it could leak the token; use the final address", url, status,
 		)
 	case code == http.StatusNotFound:
-		f = newFailure(codeHTTP, "%s has no such endpoint (%s); check the name of the upstream in the address", url, status)
+		f = newFailure(codeHTTP, "%s has no such endpoint (%s); check the name of the server in the address", url, status)
 	default:
 		f = newFailure(codeHTTP, "%s returned %s", url, status)
 	}

@@ -128,7 +128,7 @@ func TestResponsesAreRelayedOrExplained(t *testing.T) {
 			part: "403 Forbidden: agent has  [31m no role",
 		},
 		"404": {
-			answer: status(404, "application/problem+json", `{"title":"no upstream"}`), code: codeHTTP, part: "check the name of the upstream",
+			answer: status(404, "application/problem+json", `{"title":"no upstream"}`), code: codeHTTP, part: "check the name of the server",
 		},
 		"413":      {answer: status(413, "", ""), code: codeHTTP, part: "413 Request Entity Too Large"},
 		"500 HTML": {answer: status(500, "text/html", "<h1>oops</h1>"), code: codeHTTP, part: "returned 500 Internal Server Error"},

@@ -30,13 +30,13 @@ func NewCredential(c *raftfsm.Credential) *wire.Credential {
 	}
 	if c.Aside != nil {
 		out.AsideUntil, out.Refreshable = wire.Time(c.Aside.Until), false
-		out.Problem = "a change has set this account aside: undo it before " + wire.FormatTime(c.Aside.Until)
+		out.Problem = "a change removed this account, which is " + wire.RecoverableUntil(out.AsideUntil) + " by undoing the change"
 	}
 	if c.AwaitsUser() {
 		out.Problem = awaitedSignIn(c)
 	}
 	if c.IsRejected() {
-		out.Rejected, out.Problem = wire.Time(c.RejectTime), cmp.Or(out.Problem, "the upstream rejects this credential with status 401")
+		out.Rejected, out.Problem = wire.Time(c.RejectTime), cmp.Or(out.Problem, "the server rejects this credential with status 401")
 	}
 	if c.Attempt != nil {
 		out.Attempt = &wire.Attempt{ID: c.Attempt.ID, Node: c.Attempt.Node, Began: wire.Time(c.Attempt.BeginTime), Deadline: out.RefreshAt}
@@ -173,5 +173,5 @@ func (a *API) serveListCredentials(ctx context.Context, in *listCredentialsInput
 
 // awaitedSignIn explains an account that was set aside when its user's access ended.
 func awaitedSignIn(c *raftfsm.Credential) string {
-	return "the account was set aside when the user's access ended, and returns if they sign in before " + wire.FormatTime(c.Aside.Until)
+	return "the user's access ended, and the account is " + wire.RecoverableUntil(wire.Time(c.Aside.Until)) + " if they sign in again"
 }

@@ -43,7 +43,7 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	record := d.Record()
 	found, err := a.Discover(ctx, &record, c)
 	if err != nil {
-		return nil, huma.Error502BadGateway(fmt.Sprintf("the upstream does not respond (%v): check the URL", err))
+		return nil, huma.Error502BadGateway(fmt.Sprintf("the server does not respond (%v): check the URL", err))
 	}
 	out := wire.Discovery{
 		Status: found.Status, Issuer: found.Issuer, Problem: found.Problem, Scopes: found.Scopes, Registers: found.Registers,

@@ -39,7 +39,7 @@ func (a *API) setPersonalKeys(ctx context.Context, id string, keys wire.Personal
 		return nil, huma.Error404NotFound(id + " is not UPSTREAM:user/IDP#SUB for an upstream with credential.eachUser")
 	}
 	if known, ok := v.User(user); !ok || v.StandingOf(known).IsBlocked {
-		return nil, huma.Error404NotFound("user " + user + " is unknown or blocked: `sallyport get users` lists the users")
+		return nil, huma.Error404NotFound("user " + user + " is unknown or suspended: `sallyport get users` lists the users")
 	}
 	given := http.Header{}
 	for header, value := range keys.Headers {

@@ -142,7 +142,7 @@ func notRefreshable(v raftfsm.View, c *raftfsm.Credential) string {
 	case c.AwaitsUser():
 		return awaitedSignIn(c)
 	case c.Aside != nil:
-		return "a change has set it aside; undo that change before " + wire.FormatTime(c.Aside.Until) + ", or " + replacementAdvice(v, c)
+		return NewCredential(c).Problem + "; otherwise " + replacementAdvice(v, c)
 	case c.Shared() && c.Subject != raftfsm.SubjectGateway:
 		return fmt.Sprintf("it is a fixed value; to replace it, apply upstream %s with the new one", c.Upstream)
 	case c.Grant == raftfsm.GrantStatic && c.State == raftfsm.CredentialActive:

@@ -162,7 +162,7 @@ func approvalCommand(in wire.ApproveTools, v raftfsm.View, now int64) (*raftfsm.
 }
 
 func errNotReviewed() error {
-	return huma.Error409Conflict("nothing was approved, because a tool's definition is not the one that you reviewed: review it again")
+	return huma.Error409Conflict("nothing was accepted, because a tool's definition is not the one that you reviewed: review it again")
 }
 
 // toolsNamed returns the own names of the upstream's tools that a name or pattern selects, or the name itself if it selects none.

@@ -132,8 +132,8 @@ func asideRisks(v raftfsm.View) (risks []wire.Risk) {
 		}
 		risks = append(risks, wire.Risk{
 			Kind: "expiry", Subject: "upstream/" + name, Remedy: strings.Join(remedy, " "),
-			Message: fmt.Sprintf("a change has set aside %s, to be destroyed from %s",
-				wire.Count(len(accounts), "connected account"), wire.FormatTime(accounts[0].Aside.Until)),
+			Message: fmt.Sprintf("a change has removed %s, %s",
+				wire.Count(len(accounts), "connected account"), wire.RecoverableUntil(wire.Time(accounts[0].Aside.Until))),
 		})
 	}
 	return risks

@@ -53,7 +53,7 @@ func TestDoctorAnnouncesWhatExpires(t *testing.T) {
 		"a young client secret":    {registered, 15 * day, ""},
 		"an added scope":           {scopes("read", "write"), 0, "the scope write is missing from 1 connected account"},
 		"granted scopes":           {scopes("read", "offline_access"), 0, ""},
-		"accounts that are aside":  {aside, 0, "set aside 1 connected account, to be destroyed from 2027-01-22"},
+		"accounts that are aside":  {aside, 0, "removed 1 connected account, recoverable until 2027-01-22"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newState(t, raftfsm.Level)

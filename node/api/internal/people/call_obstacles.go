@@ -23,7 +23,7 @@ func findObstacles(v raftfsm.View, call policy.Request) []wire.UserFinding {
 	upstream, exists := v.Upstream(call.Upstream)
 	switch {
 	case !exists:
-		add(&p, "upstream", call.Upstream, "There is no upstream "+call.Upstream+".", "Check the name, or add the server.")
+		add(&p, "upstream", call.Upstream, "There is no server "+call.Upstream+".", "Check the name, or add the server.")
 		return p.Findings
 	case hasUser:
 		addAccountAt(&p, v, u, upstream, call)
@@ -69,13 +69,13 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 	name := upstream.Name
 	addEmergencyStop(p, v, name)
 	addSharedAccount(p, v, upstream, call)
-	addSpentCap(p, v, raftfsm.CapUpstream, name, "Upstream "+name+"'s", "limits.perDay of that upstream")
+	addSpentCap(p, v, raftfsm.CapUpstream, name, "Server "+name+"'s", "limits.perDay of that server")
 	if call.Action != "tools/call" {
 		return
 	}
-	addSpentCap(p, v, raftfsm.CapTool, raftfsm.ToolID(name, call.Item), "The tool's", "its perDay in the toolLimits of upstream "+name)
+	addSpentCap(p, v, raftfsm.CapTool, raftfsm.ToolID(name, call.Item), "The tool's", "its perDay in the toolLimits of server "+name)
 	if tool, isKnown := v.Tool(name, call.Item); upstream.Pin && (isKnown && tool.Changed() || !isKnown && v.IsPinClosed(name)) {
-		add(p, "upstream", name, "Upstream "+name+" is pinned, and the tool's definition is not approved.",
+		add(p, "upstream", name, "Server "+name+" is pinned, and the tool's definition is not accepted.",
 			"Review it with `sallyport tool approve`.")
 	}
 }

@@ -48,7 +48,7 @@ func (a *API) eraseUser(ctx context.Context, c route.Action, block bool) error {
 	c.Method = "delete"
 	_, err := a.Commit(ctx, c, erase)
 	if errors.Is(err, raftfsm.ErrConflict) {
-		return huma.Error409Conflict(fmt.Sprintf("user %s is not disabled: deactivate them at the identity provider, or add --block "+
+		return huma.Error409Conflict(fmt.Sprintf("user %s has not left: deactivate them at the identity provider, or add --block "+
 			"if it does not report leavers", c.User))
 	}
 	return err

@@ -45,7 +45,7 @@ func (a *API) serveGetUserProblems(ctx context.Context, in *userInput) (*wire.Us
 	addCaps(&found, v, u)
 	addApprovals(&found, v, u, a.Clock())
 	if !route.MaySeeUsers(ctx) {
-		found.Notes = []string{"The user's groups, upstreams and calls are shown only to the roles auditor, security and owner."}
+		found.Notes = []string{"The user's groups, servers and calls are shown only to the roles auditor, security and owner."}
 		return &found, nil
 	}
 	usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
@@ -64,11 +64,11 @@ func addAccess(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.T
 		add(p, "access", "", "An administrator has suspended the user.", "Run `sallyport admit user`. The user then signs in again.")
 		return
 	case status == wire.UserDisabled && (u.BarredBy != "" || v.BlockOf(u).Disabled == ""):
-		add(p, "access", "", "The user is blocked, because their email address or login matches an account that was deactivated.",
-			"If that account was somebody else's, or was deleted and the user has returned, run `sallyport admit user`.")
+		add(p, "access", "", "The user is suspended, because their email address or login matches an inactive directory entry.",
+			"If that entry was somebody else's, or was deleted and the user has returned, run `sallyport admit user`.")
 		return
 	case status == wire.UserDisabled:
-		add(p, "access", "", "The identity provider has deactivated the user.", "Reactivate the user at identity provider "+u.IdP+".")
+		add(p, "access", "", "The identity provider has suspended the user.", "Reactivate the user at identity provider "+u.IdP+".")
 		return
 	case status == wire.UserRevoked && lookup.CountIf(v.CredentialsOf(raftfsm.UserSubject(u.ID)), (*raftfsm.Credential).AwaitsUser) > 0:
 		add(p, "access", "", "The user's tokens and apps were revoked on "+wire.Time(u.RevokedTime).Format(time.DateTime)+" UTC.",
@@ -82,13 +82,13 @@ func addAccess(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.T
 	case v.RefusedTime(u) != 0:
 		addRefusal(p, v, u, status)
 	case status == wire.UserPaused:
-		add(p, "access", "", "The user's calls are paused, because the identity provider has not confirmed the user for a day.",
-			"The user signs in again at "+signInURL(v, u)+" to resume them.")
+		add(p, "access", "", "The user must sign in again, because the identity provider has not confirmed them for a day.",
+			"The user signs in again at "+signInURL(v, u)+" to resume their calls.")
 	}
 	provider, ok := v.IdentityProvider(u.IdP)
 	hasGroups := ok && (provider.Provisions() || provider.GroupsClaim != "")
 	if unknown := identity.FactsOf(v, u.ID, now).GroupsUnknown; unknown != "" && hasGroups {
-		add(p, "groups", "", "The user's groups are not known: "+unknown+".", "Until they are, no policy for a group permits the user anything.")
+		add(p, "groups", "", "The user's groups are unverified: "+unknown+".", "Meanwhile, no policy for a group permits the user anything.")
 	}
 }
 
@@ -97,7 +97,7 @@ func addRefusal(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, status wi
 		" UTC, so their apps and browsers were signed out."
 	remedy := "The user signs in again from their app, or at " + signInURL(v, u) + " in a browser."
 	if status == wire.UserPaused {
-		add(p, "access", "", refusal+" Agents that act for them are paused.", remedy)
+		add(p, "access", "", refusal+" Agents that act for them are refused until they sign in again.", remedy)
 		return
 	}
 	add(p, "access", "", refusal+" Agents that act for them continue, because SCIM lists the user as active.",
@@ -121,12 +121,12 @@ func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time
 		if lookup.RepairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit || u.HasOwnBlock() {
 			continue
 		}
-		cause := cmp.Or(credentials.NewCredential(c).Problem, "it is "+string(c.State))
+		cause := cmp.Or(credentials.NewCredential(c).Cause(), "it is "+string(c.State))
 		switch {
 		case c.State == raftfsm.CredentialActive && !c.IsRejected():
 			cause = "it has expired"
 		case c.State == raftfsm.CredentialEmpty:
-			cause = "the upstream's settings have changed"
+			cause = "the server's settings have changed"
 		}
 		_, hasUpstream := v.Upstream(c.Upstream)
 		switch {
@@ -142,7 +142,7 @@ func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time
 			add(p, "account", c.Upstream, "The gateway has no token for the user at "+c.Upstream+": "+cause+".",
 				"The user signs in again at "+signInURL(v, u))
 		default:
-			add(p, "account", c.Upstream, "The account at "+c.Upstream+" needs reconnecting: "+cause+".",
+			add(p, "account", c.Upstream, "The user must reconnect the account at "+c.Upstream+": "+cause+".",
 				"The user connects it again at "+publicURL(v)+"/connect/"+c.Upstream)
 		}
 	}
@@ -198,14 +198,14 @@ func addUpstreams(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, usable 
 	}
 	for _, c := range conditions {
 		if name := upstreamOf(c.Condition); c.NeedsAttention() && slices.Contains(usable, name) {
-			add(p, "upstream", name, fmt.Sprintf("Upstream %s needs attention (%s): %s.", name, c.State, c.Message), c.Remedy)
+			add(p, "upstream", name, fmt.Sprintf("Server %s needs attention (%s): %s.", name, c.State, c.Message), c.Remedy)
 		}
 	}
 }
 
 func addEmergencyStop(p *wire.UserProblems, v raftfsm.View, name string) {
 	if _, isStopped := v.Stopped(name); isStopped {
-		add(p, "upstream", name, "An operator has stopped the use of upstream "+name+".", "`sallyport admit` lifts the emergency stop.")
+		add(p, "upstream", name, "An operator has stopped the use of server "+name+".", "`sallyport admit` lifts the emergency stop.")
 	}
 }
 

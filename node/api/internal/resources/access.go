@@ -113,7 +113,7 @@ func (a *API) takeBack(ctx context.Context, c *accessChange, w permissions.Withd
 	if err := lookup.ResolveGrantee(a.Store.Read(), &w.Grantee); err != nil {
 		return nil, err
 	}
-	c.Message = cmp.Or(c.Message, fmt.Sprintf("Take back %.200s from %s", w.Target(), w.Grantee))
+	c.Message = cmp.Or(c.Message, fmt.Sprintf("Remove access to %.200s from %s", w.Target(), w.Grantee))
 	c.makePlan = func(inspector permissions.Inspector) (permissions.Plan, error) {
 		plan, err := inspector.Plan(w)
 		return plan, withStatus(http.StatusConflict, err)

@@ -31,7 +31,7 @@ func (a *API) agents() resource[manifest.Agent] {
 			next := d.Record()
 			old, exists := v.Agent(next.Name)
 			if exists && old.IsBlocked() && len(next.Clients) > 0 {
-				warnings = append(warnings, "the agent has been revoked: its clients stay blocked until `sallyport admit agent "+next.Name+"`")
+				warnings = append(warnings, "the agent has been revoked: its clients stay suspended until `sallyport admit agent "+next.Name+"`")
 			}
 			warnings = append(warnings, ownerWarnings(v, &next)...)
 			if !exists {

@@ -132,7 +132,7 @@ func countProvisioned(v raftfsm.View, idp string) int {
 // noteBlocksEnd says that blocks stop applying, because the new issuer or name may let the same people sign in.
 func (e *edit) noteBlocksEnd(n int) {
 	if n > 0 {
-		e.addNotes("the change sets aside " + wire.Count(n, "user block") + " until it is undone: blocks do not apply at another issuer or name")
+		e.addNotes("the change lifts " + wire.Count(n, "suspension") + " until it is undone: suspensions do not apply at another issuer or name")
 	}
 }
 
@@ -148,6 +148,6 @@ func (e *edit) noteBlocksAside(before, after raftfsm.View) {
 	e.noteBlocksEnd(lookup.CountIf(after.BlocksAsideAt(e.Name),
 		func(b *raftfsm.BlockAside) bool { return b.IsOfDisabledUser() && !known[b.ID] }))
 	if n := lookup.CountIf(after.BlocksAsideAt(e.Name), func(b *raftfsm.BlockAside) bool { return b.SCIMUser != nil && !known[b.ID] }); n > 0 {
-		e.addNotes("the change sets aside " + wire.Count(n, "inactive provisioned account") + ": undoing it within 7 days brings them back")
+		e.addNotes("the change removes " + wire.DirectoryEntries(n) + " of leavers, recoverable for 7 days by undoing it")
 	}
 }

@@ -27,20 +27,19 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 	if e.Outcome == wire.Deleted || len(woken) == 0 {
 		e.noteBlocksEnd(asleep.BlockedUsers)
 		if asleep.SCIMUsers > 0 && e.Outcome != wire.Deleted {
-			e.addNotes("for 7 days, SCIM can only deactivate or delete the provisioned accounts that are set aside: " +
+			e.addNotes("for 7 days, SCIM can only deactivate or delete the directory entries that are recoverable: " +
 				"if the new issuer is right, provision them anew")
 		}
 		return
 	}
 	e.woken = before.CountDormant(woken)
 	if e.woken != (raftfsm.PeopleCount{}) {
-		e.addNotes(fmt.Sprintf("the change brings back %s (%d blocked), %s and %s, but no token or session",
-			wire.Count(e.woken.Users, "user"), e.woken.BlockedUsers, wire.Count(e.woken.SCIMUsers,
-				"provisioned account"), wire.Count(e.woken.Groups, "group")))
+		e.addNotes(fmt.Sprintf("the change brings back %s (%d suspended), %s and %s, but no token or session",
+			wire.Count(e.woken.Users, "user"), e.woken.BlockedUsers, wire.DirectoryEntries(e.woken.SCIMUsers), wire.Count(e.woken.Groups, "group")))
 	}
 	if p, _ := after.IdentityProvider(e.Name); p.Provisions() && !keepsAccounts(e.command) {
 		e.addNotes("run a full synchronization at the identity provider: " +
-			"the gateway may have missed departures and other changes, and sets aside what SCIM has created meanwhile")
+			"the gateway may have missed departures and other changes, and what SCIM has created meanwhile is removed, but recoverable for 7 days")
 	}
 }
 

@@ -71,7 +71,7 @@ func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 	}
 	for _, e := range edits {
 		if e.keepsAccounts && lookup.CountIf(accountsOf(p.draft.Read(), e.ResourceName), lookup.IsAsideByEdit) > 0 {
-			e.addNotes("accounts that an earlier change has set aside are not kept: undo that change, then repeat this one")
+			e.addNotes("accounts that an earlier change left recoverable are not kept: undo that change, then repeat this one")
 		}
 	}
 	after := p.draft.Read()

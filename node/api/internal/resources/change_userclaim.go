@@ -38,7 +38,7 @@ func (e *edit) noteUserClaim(before, after raftfsm.View) {
 		e.addNotes("the new spec.claims.user gives people other ids: " + wire.Count(connected, "user") + " must connect their accounts again")
 	}
 	if lostBlocks > 0 {
-		e.addNotes(wire.Count(lostBlocks, "user block") + " may not apply under the new spec.claims.user, because the user's sub is not known " +
-			"or the cluster's upgrade is unfinished: block these people under their new ids")
+		e.addNotes(wire.Count(lostBlocks, "suspension") + " may not apply under the new spec.claims.user, because the user's sub is not known " +
+			"or the cluster's upgrade is unfinished: suspend these people under their new ids")
 	}
 }

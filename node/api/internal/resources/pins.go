@@ -26,9 +26,9 @@ func PinStatus(v raftfsm.View, u *raftfsm.Upstream) manifest.PinStatus {
 	case !v.UsesLevel(raftfsm.RecoveryLevel):
 		return open("it cannot close until the upgrade is finished on every node")
 	case !isRecorded:
-		return open("it was set before the upgrade, so only an approval closes it")
+		return open("it was set before the upgrade, so only accepting the tools closes it")
 	case u.DistinguishesCallers():
-		return open("callers may get different tools, so only an approval closes it")
+		return open("callers may get different tools, so only accepting the tools closes it")
 	}
 	var listed []int64
 	for t := range v.Tools(u.Name) {
@@ -54,7 +54,7 @@ func PinRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 			continue
 		}
 		risks = append(risks, wire.Risk{
-			Kind: "guard", Subject: "upstream/" + u.Name, Message: "the pin is open, so new tools count as approved: " + status.Reason,
+			Kind: "guard", Subject: "upstream/" + u.Name, Message: "the pin is open, so new tools count as accepted: " + status.Reason,
 			Remedy: "Review `sallyport tool list " + u.Name + "`, and then run `sallyport tool approve " + u.Name + "`.",
 		})
 	}

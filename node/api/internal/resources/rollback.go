@@ -142,12 +142,12 @@ func (e *edit) describeUnrestoredLosses() (texts []string) {
 	for _, lost := range wire.ParseLosses(e.undoes.Destroyed) {
 		switch returning := e.returning(lost.Kind); {
 		case !lost.SetAside:
-			texts = append(texts, lost.Amount())
+			texts = append(texts, lost.Label())
 		case e.command == nil:
-			texts = append(texts, lost.Amount()+", unless you apply its earlier state within 7 days of that revision")
+			texts = append(texts, lost.Label()+", unless you apply its earlier state within 7 days of that revision")
 		case lost.Count > returning:
 			lost.Count -= returning
-			texts = append(texts, lost.Amount())
+			texts = append(texts, lost.Label())
 		}
 	}
 	return texts

@@ -118,7 +118,7 @@ func (a *API) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 	action := route.Action{Method: "issue", Kind: "token", Name: record.ID, Agent: in.Agent, User: in.User}
 	if _, err := a.Commit(ctx, action, command); err != nil {
 		if errors.Is(err, raftfsm.ErrRevoked) {
-			return nil, huma.Error409Conflict("user " + in.User + " has no access: they are suspended, or deactivated at their identity provider")
+			return nil, huma.Error409Conflict("user " + in.User + " has no access: they are suspended by an administrator or their provider")
 		}
 		if errors.Is(err, raftfsm.ErrNotFound) {
 			return nil, huma.Error409Conflict(fmt.Sprintf("agent %q was deleted meanwhile: apply it again, then repeat", in.Agent))
