@@ -13,13 +13,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// applyEntraRecipe applies the manual's recipe for the tenant, without SCIM. changes are further replacements.
+// applyEntraRecipe applies the manual's recipe for the tenant. changes are further replacements.
 func (x *tenant) applyEntraRecipe(changes ...string) {
 	x.t.Helper()
-	x.applyRecipe("docs/reference/providers.md", "Entra ID", append(changes,
+	x.applyRecipe("docs/reference/providers.md", "On-behalf-of at Entra ID", append(changes,
 		"https://login.microsoftonline.com/TENANT/v2.0", x.company.Issuer(), "CLIENT-ID", oauthtest.ClientID,
-		"https://files.example/mcp", x.files.URL, "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}, grace: 72h}\n", "",
-		"spec:\n", "spec:\n  caCert: {valueFrom: {env: CA}}\n")...)
+		"https://files.example/mcp", x.files.URL, "spec:\n", "spec:\n  caCert: {valueFrom: {env: CA}}\n")...)
 }
 
 func (x *tenant) applyRecipe(page, heading string, replacements ...string) {

@@ -16,9 +16,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 )
 
-// withoutSCIM is the optional last line of a recipe.
-const withoutSCIM = "  provisioning: {token: {valueFrom: {env: SCIM_TOKEN}}, grace: 72h}\n"
-
 // usersOnly takes the public URL, and the Cedar principal that is permitted besides the agent.
 const usersOnly = `
 ---
@@ -40,24 +37,24 @@ func TestRecipesSignInAtEmulators(t *testing.T) {
 	t.Parallel()
 	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // that of the emulator's users
 	for _, c := range []struct {
-		service, heading, host string
-		replacements           []string
-		seed, principal        string
+		service, page, heading, host string
+		replacements                 []string
+		seed, principal              string
 	}{
 		{
-			"okta", "Okta", "https://ORG.okta.com",
-			[]string{withoutSCIM, ""},
+			"okta", "okta.md", "Okta", "https://ORG.okta.com",
+			nil,
 			`"users":[{"okta_id":"00uann","login":"ann@corp.example","email":"ann@corp.example"}],` +
 				`"groups":[{"okta_id":"00gsupport","name":"support"}],"group_memberships":[{"group_okta_id":"00gsupport","user_okta_id":"00uann"}]`,
 			`in Group::"corp#support"`,
 		},
 		{
-			"microsoft", "Entra ID", "https://login.microsoftonline.com",
-			[]string{withoutSCIM, "", "TENANT", tenant},
+			"microsoft", "entra-id.md", "Entra ID", "https://login.microsoftonline.com",
+			[]string{"TENANT", tenant},
 			`"users":[{"email":"ann@corp.example","name":"Ann"}]`, "is User",
 		},
 		{
-			"google", "Google Workspace", "https://accounts.google.com",
+			"google", "google-workspace.md", "Google Workspace", "https://accounts.google.com",
 			[]string{"spec:\n", "spec:\n  clientAuth: client_secret_post\n"}, // which the gateway chooses by itself only at Google's own host
 			`"users":[{"email":"ann@corp.example","name":"Ann"}]`, "is User",
 		},
@@ -69,7 +66,7 @@ func TestRecipesSignInAtEmulators(t *testing.T) {
 			seed := fmt.Sprintf(`{%s,"oauth_clients":[{"client_id":"gateway","client_secret":"secret","name":"Gateway",`+
 				`"redirect_uris":["%s/callback"],"auth_server_id":"org"}]}`, c.seed, n.url)
 			provider.startScript(t, nil, func(port string) []string { return []string{"emulator.mjs", c.service, port, provider.URL, seed} })
-			recipe, err := manual.Recipe(os.DirFS("../.."), "docs/reference/providers.md", c.heading,
+			recipe, err := manual.Recipe(os.DirFS("../.."), "docs/guides/providers/"+c.page, c.heading,
 				append(c.replacements, c.host, provider.URL, "CLIENT-ID", "gateway", "{valueFrom: {env: CORP_SECRET}}", "secret")...)
 			if err != nil {
 				t.Fatal(err)

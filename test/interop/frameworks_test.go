@@ -26,7 +26,7 @@ func listFrameworks() []framework {
 
 func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/start/build-an-agent.md")
+	page, err := os.ReadFile("../../docs/reference/frameworks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
 		}
 		block := regexp.MustCompile("```(js|python)\n" + regexp.QuoteMeta(string(code)) + "```\n")
 		if !block.Match(page) {
-			t.Errorf("docs/start/build-an-agent.md has no code block that equals frameworks/%s: copy the file there", f.file)
+			t.Errorf("docs/reference/frameworks.md has no code block that equals frameworks/%s: copy the file there", f.file)
 		}
 	}
 }

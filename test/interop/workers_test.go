@@ -67,7 +67,8 @@ func TestCloudflareWorkersOAuthProvider(t *testing.T) {
 			"access_token": assertion, "issued_token_type": r.PostFormValue("requested_token_type"), "token_type": "N_A", "expires_in": 120,
 		})
 	}))
-	recipe, err := manual.Recipe(os.DirFS("../.."), "docs/reference/providers.md", "Atlassian", "https://mcp.atlassian.com/v2", server.URL)
+	recipe, err := manual.Recipe(os.DirFS("../.."), "docs/guides/providers/atlassian.md", "Atlassian",
+		"https://mcp.atlassian.com/v2", server.URL)
 	if err != nil {
 		t.Fatal(err)
 	}

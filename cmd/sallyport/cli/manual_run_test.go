@@ -119,7 +119,7 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 	login := httptest.NewUnstartedServer(nil)
 	provider := oauthtest.New("http://"+login.Listener.Addr().String(), oauthtest.OpenID)
 	login.Config.Handler = provider
-	w.writeIDTokens(provider)
+	w.writeIDToken(provider)
 	login.Start()
 	t.Cleanup(login.Close)
 	sample, a := httptest.NewServer(mcpserver.Sample()), w.machines["a"]
@@ -133,16 +133,14 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 	return w
 }
 
-// writeIDTokens saves the ID tokens that a reader's own app has once two users have signed in there.
-func (w *walkthrough) writeIDTokens(provider *oauthtest.Provider) {
-	for _, user := range []string{"ada", "grace"} {
-		token := provider.Sign("JWT", jwt.Claims{
-			Issuer: provider.Issuer(), Subject: user, Audience: jwt.Audience{"CHAT-CLIENT-ID"},
-			IssuedAt: jwt.NewNumericDate(time.Now()), Expiry: jwt.NewNumericDate(time.Now().Add(time.Hour)),
-		})
-		if err := os.WriteFile(filepath.Join(w.dir, user+".jwt"), []byte(token), 0o600); err != nil {
-			w.t.Fatal(err)
-		}
+// writeIDToken saves the ID token that a reader's own app has once a user has signed in there.
+func (w *walkthrough) writeIDToken(provider *oauthtest.Provider) {
+	token := provider.Sign("JWT", jwt.Claims{
+		Issuer: provider.Issuer(), Subject: "ada", Audience: jwt.Audience{"CHAT-CLIENT-ID"},
+		IssuedAt: jwt.NewNumericDate(time.Now()), Expiry: jwt.NewNumericDate(time.Now().Add(time.Hour)),
+	})
+	if err := os.WriteFile(filepath.Join(w.dir, "ada.jwt"), []byte(token), 0o600); err != nil {
+		w.t.Fatal(err)
 	}
 }
 

@@ -129,7 +129,8 @@ func TestManualDeclaresEachResourceOnce(t *testing.T) {
 	inDemo := len(declared)
 	for _, page := range manualPages(t) {
 		// A reader follows only one of the recipes, and the reference only shows the form of a document.
-		if !strings.HasPrefix(page.Path, "docs/") || page.Path == "docs/reference/providers.md" || page.Path == "docs/reference/resources.md" {
+		isRecipe := strings.HasPrefix(page.Path, "docs/guides/providers/") || page.Path == "docs/reference/providers.md"
+		if !strings.HasPrefix(page.Path, "docs/") || isRecipe || page.Path == "docs/reference/resources.md" {
 			continue
 		}
 		for _, block := range page.Blocks {

@@ -9,7 +9,7 @@ import (
 // recipeGrace is the provisioning.grace with which SCIM starts. It lets a Friday's mistake in the directory be corrected on Monday.
 const recipeGrace = manifest.Duration(72 * time.Hour)
 
-// recipe is how to set up sign-in with one product. docs/reference/providers.md has the longer versions, with SCIM and token exchange.
+// recipe is how to set up sign-in with one product. docs/guides/providers has the longer versions, with SCIM.
 type recipe struct {
 	ID, Title string
 	// Steps are done at the provider. Text in backquotes is shown as code.
