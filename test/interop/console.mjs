@@ -293,7 +293,6 @@ step('a command in the place of a URL leads to the host', async () => {
 step('the overview counts denials, and policies read as sentences', async () => {
   await page.goto('/console/');
   await sees(/^[1-9]/, page.locator('.tile', { hasText: 'Denied' }));
-  await picture('overview');
   await picture('phone', phone);
   await page.goto('/console/policies');
   await sees('The agent Newcomer may use the tool query_ledger of ledger.');
