@@ -38,7 +38,7 @@ func TestCredentialLabelsKeepTheCause(t *testing.T) {
 		{Credential{Subject: ada, State: "active", Needs: NeedsUser, Problem: "401"}, "must reconnect", "401"},
 		{Credential{Subject: ada, State: "uncertain"}, "must reconnect", "its refresh token may have been spent"},
 		{Credential{Subject: ada, State: "ended", Problem: "invalid_grant"}, "must reconnect", "invalid_grant"},
-		{Credential{Subject: ada, State: "ended", Upstream: "@corp"}, "must sign in again", "the authorization server refused its refresh token"},
+		{Credential{Subject: ada, State: "ended", Upstream: "@a"}, "must sign in again", "the authorization server refused its refresh token"},
 		{Credential{Subject: ada, State: "aside", AsideUntil: deadline}, "recoverable until 2030-01-02 03:04 UTC", ""},
 		{Credential{Subject: "gateway", State: "active", Needs: NeedsOperator}, "failing", ""},
 		{Credential{Subject: "gateway", State: "revoked", Needs: NeedsOperator}, "revoked", ""},
