@@ -30,6 +30,8 @@ type Agent struct {
 	PinnedTools []string `cbor:"13,keyasint,omitempty" team:"free"`
 	// ReturnURL is the page of the agent's app to which users return after they have connected an account.
 	ReturnURL string `cbor:"14,keyasint,omitempty" since:"12"`
+	// SelfServiceMillis is the longest lifetime of the tokens that users create for themselves. If it is 0, they cannot create any.
+	SelfServiceMillis int64 `cbor:"15,keyasint,omitempty" since:"13"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty" team:"free"`
 }
@@ -100,6 +102,9 @@ func (c *PutAgent) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	put(tx, tableAgents, &c.Agent)
+	if ok && c.Agent.SelfServiceMillis < old.SelfServiceMillis {
+		limitSelfIssued(tx, c.Time, &c.Agent)
+	}
 	return nil, nil
 }
 

@@ -26,12 +26,19 @@ type GatewayToken struct {
 	SeenBy string `cbor:"11,keyasint,omitempty"`
 	// ReplacedBy is the id of the token that this one was rotated to.
 	ReplacedBy string `cbor:"12,keyasint,omitempty"`
+	// SelfIssued is true if User has created the token: see selfservice.go. Session is then their sign-in, in the form of Session.Provider.
+	SelfIssued bool   `cbor:"13,keyasint,omitempty" since:"13"`
+	Session    string `cbor:"14,keyasint,omitempty" since:"13"`
 }
 
 // PutGatewayToken records a new gateway token.
 type PutGatewayToken struct {
 	Time  int64        `cbor:"1,keyasint"`
 	Token GatewayToken `cbor:"2,keyasint"`
+	// BrowserSession is the id of the session in which a user creates their own token, and is empty for an operator's. With it, the command
+	// fails with ErrRevoked if that session or the agent's offer has ended, with ErrInvalid if the agent does not allow the lifetime, with
+	// ErrExists if the user has a valid token of that name, and with ErrConflict if they have MaxSelfIssuedTokens.
+	BrowserSession string `cbor:"3,keyasint,omitempty" since:"13"`
 }
 
 func (c *PutGatewayToken) apply(tx *txn) (any, error) {
@@ -45,13 +52,19 @@ func (c *PutGatewayToken) apply(tx *txn) (any, error) {
 	if _, ok := store.First(tx.db, gatewayTokensByHash, string(t.Hash[:])); ok {
 		return nil, ErrExists
 	}
-	if _, ok := store.Get(tx.db, tableAgents, t.Agent); !ok {
+	agent, ok := store.Get(tx.db, tableAgents, t.Agent)
+	if !ok {
 		return nil, ErrNotFound
 	}
 	if u, ok := store.Get(tx.db, tableUsers, t.User); t.User != "" && !ok {
 		return nil, ErrNotFound
 	} else if ok && tx.view().refusesGrantTo(u) {
 		return nil, ErrRevoked
+	}
+	if c.BrowserSession != "" {
+		if err := c.prepareSelfIssued(tx, agent); err != nil {
+			return nil, err
+		}
 	}
 	t.RevokedIndex = 0
 	if err := stamp(tx, c.Time, &t.Meta, nil, nil); err != nil {
@@ -72,6 +85,9 @@ func (v View) CheckGatewayToken(t *GatewayToken, now int64) error {
 			return ErrRevoked
 		}
 	}
+	if t.Session != "" && v.Revoked(RevokeSession, t.Session, Now) { // once it is committed, the token itself is revoked
+		return ErrRevoked
+	}
 	if t.ExpireTime != 0 && t.ExpireTime <= now {
 		return ErrExpired
 	}
@@ -86,7 +102,7 @@ func tokenExists(tx *txn, id string) bool {
 }
 
 // RotateGatewayToken issues a replacement token with the same agent, user, upstreams and name. It fails with ErrConflict if the old token
-// has already been rotated.
+// has already been rotated, and with ErrInvalid if it is self-issued.
 type RotateGatewayToken struct {
 	Time int64 `cbor:"1,keyasint"`
 	// Old is the id of the token to replace. Its expiry is brought forward to EndTime, in Unix milliseconds.
@@ -116,6 +132,8 @@ func (c *RotateGatewayToken) apply(tx *txn) (any, error) {
 	}
 	view := tx.view()
 	switch {
+	case old.SelfIssued:
+		return nil, ErrInvalid
 	case old.ReplacedBy != "":
 		return nil, ErrConflict
 	case view.Revoked(RevokeToken, old.ID, 0), view.Revoked(RevokeAgent, old.Agent, old.CreateIndex),
@@ -162,6 +180,9 @@ func (c *UseGatewayTokens) apply(tx *txn) (any, error) {
 func markTokensSeenBy(tx *txn, now int64, owner string) {
 	for a := range store.Lookup(tx.db, agentsByOwner, owner) {
 		for t := range store.Lookup(tx.db, gatewayTokensByAgent, a.Name) {
+			if t.SelfIssued {
+				continue // only its user has seen it
+			}
 			next := *t
 			next.SeenBy = owner
 			next.ModifyIndex = tx.index
@@ -208,7 +229,7 @@ func (v View) HasGatewayTokenFor(user string) bool {
 	return ok
 }
 
-// GatewayTokensNamed lists the gateway tokens that have a name.
+// GatewayTokensNamed lists the gateway tokens to which an operator has given a name.
 func (v View) GatewayTokensNamed(name string) iter.Seq[*GatewayToken] {
 	return store.Lookup(v.db, gatewayTokensByName, name)
 }
@@ -241,6 +262,9 @@ func (m *merge) gatewayTokens() error {
 		}
 		put(m.tx, tableGatewayTokens, &next)
 	}
+	for a := range m.archive.Agents() {
+		limitSelfIssued(m.tx, m.opts.Time, a)
+	}
 	return nil
 }
 
@@ -263,7 +287,7 @@ func (m *merge) keepsCurrentTokensOf(agent string) bool {
 func (m *merge) keepsArchivedToken(t *GatewayToken) bool {
 	a, ok := m.archive.Agent(t.Agent)
 	if !m.opts.KeepTokens || !ok || t.CreateIndex <= a.RevokedIndex || m.agentRevoked(a) || m.userRevoked(t.User) ||
-		m.revoked[subject{RevokeToken, t.ID}] {
+		m.revoked[subject{RevokeToken, t.ID}] || m.revoked[subject{RevokeSession, t.Session}] {
 		return false
 	}
 	if u, ok := m.archive.User(t.User); t.User != "" && (!ok || u.HasOwnBlock() || t.CreateIndex <= u.RevokedIndex) {

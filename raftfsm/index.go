@@ -9,13 +9,15 @@ import (
 // Indexes are not stored, so a new one changes no format. An entry takes about 50 bytes on every node, and more if its key is not a string
 // that the record holds anyway. No index enforces unique keys: commands check that before they write.
 var (
-	agentsByClient = store.NewMultiIndex(tableAgents, func(a *Agent) []string { return a.Clients })
-	agentsByOwner  = store.NewIndex(tableAgents, func(a *Agent) string { return a.Owner })
+	agentsByClient    = store.NewMultiIndex(tableAgents, func(a *Agent) []string { return a.Clients })
+	selfServiceAgents = store.NewIndex(tableAgents, func(a *Agent) string { return flagKey(a.OffersSelfService()) })
+	agentsByOwner     = store.NewIndex(tableAgents, func(a *Agent) string { return a.Owner })
 
 	gatewayTokensByHash   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return string(t.Hash[:]) })
 	gatewayTokensByAgent  = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Agent })
 	gatewayTokensByUser   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.User })
-	gatewayTokensByName   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Name })
+	gatewayTokensByName   = store.NewIndex(tableGatewayTokens, (*GatewayToken).nameForOperators)
+	gatewayTokensBySignIn = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Session })
 	replacedGatewayTokens = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return flagKey(t.ReplacedBy != "") })
 
 	adminTokensByHash   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })

@@ -406,6 +406,9 @@ func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 		}
 		agent, _ := before.Agent(x.Agent)
 		want := agent.CreateIndex <= old.index
+		if x.SelfIssued {
+			want = want && !endsSelfIssued(after, x) && now < x.CreateTime+old.AgentOrEmpty(x.Agent).SelfServiceMillis
+		}
 		if p, hasUser := before.IdentityProvider(providerName(x.User)); hasUser {
 			then, ok := old.IdentityProvider(p.Name)
 			want = want && ok && p.sharesIssuerWith(then)
@@ -433,7 +436,7 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 		for x := range after.GatewayTokens() {
 			was, _ := old.GatewayToken(x.ID)
 			known, revoked := before.GatewayTokenByHash(x.Hash)
-			refused := revoked && !valid(before, known)
+			refused := revoked && !valid(before, known) || endsSelfIssued(after, x)
 			if a, ok := before.Agent(x.Agent); ok && a.RevokedIndex != 0 {
 				refused = true
 			}

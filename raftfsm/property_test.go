@@ -54,6 +54,9 @@ func newHistory(t *rapid.T, tb testing.TB, cluster string, highest uint16) *hist
 		}
 	}
 	h.raiseTo(rapid.SampledFrom([]uint16{highest, highest, highest, RecoveryLevel, OldestLevel}).Draw(t, "level"))
+	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(LeaverLevel) && rapid.Bool().Draw(t, "self-service") {
+		h.beginSelfService()
+	}
 	return h
 }
 
@@ -89,6 +92,7 @@ func (h *history) check(before, after View, c Command, res Result) {
 	}
 	h.checkNodes(before, after)
 	h.checkTokens(before, after, c, res)
+	h.checkSelfIssued(after)
 	h.checkCredentials(before, after, c, res)
 	h.checkKeyrings(before, after)
 	h.checkCluster(before, after)

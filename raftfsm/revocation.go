@@ -224,7 +224,7 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 			return nil
 		}
 	case RevokeSession:
-		return revokeSignIn(tx, subject)
+		return revokeSignIn(tx, now, subject)
 	case RevokeUpstream, RevokeEverything:
 		return stop(tx, now, kind, subject)
 	default:

@@ -8,7 +8,7 @@ import (
 
 // When a person leaves, often the only sign is that their identity provider refuses to refresh their sign-in. But providers give the same
 // answer when a sign-in has merely grown old. A refusal therefore ends only what the person gets back by signing in again: see
-// signOutEverywhere. Unlike a revocation, it keeps their connected accounts and their agents' tokens.
+// signOutEverywhere. Unlike a revocation, it keeps their connected accounts and the tokens that operators have issued for them.
 
 // RefusedTime returns when the identity provider refused a person under any of their ids, in Unix milliseconds. It returns 0 if it has
 // not, or if they have signed in since. The user need not be stored.
@@ -53,10 +53,11 @@ func refuseUser(tx *txn, now int64, id string, attempt *Attempt) error {
 	return signOutEverywhere(tx, now, id)
 }
 
-// signOutEverywhere ends a person's browser sessions, the authorizations of their clients, and the admin tokens of their sign-ins.
+// signOutEverywhere ends a person's browser sessions, their clients' authorizations, their self-issued tokens, and
+// the admin tokens of their sign-ins.
 func signOutEverywhere(tx *txn, now int64, user string) error {
 	for _, id := range tx.view().withAliases(user) {
-		deleteSessionsAndGrants(tx, id)
+		deleteSessionsAndGrants(tx, now, id)
 		for t := range store.Lookup(tx.db, adminTokensByUser, id) {
 			if !t.EndsAtLogout() {
 				continue

@@ -139,7 +139,7 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 			return ErrNotFound
 		}
 	}
-	deleteSessionsAndGrants(tx, id)
+	deleteSessionsAndGrants(tx, now, id)
 	for f := range store.Lookup(tx.db, flowsByUser, id) {
 		f.delete(tx)
 	}
@@ -169,8 +169,10 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 	return nil
 }
 
-// deleteSessionsAndGrants deletes a user's browser sessions, and the codes and authorizations of their clients.
-func deleteSessionsAndGrants(tx *txn, id string) {
+// deleteSessionsAndGrants deletes a user's browser sessions, and the codes and authorizations of their clients. It revokes the
+// tokens that the user has created.
+func deleteSessionsAndGrants(tx *txn, now int64, id string) {
+	revokeSelfIssued(tx, now, tx.view().GatewayTokensFor(id))
 	for s := range store.Lookup(tx.db, sessionsByUser, id) {
 		s.delete(tx)
 	}
@@ -187,9 +189,9 @@ func revokeUsers(tx *txn, now int64, ids []string, asideUntil int64) error {
 	return nil
 }
 
-// revokeSignIn deletes the sessions and authorizations that came from one session at an identity provider. It succeeds even if there are
-// none, because the provider's own tokens may refer to that session.
-func revokeSignIn(tx *txn, provider string) error {
+// revokeSignIn ends the sessions, authorizations and self-issued tokens that came from one session at an identity provider. It succeeds
+// even if there are none, because the provider's own tokens may refer to that session.
+func revokeSignIn(tx *txn, now int64, provider string) error {
 	idp, session, _ := strings.Cut(provider, "#")
 	if _, ok := store.Get(tx.db, tableProviders, idp); !ok || !isValidName(session) {
 		return ErrNotFound
@@ -199,6 +201,7 @@ func revokeSignIn(tx *txn, provider string) error {
 	}
 	removeEach(tx, tableCodes, store.Lookup(tx.db, codesBySignIn, provider))
 	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsBySignIn, provider))
+	revokeSelfIssued(tx, now, tx.view().GatewayTokensFrom(provider))
 	return nil
 }
 

@@ -1,0 +1,115 @@
+package raftfsm
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
+)
+
+// A self-issued token is a gateway token that its user has created in a browser. No operator has vouched for it, so it rests on the user's
+// sign-in, as the authorization of an editor does, and ends in the same events. It ends for good: if it returned with the next sign-in,
+// the victim of a takeover would bring the attacker's token back.
+
+// MaxSelfIssuedTokens is how many valid self-issued tokens a user can have.
+const MaxSelfIssuedTokens = 20
+
+// OffersSelfService reports whether users may create tokens of the agent now.
+func (a *Agent) OffersSelfService() bool { return a.SelfServiceMillis > 0 && !a.IsBlocked() }
+
+// SelfServiceAgents lists by name the agents of which users may create tokens now.
+func (v View) SelfServiceAgents() iter.Seq[*Agent] {
+	return store.Lookup(v.db, selfServiceAgents, flagKey(true))
+}
+
+// GatewayTokensFrom lists the self-issued tokens that derive from a sign-in, which has the form of Session.Provider.
+func (v View) GatewayTokensFrom(signIn string) iter.Seq[*GatewayToken] {
+	return store.Lookup(v.db, gatewayTokensBySignIn, signIn)
+}
+
+// prepareSelfIssued checks a token that a user creates, and binds it to their sign-in. The session must still exist, because a revocation
+// of the user ends only the tokens that were committed before it.
+func (c *PutGatewayToken) prepareSelfIssued(tx *txn, agent *Agent) error {
+	t := &c.Token
+	session, ok := store.Get(tx.db, tableSessions, c.BrowserSession)
+	if !ok || session.User != t.User || !agent.OffersSelfService() {
+		return ErrRevoked
+	}
+	if t.ExpireTime <= c.Time || t.ExpireTime > c.Time+agent.SelfServiceMillis {
+		return ErrInvalid
+	}
+	valid, ended := tx.view().selfIssuedTokensOf(t.User, c.Time)
+	if slices.ContainsFunc(valid, func(other *GatewayToken) bool { return other.Name == t.Name }) {
+		return ErrExists
+	}
+	if len(valid) >= MaxSelfIssuedTokens {
+		return ErrConflict
+	}
+	// Revoked tokens otherwise stay until they expire, so a user could grow the state by creating and ending them in a loop.
+	if excess := len(ended) - MaxSelfIssuedTokens; excess > 0 {
+		slices.SortStableFunc(ended, func(a, b *GatewayToken) int { return cmp.Compare(a.ModifyIndex, b.ModifyIndex) })
+		removeEach(tx, tableGatewayTokens, slices.Values(ended[:excess]))
+	}
+	t.SelfIssued, t.Session = true, session.Provider
+	return nil
+}
+
+func (v View) selfIssuedTokensOf(user string, now int64) (valid, ended []*GatewayToken) {
+	for t := range v.GatewayTokensFor(user) {
+		switch {
+		case !t.SelfIssued:
+		case v.CheckGatewayToken(t, now) == nil:
+			valid = append(valid, t)
+		default:
+			ended = append(ended, t)
+		}
+	}
+	return valid, ended
+}
+
+// revokeSelfIssued revokes the self-issued ones among some tokens.
+func revokeSelfIssued(tx *txn, now int64, tokens iter.Seq[*GatewayToken]) {
+	for t := range tokens {
+		if !t.SelfIssued || t.RevokedIndex != 0 {
+			continue
+		}
+		next := *t
+		next.RevokedIndex = tx.index
+		next.ModifyIndex, next.ModifyTime = tx.index, now
+		put(tx, tableGatewayTokens, &next)
+	}
+}
+
+// limitSelfIssued applies an agent's setting to the tokens that users have already created. It changes their records, so that a later,
+// more generous setting brings none of them back.
+func limitSelfIssued(tx *txn, now int64, a *Agent) {
+	tokens := tx.view().GatewayTokensOf(a.Name)
+	if a.SelfServiceMillis == 0 {
+		revokeSelfIssued(tx, now, tokens)
+		return
+	}
+	for t := range tokens {
+		if !t.Outlasts(a) {
+			continue
+		}
+		next := *t
+		next.ExpireTime = t.CreateTime + a.SelfServiceMillis
+		next.ModifyIndex, next.ModifyTime = tx.index, now
+		put(tx, tableGatewayTokens, &next)
+	}
+}
+
+// Outlasts reports whether the token is self-issued, and has a longer lifetime than the agent allows.
+func (t *GatewayToken) Outlasts(a *Agent) bool {
+	return t.SelfIssued && t.ExpireTime-t.CreateTime > a.SelfServiceMillis
+}
+
+// nameForOperators returns the name by which operators can refer to the token. A user's choice must not make the name or the id of another
+// token ambiguous.
+func (t *GatewayToken) nameForOperators() string {
+	if t.SelfIssued {
+		return ""
+	}
+	return t.Name
+}
