@@ -185,6 +185,7 @@ func TestTeamCannotReachOutsideThroughItsOwnNames(t *testing.T) {
 		"spec.onStale":                 upstream(`"onStale":{"serve":"10m"}`),
 		"metadata.labels":              putting("/v1/agents/fin-x", `{"team":"hr"}`, `{}`),
 		"spec.roles.0":                 putting("/v1/agents/fin-x", "", `{"roles":["hr-a"]}`),
+		"spec.selfService":             putting("/v1/agents/fin-x", "", `{"selfService":"1d"}`),
 		"spec.clients":                 putting("/v1/agents/fin-x", "", `{"clients":["x"]}`),
 		"is protected from":            putting("/v1/agents/fin-x", "", `{"roles":["fin-vault"]}`),
 		"spec.agents.0":                putting("/v1/roles/fin-x", "", `{"agents":["hr-a"]}`),

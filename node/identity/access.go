@@ -183,9 +183,9 @@ func (t *verifiedToken) issueIndex() uint64 {
 // applyGatewayToken checks a gateway token, and limits the caller to its lifetime and its upstreams.
 func (c *Caller) applyGatewayToken(view raftfsm.View, record *raftfsm.GatewayToken, validAt time.Time) error {
 	if err := view.CheckGatewayToken(record, validAt.UnixMilli()); errors.Is(err, raftfsm.ErrExpired) {
-		return ErrExpired
+		return withRemedy(ErrExpired, view, record)
 	} else if err != nil {
-		return ErrRevoked
+		return withRemedy(ErrRevoked, view, record)
 	}
 	if expires := time.UnixMilli(record.ExpireTime); record.ExpireTime != 0 && (c.Expires.IsZero() || expires.Before(c.Expires)) {
 		c.Expires = expires

@@ -33,7 +33,7 @@ type pages struct {
 func pagePaths() []string {
 	return []string{
 		userpages.PathLogin, userpages.PathLogout, userpages.PathCallback, userpages.PathCallback + "/{issuer}", userpages.PathConnect,
-		userpages.PathConnect + "/{upstream}", userpages.PathAuthorize, admins.PathConfirm, userpages.PathServers,
+		userpages.PathConnect + "/{upstream}", userpages.PathAuthorize, admins.PathConfirm, userpages.PathServers, userpages.PathTokens,
 		userpages.PathConnect + "/{upstream}" + userpages.SuffixReturn, userpages.PathApprovals, userpages.PathApprovals + "/{id}",
 		authserver.PathMetadata, authserver.PathToken, authserver.PathRegister, authserver.PathRevoke, authserver.PathKeys,
 		authserver.PathConnector,

@@ -17,7 +17,7 @@ var storedAs = map[string]string{
 	"Upstream.OnStale": "StaleMillis", "Upstream.AWS": "Cloud", "Upstream.Google": "Cloud", "Upstream.PrivateKey": "ClientSecret",
 	"Upstream.Algorithm": "PrivateKeyAlg", "Agent.ToolErrors": "RefusalsAsResults", "Agent.Tools": "SearchTools",
 	"Role.ApprovalWebhook": "WebhookGeneration", "Policy.Allow": "Rules", "Redaction.Of": "Arguments",
-	"Upstream.Shared": "SharedAccount",
+	"Upstream.Shared": "SharedAccount", "Agent.SelfService": "SelfServiceMillis",
 }
 
 // teamLimit describes the values of a field with a tag "team", as manifest.Fits defines them.

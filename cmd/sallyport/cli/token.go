@@ -216,9 +216,11 @@ func tokenTable(t *table, tokens []*wire.Token) {
 	}
 }
 
-// remarkOn returns the REMARK cell of a token: its replacement, or the reason to rotate it.
+// remarkOn returns the REMARK cell of a token: its origin, its replacement, or the reason to rotate it.
 func remarkOn(t *wire.Token) string {
 	switch {
+	case t.SelfIssued:
+		return "created by the user"
 	case t.ReplacedBy != "":
 		return "replaced by " + t.ReplacedBy
 	case t.SeenBy != "" && t.State == wire.TokenActive:

@@ -127,6 +127,9 @@ type AgentSpec struct {
 	PinnedTools []string `json:"pinnedTools,omitempty" maxItems:"1024" nullable:"false"`
 	// ReturnURL is the app's page to which users return from the agent's connect links, with `?upstream=NAME`: https, or http to loopback.
 	ReturnURL string `json:"returnURL,omitempty" maxLength:"1024"`
+	// SelfService is the longest lifetime of the tokens that people create for themselves, from 1m to 365d. Without it they cannot create
+	// any, and those that they have created end. Changing it needs the role security.
+	SelfService Duration `json:"selfService,omitzero"`
 }
 
 // The values of AgentSpec.Tools.
@@ -232,6 +235,7 @@ func (a *Agent) Validate() Problems {
 	var p Problems
 	a.validate(KindAgent, a.Spec, &p)
 	a.Spec.Limits.validate("/spec/limits", &p)
+	a.validateSelfService(&p)
 	seen := map[string]bool{}
 	for i, role := range a.Spec.Roles {
 		at := fmt.Sprintf("/spec/roles/%d", i)

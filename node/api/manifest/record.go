@@ -14,6 +14,7 @@ func (a *Agent) Record() raftfsm.Agent {
 		Roles: a.Spec.Roles, Clients: a.Spec.Clients, Limits: raftfsm.Limits(a.Spec.Limits),
 		Owner:             a.Spec.Owner,
 		ReturnURL:         a.Spec.ReturnURL,
+		SelfServiceMillis: time.Duration(a.Spec.SelfService).Milliseconds(),
 		RefusalsAsResults: a.Spec.ToolErrors == ToolErrorsResult, SearchTools: a.Spec.Tools == ToolsSearch, PinnedTools: a.Spec.PinnedTools,
 	}
 }
@@ -24,6 +25,7 @@ func AgentOf(r *raftfsm.Agent) *Agent {
 		Envelope: envelope(KindAgent, r.Name, r.Description, r.Labels, r.Meta),
 		Spec: AgentSpec{
 			Roles: r.Roles, Clients: r.Clients, Limits: Limits(r.Limits), Owner: r.Owner, PinnedTools: r.PinnedTools, ReturnURL: r.ReturnURL,
+			SelfService: Duration(time.Duration(r.SelfServiceMillis) * time.Millisecond),
 		},
 	}
 	if r.SearchTools {

@@ -225,6 +225,8 @@ func documentPointer(parent string, record reflect.Type, field string) string {
 		return parent + "/url"
 	case "Rules":
 		return parent + "/allow"
+	case "SelfServiceMillis":
+		return parent + "/selfService"
 	case "StaleMillis":
 		return parent + "/onStale"
 	case "WebhookGeneration":

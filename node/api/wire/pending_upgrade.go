@@ -46,6 +46,7 @@ var featuresOfLevel = map[uint16][]string{
 		"the condition for a replaced provisioning token",
 		"sessions that outlast a retired node",
 		"shared accounts",
+		"self-service tokens",
 		"deny rules",
 		"rules for everyone",
 	},

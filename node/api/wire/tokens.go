@@ -31,6 +31,7 @@ type Token struct {
 	// SeenBy names a former owner of the agent who may still know the token.
 	SeenBy     string `json:"seenBy,omitempty" doc:"An owner of the agent who has left since the token was issued: rotate it."`
 	ReplacedBy string `json:"replacedBy,omitempty" doc:"The id of the token that replaced this one."`
+	SelfIssued bool   `json:"selfIssued,omitempty" doc:"The user has created the token, through the agent's selfService."`
 }
 
 // TokenRequest is the body of a request to issue a gateway token.

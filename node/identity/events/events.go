@@ -201,13 +201,16 @@ func recordsAbout[T any](p *raftfsm.IdentityProvider, about target, fromSession,
 	return found
 }
 
-// userOf returns the user of a provider session, or "" if no session, authorization or admin token derives from it.
+// userOf returns the user of a provider session, or "" if no session, authorization or token derives from it.
 func userOf(view raftfsm.View, session string) string {
 	for s := range view.SessionsFrom(session) {
 		return s.User
 	}
 	for a := range view.AuthorizationsFrom(session) {
 		return a.User
+	}
+	for t := range view.GatewayTokensFrom(session) {
+		return t.User
 	}
 	for t := range view.AdminTokensFrom(session) {
 		return t.User

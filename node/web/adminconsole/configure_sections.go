@@ -55,6 +55,14 @@ func formSections() map[string]formSection {
 				},
 			},
 		},
+		"self-service": {
+			kind: manifest.KindAgent, page: "agents/show", title: "Self-service tokens of",
+			introduction: "People can create their own tokens of this agent, for scripts and other programs without a browser. " +
+				"Such a token can do only what both the agent and the person may do.",
+			fields: []fieldCaption{
+				{"selfService", "Longest lifetime", "Such as `30d`. Emptying the field ends all tokens that people have created."},
+			},
+		},
 		"redaction": {
 			kind: manifest.KindRedaction, title: "Redaction",
 			introduction: "A redaction hides personal data before a model or a server sees it.",

@@ -21,6 +21,8 @@ type Access interface {
 	// End revokes one token or authorization on every node. EndAll revokes all of the user's access.
 	End(ctx context.Context, user, token string) error
 	EndAll(ctx context.Context, user string) error
+	// IssueToken audits and commits a token that a user creates for themselves.
+	IssueToken(context.Context, *raftfsm.PutGatewayToken) error
 	// SignOutConsole revokes the admin console's tokens that belong to the request's browser or came from its session.
 	SignOutConsole(r *http.Request, session *raftfsm.Session) error
 	// Disconnect revokes the user's credential for an upstream. Connected records that the user has connected one.
@@ -53,6 +55,8 @@ type actor struct {
 	ID, Since          string
 	Name, Detail, Last string
 	FormToken          string
+	// Expires is empty, except for a gateway token.
+	Expires string
 }
 
 // actors lists the agents with a gateway token for the signed-in user, the apps that this user has authorized, and the other agents that
@@ -62,9 +66,7 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	var list []actor
 	for t := range view.GatewayTokensFor(v.user.ID) {
 		if view.CheckGatewayToken(t, c.now().UnixMilli()) == nil {
-			list = append(list, actor{
-				ID: t.ID, Name: t.Agent, Detail: "An agent, with a token that an administrator issued for you", Since: formatTime(t.CreateTime),
-			})
+			list = append(list, actorOfToken(t))
 		}
 	}
 	for a := range view.AuthorizationsOf(v.user.ID) {
@@ -82,6 +84,23 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	list = append(list, recentActors(view, v.user.ID, uses)...)
 	slices.SortStableFunc(list, func(a, b actor) int { return strings.Compare(a.Name, b.Name) })
 	return list
+}
+
+func actorOfToken(t *raftfsm.GatewayToken) actor {
+	a := actor{ID: t.ID, Name: t.Agent, Detail: "An agent with a token for you", Since: formatTime(t.CreateTime)}
+	switch {
+	case t.SelfIssued:
+		a.Name, a.Detail = t.Name, "A token that you created for the agent "+t.Agent
+	case t.Name != "":
+		a.Detail += ", named " + t.Name
+	}
+	if t.SelfIssued && len(t.Upstreams) > 0 { // an operator's list may name servers that are hidden from the user
+		a.Detail += " (only " + strings.Join(t.Upstreams, ", ") + ")"
+	}
+	if t.ExpireTime != 0 {
+		a.Expires = formatTime(t.ExpireTime)
+	}
+	return a
 }
 
 // recentActors lists the agents that have called with a presented or traded token, of which the state has no record.

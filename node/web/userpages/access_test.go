@@ -33,6 +33,12 @@ func (a *access) End(ctx context.Context, user, token string) error {
 	return a.revoke(ctx, raftfsm.RevokeToken, token)
 }
 
+// IssueToken implements Access.
+func (a *access) IssueToken(ctx context.Context, c *raftfsm.PutGatewayToken) error {
+	_, err := a.state.Apply(ctx, c)
+	return err
+}
+
 // Disconnect implements Access.
 func (a *access) Disconnect(_ context.Context, user, upstream string) error {
 	a.disconnected = append(a.disconnected, user+" "+upstream)

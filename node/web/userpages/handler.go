@@ -116,6 +116,8 @@ func New(conf Config) *Handler {
 	c.routes.HandleFunc("POST "+PathConnect+"/{upstream}", c.handleConnectForm)
 	c.routes.HandleFunc("GET "+PathConnect+"/{upstream}"+SuffixReturn, c.returnAfterSignIn)
 	c.routes.HandleFunc("GET "+PathServers, c.servers)
+	c.routes.HandleFunc("GET "+PathTokens, c.showTokenForm)
+	c.routes.HandleFunc("POST "+PathTokens, c.handleTokenForm)
 	c.routes.HandleFunc("GET /{$}", c.home)
 	c.routes.HandleFunc("GET "+PathStyle, style)
 	return c

@@ -34,6 +34,7 @@ type overview struct {
 	Searchable bool
 	More       int
 	Actors     []actor
+	Offers     []tokenOffer
 	FormToken  string
 }
 
@@ -50,6 +51,7 @@ func (c *Handler) list(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	page := overview{Search: strings.TrimSpace(r.FormValue("q")), Actors: c.actors(r.Context(), v), FormToken: v.FormToken}
+	page.Offers = c.tokenOffers(v)
 	var held, others []connection
 	usable := c.access.Usable(v.user.ID, raftfsm.AgentInteractive)
 	for u := range c.store.Read().Upstreams() {

@@ -60,6 +60,7 @@ func parsePages() map[string]*template.Template {
 	pages := map[string]*template.Template{}
 	for _, name := range []string{
 		"choose", "connected", "consent", "enter", "leave", "list", "message", "servers", "setup", "share", "shared", "signout",
+		"token", "token_form",
 	} {
 		pages[name] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/entry.html", "pages/"+name+".html"))
 	}

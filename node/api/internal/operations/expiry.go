@@ -54,6 +54,9 @@ func expiresSoon(createTime, expireTime int64, now time.Time) bool {
 
 func tokenRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	for t := range v.GatewayTokens() {
+		if t.SelfIssued {
+			continue // only its user can replace it
+		}
 		isInUse := now.Sub(time.UnixMilli(t.UseTime)) < recentUse && t.ReplacedBy == ""
 		if isInUse && expiresSoon(t.CreateTime, t.ExpireTime, now) && lookup.GatewayTokenState(v, t, now) == wire.TokenActive {
 			risks = append(risks, wire.Risk{

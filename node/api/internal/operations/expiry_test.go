@@ -19,6 +19,11 @@ func TestDoctorAnnouncesWhatExpires(t *testing.T) {
 			}
 		}
 	}
+	selfIssued := func(s testState) {
+		token := raftfsm.GatewayToken{ID: "gt-1", Hash: [32]byte{1}, Agent: "A", SelfIssued: true}
+		token.UseTime, token.ExpireTime = s.now.Add(79*day).UnixMilli(), s.now.Add(90*day).UnixMilli()
+		s.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}, &raftfsm.PutGatewayToken{Time: s.now.UnixMilli(), Token: token})
+	}
 	adminToken := func(s testState) {
 		token := raftfsm.AdminToken{ID: "at-1", Hash: [32]byte{1}, Role: "operator", ExpireTime: s.now.Add(90 * day).UnixMilli()}
 		s.Must(&raftfsm.PutAdminToken{Time: s.now.UnixMilli(), Token: token})
@@ -46,6 +51,7 @@ func TestDoctorAnnouncesWhatExpires(t *testing.T) {
 	}{
 		"a token in use":           {gatewayToken(90*day, 79*day), 80 * day, "this token of agent A is in use"},
 		"a token with time left":   {gatewayToken(90*day, 69*day), 70 * day, ""},
+		"a self-issued token":      {selfIssued, 80 * day, ""},
 		"an unused token":          {gatewayToken(90*day, 0), 80 * day, ""},
 		"a short-lived token":      {gatewayToken(time.Hour, time.Minute), 59 * time.Minute, ""},
 		"a pipeline's admin token": {adminToken, 80 * day, "this admin token (operator)"},

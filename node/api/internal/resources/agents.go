@@ -34,6 +34,7 @@ func (a *API) agents() resource[manifest.Agent] {
 				warnings = append(warnings, "the agent has been revoked: its clients stay suspended until `sallyport admit agent "+next.Name+"`")
 			}
 			warnings = append(warnings, ownerWarnings(v, &next)...)
+			warnings = append(warnings, a.selfServiceWarnings(v, &next)...)
 			if !exists {
 				warnings = append(warnings, a.adviseSearch(v, &next)...)
 			}
@@ -64,6 +65,21 @@ func agentOf(v raftfsm.View, r *raftfsm.Agent) *manifest.Agent {
 		agent.Status.Revoked = wire.Time(r.RevokedTime)
 	}
 	return agent
+}
+
+// selfServiceWarnings warns if the agent's selfService has no effect yet, or shortens the tokens that people have.
+func (a *API) selfServiceWarnings(v raftfsm.View, next *raftfsm.Agent) []string {
+	if next.SelfServiceMillis == 0 {
+		return nil
+	}
+	if v.AgentOrEmpty(next.Name).IsBlocked() {
+		return []string{"the agent has been revoked: people cannot create tokens until `sallyport admit agent " + next.Name + "`"}
+	}
+	isShortened := func(t *raftfsm.GatewayToken) bool { return t.Outlasts(next) && v.CheckGatewayToken(t, a.Now()) == nil }
+	if n := lookup.CountIf(v.GatewayTokensOf(next.Name), isShortened); n > 0 {
+		return []string{"the new selfService permanently shortens " + wire.Count(n, "token") + " that people have created"}
+	}
+	return nil
 }
 
 // ownerWarnings warns if the agent's owner has left.

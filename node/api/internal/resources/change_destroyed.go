@@ -25,7 +25,7 @@ func destroyedBy(e *edit, before, after raftfsm.View, now time.Time) (lost wire.
 		return func(t *raftfsm.GatewayToken) bool { return lookup.GatewayTokenState(v, t, now) == wire.TokenActive }
 	}
 	switch {
-	case e.Kind == manifest.KindAgent && e.Outcome == wire.Deleted:
+	case e.Kind == manifest.KindAgent:
 		compare(wire.LostGatewayToken, func(v raftfsm.View) int { return lookup.CountIf(v.GatewayTokensOf(e.Name), isActive(v)) })
 	case e.Kind == manifest.KindUpstream:
 		compare(wire.LostToolApproval, func(v raftfsm.View) int {

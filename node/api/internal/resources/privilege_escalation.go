@@ -92,11 +92,14 @@ func ownerOnlyField(v raftfsm.View, c raftfsm.Command) string {
 	return ""
 }
 
-// protectedBy describes the protected role, label or user that c touches, or returns "" if there is none. It checks the old record as well
+// protectedBy describes the protected field, role, label or user that c touches, or returns "". It checks the old record as well
 // as the new one, or an operator could delete and recreate a record to remove its protection.
 func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 	switch c := c.(type) {
 	case *raftfsm.PutAgent:
+		if c.Agent.SelfServiceMillis != v.AgentOrEmpty(c.Agent.Name).SelfServiceMillis {
+			return "spec.selfService of agent " + c.Agent.Name
+		}
 		return cmp.Or(protectedAgent(v, &c.Agent), protectedAgent(v, v.AgentOrEmpty(c.Agent.Name)))
 	case *raftfsm.DeleteAgent:
 		return protectedAgent(v, v.AgentOrEmpty(c.Name))

@@ -95,6 +95,9 @@ func (a *API) rotatableToken(ctx context.Context, reference string) (*raftfsm.Ga
 	switch {
 	case !ok:
 		return nil, huma.Error409Conflict(ids[0] + " is not a gateway token: only gateway tokens can be rotated")
+	case old.SelfIssued:
+		return nil, huma.Error409Conflict(fmt.Sprintf("token %s was created by its user, and cannot be rotated: "+
+			"ask them to create a new one at /connect, and end this one with `sallyport revoke token %[1]s`", old.ID))
 	case old.ReplacedBy != "":
 		return nil, huma.Error409Conflict(fmt.Sprintf("token %s has been replaced by %s: rotate that one", old.ID, old.ReplacedBy))
 	}

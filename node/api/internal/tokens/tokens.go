@@ -77,7 +77,7 @@ func (a *API) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
 	return &wire.Token{
 		ID: t.ID, Agent: t.Agent, User: t.User, Upstreams: t.Upstreams, State: lookup.GatewayTokenState(v, t, a.Clock()),
 		Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime), Name: t.Name, LastUsed: wire.Time(t.UseTime), SeenBy: t.SeenBy,
-		ReplacedBy: t.ReplacedBy,
+		ReplacedBy: t.ReplacedBy, SelfIssued: t.SelfIssued,
 	}
 }
 

@@ -1,0 +1,150 @@
+package server
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+const selfServiceSpec = `{"roles":["r"],"selfService":"30d"}`
+
+func newSelfService(t *testing.T) (*fixture, *callers) {
+	n := launch(t)
+	c := newCallers(t, n)
+	c.apply("Agent", "agents/Scripts", selfServiceSpec)
+	return n, c
+}
+
+// submitTokenForm signs a user in, with their name as the provider's session, and asks for a token named laptop.
+func (c *callers) submitTokenForm(user string, servers ...string) page {
+	c.t.Helper()
+	c.company.signsIn(user, user)
+	b := c.browse()
+	b.fill = url.Values{"name": {"laptop"}, "lifetime": {"7d"}, "server": servers}
+	return b.press(b.open("/tokens"), "create")
+}
+
+func (c *callers) createOwnToken(user string, servers ...string) *platform {
+	c.t.Helper()
+	shown := c.submitTokenForm(user, servers...)
+	text := regexp.MustCompile(`spt_[\w-]+`).FindString(shown.text)
+	_, hash, err := crypto.ParseToken(text)
+	if err != nil {
+		c.t.Fatalf("the page shows no token: %s", shown.text)
+	}
+	record, _ := c.nodes[0].cluster.Read().GatewayTokenByHash(hash)
+	return &platform{c: c, name: "Scripts", id: record.ID, token: text}
+}
+
+func TestSelfIssuedTokenCanDoNoMoreThanAgentAndUser(t *testing.T) {
+	t.Parallel()
+	n, c := newSelfService(t)
+	for _, name := range []string{"no-scripts", "no-alice", "unchosen"} {
+		c.apply("Upstream", "upstreams/"+name, `{"url":"`+c.notes.URL+`"}`)
+	}
+	own := c.createOwnToken("alice", "notes", "no-scripts", "no-alice")
+	cedar, err := json.Marshal(`forbid (principal == Agent::"Scripts", action, resource in Upstream::"no-scripts");
+		forbid (principal == User::"corp#alice", action, resource in Upstream::"no-alice");
+		forbid (principal == User::"corp#guest", action, resource);`)
+	succeeds(t, err)
+	c.apply("Policy", "policies/limits", `{"cedar":`+string(cedar)+`}`)
+	assertion := func(user string) map[string]string {
+		claims := c.company.claims(user, map[string]any{"azp": nil, "client_id": "Scripts", "exp": time.Now().Add(5 * time.Minute).Unix()})
+		signed := c.company.Sign("oauth-id-jag+jwt", claims)
+		return map[string]string{"grant_type": "urn:ietf:params:oauth:grant-type:jwt-bearer", "assertion": signed}
+	}
+	own.ask(n, "invalid_grant", assertion("bob"))
+	own.exchange(n, "invalid_request", c.company.access("bob", nil), "access_token", nil)
+	tokens := []string{
+		own.token, own.ask(n, "", map[string]string{"grant_type": "client_credentials"}), own.ask(n, "", assertion("alice")),
+		own.exchange(n, "", c.company.access("alice", nil), "access_token", nil),
+	}
+	for _, token := range tokens {
+		c.opens("notes", token)
+		for _, name := range []string{"no-scripts", "no-alice", "unchosen"} {
+			_, body := c.try(n, name, token)
+			hold(t, "a refusal at "+name, !strings.Contains(body, `"done"`), body)
+		}
+		resp, _ := c.post(n, "/tokens", url.Values{"name": {"next"}, "lifetime": {"7d"}}, "Authorization", "Bearer "+token)
+		hold(t, "that a token creates no token", resp.StatusCode == http.StatusForbidden, resp.StatusCode)
+	}
+
+	c.company.signsIn("guest", "")
+	guest := c.browse()
+	guest.shows(guest.open("/tokens"), http.StatusForbidden, "You cannot create this token")
+	hold(t, "no offer to a user without servers", !strings.Contains(guest.open("/connect").text, "Create a token"))
+
+	c.apply("Agent", "agents/Scripts", `{"roles":["r"]}`)
+	c.apply("Agent", "agents/Scripts", selfServiceSpec)
+	for _, token := range tokens {
+		c.closed("notes", token, "revoked")
+	}
+}
+
+func TestSelfIssuedTokenLosesItsOpenCalls(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*fixture, *callers){
+		"revoked user":    func(_ *fixture, c *callers) { c.ends("user", "corp#alice") },
+		"revoked agent":   func(_ *fixture, c *callers) { c.ends("agent", "Scripts") },
+		"removed setting": func(_ *fixture, c *callers) { c.apply("Agent", "agents/Scripts", `{"roles":["r"]}`) },
+		"revoked session": func(n *fixture, _ *callers) {
+			n.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "rv-1", Kind: raftfsm.RevokeSession, Subject: "corp#alice"}})
+		},
+		"refused sign-in": func(n *fixture, c *callers) {
+			c.company.renews(3600, false)
+			n.admin(http.MethodPost, "/v1/credentials/"+url.PathEscape("@corp:user/corp#alice")+"/refresh", "{}")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, c := newSelfService(t)
+			c.provider("corp", c.company, `,"scopes":["offline_access"]`)
+			own := c.createOwnToken("alice")
+			open := n.stream(c.rt, n.modern("notes", "7", "slow", "{}", "Authorization", "Bearer "+own.token))
+			hold(t, "the first event", open.next() == note)
+			end(n, c)
+			last := strings.Join(open.rest(), "")
+			hold(t, "the call to end as revoked", strings.Contains(last, "revoked"), last)
+			c.closed("notes", own.token, publicAddress+"/connect")
+			c.opens("notes", n.token)
+		})
+	}
+}
+
+func TestSelfIssuedTokenAsOperatorsSeeIt(t *testing.T) {
+	t.Parallel()
+	n, c := newSelfService(t)
+	own := c.createOwnToken("alice")
+	hold(t, "an audit record of the issue", slices.ContainsFunc(n.records(audit.Filter{}), func(r audit.Record) bool {
+		return r.Change == "issue" && r.Subject == "token/"+own.id && r.User == "corp#alice" && r.Agent == "Scripts"
+	}))
+	n.wants(n.admin(http.MethodGet, "/v1/tokens?agent=Scripts", ""), http.StatusOK, `"selfIssued":true`)
+	n.wants(n.admin(http.MethodPost, "/v1/tokens/"+own.id+"/rotate", "{}"), http.StatusConflict, "created by its user")
+	n.wants(n.admin(http.MethodPost, "/v1/tokens", `{"agent":"A","name":"laptop"}`), http.StatusCreated, "")
+	n.wants(n.admin(http.MethodPost, "/v1/tokens/laptop/rotate", "{}"), http.StatusCreated, `"agent":"A"`)
+
+	o := c.operator(n)
+	o.post("signin", "token="+n.owner)
+	shown := o.open(o.base + "agents/show?name=Scripts")
+	o.shows(shown, http.StatusOK, "created by the user")
+	o.shows(shown, http.StatusOK, "Change self-service")
+	hold(t, "no offer to rotate", !strings.Contains(shown.text, "tokens/rotate"))
+	submit := o.openSection("section=self-service&name=Scripts", "Longest lifetime")
+	o.shows(submit("selfService="), http.StatusOK, "destroys permanently: 1 gateway token")
+	preview := submit("selfService=2d")
+	o.shows(preview, http.StatusOK, "permanently shortens 1 token")
+	o.shows(o.applyProposal(preview), http.StatusOK, "for up to 2d")
+	c.opens("notes", own.token)
+
+	n.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Scripts", SelfServiceMillis: 1}})
+	c.closed("notes", own.token, "the token has expired: create a new token at "+publicAddress+"/connect")
+}

@@ -1,0 +1,22 @@
+package useraccess
+
+import (
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestSelfIssuedTokenNeedsItsAuditRecord(t *testing.T) {
+	log, err := audit.Open(audit.Config{Dir: t.TempDir(), Node: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	withoutCluster := Access{Audit: log} // an attempt to commit the token would panic
+	if err := withoutCluster.IssueToken(t.Context(), &raftfsm.PutGatewayToken{}); err == nil {
+		t.Error("IssueToken succeeded although the audit log is closed")
+	}
+}
