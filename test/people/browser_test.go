@@ -47,12 +47,15 @@ var (
 	inputPattern = regexp.MustCompile(`<input type="hidden" name="([^"]*)" value="([^"]*)">`)
 )
 
-func (b *browser) press(button string) {
+func (b *browser) press(button string) { b.submit(button, url.Values{}) }
+
+// submit sends the form that has a button, with the values that the user has entered.
+func (b *browser) submit(button string, values url.Values) {
 	for _, form := range formPattern.FindAllStringSubmatch(b.page.Body.String(), -1) {
 		if !strings.Contains(form[2], `value="`+button+`"`) {
 			continue
 		}
-		values := url.Values{"do": {button}}
+		values.Set("do", button)
 		for _, input := range inputPattern.FindAllStringSubmatch(form[2], -1) {
 			values.Set(input[1], html.UnescapeString(input[2]))
 		}

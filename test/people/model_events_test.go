@@ -27,12 +27,23 @@ func (at *tenant) followRefresh(u *user, c claims) {
 	}
 }
 
-// refuse ends the authorizations of a person's editors. Their other tokens and their accounts stay.
+// refuse ends the authorizations of a person's editors, and the tokens that they have created. Their other tokens and their accounts stay.
 func (m *model) refuse(p *person) {
 	p.isRefused = true
 	for _, t := range m.tokens {
-		if t.user.person == p && t.kind == editorToken {
+		if t.user.person == p && (t.kind == editorToken || t.kind == ownToken) {
 			t.revoked = true
+		}
+	}
+}
+
+// setSelfService also shortens or ends the tokens that people have created. A longer lifetime gives nothing back.
+func (m *model) setSelfService(longest time.Duration) {
+	m.selfService = longest
+	for _, t := range m.tokens {
+		if end := t.issued.Add(longest); t.kind == ownToken && end.Before(t.expires) {
+			t.expires = end
+			t.revoked = t.revoked || longest == 0 || end.Before(time.Now())
 		}
 	}
 }

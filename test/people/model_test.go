@@ -41,7 +41,8 @@ type settings struct {
 	secret      int
 	offline     bool // the scopes include offline_access
 	grace       time.Duration
-	mailPath    string // of the upstream at which users have accounts: rightPath, wrongPath or pruned
+	selfService time.Duration // of the agent scripts
+	mailPath    string        // of the upstream at which users have accounts: rightPath, wrongPath or pruned
 }
 
 const (
@@ -110,6 +111,7 @@ type tokenKind string
 
 const (
 	gatewayToken   tokenKind = "gateway"
+	ownToken       tokenKind = "self-issued"
 	editorToken    tokenKind = "editor's"
 	presentedToken tokenKind = "presented"
 	tradedToken    tokenKind = "traded"

@@ -49,7 +49,7 @@ type world struct {
 }
 
 func (w *world) setUp() {
-	w.settings = settings{issuer: rightPath, mailPath: rightPath, userClaim: "sub"}
+	w.settings = settings{issuer: rightPath, mailPath: rightPath, userClaim: "sub", selfService: 30 * day}
 	w.tenants = map[string]*tenant{}
 	w.newcomers = map[string]int{}
 	w.outside.revoked.Clear()
@@ -66,6 +66,7 @@ func (w *world) setUp() {
 			{"groups": []string{"corp#contractor"}, "tools": []string{"wiki/permit_everyone_but_group"}},
 		}}),
 	)
+	w.applySelfService()
 	w.applyProviders()
 	w.applyUpstreams()
 	w.agents = map[string]*token{"chat": w.issueAgentToken("chat"), "researcher": w.issueAgentToken("researcher")}

@@ -13,7 +13,7 @@ type outline struct {
 }
 
 const (
-	getAccess = "connect | approve-editor | present | trade | redeem-id-jag"
+	getAccess = "connect | approve-editor | create-token | present | trade | redeem-id-jag"
 	signIn    = "sign-in | connect | approve-editor"
 )
 

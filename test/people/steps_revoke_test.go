@@ -89,7 +89,7 @@ func (w *world) revokeLogin(s step) bool {
 }
 
 func (w *world) revokeToken(s step) bool {
-	t := w.latest(s, gatewayToken, editorToken)
+	t := w.latest(s, gatewayToken, ownToken, editorToken)
 	if t == nil || w.caller(t) == nil {
 		return false
 	}

@@ -22,6 +22,7 @@ var choices = map[string][]string{
 	"name":   {staff, contractor, contractor, "other"},
 	"to":     {wrongPath, pruned},
 	"grace":  {"0h", "36h", "36h"},
+	"life":   {"0h", "36h", "720h", "720h"},
 	"hours":  {"25", "25", "97", "193"}, // no sum of these is near a deadline
 }
 
@@ -36,6 +37,8 @@ var actions = []action{
 	{"approve-editor", 4, withClaims, (*world).approveEditor},
 	{"refresh-editor", 4, "who", (*world).refreshEditor},
 	{"issue", 6, "who", (*world).issue},
+	{"create-token", 5, withClaims, (*world).createToken},
+	{"trade-own-token", 3, "who", (*world).tradeOwnToken},
 	{"present", 4, withClaims + " names", (*world).present},
 	{"trade", 4, withClaims, (*world).trade},
 	{"redeem-id-jag", 3, withClaims, (*world).redeemAssertion},
@@ -73,6 +76,7 @@ var actions = []action{
 	{"edit-scopes", 3, "", (*world).editScopes},
 	{"edit-claims", 1, "", (*world).editClaims},
 	{"edit-user-claim", 1, "", (*world).editUserClaim},
+	{"edit-self-service", 2, "life", (*world).editSelfService},
 	{"edit-grace", 3, "grace", (*world).editGrace},
 
 	{"rotate-keys", 1, "", (*world).rotateKeys},
