@@ -197,9 +197,6 @@ func (m *Manager) connectCommand(f *raftfsm.Flow, u *raftfsm.Upstream, got token
 		Issuer: f.Issuer, TokenURL: f.TokenURL, RevocationURL: f.RevocationURL, ClientID: f.ClientID, Account: accountIn(got.IDToken),
 	}
 	c.Header, c.Scheme = u.AccessTokenHeader()
-	if f.Shared {
-		c.ConnectedBy = f.User
-	}
 	if got.ScopeGiven {
 		c.Scope = strings.Join(got.Scopes, " ")
 		old, _ := m.store.Read().Credential(c.ID)

@@ -21,8 +21,9 @@ func (m *Manager) previousRefreshToken(view raftfsm.View, next *raftfsm.Credenti
 		m.log.Info("a user connected a different account, and the authorization server issued no refresh token for it", "credential", next.ID)
 		return crypto.Secret{}
 	}
-	if old.ConnectedBy != next.ConnectedBy && (old.Account == "" || next.Account == "") {
-		return crypto.Secret{} // another administrator has probably chosen another account, which the next refresh would undo
+	// An administrator often reconnects because they have shared their own account by mistake. The next refresh must not bring it back.
+	if next.IsSharedAccount() && (old.Account == "" || next.Account == "") {
+		return crypto.Secret{}
 	}
 	u, _ := view.Upstream(next.Upstream)
 	idle := old.State == raftfsm.CredentialActive && old.Attempt == nil && !view.MayBeSpent(old)
