@@ -271,6 +271,9 @@ func putImported(ctx context.Context, node *client.Client, u importer.Upstream) 
 	if u.Program != nil && old.Spec.Credential.EachUser { // the host's file has the same variables, and users enter their values
 		return client.Applied{Outcome: wire.Unchanged, Resource: old}, nil
 	}
+	if old.Spec.Credential.Shared { // the editor would otherwise act as that account, and no longer as its user
+		return client.Applied{}, errOtherCredential
+	}
 	if old.Spec.Credential.Grant != draft.Spec.Credential.Grant || !u.OAuth {
 		old.Spec.Credential = draft.Spec.Credential
 	}
