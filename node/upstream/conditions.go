@@ -130,7 +130,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 		return nil
 	case u.SecretWithdrawn():
 		add(failed, u.Name, health.Failing, problem, "Restore the secret in Vault and its entry in spec.secretPaths of the Cluster.")
-	case u.SharedAccount && (account.State == health.Failing || reason == ""):
+	case u.SharedAccount && (account.State == health.Failing || !hasToken || reason == ""):
 		all = append(all, account)
 	case u.SharedAccount && reason == raftfsm.FailureRejected:
 		add(failed, u.Name, health.Failing, problem, "Check the shared account at the server, or connect it again at "+ConnectPage(view, u.Name))

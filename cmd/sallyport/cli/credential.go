@@ -137,7 +137,7 @@ func (a *app) credentialDelete() *cobra.Command {
 		Use:   "delete ID",
 		Short: "Revoke a credential, here and at its authorization server",
 		Long: `Revoke a credential, like "revoke credential ID". All nodes stop using it, and it is revoked at its authorization
-server. A user can connect again. For a shared credential, apply its Upstream again.
+server. An account can be connected again. For any other credential, apply its Upstream again.
 
 Many authorization servers revoke all of a user's tokens together. Revocation there waits until the user's last
 connection ends, unless you pass --now.`,

@@ -97,7 +97,7 @@ func (c Credential) StateLabel() string {
 		return string(c.State)
 	case isSignIn, isPersonal && c.Grant.OnBehalf():
 		return labelSignIn
-	case isPersonal, isLost && c.Grant == raftfsm.GrantAuthorizationCode:
+	case isPersonal, c.Subject == raftfsm.SubjectAccount:
 		return labelReconnect
 	}
 	return labelFailing

@@ -40,6 +40,7 @@ func TestCredentialLabelsKeepTheCause(t *testing.T) {
 		{Credential{Subject: ada, State: "ended", Problem: "invalid_grant"}, "must reconnect", "invalid_grant"},
 		{Credential{Subject: ada, State: "ended", Upstream: "@a"}, "must sign in again", "the authorization server refused its refresh token"},
 		{Credential{Subject: ada, State: "aside", AsideUntil: deadline}, "recoverable until 2030-01-02 03:04 UTC", ""},
+		{Credential{Subject: "account", State: "active", Needs: NeedsOperator}, "must reconnect", ""},
 		{Credential{Subject: "gateway", State: "active", Needs: NeedsOperator}, "failing", ""},
 		{Credential{Subject: "gateway", State: "revoked", Needs: NeedsOperator}, "revoked", ""},
 		{Credential{Subject: ada, State: "newer"}, "newer", ""},

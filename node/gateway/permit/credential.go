@@ -157,8 +157,9 @@ func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 	if !t.permit.req.Upstream.Grant.PerUser() || claims == "" || t.containsSecret(claims) {
 		return nil
 	}
-	if t.permit.req.Upstream.SharedAccount {
-		return nil // the caller cannot sign in for that account, so this counts as any other rejection of a shared credential
+	if req := t.permit.req; req.Upstream.SharedAccount { // the caller cannot sign in for that account
+		cause := errors.New("the server wants further claims about the shared account, such as a second factor")
+		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceAskOperator)
 	}
 	if req := t.permit.req; presented.Applies(req.Upstream, req.Caller) {
 		return pipeline.InsufficientClaims("upstream "+req.Upstream.Name+" wants further claims about the user", claims)
@@ -176,11 +177,6 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	if !challenge.InsufficientScope() || len(challenge.Scopes) == 0 || t.containsSecret(strings.Join(challenge.Scopes, " ")) {
 		return nil
 	}
-	if req.Upstream.SharedAccount {
-		cause := fmt.Errorf("the server wants the scopes %s: an administrator must add them to credential.scopes, "+
-			"and connect the shared account again", strings.Join(challenge.Scopes, " "))
-		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceAskOperator)
-	}
 	stored, ok := t.permit.authority.cfg.State.Read().Credential(t.credential.ID)
 	if !ok {
 		stored = &raftfsm.Credential{}
@@ -196,6 +192,11 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	scopes, hasMore := discovery.StepUp(strings.Fields(stored.Scope), challenge)
 	if !hasMore {
 		return nil // asking for scopes that the user already has would be an endless loop
+	}
+	if req.Upstream.SharedAccount {
+		cause := fmt.Errorf("the server wants the scopes %s: an administrator must list them in credential.scopes, "+
+			"and reconnect the shared account", strings.Join(scopes, " "))
+		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceAskOperator)
 	}
 	return t.permit.ConnectRequired(errors.New("the upstream wants the scopes "+strings.Join(scopes, " ")), upstream.Question{Scopes: scopes})
 }
