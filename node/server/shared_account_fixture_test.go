@@ -1,0 +1,160 @@
+package server
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// sharedAccount is a cluster whose upstream crm has credential.shared, but no account yet. alice is an operator, and vic a viewer.
+// Browsers and calls go to the last node.
+type sharedAccount struct {
+	*people
+	node *fixture
+	api  *client.Client
+}
+
+func newSharedAccount(t *testing.T, nodes ...*fixture) *sharedAccount {
+	t.Helper()
+	s := &sharedAccount{people: newPeople(t, onlyModernEra, nodes...), node: nodes[len(nodes)-1], api: nodes[0].apiClient(nodes[0].owner)}
+	s.setAdmins(`"operator":["user:alice"],"viewer":["user:vic"]`)
+	s.configure(true, "")
+	return s
+}
+
+func (s *sharedAccount) setAdmins(members string) {
+	s.t.Helper()
+	s.apply("IdentityProvider", "identityproviders/corp", s.providerSpec(`,"admins":{`+members+`}`))
+}
+
+// crmSpec returns the spec of crm. more is empty, or further members with a leading comma.
+func (s *sharedAccount) crmSpec(isShared bool, more string) string {
+	return fmt.Sprintf(`{"url":"%s/mcp"%s,"credential":{"grant":"authorization_code","issuer":%q,"shared":%t}}`,
+		s.crm.URL, more, s.at.URL, isShared)
+}
+
+func (s *sharedAccount) configure(isShared bool, more string) {
+	s.t.Helper()
+	s.apply("Upstream", "upstreams/crm", s.crmSpec(isShared, more))
+}
+
+// giveToTeam makes crm the server of a team with one member.
+func (s *sharedAccount) giveToTeam(member string) {
+	s.t.Helper()
+	s.apply("Team", "teams/sales", fmt.Sprintf(`{"owns":["upstream/crm"],"admins":["corp#user:%s"],"urls":[%q],"issuers":[%q]}`,
+		member, s.crm.URL, s.at.URL))
+}
+
+// sendIDTokens makes the authorization server name the account that it has authorized last.
+func (s *sharedAccount) sendIDTokens() {
+	s.at.Put(oauthtest.Token, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		plain := httptest.NewRecorder()
+		s.at.ServeToken(plain, r)
+		var response map[string]any
+		if err := json.Unmarshal(plain.Body.Bytes(), &response); err == nil && plain.Code == http.StatusOK {
+			response["id_token"] = s.at.Sign("JWT", map[string]any{"sub": s.at.last().Subject})
+		}
+		oauthtest.WriteJSON(w, plain.Code, response)
+	}))
+}
+
+func (s *sharedAccount) signIn(person string) *browser {
+	s.t.Helper()
+	s.idp.Behave(behaves(person))
+	b := newBrowser(s.t, s.idp, s.node)
+	b.shows(b.open("/connect"), http.StatusOK, "Your connections")
+	return b
+}
+
+// share connects one of the server's accounts for all callers, and returns the last page.
+func (s *sharedAccount) share(b *browser, account string) page {
+	s.t.Helper()
+	s.at.Behave(behaves(account))
+	last := b.press(b.open("/connect/crm"), "share")
+	b.shows(last, http.StatusOK, "crm is connected for all callers")
+	s.known()
+	return last
+}
+
+// pressWhile presses a button of the consent page, and runs meanwhile before the browser returns from the authorization server.
+func (s *sharedAccount) pressWhile(b *browser, button string, meanwhile func()) page {
+	s.t.Helper()
+	consent, direct := b.open("/connect/crm"), b.to
+	b.to = func(path string) *fixture {
+		if strings.HasPrefix(path, "/callback") {
+			b.to = direct
+			meanwhile()
+		}
+		return s.node
+	}
+	return b.press(consent, button)
+}
+
+// callsAs checks that a token's call reaches the server with an account.
+func (s *sharedAccount) callsAs(token, account string) {
+	s.t.Helper()
+	if body := s.call(s.node, token, "t"); !strings.Contains(body, `"done"`) {
+		s.t.Fatalf("got %s, want a call as %s to succeed", body, account)
+	}
+	calls := s.crm.got("tools/call")
+	holder := s.at.Holder(calls[len(calls)-1].Header)
+	hold(s.t, "a call as "+account, holder != nil && holder.Subject == account, holder)
+}
+
+// failsWithoutLink checks the error of a call, which must not ask the caller to connect.
+func (s *sharedAccount) failsWithoutLink(token, tool, says string) {
+	s.t.Helper()
+	_, body := s.node.do(s.rt, s.node.modern("crm", "1", tool, "{}", "Authorization", "Bearer "+token))
+	hold(s.t, "no link, and an error that says: "+says, strings.Contains(body, says) && !strings.Contains(body, publicAddress), body)
+}
+
+func (s *sharedAccount) hasNoAccounts() {
+	s.t.Helper()
+	stored := slices.Collect(s.node.cluster.Read().CredentialsAt("crm"))
+	hold(s.t, "no account at crm", !slices.ContainsFunc(stored, (*raftfsm.Credential).IsAccount), stored)
+}
+
+func (s *sharedAccount) refresh() {
+	s.t.Helper()
+	s.node.wants(s.nodes[0].admin(http.MethodPost, "/v1/credentials/crm:account/refresh", ""), http.StatusOK, `"outcome":"renewed"`)
+	s.known()
+}
+
+func (s *sharedAccount) revoke(kind, id string) {
+	s.t.Helper()
+	_, err := s.api.Revoke(s.t.Context(), wire.RevocationRequest{Kind: kind, ID: id, Wait: true})
+	succeeds(s.t, err)
+}
+
+func (s *sharedAccount) status() manifest.SharedAccountStatus {
+	s.t.Helper()
+	stored, _, err := s.api.Get(s.t.Context(), manifest.KindUpstream, "crm")
+	succeeds(s.t, err)
+	return stored.(*manifest.Upstream).Status.SharedAccount
+}
+
+// doctorSays reports whether the cluster's conditions or risks contain a text.
+func (s *sharedAccount) doctorSays(text string) bool {
+	s.t.Helper()
+	report, err := s.api.Health(s.t.Context())
+	succeeds(s.t, err)
+	return strings.Contains(fmt.Sprintf("%+v", report), text)
+}
+
+// isAnObstacle reports whether a policy check says that the account would stop a call of agent A.
+func (s *sharedAccount) isAnObstacle() bool {
+	s.t.Helper()
+	decision, err := s.api.CheckPolicy(s.t.Context(), wire.PolicyRequest{Agent: "A", Upstream: "crm", Item: "t"})
+	succeeds(s.t, err)
+	return slices.ContainsFunc(decision.Obstacles, func(f wire.UserFinding) bool { return f.Kind == "account" })
+}

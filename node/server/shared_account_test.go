@@ -1,0 +1,221 @@
+package server
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	s.sendIDTokens()
+	s.apply("Agent", "agents/B", `{"roles":["r"]}`)
+	_, secondBot := s.node.issue("B")
+	tokens := []string{s.node.token, secondBot, s.token("corp#bob").Token}
+	for _, token := range tokens {
+		s.failsWithoutLink(token, "t", "an administrator must connect its shared account")
+	}
+	hold(t, "doctor to give the link", s.node.shows("credential/crm", health.Failing) && s.doctorSays(publicAddress+"/connect/crm"))
+	hold(t, "a policy check to name the missing account", s.isAnObstacle())
+
+	b := s.signIn("alice")
+	b.shows(b.open("/connect/crm"), http.StatusOK, "Every agent and person who may use crm will act as the account")
+	b.shows(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
+	connected := manifest.SharedAccountStatus{ConnectURL: publicAddress + "/connect/crm", Account: "robot", ConnectedBy: "corp#alice"}
+	hold(t, "the status to name the account and its connector", s.status() == connected, s.status())
+	hold(t, "no problem to remain", s.node.shows("credential/crm", health.OK) && !s.isAnObstacle())
+	hold(t, "no account among the connector's own", !strings.Contains(b.open("/connect").text, "/connect/crm"))
+	for _, token := range tokens {
+		s.callsAs(token, "robot")
+	}
+
+	var uses []string
+	for _, r := range s.node.records(audit.Filter{Upstream: "crm", Item: "t", Kind: string(audit.KindUse), Decision: string(audit.Allowed)}) {
+		uses = append(uses, r.Agent+","+r.User+","+r.Credential)
+	}
+	hold(t, "a record of each caller", slices.Equal(uses, []string{"A,,crm:account", "B,,crm:account", "A,corp#bob,crm:account"}), uses)
+	isConnection := func(r audit.Record) bool { return r.Change == "connect" && r.Subject == "credential/crm:account" }
+	hold(t, "a record of the connector", slices.ContainsFunc(s.node.records(audit.Filter{User: "corp#alice"}), isConnection))
+
+	s.revoke("user", "corp#bob")
+	s.revoke("agent", "A")
+	s.failsWithoutLink(s.node.token, "t", "revoked")
+	s.callsAs(secondBot, "robot")
+	s.refresh()
+	s.callsAs(secondBot, "robot")
+	s.kept()
+}
+
+func TestSharedAccountChallengesGiveCallersNoLink(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	s.share(s.signIn("alice"), "robot")
+	for _, token := range []string{s.node.token, s.token("corp#alice").Token} {
+		s.failsWithoutLink(token, "write", "the scopes read write: an administrator must")
+		s.failsWithoutLink(token, "never", "403") // the account has the scope that the server asks for
+		s.failsWithoutLink(token, "proved", "further claims about the shared account")
+		s.callsAs(token, "robot")
+	}
+	s.at.once()
+}
+
+func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	s.sendIDTokens()
+	s.share(s.signIn("alice"), "robot")
+	s.configure(true, `,"timeout":"7s"`)
+	s.callsAs(s.node.token, "robot")
+
+	document := `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"crm"},"spec":` +
+		s.crmSpec(true, fmt.Sprintf(`,"caCert":%q`, s.idp.CA())) + `}`
+	response := s.node.admin(http.MethodPost, "/v1/changes", `{"documents":[`+document+`]}`)
+	s.changed(response)
+	var change wire.ChangeAnswer
+	succeeds(t, json.Unmarshal([]byte(response.body), &change))
+	hold(t, "another CA to set the account aside", change.Items[0].Accounts.SetAside == 1, response.body)
+	s.failsWithoutLink(s.node.token, "t", "settings have changed")
+	hold(t, "doctor and a policy check to report it", s.doctorSays("by undoing that change") && s.isAnObstacle())
+	for edit := range s.node.cluster.Read().Edits(change.Revision) { // erasure does not reach the history
+		hold(t, "no account in the history", !strings.Contains(string(edit.Before), "robot"), string(edit.Before))
+	}
+
+	s.changed(s.node.admin(http.MethodPost, "/v1/revisions/"+change.Revision+"/rollback", `{}`))
+	s.changed(s.node.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
+	s.refresh()
+	s.callsAs(s.node.token, "robot")
+	s.at.once()
+}
+
+func TestSharedAccountOutlivesItsConnector(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	s.sendIDTokens()
+	credential := `{"url":"` + s.crm.URL + `/mcp","credential":{"grant":"authorization_code"` + s.preregister()
+	s.apply("Upstream", "upstreams/crm", credential+`,"shared":true}}`)
+	s.apply("Upstream", "upstreams/own", credential+`}}`)
+	const siblingWarning, leaverRisk = "all callers may lose it", "connected by corp#alice, whose access has ended"
+	b := s.signIn("alice")
+	hold(t, "no warning without a personal account", !strings.Contains(b.open("/connect/crm").text, siblingWarning))
+	b.shows(b.press(b.open("/connect/own"), "connect"), http.StatusOK, "for you now")
+	personal := s.at.last().Refresh
+	b.shows(b.open("/connect/crm"), http.StatusOK, siblingWarning)
+	s.share(b, "robot")
+	hold(t, "no risk while the connector stays", !s.doctorSays(leaverRisk))
+
+	s.revoke("user", "corp#alice")
+	hold(t, "doctor to name the leaver", s.doctorSays(leaverRisk))
+	s.node.reached("the revocation of the leaver's own token", func() bool { return s.at.FamilyOf(personal).RevokedReason == "revoked" })
+	succeeds(t, s.api.EraseUser(t.Context(), "corp#alice", "left", true))
+	s.refresh()
+	s.callsAs(s.node.token, "robot")
+	hold(t, "only the leaver's id to remain", s.status().Account == "" && s.doctorSays(leaverRisk), s.status())
+}
+
+func TestSharedAccountReportsALostRefreshWhileCallsStillWork(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	b := s.signIn("alice")
+	s.share(b, "robot")
+	s.at.Behave(oauthtest.Behaviour{Token: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }})
+	s.node.admin(http.MethodPost, "/v1/credentials/crm:account/refresh", "")
+	hold(t, "doctor to say when calls stop", s.node.shows("credential/crm", health.Failing) && s.doctorSays("all calls stop at"), s.status())
+	s.node.wants(s.node.admin(http.MethodGet, "/v1/credentials?upstream=crm", ""), http.StatusOK, `"needs":"operator"`)
+	s.callsAs(s.node.token, "robot")
+
+	s.share(b, "robot")
+	s.node.reached("the condition to clear", func() bool { return s.node.shows("credential/crm", health.OK) })
+}
+
+func TestSharedAccountThatIsRejectedAndThenRevokedIsReportedAsEach(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	s.share(s.signIn("alice"), "robot")
+	s.callsAs(s.node.token, "robot")
+	s.node.reached("doctor to report the rejections", func() bool {
+		s.node.do(s.rt, s.node.modern("crm", "1", "proved", "{}"))
+		return s.doctorSays("Check the shared account at the server")
+	})
+	s.revoke("credential", "crm:account")
+	hold(t, "doctor to report the revocation", s.doctorSays("the shared account of crm is revoked"), s.node.condition("credential/crm"))
+	s.node.reached("the revocation at the server", func() bool { return s.at.last().RevokedReason == "revoked" })
+}
+
+func TestSharedAccountChangesReachAListeningClient(t *testing.T) {
+	t.Parallel()
+	s := newSharedAccount(t, launch(t))
+	s.crm = scripted(t, onlyLegacyEra, func(w http.ResponseWriter, r *seen) {
+		switch holder := s.at.Holder(r.Header); {
+		case strings.HasPrefix(r.URL.Path, "/.well-known/"):
+			writeJSON(w, http.StatusOK, `{"resource":"http://`+r.Host+`/mcp","authorization_servers":["`+s.at.URL+`"]}`)
+		case holder == nil:
+			w.WriteHeader(http.StatusUnauthorized)
+		case r.Method == "initialize":
+			w.Header().Set("Mcp-Session-Id", holder.Subject)
+			reply(w, r, `{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"crm","version":"1"}}`)
+		case r.Header.Get("Mcp-Session-Id") != holder.Subject:
+			t.Errorf("got %q as %s in the session of %q, want a session of its own", r.Method, holder.Subject, r.Header.Get("Mcp-Session-Id"))
+			w.WriteHeader(http.StatusNotFound)
+		case r.Method == "tools/list":
+			reply(w, r, `{"tools":[{"name":"t","inputSchema":{}},{"name":"of_`+holder.Subject+`","inputSchema":{}}]}`)
+		default:
+			finished(w, r)
+		}
+	})
+	s.at.as(func(i *issuer) { i.Resource = "" })
+	s.configure(true, "")
+	b, f := s.signIn("alice"), s.node
+	rt := f.protocols()["HTTP/2.0"]
+	list := func() string {
+		_, body := f.do(rt, atAll(f.message("x", "1", "tools/list", "")))
+		return body
+	}
+	hold(t, "no tool of crm, not even one to connect", !strings.Contains(list(), "crm__"), list())
+	heard := f.stream(rt, atAll(f.message("x", "2", "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)))
+	defer heard.resp.Body.Close()
+	heard.next() // the acknowledgement
+
+	for _, account := range []string{"first", "second"} {
+		s.share(b, account)
+		hold(t, "a notification about "+account, strings.Contains(heard.next(), "tools/list_changed"))
+		_, direct := f.do(rt, f.message("crm", "1", "tools/list", ""))
+		for _, tools := range []string{list(), direct} {
+			hold(t, "only the tools of "+account, strings.Contains(tools, "of_"+account) && strings.Count(tools, "of_") == 1, tools)
+		}
+		s.callsAs(f.token, account)
+	}
+	s.revoke("credential", "crm:account")
+	hold(t, "the tools to go with the account", !strings.Contains(list(), "crm__"))
+}
+
+func TestSharedAccountIsOpenedOnlyInItsRegion_Long(t *testing.T) {
+	t.Parallel()
+	voter := inRegion(t, "voter", "eu")
+	near, far := voter.join("near", raftfsm.RoleEdge, "eu"), voter.join("far", raftfsm.RoleEdge, "us")
+	s := newSharedAccount(t, voter, near, far)
+	s.sendIDTokens()
+	s.configure(true, `,"regions":["eu"]`)
+	b := s.signIn("alice")
+	b.shows(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
+	for _, n := range s.nodes {
+		s.at.as(func(i *issuer) { i.Families[0].Access = "withdrawn" }) // so that the node must ask the leader for a refresh
+		s.node = n
+		s.callsAs(voter.token, "robot")
+		s.known()
+	}
+	stored, _ := voter.cluster.Read().SharedAccount("crm")
+	hold(t, "a token that is sealed only for eu", len(stored.Sealed) == 1 && stored.Sealed["eu"] != nil, len(stored.Sealed))
+	s.at.once()
+	s.kept()
+}
