@@ -147,7 +147,7 @@ func TestSharedAccountIsChosenAndConnectedInTheConsole(t *testing.T) {
 
 	o.shows(s.share(s.signIn("alice"), "<robot>"), http.StatusOK, `href="/console/upstreams/show?name=crm"`)
 	server := o.open(o.base + "upstreams/show?name=crm")
-	for _, text := range []string{button + "Reconnect</a>", "&lt;robot&gt;", "corp#alice", "which all callers share", "Change whose account"} {
+	for _, text := range []string{button + "Reconnect</a>", "&lt;robot&gt;", "corp#alice", "all callers share", "Change whose account"} {
 		o.shows(server, http.StatusOK, text)
 	}
 
