@@ -41,7 +41,7 @@ func peopled() []Command {
 		}, Sealed: []byte("verifier")},
 		&TakeFlow{Time: now, ID: "flow1", Attempt: Attempt{ID: "code", Node: "node1"}},
 		&ConnectCredential{
-			Time: now, Flow: "flow1", Attempt: "code", Credential: userCredential("upstream1", user, 1), RefreshToken: []byte("refresh"),
+			Time: now, Flow: "flow1", Attempt: "code", Credential: accountOf("upstream1", UserSubject(user), 1), RefreshToken: []byte("refresh"),
 		},
 		&PutCode{Time: now, Code: Code{
 			ID: "code1", ExpireTime: later,
@@ -51,10 +51,10 @@ func peopled() []Command {
 	}
 }
 
-func userCredential(upstream, user string, generation uint64) Credential {
-	hash := sha256.Sum256(fmt.Append(nil, upstream, user, generation))
+func accountOf(upstream, subject string, generation uint64) Credential {
+	hash := sha256.Sum256(fmt.Append(nil, upstream, subject, generation))
 	return Credential{
-		ID: CredentialID(upstream, UserSubject(user)), Upstream: upstream, Subject: UserSubject(user), Grant: GrantAuthorizationCode,
+		ID: CredentialID(upstream, subject), Upstream: upstream, Subject: subject, Grant: GrantAuthorizationCode,
 		State:      CredentialActive,
 		Generation: generation, Sealed: regional("access"), RefreshHash: hash[:], RefreshTime: timeAt(5),
 	}
@@ -152,6 +152,7 @@ func (g *generator) putFlow() Command {
 		f.Upstream = g.someUpstream()
 		if u, ok := g.view.Upstream(f.Upstream); ok {
 			f.UpstreamIndex = g.near(u.BindingIndex)
+			f.Shared = g.view.UsesLevel(LeaverLevel) && u.SharedAccount != g.rarely()
 		}
 	}
 	return &PutFlow{Time: g.time, Flow: f, Sealed: g.value(KeyringControl)}
@@ -250,7 +251,11 @@ func (g *generator) refreshToken() (value, hash []byte) {
 
 func (g *generator) connectCredential() Command {
 	f, attempt := g.taken(FlowConnect)
-	n := userCredential(f.Upstream, f.User, 0)
+	subject := f.Subject()
+	if g.rarely() && g.sets(LeaverLevel, "shared whatever the consent") {
+		subject = SubjectAccount
+	}
+	n := accountOf(f.Upstream, subject, 0)
 	n.Sealed, n.RefreshTime = g.copies(), g.dueTime()
 	n.Generation = g.near(g.view.NextGeneration(n.ID))
 	c := &ConnectCredential{Time: g.time, Flow: f.ID, Attempt: attempt, Credential: n}
@@ -362,6 +367,9 @@ func (g *generator) bindingUpstream() Command {
 	u.Labels = map[string]string{"a": g.pick("label", 3)}
 	if g.rarely() {
 		u.URL = g.pick("url", 2)
+	}
+	if g.sets(LeaverLevel, "chooses whose account") {
+		u.SharedAccount = rapid.Bool().Draw(g.T, "shared")
 	}
 	return &PutUpstream{Time: g.time, Upstream: u, AsideUntil: g.asideUntil()}
 }

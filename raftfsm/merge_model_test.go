@@ -11,6 +11,7 @@ import (
 )
 
 // This model states what docs/operate/backup.md promises about people. Things happen to ann, and nothing happens to bob.
+// From LeaverLevel on, ann has also connected a shared account, which is refreshed after every step.
 
 var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
 
@@ -37,22 +38,29 @@ type modelArchive struct {
 type directoryModel struct {
 	r        *replica
 	link     string // the SCIMUser.User of ann's SCIM users, or empty if they match her only by name
+	level    uint16
 	steps    int
 	facts    directoryFacts
 	archives map[string]modelArchive
 	// hasDeleted is set once the provider has been deleted, which revokes its users' refresh tokens for good.
 	hasDeleted bool
+	// spent has the hashes of the shared account's refresh tokens that any cluster has presented.
+	spent map[string]bool
 }
 
 // runDirectoryModel returns the first broken promise. Steps that are impossible at their turn do nothing.
-func runDirectoryModel(t *testing.T, link string, steps []string) error {
-	m := &directoryModel{r: connected(t), link: link, archives: map[string]modelArchive{}}
+func runDirectoryModel(t *testing.T, level uint16, link string, steps []string) error {
+	m := &directoryModel{r: connected(t), level: level, link: link, archives: map[string]modelArchive{}, spent: map[string]bool{}}
 	m.r.must(anew("bob", bob, 1, "bob's")...)
-	m.r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	m.r.must(NewRaiseLevel(1, level))
+	if level >= LeaverLevel {
+		m.r.shareDesk()
+	}
 	for i, step := range steps {
 		m.steps++
-		if err := errors.Join(m.run(step), m.check()); err != nil {
-			return fmt.Errorf("with accounts linked to %q, after %q: %w", link, strings.Join(steps[:i+1], ", "), err)
+		before := m.r.Read()
+		if err := errors.Join(m.run(step), m.check(), m.refreshSharedAccount(before, step)); err != nil {
+			return fmt.Errorf("at level %d, with accounts linked to %q, after %q: %w", level, link, strings.Join(steps[:i+1], ", "), err)
 		}
 	}
 	return nil
@@ -86,7 +94,7 @@ func (m *directoryModel) run(step string) error {
 		bootstrap := founding()
 		bootstrap.Cluster.ID = m.newID()
 		m.r, m.facts = newReplica(m.r.t), directoryFacts{since: m.now()}
-		m.r.must(bootstrap, &RaiseLevel{Time: 1, Level: RecoveryLevel})
+		m.r.must(bootstrap, NewRaiseLevel(1, m.level))
 	case "delete-provider":
 		_ = m.r.do(&DeleteIdentityProvider{Name: "corp", Time: m.now()})
 		m.facts, m.hasDeleted = directoryFacts{since: m.now()}, true
@@ -217,6 +225,30 @@ func (m *directoryModel) restore(archive modelArchive) error {
 			return fmt.Errorf("bob's account is %q, want one of %q", got, kept)
 		}
 	}
+	if got := m.r.Read().state(deskAccount); archive.state.Read().state(deskAccount) == CredentialActive && got != CredentialActive {
+		return fmt.Errorf("the shared account is %q, want it active as in the archive", got)
+	}
+	return nil
+}
+
+// refreshSharedAccount checks that only the loss of the cluster has cost the shared account anything, and refreshes it if a leader would.
+func (m *directoryModel) refreshSharedAccount(before View, step string) error {
+	v := m.r.Read()
+	c, ok := v.Credential(deskAccount)
+	if was, had := before.Credential(deskAccount); had && step != "new-cluster" {
+		if !ok || len(c.RefreshHash) == 0 || !before.MayBeSpent(was) && !sends(v, deskAccount) {
+			return fmt.Errorf("the shared account is %q, want it as refreshable as before", shape(v, deskAccount))
+		}
+	}
+	if !sends(v, deskAccount) {
+		return nil
+	}
+	if m.spent[string(c.RefreshHash)] {
+		return errors.New("the shared account's refresh token is presented twice")
+	}
+	m.spent[string(c.RefreshHash)] = true
+	begun, done := refreshOfDesk(c.Generation, m.newID())
+	m.r.must(begun, done)
 	return nil
 }
 
@@ -269,7 +301,8 @@ func TestRestoresKeepLeaversOutAndOthersIn_Long(t *testing.T) {
 		if link == "" { // the manual promises nothing for admitted users whom SCIM knows only by name
 			steps = filter(steps, func(step string) bool { return step != "admit" })
 		}
-		if err := runDirectoryModel(t, link, steps); err != nil {
+		level := rapid.SampledFrom([]uint16{Level, RecoveryLevel}).Draw(rt, "level")
+		if err := runDirectoryModel(t, level, link, steps); err != nil {
 			rt.Fatal(err)
 		}
 	})
@@ -294,8 +327,10 @@ func TestRareSequencesOfRestores(t *testing.T) {
 		"sign-in, activate, save A, deactivate, admit, save B, new-cluster, restore A, restore B",
 	} {
 		for _, link := range []string{ann, ""} {
-			if err := runDirectoryModel(t, link, strings.Split(steps, ", ")); err != nil {
-				t.Error(err)
+			for _, level := range []uint16{Level, RecoveryLevel} {
+				if err := runDirectoryModel(t, level, link, strings.Split(steps, ", ")); err != nil {
+					t.Error(err)
+				}
 			}
 		}
 	}

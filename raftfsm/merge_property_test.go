@@ -57,6 +57,7 @@ func mergedBy(t *rapid.T, tb testing.TB, current, archive *replica, keep bool) *
 	checkIndexes(t, after)
 	checkPeopleMerged(t, before, old, after)
 	(&history{t: t}).checkSecrets(after)
+	(&history{t: t}).checkAccountKinds(after)
 	for c := range old.Credentials() {
 		if now, ok := after.Credential(c.ID); ok && holds(now) && !isHeld(before, now) {
 			for region, value := range c.Sealed {
@@ -164,7 +165,7 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 			continue // the archive shows that the user has left
 		}
 		_, hasUser := before.User(c.User())
-		if hasUser && c.IsAccount() && c.State == CredentialActive && c.Attempt == nil && len(c.Sealed) > 0 {
+		if (hasUser || c.IsSharedAccount()) && c.IsAccount() && c.State == CredentialActive && c.Attempt == nil && len(c.Sealed) > 0 {
 			if state := after.state(c.ID); state == "" || state == CredentialEmpty {
 				t.Fatalf("the merge destroyed the account %+v", c)
 			}

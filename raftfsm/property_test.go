@@ -57,6 +57,9 @@ func newHistory(t *rapid.T, tb testing.TB, cluster string, highest uint16) *hist
 	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(LeaverLevel) && rapid.Bool().Draw(t, "self-service") {
 		h.beginSelfService()
 	}
+	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(LeaverLevel) && rapid.Bool().Draw(t, "shared account") {
+		h.shareUpstream()
+	}
 	return h
 }
 
@@ -99,6 +102,8 @@ func (h *history) check(before, after View, c Command, res Result) {
 	h.checkRefresh(before, after, c, res)
 	h.checkPeople(before, after, c)
 	h.checkAccess(before, after, c)
+	h.checkAccountKinds(after)
+	h.checkSharedAccounts(before, after, c)
 	h.checkSecrets(after)
 	h.checkDue(after)
 }
