@@ -63,8 +63,9 @@ func (r *replica) connectAs(user, flow string, sealed, hash []byte) error {
 	r.must(&raftfsm.PutFlow{Time: 2, Sealed: []byte("verifier"), Flow: raftfsm.Flow{
 		ID: flow, Kind: raftfsm.FlowConnect, User: user, Upstream: upstreamName, UpstreamIndex: u.BindingIndex, Issuer: "https://as.example",
 		TokenURL: "https://as.example/token", RevocationURL: "https://as.example/revoke", ClientID: "sallyport", ExpireTime: 1 << 50,
+		Shared: u.SharedAccount,
 	}}, &raftfsm.TakeFlow{Time: 3, ID: flow, Attempt: raftfsm.Attempt{ID: flow, Node: "a"}})
-	subject := raftfsm.UserSubject(user)
+	subject := u.SubjectFor(user)
 	id := raftfsm.CredentialID(upstreamName, subject)
 	return r.do(&raftfsm.ConnectCredential{Time: 4, Flow: flow, Attempt: flow, RefreshToken: sealed, Credential: raftfsm.Credential{
 		ID: id, Upstream: upstreamName, Subject: subject, Grant: raftfsm.GrantAuthorizationCode, State: raftfsm.CredentialActive,

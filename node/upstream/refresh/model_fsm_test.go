@@ -28,16 +28,19 @@ const (
 	revokes             // Revoke
 	connects            // ConnectCredential, after its flow
 	restarts            // the upstream is deleted, made again and connected, so that generations begin anew
+	edits               // PutUpstream, with the same recipient
+	leaves              // the user who connected the account is revoked, and their identity provider is deleted
 )
 
 // replicated caches the transitions of the real raftfsm.State in a table. Equivalent states share a number. Each transition is computed
 // once, by replaying its log on a new State.
 type replicated struct {
-	t       testing.TB
-	logs    [][]change
-	seen    map[string]int16
-	facts   []facts
-	applied map[transition]result
+	t        testing.TB
+	upstream raftfsm.Upstream
+	logs     [][]change
+	seen     map[string]int16
+	facts    []facts
+	applied  map[transition]result
 }
 
 type transition struct {
@@ -61,8 +64,10 @@ type facts struct {
 	next    int8 // generation to connect as
 }
 
-func newReplicated(t testing.TB) *replicated {
+func newReplicated(t testing.TB, isShared bool) *replicated {
 	r := &replicated{t: t, seen: map[string]int16{}, applied: map[transition]result{}}
+	r.upstream = upstreamIn().Upstream
+	r.upstream.SharedAccount = isShared
 	r.number([]change{{kind: connects, value: 1}})
 	return r
 }
@@ -82,14 +87,12 @@ func (r *replicated) apply(state int16, c change) (int16, error) {
 // number gives a log's state its number, and the outcome of its last command.
 func (r *replicated) number(log []change) (int16, error) {
 	s := newReplica(r.t)
-	s.must(&raftfsm.PutUpstream{Time: 1, Upstream: raftfsm.Upstream{
-		Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantAuthorizationCode,
-	}})
+	s.must(&raftfsm.PutUpstream{Time: 1, Upstream: r.upstream})
 	var err error
 	for i, c := range log {
-		err = carryOut(s, i, c)
+		err = r.carryOut(s, i, c)
 	}
-	found := factsOf(s.Read())
+	found := factsOf(s.Read(), r.upstream.CredentialFor(user))
 	key := fmt.Sprint(found)
 	if n, ok := r.seen[key]; ok {
 		return n, err
@@ -100,14 +103,15 @@ func (r *replicated) number(log []change) (int16, error) {
 	return n, err
 }
 
-func carryOut(s *replica, step int, c change) error {
+func (r *replicated) carryOut(s *replica, step int, c change) error {
+	id := r.upstream.CredentialFor(user)
 	switch c.kind {
 	case begins:
 		return s.do(&raftfsm.BeginRefresh{
-			Time: 10, Credential: credentialID, Generation: uint64(c.gen), Attempt: attemptName(c.attempt), Node: nodeName(c.node), Deadline: 20,
+			Time: 10, Credential: id, Generation: uint64(c.gen), Attempt: attemptName(c.attempt), Node: nodeName(c.node), Deadline: 20,
 		})
 	case ends:
-		done := &raftfsm.CompleteRefresh{Time: 11, Credential: credentialID, Attempt: attemptName(c.attempt), Outcome: c.outcome, NextTime: 12}
+		done := &raftfsm.CompleteRefresh{Time: 11, Credential: id, Attempt: attemptName(c.attempt), Outcome: c.outcome, NextTime: 12}
 		if c.outcome == raftfsm.RefreshRenewed {
 			sealed, hash := sealedValue(c.value)
 			done.Renewed = &raftfsm.Renewed{
@@ -117,17 +121,19 @@ func carryOut(s *replica, step int, c change) error {
 		return s.do(done)
 	case revokes:
 		return s.do(&raftfsm.Revoke{Time: 13, Revocation: raftfsm.Revocation{
-			ID: fmt.Sprint("r", step), Kind: raftfsm.RevokeCredential, Subject: credentialID,
+			ID: fmt.Sprint("r", step), Kind: raftfsm.RevokeCredential, Subject: id,
 		}})
+	case edits:
+		return s.do(&raftfsm.PutUpstream{Time: 13, Upstream: r.upstream})
+	case leaves:
+		s.must(&raftfsm.Revoke{Time: 13, Revocation: raftfsm.Revocation{ID: fmt.Sprint("r", step), Kind: raftfsm.RevokeUser, Subject: user}})
+		return s.do(&raftfsm.DeleteIdentityProvider{Name: "corp"})
 	case restarts:
 		s.must(&raftfsm.DeleteUpstream{Name: "crm"})
 		for d := range s.Read().PendingTokenRevocations() {
 			s.must(&raftfsm.EndPendingTokenRevocation{ID: d.ID})
 		}
-		s.must(
-			&raftfsm.PutUpstream{
-				Time: 14, Upstream: raftfsm.Upstream{Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantAuthorizationCode},
-			})
+		s.must(&raftfsm.PutUpstream{Time: 14, Upstream: r.upstream})
 	}
 	sealed, hash := sealedValue(c.value)
 	return s.connect(fmt.Sprint("f", step), sealed, hash)
@@ -142,9 +148,9 @@ func sealedValue(n int8) (sealed, hash []byte) {
 	return sealed, sum[:]
 }
 
-func factsOf(v raftfsm.View) (f facts) {
-	f.next = int8(v.NextGeneration(credentialID))
-	c, ok := v.Credential(credentialID)
+func factsOf(v raftfsm.View, id string) (f facts) {
+	f.next = int8(v.NextGeneration(id))
+	c, ok := v.Credential(id)
 	if !ok {
 		return f
 	}
@@ -161,7 +167,7 @@ func factsOf(v raftfsm.View) (f facts) {
 }
 
 func TestModelTransitionsMatchTheRealStateMachine(t *testing.T) {
-	r := newReplicated(t)
+	r := newReplicated(t, false)
 	begun, err := r.apply(0, change{kind: begins, attempt: 1, gen: 1})
 	if err != nil || r.facts[begun] != (facts{state: raftfsm.CredentialActive, gen: 1, attempt: 1, value: 1, next: 2}) {
 		t.Fatalf("state after Begin = %+v, %v, want attempt 1 in flight", r.facts[begun], err)

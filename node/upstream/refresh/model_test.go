@@ -25,6 +25,8 @@ type bounds struct {
 	revokes  int8
 	connects int8 // of the user, anew
 	restarts int8 // of generations: the upstream is deleted, made again and connected
+	// shared makes the credential a shared account. Its upstream may then be edited, and its connector may leave, at any step.
+	shared bool
 }
 
 // mutation breaks the protocol.
@@ -136,7 +138,7 @@ type explorer struct {
 func explore(t testing.TB, left bounds, broken mutation, sought string) *explorer {
 	t.Helper()
 	x := &explorer{
-		t: t, raft: newReplicated(t), mutation: broken, sought: sought, seed: maphash.MakeSeed(), seen: map[uint64]struct{}{},
+		t: t, raft: newReplicated(t, left.shared), mutation: broken, sought: sought, seed: maphash.MakeSeed(), seen: map[uint64]struct{}{},
 		ends: map[raftfsm.CredentialState]int{},
 	}
 	x.visit("start", model{values: 1, fresh: 1 << 1, stored: 1 << 1, left: left})
@@ -190,6 +192,10 @@ func (x *explorer) check(m *model) {
 	if f.value != 0 && f.state == raftfsm.CredentialActive && f.attempt == 0 && m.presented&(1<<f.value) != 0 {
 		x.violation("token %d was presented, and may be presented again", f.value)
 	}
+	if m.left.shared {
+		x.checkUndisturbed(m, edits, "an edit")
+		x.checkUndisturbed(m, leaves, "its connector's departure")
+	}
 	if !m.quiet() {
 		return
 	}
@@ -201,6 +207,13 @@ func (x *explorer) check(m *model) {
 		x.violation("the credential is uncertain without a crash or a loss between mark and answer")
 	case f.state == "":
 		x.violation("the credential is in no state")
+	}
+}
+
+// checkUndisturbed verifies that an event leads back to the same state, so that it needs no interleavings of its own.
+func (x *explorer) checkUndisturbed(m *model, event changeKind, name string) {
+	if next, err := x.raft.apply(m.fsm, change{kind: event}); next != m.fsm || err != nil {
+		x.violation("%s changes the shared account from %+v to %+v (err %v)", name, x.raft.facts[m.fsm], x.raft.facts[next], err)
 	}
 }
 
@@ -324,6 +337,7 @@ func TestModelSendsNoTokenTwice(t *testing.T) {
 	exploreEach(t, map[string]bounds{
 		"a crash, a loss and a command of unknown outcome": {attempts: 2, crashes: 1, unknown: 1, losses: 1},
 		"two commands of unknown outcome":                  {attempts: 2, unknown: 2, repeats: 1, giveUps: 1},
+		"a shared account, a crash and a loss":             {shared: true, attempts: 2, crashes: 1, losses: 1},
 	})
 }
 
@@ -334,6 +348,7 @@ func TestModelSendsNoTokenTwiceWithinWiderBounds_Long(t *testing.T) {
 		"a revocation and a new connection":          {attempts: 2, unknown: 1, losses: 1, revokes: 1, connects: 1},
 		"a revocation, a new connection and a crash": {attempts: 2, crashes: 1, revokes: 1, connects: 1},
 		"generations that begin anew":                {attempts: 2, unknown: 1, giveUps: 1, restarts: 1},
+		"a shared account that is connected again":   {shared: true, attempts: 2, losses: 1, revokes: 1, connects: 1},
 	})
 }
 
@@ -360,10 +375,11 @@ func TestModelDetectsInjectedProtocolBugs_Long(t *testing.T) {
 		bounds
 		want string
 	}{
-		"no mark":                   {noMark, crash, "presented twice"},
-		"no compare-and-set":        {noCompareAndSet, bounds{attempts: 2}, "presented twice"},
-		"a new leader sends":        {sendsForOthers, bounds{attempts: 2}, "presented twice"},
-		"a retry when nobody knows": {retriesUnknown, bounds{attempts: 2, losses: 1}, "presented twice"},
+		"no mark":                                     {noMark, crash, "presented twice"},
+		"no mark for a shared account":                {noMark, bounds{shared: true, attempts: 2, crashes: 1}, "presented twice"},
+		"no compare-and-set":                          {noCompareAndSet, bounds{attempts: 2}, "presented twice"},
+		"a new leader sends":                          {sendsForOthers, bounds{attempts: 2}, "presented twice"},
+		"a retry when nobody knows":                   {retriesUnknown, bounds{attempts: 2, losses: 1}, "presented twice"},
 		"an old replica is trusted after the restart": {settlesWithoutCatch, bounds{attempts: 2, crashes: 1, losses: 1}, "presented twice"},
 		"an own attempt counts as left":               {settlesItsOwn, bounds{attempts: 2, crashes: 1, losses: 1}, "presented twice"},
 		"the outbox is settled first":                 {settlesEntriesFirst, crash, "presented twice"},
