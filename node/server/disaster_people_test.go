@@ -24,10 +24,11 @@ import (
 )
 
 // drill is a company that goes through a procedure of docs/operate/recover.md. Each person has a single-use sign-in, an account with
-// single-use refresh tokens at crm, and one with a repeatable refresh token at wiki.
+// single-use refresh tokens at crm, and one with a repeatable refresh token at wiki. The person who leaves has also connected
+// the shared account of desk, whose refresh tokens are single-use.
 type drill struct {
 	*callers
-	wiki *issuer
+	wiki, desk *issuer
 	// After the backup, the tokens of busy are refreshed, those of idle are not, and gone leaves.
 	busy, idle, gone *leaver
 	tokens           map[*leaver]string
@@ -43,7 +44,7 @@ const drillProvider = `,"scopes":["offline_access"],"provisioning":{"token":"` +
 
 func newDrill(t *testing.T) *drill {
 	f := inRegion(t, "a", "eu")
-	d := &drill{callers: newCallers(t, f), wiki: newIssuer(t), tokens: map[*leaver]string{}}
+	d := &drill{callers: newCallers(t, f), wiki: newIssuer(t), desk: newIssuer(t), tokens: map[*leaver]string{}}
 	d.provider("corp", d.company, drillProvider)
 	d.at = newIssuer(t)
 	d.crm = protected(t, onlyModernEra, d.at)
@@ -51,7 +52,9 @@ func newDrill(t *testing.T) *drill {
 	d.wiki.as(func(i *issuer) { i.NonRotating = true })
 	d.apply("Upstream", "upstreams/wiki", `{"url":"`+protected(t, onlyModernEra, d.wiki).URL+
 		`/mcp","credential":{"grant":"authorization_code","reuse":"non-rotating"}}`)
-	d.gone, d.idle, d.busy = d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki")
+	d.gone = d.connectPerson("crm", "wiki")
+	d.shareDesk(d.gone)
+	d.idle, d.busy = d.connectPerson("crm", "wiki"), d.connectPerson("crm", "wiki")
 	d.editor = d.newApp(f)
 	d.accessToken, d.editorToken = d.editor.redeem(f, "", d.editor.code(d.browser), nil)
 	_, err := d.client().SaveBackup(t.Context(), &d.archive)
@@ -85,8 +88,29 @@ func (d *drill) connectPerson(upstreams ...string) *leaver {
 	return l
 }
 
+// shareDesk makes the user of the current browser an operator, who connects the shared account.
+func (d *drill) shareDesk(l *leaver) {
+	d.provider("corp", d.company, drillProvider+`,"admins":{"operator":["user:`+l.name+`"]}`)
+	d.apply("Upstream", "upstreams/desk", `{"url":"`+protected(d.t, onlyModernEra, d.desk).URL+
+		`/mcp","credential":{"grant":"authorization_code","shared":true}}`)
+	d.browser.shows(d.browser.press(d.browser.open("/connect/desk"), "share"), http.StatusOK, "desk is connected")
+}
+
+// sharedAccountLasts reports whether the shared account can be refreshed, and then serves a call.
+func (d *drill) sharedAccountLasts() bool {
+	if !d.refreshCredential("desk:account") {
+		return false
+	}
+	_, body := d.try(d.node(), "desk", d.tokens[d.idle])
+	return strings.Contains(body, `"done"`)
+}
+
 func (d *drill) refresh(upstream string, l *leaver) (isRenewed bool) {
-	a := d.node().admin(http.MethodPost, "/v1/credentials/"+url.PathEscape(upstream+":user/"+l.user())+"/refresh", "")
+	return d.refreshCredential(upstream + ":user/" + l.user())
+}
+
+func (d *drill) refreshCredential(id string) (isRenewed bool) {
+	a := d.node().admin(http.MethodPost, "/v1/credentials/"+url.PathEscape(id)+"/refresh", "")
 	return strings.Contains(a.body, `"outcome":"renewed"`)
 }
 
@@ -245,13 +269,15 @@ func TestProceduresKeepAccountsAndShutOutLeavers_Long(t *testing.T) {
 				hold(t, fmt.Sprint(want, " ", what), got == want, got)
 			}
 			counts := c.procedure(d)
-			wantCount("upstreams in the announcement", len(counts), 3)
+			wantCount("upstreams in the announcement", len(counts), 4)
+			losses := map[string]int{"crm": c.announced, "@corp": c.announced, "desk": min(c.announced, 1)}
 			for _, n := range counts {
-				wantCount("announced losses at "+n.Upstream, n.Reconnect, map[string]int{"crm": c.announced, "@corp": c.announced}[n.Upstream])
+				wantCount("announced losses at "+n.Upstream, n.Reconnect, losses[n.Upstream])
 			}
 			wantCount("repeatable accounts", d.survivors("wiki"), 2)
 			wantCount("single-use accounts", d.survivors("crm"), c.survive)
 			hold(t, "doctor to count the same", d.hasRisk("accounts", fmt.Sprint("reconnect: ", c.announced)) == (c.announced > 0))
+			hold(t, "the shared account to last unless its loss was announced", d.sharedAccountLasts() == (losses["desk"] == 0))
 			d.at.once()
 			d.checkSessionsAndLeaver(c.isStateCurrent)
 
@@ -269,6 +295,8 @@ func TestProceduresKeepAccountsAndShutOutLeavers_Long(t *testing.T) {
 			_, err = d.client().TryRefreshTokens(t.Context(), false)
 			d.must(err)
 			wantCount("single-use accounts after another restore", d.survivors("crm"), c.afterChoice)
+			hold(t, "the shared account to last after the choice and another restore", d.sharedAccountLasts())
+			d.desk.once()
 			d.at.as(func(i *issuer) { wantCount("spent tokens at the issuer", len(i.Reused), 2-c.afterChoice) })
 			d.closed("notes", d.tokens[d.gone], "revoked")
 		})
