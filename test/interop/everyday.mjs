@@ -12,7 +12,7 @@ import { chromium } from 'playwright-core';
 import { accessibilityFaults, layoutFaults } from './page_checks.mjs';
 
 const { CHROMIUM, PICTURES, SCREENSHOTS } = process.env;
-const { GATEWAY, ADMIN_TOKEN, TEAM_TOKEN, ISSUER, CLIENT_ID, CLIENT_SECRET, SERVER, TEAM_SERVER } = process.env;
+const { GATEWAY, ADMIN_TOKEN, TEAM_TOKEN, ISSUER, CLIENT_ID, CLIENT_SECRET, SERVER, TEAM_SERVER, OAUTH_SERVER } = process.env;
 const desktop = { width: 1180, height: 740 };
 const browser = await chromium.launch({
   executablePath: CHROMIUM,
@@ -170,11 +170,11 @@ step('her first sign-in shows the id and groups that arrived', async () => {
 const call = (app, server, tool = 'lookup') =>
   app.callTool({ name: `${server}__${tool}`, arguments: {} }).then((result) => result.content[0].text, String);
 
-async function callWithToken(token, server) {
+async function callWithToken(token, server, tool) {
   const bot = new Client({ name: 'bot', version: '1' });
   const requestInit = { headers: { Authorization: `Bearer ${token}` } };
   const transport = new StreamableHTTPClientTransport(new URL('/mcp', GATEWAY), { requestInit });
-  return bot.connect(transport).then(() => call(bot, server), String).finally(() => bot.close());
+  return bot.connect(transport).then(() => call(bot, server, tool), String).finally(() => bot.close());
 }
 
 async function assertUsers(server, expected) {
@@ -265,7 +265,8 @@ async function explainSlowCall(server) {
   assert.match(await page.locator('dt:text("At the server") + dd').innerText(), /^([3-9]\d\d\sms|[\d.]+\ss)/);
 }
 
-async function rotateToken(server) {
+// createBot creates an agent that may use a server, and returns its token.
+async function createBot(server) {
   await press('Agents');
   await fill('Name', `${server}-bot`);
   await press('Create agent');
@@ -276,7 +277,11 @@ async function rotateToken(server) {
   await previewAndApply();
   await page.goto(agentPage);
   await press('Issue token');
-  const old = await page.locator('#token pre').innerText();
+  return page.locator('#token pre').innerText();
+}
+
+async function rotateToken(server) {
+  const old = await createBot(server);
   assert.match(await callWithToken(old, server), /^done/);
   await press('Go back');
   assert.doesNotMatch(await page.content(), /spt_/);
@@ -407,6 +412,42 @@ step('she appoints Kim as an operator', async () => {
   await sees('Kim Example, role operator');
 });
 
+let botToken;
+const callAsBot = () => callWithToken(botToken, 'handbook', 'whoami');
+
+step('she adds an OAuth server with a shared account, and a bot for it', async () => {
+  page = grace;
+  await press('Servers');
+  await fill('URL of the MCP endpoint', OAUTH_SERVER);
+  await press('Preview');
+  await page.getByLabel('One shared account').check();
+  await fill('Name', 'handbook');
+  await press('Add server');
+  await sees('Not connected.');
+  await inspect('unconnected-server');
+  botToken = await createBot('handbook');
+  assert.match(await callAsBot(), /shared account/);
+});
+
+step("Kim connects the bot's account, and the bot calls as that account", async () => {
+  page = kim;
+  await openServer('handbook');
+  await press('Connect');
+  await sees('will act as the account that you connect');
+  await inspect('share');
+  await page.context().clearCookies({ name: /^_session/ }); // she signs out at the authorization server, as the page advises
+  await page.getByRole('button', { name: 'Agree and continue' }).press('Enter');
+  await page.waitForURL((url) => url.href.startsWith(ISSUER));
+  await signInAtProvider('robot');
+  await sees('handbook is connected for all callers');
+  await inspect('shared');
+  assert.equal(await callAsBot(), 'robot');
+  await assertUsers('handbook', []);
+  await press('Return to the console');
+  await control('Reconnect').waitFor();
+  await inspect('shared-server');
+});
+
 step("she finds out why Kim's call was denied, and suspends Kim", async () => {
   page = grace;
   await findKim();
@@ -420,5 +461,7 @@ step("she finds out why Kim's call was denied, and suspends Kim", async () => {
   await assert.rejects(apps.kim.listTools());
   await apps.grace.listTools();
 });
+
+step('the account that Kim connected still serves the bot', async () => assert.equal(await callAsBot(), 'robot'));
 
 test('the pages are accessible and fit a phone', () => assert.deepEqual(findings, []));

@@ -25,10 +25,13 @@ func TestEverydayTasksInBrowser(t *testing.T) {
 	n.readAdmin(t)
 	client := gatewayClient(n.url)
 	client["grant_types"] = []string{"authorization_code", "refresh_token"}
-	idp := startProvider(t, testnode.FreeAddr(), nil, provided{
-		Clients:  []map[string]any{client},
-		Groups:   map[string][]string{"grace": {"it", "<b>R&D</b>"}, "kim": {"engineering"}},
-		Verified: true,
+	address := testnode.FreeAddr()
+	handbook := startResourceServer(t, "http://"+address, "read")
+	idp := startProvider(t, address, nil, provided{
+		Clients:   []map[string]any{client},
+		Groups:    map[string][]string{"grace": {"it", "<b>R&D</b>"}, "kim": {"engineering"}},
+		Verified:  true,
+		Resources: map[string]map[string]any{handbook.url: {"scope": "read", "audience": handbook.url, "accessTokenFormat": "jwt"}},
 	})
 	teamServer := startKeyedDesk(t)
 	n.apply(t, fmt.Sprintf(`{apiVersion: sallyport/v1, kind: Team, metadata: {name: sales},
@@ -36,7 +39,7 @@ func TestEverydayTasksInBrowser(t *testing.T) {
 	teamToken := regexp.MustCompile(`spa_\w+`).FindString(n.sallyport(t, "token", "issue", "--admin", "team", "--team", "sales"))
 	runBrowserScript(t, "everyday.mjs", "CHROMIUM="+chromium, "GATEWAY="+n.url, "ADMIN_TOKEN="+n.admin, "NODE_EXTRA_CA_CERTS="+n.CAFile(),
 		"ISSUER="+idp.issuer, fmt.Sprint("CLIENT_ID=", client["client_id"]), fmt.Sprint("CLIENT_SECRET=", client["client_secret"]),
-		"SERVER="+startKeyedDesk(t), "TEAM_SERVER="+teamServer, "TEAM_TOKEN="+teamToken)
+		"SERVER="+startKeyedDesk(t), "TEAM_SERVER="+teamServer, "TEAM_TOKEN="+teamToken, "OAUTH_SERVER="+handbook.url)
 }
 
 // startKeyedDesk starts a server that accepts two keys. Its tools answer with an email address and the key's number, and report is slow.
