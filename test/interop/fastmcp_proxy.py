@@ -1,5 +1,6 @@
 """A FastMCP server whose OAuthProxy sends users to Gitea. FASTMCP_PORT, GITEA_URL, CLIENT_ID and CLIENT_SECRET configure it."""
 
+import hashlib
 import os
 
 import jwt
@@ -12,7 +13,17 @@ gitea = os.environ["GITEA_URL"] + "/login/oauth"
 client_id = os.environ["CLIENT_ID"]
 client_secret = os.environ["CLIENT_SECRET"]
 
-proxy = OAuthProxy(
+
+class ReportingProxy(OAuthProxy):
+    """Prints a digest of each refresh token that a client presents, valid or not."""
+
+    async def load_refresh_token(self, client, refresh_token):
+        digest = hashlib.sha256(refresh_token.encode()).hexdigest()
+        print(f"refresh token {digest} from {client.redirect_uris[0]}", flush=True)
+        return await super().load_refresh_token(client, refresh_token)
+
+
+proxy = ReportingProxy(
     upstream_authorization_endpoint=f"{gitea}/authorize",
     upstream_token_endpoint=f"{gitea}/access_token",
     upstream_client_id=client_id,

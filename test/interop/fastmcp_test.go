@@ -12,20 +12,28 @@ import (
 )
 
 // startFastMCP runs a Python script that serves FastMCP at address.
-func startFastMCP(t *testing.T, address, script string, env ...string) {
+func startFastMCP(t *testing.T, address, script string, env ...string) *process {
 	t.Helper()
 	host, port, _ := strings.Cut(address, ":")
 	env = append(env, "FASTMCP_HOST="+host, "FASTMCP_PORT="+port, "FASTMCP_HOME="+t.TempDir(), "FASTMCP_CHECK_FOR_UPDATES=off")
-	background(t, env, condaProgram(t, "fastmcp", "python"), script).awaitListener(t, address)
+	server := background(t, env, condaProgram(t, "fastmcp", "python"), script)
+	server.awaitListener(t, address)
+	return server
+}
+
+// fastMCPProxy is a running fastmcp_proxy.py.
+type fastMCPProxy struct {
+	*process
+	url string
 }
 
 // startFastMCPProxy starts fastmcp_proxy.py, which Gitea knows as the application FastMCP.
-func startFastMCPProxy(t *testing.T, g *gitea) (endpoint string) {
+func startFastMCPProxy(t *testing.T, g *gitea) *fastMCPProxy {
 	t.Helper()
 	address := testnode.FreeAddr()
 	id, secret := g.addApplication(t, "FastMCP", "http://"+address+"/auth/callback")
-	startFastMCP(t, address, "fastmcp_proxy.py", "GITEA_URL="+g.url, "CLIENT_ID="+id, "CLIENT_SECRET="+secret)
-	return "http://" + address + "/mcp"
+	server := startFastMCP(t, address, "fastmcp_proxy.py", "GITEA_URL="+g.url, "CLIENT_ID="+id, "CLIENT_SECRET="+secret)
+	return &fastMCPProxy{process: server, url: "http://" + address + "/mcp"}
 }
 
 // agreeAtFastMCP consents at FastMCP, unless FastMCP remembers an earlier consent, and then at Gitea.

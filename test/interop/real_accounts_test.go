@@ -59,15 +59,25 @@ metadata: {name: people}
 spec: {cedar: "permit (principal is User, action, resource);"}
 `
 
-// This is the gateway's main job without a mock. Two people sign in through Gitea, and connect accounts at FastMCP and at better-auth.
-// Whatever happens to one of them, every call of the other must succeed.
-func TestPeopleUseAccountsAtRealServers(t *testing.T) {
+// This is the gateway's main job without a mock. Both parts mostly wait for tokens to expire, so they share the servers, and take only one
+// of the few places for parallel tests.
+func TestAccountsAtRealServers(t *testing.T) {
 	t.Parallel()
 	provider := startGitea(t)
+	server := startFastMCPProxy(t, provider)
+	var parts sync.WaitGroup
+	parts.Go(func() { t.Run("personal", func(t *testing.T) { peopleUseOwnAccounts(t, provider, server) }) })
+	parts.Go(func() { t.Run("shared", func(t *testing.T) { botSharesAnAccount(t, provider, server) }) })
+	parts.Wait()
+}
+
+// peopleUseOwnAccounts has two people sign in through Gitea, and connect accounts at FastMCP and at better-auth.
+// Whatever happens to one of them, every call of the other must succeed.
+func peopleUseOwnAccounts(t *testing.T, provider *gitea, server *fastMCPProxy) {
 	gateway := launchNode(t, "start", "--bootstrap", "--advertise", namedGateway)
 	gateway.readAdmin(t)
 	id, secret := provider.addApplication(t, "Sallyport", namedGateway+"/callback")
-	gateway.apply(t, fmt.Sprintf(realAccounts, namedGateway, provider.url, id, secret, startFastMCPProxy(t, provider), startBetterAuth(t)))
+	gateway.apply(t, fmt.Sprintf(realAccounts, namedGateway, provider.url, id, secret, server.url, startBetterAuth(t)))
 
 	alice, bob := newColleague(t, gateway, provider, "alice"), newColleague(t, gateway, provider, "bob")
 	for _, c := range []*colleague{alice, bob} {
