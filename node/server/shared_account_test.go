@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
@@ -152,7 +153,7 @@ func TestSharedAccountThatIsRejectedAndThenRevokedIsReportedAsEach(t *testing.T)
 	s.node.reached("the revocation at the server", func() bool { return s.at.last().RevokedReason == "revoked" })
 }
 
-func TestSharedAccountChangesReachAListeningClient(t *testing.T) {
+func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.crm = scripted(t, onlyLegacyEra, func(w http.ResponseWriter, r *seen) {
@@ -186,7 +187,15 @@ func TestSharedAccountChangesReachAListeningClient(t *testing.T) {
 	defer heard.resp.Body.Close()
 	heard.next() // the acknowledgement
 
-	for _, account := range []string{"first", "second"} {
+	// The watcher that failed without an account wakes the stream once when it opens, so there is one round more than that could serve.
+	for _, account := range []string{"first", "second", "third"} {
+		if account != "first" {
+			// The requests of the last round cause delayed checks, which would find the new account too. Their end cannot be observed.
+			time.Sleep(2 * time.Second)
+			for len(heard.lines) > 0 {
+				heard.next()
+			}
+		}
 		s.share(b, account)
 		hold(t, "a notification about "+account, strings.Contains(heard.next(), "tools/list_changed"))
 		_, direct := f.do(rt, f.message("crm", "1", "tools/list", ""))
