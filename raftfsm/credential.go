@@ -85,7 +85,8 @@ type Credential struct {
 	RejectTime int64 `cbor:"37,keyasint,omitempty"`
 	// Aside is set exactly in the state CredentialAside.
 	Aside *Aside `cbor:"91,keyasint,omitempty" since:"11"`
-	// FirstGeneration is the generation from which only refreshes have led to this one, or 0 if that was not recorded.
+	// FirstGeneration is the earliest generation known to be of the present account. All later ones came from refreshes. It
+	// is 0 if that was not recorded.
 	FirstGeneration uint64 `cbor:"125,keyasint,omitempty" since:"12"`
 	// RenewalWindow is how soon a refresh must follow the previous one to keep the grant, in milliseconds, or 0 if no such time is known.
 	RenewalWindow int64 `cbor:"130,keyasint,omitempty" since:"12"`

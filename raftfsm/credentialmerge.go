@@ -17,7 +17,8 @@ func (m *merge) credentials() error {
 		next.UpstreamIndex = m.mapIndex(c.UpstreamIndex)
 		u, hasUpstream := m.archive.Upstream(c.Upstream)
 		if !c.Shared() {
-			next.ModifyTime = c.ModifyTime // the pause for leavers counts from the end of a sign-in
+			// A user is paused some time after their sign-in has ended. That time counts from ModifyTime, so a restore must not reset it.
+			next.ModifyTime = c.ModifyTime
 		} else if hasUpstream && c.UpstreamIndex == u.ModifyIndex {
 			next.UpstreamIndex = m.tx.index
 		}

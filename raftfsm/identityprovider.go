@@ -74,7 +74,7 @@ type IdentityProvider struct {
 	// PeopleIndex is the log index since which the provider's subjects have named the same people. A JWT that the gateway issued at a
 	// lower index is refused, because its subject may now be another person.
 	//
-	// ClaimsIndex is the log index since which the provider's claims have been read in the same way. The groups and claims in a JWT that
+	// ClaimsIndex is the log index since which the provider's claims have been read in the same way. The groups in a JWT that
 	// was issued at a lower index can take access away, but no longer give it.
 	//
 	// Both are 0 until the provider is first written at level 12. Values that a command carries are ignored.

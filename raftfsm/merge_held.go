@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// These steps keep what people hold in the running cluster. To them a restore is an edit of the upstreams and identity providers.
+// These steps keep the accounts, sign-ins, sessions and grants that users have in the running cluster. A restore affects those only as an
+// edit would that changed the upstreams and identity providers to the archive's.
 
 // heldCredentials keeps users' current accounts and sign-ins, with their refreshes in flight. It must follow the steps for upstreams and
 // identity providers.
@@ -157,7 +158,8 @@ func (m *merge) authorizations() error {
 		next := *a
 		agent, ok := store.Get(m.tx.db, tableAgents, a.Agent)
 		if ok && agent.RevokedIndex >= a.CreateIndex && !m.isBlockedOnlyInArchive(a.Agent) {
-			next.CreateIndex, next.ModifyIndex = m.tx.index, m.tx.index // the agent's tokens end, but the client can refresh them
+			// Move the authorization past the agent's revocation. Its access tokens still end, but the client can refresh them.
+			next.CreateIndex, next.ModifyIndex = m.tx.index, m.tx.index
 		}
 		put(m.tx, tableAuthorized, &next)
 	}

@@ -109,7 +109,7 @@ func doubtLateToken(tx *txn, c *Credential, request *Attempt) {
 }
 
 // MustDiscardAnswer reports whether a node must not deliver the single-use refresh token that its outbox has for a request. Below
-// RecoveryLevel, doubtLateToken cannot mark such a token, because the previous release would not do the same.
+// RecoveryLevel, doubtLateToken cannot mark such a token, because version 0.4.0 would not do the same.
 func (v View) MustDiscardAnswer(request *Attempt) bool {
 	return request != nil && request.BeginIndex <= v.recoveredIndex() && !v.UsesLevel(RecoveryLevel)
 }

@@ -41,7 +41,7 @@ func (v View) StandingOf(u *User) Standing {
 	return standing
 }
 
-// refusesGrantTo reports whether commands give a user no new token or session. The previous release heeds only the user's own record.
+// refusesGrantTo reports whether commands give a user no new token or session. Version 0.4.0 heeds only the user's own record.
 func (v View) refusesGrantTo(u *User) bool {
 	return u.HasOwnBlock() || v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked
 }

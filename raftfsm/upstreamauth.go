@@ -4,8 +4,9 @@ package raftfsm
 // from its grant.
 func (u *Upstream) HasOriginSecrets() bool { return len(u.FixedHeaders) > 0 || len(u.ClientCert) > 0 }
 
-// ConfiguredServer returns the issuer that credentials record for the upstream's configured authorization server, or "". No metadata ties
-// endpoints that are given by hand to an issuer, so their token endpoint stands for it: that is where the secrets go.
+// ConfiguredServer returns the issuer that credentials record for the upstream's configured authorization server, or "". If the endpoints
+// are configured by hand, no metadata proves which issuer they belong to. The token endpoint is then used as the issuer, because it is
+// what receives the secrets.
 func (u *Upstream) ConfiguredServer() string {
 	if u.AuthorizeURL != "" {
 		return u.TokenURL

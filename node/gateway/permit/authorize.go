@@ -250,8 +250,9 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 	case !known, stored.IsNew():
 		return d.Deny("tool "+name+" is not among the approved tools of upstream "+u.Name, "ask an operator of this gateway to review it")
 	}
-	// What this node has seen counts until the cluster has recorded it and then something newer. It counts only against a tool, because its
-	// report can be lost while the upstream returns to the changed definition.
+	// This node may have seen a changed definition that the replicated state does not show yet. That sighting counts until it has been
+	// reported and the state has a newer record. A sighting can only block a tool, and never unblock it: the report of a return to the
+	// approved definition can be lost, while the upstream switches to the changed one again.
 	seen, ok := d.authority.cfg.Tools.Latest(u, name)
 	hasSeenChange := ok && !bytes.Equal(seen.Digest[:], stored.Approved) &&
 		(seen.ListedAt >= stored.ModifyIndex || d.authority.cfg.IsToolPending(u.Name, name))

@@ -73,7 +73,8 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 	}
 	switch refusal := tokenRefusalOf(err); {
 	case errors.Is(err, upstream.ErrConnect):
-		if refusal != "" && !req.IsAboutUpstream() { // editors keep listing the tools of an account that has ended
+		// Do not audit this for lists and handshakes, which editors keep sending after an account has ended.
+		if refusal != "" && !req.IsAboutUpstream() {
 			d.recordRefusal(upstream.ErrConnect, refusal)
 		}
 		err = a.connectRequired(req, withoutRefusal(err), upstream.QuestionOf(err))

@@ -62,7 +62,8 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	a := d.authority
 	req := d.req
 	p := &d.permit
-	if catalog.IsCacheable(req) { // it has turned out to need the upstream
+	// A cacheable list is charged to the upstream only now that the cache has not served it.
+	if catalog.IsCacheable(req) {
 		if err := d.limitUpstream(); err != nil {
 			return nil, err
 		}
@@ -101,7 +102,8 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 		return nil, err
 	}
 	_, _ = d.out.Guard.Check() // only to learn whether the call relies on an allowance: Attempt.Authorize refuses it
-	// A search counts the time before the record as the gateway's, so the record must follow every wait for the leader.
+	// The audit search attributes the time before the record to the gateway, and the rest to the upstream. So take the record's time only
+	// after every wait for the leader.
 	p.record.Time = time.Now()
 	p.record.Stale = d.out.Guard.HasUsedAllowance()
 	if err := a.cfg.Auditor.recordUse(ctx, p.record); err != nil {

@@ -83,8 +83,8 @@ func (p *Policies) MayListItem(req *pipeline.Request, u *raftfsm.Upstream, list 
 	})
 }
 
-// ListClass names the callers for whom MayListItem gives the same answers at an upstream. ok is false if they may hold for this request
-// alone.
+// ListClass returns a key that is equal for all callers to whom MayListItem shows the same items of an upstream. ok is false if the
+// decisions may hold for this request alone.
 func (p *Policies) ListClass(req *pipeline.Request, u *raftfsm.Upstream) (class string, ok bool) {
 	class, ok = p.Decider.ListClass(queryFor(req, u, "", ""))
 	return class, ok && !req.Admin
