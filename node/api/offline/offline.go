@@ -115,7 +115,8 @@ func (c *Configuration) add(d *manifest.Document, tools []wire.Tool) error {
 
 func (c *Configuration) addUpstream(u raftfsm.Upstream, tools []wire.Tool, isChecked bool) error {
 	err := c.state.Apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
-		Name: u.Name, Labels: u.Labels, ActAsUser: u.ActAsUser, PassHeaders: u.PassHeaders, ToolLimits: u.ToolLimits, Grant: raftfsm.GrantNone,
+		Name: u.Name, URL: u.URL, Labels: u.Labels, ActAsUser: u.ActAsUser, PassHeaders: u.PassHeaders, ToolLimits: u.ToolLimits,
+		Grant: raftfsm.GrantNone,
 	}})
 	isListed := false
 	for _, t := range tools {
