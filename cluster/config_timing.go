@@ -16,7 +16,7 @@ import (
 // Preset selects the timeouts between nodes. It must be the same on every node of a cluster.
 type Preset string
 
-// The presets. docs/operate/add-nodes.md lists the failover time of each.
+// The presets. docs/reference/cluster.md lists the failover time of each.
 const (
 	// OneRegion is for nodes that are a few milliseconds apart.
 	OneRegion Preset = "one-region"

@@ -1,7 +1,7 @@
 // Package storage manages a node's files: the locked data directory, the checksummed Raft log, the snapshots, and the disk space that
 // is reserved for revocations.
 //
-// docs/operate/upgrade.md lists the files that have a format. The other files of a data directory cost nothing when lost: ca.pem, the
+// docs/reference/upgrades.md lists the files that have a format. The other files of a data directory cost nothing when lost: ca.pem, the
 // keys for QUIC stateless resets (*-reset.key), the reserve (reserve, reserve-inodes), and the files by which local commands find the
 // node (*.addr, tls-cert, admin.sock). Losing admin.token costs only that token. Without freshness.json, an allowance ends until the
 // node reaches the leader. provider-keys, identity/acme and last-known.json are fetched again, for which the identity provider, the

@@ -43,7 +43,7 @@ func (s State) Severity() int {
 // Kind names a class of jobs or dependencies. It is a metric label, so a name never changes.
 type Kind string
 
-// The kinds. docs/operate/monitor.md describes each with its subjects.
+// The kinds. docs/reference/monitoring.md describes each with its subjects.
 const (
 	ACME             Kind = "acme"
 	ApprovalWebhook  Kind = "approval_webhook"

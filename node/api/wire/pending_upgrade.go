@@ -13,7 +13,7 @@ type PendingUpgrade struct {
 	Unavailable    []string `json:"unavailable" nullable:"false" doc:"The features that begin when the upgrade is finished, as texts."`
 }
 
-// featuresOfLevel names the features that wait for each level. docs/operate/upgrade.md must list each.
+// featuresOfLevel names the features that wait for each level. docs/reference/upgrades.md must list each.
 var featuresOfLevel = map[uint16][]string{
 	raftfsm.RecoveryLevel: {
 		"the comparison of the nodes' histories",
