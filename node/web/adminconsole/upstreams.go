@@ -75,6 +75,7 @@ func showUpstream(q *request, d data) error {
 	if err != nil {
 		return err
 	}
+	d["Connector"] = q.nameOfConnector(u.(*manifest.Upstream))
 	d["Keys"] = client.SharedKeys(u.(*manifest.Upstream))
 	d["Upstream"], q.Here = u, link("upstreams/show", "name", name, "after", q.Value("after"))
 	d["Rules"] = ruleTable{}
@@ -84,6 +85,19 @@ func showUpstream(q *request, d data) error {
 		d["Toolsets"], d["ToolsetsProblem"] = q.toolsetsAt(u.(*manifest.Upstream))
 	}
 	return q.render("upstream", "Server "+name, d)
+}
+
+// nameOfConnector returns the name of the person who connected an upstream's shared account, or "" if that cannot be read.
+func (q *request) nameOfConnector(u *manifest.Upstream) string {
+	id := u.Status.SharedAccount.ConnectedBy
+	if id == "" {
+		return ""
+	}
+	user, err := q.api.RuleUser(q.ctx, id)
+	if err != nil || user.ID != id {
+		return ""
+	}
+	return user.Name
 }
 
 func (q *request) toolsetsAt(u *manifest.Upstream) ([]string, error) {

@@ -71,7 +71,7 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	}
 	for a := range view.AuthorizationsOf(v.user.ID) {
 		if c.now().UnixMilli() < a.ExpireTime {
-			list = append(list, actor{ID: a.ID, Name: identity.AppName(a), Detail: "An app that you approved", Since: formatTime(a.CreateTime)})
+			list = append(list, actor{ID: a.ID, Name: identity.AppName(a), Detail: "An app that you allowed", Since: formatTime(a.CreateTime)})
 		}
 	}
 	uses := c.access.LastUses(ctx, v.user.ID)
