@@ -49,7 +49,8 @@ func archivedProgram(t *testing.T, dir, name string, p platform) []byte {
 	defer archive.Close()
 	names, err := fs.Glob(archive, "*")
 	check(t, err)
-	if got, want := strings.Join(names, " "), "CHANGELOG.md LICENSE README.md SECURITY.md docs sallyport.exe sallyport.schema.json"; got != want {
+	const want = "CHANGELOG.md LICENSE README.md SECURITY.md docs sallyport.exe sallyport.schema.json"
+	if got := strings.Join(names, " "); got != want {
 		t.Errorf("the archive has %s, want %s", got, want)
 	}
 	binary, err := fs.ReadFile(archive, "sallyport.exe")
