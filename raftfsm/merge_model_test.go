@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// This model states what docs/operate/backup.md promises about people. Things happen to ann, and nothing happens to bob.
+// This model states what docs/reference/restore.md promises about people. Things happen to ann, and nothing happens to bob.
 // From LeaverLevel on, ann has also connected a shared account, which is refreshed after every step.
 
 var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}

@@ -263,7 +263,10 @@ func checkRestored(t *rapid.T, before, old, after View) {
 		}
 	}
 	for c := range before.Credentials() {
-		if now, ok := after.Credential(c.ID); ok && !holds(now) && !isHeld(before, now) && now.Generation <= c.Generation {
+		// An archived account replaces an empty record with its own generation, from which the revocation of its user then counts.
+		archived, isArchived := old.Credential(c.ID)
+		isReplaced := isArchived && holds(archived) && c.State == CredentialEmpty && after.state(c.ID) == CredentialRevoked
+		if now, ok := after.Credential(c.ID); ok && !holds(now) && !isHeld(before, now) && !isReplaced && now.Generation <= c.Generation {
 			t.Fatalf("the emptied credential %+v has no higher generation than %+v", now, c)
 		}
 		if _, has := old.Upstream(c.Upstream); has && c.State == CredentialRevoked && after.state(c.ID) != CredentialRevoked {
