@@ -175,7 +175,7 @@ type CredentialSpec struct {
 	// Actor names the gateway's client as the actor in a token exchange (RFC 8693, section 4.1).
 	Actor bool `json:"actor,omitempty"`
 	// Shared makes all permitted callers use one OAuth account, which an administrator connects at `/connect/NAME`.
-	Shared bool `json:"shared,omitempty"`
+	Shared bool `json:"shared,omitzero"`
 	// EachUser makes each user enter their own value for the static grant, on the connect page.
 	EachUser bool `json:"eachUser,omitempty"`
 	// Header is another way to write one entry of `headers`, for the static grant. If you move a stored header from one field to the
