@@ -104,7 +104,7 @@ sallyport connect --save --token-file agent.token https://127.0.0.1:8443/mcp`,
 		"create": `
 # prompts for the key; without --key, finds out what the server needs
 sallyport create upstream desk url=https://desk.example/mcp --key X-Api-Key
-sallyport create upstream wiki url=https://wiki.example/mcp credential.shared=true
+sallyport create upstream hr url=https://hr.example/mcp credential.shared=true
 sallyport create agent triage roles=support toolErrors=result
 sallyport create redaction pii upstreams=desk classes=email`,
 
