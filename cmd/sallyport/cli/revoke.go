@@ -92,7 +92,7 @@ func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *clie
 		return err
 	}
 	if r.Wait && !answer.Stopped && len(answer.OnStale) > 0 {
-		note(c, "warning: the nodes that did not confirm may keep serving the servers %s, whose onStale permits it",
+		note(c, "warning: the nodes that did not confirm may keep serving %s, whose onStale permits it",
 			strings.Join(answer.OnStale, ", "))
 	}
 	return incomplete(answer, r.Wait)

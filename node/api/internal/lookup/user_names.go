@@ -79,7 +79,7 @@ func DescribeUser(v raftfsm.View, id string) string {
 		details = append(details, name)
 	}
 	if u, ok := v.User(id); ok && u.HasOwnBlock() {
-		details = append(details, "blocked")
+		details = append(details, "suspended")
 	}
 	if len(details) == 0 {
 		return id
