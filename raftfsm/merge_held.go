@@ -158,7 +158,8 @@ func (m *merge) authorizations() error {
 		next := *a
 		agent, ok := store.Get(m.tx.db, tableAgents, a.Agent)
 		if ok && agent.RevokedIndex >= a.CreateIndex && !m.isBlockedOnlyInArchive(a.Agent) {
-			// Move the authorization past the agent's revocation. Its access tokens still end, but the client can refresh them.
+			// Give the authorization an index after the agent's revocation, so that it stays valid. Its access tokens still end, but the
+			// client can refresh them.
 			next.CreateIndex, next.ModifyIndex = m.tx.index, m.tx.index
 		}
 		put(m.tx, tableAuthorized, &next)

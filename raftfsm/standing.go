@@ -41,7 +41,8 @@ func (v View) StandingOf(u *User) Standing {
 	return standing
 }
 
-// refusesGrantTo reports whether commands give a user no new token or session. Version 0.4.0 heeds only the user's own record.
+// refusesGrantTo reports whether commands must refuse the user new tokens and sessions. Below RecoveryLevel, only a block on the
+// user's own record counts, as in version 0.4.0.
 func (v View) refusesGrantTo(u *User) bool {
 	return u.HasOwnBlock() || v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked
 }
