@@ -11,10 +11,10 @@ LDFLAGS  := -w -X main.version=$(VERSION) $(COMMIT)
 FUZZTIME ?= 60s
 DURATION ?= 5m
 ARGS     ?=
-RELEASE  := 2521c43a
+RELEASE  := 6a459a44
 RELEASED := bin/_$(RELEASE)
 # EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
-EARLIER  := bin/_d9c4b41 bin/_396e3517 bin/_08ce1e20
+EARLIER  := bin/_d9c4b41 bin/_396e3517 bin/_08ce1e20 bin/_2521c43a
 NODEJS   := 24
 
 # OLDEST_HELD is the oldest release that the setting compatible-with accepts.

@@ -33,8 +33,6 @@ type agents struct {
 	watchTime time.Duration
 	// usedAfterwards is how long calls continue with a revoked token. It exceeds the longest pause and max_staleness.
 	usedAfterwards time.Duration
-	// programWithHandoverGap is a released program that answers a moments-old token with 503 while the leader hands over.
-	programWithHandoverGap string
 
 	calls       *Tally // by what the caller was told
 	served      *Tally // calls that were done, by node
@@ -230,7 +228,6 @@ func (a *agents) callOnce(node int, t token) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
 	id, body, header := a.begin(Call{Token: t.id, Node: node}, "note")
-	hasHandoverGap := a.cluster.Nodes[node].runs(a.programWithHandoverGap)
 	// A connection that is still being set up when its node closes the listener is reset. No request was sent, as with a refused dial.
 	var sent atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
@@ -248,17 +245,11 @@ func (a *agents) callOnce(node int, t token) string {
 	}
 	a.oracle.Answered(id, resp.StatusCode, text)
 	told := a.told(resp.StatusCode, text)
-	if hasHandoverGap && told == "unavailable" && bytes.Contains(text, []byte("this node does not know the token")) {
-		return handoverGap
-	}
 	return a.noteOutcome(node, told, string(text))
 }
 
-// handoverGap is the outcome of a call that met the known fault of agents.programWithHandoverGap.
-const handoverGap = "too new for the released program"
-
 // expectedOutcomes are those that a call to a chosen node can have while nodes restart and tokens are revoked.
-var expectedOutcomes = []string{"done", "refused", "unreachable", handoverGap}
+var expectedOutcomes = []string{"done", "refused", "unreachable"}
 
 // noteOutcome keeps the detail of an unexpected outcome, and returns the outcome.
 func (a *agents) noteOutcome(node int, outcome, detail string) string {

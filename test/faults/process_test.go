@@ -124,12 +124,6 @@ func (p *process) replace(program string) error {
 	return p.start()
 }
 
-func (p *process) runs(program string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.program == program
-}
-
 func (p *process) end(with os.Signal) error {
 	p.mu.Lock()
 	p.wanted = false

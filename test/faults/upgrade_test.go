@@ -14,8 +14,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
 // upgrade is a cluster of the released version whose nodes are replaced by the current version while clients keep working.
@@ -100,9 +98,6 @@ func newUpgrade(t *testing.T) *upgrade {
 		}
 	})
 	r.agents.watchTime, r.agents.usedAfterwards = 3*time.Second, time.Hour // nodes that stop wait for streams
-	if config.PreviousRelease == "0.5.0" {
-		r.agents.programWithHandoverGap = s.Program
-	}
 	t.Cleanup(func() { u.must(r.Close()) })
 	u.hub, err = startHub(r.Network.Host(), upgradeLifetime, r.clock)
 	u.must(err)
