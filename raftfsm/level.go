@@ -10,16 +10,16 @@ import (
 // A node stops at a command or field that it does not know, so the leader commits a command only when every member has its level.
 //
 //   - A new command gets Level in the list of commands.
-//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"13".
+//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"14".
 //   - A type that gains a value, such as a new grant, implements leveled.
 //
 // After a release, record its format (go test ./raftfsm -run Released -record-format), raise Level and ReleasedLevel, and give
-// RaiseLevel a mark for the new level. Then add the release to config.Releases, and the new level to featuresOfLevel in package api.
+// RaiseLevel a mark for the new level. Then add the release to config.Releases, and the new level to featuresOfLevel in package wire.
 const (
 	// Level is the highest command level that this version supports.
-	Level uint16 = 13
+	Level uint16 = 14
 	// ReleasedLevel is the level of the previous release, the only one from which a rolling upgrade is promised.
-	ReleasedLevel uint16 = 12
+	ReleasedLevel uint16 = 13
 	// OldestLevel is the lowest level at which a cluster can be held. It is that of 0.4.0.
 	OldestLevel uint16 = 11
 	// AnyLevel is the level of the first release. Only the commands that a cluster needs to elect a leader, record an upgrade, remove an

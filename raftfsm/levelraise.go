@@ -8,12 +8,16 @@ const RecoveryLevel uint16 = 12
 // LeaverLevel is the level from which the state records that an identity provider has refused a sign-in.
 const LeaverLevel uint16 = 13
 
+// EditorLevel is the level from which the cluster's settings can list the web origins that may call.
+const EditorLevel uint16 = 14
+
 // levelInUse is the command level that the cluster has begun to write. The record does not exist below RecoveryLevel.
 type levelInUse struct {
 	Meta  `cbor:"1,keyasint"`
 	Level uint16 `cbor:"2,keyasint"`
-	// Mark13 is as in RaiseLevel, for snapshots and backups.
+	// The marks are as in RaiseLevel, for snapshots and backups.
 	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
+	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
 }
 
 // soleRecord is the key in a table that has at most one record.
@@ -24,14 +28,15 @@ const soleRecord = "cluster"
 type RaiseLevel struct {
 	Time  int64  `cbor:"1,keyasint"`
 	Level uint16 `cbor:"2,keyasint"`
-	// Mark13 is set from level 13 on. Version 0.5.0 accepts any number in Level, and would go on to apply later entries by its own rules.
-	// A field that it does not know makes it stop here instead.
+	// Each mark is set from its level on. An older version accepts any number in Level, and would go on to apply later entries by its own
+	// rules. A field that it does not know makes it stop here instead.
 	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
+	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
 }
 
 // NewRaiseLevel returns the command that raises the cluster to a level, and at which versions below that level stop.
 func NewRaiseLevel(now int64, level uint16) *RaiseLevel {
-	return &RaiseLevel{Time: now, Level: level, Mark13: level >= LeaverLevel}
+	return &RaiseLevel{Time: now, Level: level, Mark13: level >= LeaverLevel, Mark14: level >= EditorLevel}
 }
 
 func (c *RaiseLevel) apply(tx *txn) (any, error) {
@@ -45,7 +50,7 @@ func (c *RaiseLevel) apply(tx *txn) (any, error) {
 	if view.RequireLevel(c.Level) != nil {
 		return nil, ErrConflict
 	}
-	used := &levelInUse{Level: c.Level, Mark13: c.Mark13}
+	used := &levelInUse{Level: c.Level, Mark13: c.Mark13, Mark14: c.Mark14}
 	return nil, replace(tx, tableLevel, soleRecord, used, (*levelInUse).RecordMeta, c.Time, nil)
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // releasedFormat lists the commands, records and fields of the previous release. It changes only after a release, with -record-format.
-const releasedFormat = "testdata/format-0.5.0.txt"
+const releasedFormat = "testdata/format-0.6.0.txt"
 
 var recordFormat = flag.Bool("record-format", false, "write the current format to "+releasedFormat)
 

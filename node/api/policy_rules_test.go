@@ -86,7 +86,7 @@ func TestDenyRulesOutlastAClientThatKnowsOnlyTheirTranslation(t *testing.T) {
 
 // A node of 0.5.0 denies every call while a stored policy has an entity type that it does not know.
 func TestNewRulesWaitForTheUpgrade(t *testing.T) {
-	b := newBenchAt(t, raftfsm.ReleasedLevel)
+	b := newBenchAt(t, raftfsm.RecoveryLevel)
 	for _, spec := range []string{
 		`{"deny":[{"agents":["A"],"tools":["u/*"]}]}`,
 		`{"allow":[{"everyoneAt":["corp"],"tools":["u/*"]}]}`,

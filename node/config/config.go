@@ -112,10 +112,12 @@ type Node struct {
 }
 
 // PreviousRelease is the release from which a rolling upgrade starts. Its command level is raftfsm.ReleasedLevel.
-const PreviousRelease = "0.5.0"
+const PreviousRelease = "0.6.0"
 
 // Releases returns the command level of each release at which a cluster can be held.
-func Releases() map[string]uint16 { return map[string]uint16{"0.4.0": 11, PreviousRelease: 12} }
+func Releases() map[string]uint16 {
+	return map[string]uint16{"0.4.0": 11, "0.5.0": 12, PreviousRelease: 13}
+}
 
 // The values of AuditFsync.
 const (
