@@ -44,6 +44,8 @@ type Settings struct {
 	WebhookGeneration uint64 `cbor:"30,keyasint,omitempty"`
 	// ApprovalWaitMillis is how long a call waits for its approval. 0 means the default.
 	ApprovalWaitMillis int64 `cbor:"31,keyasint,omitempty" since:"10"`
+	// AllowedOrigins lists the origins of the web apps that may call the MCP endpoints, as browsers send them in the Origin header.
+	AllowedOrigins []string `cbor:"32,keyasint,omitempty" since:"14"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
 }
