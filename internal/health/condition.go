@@ -52,6 +52,7 @@ const (
 	AuditRetention   Kind = "audit_retention"
 	Capacity         Kind = "capacity"
 	Certificate      Kind = "certificate"
+	ClientMetadata   Kind = "client_metadata"
 	Credential       Kind = "credential"
 	DailyCap         Kind = "daily_cap"
 	Disk             Kind = "disk"
