@@ -62,6 +62,7 @@ const (
 	IdentityProvider Kind = "identity_provider"
 	Job              Kind = "job"
 	KMS              Kind = "kms"
+	List             Kind = "list"
 	Network          Kind = "network"
 	Node             Kind = "node"
 	Panic            Kind = "panic"
