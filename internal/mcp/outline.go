@@ -17,6 +17,7 @@ const minCut = 128
 type Outline struct {
 	body, text []byte
 	result     []byte // the part of body
+	structured []byte // the part of result
 	// placeholder is a random JSON string, which an upstream cannot guess and so cannot use to move or repeat a value.
 	placeholder []byte
 	cuts        [][]byte
@@ -37,6 +38,10 @@ func (o *Outline) Text() []byte { return o.text }
 
 // Result returns the response's result with its whole payload, which has not been validated. The caller must not keep it.
 func (o *Outline) Result() []byte { return o.result }
+
+// StructuredContent returns that member of Result. It returns nil if the member is absent, or if its name is written with escapes, in
+// which case Text has the value.
+func (o *Outline) StructuredContent() []byte { return o.structured }
 
 // Fill returns the parts of text with the payload put back, which the caller must not keep. text is o.Text(), or was derived from it
 // without reordering the placeholders.
@@ -65,6 +70,7 @@ const (
 	atBlocks // content or contents
 	atBlock  // one of those, or the resource that it embeds
 	atPayload
+	atStructured // the payload in structuredContent
 )
 
 // member returns the position of an object's member. A name that is written with escapes is not recognized, so its value stays in place.
@@ -77,7 +83,9 @@ func (at position) member(name []byte) position {
 		return atBlocks
 	case at == atBlock && is("resource"):
 		return atBlock
-	case at == atResult && is("structuredContent"), at == atBlock && is("text", "data", "blob"):
+	case at == atResult && is("structuredContent"):
+		return atStructured
+	case at == atBlock && is("text", "data", "blob"):
 		return atPayload
 	}
 	return atOther
@@ -128,7 +136,10 @@ func (s *outliner) value(at position, depth int) bool {
 		if !s.skip(depth) {
 			return false
 		}
-		if at == atPayload && s.offset-start >= minCut {
+		if at == atStructured {
+			s.structured = s.body[start:s.offset]
+		}
+		if (at == atPayload || at == atStructured) && s.offset-start >= minCut {
 			s.text = append(append(s.text, s.body[s.copied:start]...), s.placeholder...)
 			s.cuts, s.copied = append(s.cuts, s.body[start:s.offset]), s.offset
 		}
