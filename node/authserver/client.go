@@ -82,7 +82,7 @@ func (s *Server) lookUp(ctx context.Context, view raftfsm.View, id string) (*cli
 		if err := checkDocumentURL(id); err != nil {
 			return nil, err
 		}
-		body, err := s.documents.get(ctx, id, inUse(view, id))
+		body, err := s.documents.get(ctx, view, documentKey{client: id})
 		if err != nil {
 			return nil, err
 		}

@@ -173,7 +173,7 @@ func TestClientKeysAreFetchedFromJWKSURI(t *testing.T) {
 	form := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)}
 	f.ask(form).wants(t, "")
 	for address, code := range map[string]string{
-		"http://example.com/keys": invalidClient, "https://example.com/none": invalidClient, "https://127.0.0.1/keys": unavailable,
+		"http://example.com/keys": invalidClient, "https://example.com/none": unavailable, "https://127.0.0.1/keys": unavailable,
 	} {
 		document["jwks_uri"] = address
 		f.wait(documentTTL)

@@ -92,7 +92,7 @@ func (s *Server) keysOf(ctx context.Context, c *client) (*jose.JSONWebKeySet, er
 	if err := checkDocumentURL(c.keysURI); err != nil {
 		return nil, fmt.Errorf("read the jwks_uri of client %s: %w", c.id, err)
 	}
-	body, err := s.documents.get(ctx, c.keysURI, inUse(s.store.Read(), c.id))
+	body, err := s.documents.get(ctx, s.store.Read(), documentKey{client: c.id, keysURI: c.keysURI})
 	if err != nil {
 		return nil, err
 	}

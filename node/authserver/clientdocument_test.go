@@ -82,7 +82,7 @@ func TestStaleDocumentIsUsedWhileItsServerIsDown(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
 	f.serve("/app.json", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
-	f.wait(staleTTL - time.Second)
+	f.wait(allowedStaleTTL - time.Second)
 	refresh = f.renew(refresh, nil).wants(t, "").RefreshToken
 	f.wait(time.Minute)
 	got := f.renew(refresh, nil).wants(t, unavailable)
@@ -117,7 +117,7 @@ func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
 		go ask("/slow")
 		<-held
 	}
-	f.wait(staleTTL)
+	f.wait(allowedStaleTTL)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()
 	form := valuesOf(map[string]string{"grant_type": grantRefresh, "client_id": appID, "refresh_token": refresh})

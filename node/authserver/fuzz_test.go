@@ -19,8 +19,12 @@ func FuzzClientDocument(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte, asked string) {
 		const id = "https://a.test/c"
 		c, err := readDocument(id, body)
+		isRecognized := documentKey{client: id}.recognize(body) == nil
 		if err != nil {
 			return
+		}
+		if !isRecognized {
+			t.Fatalf("the cache does not recognize the valid document %q", body)
 		}
 		if c.id != id || c.authenticated {
 			t.Fatalf("client = %+v, want the document's URL as its id, and not authenticated", c)

@@ -30,6 +30,9 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	if err != nil {
 		return nil, err
 	}
+	if err := s.paceRefresh(ctx, a, hashOf(old)); err != nil {
+		return nil, err
+	}
 	now, family := s.now(), familyOf(old)
 	next := newRefreshToken(id, family)
 	rotate := &raftfsm.RotateRefreshToken{

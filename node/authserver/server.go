@@ -12,10 +12,12 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/keys/signing"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -77,6 +79,8 @@ type Config struct {
 	// End revokes an authorization on every node.
 	End    func(ctx context.Context, authorization, reason string) error
 	Logger *slog.Logger
+	// Metrics may be nil.
+	Metrics prometheus.Registerer
 	// Now is the clock. The default is time.Now.
 	Now func() time.Time
 }
@@ -97,6 +101,9 @@ type Server struct {
 	store         Store
 	log           *slog.Logger
 	now           func() time.Time
+	sleep         func(context.Context, time.Duration) error
+	metrics       metrics
+	refreshes     *refreshPacer
 	documents     *documentCache
 	registrations *rate.Limiter
 	routes        *http.ServeMux
@@ -111,6 +118,7 @@ func New(c Config) *Server {
 	s := &Server{
 		conf: c, store: c.Store, log: c.Logger, now: c.Now, documents: newDocumentCache(c.Transport, c.Now),
 		registrations: rate.NewLimiter(registrationRate, registrationBurst), routes: http.NewServeMux(),
+		sleep: retry.Sleep, metrics: newMetrics(c.Metrics), refreshes: newRefreshPacer(),
 	}
 	s.keys = &signing.Keys{Purpose: signing.AccessTokens, Store: c.Store, Control: c.Control, Now: c.Now, IsNeeded: isEnabled}
 	s.routes.HandleFunc("GET "+PathMetadata, s.metadata)

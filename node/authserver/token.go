@@ -42,6 +42,7 @@ type tokenRequest struct {
 // token handles the token endpoint.
 func (s *Server) token(w http.ResponseWriter, r *http.Request) {
 	given, err := s.grant(w, r)
+	s.countTokenRequest(r.PostForm.Get("grant_type"), err)
 	if err != nil {
 		s.fail(w, r, err)
 		return
@@ -49,16 +50,22 @@ func (s *Server) token(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, given)
 }
 
+type grantFunc func(context.Context, *tokenRequest) (*tokenResponse, error)
+
+// grants returns the implementation of each grant_type.
+func (s *Server) grants() map[string]grantFunc {
+	return map[string]grantFunc{
+		grantCode: s.redeemCode, grantRefresh: s.refresh, grantCredentials: s.clientCredentials, grantExchange: s.exchange,
+		grantAssertion: s.redeemAssertion,
+	}
+}
+
 func (s *Server) grant(w http.ResponseWriter, r *http.Request) (*tokenResponse, error) {
 	form, err := readForm(w, r)
 	if err != nil {
 		return nil, err
 	}
-	grants := map[string]func(context.Context, *tokenRequest) (*tokenResponse, error){
-		grantCode: s.redeemCode, grantRefresh: s.refresh, grantCredentials: s.clientCredentials, grantExchange: s.exchange,
-		grantAssertion: s.redeemAssertion,
-	}
-	grant, ok := grants[form.Get("grant_type")]
+	grant, ok := s.grants()[form.Get("grant_type")]
 	if !ok {
 		return nil, refuse(unsupportedGrant, "The grant_type must be one of those that the server's metadata lists")
 	}

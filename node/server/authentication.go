@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4/jwt"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
@@ -30,7 +31,8 @@ import (
 
 // newAuthentication builds the authenticator and the authorization server together, because each verifies tokens for the other.
 func newAuthentication(
-	c *cluster.Node, providers identity.Providers, policies *policy.Engine, uses *tokenuse.Uses, revoke *revoker.Revoker, log *slog.Logger,
+	c *cluster.Node, providers identity.Providers, policies *policy.Engine, uses *tokenuse.Uses, revoke *revoker.Revoker,
+	metrics prometheus.Registerer, log *slog.Logger,
 ) (auth *identity.Authenticator, authServer *authserver.Server) {
 	auth = identity.New(identity.Config{
 		State: c, Providers: providers, Used: uses.Note, IsExtended: access.Expiry{State: c, Freshness: c.Freshness()}.IsExtended,
@@ -57,7 +59,7 @@ func newAuthentication(
 			}
 			return caller.Agent.Name, caller.Token, caller.UserID(), nil
 		},
-		Transport: func() http.RoundTripper { return guardedTransport(c.Read()) }, End: revoke.Authorization, Logger: log,
+		Transport: func() http.RoundTripper { return guardedTransport(c.Read()) }, End: revoke.Authorization, Metrics: metrics, Logger: log,
 	})
 	return auth, authServer
 }
