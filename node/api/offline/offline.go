@@ -80,6 +80,10 @@ func (c *Configuration) add(d *manifest.Document, tools []wire.Tool) error {
 	}
 	command, _ := d.Head().Kind.Info().Put(d.Resource, 0)
 	switch r := d.Resource.(type) {
+	case *manifest.Cluster:
+		if c.isChecked[d] {
+			c.Notes = append(c.Notes, r.Notes()...)
+		}
 	case *manifest.IdentityProvider:
 		if problems := resources.CheckIssuer(c.state.Read(), r); len(problems) > 0 {
 			return problems

@@ -27,7 +27,7 @@ type ClusterCondition struct {
 
 // Risk is a setup that works now, but is likely to fail or to protect less than it seems to.
 type Risk struct {
-	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness,backup,accounts"`
+	Kind    string `json:"kind" enum:"voters,leavers,guard,disk,name,expiry,scope,staleness,backup,accounts,lifetime"`
 	Subject string `json:"subject,omitempty" doc:"The resource or node concerned."`
 	Message string `json:"message"`
 	Remedy  string `json:"remedy"`

@@ -101,6 +101,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, repor
 		}
 	}
 	risks = append(risks, stalenessRisks(v, members)...)
+	risks = append(risks, lifetimeRisks(v)...)
 	risks = append(risks, backupRisks(v, time.Now())...)
 	if voters == 2 {
 		risks = append(risks, wire.Risk{

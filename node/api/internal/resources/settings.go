@@ -39,7 +39,7 @@ func planSettings(
 	if command.Webhook != nil {
 		p.command, p.secretChanged = command, true
 	}
-	p.notes = publicURLNotes(v, &command.Settings)
+	p.notes = append(publicURLNotes(v, &command.Settings), d.Notes()...)
 	p.warnings = slices.Concat(d.Warnings(), longerAllowanceWarnings(v, &command.Settings), p.notes)
 	return p, err
 }
