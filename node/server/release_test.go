@@ -53,6 +53,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 		{"08ce1e20", time.Date(2026, 12, 27, 9, 50, 0, 0, time.UTC), "at-d2pnlj3m5L3BvILHwbdNqEs5"},
 		{"becfa175", time.Date(2026, 12, 29, 3, 50, 0, 0, time.UTC), "at-bAweH5VHeqPg_x1mrEA9ZuyM"},
 		{"2521c43a", time.Date(2026, 12, 31, 11, 55, 0, 0, time.UTC), "at-4l38wIe531EyZOwaDd1MROpt"},
+		{"6a459a44", time.Date(2027, 1, 1, 17, 15, 0, 0, time.UTC), "at-HVb3gRzN3mFqdXr4cSWg8GFL"},
 	} {
 		t.Run(r.commit, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -214,7 +215,7 @@ func (n unwired) holdsResources(t *testing.T, r release, token string, free ...s
 	}
 	resources := strings.ReplaceAll(r.read(t, "resources.yaml"), "?k=1", "?k="+raftfsm.Hidden)
 	// The command line, which printed these resources, adds this comment to the API's response.
-	resources = regexp.MustCompile(`(?m)^ *// Generated from spec\.allow;.*\n`).ReplaceAllString(resources, "")
+	resources = regexp.MustCompile(`(?m)^ *// Generated from spec\.(allow|deny);.*\n`).ReplaceAllString(resources, "")
 	for documents := yaml.NewDecoder(strings.NewReader(resources)); ; {
 		var document map[string]any
 		if err := documents.Decode(&document); errors.Is(err, io.EOF) || err == nil && document == nil {
