@@ -18,8 +18,9 @@ const (
 	MaxArguments = 32 << 10
 	// MaxReason limits the bytes of an approver's reason.
 	MaxReason = 500
+	// DecideWithin is how long a request stays pending.
+	DecideWithin = time.Hour
 
-	decideWithin   = time.Hour        // from the request
 	useWithin      = 30 * time.Minute // from the last approval
 	denialLasts    = 10 * time.Minute // for this long, the same call gets the denial instead of asking again
 	continueWithin = time.Hour        // from a request of the call to the retry that brings input

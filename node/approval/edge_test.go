@@ -125,7 +125,7 @@ func TestAnApprovalFromBeforeAnUpgradeWorksAfterIt(t *testing.T) {
 		now := time.Now()
 		d.state.Must(&raftfsm.PutApproval{Time: now.UnixMilli(), Arguments: sealed, Approval: raftfsm.Approval{
 			ID: use.ID, Agent: "A", User: "corp#ann", Upstream: "u", UpstreamIndex: r.Call.UpstreamIndex, Tool: r.Call.Tool,
-			Approvers: r.Approvers, State: raftfsm.ApprovalPending, Digest: use.Digest, ExpireTime: now.Add(decideWithin).UnixMilli(),
+			Approvers: r.Approvers, State: raftfsm.ApprovalPending, Digest: use.Digest, ExpireTime: now.Add(DecideWithin).UnixMilli(),
 		}})
 		if err := d.Decide(t.Context(), use.ID, "corp#lee", true, ""); err != nil {
 			t.Fatal(err)

@@ -96,7 +96,7 @@ func (s *Service) file(ctx context.Context, from cluster.Peer, r Request) (strin
 		if !view.Revoked(raftfsm.RevokeToken, caller.Token, view.Index()) { // a token without a record always counts as revoked
 			a.Token = caller.Token
 		}
-		a.ExpireTime = now.Add(decideWithin).UnixMilli()
+		a.ExpireTime = now.Add(DecideWithin).UnixMilli()
 		a.HasSealedDigest = true
 		for _, askedBy := range r.Policies {
 			a.Policies = append(a.Policies, withoutReason(askedBy))

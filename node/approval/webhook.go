@@ -286,7 +286,7 @@ func (w *announcer) post(ctx context.Context, address crypto.Secret, message ann
 		err = fmt.Errorf("the webhook has responded with status %d", status)
 	}
 	retryAfter, _ = retry.After(resp.Header, time.Now())
-	return min(retryAfter, decideWithin), err
+	return min(retryAfter, DecideWithin), err
 }
 
 // namesUnknownMember reports whether a body has the error with which Google's APIs refuse a member: `Invalid JSON payload received. Unknown

@@ -4,20 +4,15 @@ import (
 	"context"
 	"crypto/sha256"
 	"iter"
-	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
-	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // A client may send a cancellation to another node than its call. Only the node that serves the call knows the id that the upstream got.
 
-const (
-	cancelTimeout = 2 * time.Second
-	// maxCancelled limits the ids that are taken from one node, since each causes a request to the upstream.
-	maxCancelled = 64
-)
+// maxCancelled limits the ids that are taken from one node, since each causes a request to the upstream.
+const maxCancelled = 64
 
 // callKey is a hash of the caller, the session and the request's id. It reveals none of them, and cancels only that id.
 type callKey = [sha256.Size]byte
@@ -34,22 +29,8 @@ func (p *Peers) ReceiveCancellations(cancel func(callKey) []string) {
 // Cancel asks all other live nodes to end the calls with a key, and yields the ids that they return.
 func (p *Peers) Cancel(ctx context.Context, key callKey) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		ctx, stop := context.WithTimeout(ctx, cancelTimeout)
-		defer stop()
-		members, asked := p.cluster.Members(), 0
-		answers := make(chan []string, len(members))
-		for _, m := range members {
-			if m.Record.ID != p.node && isAlive(m) {
-				asked++
-				task.Go(func() {
-					// MCP lets a cancellation get lost.
-					ids, _ := task.Get(func() ([]string, error) { return p.askToCancel(ctx, m.Record.ID, key) })
-					answers <- ids[:min(len(ids), maxCancelled)]
-				})
-			}
-		}
-		for range asked {
-			for _, id := range <-answers {
+		for ids := range broadcast(ctx, p, p.askToCancel, key) { // MCP lets a cancellation get lost
+			for _, id := range ids[:min(len(ids), maxCancelled)] {
 				if !yield(id) {
 					return
 				}

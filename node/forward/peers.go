@@ -1,7 +1,6 @@
 package forward
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -22,8 +21,9 @@ type Peers struct {
 	log     *slog.Logger
 	avoided *lru.Cache[string, struct{}] // see Avoid
 
-	askToCancel     func(ctx context.Context, node string, key callKey) ([]string, error)   // set by ReceiveCancellations
-	reportDeparture func(ctx context.Context, node, clientSession string) (struct{}, error) // set by ReceiveDepartures
+	askToCancel      askFunc[callKey, []string]      // set by ReceiveCancellations
+	reportDeparture  askFunc[string, struct{}]       // set by ReceiveDepartures
+	offerElicitation askFunc[elicitationOffer, bool] // set by ReceiveElicitations
 }
 
 // NewPeers returns the Peers of the node with the given id.

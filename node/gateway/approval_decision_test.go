@@ -293,6 +293,7 @@ func TestTheLinkForAConfirmationArrivesAtOnce(t *testing.T) {
 			d := withApprovals(c.rig)
 			c = d.forUser(c, `{"elicitation":{"url":{}}}`)
 			if c.session != "" {
+				c.listen()
 				c.call("t", largeRefund).wants("-32042", `"url":"`+link)
 				return
 			}

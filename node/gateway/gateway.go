@@ -118,6 +118,7 @@ type Gateway struct {
 	sealer    pipeline.Sealer
 	metadata  *downstream.Metadata
 	sessions  *downstream.Sessions
+	streams   *downstream.Streams
 	auditor   *permit.Auditor
 	policies  *permit.Policies
 	authority *permit.Authority
@@ -141,6 +142,7 @@ func New(cfg Config) *Gateway {
 		backend:  backend.New(cfg.Transport, cfg.Observer, retries, cfg.Version),
 	}
 	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, g.cancelElsewhere)
+	g.streams = downstream.NewStreams(cfg.State, g.sealer, cfg.CatchUp)
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.catalog.Tools}
 	g.authority = permit.New(permit.Config{
 		State: cfg.State, Monitor: cfg.Monitor, Policies: g.policies, Limiter: g.limiter, Redactions: cfg.Redactions, Checks: cfg.Checks,

@@ -44,12 +44,25 @@ type Peers interface {
 	RoundTrip(node string, r *http.Request) (*http.Response, error)
 	// Cancel has every other live node call Gateway.Cancel, and yields the ids as they arrive.
 	Cancel(ctx context.Context, key [sha256.Size]byte) iter.Seq[string]
+	// OfferElicitation has every other live node call Gateway.TakeElicitation, even if ctx ends, and reports whether one has taken it.
+	OfferElicitation(ctx context.Context, stream [sha256.Size]byte, id string) bool
 	// ReportDeparture has a node call Gateway.StopListening. It does not wait for that node.
 	ReportDeparture(node, clientSession string)
 }
 
-// maxSearchesPerMinute limits the cancellations of one caller for which all nodes are asked.
+// maxSearchesPerMinute limits how often all nodes are asked for one caller's calls, and how often for its streams.
 const maxSearchesPerMinute = 120
+
+// admitBroadcast counts a request to all nodes against the caller's limit for that kind, and reports whether it may be sent.
+func (g *Gateway) admitBroadcast(req *pipeline.Request, kind string) bool {
+	key := limit.Key{Kind: kind, Name: req.Caller.Principal(), Limits: raftfsm.Limits{PerMinute: maxSearchesPerMinute}}
+	release, err := g.limiter.Take(key, time.Now())
+	if err != nil {
+		return false
+	}
+	release()
+	return true
+}
 
 // Cancel ends the requests on this node that a client has cancelled through another. It returns the ids by which that node must tell the
 // upstream.
@@ -60,12 +73,9 @@ func (g *Gateway) Cancel(key [sha256.Size]byte) (upstreamIDs []string) {
 // cancelElsewhere implements downstream.CancelElsewhere. The other nodes get only the key, and never the caller's token.
 func (g *Gateway) cancelElsewhere(ctx context.Context, req *pipeline.Request, key session.CallKey) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		searches := limit.Key{Kind: "search", Name: req.Caller.Principal(), Limits: raftfsm.Limits{PerMinute: maxSearchesPerMinute}}
-		release, err := g.limiter.Take(searches, time.Now())
-		if err != nil {
+		if !g.admitBroadcast(req, "search") {
 			return
 		}
-		release()
 		for id := range g.cfg.Peers.Cancel(ctx, key) {
 			if value := jsontext.Value(id); value.Kind() == '"' && value.IsValid() && !yield(id) { // the id becomes part of a message
 				return

@@ -31,7 +31,12 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	for _, name := range pipeline.NodeHeaders() {
 		delete(r.Header, name)
 	}
-	g.serve(g.receive(w, r, r.RemoteAddr), w, r, downstream.CheckHost(g.cfg.Hosts, r))
+	in := g.receive(w, r, r.RemoteAddr)
+	if r.Method == http.MethodGet {
+		in.stream = g.streams.New(&in.writer, &in.request, &in.response)
+		in.respondTo(in.stream)
+	}
+	g.serve(in, w, r, downstream.CheckHost(g.cfg.Hosts, r))
 }
 
 // ServeForwarded serves a request that another node has forwarded. auditAddr is the client's address as that node reports it.
@@ -63,6 +68,9 @@ func (g *Gateway) serve(in *inbound, w http.ResponseWriter, r *http.Request, err
 	if g.run(req, &in.response, err) != nil && in.writer.IsPartial() {
 		panic(http.ErrAbortHandler) // only a broken connection tells the client that the rest of the body is missing
 	}
+	if in.stream != nil {
+		in.stream.End()
+	}
 	in.writer.Finish()
 }
 
@@ -77,6 +85,7 @@ type inbound struct {
 	message   mcp.Message
 	holder    permit.Holder
 	writer    downstream.Writer
+	stream    *downstream.Stream // wraps writer, if a client has sent a GET directly to this node
 	response  pipeline.Response
 	admission budget.Admission
 }
@@ -94,12 +103,19 @@ func (g *Gateway) receive(w http.ResponseWriter, r *http.Request, auditAddr stri
 	if r.Header[mcp.HeaderWantRequestID] != nil {
 		in.request.Client.SetRequestID = in.writer.SetRequestID
 	}
-	in.response = pipeline.NewResponse(nil, &in.writer)
-	in.response.TakeTurnsFor(&in.request)
+	in.respondTo(&in.writer)
 	return in
 }
 
+func (in *inbound) respondTo(sink pipeline.Sink) {
+	in.response = pipeline.NewResponse(nil, sink)
+	in.response.TakeTurnsFor(&in.request)
+}
+
 func (in *inbound) close() {
+	if in.stream != nil {
+		in.stream.Release()
+	}
 	in.writer.Close()
 	in.upload.Charge.Release()
 	in.admission.Release()
@@ -264,7 +280,7 @@ func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) 
 		err = task.Run(func() error { return out.Finish(req) })
 	}
 	if err != nil {
-		failure = out.Fail(req, err)
+		failure = out.Fail(req, g.withElicitation(ctx, req, err))
 	}
 	status := out.Outcome.Status
 	if status == pipeline.InputRequired {

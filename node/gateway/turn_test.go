@@ -94,7 +94,7 @@ func TestWaitingStreamsAreChargedButASessionCanStillEnd(t *testing.T) {
 		r.stall()
 		for payer := r.gateway.Memory().Payer("A", ""); payer.TryBeginWait(0); {
 		}
-		c.listen().wantsStatus(http.StatusServiceUnavailable)
+		c.listen().wantsDelay(3 * time.Second)
 		c.send(http.MethodDelete, "", http.Header{}).wantsStatus(http.StatusNoContent)
 	})
 }

@@ -36,7 +36,7 @@ func (f *fixture) stream(rt http.RoundTripper, r *http.Request) *stream {
 		defer close(s.lines)
 		defer resp.Body.Close()
 		for in := bufio.NewScanner(resp.Body); in.Scan(); {
-			if data, ok := strings.CutPrefix(in.Text(), "data: "); ok {
+			if data, ok := strings.CutPrefix(in.Text(), "data: "); ok && data != "" {
 				s.lines <- data
 			}
 		}

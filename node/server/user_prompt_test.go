@@ -159,7 +159,11 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 			hold(t, "status 200 for "+method, resp.StatusCode == http.StatusOK, resp.StatusCode, body)
 			return body
 		}
-		toldToElicit(t, in(session, "tools/call", `{"name":"t"}`), link)
+		withoutStream := in(session, "tools/call", `{"name":"t"}`)
+		hold(t, "the link in a result for a client without a stream", withoutInvitation(p.link(withoutStream)) == link, withoutStream)
+		listening, _ := initialize(asks)
+		f.stream(p.rt, f.request(http.MethodGet, "crm", "", append(bearer, "Accept", "text/event-stream", "Mcp-Session-Id", listening)...))
+		toldToElicit(t, in(listening, "tools/call", `{"name":"t"}`), link)
 		body := in(plain, "tools/call", `{"name":"t"}`)
 		hold(t, "a legacy result with the link for tools/call",
 			withoutInvitation(p.link(body)) == link && !strings.Contains(body, "resultType"), body)

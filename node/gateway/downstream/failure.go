@@ -2,7 +2,6 @@ package downstream
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"maps"
 	"net/http"
@@ -123,7 +122,11 @@ func endOfSessionStream(e *pipeline.Error) []byte {
 		return nil
 	}
 	data := mcp.Object{{Name: "code", Value: jsontext.Value(strconv.Itoa(e.Code))}, {Name: "message", Value: mcp.Quote(e.Message)}}
-	params := mcp.Object{{Name: "level", Value: mcp.Quote("error")}, {Name: "logger", Value: mcp.Quote("sallyport")}}
+	level := "error"
+	if isExpiry(e) { // an editor refreshes its token and continues
+		level = "info"
+	}
+	params := mcp.Object{{Name: "level", Value: mcp.Quote(level)}, {Name: "logger", Value: mcp.Quote("sallyport")}}
 	return mcp.RequestBody(nil, "notifications/message", params.SetObject("data", data).JSON())
 }
 
@@ -136,8 +139,8 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 	switch {
 	case e.Connect != nil && e.Connect.URL != "":
 		return connectMessage(req, e, requestID)
-	case e.Confirm != nil && req.AcceptsURLElicitation():
-		return elicitURL(req, confirmInput, e.Confirm, e.Message)
+	case e.Confirm != nil && mayElicit(req, e):
+		return elicitURL(req, confirmInput, e.Confirm, e)
 	case req.Is("subscriptions/listen") && errors.Is(e, access.ErrDraining):
 		return mcp.SubscriptionEnd(id)
 	case e.Problem != "" && e.Code == 0: // send an HTTP-level failure as a JSON-RPC error, because the response's status has already been sent
@@ -181,8 +184,8 @@ func failedTool(req *pipeline.Request, e *pipeline.Error, text, requestID string
 // an elicitation in URL mode, the "URL elicitation required" error of MCP 2025-11-25, or the text of a failed tool call.
 func connectMessage(req *pipeline.Request, e *pipeline.Error, requestID string) []byte {
 	switch {
-	case req.AcceptsURLElicitation() && (!req.Modern || mcp.MayAskForInput(req.Message.Method) && !req.ConnectAccepted):
-		return elicitURL(req, connectInput, e.Connect, e.Message)
+	case mayElicit(req, e) && !req.ConnectAccepted:
+		return elicitURL(req, connectInput, e.Connect, e)
 	case req.Is("tools/call"):
 		return failedTool(req, e, e.Message, requestID)
 	}
@@ -190,8 +193,16 @@ func connectMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 	return mcp.ErrorBody(req.Message.ID, e.Code, e.Message, data.JSON())
 }
 
+// mayElicit reports whether the client can be asked to open a failure's link, without the risk that it then waits for ever.
+func mayElicit(req *pipeline.Request, e *pipeline.Error) bool {
+	if req.Modern {
+		return req.AcceptsURLElicitation() && mcp.MayAskForInput(req.Message.Method)
+	}
+	return e.ElicitationID != ""
+}
+
 // elicitURL returns the response that asks a client to offer its user a link, and then to repeat the request.
-func elicitURL(req *pipeline.Request, key string, prompt *pipeline.ConnectPrompt, message string) []byte {
+func elicitURL(req *pipeline.Request, key string, prompt *pipeline.ConnectPrompt, e *pipeline.Error) []byte {
 	elicitation := mcp.Object{
 		{Name: "mode", Value: mcp.Quote("url")},
 		{Name: "url", Value: mcp.Quote(prompt.URL)},
@@ -201,7 +212,7 @@ func elicitURL(req *pipeline.Request, key string, prompt *pipeline.ConnectPrompt
 		request := mcp.InputRequest("elicitation/create", elicitation.JSON())
 		return mcp.ResultBody(req.Message.ID, mcp.InputRequired(mcp.Object{{Name: key, Value: request}}).JSON())
 	}
-	id := strings.TrimPrefix(key, "sallyport-") + "-" + strings.ToLower(rand.Text())
-	data := mcp.Object{{Name: "elicitations", Value: mcp.Array([]jsontext.Value{elicitation.Set("elicitationId", mcp.Quote(id)).JSON()})}}
-	return mcp.ErrorBody(req.Message.ID, mcp.CodeElicitationNeeded, message, data.JSON())
+	elicitation = elicitation.Set("elicitationId", mcp.Quote(e.ElicitationID))
+	data := mcp.Object{{Name: "elicitations", Value: mcp.Array([]jsontext.Value{elicitation.JSON()})}}
+	return mcp.ErrorBody(req.Message.ID, mcp.CodeElicitationNeeded, e.Message, data.JSON())
 }

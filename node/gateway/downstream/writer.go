@@ -180,6 +180,21 @@ func (w *Writer) Send(e mcp.Event) error {
 	return w.sendEventLocked(mcp.AppendEvent(nil, e))
 }
 
+func (w *Writer) isOpen() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.state == streaming
+}
+
+// sendIfOpen writes an encoded event to a stream that is about to close, so an error does not matter.
+func (w *Writer) sendIfOpen(event []byte) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.state == streaming {
+		_ = w.sendEventLocked(event)
+	}
+}
+
 // Reply implements pipeline.Sink.
 func (w *Writer) Reply(httpStatus int, e mcp.Event) error {
 	w.mu.Lock()

@@ -185,6 +185,8 @@ func (s approvalStep) findOrAsk(ctx context.Context) (*raftfsm.Approval, error) 
 	case a != nil && a.State == raftfsm.ApprovalApproved:
 		return a, nil
 	case a != nil:
+		// The client may have heard of the decision from a node that is ahead of this one. After a failure, the local state decides.
+		_ = cfg.CatchUp(ctx)
 		return nil, s.await(ctx, a.ID)
 	}
 	if problem := s.whyNobodyCanApprove(view); problem != "" {

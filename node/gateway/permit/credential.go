@@ -26,6 +26,9 @@ import (
 // clients give up.
 const connectTimeout = 25 * time.Second
 
+// linkTimeout is how long a client waits to hear that its user has connected an account. The state does not show that a user has given up.
+const linkTimeout = 10 * time.Minute
+
 var errPaused = errors.New("the user's identity provider has refused their sign-in, or has not confirmed it for 24 hours")
 
 // CheckAccount returns an error if no credential is available for the request, for example because the user must connect an account. Unlike
@@ -98,9 +101,7 @@ func (d *Authorized) awaitCredential(ctx context.Context) (upstream.Credential, 
 		case err != nil:
 		case current.Caller.Paused:
 			err = upstream.ErrConnect
-			changed = cfg.State.Read().WatchCredential(raftfsm.CredentialID(
-				raftfsm.IdentityUpstream(req.Caller.User.IdP), raftfsm.UserSubject(req.Caller.User.ID),
-			))
+			changed = cfg.State.Read().WatchCredential(signInCredentialID(req.Caller.User))
 		default:
 			credential, err = d.authority.localCredential(ctx, req, req.Upstream)
 		}
@@ -133,6 +134,7 @@ func (p *Permit) ConnectRequired(cause error, ask upstream.Question) error {
 func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upstream.Question) error {
 	name := req.Upstream.Name
 	prompt := &pipeline.ConnectPrompt{Reason: "the account at " + name + " has to be connected", URL: a.cfg.ConnectURL(name, req.Caller, ask)}
+	prompt.Awaited = a.awaitedAccount(req)
 	switch {
 	case req.Caller.Paused:
 		prompt.Reason = "the user has to sign in again, since their identity provider no longer confirms them"
@@ -149,6 +151,21 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 	}
 	e.Connect, e.URL, e.Err = prompt, prompt.URL, cause
 	return e
+}
+
+// awaitedAccount describes the next connection of the account that a request lacks, or the user's next sign-in.
+func (a *Authority) awaitedAccount(req *pipeline.Request) pipeline.Awaited {
+	id := req.AccountCredentialID(req.Upstream)
+	if req.Caller.Paused {
+		id = signInCredentialID(req.Caller.User)
+	}
+	return pipeline.Awaited{
+		Credential: id, Generation: a.cfg.State.Read().NextGeneration(id), Deadline: time.Now().Add(linkTimeout).UnixMilli(),
+	}
+}
+
+func signInCredentialID(user *raftfsm.User) string {
+	return raftfsm.CredentialID(raftfsm.IdentityUpstream(user.IdP), raftfsm.UserSubject(user.ID))
 }
 
 // ClaimsChallenge returns an error that asks for a new sign-in, or a new presented token, if the upstream's 401 response demands further

@@ -42,6 +42,8 @@ type Error struct {
 	Connect   *ConnectPrompt
 	// Confirm is set if the client is to show its user the page on which they confirm the call, provided that the client can.
 	Confirm *ConnectPrompt
+	// ElicitationID is set if a legacy client's stream will announce that the user has finished with the link in Connect or Confirm.
+	ElicitationID string
 	// MayHaveRun is set if a tool call could have reached the upstream.
 	MayHaveRun bool
 	// MayTryElsewhere is set if this node is stale or stopping, and has sent nothing of the request to the upstream.
@@ -67,8 +69,9 @@ type Challenge struct {
 
 // ConnectPrompt tells a user what to do before an upstream can be used.
 type ConnectPrompt struct {
-	Reason string
-	URL    string // the page that the user must open; empty if the cluster has no public URL
+	Reason  string
+	URL     string // the page that the user must open; empty if the cluster has no public URL
+	Awaited Awaited
 }
 
 // Text returns the prompt as one sentence.

@@ -63,7 +63,12 @@ func headersDigest(id Identity) jsontext.Value {
 	return mcp.Quote(base64.RawURLEncoding.EncodeToString(id.Headers[:16]))
 }
 
-func seal[T Session | expiring | Task | Event](s Sealer, id Identity, kind, detail string, value T, bindHeaders bool) (string, error) {
+// sealable lists the contents of encrypted values.
+type sealable interface {
+	Session | expiring | Task | Event | Awaited
+}
+
+func seal[T sealable](s Sealer, id Identity, kind, detail string, value T, bindHeaders bool) (string, error) {
 	id = id.Without(sealOmits)
 	plain, err := json.Marshal(value)
 	if err != nil {
@@ -82,7 +87,7 @@ func seal[T Session | expiring | Task | Event](s Sealer, id Identity, kind, deta
 	return base64.RawURLEncoding.EncodeToString(sealed), nil
 }
 
-func open[T Session | expiring | Task | Event](s Sealer, id Identity, kind, detail, text string) (value T, err error) {
+func open[T sealable](s Sealer, id Identity, kind, detail, text string) (value T, err error) {
 	id = id.Without(sealOmits)
 	if len(text) > maxSealedText {
 		return value, ErrNotOurs

@@ -1,0 +1,71 @@
+package downstream
+
+import (
+	"errors"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+)
+
+// The delays after which a client is to reopen its stream.
+const (
+	// restartDelay lets a node restart first. Before VS Code reopens a stream, it refreshes a token that has under five minutes left, and
+	// it forgets the sign-in if that refresh fails.
+	restartDelay = 15 * time.Second
+	// troubleDelay follows a temporary failure, unless that names a later time. maxTroubleDelay limits that time.
+	troubleDelay, maxTroubleDelay = 3 * time.Second, time.Minute
+	// routineDelay follows any other end, such as the token's expiry. It must be named, because SDKs keep the last delay that they got.
+	routineDelay = time.Second
+)
+
+// isTemporary reports whether a stream that has failed with e may open at a later attempt, although the client changes nothing.
+func isTemporary(e *pipeline.Error) bool {
+	httpStatus, _ := problemOf(e)
+	return httpStatus == http.StatusTooManyRequests || httpStatus >= http.StatusInternalServerError
+}
+
+func isExpiry(e *pipeline.Error) bool {
+	return errors.Is(e, identity.ErrExpired) || errors.Is(e, access.ErrExpired)
+}
+
+// isLossOfAccess reports whether a stream has failed for a reason that a new token does not remove.
+func isLossOfAccess(e *pipeline.Error) bool { return e.Code == mcp.CodeDenied && !isExpiry(e) }
+
+func delayAfter(e *pipeline.Error) time.Duration {
+	switch {
+	case errors.Is(e, access.ErrDraining), errors.Is(e, access.ErrNodeStopped):
+		return withJitter(restartDelay)
+	case isTemporary(e):
+		return withJitter(min(max(e.RetryAfter, troubleDelay), maxTroubleDelay))
+	}
+	return routineDelay
+}
+
+// withJitter adds up to a fifth, so that the clients of a node do not all return at once.
+func withJitter(delay time.Duration) time.Duration { return delay + rand.N(delay/5) }
+
+// sendDelay tells the client of an open stream how long to wait before it reopens that stream.
+func (s *Stream) sendDelay(delay time.Duration) {
+	millis := strconv.FormatInt(delay.Milliseconds(), 10)
+	if !acceptsEmptyEvents(s.req) {
+		s.sendIfOpen([]byte("retry: " + millis + "\n\n"))
+		return
+	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
+	// VS Code reads the delay only from an event with a data line. The id is repeated, because the TypeScript SDK remembers only those
+	// of its latest stream.
+	event := mcp.Event{Retry: millis}
+	if ids := slices.Concat(s.brought, s.elicitations.ids()); s.handlerID != "" || len(ids) > 0 {
+		event.ID = joinEventID(s.handlerID, ids)
+		event.HasID = true
+	}
+	s.sendIfOpen(mcp.AppendEvent(nil, event))
+}

@@ -1,0 +1,26 @@
+package pipeline
+
+// Awaited is the event for which a client waits after it has shown its user a link. Every node can recognize that event in the
+// replicated state, so it does not matter which node serves the page. Either Approval or Credential is set.
+type Awaited struct {
+	// Approval is the id of a request for approval. The wait is over when that request is no longer pending.
+	Approval string `json:"a,omitempty"`
+	// Credential is the id of an account or a sign-in. The wait is over when the user has connected it with at least Generation.
+	Credential string `json:"c,omitempty"`
+	Generation uint64 `json:"g,omitempty"`
+	// Deadline is when the wait is over in any case, in Unix milliseconds.
+	Deadline int64 `json:"d"`
+}
+
+// elicitationKind ends in the number of the format. A version that does not know the format cannot open the id, and ignores it.
+const elicitationKind = "elicitation-1"
+
+// SealElicitation returns the elicitationId for a link. The id opens only for the request's caller, in the same session.
+func (s Sealer) SealElicitation(req *Request, awaited Awaited) (string, error) {
+	return seal(s, req.Identity(AllUpstreams()), elicitationKind, req.Client.SessionName, awaited, false)
+}
+
+// OpenElicitation decrypts an id from SealElicitation.
+func (s Sealer) OpenElicitation(req *Request, id string) (Awaited, error) {
+	return open[Awaited](s, req.Identity(AllUpstreams()), elicitationKind, req.Client.SessionName, id)
+}

@@ -1,0 +1,107 @@
+package gateway
+
+import (
+	"context"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// editorStream is a GET stream that its client can close.
+type editorStream struct {
+	*received
+	cancel context.CancelFunc
+}
+
+func (c caller) openStream(lastID string) *editorStream {
+	ctx, cancel := context.WithCancel(c.t.Context())
+	c.prepare = func(r *http.Request) { *r = *r.WithContext(ctx) }
+	header := http.Header{}
+	if lastID != "" {
+		header.Set(mcp.HeaderLastEvent, lastID)
+	}
+	return &editorStream{c.send(http.MethodGet, "", header), cancel}
+}
+
+func (s *editorStream) hangUp() {
+	s.cancel()
+	synctest.Wait()
+}
+
+func lastEventID(events string) (id string) {
+	for line := range strings.Lines(events) {
+		if value, ok := strings.CutPrefix(line, "id: "); ok {
+			id = strings.TrimSpace(value)
+		}
+	}
+	return id
+}
+
+// wantsDelay requires that the stream has closed, and has named a delay of least, or a fifth more, in the form that VS Code reads.
+func (a *received) wantsDelay(least time.Duration) {
+	a.t.Helper()
+	text := a.read()
+	match := regexp.MustCompile(`retry: (\d+)\ndata: \n\n`).FindStringSubmatch(text)
+	if match == nil || !a.ended.Load() {
+		a.t.Fatalf("received %q, want a delay and the end of the stream", text)
+	}
+	millis, _ := strconv.Atoi(match[1])
+	if got := time.Duration(millis) * time.Millisecond; got < least || got > least+least/5 {
+		a.t.Errorf("the delay is %v, want about %v", got, least)
+	}
+}
+
+func TestStreamThatTheNodeClosesNamesADelay(t *testing.T) {
+	for name, test := range map[string]struct {
+		happen func(*rig)
+		want   time.Duration
+	}{
+		"the node stops":    {func(r *rig) { r.monitor.Drain() }, 15 * time.Second},
+		"the node is stale": {func(r *rig) { r.stale.Store(true) }, 3 * time.Second},
+		"the token expires": {func(*rig) { time.Sleep(tokenLifetime) }, time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachSession(t, func(_ *testing.T, _ *server, c caller) {
+				stream := c.listen()
+				stream.wants("!retry")
+				test.happen(c.rig)
+				stream.wantsDelay(test.want)
+			})
+		})
+	}
+}
+
+func TestTemporaryRefusalOfAStreamIsADelayAndNoErrorStatus(t *testing.T) {
+	eachSession(t, func(_ *testing.T, _ *server, c caller) {
+		c.stale.Store(true)
+		c.listen().wantsStatus(http.StatusOK).wantsDelay(3 * time.Second)
+		c.stale.Store(false)
+
+		c.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, Limits: raftfsm.Limits{AtOnce: 1}}})
+		c.listen().wants("!retry: ")
+		c.listen().wantsStatus(http.StatusOK).wants("retry: ")
+
+		c.revoke(raftfsm.RevokeToken, c.tokenID)
+		c.listen().wantsStatus(http.StatusUnauthorized)
+	})
+}
+
+func TestClientOfAnEarlyRevisionGetsNoEventWithEmptyData(t *testing.T) {
+	withRig(t, func(_ *testing.T, r *rig) {
+		r.upstream("u", &server{modern: true})
+		c := r.agent("A", "")
+		const initialize = `{"jsonrpc":"2.0","id":0,"method":"initialize","params":{"protocolVersion":"2025-06-18","capabilities":{}}}`
+		c.session = c.send(http.MethodPost, initialize, http.Header{}).header.Get(mcp.HeaderSession)
+		stream := c.listen()
+		c.ask("tools/list", "").wants("u__t")
+		r.monitor.Drain()
+		stream.wants("retry: ", "!data:", "!id:")
+	})
+}

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func TestStreamAtAnEdgeAnnouncesTheAccountThatAVoterAskedFor_Long(t *testing.T) {
+	t.Parallel()
+	voter := inRegion(t, "voter", "eu")
+	edge := voter.join("edge", raftfsm.RoleEdge, "us")
+	p := newPeople(t, onlyModernEra, voter, edge)
+	bearer := []string{"Authorization", "Bearer " + p.token("corp#alice").Token}
+	const hello = `{"protocolVersion":"2025-11-25","capabilities":{"elicitation":{"url":{}}},"clientInfo":{"name":"t","version":"1"}}`
+	resp, _ := voter.do(p.rt, voter.legacy("crm", "", "1", "initialize", hello, bearer...))
+	session := resp.Header.Get("Mcp-Session-Id")
+	get := edge.request(http.MethodGet, "crm", "", append(bearer, "Accept", "text/event-stream", "Mcp-Session-Id", session)...)
+	stream := edge.stream(p.rt, get)
+	call := func() string {
+		_, body := voter.do(p.rt, voter.legacy("crm", session, "2", "tools/call", `{"name":"t"}`, bearer...))
+		return body
+	}
+
+	var reply struct {
+		Error struct {
+			Data struct{ Elicitations []elicited }
+		}
+	}
+	voter.reached("an error with an elicitation", func() bool {
+		return json.Unmarshal([]byte(call()), &reply) == nil && len(reply.Error.Data.Elicitations) == 1
+	})
+	link := reply.Error.Data.Elicitations[0]
+	newBrowser(t, p.idp, voter).connect(link.URL)
+
+	message := stream.next()
+	for !strings.Contains(message, link.ElicitationID) {
+		message = stream.next()
+	}
+	hold(t, "the notification of the completion", strings.Contains(message, "notifications/elicitation/complete"), message)
+	body := call()
+	hold(t, "the repeated call to succeed", strings.Contains(body, `"done"`), body)
+}
