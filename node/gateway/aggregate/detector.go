@@ -32,8 +32,9 @@ type detector struct {
 	guard *access.Guard
 	row   *catalog.RowCopy
 	// offered is the result of hashOffered at the last check, for a client that lists at another node.
-	offered  content.Digest
-	accounts *raftfsm.Watch
+	offered    content.Digest
+	accounts   *raftfsm.Watch
+	resumption resumption
 
 	checked catalog.Moment // when the last check began
 	next    time.Time      // when to check again
@@ -46,6 +47,7 @@ func (s *subscription) newDetector(guard *access.Guard, usable []*raftfsm.Upstre
 	return &detector{
 		subscription: s, guard: guard, row: s.catalog.Clients.Copy(clientKeyOf(s.req), s.wake), offered: s.hashOffered(s.req, usable),
 		checked: s.catalog.Changes.Now(), postponements: retry.Backoff{Min: time.Second, Max: maxCheckInterval / 2},
+		resumption: resumption{opened: s.catalog.Changes.Now(), isUnverified: s.req.Reopening != nil},
 	}
 }
 
@@ -100,15 +102,23 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 	usable := d.Usable(r.req)
 	d.adjust(ctx, r.req, usable)
 	differs, pinned := d.compareOffered(d.hashOffered(r.req, usable)), d.pinnedTools(r.req)
+	toolSlots := make([]catalog.Slot, 0, len(usable))
 	for _, u := range usable {
 		t, isOpening := r.target(u), d.own[u.Name].isOpening()
 		watched := d.watchers.find(r.watcherKey(t))
+		showsTools := !usesSearch(r.req) || pinned.covers(u)
+		if showsTools {
+			toolSlots = append(toolSlots, t.slot("tools/list"))
+		}
 		for _, list := range d.lists {
 			c := comparison{reader: r, detector: d, target: t, news: d.newsOf(t, watched, list), isOpening: isOpening}
-			if isShown := list != "tools" || !usesSearch(r.req) || pinned.covers(u); isShown && c.differs(ctx, list) {
+			if isShown := list != "tools" || showsTools; isShown && c.differs(ctx, list) {
 				differs[list] = true
 			}
 		}
+	}
+	if d.req.Client.SessionName != "" {
+		d.resume(toolSlots, differs)
 	}
 	if d.isPostponed {
 		d.checkAgainAt(time.Now().Add(d.postponements.Next()))

@@ -77,11 +77,18 @@ func (a *Aggregate) listen(ctx context.Context, req *pipeline.Request, out *pipe
 	notifications := s.acknowledge(ctx, watchers)
 	timer, isWoken := time.NewTimer(changeDelay), true
 	defer timer.Stop()
+	sentID := ""
 	for {
 		if err := sendAll(notifications, &f, out); err != nil {
 			return err
 		}
 		notifications = nil
+		if id := changes.resumption.eventID; id != sentID {
+			if err := out.Send(mcp.Event{ID: id, HasID: true}); err != nil {
+				return err
+			}
+			sentID = id
+		}
 		select {
 		case u := <-s.updates:
 			if !u.isFirst {

@@ -134,6 +134,21 @@ func (r *RowCopy) Get(slot Slot) Cell {
 	return r.getLocked(slot)
 }
 
+// Served returns the cell that the client has last been sent in a slot, whatever the stream has told it since.
+func (r *RowCopy) Served(slot Slot) Cell {
+	r.clients.mu.Lock()
+	defer r.clients.mu.Unlock()
+	cell, _ := r.client.served.get(slot)
+	return cell
+}
+
+// Listed returns when the client last got the first page of a list from this node, or zero if it never has.
+func (r *RowCopy) Listed(method string) Moment {
+	r.clients.mu.Lock()
+	defer r.clients.mu.Unlock()
+	return r.client.listed[method]
+}
+
 // Replace replaces a cell that Get has returned. It returns false if the client has listed meanwhile.
 func (r *RowCopy) Replace(earlier, cell Cell) bool {
 	r.clients.mu.Lock()

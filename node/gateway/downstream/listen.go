@@ -40,11 +40,30 @@ func (s *Sessions) NoteRefusal(req *pipeline.Request, uri string, code int) {
 	}
 }
 
-// listen serves the GET stream. It subscribes again whenever the client's subscriptions change.
-func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, client *session.Client, server Server) error {
+// listener serves the GET stream of a session that the gateway keeps.
+type listener struct {
+	req    *pipeline.Request
+	out    *pipeline.Response
+	client *session.Client
+	server Server
+	// reopening is set for as long as the client may have missed a change before this stream.
+	reopening *pipeline.Reopening
+}
+
+// newListener must be called before the client's presence counts the stream.
+func newListener(req *pipeline.Request, out *pipeline.Response, client *session.Client, server Server) *listener {
+	l := &listener{req: req, out: out, client: client, server: server}
+	if lastID := req.Header.Get(mcp.HeaderLastEvent); lastID != "" || !client.IsNew() {
+		l.reopening = &pipeline.Reopening{LastEventID: lastID}
+	}
+	return l
+}
+
+// listen subscribes again whenever the client's subscriptions change.
+func (l *listener) listen(ctx context.Context) error {
 	for {
-		changed := client.Changes()
-		uris := slices.DeleteFunc(client.URIs(), func(uri string) bool { return !server.MayRead(req, uri) })
+		changed := l.client.Changes()
+		uris := slices.DeleteFunc(l.client.URIs(), func(uri string) bool { return !l.server.MayRead(l.req, uri) })
 		sources := &feeds{running: map[*feed]struct{}{}}
 		one, cancel := context.WithCancel(context.WithValue(ctx, feedsKey{}, sources))
 		task.Go(func() {
@@ -55,7 +74,7 @@ func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, 
 			case <-one.Done():
 			}
 		})
-		err := listenOnce(one, req, out, uris, server, func() { client.NoteApplied(changed) })
+		err := l.listenOnce(one, uris, func() { l.client.NoteApplied(changed) })
 		cancel()
 		select {
 		case <-changed:
@@ -65,30 +84,56 @@ func listen(ctx context.Context, req *pipeline.Request, out *pipeline.Response, 
 	}
 }
 
-func listenOnce(ctx context.Context, req *pipeline.Request, out *pipeline.Response, uris []string, server Server, onAck func()) error {
+func (l *listener) listenOnce(ctx context.Context, uris []string, onAck func()) error {
+	req, out := l.req, l.out
 	params := mcp.Object{{Name: "notifications", Value: mcp.ListenFilter(mcp.ChangingLists(), uris, nil).JSON()}}
 	sub, err := req.NewSubrequest(req.Upstream, mcp.Quote(rand.Text()), "subscriptions/listen", params)
 	if err != nil {
 		return err
 	}
-	receiver := pipeline.Receiver{OnOpen: out.Open, OnMessage: func(body []byte) error {
+	sub.Reopening = l.reopening
+	receiver := pipeline.Receiver{OnOpen: out.Open, OnEventID: l.sendEventID, OnMessage: func(body []byte) error {
 		switch m, err := mcp.ParseLenient(body); {
 		case err != nil:
 		case m.Kind == mcp.Request:
 			return out.SendMessage(body)
 		case m.Method == mcp.MethodAcknowledged:
 			onAck()
+			return l.announceGap(mcp.ListenedLists(m.Filter))
 		case m.Kind == mcp.Notification:
 			return out.SendMessage(mcp.LegacyNotification(m))
 		}
 		return nil
 	}}
 	nested := out.Nested(&receiver)
-	err = server.Handle(ctx, sub, nested)
+	err = l.server.Handle(ctx, sub, nested)
 	out.Outcome.AddRedactions(nested.Outcome.Redactions)
 	out.Outcome.AddChecks(nested.Outcome.Checks)
 	if err != nil || receiver.IsOpen() {
 		return err
 	}
 	return MethodNotAllowed("POST, DELETE", "the upstream sends no notifications")
+}
+
+// sendEventID passes on an id of /mcp, which sends none before it has told a returning client of the changes that it missed.
+func (l *listener) sendEventID(id string) error {
+	l.reopening = nil
+	if !acceptsEmptyEvents(l.req) {
+		return nil
+	}
+	return l.out.Send(mcp.Event{ID: id, HasID: true})
+}
+
+// announceGap has a returning client of /mcp/UPSTREAM list again. Unlike at /mcp, no node records which items such a client has.
+func (l *listener) announceGap(lists []string) error {
+	if l.reopening == nil || l.req.IsAggregate() {
+		return nil
+	}
+	l.reopening = nil
+	for _, list := range lists {
+		if err := l.out.SendMessage(mcp.RequestBody(nil, mcp.ListChangedMethod(list), nil)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

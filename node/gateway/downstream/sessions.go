@@ -161,8 +161,9 @@ func (s *Sessions) Serve(ctx context.Context, req *pipeline.Request, out *pipeli
 		return out.Reply(http.StatusNoContent, nil)
 	case req.HTTPMethod == http.MethodGet:
 		s.OnDeparture(req, req.Node.ID, s.pooled.StopListening)
+		l := newListener(req, out, client, server)
 		defer s.clients.Listen(client)()
-		return listen(ctx, req, out, client, server)
+		return l.listen(ctx)
 	case m.Kind != mcp.Request:
 		switch m.Method {
 		case "notifications/cancelled":
@@ -218,10 +219,13 @@ func (s *Sessions) initialize(ctx context.Context, req *pipeline.Request, out *p
 	if !mcp.IsLegacy(version) {
 		version = mcp.LatestLegacy
 	}
-	id, err := s.sealer.SealSession(req, s.state.Read(), pipeline.Session{LocalID: rand.Text(), Version: version})
+	name := rand.Text()
+	id, err := s.sealer.SealSession(req, s.state.Read(), pipeline.Session{LocalID: name, Version: version})
 	if err != nil {
 		return err
 	}
+	client, _ := s.clients.Get(req.Caller.Principal(), name) // a new session has not ended
+	client.NoteInitialized()
 	out.SetSession(id)
 	result := mcp.InitializeResult(version, req.Upstream.Name, discovery)
 	if req.IsAggregate() && version >= mcp.Version20251125 { // each tool says whether it can run as a task

@@ -22,6 +22,8 @@ type Receiver struct {
 	OnOpen func() error
 	// OnMessage is called with each message that precedes the reply. It may be nil.
 	OnMessage func(body []byte) error
+	// OnEventID is called for each event that has an id and no message. It may be nil.
+	OnEventID func(id string) error
 
 	opened  bool
 	reply   []byte
@@ -62,10 +64,16 @@ func (r *Receiver) Open() error {
 // Send implements Sink.
 func (r *Receiver) Send(e mcp.Event) error {
 	r.written += int64(len(e.Data))
-	if err := r.Open(); err != nil || r.OnMessage == nil || !e.IsMessage() {
+	if err := r.Open(); err != nil {
 		return err
 	}
-	return r.OnMessage(e.Data)
+	switch {
+	case e.IsMessage() && r.OnMessage != nil:
+		return r.OnMessage(e.Data)
+	case e.ID != "" && r.OnEventID != nil:
+		return r.OnEventID(e.ID)
+	}
+	return nil
 }
 
 // Reply implements Sink.

@@ -138,6 +138,12 @@ type SessionState interface {
 	Ask(key string) (response <-chan *mcp.Message, forget func())
 }
 
+// Reopening describes a legacy client that has had a stream before, or whose session began at another node.
+type Reopening struct {
+	// LastEventID is empty if the client has sent none.
+	LastEventID string
+}
+
 // Request is one MCP request, notification or response from a client, or the GET or DELETE of a session.
 // It never changes once a Handler has it, so goroutines may share it. A step that needs another request makes a copy.
 type Request struct {
@@ -174,6 +180,8 @@ type Request struct {
 	// ConfirmAction is the user's answer, such as "accept", if the client has offered to open the page on which they confirm the call.
 	ConfirmAction string
 
+	// Reopening is set in the subrequest that serves a session's GET stream, if the client may have missed changes before that stream.
+	Reopening *Reopening
 	// Watch is set in the subrequest of a watcher.
 	Watch *Watch
 	// TakePage, if set, receives the unfiltered page of a list that this node fetches, and the reply then has no items.

@@ -11,6 +11,9 @@ import (
 // departureDelay is how long a client may have neither a stream nor a call before it counts as gone. Clients reconnect within seconds.
 const departureDelay = 20 * time.Second
 
+// firstStreamDelay is how long after initialize a stream counts as the session's first. A later one may follow a stream at another node.
+const firstStreamDelay = 10 * time.Second
+
 type presenceState int
 
 const (
@@ -25,6 +28,7 @@ type Presence struct {
 	mu             sync.Mutex // protects the following
 	state          presenceState
 	streams, calls int
+	initialized    time.Time // zero unless the session began at this node
 	leavingSince   time.Time
 	timer          *time.Timer
 	holders        []holder
@@ -43,6 +47,20 @@ func (p *Presence) OnDeparture(node string, release func()) {
 	if !slices.ContainsFunc(p.holders, func(h holder) bool { return h.node == node }) {
 		p.holders = append(p.holders, holder{node, release})
 	}
+}
+
+// NoteInitialized records that the session begins now.
+func (p *Presence) NoteInitialized() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.initialized = time.Now()
+}
+
+// IsNew reports whether the session has just begun at this node, and has not had a stream here.
+func (p *Presence) IsNew() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state == neverListened && time.Since(p.initialized) < firstStreamDelay
 }
 
 // BeginCall keeps the client present until EndCall.
