@@ -251,6 +251,21 @@ func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
 	}
 }
 
+func TestStreamMovesToAnotherNodeWithoutTheDelayOfAStoppingOne(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	c.probeTimeout = testTime
+	first, second := c.pair(true)
+	client := c.use(first, second)
+	client.initialize()
+	first.events <- "id: a1\nretry: 600000\ndata: {\"jsonrpc\":\"2.0\",\"method\":\"notifications/one\"}\n\n"
+	client.expect(`{"jsonrpc":"2.0","method":"notifications/one"}`)
+	first.unready.Store(true)
+	first.ends <- struct{}{}
+	second.seen.waitFor(t, "HTTP/2.0 GET session-1 a1")
+	client.end()
+}
+
 // The test kills only the node at which a session and a subscription are open.
 func TestStreamsReopenOnAnotherNode_Long(t *testing.T) {
 	t.Parallel()

@@ -62,6 +62,10 @@ func (r *relay) listen(ctx context.Context, state sessionState) {
 		if at.progressed {
 			failures = 0
 		}
+		// A node that stops asks its clients to wait until it is back, but another node can serve the stream now.
+		if at.retry > minBackoff && r.nodes.failOverIfDraining(ctx, resp.Request.URL) {
+			at.failedOver = true
+		}
 	}
 }
 
