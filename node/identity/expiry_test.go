@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -35,6 +36,10 @@ func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
 			c, err := a.Authenticate(t.Context(), http.Header{"Authorization": {"Bearer " + raw}}, "/mcp/x")
 			if !errors.Is(err, test.want) {
 				t.Fatalf("got %v, want %v", err, test.want)
+			}
+			advisesIssue := err != nil && strings.Contains(err.Error(), "token issue")
+			if advisesIssue != test.origin.Equal(past) {
+				t.Errorf("got %v, want the advice to issue a token if, and only if, the gateway token has expired", err)
 			}
 			if _, err := a.Subject(t.Context(), raw); !errors.Is(err, ErrExpired) {
 				t.Errorf("exchanging the token: got %v, want %v", err, ErrExpired)

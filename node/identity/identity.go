@@ -23,7 +23,7 @@ var (
 	ErrToken       = issuer.ErrToken
 	ErrTooLarge    = issuer.ErrTooLarge
 	ErrUnknown     = fmt.Errorf("%w: this cluster did not issue it, or deleted it after it expired", ErrToken)
-	ErrExpired     = errors.New("the token has expired: get a new one (for a gateway token, run `sallyport token issue`)")
+	ErrExpired     = errors.New("the token has expired")
 	ErrRevoked     = errors.New("the access of this token, its agent or its user has been revoked")
 	ErrRequest     = errors.New("the request has more than one Authorization header: send only one")
 	ErrUnavailable = errors.New("the token cannot be verified because its identity provider is unavailable: try again later")
