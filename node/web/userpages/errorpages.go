@@ -213,7 +213,7 @@ func (c *Handler) Interrupted(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet {
 		m = message{Text: "The gateway had a fault during your request, which may have succeeded. Check before you try again."}
 	}
-	setSecurityHeaders(w.Header()) // the node calls this handler directly, bypassing ServeHTTP, which normally sets them
+	setSecurityHeaders(w.Header(), r.URL.Path) // the node calls this handler directly, bypassing ServeHTTP, which normally sets them
 	w.Header().Set("Retry-After", "2")
 	c.show(w, r, http.StatusServiceUnavailable, "message", "The gateway is temporarily unavailable", m)
 }

@@ -131,7 +131,7 @@ const contentPolicy = "default-src 'none'; style-src 'self'; form-action 'self';
 // ServeHTTP implements http.Handler.
 func (c *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	setSecurityHeaders(h)
+	setSecurityHeaders(h, r.URL.Path)
 	// GET patterns also match HEAD. Refuse it, so that a link preview cannot spend a one-time code.
 	if r.Method != http.MethodGet && r.Method != http.MethodPost {
 		h.Set("Allow", "GET, POST")
@@ -142,12 +142,12 @@ func (c *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // setSecurityHeaders sets the security headers of every page.
-func setSecurityHeaders(h http.Header) {
+func setSecurityHeaders(h http.Header, path string) {
 	h.Set("Content-Security-Policy", contentPolicy)
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Opener-Policy", openerPolicy(path))
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 

@@ -47,8 +47,8 @@ func TestHeadersOnEveryPage(t *testing.T) {
 		seen++
 		for name, want := range map[string]string{
 			"Content-Security-Policy": "default-src 'none'; style-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'",
-			"Referrer-Policy":         "no-referrer", "X-Content-Type-Options": "nosniff", "Cross-Origin-Opener-Policy": "same-origin",
-			"Cache-Control": "no-store",
+			"Referrer-Policy":         "no-referrer", "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
+			"Cross-Origin-Opener-Policy": openerPolicy(v.Request.URL.Path),
 		} {
 			if v.Request.URL.Path == PathStyle && name == "Cache-Control" {
 				want = "public, max-age=3600"
