@@ -159,7 +159,7 @@ func TestHTTPRequestsAreValidatedBeforeParsing(t *testing.T) {
 		"PATCH":                  {"PATCH", nil, 405, "MCP uses POST"},
 		"another host":           {"POST", []string{"Host", "evil.example"}, 421, "use its address or advertised name"},
 		"a host that looks own":  {"POST", []string{"Host", "localhost.evil.example"}, 421, "use its address or advertised name"},
-		"another origin":         {"POST", []string{"Origin", "https://evil.example"}, 403, "pages of this origin"},
+		"another origin":         {"POST", []string{"Origin", "https://evil.example"}, 403, "set cluster allowedOrigins+="},
 		"an origin by rebinding": {"POST", []string{"Origin", "http://127.0.0.1.evil.example"}, 403, "pages of this origin"},
 		"no origin":              {"POST", []string{"Origin", "null"}, 403, "pages of this origin"},
 		"an origin of a file":    {"POST", []string{"Origin", "file://localhost"}, 403, "pages of this origin"},

@@ -106,3 +106,23 @@ func TestConsoleOffersRegistrationUntilTheFirstProvider(t *testing.T) {
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: p.idp.Issuer()}})
 	o.shows(o.open(o.base+"providers"), http.StatusOK, `name="registration">`)
 }
+
+func TestConsoleSetsAndClearsAllowedOrigins(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := &people{t: t, nodes: []*fixture{f}, idp: oauthtest.NewProvider(t, publicAddress+"/callback")}
+	o := p.operator(f)
+	o.post("signin", "token="+f.owner)
+	o.shows(o.post("providers/origins", "allowedOrigins=chat.example"), http.StatusUnprocessableEntity, ">chat.example</textarea>")
+	for _, step := range []struct {
+		origins string
+		want    int
+	}{{"https://one.example\r\nhttps://Chat.example/", http.StatusNoContent}, {"", http.StatusForbidden}} {
+		saved := o.previewAndApply("providers/origins", url.Values{"allowedOrigins": {step.origins}}, "may call the gateway")
+		o.shows(saved, http.StatusOK, "The origins are saved.")
+		resp, body := f.do(f.protocols()["HTTP/2.0"], f.request(http.MethodOptions, "u", "", "Origin", "https://chat.example"))
+		if resp.StatusCode != step.want {
+			t.Errorf("with the origins %q, the preflight got %d (%s), want %d", step.origins, resp.StatusCode, body, step.want)
+		}
+	}
+}

@@ -26,6 +26,9 @@ type ClusterSpec struct {
 	// MCPURL is a second base URL for MCP clients, whose name may lead to the nearest edge. Every node gets a certificate for it, and sends
 	// sign-ins and the console to publicURL. Only owners change it.
 	MCPURL string `json:"mcpURL,omitempty" maxLength:"2048"`
+	// AllowedOrigins are the origins of the web apps that may call the MCP endpoints, such as `https://claude.ai`. The gateway's own names
+	// and loopback always may. Only owners change them.
+	AllowedOrigins []string `json:"allowedOrigins,omitempty" maxItems:"64" nullable:"false"`
 	// Networks are private address ranges (CIDR) from which the gateway may fetch URLs that servers or clients name.
 	Networks []string `json:"networks,omitempty" maxItems:"64" nullable:"false"`
 	// Registration lets MCP clients register themselves (RFC 7591).
@@ -37,7 +40,7 @@ type ClusterSpec struct {
 	// ProtectedUsers lets only the admin roles security and owner issue tokens that act for users.
 	ProtectedUsers bool `json:"protectedUsers,omitzero"`
 	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. More than 1h applies only to users
-	// provisioned by SCIM, because the gateway learns when they leave.
+	// provisioned by SCIM, because the gateway learns when they leave. At 5m or less, VS Code refreshes its token without pause.
 	AccessTokenLifetime Duration `json:"accessTokenLifetime,omitzero"`
 	// OnStale is a node's behaviour while it is cut off from the leader, for servers that have neither `userData` nor their own `onStale`:
 	// `refuse` (the default), or for example `{serve: 1h}`. Only owners lengthen it.
@@ -78,6 +81,7 @@ func (c *Cluster) Validate() Problems {
 		p.add("/metadata/name", "%q is not allowed: the only Cluster resource must be named %s", name, raftfsm.SettingsName)
 	}
 	c.Spec.validateMethods(&p)
+	c.Spec.validateAllowedOrigins(&p)
 	c.Spec.OnStale.validate(&p)
 	c.Spec.validateSecretPaths(&p)
 	if checkApprovalWebhook(c.Spec.ApprovalWebhook, &p); c.Spec.ApprovalWebhook.Given() && c.Spec.PublicURL == "" {
@@ -253,7 +257,7 @@ func networkProblem(text string) string {
 func (c *Cluster) Record() raftfsm.Settings {
 	return raftfsm.Settings{
 		Name: c.Metadata.Name, Labels: c.Metadata.Labels, Description: c.Metadata.Description,
-		PublicURL: originOf(c.Spec.PublicURL), Networks: c.Spec.Networks,
+		PublicURL: originOf(c.Spec.PublicURL), Networks: c.Spec.Networks, AllowedOrigins: originsOf(c.Spec.AllowedOrigins),
 		Registration: c.Spec.Registration, ProtectedLabels: c.Spec.ProtectedLabels, ProtectedUsers: c.Spec.ProtectedUsers,
 		NoClientDocuments: c.Spec.ClientDocuments != nil && !*c.Spec.ClientDocuments,
 		AccessTokenMillis: time.Duration(c.Spec.AccessTokenLifetime).Milliseconds(), Methods: c.Spec.Methods, PodVoters: c.Spec.PodVoters,
@@ -279,7 +283,7 @@ func ClusterOf(r *raftfsm.Settings) *Cluster {
 			ProtectedUsers: r.ProtectedUsers, AccessTokenLifetime: Duration(time.Duration(r.AccessTokenMillis) * time.Millisecond),
 			Methods: r.Methods, PodVoters: r.PodVoters, SecretPaths: r.SecretPaths, PodRegions: r.PodRegions, MCPURL: r.MCPURL,
 			OnStale:      OnStale{Serve: Duration(time.Duration(r.StaleMillis) * time.Millisecond)},
-			ApprovalWait: Duration(time.Duration(r.ApprovalWaitMillis) * time.Millisecond),
+			ApprovalWait: Duration(time.Duration(r.ApprovalWaitMillis) * time.Millisecond), AllowedOrigins: r.AllowedOrigins,
 		},
 	}
 	if r.WebhookGeneration != 0 {

@@ -50,6 +50,9 @@ var featuresOfLevel = map[uint16][]string{
 		"deny rules",
 		"rules for everyone",
 	},
+	raftfsm.EditorLevel: {
+		"the origins of web apps",
+	},
 }
 
 // PendingUpgradeOf returns nil unless a member holds the cluster at an earlier release's formats.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"mime"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -20,8 +19,8 @@ import (
 type Hosts interface {
 	// AllowsHost reports whether a Host header names this gateway.
 	AllowsHost(host string) bool
-	// AllowsOrigin reports whether web pages served from host may call the gateway from a browser.
-	AllowsOrigin(host string) bool
+	// AllowsOrigin reports whether web pages with this Origin header may call the gateway.
+	AllowsOrigin(origin string) bool
 }
 
 // CheckHost refuses a request for a name that is not the gateway's, as DNS rebinding would produce.
@@ -40,8 +39,11 @@ func CheckOrigin(hosts Hosts, w http.ResponseWriter, r *http.Request) (wasPrefli
 	if origin == "" {
 		return false, nil
 	}
-	if u, err := url.Parse(origin); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || !hosts.AllowsOrigin(u.Host) {
-		return false, pipeline.Problem(http.StatusForbidden, "forbidden_origin", "pages of this origin may not call the gateway")
+	if !hosts.AllowsOrigin(origin) {
+		return false, pipeline.Problem(http.StatusForbidden, "forbidden_origin", fmt.Sprintf(
+			"pages of this origin (%q) may not call the gateway: an owner can allow an https origin with "+
+				"`sallyport set cluster allowedOrigins+=ORIGIN`", pipeline.Truncate(origin, 256),
+		))
 	}
 	h := w.Header()
 	h.Set("Access-Control-Allow-Origin", origin)

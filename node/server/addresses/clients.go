@@ -100,9 +100,17 @@ func (h Hosts) AllowsHost(hostport string) bool {
 	return slices.Contains(h.Own, host) || net.ParseIP(host) != nil || h.isClusterHost(host)
 }
 
-// AllowsOrigin accepts pages that are served under the names of the node or the cluster, or from loopback.
-func (h Hosts) AllowsOrigin(hostport string) bool {
-	host := hostOf(hostport)
+// AllowsOrigin accepts the origins that an owner has listed, and pages that are served under the names of the node or the cluster, or
+// from loopback. A listed origin must match exactly, with its scheme and port.
+func (h Hosts) AllowsOrigin(origin string) bool {
+	if s, ok := h.Read().Settings(); ok && slices.Contains(s.AllowedOrigins, origin) {
+		return true
+	}
+	u, err := url.Parse(origin)
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") {
+		return false
+	}
+	host := hostOf(u.Host)
 	return slices.Contains(h.Own, host) || net.ParseIP(host).IsLoopback() || h.isClusterHost(host)
 }
 

@@ -32,3 +32,30 @@ func TestMCPURLServesCallsButNoPages(t *testing.T) {
 		}
 	}
 }
+
+func TestListedOriginsMatchExactly(t *testing.T) {
+	state := statetest.New(t, "https://gateway.example")
+	state.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{
+		Name: raftfsm.SettingsName, PublicURL: "https://gateway.example", AllowedOrigins: []string{"https://chat.example"},
+	}})
+	hosts := Hosts{Read: state.Read}
+	for origin, want := range map[string]bool{
+		"https://chat.example":       true,
+		"https://gateway.example":    true,
+		"http://127.0.0.1:6274":      true,
+		"http://chat.example":        false,
+		"https://chat.example:8443":  false,
+		"https://www.chat.example":   false,
+		"https://chat.example.other": false,
+		"file://gateway.example":     false,
+		"https://":                   false,
+		"null":                       false,
+	} {
+		if got := hosts.AllowsOrigin(origin); got != want {
+			t.Errorf("AllowsOrigin(%q) = %t, want %t", origin, got, want)
+		}
+	}
+	if hosts.AllowsHost("chat.example") {
+		t.Error("the host of a listed origin is accepted as a name of the gateway")
+	}
+}

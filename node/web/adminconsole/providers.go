@@ -2,6 +2,7 @@ package adminconsole
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -38,9 +39,14 @@ func providersPage(q *request) error {
 		q.r.Form.Set("publicURL", cmp.Or(settings.Spec.PublicURL, q.Node.URL))
 		q.setChecked("registration", settings.Spec.Registration || settings.Spec.PublicURL == "" || offersRegistration)
 	}
+	isEditingOrigins := q.r.PostForm.Has("allowedOrigins")
+	if !isEditingOrigins {
+		q.r.Form.Set("allowedOrigins", strings.Join(settings.Spec.AllowedOrigins, "\n"))
+	}
 	q.Here = link("providers")
 	return q.render("providers", "Sign-in", data{
 		"Settings": settings.Spec, "IsEditing": isEditing || offersRegistration, "List": list, "Recipes": recipes(),
+		"IsEditingOrigins": isEditingOrigins,
 	})
 }
 
@@ -72,6 +78,23 @@ func setAddress(q *request) error {
 	return q.propose(proposal{
 		Resource: settings, ETag: etag, Title: "Set the gateway's address", Summary: summary,
 		Next: link("providers"), Notice: "The address is saved.",
+	})
+}
+
+func setAllowedOrigins(q *request) error {
+	settings, etag, err := q.clusterSettings()
+	if err != nil {
+		return err
+	}
+	origins := q.words("allowedOrigins")
+	summary := "No web app on another site may call the gateway."
+	if len(origins) > 0 {
+		summary = "The web apps at " + strings.Join(origins, ", ") + " may call the gateway. Each call still needs a token."
+	}
+	settings.Spec.AllowedOrigins = origins
+	return q.propose(proposal{
+		Resource: settings, ETag: etag, Title: "Set the origins of web apps", Summary: summary,
+		Next: link("providers"), Notice: "The origins are saved.",
 	})
 }
 

@@ -13,6 +13,7 @@ func settingsRoutes() map[string]route {
 
 		"GET providers":          {handle: providersPage},
 		"POST providers/address": {handle: setAddress, again: providersPage, operation: "putCluster"},
+		"POST providers/origins": {handle: setAllowedOrigins, again: providersPage, operation: "putCluster"},
 		"GET providers/show":     {handle: orAbsent("IdentityProvider", "name", providerPage)},
 		"GET providers/edit":     {handle: providerFormPage},
 		"POST providers/edit":    {handle: saveProvider, again: providerFormPage, operation: "putIdentityProvider"},

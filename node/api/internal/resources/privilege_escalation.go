@@ -80,6 +80,9 @@ func ownerOnlyField(v raftfsm.View, c raftfsm.Command) string {
 	if old.MCPURL != next.MCPURL { // every edge gets a certificate for this name
 		return "spec.mcpURL"
 	}
+	if !slices.Equal(old.AllowedOrigins, next.AllowedOrigins) { // their pages reach the gateway from inside the users' network
+		return "spec.allowedOrigins"
+	}
 	if !reflect.DeepEqual(old.PodVoters, next.PodVoters) {
 		return "spec.podVoters"
 	}

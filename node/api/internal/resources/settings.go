@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -25,6 +27,10 @@ func (a *API) settings() resource[manifest.Cluster] {
 func planSettings(
 	ctx context.Context, control route.Sealer, now int64, v raftfsm.View, d *manifest.Cluster,
 ) (plan[manifest.Cluster], error) {
+	if len(d.Spec.AllowedOrigins) > 0 && !v.UsesLevel(raftfsm.EditorLevel) {
+		return plan[manifest.Cluster]{}, huma.Error409Conflict("allowedOrigins needs the upgrade from 0.6.0 to be finished: " +
+			"`sallyport doctor` names the nodes that hold it back")
+	}
 	command := &raftfsm.PutSettings{Time: now, Settings: d.Record()}
 	hook := webhook{secretID: raftfsm.ApprovalWebhookSecret}
 	if old, exists := v.Settings(); exists {
