@@ -46,7 +46,7 @@ func digestTools(offered content.Digest, slots []catalog.Slot, get func(catalog.
 	return eventIDPrefix + base64.RawURLEncoding.EncodeToString(sum.Sum(nil)[:12])
 }
 
-// resume adds the lists that a returning client may have missed to differs, and updates the event id. slots are those of the client's tools.
+// resume adds the lists that a returning client may have missed to differs, and updates the event id. slots name the client's tools.
 func (d *detector) resume(slots []catalog.Slot, differs map[string]bool) {
 	r := &d.resumption
 	present := digestTools(d.offered, slots, d.row.Get)
