@@ -112,7 +112,7 @@ func (o *callOptions) check() error {
 		return fmt.Errorf("-request %q is not one of call, list, stream, large", o.request)
 	}
 	for _, target := range o.targets {
-		if u, err := url.Parse(target); err != nil || u.Host == "" || u.Scheme != "https" && (u.Scheme != "http" || o.protocol == "h3") {
+		if u, err := url.Parse(target); err != nil || u.Host == "" || (u.Scheme != "https" && (u.Scheme != "http" || o.protocol == "h3")) {
 			return fmt.Errorf("target %q is not the URL of an MCP endpoint, such as https://gateway.example/mcp", target)
 		}
 	}

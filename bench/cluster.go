@@ -81,7 +81,7 @@ func (g *group) apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 	for {
 		if l := g.leader(); l != nil {
 			res, err := l.Apply(ctx, c)
-			if !errors.Is(err, cluster.ErrNotLeader) && !errors.Is(err, cluster.ErrUnknownOutcome) || ctx.Err() != nil {
+			if (!errors.Is(err, cluster.ErrNotLeader) && !errors.Is(err, cluster.ErrUnknownOutcome)) || ctx.Err() != nil {
 				return res, err
 			}
 		}

@@ -145,7 +145,7 @@ func awaitReady(ctx context.Context, editors []*editor.Editor, isStale func(*edi
 	for {
 		waiting := 0
 		for _, e := range editors {
-			if isStale != nil && isStale(e) || !e.IsReady() {
+			if (isStale != nil && isStale(e)) || !e.IsReady() {
 				waiting++
 			}
 		}

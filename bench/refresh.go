@@ -253,7 +253,7 @@ func (m *leaderStats) watch(ctx context.Context, l *cluster.Node, lastDue, lastE
 			due++
 		}
 		m.dueAtOnceMax = max(m.dueAtOnceMax, due)
-		if now.After(lastDue) && !refreshPending(l) || now.After(lastExpiry) {
+		if (now.After(lastDue) && !refreshPending(l)) || now.After(lastExpiry) {
 			return nil
 		}
 	}
@@ -263,7 +263,7 @@ func (m *leaderStats) watch(ctx context.Context, l *cluster.Node, lastDue, lastE
 // refreshPending reports whether any refresh is in flight or still to come.
 func refreshPending(l *cluster.Node) bool {
 	for c := range l.Read().Credentials() {
-		if c.Attempt != nil && c.State == raftfsm.CredentialActive || c.Generation == 1 && c.RefreshTime > 0 {
+		if (c.Attempt != nil && c.State == raftfsm.CredentialActive) || (c.Generation == 1 && c.RefreshTime > 0) {
 			return true
 		}
 	}

@@ -35,7 +35,7 @@ func (t *externalServer) flags(f *flag.FlagSet) {
 // read validates the flags and loads the files that they name.
 func (t *externalServer) read() error {
 	u, err := url.Parse(t.tokenURL)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
 		return fmt.Errorf("-token-url %q is not the URL of a token endpoint, such as https://login.example/token", t.tokenURL)
 	}
 	t.issuer = cmp.Or(t.issuer, u.Scheme+"://"+u.Host)

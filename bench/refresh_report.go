@@ -79,7 +79,7 @@ func (s storm) report(out io.Writer, m leaderStats, met *endpointStats, v raftfs
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	if o.inTime != s.credentials || met != nil && met.Repeated > 0 {
+	if o.inTime != s.credentials || (met != nil && met.Repeated > 0) {
 		return errStorm
 	}
 	return nil

@@ -222,7 +222,7 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 	}
 	for _, on := range subjects {
 		ratio, goal := s.Ratio(w.name, on.name, reverseProxy, report.CPU), w.goals[on.name]
-		if profileDir != "" || goal > 0 && ratio > goal {
+		if profileDir != "" || (goal > 0 && ratio > goal) {
 			spent, err := s.profile(ctx, calls, on)
 			if err == nil && profileDir != "" {
 				err = spent.save(profileDir, w.name+"-"+on.name)

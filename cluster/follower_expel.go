@@ -40,7 +40,7 @@ func (ex *expulsions) current() map[string]error {
 	view := ex.state.Read()
 	maps.DeleteFunc(ex.reasons, func(id string, _ error) bool {
 		m, ok := view.Node(id)
-		return ex.isVoter(id) || ok && m.Removed()
+		return ex.isVoter(id) || (ok && m.Removed())
 	})
 	return maps.Clone(ex.reasons)
 }

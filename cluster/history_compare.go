@@ -54,7 +54,7 @@ type historyVerdict struct {
 func (hc *historyCheck) judge(who Peer, reported raftfsm.Point, commit uint64) (v historyVerdict) {
 	if reported != (raftfsm.Point{}) {
 		own, known := hc.state.PointAt(reported.Index)
-		v.Differs = known && own != reported || reported.Index > max(commit, hc.runner.snapshots.Newest().Index)
+		v.Differs = (known && own != reported) || reported.Index > max(commit, hc.runner.snapshots.Newest().Index)
 	}
 	v.Point = hc.committedPoint(commit)
 	if v.Differs && who.IsVoter() {

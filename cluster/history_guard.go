@@ -113,7 +113,7 @@ func (lg *logGuard) checkEntries(ctx context.Context, request *raft.AppendEntrie
 		lg.leader, lg.questionsLeft = leader, maxQuestions
 	}
 	conflicts := slices.ContainsFunc(request.Entries, func(l *raft.Log) bool { return lg.replaces(l, applied) })
-	if !conflicts && lg.questionsLeft == 0 || lg.givesWay(applied, leader.id) {
+	if (!conflicts && lg.questionsLeft == 0) || lg.givesWay(applied, leader.id) {
 		return nil
 	}
 	if conflicts {
@@ -154,7 +154,7 @@ func (lg *logGuard) givesWay(applied appliedEntry, leader string) bool {
 	// If the index cannot be read, assume no recovery, so that no leader may overwrite applied entries.
 	recovered, _ := lg.runner.recoveredIndex()
 	survivors, _ := votersOf(lg.currentRaft())
-	return applied.Index == 0 || applied.Index == recovered && slices.Contains(survivors, raft.ServerID(leader))
+	return applied.Index == 0 || (applied.Index == recovered && slices.Contains(survivors, raft.ServerID(leader)))
 }
 
 // replaces reports whether a leader's entry differs from one that this node has applied.
@@ -175,7 +175,7 @@ func (lg *logGuard) replaces(l *raft.Log, applied appliedEntry) bool {
 // history may be newer.
 func (lg *logGuard) checkSnapshot(ctx context.Context, request *raft.InstallSnapshotRequest, applied appliedEntry) error {
 	leader, own := string(request.ID), lg.runner.snapshots.Newest()
-	isOlder := request.LastLogTerm < own.Term || request.LastLogTerm == own.Term && request.LastLogIndex < own.Index
+	isOlder := request.LastLogTerm < own.Term || (request.LastLogTerm == own.Term && request.LastLogIndex < own.Index)
 	var lacks bool
 	var err error
 	switch {
@@ -250,7 +250,7 @@ func (rr *raftRunner) handleLacks(_ context.Context, who Peer, applied appliedEn
 	}
 	last := max(r.LastIndex(), rr.snapshots.Newest().Index) // Raft may send a restore's snapshot before it has loaded it
 	term, err := rr.termAt(applied.Index)
-	lacks := applied.Index > last || err == nil && term != applied.Term || rr.state.Read().Excludes(applied.Period)
+	lacks := applied.Index > last || (err == nil && term != applied.Term) || rr.state.Read().Excludes(applied.Period)
 	if lacks && who.IsVoter() {
 		rr.noticeOtherHistory(who.ID)
 	}

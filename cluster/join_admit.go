@@ -336,7 +336,7 @@ func (js *joinService) predecessor(id string, t *raftfsm.JoinToken) (*raftfsm.No
 		switch {
 		case m.Removed() || m.ID == id || nodeid.Name(m.ID) != nodeid.Name(id):
 			continue
-		case m.Role != t.Role || len(t.Regions) > 0 && !slices.Contains(t.Regions, m.Region):
+		case m.Role != t.Role || (len(t.Regions) > 0 && !slices.Contains(t.Regions, m.Region)):
 			return nil, fmt.Errorf("%w: node %s has this name, as %s in %s, which the join token does not cover: "+
 				"remove that node, or give another --name",
 				ErrRefused, m.ID, m.Role, m.Region)

@@ -69,7 +69,7 @@ func (n *simNode) seek(cfg SeekConfig, via ...*simNode) error {
 // comesTo checks that err contains says, or that it is nil if says is empty.
 func comesTo(t *testing.T, err error, says string) {
 	t.Helper()
-	if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+	if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 		t.Fatalf("got %v, want %q", err, says)
 	}
 }

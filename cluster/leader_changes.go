@@ -77,7 +77,7 @@ func cancelAfter(ctx context.Context, wait func(context.Context)) (context.Conte
 func (ld *leadership) awaitSuccessor(ctx context.Context, leader string) {
 	for {
 		changed := ld.changes.next()
-		if now := ld.Leader(); now != "" && now != leader || ld.isLeaderless() {
+		if now := ld.Leader(); (now != "" && now != leader) || ld.isLeaderless() {
 			return
 		}
 		select {

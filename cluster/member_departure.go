@@ -144,7 +144,7 @@ func (dp *departure) watchRemoval() {
 	const every = 2 * time.Second
 	for range retry.Ticks(dp.ctx, every) {
 		// An edge outside the Raft group gets no heartbeats. It notices that the leader is gone only when its periodic request to it fails.
-		lost := dp.leadership.Leader() == "" || dp.leadership.following.Load() && dp.fresh.LastError() != nil
+		lost := dp.leadership.Leader() == "" || (dp.leadership.following.Load() && dp.fresh.LastError() != nil)
 		if !lost {
 			dp.leadership.diagnosis.notePoll(false, nil)
 		} else if dp.pollVoters(dp.ctx) {

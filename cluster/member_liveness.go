@@ -35,7 +35,7 @@ func (lv *liveness) appliedByLive(change raftfsm.Meta) bool {
 // isAlive reports whether a node is this node or has recently sent a status report to it.
 func (lv *liveness) isAlive(id string) bool {
 	ago, ok := lv.reports.age(id)
-	return id == lv.id || ok && ago < lv.liveFor()
+	return id == lv.id || (ok && ago < lv.liveFor())
 }
 
 // hasApplied reports whether, according to its last status report, a node has applied the Raft log up to index.

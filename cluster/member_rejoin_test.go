@@ -180,8 +180,8 @@ func TestKeysOfARemovedNodeAreReplaced(t *testing.T) {
 			})
 			s.until("all values are resealed", time.Minute, func() bool {
 				return !slices.ContainsFunc(leader.KeyringStatus(), func(k keyrings.KeyringStatus) bool {
-					return k.Name != raftfsm.KeyringSession && (k.Step != keyrings.StepNone || len(k.Keys) != 1) || k.ExposedIndex != 0 &&
-						k.ExposedIndex < removed.RemovedIndex && had[k.Name] != 0
+					return (k.Name != raftfsm.KeyringSession && (k.Step != keyrings.StepNone || len(k.Keys) != 1)) || (k.ExposedIndex != 0 &&
+						k.ExposedIndex < removed.RemovedIndex && had[k.Name] != 0)
 				})
 			})
 			s.until("gossip has only the new key", time.Minute, func() bool {

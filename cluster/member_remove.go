@@ -73,7 +73,7 @@ func (mb *membership) checkRemovable(id string) error {
 			continue
 		}
 		left++
-		if age, ok := mb.reports.age(string(v)); string(v) == mb.id || ok && age < mb.liveness.liveFor() {
+		if age, ok := mb.reports.age(string(v)); string(v) == mb.id || (ok && age < mb.liveness.liveFor()) {
 			alive++
 		}
 	}

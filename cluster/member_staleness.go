@@ -26,7 +26,7 @@ var errBoundChanged = errors.New("the node has just changed its max-staleness, w
 // is 0 if the node's version does not report it.
 func (br *boundRecorder) record(ctx context.Context, node string, bound time.Duration) error {
 	view, own := br.Read(), br.fresh.Bound()
-	if bound < time.Millisecond || bound == own && !view.HasStalenessBounds() {
+	if bound < time.Millisecond || (bound == own && !view.HasStalenessBounds()) {
 		return nil
 	}
 	command := &raftfsm.PutStalenessBounds{}

@@ -230,8 +230,8 @@ func FuzzParseJoinToken(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		token, err := ParseJoinToken(text)
 		if err != nil {
-			if !errors.Is(err, ErrMalformedToken) || token.ID != "" || len(text) > 3 && len(text) < 1000 && strings.Contains(err.Error(), text) &&
-				strings.ContainsAny(text, ".") {
+			if !errors.Is(err, ErrMalformedToken) || token.ID != "" || (len(text) > 3 && len(text) < 1000 && strings.Contains(err.Error(), text) &&
+				strings.ContainsAny(text, ".")) {
 				t.Fatalf("ParseJoinToken(%q) = %v, want ErrMalformedToken without a token or the input text", text, err)
 			}
 			return

@@ -81,7 +81,7 @@ func (s *services) endpoints(service *corev1.Service, at time.Time) []*pod {
 	s.mu.Unlock()
 	maps.DeleteFunc(pods, func(p *pod, life lifetime) bool {
 		exists := life.created.Before(at) && (life.deleted.IsZero() || life.deleted.After(at))
-		return !exists || !serves(service, p.Labels) || !service.Spec.PublishNotReadyAddresses && p.ready() != nil
+		return !exists || !serves(service, p.Labels) || (!service.Spec.PublishNotReadyAddresses && p.ready() != nil)
 	})
 	return slices.Collect(maps.Keys(pods))
 }

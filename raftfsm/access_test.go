@@ -176,7 +176,7 @@ func TestLateRevocationSparesAccessGrantedAfterANewerOne(t *testing.T) {
 				t.Fatalf("recorded %v, superseded %v, want %v", ok, got.Superseded, c.want)
 			}
 			ends := ended(r.Read(), c.kind, c.subject)
-			if was := ended(before, c.kind, c.subject); c.want && fmt.Sprint(ends) != fmt.Sprint(was) || !c.want && ends != r.next {
+			if was := ended(before, c.kind, c.subject); (c.want && fmt.Sprint(ends) != fmt.Sprint(was)) || (!c.want && ends != r.next) {
 				t.Fatalf("access ended at index %d, previously %d; want superseded = %v", ends, was, c.want)
 			}
 		})

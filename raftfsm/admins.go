@@ -50,8 +50,8 @@ func (v View) HasAdmins() bool {
 // AdminTokenRevoked reports whether the token, its user or the sign-in that it came from was revoked. Pending revocations count.
 func (v View) AdminTokenRevoked(t *AdminToken) bool {
 	return v.Revoked(RevokeToken, t.ID, 0) ||
-		t.User != "" && v.Revoked(RevokeUser, t.User, Now) ||
-		t.Session != "" && v.Revoked(RevokeSession, t.Session, t.CreateIndex)
+		(t.User != "" && v.Revoked(RevokeUser, t.User, Now)) ||
+		(t.Session != "" && v.Revoked(RevokeSession, t.Session, t.CreateIndex))
 }
 
 // checkUser rejects the token if its user or sign-in was revoked after CheckedIndex, or if the browser has signed out since it
@@ -66,7 +66,7 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 	}
 	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
 	if !ok || tx.view().refusesGrantTo(u) || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
-		c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex) {
+		(c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex)) {
 		return ErrRevoked
 	}
 	if _, ok := store.Get(tx.db, tableSessions, c.Token.SignIn); !ok && c.Token.SignIn != "" && c.Token.EndsAtLogout() {

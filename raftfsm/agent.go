@@ -94,7 +94,7 @@ func (c *PutAgent) apply(tx *txn) (any, error) {
 		c.Agent.AdmitIndex = tx.index
 	}
 	for _, id := range c.Agent.Clients {
-		if other, ok := store.First(tx.db, agentsByClient, id); !isValidName(id) || ok && other.Name != c.Agent.Name {
+		if other, ok := store.First(tx.db, agentsByClient, id); !isValidName(id) || (ok && other.Name != c.Agent.Name) {
 			return nil, ErrExists
 		}
 	}

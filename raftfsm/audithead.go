@@ -68,7 +68,7 @@ type PutAuditHead struct {
 }
 
 func (c *PutAuditHead) apply(tx *txn) (any, error) {
-	if len(c.Head.Chain) != sha256.Size || len(c.Head.Start) != 0 && len(c.Head.Start) != sha256.Size || c.Head.FormerCluster != "" {
+	if len(c.Head.Chain) != sha256.Size || (len(c.Head.Start) != 0 && len(c.Head.Start) != sha256.Size) || c.Head.FormerCluster != "" {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableNodes, c.Head.Node); !ok {
@@ -120,7 +120,7 @@ func keptHeads(old *AuditHead, now int64, broken bool) (kept []PastHead) {
 		if h.Broken {
 			breaks++
 		}
-		if i == 0 || h.Time/period != replacedAt/period || h.Broken && breaks <= maxBrokenHeads {
+		if i == 0 || h.Time/period != replacedAt/period || (h.Broken && breaks <= maxBrokenHeads) {
 			kept = append(kept, h)
 		}
 	}
@@ -160,7 +160,7 @@ func (m *merge) auditHeads() error {
 		case m.current.UsesLevel(RecoveryLevel):
 			next.FormerCluster = cluster
 		}
-		if known, ok := store.Get(m.tx.db, tableAuditHeads, next.id()); !ok || next.FormerCluster != "" && next.Time > known.Time {
+		if known, ok := store.Get(m.tx.db, tableAuditHeads, next.id()); !ok || (next.FormerCluster != "" && next.Time > known.Time) {
 			put(m.tx, tableAuditHeads, &next)
 		}
 	}

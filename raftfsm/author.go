@@ -13,7 +13,7 @@ func (v View) AuthorRevoked(id string) bool {
 		return false
 	}
 	if t, ok := v.AdminToken(id); ok {
-		return t.RevokedIndex != 0 && !t.SignedOut || t.Session != "" && v.revokedIndex(RevokeSession, t.Session, t.CreateIndex) != 0
+		return (t.RevokedIndex != 0 && !t.SignedOut) || (t.Session != "" && v.revokedIndex(RevokeSession, t.Session, t.CreateIndex) != 0)
 	}
 	for r := range v.RevocationsAfter(0) { // the token was purged after it expired, but revocations are kept for longer
 		if r.Kind == RevokeToken && r.Subject == id && !r.SignOut {

@@ -112,7 +112,7 @@ func (c *TakeCode) apply(tx *txn) (any, error) {
 		return nil, ErrUsed
 	case old.ExpireTime < c.Time:
 		return nil, ErrExpired
-	case c.ExpireTime <= c.Time || len(c.RefreshHash) != 0 && len(c.RefreshHash) != sha256.Size ||
+	case c.ExpireTime <= c.Time || (len(c.RefreshHash) != 0 && len(c.RefreshHash) != sha256.Size) ||
 		authorizationExists(tx, old.Authorization.ID):
 		return nil, ErrInvalid
 	}

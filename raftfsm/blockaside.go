@@ -41,8 +41,8 @@ func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) erro
 	}
 	var blocks []*BlockAside
 	for u := range before.Users() {
-		wasRevoked := u.RevokedIndex != 0 || u.RevokedTime != 0 && before.UsesLevel(RecoveryLevel) // a restore may bring only the time
-		if u.IdP != p.Name || !u.Disabled && !wasRevoked && u.AdmitIndex == 0 {
+		wasRevoked := u.RevokedIndex != 0 || (u.RevokedTime != 0 && before.UsesLevel(RecoveryLevel)) // a restore may bring only the time
+		if u.IdP != p.Name || (!u.Disabled && !wasRevoked && u.AdmitIndex == 0) {
 			continue
 		}
 		b := newBlock("user", u.Subject)

@@ -29,7 +29,7 @@ type PutClient struct {
 
 func (c *PutClient) apply(tx *txn) (any, error) {
 	n := &c.Client
-	if !isValidName(n.ID) || n.ExpireTime <= c.Time || len(n.SecretHash) != 0 && len(n.SecretHash) != sha256.Size {
+	if !isValidName(n.ID) || n.ExpireTime <= c.Time || (len(n.SecretHash) != 0 && len(n.SecretHash) != sha256.Size) {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableClients, n.ID); ok {

@@ -166,7 +166,7 @@ func (c *PutCluster) resolveNextCAKey(tx *txn, old *Cluster) error {
 }
 
 // isSameOrNext reports whether next is old or old+1. A generation that could jump could also overflow and repeat earlier values.
-func isSameOrNext(next, old uint64) bool { return next == old || next == old+1 && next != 0 }
+func isSameOrNext(next, old uint64) bool { return next == old || (next == old+1 && next != 0) }
 
 // resolveGossipKeys is like resolveCAKey, for the gossip keys. A new key must have the generation after the newest stored one.
 func (c *PutCluster) resolveGossipKeys(tx *txn, old *Cluster) error {
@@ -215,7 +215,7 @@ func (m *merge) cluster() error {
 	}
 	// If the backup has writes that this cluster lacks, and no recovery dropped them, then the cluster was started from old disks. Treat
 	// that as a recovery, just like a rollback that the operator has declared.
-	if m.opts.rolledBack || m.sameCluster && !m.sameLog && here.RecoveredIndex <= there.RecoveredIndex {
+	if m.opts.rolledBack || (m.sameCluster && !m.sameLog && here.RecoveredIndex <= there.RecoveredIndex) {
 		next.RecoveredIndex = m.current.index
 	}
 	next.ModifyIndex, next.ModifyTime = m.tx.index, m.opts.Time

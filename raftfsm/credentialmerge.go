@@ -27,7 +27,7 @@ func (m *merge) credentials() error {
 		if m.credentialRevoked(c) {
 			next.State, next.RevokedIndex = CredentialRevoked, m.tx.index
 		}
-		if m.credentialRevoked(c) || c.IsSharedAccount() && m.userRevoked(c.ConnectedBy) {
+		if m.credentialRevoked(c) || (c.IsSharedAccount() && m.userRevoked(c.ConnectedBy)) {
 			next.Account, next.Claims, next.Problem = "", "", "" // the user may have been erased since
 		}
 		hasValue, err := m.restoreValue(&next)
@@ -112,7 +112,7 @@ func (m *merge) empty(c *Credential) {
 // the revoked token.
 func (m *merge) credentialRevoked(c *Credential) bool {
 	// Check the user too: revoking a user does not mark credentials that had already been deleted with their upstream.
-	if user, ok := strings.CutPrefix(c.Subject, UserSubject("")); m.revoked[subject{RevokeCredential, c.ID}] || ok && m.userRevoked(user) {
+	if user, ok := strings.CutPrefix(c.Subject, UserSubject("")); m.revoked[subject{RevokeCredential, c.ID}] || (ok && m.userRevoked(user)) {
 		return true
 	}
 	now, ok := m.current.Credential(c.ID)

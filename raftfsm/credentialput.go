@@ -169,7 +169,7 @@ func (r *Credential) replaceTokens(tx *txn, f *Flow) error {
 // canKeepRefreshToken reports whether a reconnected credential may keep r's refresh token. The issuer and client must be the same, and no
 // refresh may be in flight unless the token is repeatable.
 func (r *Credential) canKeepRefreshToken(next *Credential, f *Flow) bool {
-	idle := r.State == CredentialActive && r.Attempt == nil || next.Repeatable && r.Aside == nil
+	idle := (r.State == CredentialActive && r.Attempt == nil) || (next.Repeatable && r.Aside == nil)
 	return idle && len(r.RefreshHash) > 0 && bytes.Equal(r.RefreshHash, next.RefreshHash) && r.Issuer == f.Issuer &&
 		r.TokenURL == f.TokenURL && r.ClientID == f.ClientID
 }

@@ -41,7 +41,7 @@ func (r *replica) try(c Command, id RequestID) Result {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if r.Applied() != r.next || !res.Repeated && res.Index != r.next {
+	if r.Applied() != r.next || (!res.Repeated && res.Index != r.next) {
 		r.t.Fatalf("after entry %d, the result has index %d and the state %d, want all equal", r.next, res.Index, r.Applied())
 	}
 	return res

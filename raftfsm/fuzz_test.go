@@ -299,7 +299,7 @@ func TestSnapshotsWithOversizedLengthsAreRejected(t *testing.T) {
 	} {
 		r := newReplica(t)
 		err := r.Restore(bytes.NewReader(assemble(3, c.body, c.count)))
-		if (err == nil) != c.ok || err != nil && (!errors.Is(err, ErrSnapshot) || r.Applied() != 0) {
+		if (err == nil) != c.ok || (err != nil && (!errors.Is(err, ErrSnapshot) || r.Applied() != 0)) {
 			t.Errorf("%s: Restore = %v with applied index %d, want accepted = %v", name, err, r.Applied(), c.ok)
 		}
 	}

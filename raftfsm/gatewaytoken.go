@@ -297,7 +297,7 @@ func (m *merge) keepsArchivedToken(t *GatewayToken) bool {
 	if !known {
 		return !m.sameCluster
 	}
-	if now.ID != t.ID || now.Agent != t.Agent || m.sameLog && now.CreateIndex != t.CreateIndex {
+	if now.ID != t.ID || now.Agent != t.Agent || (m.sameLog && now.CreateIndex != t.CreateIndex) {
 		return false // the token was issued again after the backup
 	}
 	agent, ok := m.current.Agent(now.Agent)

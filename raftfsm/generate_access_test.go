@@ -236,8 +236,8 @@ func (h *history) checkAccess(before, after View, c Command) {
 		}
 	}
 	for old := range before.Codes() {
-		if now, ok := after.Code(old.ID); ok && old.Used && !now.Used || !ok && !purged && !changesUsersOf(c, "", old.Authorization.User) &&
-			!endsAccess(c) {
+		if now, ok := after.Code(old.ID); (ok && old.Used && !now.Used) || (!ok && !purged && !changesUsersOf(c, "", old.Authorization.User) &&
+			!endsAccess(c)) {
 			h.t.Fatalf("%T made the code %+v usable again, or dropped it without cause", c, old)
 		}
 	}

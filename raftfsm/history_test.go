@@ -71,7 +71,7 @@ func TestPointsAndPeriodsAgreeWithTheListOfEntries_Long(t *testing.T) {
 				}
 				shared := min(len(a.entries), len(b.entries))
 				forked, excludes := !slices.Equal(a.entries[:shared], b.entries[:shared]), a.view.Excludes(b.view.Period())
-				if excludes && !forked || forked && !excludes && len(b.entries) <= len(a.entries) {
+				if (excludes && !forked) || (forked && !excludes && len(b.entries) <= len(a.entries)) {
 					rt.Fatalf("%v excludes %v: %v, want %v", a.entries, b.entries, excludes, forked)
 				}
 			}

@@ -29,11 +29,11 @@ type JoinToken struct {
 
 // Admitted reports whether the node joined with this token.
 func (t *JoinToken) Admitted(node string) bool {
-	return node != "" && t.UsedBy == node || slices.Contains(t.Joined, node)
+	return (node != "" && t.UsedBy == node) || slices.Contains(t.Joined, node)
 }
 
 // UsedUp reports whether the token has no uses left.
-func (t *JoinToken) UsedUp() bool { return t.UsedBy != "" || t.Uses > 0 && len(t.Joined) >= t.Uses }
+func (t *JoinToken) UsedUp() bool { return t.UsedBy != "" || (t.Uses > 0 && len(t.Joined) >= t.Uses) }
 
 // Usable reports whether the token can still admit a node at the time now, in Unix milliseconds.
 func (t *JoinToken) Usable(now int64) bool {
@@ -53,10 +53,11 @@ type DeleteJoinToken struct {
 
 func (c *PutJoinToken) apply(tx *txn) (any, error) {
 	t := &c.Token
-	if !isValidName(t.ID) || len(t.PublicKey) != ed25519.PublicKeySize || t.Role != RoleVoter && t.Role != RoleEdge || t.ExpireTime <= c.Time {
+	if !isValidName(t.ID) || len(t.PublicKey) != ed25519.PublicKeySize ||
+		(t.Role != RoleVoter && t.Role != RoleEdge) || t.ExpireTime <= c.Time {
 		return nil, ErrInvalid
 	}
-	if t.Uses < 0 || t.Uses > 0 && t.Role != RoleEdge {
+	if t.Uses < 0 || (t.Uses > 0 && t.Role != RoleEdge) {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableJoinTokens, t.ID); ok {

@@ -71,7 +71,7 @@ func putNewKeyrings(tx *txn, now int64, list []Keyring) error {
 // node is not marked.
 func withdrawKeyrings(tx *txn, now int64, n *Node) {
 	for k := range store.All(tx.db, tableKeyrings) {
-		if _, has := k.Wrapped[n.ID]; !has || !n.Removed() && MayHold(k.Name, n.Role, n.Region) {
+		if _, has := k.Wrapped[n.ID]; !has || (!n.Removed() && MayHold(k.Name, n.Role, n.Region)) {
 			continue
 		}
 		next := *k

@@ -77,7 +77,7 @@ func (m *merge) wasConfirmed(u *User) bool {
 		return false
 	}
 	signIn, ok := m.archive.SignInOf(u)
-	return !ok || m.archive.IsProvisioned(u) || signIn.State == CredentialActive && signIn.Failures == 0
+	return !ok || m.archive.IsProvisioned(u) || (signIn.State == CredentialActive && signIn.Failures == 0)
 }
 
 // unitedUser merges a user's current and archived records. Details such as name and groups come from the record with the later sign-in.
@@ -264,7 +264,7 @@ func (m *merge) applyArchivedDeparture(user string) error {
 
 // knowsDepartureOf reports whether a user is disabled already, or has the same last revocation as their archived record.
 func (u *User) knowsDepartureOf(then *User) bool {
-	return u.Disabled || u.RevokedIndex != 0 && u.RevokedTime == then.RevokedTime
+	return u.Disabled || (u.RevokedIndex != 0 && u.RevokedTime == then.RevokedTime)
 }
 
 // spares reports whether v has already decided that the inactive SCIM user a does not block u. That requires v to have

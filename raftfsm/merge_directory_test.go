@@ -85,7 +85,7 @@ func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t
 			if u, _ := v.User(ann); u.Disabled != c.hasLeft || count(v.Groups()) != 1 {
 				t.Errorf("disabled: %v, with %d groups; want %v and 1", u.Disabled, count(v.Groups()), c.hasLeft)
 			}
-			if a, ok := v.SCIMUserOf(ann); ok != c.hasSCIMUser || ok && a.Active == c.hasLeft {
+			if a, ok := v.SCIMUserOf(ann); ok != c.hasSCIMUser || (ok && a.Active == c.hasLeft) {
 				t.Errorf("the SCIM account is %+v; want one: %v, active: %v", a, c.hasSCIMUser, !c.hasLeft)
 			}
 		})

@@ -122,7 +122,7 @@ func (m *merge) keepsSignIns(idp string) bool {
 
 // mayHaveEnded reports whether a current session or grant may have been used or revoked in a part of the log that the cluster has lost.
 func (m *merge) mayHaveEnded(record Meta) bool {
-	return (m.opts.rolledBack || m.sameCluster && !m.knowsArchive) && record.CreateIndex <= m.tx.view().recoveredIndex()
+	return (m.opts.rolledBack || (m.sameCluster && !m.knowsArchive)) && record.CreateIndex <= m.tx.view().recoveredIndex()
 }
 
 // sessions keeps the current browser sessions, and the redirects that wait for their callbacks.

@@ -236,7 +236,7 @@ func (m *directoryModel) refreshSharedAccount(before View, step string) error {
 	v := m.r.Read()
 	c, ok := v.Credential(deskAccount)
 	if was, had := before.Credential(deskAccount); had && step != "new-cluster" {
-		if !ok || len(c.RefreshHash) == 0 || !before.MayBeSpent(was) && !sends(v, deskAccount) {
+		if !ok || len(c.RefreshHash) == 0 || (!before.MayBeSpent(was) && !sends(v, deskAccount)) {
 			return fmt.Errorf("the shared account is %q, want it as refreshable as before", shape(v, deskAccount))
 		}
 	}
@@ -273,7 +273,7 @@ func (m *directoryModel) check() error {
 		return errors.New("ann is shut out, want her to have access")
 	case p.revoked != 0 && (!hasUser || u.RevokedTime < p.revoked):
 		return errors.New("the provider's earlier tokens for ann are valid, want them revoked")
-	case (p.revoked != 0 || hasUser && u.Disabled) && v.state(annLedger) == CredentialActive:
+	case (p.revoked != 0 || (hasUser && u.Disabled)) && v.state(annLedger) == CredentialActive:
 		return errors.New("ann's connected account is active, want it revoked")
 	case p.leftGroup > p.joinedGroup && hasAccount && len(account.Groups) > 0:
 		return errors.New("ann is in the group that she has left")

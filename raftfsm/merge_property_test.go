@@ -207,7 +207,7 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 		t.Fatalf("%d identity providers were restored, want the archive's %d", b, a)
 	}
 	was, had := old.Settings()
-	if now, has := after.Settings(); had != has || had && now.PublicURL != was.PublicURL {
+	if now, has := after.Settings(); had != has || (had && now.PublicURL != was.PublicURL) {
 		t.Fatalf("restored settings = %+v, want the archive's %+v", now, was)
 	}
 	for x := range old.GatewayTokens() {
@@ -247,12 +247,12 @@ func checkRestored(t *rapid.T, before, old, after View) {
 	}
 	for c := range old.Credentials() {
 		now, ok := after.Credential(c.ID)
-		if _, hasUpstream := old.Upstream(c.Upstream); !hasUpstream || ok && isHeld(before, now) {
+		if _, hasUpstream := old.Upstream(c.Upstream); !hasUpstream || (ok && isHeld(before, now)) {
 			continue
 		}
 		was, _ := old.Upstream(c.Upstream)
 		u, _ := after.Upstream(c.Upstream)
-		if !ok || c.Shared() && (c.UpstreamIndex == was.ModifyIndex) != (now.UpstreamIndex == u.ModifyIndex) {
+		if !ok || (c.Shared() && (c.UpstreamIndex == was.ModifyIndex) != (now.UpstreamIndex == u.ModifyIndex)) {
 			t.Fatalf("restored credential = %+v, want it bound to its upstream like the archive's %+v", now, c)
 		}
 		if !c.Shared() && (c.UpstreamIndex == was.BindingIndex) != (now.UpstreamIndex == u.BindingIndex) {
@@ -284,7 +284,7 @@ func checkRestored(t *rapid.T, before, old, after View) {
 			}
 		}
 		for region := range c.Sealed {
-			if u, ok := after.Upstream(c.Upstream); ok && !mayOpen(u.Regions, region) || !holds(c) {
+			if u, ok := after.Upstream(c.Upstream); (ok && !mayOpen(u.Regions, region)) || !holds(c) {
 				t.Fatalf("credential %+v has a copy for %s, which it must not have", c, region)
 			}
 		}
@@ -440,7 +440,7 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 		for x := range after.GatewayTokens() {
 			was, _ := old.GatewayToken(x.ID)
 			known, revoked := before.GatewayTokenByHash(x.Hash)
-			refused := revoked && !valid(before, known) || endsSelfIssued(after, x)
+			refused := (revoked && !valid(before, known)) || endsSelfIssued(after, x)
 			if a, ok := before.Agent(x.Agent); ok && a.RevokedIndex != 0 {
 				refused = true
 			}
@@ -453,18 +453,18 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 				// A revocation without a later sign-in is repeated for a user whom both states have.
 				then, isArchived := old.User(x.User)
 				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index
-				refused = refused || isBarred && !a.Active || isRepeated
+				refused = refused || (isBarred && !a.Active) || isRepeated
 			}
 			for r := range before.RevocationsAfter(0) {
 				_, both := old.Revocation(r.ID)
-				ends := r.Kind == RevokeToken && r.Subject == x.ID || r.Kind == RevokeAgent && r.Subject == x.Agent || r.Kind == RevokeUser &&
-					r.Subject == x.User
-				refused = refused || !both && !r.Superseded && ends
+				ends := (r.Kind == RevokeToken && r.Subject == x.ID) || (r.Kind == RevokeAgent && r.Subject == x.Agent) || (r.Kind == RevokeUser &&
+					r.Subject == x.User)
+				refused = refused || (!both && !r.Superseded && ends)
 			}
 			switch good := keep && valid(old, was); {
 			case valid(after, x) && (!good || refused):
 				rt.Fatalf("token %+v is valid, want invalid; in the archive it is %+v, in this cluster %+v", x, was, known)
-			case !valid(after, x) && good && !refused && (!revoked || known.Agent == x.Agent && known.ID == x.ID):
+			case !valid(after, x) && good && !refused && (!revoked || (known.Agent == x.Agent && known.ID == x.ID)):
 				rt.Fatalf("token %+v is invalid, want valid; in the archive it is %+v", x, was)
 			}
 		}

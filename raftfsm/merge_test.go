@@ -318,7 +318,7 @@ func TestMergeRejectsInvalidInput(t *testing.T) {
 		"a client secret that fails":          {populated(t), withSecret, failing(SealedClientSecret), fails},
 	} {
 		s, err := Merge(c.current.State, c.archive.State, MergeOptions{Reseal: c.reseal})
-		if err == nil || s != nil || c.want != nil && !errors.Is(err, c.want) {
+		if err == nil || s != nil || (c.want != nil && !errors.Is(err, c.want)) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}

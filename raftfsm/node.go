@@ -180,7 +180,7 @@ func (c *AdmitNode) giveKeyrings(tx *txn) error {
 			next.Wrapped = map[string][]byte{}
 		}
 		next.Wrapped[c.Node.ID] = c.Wrapped[name]
-		if size := totalBytes(next.Wrapped); size > maxAdmittedBytes || size > maxSealedBytes && !c.Large {
+		if size := totalBytes(next.Wrapped); size > maxAdmittedBytes || (size > maxSealedBytes && !c.Large) {
 			return fmt.Errorf("%w: keyring %s has reached its size limit: remove unused nodes before adding another", ErrInvalid, name)
 		}
 		next.ModifyIndex, next.ModifyTime = tx.index, c.Time
@@ -223,9 +223,9 @@ func (c *PutNode) apply(tx *txn) (any, error) {
 
 // clearsIdentity reports whether an update would clear a key or the address by which other nodes identify and reach the node.
 func clearsIdentity(old, next *Node) bool {
-	return old.KeyHash != [32]byte{} && next.KeyHash == [32]byte{} ||
-		len(old.WrapKey) > 0 && len(next.WrapKey) == 0 ||
-		old.ClusterAddr != "" && next.ClusterAddr == ""
+	return (old.KeyHash != [32]byte{} && next.KeyHash == [32]byte{}) ||
+		(len(old.WrapKey) > 0 && len(next.WrapKey) == 0) ||
+		(old.ClusterAddr != "" && next.ClusterAddr == "")
 }
 
 func (c *RemoveNode) apply(tx *txn) (any, error) {
@@ -264,7 +264,7 @@ func (v View) WatchNodes() Watch { return watchTable(v, tableNodes) }
 func (m *merge) nodes() error {
 	putAll(m.tx, tableNodes, m.current.Nodes())
 	for n := range m.archive.Nodes() {
-		if _, known := m.current.Node(n.ID); known || !n.Removed() && !m.sameCluster {
+		if _, known := m.current.Node(n.ID); known || (!n.Removed() && !m.sameCluster) {
 			continue
 		}
 		next := *n

@@ -105,7 +105,7 @@ func (h *history) checkRefresh(before, after View, c Command, res Result) {
 	}
 	for old := range before.Credentials() {
 		now, ok := after.Credential(old.ID)
-		if !ok || old.Attempt == nil || now.Attempt != nil && now.Attempt.ID == old.Attempt.ID {
+		if !ok || old.Attempt == nil || (now.Attempt != nil && now.Attempt.ID == old.Attempt.ID) {
 			continue
 		}
 		switch c := c.(type) {
@@ -194,7 +194,7 @@ func (h *history) checkComplete(before, after View, c *CompleteRefresh) {
 		h.t.Fatalf("%+v was accepted although it is not the last of the attempts %+v", c, list)
 	}
 	p := list[i]
-	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || p.Again && p.outcome == RefreshKept // a failed retry resolves nothing
+	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || (p.Again && p.outcome == RefreshKept) // a failed retry resolves nothing
 	if !isOpen {
 		h.t.Fatalf("%+v was accepted although the attempt already had the outcome %q", c, p.outcome)
 	}
@@ -226,7 +226,7 @@ func (h *history) checkPeople(before, after View, c Command) {
 			}
 			continue
 		}
-		if old.Attempt != nil && *now.Attempt != *old.Attempt || old.Done && !now.Done {
+		if (old.Attempt != nil && *now.Attempt != *old.Attempt) || (old.Done && !now.Done) {
 			h.t.Fatalf("the consumed flow %+v changed to %+v", old, now)
 		}
 	}
@@ -251,7 +251,7 @@ func (h *history) checkPeople(before, after View, c Command) {
 	for u := range after.Users() {
 		was, _ := before.IdentityProvider(u.IdP)
 		now, ok := after.IdentityProvider(u.IdP)
-		if !ok || was != nil && was.Issuer != now.Issuer && !wasSetAside(before, now, u) {
+		if !ok || (was != nil && was.Issuer != now.Issuer && !wasSetAside(before, now, u)) {
 			h.t.Fatalf("user %+v of the provider %+v survived its change to %+v", u, was, now)
 		}
 	}

@@ -154,7 +154,7 @@ func (h *history) checkNodes(before, after View) {
 		}
 	}
 	// Every node after the first came with a token of its own.
-	if grown := count(after.Nodes()) - count(before.Nodes()); grown > 1 || grown == 1 && countUsed(after) == countUsed(before) {
+	if grown := count(after.Nodes()) - count(before.Nodes()); grown > 1 || (grown == 1 && countUsed(after) == countUsed(before)) {
 		h.t.Fatalf("%d nodes were added while used join tokens went from %d to %d, want at most one node, with a token",
 			grown, countUsed(before), countUsed(after))
 	}
@@ -213,8 +213,8 @@ func (h *history) checkTokens(before, after View, c Command, res Result) {
 		return
 	}
 	for t := range after.GatewayTokens() {
-		if (r.Revocation.Kind == RevokeAgent && t.Agent == r.Revocation.Subject || r.Revocation.Kind == RevokeToken &&
-			t.ID == r.Revocation.Subject) && valid(after, t) {
+		if ((r.Revocation.Kind == RevokeAgent && t.Agent == r.Revocation.Subject) || (r.Revocation.Kind == RevokeToken &&
+			t.ID == r.Revocation.Subject)) && valid(after, t) {
 			h.t.Fatalf("token %s outlived the revocation %+v", t.ID, recorded)
 		}
 	}
@@ -305,7 +305,7 @@ func (h *history) checkKeyrings(before, after View) {
 		}
 		for _, key := range k.Keys {
 			i := slices.IndexFunc(old.Keys, func(o KeyringKey) bool { return o.ID == key.ID })
-			if i < 0 && key.CreateIndex != after.index || i >= 0 && key.CreateIndex != old.Keys[i].CreateIndex {
+			if (i < 0 && key.CreateIndex != after.index) || (i >= 0 && key.CreateIndex != old.Keys[i].CreateIndex) {
 				h.t.Fatalf("key %+v of keyring %s has the wrong CreateIndex; the keys were %+v", key, k.Name, old.Keys)
 			}
 		}

@@ -288,7 +288,7 @@ func storeTokens(tx *txn, c *Credential, refresh, access []byte) error {
 // storeRefreshToken stores a new generation's refresh token. If another credential holds the same token, both would send it, so this
 // credential gets none unless the token is repeatable.
 func storeRefreshToken(tx *txn, c *Credential, sealed []byte) error {
-	if (len(sealed) == 0) != (len(c.RefreshHash) == 0) || len(c.RefreshHash) != 0 && len(c.RefreshHash) != sha256.Size {
+	if (len(sealed) == 0) != (len(c.RefreshHash) == 0) || (len(c.RefreshHash) != 0 && len(c.RefreshHash) != sha256.Size) {
 		return ErrInvalid
 	}
 	if len(sealed) == 0 {

@@ -36,7 +36,7 @@ func (c *TryRefreshTokens) apply(tx *txn) (any, error) {
 	put(tx, tableCluster, &cluster)
 	for _, held := range matching(tx, tableCredentials, view.MayBeSpent) {
 		isInFlight := held.Attempt != nil && held.RefreshTime != 0 // CompleteRefresh schedules its trial
-		if isInFlight || held.Repeatable && held.State != CredentialUncertain {
+		if isInFlight || (held.Repeatable && held.State != CredentialUncertain) {
 			continue
 		}
 		next := *held
@@ -91,7 +91,7 @@ func (v View) AllowsTrials() bool {
 
 // MaySendSingleUse reports whether the attempt that a credential has just begun may send a refresh token that works only once.
 func (v View) MaySendSingleUse(c *Credential) bool {
-	return !v.MayBeSpent(c) || v.AllowsTrials() && !v.AwaitsTrial(c) && !c.Attempt.Again
+	return !v.MayBeSpent(c) || (v.AllowsTrials() && !v.AwaitsTrial(c) && !c.Attempt.Again)
 }
 
 // AwaitsTrial reports whether the owner has allowed a trial of a credential's refresh token, and no attempt has begun since.

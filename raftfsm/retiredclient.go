@@ -122,7 +122,7 @@ func retireUpstreamClients(tx *txn, u *Upstream) {
 // retireProviderClient retires the client that an identity provider has in before, unless next has it too. next is nil for a removal.
 func retireProviderClient(tx *txn, before View, name string, next *IdentityProvider) {
 	p, ok := before.IdentityProvider(name)
-	if !ok || next != nil && next.Issuer == p.Issuer && next.ClientID == p.ClientID {
+	if !ok || (next != nil && next.Issuer == p.Issuer && next.ClientID == p.ClientID) {
 		return
 	}
 	settings := &IdentityProvider{
@@ -221,7 +221,7 @@ func (m *merge) retiredClients() error {
 	}
 	for r := range store.All(m.archive.db, tableRetiredClients) {
 		kept, isKept := store.Get(m.tx.db, tableRetiredClients, r.id())
-		if isKept && len(kept.Secret) > 0 || !r.isNeeded(m.tx.view()) {
+		if (isKept && len(kept.Secret) > 0) || !r.isNeeded(m.tx.view()) {
 			continue
 		}
 		next := *r

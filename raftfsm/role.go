@@ -81,7 +81,7 @@ func (m *merge) roles() error {
 				now = new(Role)
 			}
 			next.Agents = filter(r.Agents, func(agent string) bool {
-				return m.current.HasRole(agent, r.Name) || !known && m.agentDeleted(agent)
+				return m.current.HasRole(agent, r.Name) || (!known && m.agentDeleted(agent))
 			})
 			next.Users = filter(r.Users, func(user string) bool { return slices.Contains(now.Users, user) })
 			next.Groups = filter(r.Groups, func(group string) bool { return slices.Contains(now.Groups, group) })

@@ -39,7 +39,7 @@ const MaxEmails = 16
 
 // mayHaveUnlistedEmails reports whether Attributes can have addresses that Emails lacks. The first release did not fill Emails.
 func (a *SCIMUser) mayHaveUnlistedEmails() bool {
-	return len(a.Emails) >= MaxEmails || len(a.Emails) == 0 && bytes.Contains(bytes.ToLower(a.Attributes), []byte(`"emails"`))
+	return len(a.Emails) >= MaxEmails || (len(a.Emails) == 0 && bytes.Contains(bytes.ToLower(a.Attributes), []byte(`"emails"`)))
 }
 
 func scimUserName(idp, userName string) string { return idp + "\x00" + strings.ToLower(userName) }
@@ -77,7 +77,8 @@ type DeleteSCIMUser struct {
 
 func (c *PutSCIMUser) apply(tx *txn) (any, error) {
 	a := &c.SCIMUser
-	if !isValidName(a.ID) || !isValidName(a.IdP) || !isValidName(a.UserName) || a.User != "" && !strings.HasPrefix(a.User, UserID(a.IdP, "")) {
+	if !isValidName(a.ID) || !isValidName(a.IdP) || !isValidName(a.UserName) ||
+		(a.User != "" && !strings.HasPrefix(a.User, UserID(a.IdP, ""))) {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableProviders, a.IdP); !ok {

@@ -64,7 +64,7 @@ func TestAccountsMatchUsersByEmailOrLogin(t *testing.T) {
 			r.must(in...)
 			r.must(c.do...)
 			u, _ := r.Read().User(dora)
-			if u.Disabled != c.out || c.out && u.RevokedIndex == 0 {
+			if u.Disabled != c.out || (c.out && u.RevokedIndex == 0) {
 				t.Fatalf("the user is %+v, want disabled %t", u, c.out)
 			}
 			if c.out {

@@ -67,7 +67,7 @@ func anyKeyInUse(tx *txn, keyring string, keys []KeyringKey) bool {
 		return false
 	}
 	mayUseKeyring := func(f sealedField) bool {
-		return f.keyring == keyring || f.keyring == "" && strings.HasPrefix(keyring, keyringData)
+		return f.keyring == keyring || (f.keyring == "" && strings.HasPrefix(keyring, keyringData))
 	}
 	for value := range tx.view().sealedValues(mayUseKeyring) {
 		if key, ok := sealingKeyID(value.Sealed); ok && value.Keyring == keyring && hasKey(keys, key) {

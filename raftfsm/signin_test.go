@@ -237,7 +237,7 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	r := signedIn(t)
 	has := func(id string, generation uint64) {
 		t.Helper()
-		if s, ok := r.Read().Secret(id); ok != (generation > 0) || ok && s.Generation != generation {
+		if s, ok := r.Read().Secret(id); ok != (generation > 0) || (ok && s.Generation != generation) {
 			t.Fatalf("secret %s is %+v, want generation %d", id, s, generation)
 		}
 	}

@@ -44,7 +44,7 @@ func (v View) StandingOf(u *User) Standing {
 // refusesGrantTo reports whether commands must refuse the user new tokens and sessions. Below RecoveryLevel, only a block on the
 // user's own record counts, as in version 0.4.0.
 func (v View) refusesGrantTo(u *User) bool {
-	return u.HasOwnBlock() || v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked
+	return u.HasOwnBlock() || (v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked)
 }
 
 // BlockOf explains StandingOf. It returns the zero value unless the user has a committed block.

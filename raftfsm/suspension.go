@@ -63,7 +63,7 @@ func (m *merge) suspensions() error {
 			continue
 		}
 		now, ok := m.current.User(then.ID)
-		if !ok || now.Suspended || now.RevokedTime == then.RevokedTime && now.LiftIndex > now.RevokedIndex {
+		if !ok || now.Suspended || (now.RevokedTime == then.RevokedTime && now.LiftIndex > now.RevokedIndex) {
 			continue
 		}
 		if err := revokeAndSuspend(m.tx, m.opts.Time, then.ID, m.archivedDeadline(then.ID)); err != nil {

@@ -46,7 +46,7 @@ func (p NamePattern) Split() (kind, name string, isPrefix bool) {
 // Matches reports whether the pattern covers a name. A name with a "*" is covered only if every name that it stands for is.
 func (p NamePattern) Matches(kind, name string) bool {
 	ownKind, own, isPrefix := p.Split()
-	return (ownKind == "" || ownKind == kind) && (name == own || isPrefix && strings.HasPrefix(name, own))
+	return (ownKind == "" || ownKind == kind) && (name == own || (isPrefix && strings.HasPrefix(name, own)))
 }
 
 // Overlaps reports whether some name matches both patterns. It ignores case, so that no team can imitate the names of another.
@@ -55,7 +55,7 @@ func (p NamePattern) Overlaps(other NamePattern) bool {
 	kind, name, _ := p.Split()
 	otherKind, otherName, _ := other.Split()
 	for _, k := range []string{kind, otherKind} {
-		if p.Matches(k, name) && other.Matches(k, name) || p.Matches(k, otherName) && other.Matches(k, otherName) {
+		if (p.Matches(k, name) && other.Matches(k, name)) || (p.Matches(k, otherName) && other.Matches(k, otherName)) {
 			return true
 		}
 	}

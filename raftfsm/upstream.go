@@ -164,7 +164,7 @@ func (u *Upstream) IsListed() bool { return u.Listing != Listing{} }
 func (u *Upstream) ConfigurationIndex() uint64 { return cmp.Or(u.RelabelledFrom, u.ModifyIndex) }
 
 // PerUser reports whether the credentials of the upstream belong to users.
-func (u *Upstream) PerUser() bool { return u.Grant.PerUser() && !u.SharedAccount || u.EachUser }
+func (u *Upstream) PerUser() bool { return (u.Grant.PerUser() && !u.SharedAccount) || u.EachUser }
 
 // DistinguishesCallers reports whether the upstream learns who calls, so that its answers may differ between callers.
 func (u *Upstream) DistinguishesCallers() bool {
@@ -185,7 +185,7 @@ func (u *Upstream) sameBinding(o *Upstream) bool {
 
 // HasSameURL reports whether u has the same URL as o, whose query may not have been sealed yet.
 func (u *Upstream) HasSameURL(o *Upstream) bool {
-	return u.URL == o.URL || u.Query != "" && strings.HasPrefix(o.URL, u.URL+"?")
+	return u.URL == o.URL || (u.Query != "" && strings.HasPrefix(o.URL, u.URL+"?"))
 }
 
 // PutUpstream creates or replaces an upstream. A static value arrives as Credential in the same command, so that an upstream
@@ -222,7 +222,7 @@ type DeleteUpstream struct {
 }
 
 func (c *PutUpstream) apply(tx *txn) (any, error) {
-	if !isValidName(c.Upstream.Name) || c.Upstream.SharedAccount && c.Upstream.Grant != GrantAuthorizationCode {
+	if !isValidName(c.Upstream.Name) || (c.Upstream.SharedAccount && c.Upstream.Grant != GrantAuthorizationCode) {
 		return nil, ErrInvalid
 	}
 	var before *Meta

@@ -43,7 +43,7 @@ func (u *Upstream) AccessTokenHeader() (name, scheme string) {
 
 // putOriginCredential stores, keeps or clears the SubjectHeaders or SubjectTLS credential.
 func (c *PutUpstream) putOriginCredential(tx *txn, subject string, next *Credential, needed bool) error {
-	if needed && next == nil || c.keepsRevoked(tx, subject) {
+	if (needed && next == nil) || c.keepsRevoked(tx, subject) {
 		return nil
 	}
 	return replaceShared(tx, &c.Upstream, subject, next, c.Time)

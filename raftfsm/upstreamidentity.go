@@ -36,7 +36,7 @@ type Cloud struct {
 
 // NeedsAssertions reports whether the gateway signs assertions for the upstream or for its cloud.
 func (u *Upstream) NeedsAssertions() bool {
-	return u.Assertion.Enabled || u.Grant.IsCloud() && len(u.ClientSecret) == 0
+	return u.Assertion.Enabled || (u.Grant.IsCloud() && len(u.ClientSecret) == 0)
 }
 
 // AssertedSubject returns the subject of the assertions with which the upstream's credential is obtained from a cloud. It is no caller's:

@@ -144,7 +144,7 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 		f.delete(tx)
 	}
 	for c := range tx.view().CredentialsOf(UserSubject(id)) {
-		if c.State == CredentialRevoked || c.Aside != nil || c.IsIdentity() && c.State == CredentialEnded {
+		if c.State == CredentialRevoked || c.Aside != nil || (c.IsIdentity() && c.State == CredentialEnded) {
 			continue
 		}
 		next := *c

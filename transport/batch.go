@@ -80,7 +80,7 @@ func (c *batchingConn) Write(p []byte) (int, error) {
 	defer c.mu.Unlock()
 	isAlone := c.isHTTP1.Load() && c.batch == nil && len(p) < http1Buffer
 	isDirect := isAlone || !c.isEnabled.Load() || c.hasDeadline.Load() || len(p) > maxBatch
-	if isDirect || c.batch != nil && c.batch.Len()+len(p) > maxBatch {
+	if isDirect || (c.batch != nil && c.batch.Len()+len(p) > maxBatch) {
 		c.flushLocked()
 	}
 	if c.err != nil {

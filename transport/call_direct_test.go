@@ -140,7 +140,7 @@ func awaitClosed(t *testing.T, rt *CallTransport, connections int32) {
 		quiet := false
 		for _, to := range rt.targets {
 			for _, c := range to.idle {
-				quiet = quiet || c.in.Buffered() == 0 && c.peek.isQuiet()
+				quiet = quiet || (c.in.Buffered() == 0 && c.peek.isQuiet())
 			}
 		}
 		rt.mu.Unlock()
@@ -194,7 +194,7 @@ func TestDirectCallSendsOnlyValidRequests(t *testing.T) {
 			got, err := post(t.Context(), t, rt, upstream.URL, body, func() (Authorization, error) {
 				return Authorization{Header: []Field{{"x-secret", c.value}, {"x-app", "t"}}, Query: c.query}, nil
 			})
-			if got != c.want || (err == nil) != (c.want != "") || err != nil && strings.Contains(err.Error(), "Admin") {
+			if got != c.want || (err == nil) != (c.want != "") || (err != nil && strings.Contains(err.Error(), "Admin")) {
 				t.Errorf("value %q, query %q: got %.80q, %v, want %q, and no secret in an error", c.value, c.query, got, err, c.want)
 			}
 		}

@@ -64,14 +64,14 @@ func TestDialVia(t *testing.T) {
 			if err == nil {
 				_ = conn.Close()
 			}
-			if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
 			r := <-asked
 			r.Header.Set("Authorization", r.Header.Get("Proxy-Authorization"))
 			user, password, _ := r.BasicAuth()
-			if r.Method != http.MethodConnect || r.Host != address || test.user != nil &&
-				url.UserPassword(user, password).String() != test.user.String() {
+			if r.Method != http.MethodConnect || r.Host != address || (test.user != nil &&
+				url.UserPassword(user, password).String() != test.user.String()) {
 				t.Errorf("the proxy received %s %s from user %q, want CONNECT to the target with the configured user", r.Method, r.Host, user)
 			}
 		})

@@ -95,7 +95,7 @@ func (a *unreadAccount) add(n int64) (fits bool) {
 func watchBodies(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case r.ProtoMajor == 1 || 0 <= r.ContentLength && r.ContentLength <= smallBody:
+		case r.ProtoMajor == 1 || (0 <= r.ContentLength && r.ContentLength <= smallBody):
 		case r.Method == http.MethodGet:
 			// No handler reads such a body, and an event stream would keep its part of the budget for hours. HTTP/3 does not say whether
 			// there is a body, so this usually ends at once.

@@ -105,7 +105,7 @@ func TestTruncationIsDetected(t *testing.T) {
 		if n < 2 && errors.Is(err, backup.ErrNoBackup) {
 			continue
 		}
-		if !errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), "cut short") && !strings.Contains(err.Error(), "missing") {
+		if !errors.Is(err, backup.ErrDamaged) || (!strings.Contains(err.Error(), "cut short") && !strings.Contains(err.Error(), "missing")) {
 			t.Fatalf("truncated to %d bytes: err = %v, want ErrDamaged that reports the truncation", n, err)
 		}
 	}
@@ -234,7 +234,7 @@ func TestUnexpectedEntriesAreRefused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			entries := unpack(t, s.content)
 			err := s.open(pack(t, test.change(entries)))
-			if test.want == nil && err != nil || !errors.Is(err, test.want) {
+			if (test.want == nil && err != nil) || !errors.Is(err, test.want) {
 				t.Fatalf("got %v, want %v", err, test.want)
 			}
 			if err != nil && !strings.Contains(err.Error(), test.says) {

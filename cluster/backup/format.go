@@ -204,7 +204,7 @@ func (m *Meta) validateVoters() error {
 		return fmt.Errorf("format %d cannot have the keys of %d voters", m.Format, len(m.Voters))
 	}
 	for i, v := range m.Voters {
-		if !validName(v.Node) || i > 0 && m.Voters[i-1].Node >= v.Node {
+		if !validName(v.Node) || (i > 0 && m.Voters[i-1].Node >= v.Node) {
 			return fmt.Errorf("the voter %.80q is invalid, listed twice or out of order", v.Node)
 		}
 	}

@@ -49,8 +49,8 @@ func FuzzDirectoryFile(f *testing.F) {
 		}
 		d, err := Open(dir, slog.New(slog.DiscardHandler))
 		if err != nil {
-			if !strings.Contains(err.Error(), FileName) || !strings.Contains(err.Error(), storage.RepairAdvice) &&
-				!errors.Is(err, format.ErrVersion) {
+			if !strings.Contains(err.Error(), FileName) || (!strings.Contains(err.Error(), storage.RepairAdvice) &&
+				!errors.Is(err, format.ErrVersion)) {
 				t.Fatalf("the error does not name the file and the remedy: %v", err)
 			}
 			return

@@ -32,7 +32,7 @@ func TestClockJumpsMakeTheStateStale(t *testing.T) {
 			f.wall = func() time.Time { return wall }
 			f.last.Store(&check{boot: boot, wall: wall})
 			boot, wall = boot+test.boot, wall.Add(test.wall)
-			if err := f.Check(); (err == nil) != test.fresh || err != nil && !errors.Is(err, ErrStale) {
+			if err := f.Check(); (err == nil) != test.fresh || (err != nil && !errors.Is(err, ErrStale)) {
 				t.Errorf("fresh: %v, want %v", err, test.fresh)
 			}
 		})

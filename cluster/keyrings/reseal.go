@@ -138,7 +138,7 @@ func (t *term) reseal(ctx context.Context) (again bool, err error) {
 	}
 	errs := []error{failed}
 	for name, r := range s.rings {
-		if _, data := regionOf(name); data && !credentials || name == raftfsm.KeyringControl && !secrets {
+		if _, data := regionOf(name); (data && !credentials) || (name == raftfsm.KeyringControl && !secrets) {
 			continue
 		}
 		errs = append(errs, t.finish(ctx, s.view, r, settled[name]))
@@ -183,7 +183,7 @@ func (s *scan) scanCredentials(ctx context.Context) (all bool, err error) {
 	resealing := false
 	for name, r := range s.rings {
 		_, data := regionOf(name)
-		resealing = resealing || data && r.resealing
+		resealing = resealing || (data && r.resealing)
 	}
 	l := layoutOf(s.view)
 	if !s.credentialScan.isDue(now, l, resealing) {
@@ -225,7 +225,7 @@ func (s *scan) updateCopies(ctx context.Context, c *raftfsm.Credential, want []s
 	complete := len(want) > 0
 	for _, region := range want {
 		r, v := s.rings[raftfsm.KeyringData(region)], c.SealedCopy(region)
-		if r.keyring == nil || len(v.Sealed) > 0 && !s.checkStale(r, v) {
+		if r.keyring == nil || (len(v.Sealed) > 0 && !s.checkStale(r, v)) {
 			complete = complete && len(v.Sealed) > 0
 			continue
 		}

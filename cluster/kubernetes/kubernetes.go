@@ -100,7 +100,7 @@ func (r *Release) Review(ctx context.Context, token crypto.Secret) (pod string, 
 	}
 	user := review.Status.User
 	suffix, ours := strings.CutPrefix(user.Username, "system:serviceaccount:"+r.namespace+":"+r.name+"-")
-	if role = raftfsm.NodeRole(suffix); !ours || role != raftfsm.RoleVoter && role != raftfsm.RoleEdge {
+	if role = raftfsm.NodeRole(suffix); !ours || (role != raftfsm.RoleVoter && role != raftfsm.RoleEdge) {
 		return "", "", fmt.Errorf("%s may not join: use the service account %s-voter or %[2]s-edge in %s", user.Username, r.name, r.namespace)
 	}
 	if len(user.Extra[podNameKey]) != 1 {

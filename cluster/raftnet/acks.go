@@ -34,7 +34,7 @@ func (a *Acks) Tick() uint64 {
 func (a *Acks) record(peer raft.ServerID, term, started uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if old := a.last[peer]; old.term > term || old.term == term && old.started >= started {
+	if old := a.last[peer]; old.term > term || (old.term == term && old.started >= started) {
 		return
 	}
 	a.last[peer] = ack{term, started}
@@ -49,7 +49,7 @@ func (a *Acks) WaitQuorum(ctx context.Context, voters []raft.ServerID, self raft
 		a.mu.Lock()
 		have, changed := 0, a.changed
 		for _, v := range voters {
-			if l := a.last[v]; v == self || l.term == term && l.started > since {
+			if l := a.last[v]; v == self || (l.term == term && l.started > since) {
 				have++
 			}
 		}

@@ -69,7 +69,7 @@ func (d *delivery) notify() {
 // needsPush reports whether the event should still be sent directly to other nodes. Once it has been committed, only the node that created
 // it keeps sending.
 func (d *delivery) needsPush() bool {
-	return d.settled.IsZero() || d.state == StateCommitted && d.recorded && !d.relay
+	return d.settled.IsZero() || (d.state == StateCommitted && d.recorded && !d.relay)
 }
 
 func (d *delivery) confirm(node string) {

@@ -113,7 +113,7 @@ func (l *sendQueue) next(inFlight int) (d *delivery, pause time.Duration) {
 		d, l.fresh = l.fresh[0], l.fresh[1:]
 		return d, 0
 	}
-	if len(l.failed) == 0 || l.failures > 0 && inFlight > 0 {
+	if len(l.failed) == 0 || (l.failures > 0 && inFlight > 0) {
 		return nil, long
 	}
 	if pause := time.Until(l.retryAt); pause > 0 {

@@ -97,7 +97,7 @@ func (s *Sender) advance(view raftfsm.View, nodes []string) (settled []string, c
 	pause, allowance := time.Hour, s.Allowance()
 	for id, d := range s.open {
 		d.settle(view, now) // repeat this for all deliveries, because Revoke may be waiting for an event that is not in the pending list
-		if d.isFinished(nodes, now, allowance) || len(s.open) > 2*maxPending && !d.settled.IsZero() && d.waiting == 0 {
+		if d.isFinished(nodes, now, allowance) || (len(s.open) > 2*maxPending && !d.settled.IsZero() && d.waiting == 0) {
 			delete(s.open, id)
 			continue
 		}

@@ -68,7 +68,7 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 					}
 				}
 				var f *full
-				if found := errors.As(err, &f); found != (c.disk != "") || found && (f.Disk != c.disk || f.secret != "") {
+				if found := errors.As(err, &f); found != (c.disk != "") || (found && (f.Disk != c.disk || f.secret != "")) {
 					t.Errorf("the error %q arrived with the details %+v, want its disk and no unexported field", c.err, f)
 				}
 			}
@@ -132,7 +132,7 @@ func TestOversizedMessagesAreRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = protocols()["CBOR"].Read(bytes.NewReader(data), &text)
-		if (err == nil) != good || !good && !strings.Contains(err.Error(), "more than") {
+		if (err == nil) != good || (!good && !strings.Contains(err.Error(), "more than")) {
 			t.Errorf("a message of %d bytes: err = %v, want accepted = %v", len(data), err, good)
 		}
 	}
@@ -148,7 +148,7 @@ func FuzzFault(f *testing.F) {
 		for _, p := range protocols() {
 			err := p.errorOf(&http.Response{StatusCode: status, Body: io.NopCloser(bytes.NewReader(body))})
 			var held *full
-			if err == nil || err.Error() == "" || errors.As(err, &held) && held == nil {
+			if err == nil || err.Error() == "" || (errors.As(err, &held) && held == nil) {
 				t.Fatalf("status %d with body %q gave %v, want a usable error", status, body, err)
 			}
 		}

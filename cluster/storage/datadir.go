@@ -135,7 +135,7 @@ func (d *DataDir) readMarker(id, fallback string) error {
 	if m.Format > historyFormat {
 		known = historyFormat
 	}
-	if m.Format <= 0 || m.Format == known && (err != nil || m.Node == "") {
+	if m.Format <= 0 || (m.Format == known && (err != nil || m.Node == "")) {
 		return fmt.Errorf(
 			"%s is corrupt or was not written by sallyport: use another data directory, or restore this one from a backup", d.File(markerFile),
 		)

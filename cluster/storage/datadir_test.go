@@ -42,7 +42,7 @@ func TestOpenDataDirRefusesForeignDirectories(t *testing.T) {
 		if err == nil {
 			closeDir(t, d)
 		}
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("open %s as %q: %v, want %q", c.path, c.id, err, c.want)
 		}
 	}

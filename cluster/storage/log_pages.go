@@ -96,7 +96,7 @@ func (c *pageCheck) meta(id uint64) (m pageMeta, err error) {
 	switch {
 	case flags != metaPage || u32(b) != metaMagic || u32(b[4:]) != metaVersion || u64(b[56:]) != sum.Sum64():
 		return m, fmt.Errorf("meta page %d is corrupt", id)
-	case m.pageSize < pageHeader+metaSize || m.pageSize > maxPageBytes || c.pageSize != 0 && m.pageSize != c.pageSize:
+	case m.pageSize < pageHeader+metaSize || m.pageSize > maxPageBytes || (c.pageSize != 0 && m.pageSize != c.pageSize):
 		return m, fmt.Errorf("meta page %d states an invalid page size of %d bytes", id, m.pageSize)
 	case m.high > c.size: // a loose bound, which only keeps page offsets from overflowing
 		return m, fmt.Errorf("meta page %d refers to %d pages, but the file is shorter", id, m.high)
@@ -150,7 +150,7 @@ func (c *pageCheck) tree(id uint64, low, high []byte, depth int) error {
 		if i+1 < len(elements) {
 			next = elements[i+1].key
 		}
-		if low != nil && bytes.Compare(e.key, low) < 0 || next != nil && bytes.Compare(e.key, next) >= 0 {
+		if (low != nil && bytes.Compare(e.key, low) < 0) || (next != nil && bytes.Compare(e.key, next) >= 0) {
 			return fmt.Errorf("page %d: its keys are out of order", id)
 		}
 		switch {
@@ -183,7 +183,7 @@ func (c *pageCheck) bucket(value []byte, depth int) error {
 		return err
 	}
 	for i, e := range elements {
-		if e.bucket || i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0 {
+		if e.bucket || (i > 0 && bytes.Compare(elements[i-1].key, e.key) >= 0) {
 			return errors.New("the page within a bucket is corrupt")
 		}
 	}
@@ -198,7 +198,7 @@ type element struct {
 
 func pageElements(content []byte, flags uint16) ([]element, error) {
 	count := int(binary.NativeEndian.Uint16(content[10:]))
-	if pageHeader+count*pageElement > len(content) || flags == branchPage && count == 0 {
+	if pageHeader+count*pageElement > len(content) || (flags == branchPage && count == 0) {
 		return nil, fmt.Errorf("the element count %d is invalid", count)
 	}
 	u32 := binary.NativeEndian.Uint32

@@ -60,8 +60,8 @@ func (d *DataDir) OpenRaft(full *Retrier, log *slog.Logger) (*Log, *Snapshots, e
 		return nil, nil, err
 	}
 	path := LogPath(d.Path)
-	hadEntries := d.Cluster != "" && d.HasBegun() || found.newest != position{}
-	if st, err := os.Stat(path); hadEntries && (errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0) {
+	hadEntries := (d.Cluster != "" && d.HasBegun()) || found.newest != position{}
+	if st, err := os.Stat(path); hadEntries && (errors.Is(err, fs.ErrNotExist) || (err == nil && st.Size() == 0)) {
 		return nil, nil, &LossError{"the Raft log " + path + " is missing or empty", found.intact}
 	}
 	snaps.log, err = OpenLog(path, full)
@@ -157,7 +157,7 @@ func (s *Log) checkComplete(found snapshotSurvey, snapshotDir string) error {
 	}
 	var entry raft.Log
 	follows := first <= have.index+1 && (first > 0 || found.intact != nil)
-	if follows && (have.compare(need) >= 0 || s.GetLog(need.index, &entry) == nil && entry.Term == need.term) {
+	if follows && (have.compare(need) >= 0 || (s.GetLog(need.index, &entry) == nil && entry.Term == need.term)) {
 		return nil
 	}
 	return &LossError{"the newest snapshot in " + snapshotDir + " is missing or corrupt", found.intact}

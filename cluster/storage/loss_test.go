@@ -125,7 +125,7 @@ func TestLostSnapshotIsRebuiltOrReported(t *testing.T) {
 				f.snapshot(6)
 				f.must(errors.Join(f.log.DeleteRange(1, c.trimmed), f.log.Close(), harm(filepath.Join(f.snaps.dir, f.ids[1]))))
 				err := f.open()
-				if loss := new(LossError); errors.As(err, &loss) != c.lost || c.lost && loss.Snapshot.Index != 2 {
+				if loss := new(LossError); errors.As(err, &loss) != c.lost || (c.lost && loss.Snapshot.Index != 2) {
 					t.Fatalf("OpenRaft = %v, want a loss: %t", err, c.lost)
 				}
 				if c.lost {

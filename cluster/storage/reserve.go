@@ -87,7 +87,7 @@ func (r *Reserve) release() (bool, error) {
 	defer r.mu.Unlock()
 	_ = os.RemoveAll(r.inodeDir()) // the bytes matter more, and a broken disk fails below too
 	st, err := os.Stat(r.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && st.Size() == 0) {
 		return false, nil
 	}
 	if err == nil {

@@ -124,7 +124,7 @@ func TestDecode(t *testing.T) {
 		"wrong checksum":           {body: gzipHeader + finalBlock + "\x01\x00\x00\x00\x00\x00\x00\x00", err: gzip.ErrChecksum},
 	} {
 		got, err := io.ReadAll(decoded(iotest.OneByteReader(strings.NewReader(test.body)), limit))
-		if !errors.Is(err, test.err) || err == nil && string(got) != test.want || len(got) > limit {
+		if !errors.Is(err, test.err) || (err == nil && string(got) != test.want) || len(got) > limit {
 			t.Errorf("%s: got %d bytes (err %v), want %d (err %v)", name, len(got), err, len(test.want), test.err)
 		}
 	}

@@ -36,7 +36,7 @@ func LooksRandom(value string) bool {
 			unreadable += len(run)
 		}
 	}
-	return len(value) >= minRandomLength && unreadable >= MinLength || longHex.MatchString(value)
+	return (len(value) >= minRandomLength && unreadable >= MinLength) || longHex.MatchString(value)
 }
 
 // Parameter is a part of a URL's query. Its value may be a secret.

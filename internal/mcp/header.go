@@ -27,7 +27,7 @@ func plainHeaderValue(v string) bool {
 		return false
 	}
 	for i := range len(v) {
-		if c := v[i]; c < 0x20 && c != '\t' || c > 0x7e {
+		if c := v[i]; (c < 0x20 && c != '\t') || c > 0x7e {
 			return false
 		}
 	}
@@ -41,7 +41,7 @@ var ErrHeaderValue = errors.New("the header value is not encoded as MCP 2026-07-
 func DecodeHeaderValue(v string) (string, error) {
 	if !strings.HasPrefix(v, base64Prefix) || !strings.HasSuffix(v, base64Suffix) || len(v) < len(base64Prefix)+len(base64Suffix) {
 		for i := range len(v) {
-			if c := v[i]; c < 0x20 && c != '\t' || c > 0x7e {
+			if c := v[i]; (c < 0x20 && c != '\t') || c > 0x7e {
 				return "", fmt.Errorf("%w: found byte 0x%02x", ErrHeaderValue, c)
 			}
 		}

@@ -248,7 +248,7 @@ func (p *parser) envelope(name string) error {
 	switch name {
 	case "jsonrpc":
 		var v string
-		if err := p.text(name, &v); err != nil || v != "2.0" && !p.lenient {
+		if err := p.text(name, &v); err != nil || (v != "2.0" && !p.lenient) {
 			return errors.Join(err, invalid(`"jsonrpc" must be "2.0"`))
 		}
 		p.version, p.m.IsIrregular = true, p.m.IsIrregular || v != "2.0"
@@ -365,7 +365,7 @@ func (p *parser) filter(name string) (err error) {
 // texts reads a list of strings, and stops at the first entry beyond the limit.
 func (p *parser) texts(name string) (texts []string, err error) {
 	isList := p.dec.PeekKind() == '['
-	if p.relayed || p.lenient && !isList {
+	if p.relayed || (p.lenient && !isList) {
 		return nil, p.skip(name)
 	}
 	notTexts := &SyntaxError{CodeInvalidParams, fmt.Sprintf("%q must be a list of strings", name)}
@@ -465,7 +465,7 @@ func validID(id jsontext.Value) bool {
 	if len(id) == 0 || len(id) > longest {
 		return false
 	}
-	return id.Kind() == '"' || id.Kind() == '0' && !bytes.ContainsAny(id, ".eE")
+	return id.Kind() == '"' || (id.Kind() == '0' && !bytes.ContainsAny(id, ".eE"))
 }
 
 // SameID reports whether two JSON-RPC ids are equal. It tolerates servers that echo an id with other escapes, or a number as a string.

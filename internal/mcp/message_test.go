@@ -181,7 +181,7 @@ func TestCheckHeaders(t *testing.T) {
 			}
 		}
 		err := CheckHeaders(h, m)
-		if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("%s: got error %v, want %q", c.name, err, c.says)
 		}
 	}
@@ -316,7 +316,7 @@ func TestObjectsAndArraysAreParsedEditedAndEncoded(t *testing.T) {
 	for _, bad := range []string{`[1`, `{}`, `{"a":1,"a":2}`, `{"a":1} x`, ``} {
 		_, errArray := ParseArray(jsontext.Value(bad))
 		_, errObject := ParseObject(jsontext.Value(bad))
-		if errArray == nil || errObject == nil && bad != `{}` {
+		if errArray == nil || (errObject == nil && bad != `{}`) {
 			t.Errorf("the invalid input %s was accepted: array error %v, object error %v", bad, errArray, errObject)
 		}
 	}
@@ -377,7 +377,7 @@ func FuzzReply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, in string, chunk int) {
 		whole, _, errWhole := copyReply(t, in, "7", 1<<30)
 		parts, _, errParts := copyReply(t, in, "7", max(1, chunk%16))
-		if (errWhole == nil) != (errParts == nil) || errWhole == nil && whole != parts {
+		if (errWhole == nil) != (errParts == nil) || (errWhole == nil && whole != parts) {
 			t.Fatalf("copying in one piece gives %q (%v), but in chunks %q (%v)", whole, errWhole, parts, errParts)
 		}
 	})

@@ -59,7 +59,7 @@ func TestToolParams(t *testing.T) {
 		if fmt.Sprint(got) != c.want {
 			t.Errorf("%s: found %v, want %s", name, got, c.want)
 		}
-		if (err == nil) != (c.broken == "") || err != nil && !strings.Contains(err.Error(), c.broken) {
+		if (err == nil) != (c.broken == "") || (err != nil && !strings.Contains(err.Error(), c.broken)) {
 			t.Errorf("%s: %v, want %q", name, err, c.broken)
 		}
 	}
@@ -137,7 +137,7 @@ func TestCheckParams(t *testing.T) {
 			h.Add(HeaderParamPrefix+c.headers[i], c.headers[i+1])
 		}
 		err := CheckParams(h, params, jsontext.Value(c.arguments))
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}

@@ -270,7 +270,7 @@ func (c *ReplyCopier) endKey() error {
 }
 
 func (c *ReplyCopier) open(object bool) error {
-	if c.ended || c.depth == 0 && !object {
+	if c.ended || (c.depth == 0 && !object) {
 		return fmt.Errorf("%w: the body is not one JSON object", ErrReply)
 	}
 	if c.capture != none {
@@ -280,7 +280,7 @@ func (c *ReplyCopier) open(object bool) error {
 	if c.depth > MaxDepth {
 		return fmt.Errorf("%w: the body nests too deeply", ErrReply)
 	}
-	c.began, c.errorIsObject = true, c.errorIsObject || object && c.depth == 2 && c.name[1] == "error"
+	c.began, c.errorIsObject = true, c.errorIsObject || (object && c.depth == 2 && c.name[1] == "error")
 	if c.depth <= 2 {
 		c.object[c.depth] = object
 		c.expectKey = object
@@ -382,7 +382,7 @@ func (c *ReplyCopier) Close() error {
 // LooksLikeResponse reports whether data that cannot be parsed was meant as a response. Servers also send events that are no JSON at all.
 func LooksLikeResponse(data []byte) bool {
 	data = bytes.TrimSpace(data)
-	if len(data) == 0 || data[0] != '{' && data[0] != '[' {
+	if len(data) == 0 || (data[0] != '{' && data[0] != '[') {
 		return false
 	}
 	before, _, _ := bytes.Cut(data, []byte(`"method"`))

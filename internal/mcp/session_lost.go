@@ -21,7 +21,7 @@ func SessionLost(status int, start []byte, id jsontext.Value) (gone, answered bo
 		o, err := ParseObject(start[at:])
 		// The braces of a 404 page in HTML belong to its styles or scripts.
 		isTruncated := err != nil && (status == http.StatusBadRequest || bytes.Contains(start, []byte(`"jsonrpc"`)))
-		answered = isTruncated || id != nil && SameID(o.Get("id"), id)
+		answered = isTruncated || (id != nil && SameID(o.Get("id"), id))
 	}
 	return gone || !answered, answered
 }

@@ -56,7 +56,7 @@ func (r *EventReader) Next() (Event, error) {
 	for {
 		line, err := r.line(r.max - r.size)
 		if err != nil {
-			if !errors.Is(err, io.EOF) || !seen && len(line) == 0 {
+			if !errors.Is(err, io.EOF) || (!seen && len(line) == 0) {
 				return Event{}, err
 			}
 			if rest, ok := bytes.CutPrefix(line, []byte("data:")); ok {
@@ -162,7 +162,7 @@ func (r *EventReader) fill(most int) {
 	if r.start > 0 {
 		b.Bytes, r.start = append(b.Bytes[:0], b.Bytes[r.start:]...), 0
 	}
-	if length := len(b.Bytes); length == cap(b.Bytes) || length == 0 && cap(b.Bytes) != eventBuffer {
+	if length := len(b.Bytes); length == cap(b.Bytes) || (length == 0 && cap(b.Bytes) != eventBuffer) {
 		b.Grow(max(eventBuffer, min(4*length, most+1)))
 	}
 	var n int

@@ -189,7 +189,7 @@ func TestCheckTool(t *testing.T) {
 		`{"name":"t","inputSchema":{"type":"object"},"outputSchema":true}`: "outputSchema",
 	} {
 		err := CheckTool(object(t, text))
-		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 			t.Errorf("CheckTool(%s) = %v, want %q", text, err, says)
 		}
 	}

@@ -81,7 +81,7 @@ func WithoutUnknownOptions(params Object) (_ Object, changed bool) {
 			}
 			return option.Name != "type" && option.Name != item
 		})
-		if len(members) < count || err != nil && m.Value.Kind() != 'n' {
+		if len(members) < count || (err != nil && m.Value.Kind() != 'n') {
 			params[i].Value, changed = members.JSON(), true
 		}
 	}

@@ -56,7 +56,7 @@ func TestOnlyAnEnvelopeIsAResponse(t *testing.T) {
 		`{"id":null,"error":"Bad Gateway"}`:                            "",
 	} {
 		m, err := ParseLenient([]byte(in))
-		if (err != nil) != (want == "") || err == nil && (string(m.Encode()) != want || !m.IsIrregular) {
+		if (err != nil) != (want == "") || (err == nil && (string(m.Encode()) != want || !m.IsIrregular)) {
 			t.Errorf("%s was parsed as %+v (err %v), want the irregular message %q", in, m, err, want)
 		}
 	}

@@ -42,7 +42,7 @@ const cloudflareScheme = "Cloudflare-Access"
 
 // AsksForCredential reports whether a response has status 401, or is a redirect whose challenge names resource metadata.
 func AsksForCredential(status int, header http.Header) bool {
-	return status == http.StatusUnauthorized || status/100 == 3 && ParseChallenge(header).ResourceMetadata != ""
+	return status == http.StatusUnauthorized || (status/100 == 3 && ParseChallenge(header).ResourceMetadata != "")
 }
 
 // ParseChallenge parses the WWW-Authenticate headers of a response (RFC 9110 section 11.6.1). It never fails: after a syntax error, the
@@ -167,7 +167,7 @@ func (s *scanner) token68() {
 }
 
 func isAlphanumeric(b byte) bool {
-	return '0' <= b && b <= '9' || 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z'
+	return ('0' <= b && b <= '9') || ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z')
 }
 
 func isTokenByte(b byte) bool {

@@ -156,7 +156,7 @@ func (r Reader) Do(req *http.Request, into any, secrets ...string) error {
 
 func isJSON(contentType string) bool {
 	kind, _, err := mime.ParseMediaType(contentType)
-	return err == nil && (kind == "application/json" || strings.HasPrefix(kind, "application/") && strings.HasSuffix(kind, "+json"))
+	return err == nil && (kind == "application/json" || (strings.HasPrefix(kind, "application/") && strings.HasSuffix(kind, "+json")))
 }
 
 // WithoutURL removes the request's URL, which net/http adds to its errors.

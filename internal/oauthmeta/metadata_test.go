@@ -45,7 +45,7 @@ func TestServerAcceptsOnlyWellFormedMetadataOfTheIssuer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			reader := Reader{Client: &http.Client{Transport: test.response}, RequireJSONType: test.requireType}
 			_, err := reader.Server(t.Context(), issuer+ServerPath, issuer)
-			if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got error %v, want %q", err, test.want)
 			}
 		})

@@ -117,7 +117,7 @@ func TestKeysAndCertificatesAreSeparated(t *testing.T) {
 		t.Error("OnlyKey must return the key without its EC PARAMETERS block, which older readers reject")
 	}
 	for _, text := range [][]byte{[]byte("no PEM\r\n"), bytes.ReplaceAll(key, []byte("\n"), []byte("\r\n")), slices.Concat(leaf, middle)} {
-		if !bytes.Equal(OnlyKey(text), text) || !HoldsKey(text) && !bytes.Equal(WithoutKeys(text), text) {
+		if !bytes.Equal(OnlyKey(text), text) || (!HoldsKey(text) && !bytes.Equal(WithoutKeys(text), text)) {
 			t.Errorf("%.30q was changed although there is nothing to remove", text)
 		}
 	}

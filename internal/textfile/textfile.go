@@ -56,7 +56,7 @@ func TrimBlank(text string) string {
 // Invisible returns the code point of the first zero-width character or non-ASCII space in text. Copying from a web page or a chat often
 // adds one.
 func Invisible(text []byte) (name string, found bool) {
-	i := bytes.IndexFunc(text, func(c rune) bool { return unicode.Is(unicode.Cf, c) || c > unicode.MaxASCII && unicode.IsSpace(c) })
+	i := bytes.IndexFunc(text, func(c rune) bool { return unicode.Is(unicode.Cf, c) || (c > unicode.MaxASCII && unicode.IsSpace(c)) })
 	if i < 0 {
 		return "", false
 	}

@@ -26,7 +26,7 @@ func TestReadFile(t *testing.T) {
 				t.Fatal(err)
 			}
 			got, err := ReadFile(path, 1<<10)
-			if err == nil && c.problem != "" || err != nil && err.Error() != path+": "+c.problem || string(got) != c.read {
+			if (err == nil && c.problem != "") || (err != nil && err.Error() != path+": "+c.problem) || string(got) != c.read {
 				t.Errorf("ReadFile = %q, %v; want %q, %q", got, err, c.read, c.problem)
 			}
 		})

@@ -28,7 +28,7 @@ func Duration(text string) (time.Duration, error) {
 	if _, noUnit := strconv.Atoi(text); noUnit == nil && err != nil {
 		return 0, fmt.Errorf("%q has no unit: write %ss for seconds, or m, h or d for minutes, hours or days", text, text)
 	}
-	if err != nil || days > 0 && d < 0 {
+	if err != nil || (days > 0 && d < 0) {
 		return 0, fmt.Errorf("%q is not a duration, such as 30s, 10m, 24h or 90d", text)
 	}
 	return days + d, nil

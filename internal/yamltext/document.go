@@ -81,7 +81,7 @@ func (d *Document) Items() []*Document {
 		Items []jsontext.Value `json:"items"`
 		Kind  string           `json:"kind"`
 	}
-	if jsonv2.Unmarshal(d.value, &list) != nil || list.Items == nil || list.Kind != "" && list.Kind != "List" {
+	if jsonv2.Unmarshal(d.value, &list) != nil || list.Items == nil || (list.Kind != "" && list.Kind != "List") {
 		return nil
 	}
 	items := make([]*Document, len(list.Items))

@@ -108,10 +108,10 @@ func (u CredentialUse) IsRevoked(view raftfsm.View) bool {
 	if view.Index() < since {
 		since = raftfsm.Now // nothing has been applied since, so only pending revocations need a lookup
 	}
-	return u.Grant != "" && view.Revoked(raftfsm.RevokeCredential, u.Grant, since) ||
-		u.URL != "" && view.Revoked(raftfsm.RevokeCredential, u.URL, since) ||
-		u.Headers != "" && view.Revoked(raftfsm.RevokeCredential, u.Headers, since) ||
-		u.TLS != "" && view.Revoked(raftfsm.RevokeCredential, u.TLS, since)
+	return (u.Grant != "" && view.Revoked(raftfsm.RevokeCredential, u.Grant, since)) ||
+		(u.URL != "" && view.Revoked(raftfsm.RevokeCredential, u.URL, since)) ||
+		(u.Headers != "" && view.Revoked(raftfsm.RevokeCredential, u.Headers, since)) ||
+		(u.TLS != "" && view.Revoked(raftfsm.RevokeCredential, u.TLS, since))
 }
 
 // Guard watches one piece of work, from authentication to its last byte. It is safe for concurrent use.

@@ -121,7 +121,7 @@ func (w *world) settle(m *Manager, problem string, orders int) {
 }
 
 func says(err error, text string) bool {
-	return err == nil && text == "" || err != nil && text != "" && strings.Contains(err.Error(), text)
+	return (err == nil && text == "") || (err != nil && text != "" && strings.Contains(err.Error(), text))
 }
 
 // serves checks the names of the certificate that a client of name gets. The fallback has none.

@@ -76,7 +76,7 @@ func (i *Issuer) Accept(ctx context.Context, from cluster.Peer, r Request) (none
 	i.accepting.Lock()
 	defer i.accepting.Unlock()
 	o := orderOf(i.Store.Read(), from.ID)
-	if o.ModifyIndex != r.Seen || o.Open() && o.Directory == i.Directory {
+	if o.ModifyIndex != r.Seen || (o.Open() && o.Directory == i.Directory) {
 		return none, nil
 	}
 	if err := checkLimits(&o, i.Directory, names, i.Now()); err != nil {
@@ -122,7 +122,7 @@ func (i *Issuer) step(ctx context.Context) error {
 		switch m, ok := view.Node(o.Node); {
 		case !ok || m.Removed():
 			// Revoke a removed node's certificate at once, unless an earlier try failed and is backing off.
-			if ready || ok && o.ModifyIndex < m.RemovedIndex {
+			if ready || (ok && o.ModifyIndex < m.RemovedIndex) {
 				return i.retire(ctx, *o)
 			}
 		case o.Open() && o.Directory == i.Directory && ready && !slices.ContainsFunc(o.Names, blocked):

@@ -35,7 +35,7 @@ func TestCertificateIsRenewedInItsWindowWithANewKey(t *testing.T) {
 				t.Error("the key was not replaced")
 			}
 			order, err := w.pebble.DB.GetOrderByIssuedSerial(hex.EncodeToString(old.SerialNumber.Bytes()))
-			if padded := old.SerialNumber.BitLen()%8 == 0; err != nil || !order.IsReplaced && !padded { // see acmetest
+			if padded := old.SerialNumber.BitLen()%8 == 0; err != nil || (!order.IsReplaced && !padded) { // see acmetest
 				t.Errorf("the renewal did not name the certificate that it replaces: %v", err)
 			}
 			if account, _ := w.state.Read().ACMEAccount(w.settings.Directory); account.Email != w.settings.Email {

@@ -143,7 +143,7 @@ func (b *bench) tryAccessStep(s accessStep) (fault string) {
 	planned := wire.AccessAnswer{Preview: &permissions.AccessPreview{}}
 	got := b.do(wire.RoleSecurity, http.MethodPost, s.path+"?dryRun=true", "{"+s.fields+"}")
 	isLift := strings.Contains(s.fields, "liftException")
-	isRefused := isRemoval && got.StatusCode == http.StatusConflict || isLift && strings.Contains(got.body, "has no exception")
+	isRefused := (isRemoval && got.StatusCode == http.StatusConflict) || (isLift && strings.Contains(got.body, "has no exception"))
 	if !isRefused {
 		if err := json.Unmarshal([]byte(got.body), &planned); err != nil || got.StatusCode != http.StatusOK {
 			return "the preview failed: " + got.body
@@ -166,7 +166,7 @@ func (b *bench) tryAccessStep(s accessStep) (fault string) {
 		case isMember && !isRefused && predicted != verdict:
 			fault = "the preview says " + predicted
 		case !isMeant:
-		case isRemoval && verdict != policy.Denied && (len(s.callers) == 1 || !isRefused && !strings.Contains(caveats, "Access remains")):
+		case isRemoval && verdict != policy.Denied && (len(s.callers) == 1 || (!isRefused && !strings.Contains(caveats, "Access remains"))):
 			fault = "want it denied, or for a group a caveat"
 		case !isRemoval && !isLift && verdict == policy.Denied && !strings.Contains(caveats, "still denied"):
 			fault = "want a caveat"

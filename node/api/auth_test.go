@@ -61,7 +61,7 @@ func TestEachRoleMayUseOnlyItsOperations(t *testing.T) {
 	} {
 		for _, role := range []wire.Role{wire.RoleViewer, wire.RoleAuditor, wire.RoleOperator, wire.RoleSecurity, wire.RoleOwner} {
 			may := role == wire.RoleOwner || strings.Contains(test.roles, string(role)) ||
-				role == wire.RoleAuditor && strings.Contains(test.roles, "viewer")
+				(role == wire.RoleAuditor && strings.Contains(test.roles, "viewer"))
 			got := b.do(role, test.method, test.path, test.body)
 			if denied := got.StatusCode == http.StatusForbidden; denied == may || got.StatusCode >= 500 {
 				t.Errorf("%s %s as %s = %d %s, want allowed = %v", test.method, test.path, role, got.StatusCode, got.body, may)

@@ -62,7 +62,7 @@ func BodyLimit(r *http.Request, v raftfsm.View) int64 {
 	_, text, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	_, hash, _ := crypto.ParseToken(strings.TrimSpace(text)) // no token has the zero hash
 	token, known := v.AdminTokenByHash(hash)
-	if _, local := wire.LocalOf(r.Context()); local || known && !v.AdminTokenRevoked(token) {
+	if _, local := wire.LocalOf(r.Context()); local || (known && !v.AdminTokenRevoked(token)) {
 		return wire.MaxChangeBytes
 	}
 	return route.MaxBody

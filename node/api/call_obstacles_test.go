@@ -19,7 +19,7 @@ func TestPolicyCheckNamesOnlyTheObstaclesOfThatCall(t *testing.T) {
 		question := `{"agent":"interactive","user":"ada.e","item":"t","upstream":"` + upstream + `"}`
 		got := b.do(wire.RoleAuditor, "POST", wire.PathPolicyCheck, question)
 		b.wants(got, http.StatusOK, `"allowed":true`)
-		if _, found, _ := strings.Cut(got.body, `"obstacles"`); !strings.Contains(found, obstacle) || obstacle == "" && found != "" {
+		if _, found, _ := strings.Cut(got.body, `"obstacles"`); !strings.Contains(found, obstacle) || (obstacle == "" && found != "") {
 			t.Errorf("the obstacles at %s are %s, want %q", upstream, found, obstacle)
 		}
 	}

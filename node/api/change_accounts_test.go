@@ -27,7 +27,7 @@ func movedProvider() string {
 
 func (b *bench) wantsAccount(want raftfsm.CredentialState) {
 	b.t.Helper()
-	if c, ok := b.store.Read().Credential(alices); ok && c.State != want || !ok && want != "" {
+	if c, ok := b.store.Read().Credential(alices); (ok && c.State != want) || (!ok && want != "") {
 		b.t.Errorf("the account is %+v, want the state %q", c, want)
 	}
 }
@@ -196,7 +196,7 @@ func TestOnlyOwnersKeepAccountsAndOnlyForAMove(t *testing.T) {
 			b.wantsAccount(raftfsm.CredentialActive)
 			isAudited := false
 			err := b.audit.Search(t.Context(), audit.Filter{}, func(r audit.Record) bool {
-				isAudited = isAudited || r.Change == "keep-accounts" && r.Token == "at-owner"
+				isAudited = isAudited || (r.Change == "keep-accounts" && r.Token == "at-owner")
 				return true
 			})
 			if want := strings.Contains(c.want, "kept"); err != nil || isAudited != want {

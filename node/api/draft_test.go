@@ -62,7 +62,7 @@ func (b *bench) set(d *client.Draft, text, want string) {
 	if err == nil {
 		err = b.write(d, a)
 	}
-	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 		b.t.Errorf("%s fails with %v, want %q", text, err, want)
 	}
 }

@@ -52,7 +52,7 @@ func TestPinClosesByItselfOrIsARisk(t *testing.T) {
 				t.Errorf("the pin is closed: %v, want %v", got, c.isClosed)
 			}
 			risks := resources.PinRisks(b.store.Read(), start.Add(c.after))
-			if (len(risks) > 0) != (c.risk != "") || len(risks) > 0 && !strings.Contains(risks[0].Message, c.risk) {
+			if (len(risks) > 0) != (c.risk != "") || (len(risks) > 0 && !strings.Contains(risks[0].Message, c.risk)) {
 				t.Errorf("the risks are %v, want %q", risks, c.risk)
 			}
 		})

@@ -102,7 +102,7 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 				wire.RoleViewer: false, wire.RoleOperator: !protected, wire.RoleSecurity: true, wire.RoleOwner: true,
 			} {
 				b.restore(before)
-				may = may || way == "dry run" && role == wire.RoleViewer
+				may = may || (way == "dry run" && role == wire.RoleViewer)
 				got := b.ask(role, request)
 				switch {
 				case may && got.StatusCode >= 300, !may && got.StatusCode != http.StatusForbidden:

@@ -108,7 +108,7 @@ func (s *Service) isFor(a *raftfsm.Approval, digest Digest, forms []Digest) (boo
 	}
 	d, err := s.Details(a)
 	sharesForm := slices.ContainsFunc(forms, func(form Digest) bool { return slices.Contains(d.Forms, form) })
-	return err == nil && (d.Digest == digest || a.State == raftfsm.ApprovalDenied && sharesForm), err
+	return err == nil && (d.Digest == digest || (a.State == raftfsm.ApprovalDenied && sharesForm)), err
 }
 
 // Open returns the pending and approved requests to which a repeated call may belong. A request to other approvers does not count, since

@@ -141,7 +141,7 @@ func (s *Service) authenticate(ctx context.Context, t Token) (identity.Caller, e
 func mayServe(view raftfsm.View, from cluster.Peer, upstream string) bool {
 	u, upstreamExists := view.Upstream(upstream)
 	n, nodeExists := view.Node(from.ID)
-	return from.IsVoter() || upstreamExists && nodeExists && keyrings.MayOpen(u.Regions, n.Region)
+	return from.IsVoter() || (upstreamExists && nodeExists && keyrings.MayOpen(u.Regions, n.Region))
 }
 
 // MarkAnnounced records that the webhook has accepted a request. It works only on the leader.

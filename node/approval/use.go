@@ -66,7 +66,7 @@ func (s *Service) spend(ctx context.Context, from cluster.Peer, u Use) (none str
 // with the one that the serving node has reported.
 func IsUsable(view raftfsm.View, a *raftfsm.Approval, u Use, now time.Time) bool {
 	isAwaited := len(a.Continuation) > 0 && bytes.Equal(a.Continuation, u.Continuation)
-	isGranted := a.State == raftfsm.ApprovalApproved || a.State == raftfsm.ApprovalUsed && isAwaited
+	isGranted := a.State == raftfsm.ApprovalApproved || (a.State == raftfsm.ApprovalUsed && isAwaited)
 	return isGranted && a.Rounds == u.Round && u.Round < maxRounds && !hasLapsed(a, now) && !isVoid(view, a, now)
 }
 

@@ -114,7 +114,7 @@ func (w *announcer) announceAll(ctx context.Context) (err error) {
 				hook, exists = w.webhooks[""]
 			}
 			// A confirmation needs no webhook, because the agent gives its user the link.
-			isRoleUntold = isRoleUntold || !exists && approver != policy.ApproverUser
+			isRoleUntold = isRoleUntold || (!exists && approver != policy.ApproverUser)
 			isAnnounced = hook.endpoint != nil && w.offer(ctx, hook.endpoint, view, a) && isAnnounced
 		}
 		if isAnnounced && err == nil {
@@ -178,7 +178,7 @@ func (w *announcer) offer(ctx context.Context, to *endpoint, view raftfsm.View, 
 	if wasPosted && last.err == nil {
 		return true
 	}
-	if to.isBusy || now.Before(to.notBefore) || wasPosted && now.Sub(last.at) < maxWebhookBackoff {
+	if to.isBusy || now.Before(to.notBefore) || (wasPosted && now.Sub(last.at) < maxWebhookBackoff) {
 		return false
 	}
 	to.isBusy = true

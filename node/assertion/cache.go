@@ -105,7 +105,7 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 			e.call, e.callExpires = call, caller.Expires
 		}
 	})
-	if token.lasts(renewBefore) || wasActive && token.lasts(minRemaining) { // Run is trying to renew it
+	if token.lasts(renewBefore) || (wasActive && token.lasts(minRemaining)) { // Run is trying to renew it
 		return token, nil
 	}
 	token, err := c.renew(ctx, e)

@@ -73,7 +73,7 @@ func RecipientOfCheck(c *raftfsm.Check) Recipient {
 func findRecipient(view raftfsm.View, u *raftfsm.Upstream, audience string) (Recipient, bool) {
 	if name, isCheck := strings.CutPrefix(audience, checkAudience); isCheck {
 		c, exists := view.Check(name)
-		if !exists || len(c.Upstreams) > 0 && !slices.Contains(c.Upstreams, u.Name) {
+		if !exists || (len(c.Upstreams) > 0 && !slices.Contains(c.Upstreams, u.Name)) {
 			return Recipient{}, false
 		}
 		return RecipientOfCheck(c), true

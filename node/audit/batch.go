@@ -198,7 +198,7 @@ func (l *Log) writeNext() error {
 	if written == len(b.lines) {
 		l.chain = l.active.chain
 	} else { // a partial write may have stored some records, and the hash chain must continue from them
-		l.active.torn = l.active.torn || written > 0 && b.lines[written-1] != '\n'
+		l.active.torn = l.active.torn || (written > 0 && b.lines[written-1] != '\n')
 		if last, ok := lastOf(b.lines[:written]); ok {
 			l.chain = last
 		}

@@ -34,7 +34,7 @@ func (r Record) Failed() bool { return IsFailure(r.Status) }
 
 // IsProtocolTraffic reports whether the record is about an allowed request that uses no tool, prompt or resource, such as a list.
 func (r Record) IsProtocolTraffic() bool {
-	return (r.Kind == KindOutcome || r.Kind == KindUse && r.Decision == Allowed) && !IsCall(r.Method)
+	return (r.Kind == KindOutcome || (r.Kind == KindUse && r.Decision == Allowed)) && !IsCall(r.Method)
 }
 
 // Explanation says why a request was denied or failed, or why a change was made.
@@ -78,7 +78,7 @@ func (f *Filter) matchesCalls(r Record) bool {
 	}
 	switch f.Only {
 	case OnlyCalls:
-		return r.Kind == KindUse && (r.Decision == Denied || r.Decision == Allowed && IsCall(r.Method))
+		return r.Kind == KindUse && (r.Decision == Denied || (r.Decision == Allowed && IsCall(r.Method)))
 	case OnlyFailures:
 		return r.Kind == KindOutcome && IsCall(r.Method) && r.Failed()
 	case OnlyActivity:
@@ -111,9 +111,9 @@ func firstText(line []byte, name string) string {
 
 // skips reports, faster than decoding could, that a line does not match.
 func (f *Filter) skips(line []byte) bool {
-	return f.ids != nil && !f.ids[firstText(line, `"id":"`)] ||
-		f.SlowerThan > 0 && isQuick(line, f.SlowerThan) ||
-		f.Only == OnlyFailures && bytes.Contains(line, []byte(`"status":"ok"`)) // an outcome has no arguments that could contain this text
+	return (f.ids != nil && !f.ids[firstText(line, `"id":"`)]) ||
+		(f.SlowerThan > 0 && isQuick(line, f.SlowerThan)) ||
+		(f.Only == OnlyFailures && bytes.Contains(line, []byte(`"status":"ok"`))) // an outcome has no arguments that could contain this text
 }
 
 // addOutcomes copies its outcome into each record of an allowed request. records must be sorted by time.

@@ -86,7 +86,7 @@ func (l *Log) Has(ctx context.Context, wanted Chain) (bool, error) {
 	suffix := []byte(chainMember + wanted.String() + `"}`)
 	for _, s := range slices.Backward(segments) {
 		found, err := s.has(ctx, suffix)
-		if found || err != nil && !IsCorrupt(err) {
+		if found || (err != nil && !IsCorrupt(err)) {
 			return found, err
 		}
 	}

@@ -147,7 +147,7 @@ func TestOlderVersionCausesNoFalseAlarm(t *testing.T) {
 				m.write(KindAdmin)
 				m.wantDamaged(Filter{Upstream: "crm"}, false)
 				v, err := Verify(m.log.Dir, func(string) (Known, bool) { return known, true })
-				if err != nil || len(v.UncleanStops) != stops || stops > 0 && !v.UncleanStops[0].MissingSince.Equal(stopped) {
+				if err != nil || len(v.UncleanStops) != stops || (stops > 0 && !v.UncleanStops[0].MissingSince.Equal(stopped)) {
 					m.Errorf("Verify = %+v, %v, want no break, and %d unclean stops at %v", v, err, stops, stopped)
 				}
 			})

@@ -41,7 +41,7 @@ func (s segment) storedIndex() (*index, bool) {
 	defer f.Close()
 	var x index
 	in := cbor.NewDecoder(f)
-	if in.Decode(&x) != nil || x.Version != indexVersion && x.Version != rowlessVersion {
+	if in.Decode(&x) != nil || (x.Version != indexVersion && x.Version != rowlessVersion) {
 		return nil, false
 	}
 	at := int64(in.NumBytesRead())

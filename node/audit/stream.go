@@ -22,7 +22,7 @@ type Position struct {
 
 // Before reports whether p is earlier in the log than other.
 func (p Position) Before(other Position) bool {
-	return p.Segment < other.Segment || p.Segment == other.Segment && p.Offset < other.Offset
+	return p.Segment < other.Segment || (p.Segment == other.Segment && p.Offset < other.Offset)
 }
 
 // NextSegment returns the start of the log file that follows the file of p.

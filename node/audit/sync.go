@@ -49,7 +49,7 @@ func (l *Log) Append(_ context.Context, r Record) error {
 		return l.sync()
 	})
 	// Unless its write has failed, the first record stays in the log, where it would read as a change that was made.
-	if errors.Is(err, errDiskHangs) || err != nil && awaitWrite() == nil {
+	if errors.Is(err, errDiskHangs) || (err != nil && awaitWrite() == nil) {
 		r.Time, r.Status, r.Error = time.Time{}, "error", "the change may not have been made: "+err.Error()
 		l.Note(r)
 	}
@@ -125,7 +125,7 @@ func (c *committedChange) queue(r Record) {
 func (c *committedChange) awaitWrites() {
 	for _, r := range c.queued {
 		err := r.awaitWrite()
-		c.needsSync = c.needsSync || err == nil && r.isChange()
+		c.needsSync = c.needsSync || (err == nil && r.isChange())
 		if len(r.Groups) == 0 { // changes of groups come by the thousand, and must not use up the room in which revocations are held
 			err = c.log.holdIfFailed(r.Record, err)
 		}

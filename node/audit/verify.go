@@ -270,7 +270,7 @@ func (c *checker) line(line []byte, file string, number int) error {
 	if c.followsGap {
 		c.unbroken = 0
 	}
-	if !c.followsGap && c.at.next(record) != chain || r.Node != v.Node {
+	if (!c.followsGap && c.at.next(record) != chain) || r.Node != v.Node {
 		c.unbroken = 0
 		c.breaksInFile++
 		if c.breaksInFile <= maxBreaksPerFile {
@@ -345,6 +345,6 @@ func (c *checker) begin(node string) (err error) {
 	}
 	delete(c.past, c.at)                    // the node reported the starting hash itself while its log was empty
 	c.reachesHead = c.at == c.reported.Head // the log was empty at the last report
-	c.reachesStart = c.reported.Start == Chain{} && c.at == firstChain(node) || c.at == c.reported.Start
+	c.reachesStart = (c.reported.Start == Chain{} && c.at == firstChain(node)) || c.at == c.reported.Start
 	return nil
 }

@@ -249,7 +249,7 @@ func TestVerifyDoesNotTakeTheNodesWordForDeletions(t *testing.T) {
 	} {
 		c.known.Head = head
 		_, err := Verify(dir, func(string) (Known, bool) { return c.known, true })
-		if (err == nil) != (c.want == "") || err != nil && (!errors.Is(err, ErrTampered) || !strings.Contains(err.Error(), c.want)) {
+		if (err == nil) != (c.want == "") || (err != nil && (!errors.Is(err, ErrTampered) || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s: Verify = %v, want %q", name, err, c.want)
 		}
 	}

@@ -118,7 +118,7 @@ func TestNodeURLIsAcceptedAsResource(t *testing.T) {
 		n.Signature = test.signature
 		f.state.Must(&raftfsm.PutNode{Node: n})
 		r, err := f.Authorize(t.Context(), question(map[string]string{"resource": test.resource}))
-		if (err == nil) != (test.want != "") || err == nil && r.Resource != test.want {
+		if (err == nil) != (test.want != "") || (err == nil && r.Resource != test.want) {
 			t.Errorf("%s: Authorize = %+v, %v, want the resource %q", name, r, err, test.want)
 		}
 	}

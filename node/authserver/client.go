@@ -181,7 +181,7 @@ func readCredentials(r *http.Request, form url.Values) (credentials, error) {
 		if err != nil {
 			return credentials{}, err
 		}
-		if !c.secret.Empty() || c.assertion != "" || c.id != "" && c.id != id {
+		if !c.secret.Empty() || c.assertion != "" || (c.id != "" && c.id != id) {
 			return credentials{}, refuse(invalidRequest, "Authenticate the client in one way only")
 		}
 		c.id, c.secret = id, secret

@@ -42,7 +42,7 @@ func (s *Server) authenticateAssertion(ctx context.Context, view raftfsm.View, s
 	if err := token.UnsafeClaimsWithoutVerification(&claims); err != nil {
 		return nil, refuse(invalidClient, advice).withCause(err)
 	}
-	if claims.Subject == "" || sent.id != "" && sent.id != claims.Subject {
+	if claims.Subject == "" || (sent.id != "" && sent.id != claims.Subject) {
 		return nil, refuse(invalidClient, advice).withCause(errors.New("sub is missing or differs from client_id"))
 	}
 	c, err := s.client(ctx, view, claims.Subject)
@@ -108,7 +108,7 @@ func verifyWith(keys *jose.JSONWebKeySet, token *jwt.JSONWebToken, claims *jwt.C
 	const maxTries = 8 // how many keys to try; a client with more must name its key in the kid header
 	kid, tried := token.Headers[0].KeyID, 0
 	for _, key := range keys.Keys {
-		if !key.IsPublic() || key.Use == "enc" || kid != "" && key.KeyID != kid {
+		if !key.IsPublic() || key.Use == "enc" || (kid != "" && key.KeyID != kid) {
 			continue
 		}
 		if tried++; tried > maxTries {

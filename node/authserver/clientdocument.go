@@ -58,7 +58,7 @@ func readDocument(id string, body []byte) (*client, error) {
 // methods returns the authentication methods that the client may use. If its preferred method is supported, only that is allowed, so that
 // an impostor cannot skip the key. Otherwise any supported method that it lists is allowed.
 func (d *clientDocument) methods() []raftfsm.ClientAuth {
-	hasKeys := d.Keys != nil && len(d.Keys.Keys) > 0 || d.KeysURI != ""
+	hasKeys := (d.Keys != nil && len(d.Keys.Keys) > 0) || d.KeysURI != ""
 	unusable := func(m raftfsm.ClientAuth) bool {
 		return m != raftfsm.ClientAuthNone && (m != raftfsm.PrivateKeyJWT || !hasKeys)
 	}

@@ -59,7 +59,7 @@ func TestDocumentDeterminesAuthMethods(t *testing.T) {
 		supported + `["none"], "token_endpoint_auth_method": "private_key_jwt", "jwks_uri": "https://a.test/k"`: "[private_key_jwt]",
 	} {
 		c, err := readDocument(id, []byte(`{"client_id": "`+id+`"`+document+`}`))
-		if (err == nil) != (want != "") || err == nil && fmt.Sprint(c.auth) != want {
+		if (err == nil) != (want != "") || (err == nil && fmt.Sprint(c.auth) != want) {
 			t.Errorf("document %s: client = %+v, %v, want the methods %q", document, c, err, want)
 		}
 	}

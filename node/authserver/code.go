@@ -95,7 +95,7 @@ func (s *Server) issueWithRefreshToken(ctx context.Context, token AccessToken, s
 	user, ok := view.User(token.User)
 	if !ok || view.StandingOf(user).IsBlocked || view.Revoked(raftfsm.RevokeUser, user.ID, user.GrantIndex) ||
 		view.Revoked(raftfsm.RevokeToken, token.Authorization, 0) ||
-		token.Session != "" && view.Revoked(raftfsm.RevokeSession, token.Session, raftfsm.Now) {
+		(token.Session != "" && view.Revoked(raftfsm.RevokeSession, token.Session, raftfsm.Now)) {
 		return nil, refuse(invalidGrant, "The user's access was revoked: have the user sign in again")
 	}
 	if view.Revoked(raftfsm.RevokeAgent, token.Agent, since) || agentOf(view, token.Client) != token.Agent {

@@ -69,7 +69,7 @@ func FuzzVerify(f *testing.F) {
 			t.Fatal(err)
 		}
 		if token, err := x.Verify(text); err == nil &&
-			(token.Audience == "" && !bytes.Contains(claims, []byte("aud")) || !token.Expires.After(x.time())) {
+			((token.Audience == "" && !bytes.Contains(claims, []byte("aud"))) || !token.Expires.After(x.time())) {
 			t.Fatalf("the claims %q, expired or without an audience, verified as %+v", claims, token)
 		}
 	})

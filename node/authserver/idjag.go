@@ -30,7 +30,7 @@ func (s *Server) redeemAssertion(ctx context.Context, r *tokenRequest) (*tokenRe
 		).
 			withCause(err)
 	}
-	if !mayAct(r.view, subject.User) || r.client.user != "" && r.client.user != subject.User {
+	if !mayAct(r.view, subject.User) || (r.client.user != "" && r.client.user != subject.User) {
 		return nil, refuse(invalidGrant, "The user is deactivated, or the agent's gateway token is restricted to a different user")
 	}
 	resource, err := limitResource(r.view, r.issuer, r.form.Get("resource"), subject.Resource)

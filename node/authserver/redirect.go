@@ -75,7 +75,7 @@ func cutLoopback(uri string) (host, rest string, ok bool) {
 	}
 	for _, host := range []string{"localhost", "127.0.0.1", "[::1]"} {
 		port, ok := strings.CutPrefix(authority, host)
-		if ok && (port == "" || port[0] == ':' && strings.Trim(port[1:], "0123456789") == "") {
+		if ok && (port == "" || (port[0] == ':' && strings.Trim(port[1:], "0123456789") == "")) {
 			return host, rest, true
 		}
 	}

@@ -70,7 +70,7 @@ func resourceOf(view raftfsm.View, base, parameter string) (string, error) {
 	address, _, _ := strings.Cut(parameter, "?") // the query filters lists, and does not restrict access
 	path, ours := pathOf(view, base, address)
 	switch {
-	case parameter == "" || ours && path == "" && address == parameter:
+	case parameter == "" || (ours && path == "" && address == parameter):
 		return base, nil
 	case ours && IsEndpoint(view, path):
 		return base + path, nil

@@ -54,7 +54,7 @@ func (n Node) validateJoin() error {
 	}
 	for _, seed := range n.Seeds() {
 		_, notIP := netip.ParseAddr(strings.Trim(seed, "[]"))
-		if port, _ := portOf(seed); strings.Contains(seed, "/") || notIP != nil && strings.Contains(seed, ":") && port == 0 {
+		if port, _ := portOf(seed); strings.Contains(seed, "/") || (notIP != nil && strings.Contains(seed, ":") && port == 0) {
 			found = append(found, fmt.Errorf("join %q: is not the host or host:port of a cluster listener, such as a.example:7443", seed))
 		}
 	}
@@ -206,10 +206,11 @@ func (n Node) validateLimits() error {
 	if n.ShutdownDelay < 0 || n.ShutdownDelay > time.Hour {
 		found = append(found, fmt.Errorf("shutdown-delay %s: must be between 0 and 1h, such as 10s", n.ShutdownDelay))
 	}
-	if n.ReplaceDeadVoter < 0 || n.ReplaceDeadVoter > 0 && n.ReplaceDeadVoter < time.Minute {
+	if n.ReplaceDeadVoter < 0 || (n.ReplaceDeadVoter > 0 && n.ReplaceDeadVoter < time.Minute) {
 		found = append(found, fmt.Errorf("replace-dead-voter %s: must be at least 1m, or 0 for never", n.ReplaceDeadVoter))
 	}
-	if u, err := url.Parse(n.OTLPEndpoint); err != nil || n.OTLPEndpoint != "" && (u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
+	if u, err := url.Parse(n.OTLPEndpoint); err != nil ||
+		(n.OTLPEndpoint != "" && (u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"))) {
 		found = append(found, fmt.Errorf("otlp-endpoint %q: is not a URL such as http://127.0.0.1:4318", n.OTLPEndpoint))
 	}
 	if n.Console != ConsoleOn && n.Console != ConsoleReadOnly && n.Console != ConsoleOff {
@@ -218,7 +219,7 @@ func (n Node) validateLimits() error {
 	if n.AuditFsync != FsyncAlways && n.AuditFsync != FsyncEverySecond {
 		found = append(found, fmt.Errorf("audit-fsync %q: is not %s or %s", n.AuditFsync, FsyncAlways, FsyncEverySecond))
 	}
-	if n.AuditRetention < 0 || n.AuditRetention > 0 && n.AuditRetention < 24*time.Hour {
+	if n.AuditRetention < 0 || (n.AuditRetention > 0 && n.AuditRetention < 24*time.Hour) {
 		found = append(found, fmt.Errorf("audit-retention %s: must be at least 24h, or 0 for never", n.AuditRetention))
 	}
 	if _, ok := Releases()[n.CompatibleWith]; n.CompatibleWith != "" && !ok {

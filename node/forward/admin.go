@@ -263,7 +263,7 @@ func (a *Admin) serveForwarded(w http.ResponseWriter, r *http.Request) {
 	r = a.withForwardedLocalUser(r)
 	r.RemoteAddr = r.Header.Get(HeaderClient)
 	switch {
-	case r.Method == http.MethodGet && r.URL.Path != wire.PathRestore || r.URL.Path == wire.PathLeave:
+	case (r.Method == http.MethodGet && r.URL.Path != wire.PathRestore) || r.URL.Path == wire.PathLeave:
 		WriteProblem(w, http.StatusNotFound, "this request cannot be forwarded between nodes: send it to the node itself")
 	case r.URL.Path == wire.PathRevocations && a.isServedHere(r):
 		a.write(w, r)

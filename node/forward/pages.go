@@ -106,7 +106,7 @@ func (p *Pages) serveHere(w http.ResponseWriter, r *http.Request, body []byte) {
 // fail responds to a request that could not be forwarded to the leader, in the error format of its endpoint.
 func (p *Pages) fail(w http.ResponseWriter, r *http.Request, err error) {
 	path := r.URL.Path
-	isOAuth := path == authserver.PathMetadata || strings.HasPrefix(path, "/oauth/") && path != userpages.PathAuthorize
+	isOAuth := path == authserver.PathMetadata || (strings.HasPrefix(path, "/oauth/") && path != userpages.PathAuthorize)
 	if isOAuth && r.Method != http.MethodPost { // metadata, public keys and CORS preflights only read the state
 		p.handler.ServeHTTP(w, r)
 		return

@@ -46,7 +46,7 @@ func TestTokenRequestsAreRepeatedThroughAnElection(t *testing.T) {
 				}
 				return resp, nil
 			})
-			if !errors.Is(err, c.want.err) || err == nil && resp.StatusCode != c.want.status {
+			if !errors.Is(err, c.want.err) || (err == nil && resp.StatusCode != c.want.status) {
 				t.Errorf("%s: response %+v and error %v, want %+v", name, resp, err, c.want)
 			}
 		})

@@ -93,7 +93,7 @@ func (in *inbound) awaitTurnToRefuse(ctx context.Context, reason error) {
 }
 
 func laneOf(req *pipeline.Request) turn.Lane {
-	if req.IsStream() || req.IsAboutUpstream() && !req.Is("ping") {
+	if req.IsStream() || (req.IsAboutUpstream() && !req.Is("ping")) {
 		return turn.Starts
 	}
 	return turn.Calls

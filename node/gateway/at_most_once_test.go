@@ -99,7 +99,7 @@ func disturbCalls(t *testing.T, usesToken func(kind string) bool) {
 						for _, stage := range []callStage{beforeSending, whileRunning, duringResponse} {
 							reply, runs := desk.try(stage, d.happen)
 							got, want := verdictOf(reply), d.verdicts(stage, isForwarded)
-							if !slices.Contains(want, got) || runs > 1 || got == succeeded && runs == 0 || got == refused && runs > 0 {
+							if !slices.Contains(want, got) || runs > 1 || (got == succeeded && runs == 0) || (got == refused && runs > 0) {
 								t.Errorf("%s %s: the tool ran %d times and the model got %s, want %q: %.300s", d.name, stage, runs, got, want, reply)
 							}
 						}

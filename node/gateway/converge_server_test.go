@@ -109,7 +109,7 @@ func (s *modelServer) serve(w http.ResponseWriter, r *http.Request, m serverMess
 	_ = json.Unmarshal(m.Params, &params) // GET and DELETE have none
 	viewer := toolViewer{host: strings.TrimSuffix(r.Host, ".example"), session: r.Header.Get(mcp.HeaderSession)}
 	_, viewer.account, _ = strings.Cut(r.Header.Get("Authorization"), "@")
-	viewer.canElicit = s.elicits[viewer.session] || s.modern && canElicit(string(m.Params))
+	viewer.canElicit = s.elicits[viewer.session] || (s.modern && canElicit(string(m.Params)))
 	method := cmp.Or(m.Method, r.Method)
 	s.world.note(fmt.Sprint("    server gets ", method, " ", viewer))
 	if method != "ping" && method != http.MethodDelete {

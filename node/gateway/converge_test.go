@@ -221,7 +221,7 @@ func (w *world) usableTools(e *modelEditor, release toolRelease) (names []string
 		viewer := toolViewer{host: w.server.host, account: e.user.account, session: e.upstreamSession}
 		viewer.canElicit = canElicit(e.capabilities) && w.era != statelessServer // such a server forgets the handshake
 		for _, name := range slices.Concat(w.server.toolPages(release, viewer)...) {
-			if isForbidden := name == "secret" && w.hidesSecret || name == "internal" && e.user.isGuest; !isForbidden {
+			if isForbidden := (name == "secret" && w.hidesSecret) || (name == "internal" && e.user.isGuest); !isForbidden {
 				names = append(names, "u__"+name)
 			}
 		}

@@ -17,7 +17,7 @@ func TestHostGetsPingsWhileItAsksAndAccessLasts(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var pings atomic.Int32
 		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
-			if m.Method == "tools/call" || m.Method == "ping" && pings.Add(1) != 3 {
+			if m.Method == "tools/call" || (m.Method == "ping" && pings.Add(1) != 3) {
 				w.Header().Set(mcp.HeaderPingAfter, "10")
 			}
 			return false

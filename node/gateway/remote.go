@@ -90,7 +90,7 @@ func (g *Gateway) StopListening(clientSession string) { g.backend.StopListening(
 // reportDepartureLater arranges to tell the given nodes when the request's client has left, if the request may make them open an upstream
 // session for that client. They cannot notice it themselves, because the client's stream ends at this node.
 func (g *Gateway) reportDepartureLater(req *pipeline.Request, nodes []string) {
-	mayOpenSession := req.Prefixed && req.IsAboutItem() || req.Subrequest && req.IsStream()
+	mayOpenSession := (req.Prefixed && req.IsAboutItem()) || (req.Subrequest && req.IsStream())
 	if !mayOpenSession || req.Client.SessionName == "" {
 		return
 	}
@@ -214,7 +214,7 @@ func wasRefusedUnsent(resp *http.Response) bool {
 
 // mayTryNextNode reports whether a node has refused a request for a reason of its own.
 func mayTryNextNode(req *pipeline.Request, resp *http.Response) bool {
-	return resp.Header.Get(pipeline.HeaderNotServed) != "" || resp.StatusCode == http.StatusServiceUnavailable && req.WantsResponse()
+	return resp.Header.Get(pipeline.HeaderNotServed) != "" || (resp.StatusCode == http.StatusServiceUnavailable && req.WantsResponse())
 }
 
 // relayResponse passes another node's response on to the client.

@@ -96,7 +96,7 @@ func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken, gra
 	if err := resolveUser(view, t, userSince, now, &c); err != nil {
 		return Caller{}, err
 	}
-	if isSignedOut(view, t) || t.hasValidKey != nil && !t.hasValidKey(view) {
+	if isSignedOut(view, t) || (t.hasValidKey != nil && !t.hasValidKey(view)) {
 		return Caller{}, ErrRevoked
 	}
 	t.cached.Store(&cachedCaller{view.Version(), now, c})
@@ -106,7 +106,7 @@ func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken, gra
 // outlivesExpiry reports whether an expired token is still accepted. Only the gateway's own access tokens can be, and only while nothing
 // that they derive from has expired. checkOrigins covers the gateway tokens among those.
 func (a *Authenticator) outlivesExpiry(view raftfsm.View, t *verifiedToken, now time.Time) bool {
-	if !t.scoped || a.IsExtended == nil || !t.grantExpires.IsZero() && !now.Before(t.grantExpires) {
+	if !t.scoped || a.IsExtended == nil || (!t.grantExpires.IsZero() && !now.Before(t.grantExpires)) {
 		return false
 	}
 	for _, id := range t.origins {
@@ -154,7 +154,7 @@ func checkOrigins(view raftfsm.View, t *verifiedToken, validAt time.Time, c *Cal
 			return 0, ErrRevoked
 		}
 		_, exists := view.Agent(granted.Agent)
-		if !exists && granted.Agent != raftfsm.AgentInteractive || view.Revoked(raftfsm.RevokeAgent, granted.Agent, granted.CreateIndex) {
+		if (!exists && granted.Agent != raftfsm.AgentInteractive) || view.Revoked(raftfsm.RevokeAgent, granted.Agent, granted.CreateIndex) {
 			return 0, ErrRevoked
 		}
 		if granted.User == t.user {
@@ -222,7 +222,7 @@ func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 		return nil, ErrRevoked
 	case !ok && name == raftfsm.AgentInteractive:
 		return &raftfsm.Agent{Name: name}, nil
-	case !ok, t.provider != "" && (t.mayPredate(agent.RevokedTime) || len(agent.Clients) > 0 && agent.IsBlocked()):
+	case !ok, t.provider != "" && (t.mayPredate(agent.RevokedTime) || (len(agent.Clients) > 0 && agent.IsBlocked())):
 		return nil, ErrRevoked
 	}
 	return agent, nil
@@ -249,7 +249,7 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	named.Email = cmp.Or(s.token.Email, user.Email)
 	named.Login = cmp.Or(s.token.Login, user.Login)
 	isRenamed := isStored && (named.Email != user.Email || named.Login != user.Login) // a new name must not shed the old one's revocations
-	if t.isEndedBy(view.StandingOf(&named), since) || isRenamed && t.isEndedBy(view.StandingOf(user), since) {
+	if t.isEndedBy(view.StandingOf(&named), since) || (isRenamed && t.isEndedBy(view.StandingOf(user), since)) {
 		return ErrRevoked
 	}
 	c.User, c.UserLimits = user, provider.UserLimits
@@ -263,7 +263,7 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 
 // isEndedBy reports whether the token's user is blocked, or was revoked at or after the Raft index since.
 func (t *verifiedToken) isEndedBy(standing raftfsm.Standing, since uint64) bool {
-	return standing.IsBlocked || standing.RevokedIndex >= since || t.provider != "" && t.mayPredate(standing.RevokedTime)
+	return standing.IsBlocked || standing.RevokedIndex >= since || (t.provider != "" && t.mayPredate(standing.RevokedTime))
 }
 
 // predatesPeopleOf reports whether the gateway signed the token at a time when the user's id may have named somebody else.

@@ -24,7 +24,7 @@ func (c Caller) MayBeAffectedBy(s raftfsm.Subject) bool {
 	case raftfsm.RevokeAgent:
 		return s.ID == t.agent
 	case raftfsm.RevokeSession:
-		return s.ID == t.session || t.session == "" && t.user != ""
+		return s.ID == t.session || (t.session == "" && t.user != "")
 	case raftfsm.RevokeCredential: // without their sign-in, the user may be paused
 		return t.user != "" && strings.HasSuffix(s.ID, raftfsm.UserSubject(t.user))
 	}

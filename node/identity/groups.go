@@ -17,7 +17,7 @@ func HasProvisionedGroups(view raftfsm.View, u *raftfsm.User) bool {
 }
 
 func takesGroupsFromSCIM(view raftfsm.View, p *raftfsm.IdentityProvider) bool {
-	return view.ProvisionsGroups(p) || p.Provisions() && p.GroupsClaim == ""
+	return view.ProvisionsGroups(p) || (p.Provisions() && p.GroupsClaim == "")
 }
 
 // GroupsExpired reports whether a user's groups are unknown only because of their age. The last sign-in supplied them, so another sign-in

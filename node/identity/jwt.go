@@ -58,7 +58,7 @@ func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string, g
 
 // coversPath reports whether a token for a resource is valid at a path. A token for /mcp is valid for each upstream below it.
 func coversPath(resource, publicURL, path string) bool {
-	return resource == publicURL || resource == publicURL+path || resource == publicURL+"/mcp" && strings.HasPrefix(path, "/mcp/")
+	return resource == publicURL || resource == publicURL+path || (resource == publicURL+"/mcp" && strings.HasPrefix(path, "/mcp/"))
 }
 
 // isCurrent reports whether the verification is recent enough and the identity provider has not been changed since.
@@ -227,7 +227,7 @@ func readProviderToken(p *raftfsm.IdentityProvider, t *issuer.Token) (*verifiedT
 				"%w: it has no claim %q, which identifies agents of identity provider %s (spec.claims.agent)", ErrToken, p.AgentClaim, p.Name,
 			)
 		}
-		out.qualifiedOnly = p.NamedClients || t.WorkloadsOnly && p.AgentClaim == ""
+		out.qualifiedOnly = p.NamedClients || (t.WorkloadsOnly && p.AgentClaim == "")
 		return out, nil
 	}
 	subject := SubjectOf(p, t)

@@ -240,7 +240,7 @@ func TestClientsOfARevokedAgentAreRefused(t *testing.T) {
 	calls := func(want error) {
 		t.Helper()
 		c, err := a.Authenticate(t.Context(), token(t, map[string]string{"sub": "alice", "client_id": "finance"}), "/mcp/x")
-		if !errors.Is(err, want) || err == nil && c.Agent.Name != "A" {
+		if !errors.Is(err, want) || (err == nil && c.Agent.Name != "A") {
 			t.Errorf("agent = %+v, err = %v, want error %v", c.Agent, err, want)
 		}
 	}

@@ -14,7 +14,7 @@ const pauseAfter = 24 * time.Hour
 // IsPaused reports whether the agents that act for a user must wait for a sign-in. A refusal counts even if this node's clock is behind.
 func IsPaused(view raftfsm.View, u *raftfsm.User, now time.Time) bool {
 	deadline := confirmationDeadline(view, u)
-	return isPausedByRefusal(view, u) || !deadline.IsZero() && !now.Before(deadline)
+	return isPausedByRefusal(view, u) || (!deadline.IsZero() && !now.Before(deadline))
 }
 
 // PauseTime returns when a user's agents pause, or zero if they never do.
@@ -36,7 +36,7 @@ func isPausedByRefusal(view raftfsm.View, u *raftfsm.User) bool {
 // Users whom SCIM manages pause only after a restore, because SCIM does not repeat the deactivations that the backup lacks.
 func confirmationDeadline(view raftfsm.View, u *raftfsm.User) time.Time {
 	p, ok := view.IdentityProvider(u.IdP)
-	if !ok || view.IsProvisioned(u) && !view.IsUnconfirmed(u) {
+	if !ok || (view.IsProvisioned(u) && !view.IsUnconfirmed(u)) {
 		return time.Time{}
 	}
 	signIn, ok := checkedSignIn(view, p, u)

@@ -179,7 +179,7 @@ func TestOperatorsAreWarnedIfLeaversGoUnnoticed(t *testing.T) {
 		s.do(&raftfsm.PutIdentityProvider{Provider: c.provider})
 		s.signIn(hour(0), c.refreshToken)
 		got := strings.Join(LeaverWarnings(s.Read(), &c.provider), "\n")
-		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got the warning %q, want %q", name, got, c.want)
 		}
 	}

@@ -28,7 +28,7 @@ func oauthClientOf(t *issuer.Token) string {
 
 // isMachineToken reports whether a token belongs to an OAuth client or a workload, and not to a user.
 func isMachineToken(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
-	return isClientCredentialsToken(t, oauthClientOf(t)) || t.Subject != "" && t.Subject == clientOf(p, t) || isWorkload(p, t)
+	return isClientCredentialsToken(t, oauthClientOf(t)) || (t.Subject != "" && t.Subject == clientOf(p, t)) || isWorkload(p, t)
 }
 
 // isClientCredentialsToken recognizes the tokens that an OAuth client obtained for itself: those of Auth0, Microsoft Entra and Keycloak,
@@ -59,11 +59,11 @@ func isClientCredentialsToken(t *issuer.Token, client string) bool {
 func isWorkload(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 	_, kubernetes := t.Claims["kubernetes.io"]
 	_, gitlab := t.Claims["pipeline_id"]
-	return kubernetes && strings.HasPrefix(t.Subject, "system:serviceaccount:") ||
-		gitlab && t.String("project_path") != "" ||
-		t.String("repository_id") != "" && t.String("workflow_ref") != "" || // GitHub Actions
+	return (kubernetes && strings.HasPrefix(t.Subject, "system:serviceaccount:")) ||
+		(gitlab && t.String("project_path") != "") ||
+		(t.String("repository_id") != "" && t.String("workflow_ref") != "") || // GitHub Actions
 		strings.HasPrefix(t.Subject, "spiffe://") ||
-		(t.WorkloadsOnly || p.NamedClients && clientOf(p, t) != "") && p.UserClaim == "" && oauthClientOf(t) == ""
+		((t.WorkloadsOnly || (p.NamedClients && clientOf(p, t) != "")) && p.UserClaim == "" && oauthClientOf(t) == "")
 }
 
 // isIDToken recognizes ID tokens by their claims, because many providers give them the same typ header as access tokens. Some access tokens

@@ -53,7 +53,7 @@ func (s *source) isConfidential() bool {
 	for _, condition := range s.tree.Conditions {
 		ast.Inspect(ast.NewNode(condition.Body), func(n ast.IsNode) bool {
 			v, ok := n.(ast.NodeTypeVariable)
-			found = found || ok && v.Name == "principal"
+			found = found || (ok && v.Name == "principal")
 			return !found
 		})
 	}

@@ -197,7 +197,7 @@ func (q *query) decide(p *plan) Decision {
 		return d
 	}
 	d := judged(false)
-	if slices.ContainsFunc(concerned, sources.hasShadow) || q.GroupsUnknown != "" && q.dependentOnGroups().hasShadow() {
+	if slices.ContainsFunc(concerned, sources.hasShadow) || (q.GroupsUnknown != "" && q.dependentOnGroups().hasShadow()) {
 		return d.withTrial(judged(true))
 	}
 	return d
@@ -344,7 +344,7 @@ func (q *query) lists(who principal, concerned sources) bool {
 		if p.alwaysDenies(q.Action, can) {
 			return false
 		}
-		permitted = permitted || !p.forbid && can.canBeTrue
+		permitted = permitted || (!p.forbid && can.canBeTrue)
 	}
 	return permitted
 }

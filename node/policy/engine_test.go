@@ -212,7 +212,7 @@ func TestCheck(t *testing.T) {
 		},
 	} {
 		d := New(newStore(t, c.policies)).Check(c.r)
-		if d.Allowed != c.allowed || !c.allowed && !strings.Contains(d.Reason()+": "+d.SuggestedPolicy, c.says) {
+		if d.Allowed != c.allowed || (!c.allowed && !strings.Contains(d.Reason()+": "+d.SuggestedPolicy, c.says)) {
 			t.Errorf("%s: %+v (%s), want allowed %v, %q", c.name, d, d.Reason(), c.allowed, c.says)
 		}
 		if (d.SuggestedPolicy != "") != (d.Reason() == "no policy permits it" && !d.Allowed) {

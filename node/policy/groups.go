@@ -71,12 +71,12 @@ func (q *query) effectOfGroups(who principal, action string) (mayPass, byGroups 
 	}
 	var permit, forbid bool
 	for _, p := range q.dependentOnGroups() {
-		if p.shadow || p.isForAnother(who.uid) || !p.groupProviders[idp] && slices.Contains(held, p) {
+		if p.shadow || p.isForAnother(who.uid) || (!p.groupProviders[idp] && slices.Contains(held, p)) {
 			continue
 		}
-		if item.outcomeOf(env, p).canBeTrue || item.within(p.resource).canBeTrue && slices.Contains(p.conditionEntities, q.user()) {
+		if item.outcomeOf(env, p).canBeTrue || (item.within(p.resource).canBeTrue && slices.Contains(p.conditionEntities, q.user())) {
 			permit, forbid = permit || !p.forbid, forbid || p.forbid
 		}
 	}
-	return sometimes || permit, permit && !always || forbid && (sometimes || permit)
+	return sometimes || permit, (permit && !always) || (forbid && (sometimes || permit))
 }

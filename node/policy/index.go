@@ -83,7 +83,7 @@ func placesOfPolicy(p *ast.Policy) ([]place, map[string]types.Pattern) {
 func (f placeFinder) find(n ast.IsNode) []place {
 	switch v := n.(type) {
 	case ast.NodeTypeAnd:
-		if left := f.find(v.Left); left != nil || f.isForbid && !neverFails(v.Left) {
+		if left := f.find(v.Left); left != nil || (f.isForbid && !neverFails(v.Left)) {
 			return left
 		}
 		return f.find(v.Right)

@@ -151,7 +151,7 @@ func TestIndexedEngineDecidesAsCedarDoesWithAllPolicies(t *testing.T) {
 				r.Headers, r.Hints = map[string]string{"Tool": pick("get", "put")}, Hints{IsSet: true, ReadOnly: rapid.Bool().Draw(t, "readOnly")}
 				want, reasons := decideWithoutIndex(all, r, n)
 				got := e.Check(r)
-				if got.Allowed != want || want && !slices.Equal(sortedSet(slices.Clone(got.Policies)), reasons) {
+				if got.Allowed != want || (want && !slices.Equal(sortedSet(slices.Clone(got.Policies)), reasons)) {
 					t.Fatalf("Check(%+v) = %+v, want allowed = %v by %v", r, got, want, reasons)
 				}
 				if mayList, mayUse := e.MayList(r), e.MayUse(r); want && !(mayList && mayUse) {

@@ -59,7 +59,7 @@ func UnknownArgument(t *raftfsm.Tool, arguments jsontext.Value) (problem string,
 
 func (p property) unknownMember(tool, prefix string, value jsontext.Value) (problem string, isForbidden bool) {
 	isClosed := string(p.Additional) == "false"
-	listsAll := len(p.Patterns) == 0 && (isClosed || len(p.Additional) == 0 && len(p.Properties) > 0)
+	listsAll := len(p.Patterns) == 0 && (isClosed || (len(p.Additional) == 0 && len(p.Properties) > 0))
 	members := mcp.ObjectOrEmpty(value)
 	for _, m := range members {
 		found, forbidden := "", isClosed

@@ -62,8 +62,8 @@ func (of resolver) node(n ast.IsNode) outcome {
 	case ast.NodeTypeIfThenElse:
 		condition, then, otherwise := of.node(v.If), of.node(v.Then), of.node(v.Else)
 		return outcome{
-			canBeTrue:  condition.canBeTrue && then.canBeTrue || condition.canBeFalse && otherwise.canBeTrue,
-			canBeFalse: condition.canBeTrue && then.canBeFalse || condition.canBeFalse && otherwise.canBeFalse,
+			canBeTrue:  (condition.canBeTrue && then.canBeTrue) || (condition.canBeFalse && otherwise.canBeTrue),
+			canBeFalse: (condition.canBeTrue && then.canBeFalse) || (condition.canBeFalse && otherwise.canBeFalse),
 		}
 	}
 	_, failed := eval.ToPartialError(n)
@@ -95,5 +95,5 @@ func (of resolver) strictly() resolver {
 func (o outcome) not() outcome { return outcome{canBeTrue: o.canBeFalse, canBeFalse: o.canBeTrue} }
 
 func (o outcome) and(next outcome) outcome {
-	return outcome{canBeTrue: o.canBeTrue && next.canBeTrue, canBeFalse: o.canBeFalse || o.canBeTrue && next.canBeFalse}
+	return outcome{canBeTrue: o.canBeTrue && next.canBeTrue, canBeFalse: o.canBeFalse || (o.canBeTrue && next.canBeFalse)}
 }

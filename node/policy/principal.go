@@ -22,7 +22,7 @@ type principal struct {
 
 // isAllowedBy reports whether the result of evaluating the policies for this principal lets the request pass.
 func (p principal) isAllowedBy(d Decision) bool {
-	return d.Allowed || p.needsNoPermit && len(d.Policies)+len(d.Errors) == 0
+	return d.Allowed || (p.needsNoPermit && len(d.Policies)+len(d.Errors) == 0)
 }
 
 // principals returns the request's agent, followed by its user if it has one.
@@ -107,7 +107,7 @@ func (q *query) dependOnGroups(who principal, shadow bool) (permits bool, forbid
 	}
 	env := q.env(asked, types.NewRecord(q.context(unknownArguments(), eval.Variable(attrOnBehalfOf))))
 	for _, p := range q.aboutItem(q.dependentOnGroups()) {
-		if p.shadow && !shadow || p.isForAnother(who.uid) {
+		if (p.shadow && !shadow) || p.isForAnother(who.uid) {
 			continue
 		}
 		// If a condition names this user, partial evaluation treats their groups as known, so its result cannot rule the policy out.
@@ -127,7 +127,7 @@ func (q *query) dependOnGroups(who principal, shadow bool) (permits bool, forbid
 func (s *source) isForAnother(who types.EntityUID) bool {
 	switch s.principal.Type {
 	case typeAgent, typeUser:
-		return s.principal.Type != who.Type || s.principal.ID != "" && s.principal != who
+		return s.principal.Type != who.Type || (s.principal.ID != "" && s.principal != who)
 	case typeGroup:
 		return who.Type != typeUser
 	case typeProvider:

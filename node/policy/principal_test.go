@@ -136,7 +136,7 @@ func TestAgentAndUserMustBothBePermitted(t *testing.T) {
 		}
 		e := New(s)
 		d := e.Check(r)
-		if d.Allowed != c.allowed || !c.allowed && !strings.Contains(d.Reason(), c.says) || !strings.Contains(d.SuggestedPolicy, c.suggestion) {
+		if d.Allowed != c.allowed || (!c.allowed && !strings.Contains(d.Reason(), c.says)) || !strings.Contains(d.SuggestedPolicy, c.suggestion) {
 			t.Errorf("%s: got %+v (%s), want Allowed = %t, reason %q, suggestion %q", c.name, d, d.Reason(), c.allowed, c.says, c.suggestion)
 		}
 		if e.MayList(r) != c.allowed {

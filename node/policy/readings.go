@@ -87,7 +87,7 @@ func stricter(first, second Decision) Decision {
 	switch {
 	case first.Verdict() == resourceuri.Unmatched && second.Verdict() == resourceuri.Forbidden && !second.NeedsApproval():
 		return second // a URI's normal form can do without a permit, but must not be forbidden
-	case second.Allowed || !first.Allowed && !first.NeedsApproval():
+	case second.Allowed || (!first.Allowed && !first.NeedsApproval()):
 		return first
 	case first.Allowed || !second.NeedsApproval():
 		return second

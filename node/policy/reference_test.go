@@ -122,7 +122,7 @@ func reference(rules []rule, q Request, outcome func(rule) (counts, stops bool))
 			if r.forbid && stops {
 				return false
 			}
-			permitted = permitted || !r.forbid && counts
+			permitted = permitted || (!r.forbid && counts)
 		}
 		if !permitted {
 			return false
@@ -186,7 +186,7 @@ func compare(t *rapid.T, e *Engine, rules []rule) {
 	// Without the arguments a permit may still hold, and a forbid is certain only if it does not ask for them.
 	listed := reference(rules, q, func(r rule) (counts, stops bool) {
 		v := r.knows(q)
-		return v == yes, v == failed || v == yes && r.asks == ""
+		return v == yes, v == failed || (v == yes && r.asks == "")
 	})
 	if got := e.MayList(q); got != listed {
 		t.Fatalf("%+v is listed: %v, the reference says %v\n%+v", q, got, listed, rules)

@@ -82,7 +82,7 @@ func NamesProvider(text string) (found bool) {
 func HasBroadPermit(p *raftfsm.Policy) bool {
 	all, _ := statements(p) // the text was parsed before it was stored
 	return slices.ContainsFunc(all, func(s *statement) bool {
-		anyAgent := s.principal.ID == "" && (s.principal.Type == "" || s.principal.Type == typeAgent) || s.principal.Type == typeLabel
+		anyAgent := (s.principal.ID == "" && (s.principal.Type == "" || s.principal.Type == typeAgent)) || s.principal.Type == typeLabel
 		return !s.forbid && (anyAgent || slices.ContainsFunc(s.places, func(p place) bool { return p.upstream == "" }))
 	})
 }

@@ -167,7 +167,8 @@ func writeArguments(arguments []raftfsm.PolicyArgument, forApproval bool) (condi
 		name := string(types.String(a.Name).MarshalCedar())
 		value := "context.arguments[" + name + "]"
 		conditions = append(conditions, "context.arguments has "+name)
-		asDecimal := a.MinDecimal+a.MaxDecimal != "" || forApproval && (a.Min != nil || a.Max != nil) && fitsDecimal(a.Min) && fitsDecimal(a.Max)
+		asDecimal := a.MinDecimal+a.MaxDecimal != "" ||
+			(forApproval && (a.Min != nil || a.Max != nil) && fitsDecimal(a.Min) && fitsDecimal(a.Max))
 		if asDecimal && forApproval {
 			conditions = append(conditions, "context.decimals has "+name)
 		}
@@ -188,7 +189,7 @@ func writeArguments(arguments []raftfsm.PolicyArgument, forApproval bool) (condi
 
 func fitsDecimal(bound *int64) bool {
 	const limit = math.MaxInt64 / decimalUnits
-	return bound == nil || -limit < *bound && *bound < limit
+	return bound == nil || (-limit < *bound && *bound < limit)
 }
 
 // writeBounds translates min and max. Without asDecimal they compare integers, and so a fraction fails the comparison.

@@ -58,7 +58,7 @@ func (v Version) Survey(r Request) *Survey {
 			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder().withoutEnded(r.Time)
 			s.unknownFact = cmp.Or(s.unknownFact, q.describeUnknownOf(who.uid, written))
 			for _, p := range q.withUnknownFacts(who.uid, written) {
-				if p.shadow || !p.forbid && who.needsNoPermit {
+				if p.shadow || (!p.forbid && who.needsNoPermit) {
 					continue
 				}
 				for _, upstream := range p.upstreams() {
@@ -185,12 +185,12 @@ func (s *Survey) outlookOfReading(action, upstream, item string) Outlook {
 		may, always := who.needsNoPermit, who.needsNoPermit
 		for _, p := range slices.Concat(s.held[i][upstream], s.held[i][""]) {
 			rest, can, sure := q.evaluateAllCalls(who, p)
-			if sure.canBeFalse || !p.forbid && !can.canBeTrue {
+			if sure.canBeFalse || (!p.forbid && !can.canBeTrue) {
 				continue
 			}
 			switch clauses = append(clauses, p.clause(action, rest)); {
 			case !p.forbid:
-				may, always = true, always || sure.canBeTrue && (p.end.IsZero() || s.isForNow)
+				may, always = true, always || (sure.canBeTrue && (p.end.IsZero() || s.isForNow))
 			case p.alwaysDenies(action, can):
 				isDenied = true
 			case sure.canBeTrue:
@@ -251,8 +251,8 @@ func (q *query) evaluateAllCalls(who principal, p *source) (rest *ast.Policy, ca
 	item := anyItem{q.c, r.Upstream, resource.Type}
 	scope := item.within(p.resource)
 	idp, _ := splitUser(r.User)
-	if !scope.canBeTrue || !p.admitsType(resource.Type) || r.Item != "" && scope.canBeFalse && p.resource != resource ||
-		r.GroupsUnknown != "" && !p.forbid && p.groupProviders[idp] {
+	if !scope.canBeTrue || !p.admitsType(resource.Type) || (r.Item != "" && scope.canBeFalse && p.resource != resource) ||
+		(r.GroupsUnknown != "" && !p.forbid && p.groupProviders[idp]) {
 		return nil, never, never
 	}
 	env := q.env(who.uid, q.unknownContext(p))
@@ -274,7 +274,7 @@ func (q *query) evaluateAllCalls(who principal, p *source) (rest *ast.Policy, ca
 // unknownContext returns a Cedar context in which everything that differs between calls is unknown.
 func (q *query) unknownContext(p *source) types.Value {
 	r := &q.Request
-	if len(p.reads) == 0 || p.reads[attrOnBehalfOf] && r.User == "" { // the agent may act for a user or not, so even `has` is unknown
+	if len(p.reads) == 0 || (p.reads[attrOnBehalfOf] && r.User == "") { // the agent may act for a user or not, so even `has` is unknown
 		return eval.Variable("context")
 	}
 	fields := types.RecordMap{attrDecimals: eval.Variable(attrDecimals)}

@@ -106,7 +106,7 @@ func checkOutlook(t *rapid.T, survey *Survey, r Request, d Decision) {
 	}
 	for _, item := range []string{r.Item, ""} {
 		verdict := survey.Outlook(r.Action, r.Upstream, item).Verdict
-		if verdict == Allowed && !d.Allowed || verdict == Denied && passes || verdict == AfterApproval && d.Allowed {
+		if (verdict == Allowed && !d.Allowed) || (verdict == Denied && passes) || (verdict == AfterApproval && d.Allowed) {
 			t.Fatalf("the outlook of %q is %s, but %+v is decided as %+v", item, verdict, r, d)
 		}
 	}

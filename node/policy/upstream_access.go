@@ -125,7 +125,7 @@ func (q *query) reaches(who principal, held sources, action string) bool {
 		if p.alwaysDenies(action, can) {
 			return false
 		}
-		permitted = permitted || !p.forbid && can.canBeTrue
+		permitted = permitted || (!p.forbid && can.canBeTrue)
 	}
 	return permitted
 }

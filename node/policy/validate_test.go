@@ -47,7 +47,7 @@ func TestValidate(t *testing.T) {
 		"permit (principal, action, resource);" + strings.Repeat(" ", MaxBytes):            "more than",
 	} {
 		_, err := Validate(s.Read(), "p", text)
-		if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 			t.Errorf("%.60q: %v, want %q", text, err, says)
 		}
 	}

@@ -74,7 +74,7 @@ func TestAdminTokenIsLimitedByItsUsersCurrentRole(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f, edge)
 	has := func(token wire.IssuedAdminToken, want wire.Role) {
 		t.Helper()
-		if self, err := edge.apiClient(token.Text).Self(ctx); self.Role != want || want != "" && self.User != "corp#alice" {
+		if self, err := edge.apiClient(token.Text).Self(ctx); self.Role != want || (want != "" && self.User != "corp#alice") {
 			t.Errorf("the caller is %q with role %q (%v), want %q", self.User, self.Role, err, want)
 		}
 	}

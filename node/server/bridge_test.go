@@ -185,7 +185,7 @@ func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
 	for i, id := range []string{`"s-1"`, `9007199254740993`, `"p-1"`} {
 		a := decode(t, result.Replies[i])
 		hold(t, "an empty result for ping and error -32601 for other requests, with the request's id",
-			string(a.ID) == id && (i == 2 && string(a.Result) == "{}" || i < 2 && a.Error.Code == -32601), result.Replies[i])
+			string(a.ID) == id && ((i == 2 && string(a.Result) == "{}") || (i < 2 && a.Error.Code == -32601)), result.Replies[i])
 	}
 }
 

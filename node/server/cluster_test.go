@@ -467,7 +467,7 @@ func listOfNodes(t *testing.T, g group) {
 			}
 			return len(list.Items) == 4 && !slices.ContainsFunc(list.Items, func(m node) bool {
 				knows := n == g.a || m.ID == n.ID() // it leads
-				return !m.Healthy || m.Leader != (m.ID == "a") || knows != (m.Serving == "yes") || !knows && m.Serving != "unknown"
+				return !m.Healthy || m.Leader != (m.ID == "a") || knows != (m.Serving == "yes") || (!knows && m.Serving != "unknown")
 			})
 		})
 		for i, m := range list.Items {

@@ -25,7 +25,7 @@ func (o operator) followEveryLink() (visited []string) {
 		address := visited[i]
 		got := o.open(address)
 		isAbsent := strings.Contains(got.text, `id="absent"`)
-		if got.StatusCode != http.StatusOK || isAbsent && !strings.Contains(address, "gone") {
+		if got.StatusCode != http.StatusOK || (isAbsent && !strings.Contains(address, "gone")) {
 			problem := regexp.MustCompile(`role="alert">[^<]*`).FindString(got.text)
 			o.t.Errorf("%s links to %s, which has the status %d (absent: %v) %s", source[address], address, got.StatusCode, isAbsent, problem)
 			continue
@@ -36,7 +36,7 @@ func (o operator) followEveryLink() (visited []string) {
 			to.Fragment = ""
 			path := strings.TrimPrefix(to.Path, adminconsole.Path)
 			isFilter := (path == "audit" || path == "usage") && strings.HasSuffix(got.Request.URL.Path, "usage")
-			if !strings.HasPrefix(to.String(), o.base) || slices.Contains(visited, to.String()) || isFilter && count[path] == mostOfAFilter {
+			if !strings.HasPrefix(to.String(), o.base) || slices.Contains(visited, to.String()) || (isFilter && count[path] == mostOfAFilter) {
 				continue
 			}
 			if isFilter {

@@ -49,7 +49,7 @@ func (f *fixture) shows(name string, state health.State) bool {
 	if c.State != state {
 		return false
 	}
-	if state != health.OK && (c.Message == "" || c.Remedy == "") || c.Since.IsZero() {
+	if (state != health.OK && (c.Message == "" || c.Remedy == "")) || c.Since.IsZero() {
 		f.t.Fatalf("got the condition %+v, want a message, a remedy and a time", c)
 	}
 	same := func(other health.Condition) bool { return other.Name() == name && other.State == state }
@@ -248,7 +248,7 @@ func TestEveryJobReportsAndDoctorSeesAllNodes_Long(t *testing.T) {
 			return []string{err.Error()}
 		}
 		for _, c := range found.Conditions {
-			if c.Name() == "upstream/unused" != (c.State == health.Unknown) || c.NeedsAttention() || c.Kind == health.Disk && len(c.Nodes) != 2 {
+			if c.Name() == "upstream/unused" != (c.State == health.Unknown) || c.NeedsAttention() || (c.Kind == health.Disk && len(c.Nodes) != 2) {
 				list = append(list, fmt.Sprint(c))
 			}
 		}

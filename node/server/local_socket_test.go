@@ -125,7 +125,7 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 		found := false
 		for _, voter := range []*fixture{leader, follower} { // the record is at the voter that led at the time
 			succeeds(t, voter.audit.Search(t.Context(), audit.Filter{Kind: string(audit.KindAdmin)}, func(r audit.Record) bool {
-				found = found || r.By == want && r.Token == "" && r.Subject == "policy/by-"+n.ID()
+				found = found || (r.By == want && r.Token == "" && r.Subject == "policy/by-"+n.ID())
 				return true
 			}))
 		}

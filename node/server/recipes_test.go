@@ -58,7 +58,7 @@ func TestEntraRecipeOutlivesTheFirstTokens_Long(t *testing.T) {
 		x.reaches("files", stored, "alice")
 		x.reaches("files", presented, "bob")
 		signIn, ok := n.cluster.Read().Credential("@corp:user/corp#alice")
-		return ok && signIn.Generation > 3 || t.Failed()
+		return (ok && signIn.Generation > 3) || t.Failed()
 	})
 }
 

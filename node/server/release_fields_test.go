@@ -34,7 +34,7 @@ func TestUnsetNewFieldsAreNotSentToReleasedNodes(t *testing.T) {
 		for field := range typ.Fields() {
 			name, options, _ := strings.Cut(field.Tag.Get("json"), ",")
 			canBeEmpty := isContainer(field.Type) || field.Type.Kind() == reflect.String
-			isOmitted := strings.Contains(options, "omitzero") || canBeEmpty && strings.Contains(options, "omitempty")
+			isOmitted := strings.Contains(options, "omitzero") || (canBeEmpty && strings.Contains(options, "omitempty"))
 			if known != nil && name != "" && name != "-" && known[name] == nil && !isOmitted {
 				t.Errorf("%s.%s is new, and is sent even if it is not set: tag it with omitzero", typ.Name(), field.Name)
 			}

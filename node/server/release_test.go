@@ -218,7 +218,7 @@ func (n unwired) holdsResources(t *testing.T, r release, token string, free ...s
 	resources = regexp.MustCompile(`(?m)^ *// Generated from spec\.(allow|deny);.*\n`).ReplaceAllString(resources, "")
 	for documents := yaml.NewDecoder(strings.NewReader(resources)); ; {
 		var document map[string]any
-		if err := documents.Decode(&document); errors.Is(err, io.EOF) || err == nil && document == nil {
+		if err := documents.Decode(&document); errors.Is(err, io.EOF) || (err == nil && document == nil) {
 			return
 		} else if err != nil {
 			t.Fatal(err)
@@ -295,7 +295,7 @@ func missing(was, is any, at string, free []string) (lines []string) {
 // loosened reports whether a member of a schema refuses nothing that it accepted: an upper limit was raised or dropped, an integer may
 // now be any number, or a pattern has further words as alternatives.
 func loosened(name string, was, is any) bool {
-	if name == "type" && was == "integer" && is == "number" || name == "format" && was == "int64" && is == "double" {
+	if (name == "type" && was == "integer" && is == "number") || (name == "format" && was == "int64" && is == "double") {
 		return true
 	}
 	if old, ok := was.(string); ok && name == "pattern" {

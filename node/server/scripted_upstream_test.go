@@ -234,7 +234,7 @@ func (f *fixture) serves(rt http.RoundTripper, upstream string) {
 func want(t *testing.T, resp *http.Response, body string, status, code int, words string) {
 	t.Helper()
 	a := decode(t, body)
-	if resp.StatusCode != status || a.Error.Code != code || !strings.Contains(a.text(), words) || a.text() == "" && words != "" {
+	if resp.StatusCode != status || a.Error.Code != code || !strings.Contains(a.text(), words) || (a.text() == "" && words != "") {
 		t.Errorf("status %d, code %d: %s; want %d, %d and %q", resp.StatusCode, a.Error.Code, body, status, code, words)
 	}
 	for _, name := range []string{"Set-Cookie", "X-Upstream", "Mcp-Session-Id"} {

@@ -54,7 +54,7 @@ func (n *Node) serveAdminInTurn(next http.Handler, w http.ResponseWriter, r *htt
 
 // isRevocation reports whether a request to the admin API makes a revocation or an emergency stop, or asks for its progress.
 func isRevocation(r *http.Request) bool {
-	return r.Method == http.MethodPost && r.URL.Path == wire.PathRevocations || strings.HasPrefix(r.URL.Path, wire.PathRevocations+"/")
+	return (r.Method == http.MethodPost && r.URL.Path == wire.PathRevocations) || strings.HasPrefix(r.URL.Path, wire.PathRevocations+"/")
 }
 
 // isAuthenticatedByHandler reports whether a request claims to end access with a proof that only its handler can check: a logout or a

@@ -170,7 +170,7 @@ func expiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
 			body := p.call(n, alice.Token, "t")
 			hold(t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
 		}
-		return !t.Failed() && p.credential("corp#alice").Generation >= from+3 || t.Failed()
+		return (!t.Failed() && p.credential("corp#alice").Generation >= from+3) || t.Failed()
 	})
 	p.at.once()
 }

@@ -196,7 +196,7 @@ func TestEveryRouteWritesAlike(t *testing.T) {
 	reference, resource, apply, console := start(), start(), start(), start()
 	for _, e := range resourceEdits() {
 		compare := func(route string, got, want editReport) {
-			if got.status != want.status || !got.isEmpty && !slices.Equal(got.remarks, want.remarks) {
+			if got.status != want.status || (!got.isEmpty && !slices.Equal(got.remarks, want.remarks)) {
 				t.Errorf("%s, by %s: got %+v, want %+v", e.why, route, got, want)
 			}
 			if got.status != 0 && !strings.Contains(got.refusal, e.says) {

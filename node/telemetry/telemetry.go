@@ -142,7 +142,7 @@ func (o Operation) attributes(failure string) []attribute.KeyValue {
 }
 
 func (o Operation) isNamed() bool {
-	return o.Tool != "" && o.Tool != otherItem || o.Prompt != "" && o.Prompt != otherItem
+	return (o.Tool != "" && o.Tool != otherItem) || (o.Prompt != "" && o.Prompt != otherItem)
 }
 
 // unnamed returns the operation with its tool or prompt name replaced by otherItem.

@@ -113,7 +113,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	}
 	list := "`sallyport credential list --upstream " + u.Name + "`"
 	shared, stored := view.Credential(raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway))
-	hasToken := stored && len(shared.Sealed) > 0 || users.usable > 0
+	hasToken := (stored && len(shared.Sealed) > 0) || users.usable > 0
 	reason, problem := SharedFailure(view, u)
 	problem = "upstream " + u.Name + " has no working credential: " + problem
 

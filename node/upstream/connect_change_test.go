@@ -67,7 +67,7 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 			a.answers(nil)
 			c.meanwhile(f, a)
 			err := f.finish(flow)
-			if (err == nil) != (c.left != "") || err != nil && !errors.Is(err, ErrChanged) {
+			if (err == nil) != (c.left != "") || (err != nil && !errors.Is(err, ErrChanged)) {
 				t.Errorf("got error %v, want success: %t, and otherwise ErrChanged", err, c.left != "")
 			}
 			if asked := a.asked(); len(asked) != c.asked {

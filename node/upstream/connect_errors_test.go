@@ -64,7 +64,7 @@ func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 			f.impatient(u)
 			a.answers(c.answer)
 			err := f.finish(f.begin())
-			if !isOne(err, c.kind) || err != nil && (!strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "canary")) {
+			if !isOne(err, c.kind) || (err != nil && (!strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "canary"))) {
 				t.Fatalf("got %v, want %v and %q", err, c.kind, c.says)
 			}
 			if asked := a.asked(); len(asked) != 1 || asked[0].Get("code") != "code" || asked[0].Get("resource") != u.URL || a.strays != 0 {
@@ -177,8 +177,8 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				c.state = raftfsm.CredentialActive
 			}
 			now := f.held1()
-			if now.State != c.state || !strings.Contains(now.Problem, c.says) || strings.Contains(now.Problem, "canary") || c.says == "" &&
-				now.Generation != before.Generation+1 {
+			if now.State != c.state || !strings.Contains(now.Problem, c.says) || strings.Contains(now.Problem, "canary") || (c.says == "" &&
+				now.Generation != before.Generation+1) {
 				t.Errorf("credential is %s in generation %d with problem %q, want %s with %q", now.State, now.Generation, now.Problem, c.state, c.says)
 			}
 			if c.token == "" {
@@ -197,8 +197,8 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				c.scope = "read"
 			}
 			if life := time.Until(time.UnixMilli(now.ExpireTime)); now.Scope != c.scope ||
-				(now.ExpireTime == 0) != (c.life == 0 && c.state == raftfsm.CredentialActive) || c.life != 0 && (life > c.life ||
-				life < c.life-time.Minute) {
+				(now.ExpireTime == 0) != (c.life == 0 && c.state == raftfsm.CredentialActive) || (c.life != 0 && (life > c.life ||
+				life < c.life-time.Minute)) {
 				t.Errorf("scope = %q, lifetime = %s; want %q, %s", now.Scope, life, c.scope, c.life)
 			}
 			a.answers(nil)

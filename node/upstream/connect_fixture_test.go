@@ -246,5 +246,5 @@ func hangsUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
 // isOne reports whether an error is of a kind, nil for none.
 func isOne(err, kind error) bool {
-	return kind == nil && err == nil || kind != nil && errors.Is(err, kind)
+	return (kind == nil && err == nil) || (kind != nil && errors.Is(err, kind))
 }

@@ -201,7 +201,7 @@ func TestUnusableAuthorizationServersAreRefusedBeforeTheRedirect(t *testing.T) {
 			}
 			f.binds(u)
 			_, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm"})
-			if !isOne(err, c.kind) || err != nil && !strings.Contains(err.Error(), c.says) {
+			if !isOne(err, c.kind) || (err != nil && !strings.Contains(err.Error(), c.says)) {
 				t.Errorf("got %v, want %q", err, c.says)
 			}
 			if n := countFlows(f); (n == 0) != (c.kind != nil) {

@@ -92,7 +92,7 @@ func isRefusal(e *tokenclient.Error) bool {
 // isOutage reports whether a failure cannot be due to one user's token. Status 500 can: some servers send it for a deleted user.
 func isOutage(e *tokenclient.Error) bool {
 	return e.Status == 0 || e.Status == http.StatusTooManyRequests || e.Status > http.StatusInternalServerError ||
-		e.Temporary() && e.Code != "server_error"
+		(e.Temporary() && e.Code != "server_error")
 }
 
 // note records the result of an exchange, and reports whether any has succeeded with this configuration.

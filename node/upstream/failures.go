@@ -217,6 +217,6 @@ func (m *Manager) sendReport(c *raftfsm.NoteFailures, failed func()) {
 func edgeMayReport(view raftfsm.View, edge string, c *raftfsm.NoteFailures) bool {
 	id := raftfsm.CredentialID(c.Upstream, raftfsm.SubjectGateway)
 	known, ok := view.Credential(id)
-	over := c.Failures == 0 && (c.User != "" || ok && known.FailureReason == raftfsm.FailureRejected)
+	over := c.Failures == 0 && (c.User != "" || (ok && known.FailureReason == raftfsm.FailureRejected))
 	return mayUse(view, edge, id) && (over || c.Reason == raftfsm.FailureRejected)
 }

@@ -45,7 +45,7 @@ func (t identityText) tokens() IdentityTokens {
 // Expires returns the earlier expiry of the two tokens, given that of the access token. It is zero if neither is known.
 func (t IdentityTokens) Expires(access time.Time) time.Time {
 	id := expiryOf(t.ID)
-	if access.IsZero() || !id.IsZero() && id.Before(access) {
+	if access.IsZero() || (!id.IsZero() && id.Before(access)) {
 		return id
 	}
 	return access
@@ -283,7 +283,7 @@ func (m *Manager) signedIn(ctx context.Context, user string) (*raftfsm.Credentia
 	for range 2 {
 		view := m.store.Read()
 		c, ok := identityOf(view, user)
-		if !ok || c.State != raftfsm.CredentialActive && c.State != raftfsm.CredentialUncertain {
+		if !ok || (c.State != raftfsm.CredentialActive && c.State != raftfsm.CredentialUncertain) {
 			break
 		}
 		if _, ok := providerOf(view, c); !ok {
@@ -309,9 +309,9 @@ func (m *Manager) signedIn(ctx context.Context, user string) (*raftfsm.Credentia
 // mayBeSignedIn reports whether signedIn could succeed, without contacting the provider. since is the Raft index of the sign-in.
 func mayBeSignedIn(view raftfsm.View, user string, now time.Time) (since uint64, ok bool) {
 	c, ok := identityOf(view, user)
-	if !ok || c.State != raftfsm.CredentialActive && c.State != raftfsm.CredentialUncertain {
+	if !ok || (c.State != raftfsm.CredentialActive && c.State != raftfsm.CredentialUncertain) {
 		return 0, false
 	}
 	lasts := c.ExpireTime == 0 || now.UnixMilli() < c.ExpireTime
-	return c.UpstreamIndex, lasts || c.State == raftfsm.CredentialActive && len(c.RefreshHash) > 0
+	return c.UpstreamIndex, lasts || (c.State == raftfsm.CredentialActive && len(c.RefreshHash) > 0)
 }

@@ -120,7 +120,7 @@ func mayUse(view raftfsm.View, node, credential string) bool {
 	name, _, _ := strings.Cut(credential, ":")
 	u, ok := view.Upstream(name)
 	m, member := view.Node(node)
-	return !ok || len(u.Regions) == 0 || member && slices.Contains(u.Regions, m.Region)
+	return !ok || len(u.Regions) == 0 || (member && slices.Contains(u.Regions, m.Region))
 }
 
 // Deliver implements Leader.

@@ -190,7 +190,7 @@ func (m *Manager) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user
 func (m *Manager) IsConnected(u *raftfsm.Upstream, user string) bool {
 	view, id := m.store.Read(), raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user))
 	c, ok := view.Credential(id)
-	return !view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) && (ok && m.usable(c) || m.checkRenewable(u, user, c) == nil)
+	return !view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) && ((ok && m.usable(c)) || m.checkRenewable(u, user, c) == nil)
 }
 
 // withSharedSecrets adds the secrets that every request to an upstream carries beside the grant's.

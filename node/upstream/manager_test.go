@@ -179,7 +179,7 @@ func TestTokenLifetimeDeterminesExpiryAndRenewalTimes(t *testing.T) {
 			// Times are stored in milliseconds.
 			return at >= began.Add(from).UnixMilli()-1 && at <= began.Add(to+took).UnixMilli()+1
 		}
-		if want.expires == unknown && c.ExpireTime != 0 || want.expires != unknown && !within(c.ExpireTime, want.expires, want.expires) {
+		if (want.expires == unknown && c.ExpireTime != 0) || (want.expires != unknown && !within(c.ExpireTime, want.expires, want.expires)) {
 			t.Errorf("%s: the token expires after %d ms, want %v", in, c.ExpireTime-began.UnixMilli(), want.expires)
 		}
 		if !within(c.RefreshTime, want.renewsFrom, want.renewsTo) {
@@ -329,7 +329,7 @@ func TestIssuerMetadataIsDiscoveredAndValidated(t *testing.T) {
 		documents[c.path] = c.doc
 		f := newFixture(t)
 		_, err := f.Credential(t.Context(), f.put(raftfsm.Upstream{Issuer: base + "/t1"}, "x"), "")
-		if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
 		}
 	}
@@ -366,7 +366,7 @@ func TestIssuerIsFoundThroughTheUpstream(t *testing.T) {
 		documents[c.path] = c.doc
 		f := newFixture(t)
 		_, err := f.Credential(t.Context(), f.put(raftfsm.Upstream{URL: c.url}, "x"), "")
-		if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
 		}
 		// No user is there to consent to the scopes that an upstream asks for.

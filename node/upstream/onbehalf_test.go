@@ -286,7 +286,7 @@ func TestOnBehalfGrantsExchangeTheUsersSignInTokens(t *testing.T) {
 				t.Errorf("Credential for another user = %v, want ErrConnect", err)
 			}
 			stored, _ := f.store.Read().Credential("crm:user/corp#ann")
-			if stored.RefreshTime != 0 || stored.ExpireTime == 0 || stored.Scope == "" && len(u.Scopes) > 0 {
+			if stored.RefreshTime != 0 || stored.ExpireTime == 0 || (stored.Scope == "" && len(u.Scopes) > 0) {
 				t.Errorf("stored credential = %+v, want an expiry, the scopes and no background refresh", stored)
 			}
 		})

@@ -42,7 +42,7 @@ func OriginCredentialIDs(u *raftfsm.Upstream) (headers, key string) {
 func (o originSecrets) find(u *raftfsm.Upstream, id string) (*raftfsm.Credential, *raftfsm.Upstream, error) {
 	view := o.m.store.Read()
 	now, ok := view.Upstream(u.Name)
-	if !ok || now != u && (raftfsm.Origin(now.URL) != raftfsm.Origin(u.URL) || !bytes.Equal(now.CACert, u.CACert)) {
+	if !ok || (now != u && (raftfsm.Origin(now.URL) != raftfsm.Origin(u.URL) || !bytes.Equal(now.CACert, u.CACert))) {
 		return nil, nil, fmt.Errorf("%w for upstream %s: its URL or CA has just changed", ErrNoCredential, u.Name)
 	}
 	c, ok := o.m.recent.Find(view, id, raftfsm.View.Credential)

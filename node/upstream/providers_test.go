@@ -198,7 +198,7 @@ func (a *actor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	form, id, secret := a.read(r)
 	at := "https://" + r.Host + r.URL.Path
 	refreshToken, isRefresh := form["refresh_token"]
-	if id != "me" || secret != clientSecret || isRefresh && at != cmp.Or(a.refresh, a.token) || !isRefresh && at != a.token {
+	if id != "me" || secret != clientSecret || (isRefresh && at != cmp.Or(a.refresh, a.token)) || (!isRefresh && at != a.token) {
 		a.wrong = append(a.wrong, fmt.Sprintf("%s of %q with %v", at, id, form))
 	}
 	text, life := a.first, firstLife

@@ -69,7 +69,7 @@ func (h *Health) RecheckCredentials(ctx context.Context, list ListTools) {
 			switch {
 			case c.FailureReason == raftfsm.FailureRejected:
 				// The leader may be in a region that cannot use the upstream, so the nodes that met the rejection check too.
-				if m.leader.Leads() && mayUse(view, m.refresh.Node, c.ID) || m.failures.hasRejections(u) {
+				if (m.leader.Leads() && mayUse(view, m.refresh.Node, c.ID)) || m.failures.hasRejections(u) {
 					list(ctx, u.Name)
 				}
 			case !m.leader.Leads():

@@ -94,7 +94,7 @@ func (r registrar) documentSeemsUnreachable(ctx context.Context, document string
 func (r registrar) registeredClient(ctx context.Context) (string, error) {
 	view := r.store.Read()
 	old, ok := view.Registration(r.key())
-	if !ok || old.ExpireTime != 0 && r.now().UnixMilli() >= old.ExpireTime {
+	if !ok || (old.ExpireTime != 0 && r.now().UnixMilli() >= old.ExpireTime) {
 		created, err := r.register(ctx, r.target.scopes, true)
 		if err != nil {
 			return "", err
@@ -114,7 +114,7 @@ func (r registrar) registeredClient(ctx context.Context) (string, error) {
 	// A server reports an unknown client to the user, not to the gateway. So the gateway probes the authorization endpoint first, and also
 	// asks the token endpoint if there is a reason to doubt the client.
 	result := r.probe(ctx, old.ClientID, old.RedirectURI)
-	forgotten := result == discovery.ClientRejected || r.isDoubtful(view, old) && r.tokenEndpointRejectsStored(ctx, old)
+	forgotten := result == discovery.ClientRejected || (r.isDoubtful(view, old) && r.tokenEndpointRejectsStored(ctx, old))
 	// Servers may restrict a client to the scopes that it registered with (RFC 7591 section 2). If it registered without scopes, only the
 	// trial authorization request above shows whether the needed scopes are allowed.
 	tooNarrow := len(missing(old.Scopes, r.target.scopes)) > 0 && (len(old.Scopes) > 0 || result == discovery.ScopeRejected)

@@ -23,7 +23,7 @@ type AccountSurvival struct {
 func CountSurvival(view raftfsm.View, earlier ...raftfsm.View) []AccountSurvival {
 	counts := map[string]AccountSurvival{}
 	for c := range view.Credentials() {
-		if !c.IsAccount() && !c.IsIdentity() || c.State == raftfsm.CredentialRevoked {
+		if (!c.IsAccount() && !c.IsIdentity()) || c.State == raftfsm.CredentialRevoked {
 			continue
 		}
 		n := counts[c.Upstream]

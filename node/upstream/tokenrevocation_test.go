@@ -189,7 +189,7 @@ func TestServersThatRevokeSingleTokensNeedNoWait(t *testing.T) {
 				f.apply(got)
 			}
 			for d := range f.store.Read().PendingTokenRevocations() {
-				if other, waits := provider.BlockingCredential(f.store.Read(), d, 1); waits != c.waits || waits && other != f.held1().ID {
+				if other, waits := provider.BlockingCredential(f.store.Read(), d, 1); waits != c.waits || (waits && other != f.held1().ID) {
 					t.Errorf("the revocation waits = %v for %q, want waits = %v for the other connection", waits, other, c.waits)
 				}
 				now := *d

@@ -48,7 +48,7 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 		c.put(ctx, "policies", "Policy", "ask", object{"cedar": `@approval("leads") forbid (principal, action, resource == Tool::"bank/pay");`}),
 	))
 	rounds := 0
-	for ; rounds < leastRounds || r.afterFault == 0 && rounds < 4*leastRounds; rounds++ { // on a busy machine, a fault can come too late
+	for ; rounds < leastRounds || (r.afterFault == 0 && rounds < 4*leastRounds); rounds++ { // on a busy machine, a fault can come too late
 		r.runRound(ctx, rounds)
 	}
 	ran := 0
@@ -189,7 +189,7 @@ func (r *approvalRun) retry(ctx context.Context, node int, token, call, link str
 		response := r.call(ctx, node, token, call)
 		pending := approvalLink.FindString(response)
 		if strings.Contains(response, "too many requests") || strings.Contains(response, "an approver denied") ||
-			pending != "" && (pending != link || !strings.HasPrefix(call, "approved")) {
+			(pending != "" && (pending != link || !strings.HasPrefix(call, "approved"))) {
 			return
 		}
 	}

@@ -47,7 +47,7 @@ func readAudit(node int, dir string) (uses []Use, records int, err error) {
 			case r.Kind == "outcome":
 				u, ok := begun[r.ID]
 				delete(begun, r.ID)
-				sent := r.Status == "ok" || r.StalenessMillis > 0 && r.Status != "refused" && r.Status != "stale"
+				sent := r.Status == "ok" || (r.StalenessMillis > 0 && r.Status != "refused" && r.Status != "stale")
 				if ok && sent {
 					u.Staleness = time.Duration(r.StalenessMillis) * time.Millisecond
 					uses = append(uses, u)

@@ -106,7 +106,7 @@ func (c *Cluster) askUntilAnswered(ctx context.Context, node int, method, path s
 	defer cancel()
 	for ; ; wait(ctx, 200*time.Millisecond) {
 		answer, err := c.Ask(ctx, node, method, path, withID, body)
-		if ctx.Err() != nil || err == nil && answer.Status <= http.StatusInternalServerError {
+		if ctx.Err() != nil || (err == nil && answer.Status <= http.StatusInternalServerError) {
 			return answer, err
 		}
 	}

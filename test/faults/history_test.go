@@ -206,7 +206,7 @@ func Stale(ops []Op, bound time.Duration) []string {
 		at = -1
 		for other, call := range called {
 			expected, isSwap := swapped[other]
-			after := call > effective[value] || isSwap && expected == value
+			after := call > effective[value] || (isSwap && expected == value)
 			if over, ok := effective[other]; ok && after && (at < 0 || over < at) {
 				at, by = over, other
 			}

@@ -156,7 +156,7 @@ func TestCheckerRejectsReadsThatAreTooStale(t *testing.T) {
 		"reads that failed say nothing": {[]Op{op(LocalRead, "x", 60, 61, Unknown)}, ""},
 	} {
 		got := Stale(append(append([]Op{}, writes...), c.ops...), bound)
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
+		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want))) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}

@@ -37,7 +37,7 @@ func judge(l lost, w way, faults []happened) string {
 		if h.Kind == Lost || h.Kind == Dropped {
 			return h.attempt == c.Attempt.ID
 		}
-		if h.node != c.Attempt.Node || h.from > to || h.to != 0 && h.to < from {
+		if h.node != c.Attempt.Node || h.from > to || (h.to != 0 && h.to < from) {
 			return false
 		}
 		if late {

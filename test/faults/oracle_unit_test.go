@@ -62,7 +62,7 @@ func TestOracleFindsCallsAfterRevocation(t *testing.T) {
 			}
 		})
 		got := o.Violations(10 * second)
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
+		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want))) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -85,7 +85,7 @@ func TestOracleFindsCallsWithoutAuditRecords(t *testing.T) {
 		"with a state older allowed": {Use{Token: "x", Time: committed, Staleness: 11 * time.Second}, "allowed are 10s"},
 	} {
 		got := o.AuditViolations([]Use{c.use}, 10*time.Second)
-		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want)) {
+		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want))) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
@@ -114,7 +114,7 @@ func TestOracleFindsCallsThatRanTwiceOrWithoutWarning(t *testing.T) {
 		for id := range strings.FieldsSeq(c.runs) {
 			o.Arrived(id, time.Second)
 		}
-		if got := strings.Join(o.RunViolations(), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := strings.Join(o.RunViolations(), "\n"); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: violations = %q, want %q", name, got, c.want)
 		}
 	}

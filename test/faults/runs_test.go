@@ -42,7 +42,7 @@ func parseReply(body []byte) (r reply) {
 func invitesRepeat(status int, body []byte) bool {
 	const headerMismatch = -32020
 	return slices.Contains([]int{307, 308, 401, 403, 404, 421}, status) || parseReply(body).Error.Code == headerMismatch ||
-		status >= 300 && bytes.Contains(body, []byte("Unauthorized"))
+		(status >= 300 && bytes.Contains(body, []byte("Unauthorized")))
 }
 
 // pay makes slow calls at every node until ctx ends.

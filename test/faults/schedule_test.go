@@ -165,7 +165,7 @@ func (p *planner) targets(k Kind) []int {
 		return nil
 	case Split:
 		// Choose one edge alone, or a proper subset of the voters with any of the edges.
-		if p.edges > 0 && p.random.IntN(3) == 0 || p.voters == 1 {
+		if (p.edges > 0 && p.random.IntN(3) == 0) || p.voters == 1 {
 			return []int{p.voters + p.random.IntN(p.edges)}
 		}
 		side := p.random.Perm(p.voters)[:1+p.random.IntN(p.voters-1)]

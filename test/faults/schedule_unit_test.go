@@ -22,7 +22,7 @@ func TestPlanIsReproducibleFromItsSeed(t *testing.T) {
 		count := map[Kind]int{}
 		for i, f := range faults {
 			count[f.Kind]++
-			if f.For < shortestFor || f.end() > length || i > 0 && f.At <= faults[i-1].At {
+			if f.For < shortestFor || f.end() > length || (i > 0 && f.At <= faults[i-1].At) {
 				t.Errorf("seed %d: fault %s after %s is too short, out of order or past the end", seed, f, faults[max(0, i-1)])
 			}
 			for _, g := range faults[:i] {

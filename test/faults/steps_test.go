@@ -125,7 +125,7 @@ func (s *steps) note(node, attempt, credential string, step Step) (visit, chan v
 		w.credential = credential
 	}
 	w.at[step] = s.clock.now()
-	if s.wants != step || step != StepBegin && w.credential == "" {
+	if s.wants != step || (step != StepBegin && w.credential == "") {
 		return visit{}, nil
 	}
 	trap := s.trap

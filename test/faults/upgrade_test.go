@@ -103,7 +103,7 @@ func newUpgrade(t *testing.T) *upgrade {
 	u.must(err)
 	t.Cleanup(func() { u.must(u.hub.close()) })
 	accepts := func(h http.Header) bool { // a node lists the tools without a token to learn which scopes the upstream asks for
-		return u.hub.as.Unexpired(h) || h.Get("Authorization") == "" && h.Get("Mcp-Method") == "tools/list"
+		return u.hub.as.Unexpired(h) || (h.Get("Authorization") == "" && h.Get("Mcp-Method") == "tools/list")
 	}
 	u.hub.mux.Handle("/mcp", &upstream{oracle: r.oracle, clock: r.clock, findings: r.Findings, accepts: accepts})
 	u.people, err = newPeople(r.Cluster, u.hub, upgradePeople)

@@ -84,7 +84,7 @@ func TestTwoUsersShareAConfinedHost(t *testing.T) {
 			time.Sleep(time.Second)
 			got, err = n.askWith(t.Context(), modern, server, tokens[user], tool, args)
 		}
-		if got = fmt.Sprint(got, " ", err); !strings.Contains(got, want) || want == "" && err != nil {
+		if got = fmt.Sprint(got, " ", err); !strings.Contains(got, want) || (want == "" && err != nil) {
 			t.Fatalf("%s/%s with %v returned to %s: %s; want %q", server, tool, args, user, got, want)
 		}
 		return got

@@ -83,7 +83,7 @@ func (s *tasksServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *tasksServer) answer(m tasksRequest, header http.Header) (map[string]any, *refusal) {
-	if name := header.Get("Mcp-Name"); header.Get("Mcp-Method") != m.Method || name != "" && name != m.Params.Name+m.Params.TaskID {
+	if name := header.Get("Mcp-Name"); header.Get("Mcp-Method") != m.Method || (name != "" && name != m.Params.Name+m.Params.TaskID) {
 		return nil, &refusal{Code: -32020, Message: "the header says something else"}
 	}
 	switch m.Method {

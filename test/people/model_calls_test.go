@@ -81,7 +81,7 @@ func (m *model) groupsOf(t *token, u *user) fact {
 		if g.members[u.record.id] {
 			names = append(names, g.name)
 		}
-		if g.wasContractors && (g.members[u.record.id] || slices.Contains(claimed, g.name)) || u.record.wasContractor {
+		if (g.wasContractors && (g.members[u.record.id] || slices.Contains(claimed, g.name))) || u.record.wasContractor {
 			formerNames = []string{contractor}
 		}
 	}
@@ -94,13 +94,13 @@ func (m *model) employeeTypeOf(t *token, u *user) fact {
 	if t.origin == presentedToken || t.origin == tradedToken {
 		first = t.claims.employeeType
 	}
-	unknown := second == "" && !u.hasSignedIn() || t.claims.employeeType == "" && m.isOutdated(t)
+	unknown := (second == "" && !u.hasSignedIn()) || (t.claims.employeeType == "" && m.isOutdated(t))
 	return fact{first: []string{first}, second: []string{second}, unknown: unknown}
 }
 
 func (m *model) addressOf(t *token, u *user) fact {
 	second := t.claims.domain
-	if (second == "" || second == u.stored.domain && !t.claims.isRenamed) && u.isProvisioned() {
+	if (second == "" || (second == u.stored.domain && !t.claims.isRenamed)) && u.isProvisioned() {
 		second = u.record.domain
 	}
 	second = cmp.Or(second, u.stored.domain)

@@ -153,7 +153,7 @@ func (at *tenant) purge() {
 	at.isPurged = true
 	at.groups, at.hadGroups = [2]group{}, false
 	for _, p := range at.people {
-		p.blocked = p.blocked || p.hasLeft && (!p.matchesOnlyByName() || p.hasStoredNames())
+		p.blocked = p.blocked || (p.hasLeft && (!p.matchesOnlyByName() || p.hasStoredNames()))
 		p.hasLeft = false
 		p.erase()
 	}

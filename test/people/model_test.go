@@ -175,4 +175,4 @@ func (p *person) isShutOut() bool   { return p.hasLeft || p.blocked || p.suspend
 func (u *user) id() string          { return "corp#" + u.subject }
 func (u *user) hasSignedIn() bool   { return !u.signedIn.IsZero() }
 func (u *user) isProvisioned() bool { return u.record.id != "" && u.subject == u.externalID() }
-func (t *token) isRevoked() bool    { return t.revoked || t.parent != nil && t.parent.isRevoked() }
+func (t *token) isRevoked() bool    { return t.revoked || (t.parent != nil && t.parent.isRevoked()) }

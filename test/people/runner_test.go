@@ -44,7 +44,7 @@ func (r runner) run(h history) (done history, found *difference) {
 		w.setUp()
 		for _, s := range h {
 			done = append(done, s)
-			if s.arguments["who"] != "" && (w.issuer == pruned || w.who(s).isUnspecified) || !s.run(w, s) {
+			if (s.arguments["who"] != "" && (w.issuer == pruned || w.who(s).isUnspecified)) || !s.run(w, s) {
 				done = done[:len(done)-1]
 				continue
 			}
@@ -76,7 +76,7 @@ func (r runner) compare(w *world) {
 			r.outcomes[upstream+" "+outcome]++
 		}
 		u := w.caller(t)
-		if t.isExpiring() || w.mayEscape(t) || t.user.isUnspecified && !t.isRevoked() {
+		if t.isExpiring() || w.mayEscape(t) || (t.user.isUnspecified && !t.isRevoked()) {
 			r.outcomes["not compared"]++
 			continue
 		}

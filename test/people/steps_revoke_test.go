@@ -77,7 +77,7 @@ func (w *world) revokeUser(s step) bool {
 
 func (w *world) revokeLogin(s step) bool {
 	u := w.who(s)
-	isAmbiguous := u.users["oid"].hasSignedIn() || !u.isProvisioned() && u.users["sub"].hasSignedIn()
+	isAmbiguous := u.users["oid"].hasSignedIn() || (!u.isProvisioned() && u.users["sub"].hasSignedIn())
 	if !u.record.active || isAmbiguous || w.newcomers[u.firstName()] > 0 {
 		return false
 	}

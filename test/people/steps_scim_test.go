@@ -20,7 +20,7 @@ func (w *world) provision(s step) bool {
 	if p.record.id == "" {
 		method, path = http.MethodPost, "Users"
 	}
-	if p.isUnspecified || w.issuer != rightPath && p.record.id == "" {
+	if p.isUnspecified || (w.issuer != rightPath && p.record.id == "") {
 		return false
 	}
 	r := w.scim(method, path, object{

@@ -100,7 +100,7 @@ func (w *world) approveEditor(s step) bool {
 
 func (w *world) refreshEditor(s step) bool {
 	old := w.latest(s, editorToken)
-	if old == nil || !old.isRevoked() && w.groupsOf(old, old.user).unknown { // the gateway may then ask for a sign-in
+	if old == nil || (!old.isRevoked() && w.groupsOf(old, old.user).unknown) { // the gateway may then ask for a sign-in
 		return false
 	}
 	success := !old.isRevoked() && time.Since(old.issued) < 30*day

@@ -58,7 +58,7 @@ func (onceValue) Type() string     { return "string" }
 // splitTarget reads UPSTREAM or UPSTREAM/TOOL.
 func splitTarget(text string) (upstream, tool string, err error) {
 	upstream, tool, hasTool := strings.Cut(toolname.Canonical(text), "/")
-	if upstream == "" || hasTool && tool == "" {
+	if upstream == "" || (hasTool && tool == "") {
 		return "", "", usagef("%q names no server or tool: write UPSTREAM or UPSTREAM/TOOL", text)
 	}
 	return upstream, tool, nil

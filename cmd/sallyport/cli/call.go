@@ -85,7 +85,7 @@ func (n *connection) findTool(c *cobra.Command, name string) (access profile.Acc
 	switch hasOwnNames := cmp.Or(endpointPath(access.Address), "/mcp") != "/mcp"; {
 	case nameErr != nil && !hasOwnNames && name != "find_tools" && name != "call_tool":
 		return access, "", "", nameErr
-	case nameErr == nil && (strings.HasPrefix(name, upstream+"/") || !hasOwnNames && !toolname.MayBeShortened(name)):
+	case nameErr == nil && (strings.HasPrefix(name, upstream+"/") || (!hasOwnNames && !toolname.MayBeShortened(name))):
 		return access, access.Origin + n.path, tool, err
 	}
 	return access, listEndpoint(access), name, err

@@ -152,7 +152,7 @@ func (n *connection) useLocalNode(kind crypto.TokenKind) {
 	if dir == "" {
 		return
 	}
-	if access, err := p.Resolve("", kind); err != nil || kind == crypto.AdminToken && access.Token.Empty() && n.tokenFile == "" {
+	if access, err := p.Resolve("", kind); err != nil || (kind == crypto.AdminToken && access.Token.Empty() && n.tokenFile == "") {
 		n.dataDir = dir
 	}
 }
@@ -228,7 +228,7 @@ func (n *connection) readDataDir(kind crypto.TokenKind) (profile.Access, error) 
 // trustNodeCertificate trusts the node's --tls-cert certificate and expects its DNS name, because it need not cover the local address.
 func (n *connection) trustNodeCertificate(access *profile.Access) error {
 	path, err := readSmallFile(filepath.Join(n.dataDir, certFile))
-	if errors.Is(err, fs.ErrNotExist) || err == nil && strings.TrimSpace(string(path)) == "" {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && strings.TrimSpace(string(path)) == "") {
 		return nil
 	}
 	if err != nil {

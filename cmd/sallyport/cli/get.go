@@ -47,7 +47,7 @@ are the lists that "token list", "credential list", "tool list" and "node list" 
 		}
 		resources = slices.DeleteFunc(resources, func(r manifest.Resource) bool {
 			agent, _ := r.(*manifest.Agent)
-			return !which.Matches(r.Head().Metadata.Labels) || orphaned && (agent == nil || agent.Status.OwnerLeft.IsZero())
+			return !which.Matches(r.Head().Metadata.Labels) || (orphaned && (agent == nil || agent.Status.OwnerLeft.IsZero()))
 		})
 		switch a.format {
 		case "yaml":

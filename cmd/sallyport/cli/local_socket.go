@@ -55,10 +55,10 @@ type socketTransport struct {
 func (t *socketTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !t.refused.Load() {
 		resp, err := t.network.RoundTrip(r)
-		if err != nil || resp.StatusCode != http.StatusUnauthorized && resp.StatusCode != http.StatusForbidden {
+		if err != nil || (resp.StatusCode != http.StatusUnauthorized && resp.StatusCode != http.StatusForbidden) {
 			return resp, err
 		}
-		if t.adminToken().Empty() || r.Body != nil && r.Body != http.NoBody && r.GetBody == nil {
+		if t.adminToken().Empty() || (r.Body != nil && r.Body != http.NoBody && r.GetBody == nil) {
 			return resp, nil
 		}
 		_ = resp.Body.Close()

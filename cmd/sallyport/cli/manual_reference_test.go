@@ -90,7 +90,7 @@ func commandReference() string {
 func flagTable(c, described *cobra.Command) string {
 	rows := ""
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if same := described.Flag(f.Name); f.Hidden || same != nil && same.Usage == f.Usage {
+		if same := described.Flag(f.Name); f.Hidden || (same != nil && same.Usage == f.Usage) {
 			return
 		}
 		value, usage := pflag.UnquoteUsage(f)

@@ -163,7 +163,7 @@ func TestClusterSurvivesAKilledNode_Long(t *testing.T) {
 		leads, others := leader(t, all)
 		killed := leads
 		for _, n := range others {
-			if n.id() == "e" && victim == "edge" || n.id() != "e" && victim == "follower" {
+			if (n.id() == "e" && victim == "edge") || (n.id() != "e" && victim == "follower") {
 				killed = n
 			}
 		}

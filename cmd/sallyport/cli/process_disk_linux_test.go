@@ -195,7 +195,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	n.calls(t, rt, first, "cannot be recorded")
 	var refused *client.Error
 	if _, err := admin.Put(within(t), agent("B", "r"), client.PutOptions{}); !errors.As(err, &refused) ||
-		refused.Status != http.StatusInsufficientStorage && refused.Status != http.StatusServiceUnavailable {
+		(refused.Status != http.StatusInsufficientStorage && refused.Status != http.StatusServiceUnavailable) {
 		t.Errorf("change on a full disk = %v, want 507 or 503", err)
 	}
 	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: second.ID}); err != nil {

@@ -74,7 +74,7 @@ func reportWritten(ctx context.Context, c *cobra.Command, node *client.Client, r
 			noteSharedAccount(ctx, c, node, item.Name)
 			return nil
 		}
-		if record := r.Record(); record.PerUser() || item.Outcome != wire.Created && !item.SecretChanged {
+		if record := r.Record(); record.PerUser() || (item.Outcome != wire.Created && !item.SecretChanged) {
 			return nil
 		}
 		switch tools, err := node.FetchTools(ctx, item.Name); {

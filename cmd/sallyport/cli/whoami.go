@@ -66,7 +66,7 @@ func callerOf(ctx context.Context, access profile.Access) (client.Caller, error)
 // endpointPath returns the path of address if it is an MCP endpoint, and otherwise "".
 func endpointPath(address string) string {
 	u, err := url.Parse(address)
-	if err != nil || u.Path != "/mcp" && !strings.HasPrefix(u.Path, "/mcp/") {
+	if err != nil || (u.Path != "/mcp" && !strings.HasPrefix(u.Path, "/mcp/")) {
 		return ""
 	}
 	return strings.TrimSuffix(u.EscapedPath(), "/")

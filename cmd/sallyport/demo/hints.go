@@ -170,7 +170,7 @@ func clientConfig(p location, key string, entry clientEntry) (string, error) {
 // quoted quotes a path for a POSIX shell, if necessary.
 func quoted(path string) string {
 	plain := func(r rune) bool {
-		return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("/._-+:", r)
+		return (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("/._-+:", r)
 	}
 	if strings.TrimFunc(path, plain) == "" {
 		return path

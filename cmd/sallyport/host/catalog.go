@@ -207,7 +207,7 @@ func (c *catalog) readList(p *process, method string, meta mcp.Object) {
 		}
 		c.pages[page{method, cursor}], c.bytes = m, c.bytes+len(m.Result)+len(m.Error)
 		failure := mcp.ObjectOrEmpty(m.Error)
-		c.hasFailure = c.hasFailure || m.Error != nil && string(failure.Get("code")) != fmt.Sprint(mcp.CodeMethodNotFound)
+		c.hasFailure = c.hasFailure || (m.Error != nil && string(failure.Get("code")) != fmt.Sprint(mcp.CodeMethodNotFound))
 		result := mcp.ObjectOrEmpty(m.Result)
 		if cursor, _ = result.Text("nextCursor"); c.bytes > maxCatalogBytes || len(c.pages) > maxPages {
 			return // the caller's own process serves further pages

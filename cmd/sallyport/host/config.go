@@ -134,7 +134,7 @@ func (c Config) problems() (all []problem) {
 func CheckURL(text string, allowHTTP bool) error {
 	u, err := url.Parse(text)
 	switch {
-	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" || u.User != nil || strings.ContainsAny(text, "?#"):
+	case err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || strings.ContainsAny(text, "?#"):
 		return errors.New("must be an http or https URL without a user or a query")
 	case u.Scheme == "http" && !allowHTTP && !loopback.IsURL(text):
 		return errors.New("must use https, unless it is a loopback address")

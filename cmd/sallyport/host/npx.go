@@ -63,7 +63,7 @@ func parseNPX(s Server) *npxCommand {
 		c.packages = rest[:1]
 	}
 	isLocal := func(spec string) bool { return strings.IndexAny(spec, "./~{") == 0 || strings.HasPrefix(spec, "file:") }
-	if _, err := exec.LookPath(rest[0]); !hasYes && (err == nil || s.Dir != "") || slices.ContainsFunc(c.packages, isLocal) {
+	if _, err := exec.LookPath(rest[0]); (!hasYes && (err == nil || s.Dir != "")) || slices.ContainsFunc(c.packages, isLocal) {
 		return nil
 	}
 	return c

@@ -41,7 +41,7 @@ func (g Gateway) name() string {
 
 // signsIn reports whether users can sign in with a client. A client that publishes no metadata document needs dynamic registration.
 func (g Gateway) signsIn(publishes bool) bool {
-	return g.TokenFile == "" && (g.Registration || g.Documents && publishes)
+	return g.TokenFile == "" && (g.Registration || (g.Documents && publishes))
 }
 
 // tokenNotes returns instructions for a client that sends a gateway token.

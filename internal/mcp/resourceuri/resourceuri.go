@@ -50,7 +50,7 @@ func (u URI) IsAllowed(rule func(form string) Verdict) bool {
 		return true
 	}
 	verdict := rule(u.normal)
-	return verdict == Allowed || verdict == Unmatched && strings.EqualFold(unescape(u.sent), unescape(u.normal))
+	return verdict == Allowed || (verdict == Unmatched && strings.EqualFold(unescape(u.sent), unescape(u.normal)))
 }
 
 func unescape(uri string) string {

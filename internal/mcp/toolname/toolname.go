@@ -41,7 +41,7 @@ func MayBeShortened(name string) bool {
 
 func shorten(full string, maxLength int) string {
 	plain := strings.Map(func(c rune) rune {
-		if c == '_' || c == '-' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
+		if c == '_' || c == '-' || ('0' <= c && c <= '9') || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') {
 			return c
 		}
 		return '_'
@@ -84,7 +84,7 @@ func IsPattern(name string) bool { return strings.Contains(name, "*") }
 func Selects(name, upstream, tool string) bool {
 	upstreamPattern, toolPattern, ok := Split(name)
 	return ok && Match(upstreamPattern, upstream) && (Match(toolPattern, tool) ||
-		MayBeShortened(toolPattern) && slices.Contains(Spellings(upstream, tool), upstream+ListSeparator+toolPattern))
+		(MayBeShortened(toolPattern) && slices.Contains(Spellings(upstream, tool), upstream+ListSeparator+toolPattern)))
 }
 
 // SelectsWithin is Selects for fields in which the upstream is optional. A tool's own name may contain / or __, so such a name selects the
@@ -105,7 +105,7 @@ func Lookup[V any](byName map[string]V, upstream, tool string) V {
 	best, bestRank := tool, -1
 	if _, exact := byName[tool]; !exact {
 		for name := range byName {
-			if rank := specificity(name, upstream, tool); rank > bestRank || rank == bestRank && rank >= 0 && name < best {
+			if rank := specificity(name, upstream, tool); rank > bestRank || (rank == bestRank && rank >= 0 && name < best) {
 				best, bestRank = name, rank
 			}
 		}

@@ -25,7 +25,7 @@ func (p *Provider) ServeAuthorize(w http.ResponseWriter, r *http.Request) {
 	c, err := p.client(q.Get("client_id"))
 	if err != nil || c.RedirectURI != q.Get("redirect_uri") || q.Get("response_type") != "code" || q.Get("state") == "" ||
 		q.Get("code_challenge") == "" || q.Get("code_challenge_method") != "S256" ||
-		p.openID && (q.Get("nonce") == "" || !slices.Contains(strings.Fields(q.Get("scope")), "openid")) {
+		(p.openID && (q.Get("nonce") == "" || !slices.Contains(strings.Fields(q.Get("scope")), "openid"))) {
 		http.Error(w, fmt.Sprintf("invalid authorization request %s: %v", r.URL.RawQuery, err), http.StatusBadRequest)
 		return
 	}

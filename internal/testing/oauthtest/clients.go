@@ -29,7 +29,7 @@ func (p *Provider) register(w http.ResponseWriter, r *http.Request) {
 	err := json.NewDecoder(r.Body).Decode(&in)
 	p.Lock()
 	defer p.Unlock()
-	isOffered := slices.Contains(p.Methods, in.Method) || p.Methods == nil && in.Method == secretBasic
+	isOffered := slices.Contains(p.Methods, in.Method) || (p.Methods == nil && in.Method == secretBasic)
 	if err != nil || len(in.RedirectURIs) != 1 || in.ApplicationType == "" || !isOffered || !slices.Contains(in.GrantTypes, "refresh_token") {
 		WriteError(w, http.StatusBadRequest, "invalid_client_metadata")
 		return

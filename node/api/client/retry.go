@@ -58,7 +58,7 @@ func isPermanent(err error) bool {
 	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, isNotTLS := errors.AsType[tls.RecordHeaderError](err)
 	lookup, isLookup := errors.AsType[*net.DNSError](err)
-	return isUntrusted || isNotTLS || isLookup && lookup.IsNotFound
+	return isUntrusted || isNotTLS || (isLookup && lookup.IsNotFound)
 }
 
 // notSentError matches ErrNotSent, and keeps the text of its cause.

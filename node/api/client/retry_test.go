@@ -54,7 +54,7 @@ func TestOnlyUnsentRequestsAreRetried(t *testing.T) {
 				network := &test.network
 				archive := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("the whole archive")), nil }
 				_, err := New("https://gateway.example", crypto.Secret{}, RetryUnsent(network)).Restore(t.Context(), archive, nil, false)
-				if (err == nil) != (test.wantErr == "") || err != nil && !strings.Contains(err.Error(), test.wantErr) {
+				if (err == nil) != (test.wantErr == "") || (err != nil && !strings.Contains(err.Error(), test.wantErr)) {
 					t.Errorf("got the error %v, want %q", err, test.wantErr)
 				}
 				if got, want := errors.Is(err, ErrNotSent), err != nil && !network.connected; got != want {

@@ -33,7 +33,7 @@ func (s *IdentityProviderSpec) validateAdmins(p *Problems) {
 	check := func(entry string) string {
 		prefix, id, _ := strings.Cut(entry, ":")
 		switch prefix += ":"; {
-		case id == "" || prefix != raftfsm.AdminUser && prefix != raftfsm.AdminGroup:
+		case id == "" || (prefix != raftfsm.AdminUser && prefix != raftfsm.AdminGroup):
 			return "is neither a user nor a group: write user:SUBJECT or group:ID"
 		case prefix == raftfsm.AdminGroup && s.Claims.Groups == "" && !s.Provisioning.Token.Given():
 			return "is a group, but the identity provider reports no groups: set spec.claims.groups or spec.provisioning"

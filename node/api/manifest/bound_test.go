@@ -121,7 +121,7 @@ func TestADailyCapIsPositiveAndNamesItsTool(t *testing.T) {
 		if err == nil && len(documents[0].Resource.Validate()) > 0 {
 			err = documents[0].Resource.Validate()
 		}
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", spec, err, want)
 		}
 	}

@@ -60,7 +60,7 @@ func (s *UpstreamSpec) validateGrant(p *Problems) {
 		validate(c, s, p)
 	}
 	for field, value := range reflect.ValueOf(*c).Fields() {
-		if value.IsZero() || (value.Kind() == reflect.Slice || value.Kind() == reflect.Map) && value.Len() == 0 {
+		if value.IsZero() || ((value.Kind() == reflect.Slice || value.Kind() == reflect.Map) && value.Len() == 0) {
 			continue
 		}
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")

@@ -79,7 +79,7 @@ func checkPrivateKey(key crypto.Secret, algorithm string) error {
 	if len(fits) == 0 {
 		return errors.New("has an unsupported key type: use RSA, P-256, P-384, P-521 or Ed25519")
 	}
-	if len(fits) > 0 && algorithm == "" || slices.Contains(fits, algorithm) {
+	if (len(fits) > 0 && algorithm == "") || slices.Contains(fits, algorithm) {
 		return nil
 	}
 	return fmt.Errorf("cannot sign with algorithm %s: use %s", algorithm, strings.Join(fits, ", "))

@@ -197,7 +197,7 @@ func validateApprover(at, name string, p *Problems) {
 func validateArguments(at string, arguments map[string]Argument, p *Problems) {
 	for _, name := range slices.Sorted(maps.Keys(arguments)) {
 		a := arguments[name]
-		if name == "" || a.Min.text+a.Max.text+a.Like == "" && len(a.In) == 0 {
+		if name == "" || (a.Min.text+a.Max.text+a.Like == "" && len(a.In) == 0) {
 			p.add(at+"/"+name, "has no constraint: give min, max, in or like")
 		}
 		if (a.Min.isDecimal() || a.Max.isDecimal()) && !(a.Min.fitsDecimal() && a.Max.fitsDecimal()) {

@@ -153,7 +153,7 @@ func (t *Text) UnmarshalJSONFrom(in *jsontext.Decoder) error {
 	if err != nil {
 		return err
 	}
-	if stored || from != nil && from.Vault != nil {
+	if stored || (from != nil && from.Vault != nil) {
 		return errors.New(`is not a secret field: give the value inline or as {valueFrom: {file: PATH}}`)
 	}
 	*t = Text{from: from}

@@ -37,7 +37,7 @@ func MayNameAgent(t *raftfsm.Team, name string) bool {
 
 // UnlistedCallers returns the problem of a team's stored policy or role that names a caller outside spec.callers, or nil.
 func UnlistedCallers(v raftfsm.View, t *raftfsm.Team, r Resource) Problems {
-	if head := r.Head(); head.Kind != KindPolicy && head.Kind != KindRole || !Controls(v, t, head.Kind, head.Metadata.Name) {
+	if head := r.Head(); (head.Kind != KindPolicy && head.Kind != KindRole) || !Controls(v, t, head.Kind, head.Metadata.Name) {
 		return nil
 	}
 	if len(DocumentFits(withAnyCaller(t), r)) > 0 {

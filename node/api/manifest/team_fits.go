@@ -88,7 +88,7 @@ func Fits[R any](t *raftfsm.Team, record *R) Problems {
 		}
 		// Otherwise the upstream would name the server to which the gateway sends token requests.
 		isCode, isClient := r.Grant == raftfsm.GrantAuthorizationCode, r.Grant == raftfsm.GrantClientCredentials
-		if r.Issuer == "" && (isCode && r.AuthorizeURL == "" || isClient && r.TokenURL == "") {
+		if r.Issuer == "" && ((isCode && r.AuthorizeURL == "") || (isClient && r.TokenURL == "")) {
 			p.addMisfit("/spec/credential/issuer", "is missing", "name an authorization server from spec.issuers of team "+t.Name)
 		}
 	}
@@ -102,7 +102,7 @@ func TeamGrants() []raftfsm.Grant {
 
 func fieldsFit(t *raftfsm.Team, parent string, record reflect.Value) Problems {
 	for field, value := range record.Fields() {
-		if value.IsZero() || (value.Kind() == reflect.Slice || value.Kind() == reflect.Map) && value.Len() == 0 {
+		if value.IsZero() || ((value.Kind() == reflect.Slice || value.Kind() == reflect.Map) && value.Len() == 0) {
 			continue
 		}
 		if p := valueFits(t, documentPointer(parent, record.Type(), field.Name), field.Tag.Get("team"), value); p != nil {
@@ -197,7 +197,7 @@ func CoversURL(patterns []string, address string) bool {
 	}
 	return slices.ContainsFunc(patterns, func(text string) bool {
 		pattern, err := url.Parse(text)
-		if err != nil || pattern.Path != "" && pattern.Path != "/" && pattern.EscapedPath() != u.EscapedPath() {
+		if err != nil || (pattern.Path != "" && pattern.Path != "/" && pattern.EscapedPath() != u.EscapedPath()) {
 			return false
 		}
 		// Only a DNS name can match a wildcard: the zone of an IPv6 address can also end in the domain.

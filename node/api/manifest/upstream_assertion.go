@@ -22,7 +22,7 @@ func (a *AssertionSpec) validate(at string, p *Problems) {
 		return
 	}
 	for i, claim := range a.Claims {
-		if claim != claimEmail && claim != claimGroups || slices.Contains(a.Claims[:i], claim) {
+		if (claim != claimEmail && claim != claimGroups) || slices.Contains(a.Claims[:i], claim) {
 			p.add(fmt.Sprintf("%s/claims/%d", at, i), "%q is listed twice, or is not an optional claim: use email or groups", claim)
 		}
 	}
@@ -52,7 +52,7 @@ func assertionOf(r raftfsm.Assertion, isImplied bool) *AssertionSpec {
 	if r.Groups {
 		a.Claims = append(a.Claims, claimGroups)
 	}
-	if !r.Enabled || isImplied && len(a.Claims) == 0 {
+	if !r.Enabled || (isImplied && len(a.Claims) == 0) {
 		return nil
 	}
 	return a

@@ -35,7 +35,7 @@ func TestListingIsValidatedAndStored(t *testing.T) {
 		u.Kind = KindUpstream
 		u.Metadata.Name = "ledger"
 		p := u.Validate()
-		if (len(p) == 0) != (test.refused == "") || len(p) > 0 && p[0].Pointer != "/spec/listing/"+test.refused {
+		if (len(p) == 0) != (test.refused == "") || (len(p) > 0 && p[0].Pointer != "/spec/listing/"+test.refused) {
 			t.Errorf("%+v has the problems %v, want the field %q refused", test.listing, p, test.refused)
 		}
 		record := u.Record()

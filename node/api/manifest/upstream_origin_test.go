@@ -41,7 +41,7 @@ func TestHeadersEndpointsAndExchangesAreValidated(t *testing.T) {
 			t.Fatal(err)
 		}
 		problems := u.Validate()
-		if len(problems) != min(len(want), 1) || want != "" && !strings.Contains(problems.Error(), want) {
+		if len(problems) != min(len(want), 1) || (want != "" && !strings.Contains(problems.Error(), want)) {
 			t.Errorf("%s: got %q, want %q", credential, problems, want)
 		}
 	}

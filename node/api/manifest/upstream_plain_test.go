@@ -33,7 +33,7 @@ func TestPlainHeadersAreValidated(t *testing.T) {
 		}
 		var p Problems
 		s.validatePlainHeaders(&p)
-		if (len(p) == 0) != (test.want == "") || len(p) > 0 && !strings.Contains(p[0].Message, test.want) {
+		if (len(p) == 0) != (test.want == "") || (len(p) > 0 && !strings.Contains(p[0].Message, test.want)) {
 			t.Errorf("header %q: got the problems %v, want %q", test.name, p, test.want)
 		}
 	}

@@ -279,7 +279,7 @@ func TestCertificateMustMatchPrivateKey(t *testing.T) {
 			c.ClientSecret, c.Certificate = Secret{}, certificate
 			test.change(c)
 		}).Validate()
-		if !strings.Contains(problems.Error(), test.want) || test.want == "" && len(problems) > 0 {
+		if !strings.Contains(problems.Error(), test.want) || (test.want == "" && len(problems) > 0) {
 			t.Errorf("%s: got %q, want %q", name, problems, test.want)
 		}
 	}

@@ -78,7 +78,7 @@ func (p Party) holders() []string {
 // standIn returns a subject that has only the party's own permits and those of everybody like it. It lets a preview say something about a
 // group without known members, and to a team, which must not learn the facts about a user.
 func (in Inspector) standIn(p Party, hostedDomain string) *subject {
-	if p.Agent != "" || p.User != "" && in.Team == nil {
+	if p.Agent != "" || (p.User != "" && in.Team == nil) {
 		return in.subject(p.Grantee)
 	}
 	s := &subject{request: policy.NewRequest(&raftfsm.Agent{Roles: []string{p.Role}}, in.Now)}

@@ -149,7 +149,7 @@ func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
 	s := in.subject(g)
 	report := AccessReport{Items: []*UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesOn(s))}
 	for u := range in.View.Upstreams() {
-		if u.Name <= p.After || only != "" && u.Name != only {
+		if u.Name <= p.After || (only != "" && u.Name != only) {
 			continue
 		}
 		if a := in.access(s, u, true); len(a.Tools)+len(a.Others) > 0 {

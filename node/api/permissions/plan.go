@@ -70,12 +70,12 @@ type itemTest func(id string, isTool bool) bool
 func (t target) covers(id string, isTool bool) bool {
 	upstream, name, _ := strings.Cut(id, "/")
 	matches := func(pattern string) bool { return toolname.Match(pattern, name) }
-	return upstream == t.upstream && (isTool && slices.ContainsFunc(t.tools, matches) || !isTool && t.others != nil)
+	return upstream == t.upstream && ((isTool && slices.ContainsFunc(t.tools, matches)) || (!isTool && t.others != nil))
 }
 
 // equals is the itemTest for entries that the target has literally.
 func (t target) equals(id string, isTool bool) bool {
-	return isTool && slices.Contains(t.ids(t.tools), id) || !isTool && slices.Contains(t.ids(t.others), id)
+	return (isTool && slices.Contains(t.ids(t.tools), id)) || (!isTool && slices.Contains(t.ids(t.others), id))
 }
 
 // cut replaces a rule by up to two: one in which its other callers keep everything, and one in which the holders keep the other items.

@@ -97,7 +97,7 @@ func (c *comparison) assumeApprovalEnds() {
 
 // grantees lists those who must be examined. A rule for one caller changes nothing for others, but they may bypass its approval.
 func (c *comparison) grantees() (all []Grantee) {
-	if c.party.Agent != "" || c.party.User != "" && c.before.Team == nil {
+	if c.party.Agent != "" || (c.party.User != "" && c.before.Team == nil) {
 		all = []Grantee{c.party.Grantee}
 	}
 	if c.party.IsSingle() && !c.requiresApproval() {
@@ -260,8 +260,8 @@ func (c *comparison) describeLimits() {
 func (c *comparison) describeOtherRules() {
 	var names []string
 	for _, s := range c.after.Policies.StatementsOn(c.upstream.Name) {
-		isRelevant := s.Effect == policy.EffectForbid && c.grant != nil ||
-			s.Effect == policy.EffectPermit && (c.grant == nil || c.requiresApproval() && !slices.Contains(c.policies(), s.Policy))
+		isRelevant := (s.Effect == policy.EffectForbid && c.grant != nil) ||
+			(s.Effect == policy.EffectPermit && (c.grant == nil || (c.requiresApproval() && !slices.Contains(c.policies(), s.Policy))))
 		if isRelevant && !strings.HasPrefix(s.Holder, "agent ") && (s.End.IsZero() || s.End.After(c.after.Now)) {
 			names = append(names, s.Policy)
 		}

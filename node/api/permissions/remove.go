@@ -76,10 +76,10 @@ func (in Inspector) withoutPermits(w Withdrawal, who Party, keepApprovals bool) 
 	p := Plan{Method: MethodOnly, party: who, target: w.target()}
 	statements := in.Policies.StatementsOn(w.Upstream)
 	isKept := func(r manifest.Rule) bool {
-		return keepApprovals && r.Approval != nil || w.Rule != "" && digestOf(r) != w.Rule
+		return (keepApprovals && r.Approval != nil) || (w.Rule != "" && digestOf(r) != w.Rule)
 	}
 	for stored := range in.View.Policies() {
-		if stored.Shadow || w.Policy != "" && w.Policy != stored.Name || !in.mayEdit(manifest.KindPolicy, stored.Name) {
+		if stored.Shadow || (w.Policy != "" && w.Policy != stored.Name) || !in.mayEdit(manifest.KindPolicy, stored.Name) {
 			continue
 		}
 		if len(stored.Rules) > 0 || w.Rule != "" {
@@ -120,7 +120,7 @@ func (p *Plan) removeRules(stored *raftfsm.Policy, isKept func(manifest.Rule) bo
 func (p *Plan) removeStatements(stored *raftfsm.Policy, statements []policy.WrittenClause) (err error) {
 	var positions []int
 	for _, c := range statements {
-		isCovered := p.target.covers(c.Scope, false) || c.IsOfTools && p.target.covers(c.Scope, true)
+		isCovered := p.target.covers(c.Scope, false) || (c.IsOfTools && p.target.covers(c.Scope, true))
 		if c.Policy == stored.Name && c.Effect == policy.EffectPermit && slices.Contains(p.party.holders(), c.Holder) && isCovered {
 			positions = append(positions, c.Statement)
 		}

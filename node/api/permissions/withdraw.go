@@ -70,7 +70,7 @@ func (in Inspector) Plan(w Withdrawal) (Plan, error) {
 			}
 		}
 	}
-	if w.Method == MethodForbid || w.Method == "" && slices.ContainsFunc(plan.removed, w.isExceededBy) {
+	if w.Method == MethodForbid || (w.Method == "" && slices.ContainsFunc(plan.removed, w.isExceededBy)) {
 		exception, _ := in.exception(w)
 		return Plan{Method: MethodForbid, party: plan.party, Put: []*manifest.Policy{exception}, removed: []string{w.Target()}}, nil
 	}
@@ -80,7 +80,7 @@ func (in Inspector) Plan(w Withdrawal) (Plan, error) {
 // isExceededBy reports whether a pattern covers more than the withdrawal asks for.
 func (w Withdrawal) isExceededBy(pattern string) bool {
 	upstream, name, _ := toolname.Split(pattern)
-	return upstream != w.Upstream || w.Tool != "" && toolname.IsPattern(name)
+	return upstream != w.Upstream || (w.Tool != "" && toolname.IsPattern(name))
 }
 
 func (p *Plan) edit(w Withdrawal, stored *raftfsm.Policy, permits []policy.Clause) (err error) {

@@ -44,7 +44,7 @@ func (c *checker) checkTeamAdmins(admins []string) {
 func (c *checker) adminGroup(p *raftfsm.IdentityProvider, qualifier, entry string) string {
 	id, isGroup := strings.CutPrefix(entry, raftfsm.AdminGroup)
 	_, isExternalID := c.view.GroupByExternalID(p.Name, id)
-	if g, ok := c.view.Group(id); !isGroup || isExternalID || ok && g.IdP == p.Name {
+	if g, ok := c.view.Group(id); !isGroup || isExternalID || (ok && g.IdP == p.Name) {
 		return ""
 	}
 	problem := qualifier + entry + " gives nobody an admin role, because "

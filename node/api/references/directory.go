@@ -24,7 +24,7 @@ func (x *index) directoryOf(p *raftfsm.IdentityProvider) *directory {
 			continue
 		}
 		d.hasSignIns = d.hasSignIns || u.LoginTime != 0 || len(u.Groups) > 0
-		d.hasUnblockedSignIns = d.hasUnblockedSignIns || u.LoginTime != 0 && !u.HasOwnBlock()
+		d.hasUnblockedSignIns = d.hasUnblockedSignIns || (u.LoginTime != 0 && !u.HasOwnBlock())
 		if p.GroupsClaim == "" {
 			continue
 		}

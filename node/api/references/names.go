@@ -86,7 +86,7 @@ func (c *checker) reportName(pointer, name, problem string) {
 
 // addWarning adds a warning about the resource that is being checked, unless its message is empty.
 func (c *checker) addWarning(w Warning) {
-	if w.Message == "" || c.mustStop() || w.IsNote && c.noted >= maxWarnings {
+	if w.Message == "" || c.mustStop() || (w.IsNote && c.noted >= maxWarnings) {
 		return
 	}
 	if w.IsNote {

@@ -58,7 +58,7 @@ func (c *checker) checkDeniedPeople(at string, rule manifest.Rule) {
 	for i, name := range rule.Roles {
 		c.checkForbiddenRole(fmt.Sprint(at, "/roles/", i), "", name)
 		role, ok := c.view.Role(name)
-		hasGroups = hasGroups || ok && len(role.Groups) > 0
+		hasGroups = hasGroups || (ok && len(role.Groups) > 0)
 	}
 	if hasGroups {
 		c.noteForAuthor(at, "also denies the provider's users whose groups, or whose membership in this one, are unverified")
@@ -168,7 +168,7 @@ func (x *index) usersMeantBy(id string, isForTeam bool) (ids []string, isCertain
 func (x *index) isKnownUser(id string) bool {
 	_, hasSCIMUser := x.view.SCIMUserOf(id)
 	u, ok := x.view.User(id)
-	return hasSCIMUser || ok && u.LoginTime != 0
+	return hasSCIMUser || (ok && u.LoginTime != 0)
 }
 
 // looksLikeAddress does not depend on who has the address. With a spec.claims.user, addresses may well be ids.

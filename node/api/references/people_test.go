@@ -104,7 +104,7 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 		case slices.Contains(Check(t.Context(), after), found[0]):
 			severity = risk
 		}
-		if severity != c.severity || len(found) > 1 || len(found) == 1 && !strings.Contains(found[0].Message, c.text) {
+		if severity != c.severity || len(found) > 1 || (len(found) == 1 && !strings.Contains(found[0].Message, c.text)) {
 			t.Errorf("%s: got %v as %q, want %q as %q", name, found, severity, c.text, c.severity)
 		}
 	}

@@ -106,7 +106,7 @@ func (x *index) keepsNamesOf(before raftfsm.View) bool {
 		}
 	}
 	for r := range before.Roles() {
-		if problem := c.approver(r.Name); c.role(r.Name) != "" || problem != "" && problem != old.approver(r.Name) {
+		if problem := c.approver(r.Name); c.role(r.Name) != "" || (problem != "" && problem != old.approver(r.Name)) {
 			return false
 		}
 	}

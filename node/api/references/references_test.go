@@ -172,7 +172,7 @@ func TestAChangeSaysWhichToolsItCouldNotCheck(t *testing.T) {
 		before := state.Read()
 		after := apply(t, state, &raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "r", Tools: []string{tool}}})
 		got := OfChange(t.Context(), before, after, func(manifest.Kind, string) bool { return true })
-		if len(got) != want || want > 0 && !got[0].IsNote {
+		if len(got) != want || (want > 0 && !got[0].IsNote) {
 			t.Errorf("%s: got %v, want %d notes", tool, got, want)
 		}
 	}

@@ -113,7 +113,7 @@ func RetireBackupKey(voters []BackupKey, node string) *RetiredBackupKey {
 // IsShared reports whether the same --key still opens new backups.
 func (r RetiredBackupKey) IsShared() bool {
 	return slices.ContainsFunc(r.Remaining, func(k BackupKey) bool {
-		return r.KEK != "" && k.KEK == r.KEK || r.Service != "" && k.Service == r.Service
+		return (r.KEK != "" && k.KEK == r.KEK) || (r.Service != "" && k.Service == r.Service)
 	})
 }
 

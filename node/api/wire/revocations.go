@@ -77,5 +77,5 @@ const PathRevocationProgress = PathRevocations + "/{id}/progress"
 
 // Settled reports whether the revocation is final: superseded, or committed with every node either confirmed or no longer serving.
 func (r RevocationAnswer) Settled() bool {
-	return r.State == revocation.StateSuperseded || r.State == revocation.StateCommitted && (len(r.Missing) == 0 || r.Stopped)
+	return r.State == revocation.StateSuperseded || (r.State == revocation.StateCommitted && (len(r.Missing) == 0 || r.Stopped))
 }

@@ -39,7 +39,7 @@ func (l *Log) peersFor(f audit.Filter) (ids []string, missing audit.MissingError
 	missing = audit.MissingError{}
 	for _, m := range l.cluster.Members() {
 		switch id := m.Record.ID; {
-		case id == l.node || f.Node != "" && f.Node != id:
+		case id == l.node || (f.Node != "" && f.Node != id):
 		case m.Health == "left":
 			missing[id] = errors.New("the node has stopped")
 		case m.Record.Level < raftfsm.OldestLevel: // it would ignore parts of the filter

@@ -238,7 +238,7 @@ func FuzzParseDestinations(f *testing.F) {
 	f.Fuzz(func(t *testing.T, list string) {
 		all, _ := parseDestinations(list)
 		for _, d := range all {
-			if strings.Contains(d.name, "?") || d.url.User != nil && strings.Contains(d.name, "//"+d.url.User.String()+"@") {
+			if strings.Contains(d.name, "?") || (d.url.User != nil && strings.Contains(d.name, "//"+d.url.User.String()+"@")) {
 				t.Errorf("the name %q of %q may reveal a secret", d.name, d.text)
 			}
 		}

@@ -53,7 +53,7 @@ func newSyslog(u *url.URL, node string, log *slog.Logger) (*syslog, error) {
 	}
 	query := u.Query()
 	for name := range query {
-		if s.scheme != "tls" || name != "ca" && name != "cert" && name != "key" {
+		if s.scheme != "tls" || (name != "ca" && name != "cert" && name != "key") {
 			log.Warn("the audit export ignores a parameter: only syslog+tls has parameters, which are ca, cert and key", "parameter", name)
 			query.Del(name)
 		}

@@ -83,7 +83,7 @@ func BenchmarkTenMillionRecords(b *testing.B) {
 					for _, f := range r.Series {
 						sum.Add(&f)
 					}
-					if err != nil || p.Name == "30d" && sum.Allowed != calls {
+					if err != nil || (p.Name == "30d" && sum.Allowed != calls) {
 						b.Fatalf("the totals have %d calls (error %v), want %d", sum.Allowed, err, calls)
 					}
 				}

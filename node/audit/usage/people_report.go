@@ -38,7 +38,7 @@ func (s *state) reportPeople(r *Report, q *Query, ring int, groupsOf GroupsOf) {
 	rows := groupSet{}
 	for key, u := range s.People.Users {
 		id := unescape(key)
-		if len(u.Cells[ring]) == 0 || q.Filter.User != "" && q.Filter.User != id {
+		if len(u.Cells[ring]) == 0 || (q.Filter.User != "" && q.Filter.User != id) {
 			continue
 		}
 		groups, known := []string(nil), true

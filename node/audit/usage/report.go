@@ -100,7 +100,7 @@ func (t *Totals) Report(ctx context.Context, q Query) (Report, error) {
 				}
 			}
 			isFolded := named && slices.Contains(names[:], other)
-			r.Incomplete = r.Incomplete || mayMatch && (!matches || isFolded)
+			r.Incomplete = r.Incomplete || (mayMatch && (!matches || isFolded))
 			if matches {
 				r.Series[i].Add(cell)
 			}

@@ -178,7 +178,7 @@ func decode(data []byte) (*state, error) {
 
 // save writes the file, unless the rest of the disk is reserved for Raft and revocations.
 func (t *Totals) save() error {
-	if t.saved == t.state.Position && !t.peopleChanged || t.log.Low != nil && t.log.Low() {
+	if (t.saved == t.state.Position && !t.peopleChanged) || (t.log.Low != nil && t.log.Low()) {
 		return nil
 	}
 	if _, err := t.log.Head(); err != nil { // a power failure must not take records from the log that the file counts

@@ -43,7 +43,7 @@ func (c comparison) differs(ctx context.Context, list string) (differs bool) {
 			differs = differs || isRefiltered || isRenewed
 		}
 	}
-	return differs || isAnnounced && !hasListedHere
+	return differs || (isAnnounced && !hasListedHere)
 }
 
 // refilter applies the present configuration to a cell's list.
@@ -143,7 +143,7 @@ func (c comparison) adopt(cell *catalog.Cell, list *content.List) (differs bool)
 		items.Listing = sha256.Sum256(fmt.Appendf(items.Listing[:], "%q", lacked))
 		items.Certainty = catalog.Incomplete
 	}
-	differs = cell.Certainty == catalog.Ambiguous || cell.Certainty != catalog.Unknown && items.Listing != cell.Listing
+	differs = cell.Certainty == catalog.Ambiguous || (cell.Certainty != catalog.Unknown && items.Listing != cell.Listing)
 	if cell.Certainty == catalog.Unknown || cell.Certainty == catalog.Guessed {
 		items.Certainty = catalog.Guessed
 	}

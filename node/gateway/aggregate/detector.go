@@ -136,7 +136,7 @@ func (d *detector) compareOffered(offered content.Digest) map[string]bool {
 		cell := offeredCell(list+"/list", offered)
 		earlier := d.row.Get(cell.Slot)
 		isServedOtherwise := earlier.Certainty != catalog.Unknown && earlier.Listing != offered
-		differs[list] = isServedOtherwise && d.row.Replace(earlier, cell) || offered != d.offered
+		differs[list] = (isServedOtherwise && d.row.Replace(earlier, cell)) || offered != d.offered
 	}
 	d.offered = offered
 	return differs
@@ -159,7 +159,7 @@ func (d *detector) newsOf(t target, watched *heard, list string) news {
 // watchAccounts wakes the detector when the user connects or loses an account, or signs in again.
 func (d *detector) watchAccounts(ctx context.Context) {
 	user := d.req.Caller.UserID()
-	if user == "" || d.accounts != nil && !d.accounts.Fired() {
+	if user == "" || (d.accounts != nil && !d.accounts.Fired()) {
 		return
 	}
 	watch := d.state.Read().WatchAccounts(user)

@@ -162,7 +162,7 @@ func (p *mergedPage) serve(got loaded) *content.Listing {
 		Items: itemsOf(got.target, method, got.list, listing),
 		Basis: catalog.Basis{AsOf: got.asOf, Source: got.source.Present, Stamp: r.stamp(got.Upstream)},
 	}
-	cell.IsOutdated = got.err != nil || got.list != nil && !r.isWhole(got.Upstream, method, got.list)
+	cell.IsOutdated = got.err != nil || (got.list != nil && !r.isWhole(got.Upstream, method, got.list))
 	r.catalog.Clients.NoteServed(p.client, cell)
 	return listing
 }

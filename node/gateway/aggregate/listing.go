@@ -104,7 +104,7 @@ func (r reader) build(u *raftfsm.Upstream, method string, list *content.List) *c
 // mayBeginTasks reports whether the client can have a call run as a task. In stateless MCP that is the upstream's decision. Otherwise the
 // client must ask for it, which is impossible through call_tool and before MCP 2025-11-25.
 func mayBeginTasks(req *pipeline.Request) bool {
-	return req.Client.Era == "modern" || req.Client.Version >= mcp.Version20251125 && !usesSearch(req)
+	return req.Client.Era == "modern" || (req.Client.Version >= mcp.Version20251125 && !usesSearch(req))
 }
 
 // itemsOf describes a listing for a client's row.

@@ -111,7 +111,7 @@ func (r reader) standIn(d *demand, err error) loaded {
 	}
 	d.query.Source = r.source(u, d.sharing)
 	status := r.catalog.Entries.Status(d.query)
-	if !errors.Is(err, errSlow) && !pipeline.IsOutage(err) || !r.mayUseEntry(d.target, d.query.Key.Method) {
+	if (!errors.Is(err, errSlow) && !pipeline.IsOutage(err)) || !r.mayUseEntry(d.target, d.query.Key.Method) {
 		status.MayStandIn = false
 	}
 	return r.lastGood(d, status, err)

@@ -66,8 +66,8 @@ func (s scope) find(kind toolset.Kind, u *raftfsm.Upstream, name string) (entry 
 		return entry, s.covers(u)
 	}
 	entry, isIncluded = toolset.Find(s.set, kind, u, name)
-	isNeeded := kind == toolset.Tool && u.PerUser() && name == pipeline.ConnectTool(u) ||
-		kind == toolset.Resource && strings.HasPrefix(name, prefix.ViewScheme)
+	isNeeded := (kind == toolset.Tool && u.PerUser() && name == pipeline.ConnectTool(u)) ||
+		(kind == toolset.Resource && strings.HasPrefix(name, prefix.ViewScheme))
 	return entry, (isIncluded || isNeeded) && s.covers(u)
 }
 
@@ -115,7 +115,7 @@ func selectionVersion(view raftfsm.View, req *pipeline.Request) (version string)
 // unknownUpstreams reports the names in ?upstreams= that the caller cannot use, so that a typo does not look like an empty server.
 func (a *Aggregate) unknownUpstreams(req *pipeline.Request) (missing mcp.Object) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(req.Scope.Upstreams))) {
-		if u, ok := a.state.Read().Upstream(name); !ok || !a.filters.Policies.MayUse(req, u) && a.filters.Policies.UnknownFacts(req, u) == "" {
+		if u, ok := a.state.Read().Upstream(name); !ok || (!a.filters.Policies.MayUse(req, u) && a.filters.Policies.UnknownFacts(req, u) == "") {
 			missing = append(missing, unavailable(name, pipeline.NoUpstream(name)))
 		}
 	}

@@ -47,7 +47,7 @@ const (
 )
 
 func usesSearch(req *pipeline.Request) bool {
-	return req.Scope.Tools == "search" || req.Scope.Tools == "" && req.Caller.Agent.SearchTools
+	return req.Scope.Tools == "search" || (req.Scope.Tools == "" && req.Caller.Agent.SearchTools)
 }
 
 func isSearchTool(req *pipeline.Request, tool string) bool {

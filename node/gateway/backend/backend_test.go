@@ -23,7 +23,7 @@ func TestBreakerOpensOnFailuresToConnectAndTriesOneRequestAtATime(t *testing.T) 
 	refused := errors.New("connection refused")
 	wantAllowed := func(step string, want bool) {
 		t.Helper()
-		if err := b.allow(key, now); (err == nil) != want || err != nil && !errors.Is(err, refused) {
+		if err := b.allow(key, now); (err == nil) != want || (err != nil && !errors.Is(err, refused)) {
 			t.Fatalf("%s: allow returned %v, want allowed = %v", step, err, want)
 		}
 	}

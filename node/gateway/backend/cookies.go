@@ -66,7 +66,7 @@ func mergeCookies(header string, lines []string) string {
 		if cookie.Quoted {
 			pair = cookie.Name + `="` + cookie.Value + `"`
 		}
-		if cookie.MaxAge < 0 || cookie.MaxAge == 0 && !cookie.Expires.IsZero() && cookie.Expires.Before(time.Now()) {
+		if cookie.MaxAge < 0 || (cookie.MaxAge == 0 && !cookie.Expires.IsZero() && cookie.Expires.Before(time.Now())) {
 			pair = ""
 		}
 		if i := indexOfCookie(pairs, cookie.Name); i >= 0 {

@@ -139,7 +139,7 @@ func (c *Client) probe(ctx context.Context, p *permit.Permit) (probed, error) {
 
 func isUnauthorized(err error) bool {
 	e, ok := errors.AsType[*pipeline.Error](err)
-	return ok && e.Connect != nil || errors.Is(err, pipeline.ErrCredentialRefused) && !errors.As(err, new(*noResponseError)) ||
+	return (ok && e.Connect != nil) || (errors.Is(err, pipeline.ErrCredentialRefused) && !errors.As(err, new(*noResponseError))) ||
 		errors.Is(err, pipeline.ErrCredentialWanted)
 }
 

@@ -113,7 +113,7 @@ func (q *noticeQueue) add(n notice) {
 	q.waiting = append(q.waiting, n)
 	q.bytes += len(n.body)
 	q.total.Add(int64(len(n.body)))
-	for len(q.waiting) > maxNotices || len(q.waiting) > 1 && q.bytes > q.maxBytes() {
+	for len(q.waiting) > maxNotices || (len(q.waiting) > 1 && q.bytes > q.maxBytes()) {
 		i := q.oldest(methodLog)
 		if i < 0 {
 			i = max(q.oldest(methodProgress), 0)
@@ -130,7 +130,7 @@ func (q *noticeQueue) oldest(method string) int {
 func (q *noticeQueue) take(o *outlet) []byte {
 	i := slices.IndexFunc(q.waiting, func(n notice) bool {
 		mayOvertakeRequest := n.method == methodCancelled && len(o.requests) > 0
-		return !mayOvertakeRequest && (n.only == o || n.only == nil && o.takesNotices)
+		return !mayOvertakeRequest && (n.only == o || (n.only == nil && o.takesNotices))
 	})
 	if i < 0 {
 		return nil

@@ -67,7 +67,7 @@ func (r *router) placeLocked(request *upstreamRequest) bool {
 		return true
 	}
 	// A client without a session is asked only during a call, and only roots make sense in a later, unrelated call.
-	if len(r.held) >= MaxInputRequests || !r.session.hasOneClient() && request.method != methodListRoots {
+	if len(r.held) >= MaxInputRequests || (!r.session.hasOneClient() && request.method != methodListRoots) {
 		return false
 	}
 	r.held = append(r.held, request)
@@ -107,7 +107,7 @@ func (r *router) declineIfUnclaimed(request *upstreamRequest) {
 		var isOverdue bool
 		task.Locked(&r.mu, func() {
 			i = slices.Index(r.held, request)
-			isOverdue = i >= 0 && (now.Sub(since) >= maxHeld || len(r.exchanges) > 0 && now.Sub(r.exchanges[0].began) >= maxBlocked)
+			isOverdue = i >= 0 && (now.Sub(since) >= maxHeld || (len(r.exchanges) > 0 && now.Sub(r.exchanges[0].began) >= maxBlocked))
 			if isOverdue {
 				r.held = slices.Delete(r.held, i, i+1)
 			}

@@ -29,7 +29,8 @@ func (s *Session) needsKeeper(req *pipeline.Request) bool {
 	case req.IsShared && s.key.Account != "" && s.client.habits.get(s.key).isQuiet():
 		return false
 	}
-	return mcp.AcceptsAnyRequest(req.Capabilities()) || s.settling.awaitsChange() || req.IsAboutItem() && req.Message.Meta.ProgressToken != nil
+	return mcp.AcceptsAnyRequest(req.Capabilities()) || s.settling.awaitsChange() ||
+		(req.IsAboutItem() && req.Message.Meta.ProgressToken != nil)
 }
 
 // keepOpen makes sure that the stream is being read. The keeper outlasts the request, so it gets its own permit, derived from p.
@@ -78,7 +79,7 @@ func (s *sessionStream) isKeptLocked(p *permit.Permit) bool {
 		return false
 	}
 	kept, caller := s.keeper.permit.Request().Caller.Expires, p.Request().Caller.Expires
-	return kept.IsZero() || !caller.IsZero() && !caller.After(kept)
+	return kept.IsZero() || (!caller.IsZero() && !caller.After(kept))
 }
 
 func (s *sessionStream) dismissKeeperLocked() {

@@ -41,7 +41,7 @@ func (o opener) Failed(error) (othersMayTry bool) {
 // IsPassive implements session.Opener. A client of /mcp opens its streams again with each access token, whether or not it is in use.
 func (o opener) IsPassive() bool {
 	req := o.permit.Request()
-	return req.IsForAggregate() && req.IsStream() || req.IsBackgroundList() && !req.IsShared
+	return (req.IsForAggregate() && req.IsStream()) || (req.IsBackgroundList() && !req.IsShared)
 }
 
 // refusedHandshakeError carries the upstream's reason for refusing a handshake to all requests that wait in the pool for that session.

@@ -223,7 +223,7 @@ func (r *StallReader) Read(p []byte) (int, error) {
 // IsReply reports whether m is the response to the request with this id. An error with a null id counts too: a server sends that if it
 // could not read the id.
 func IsReply(m *mcp.Message, id jsontext.Value) bool {
-	return m.Kind == mcp.Response && (mcp.SameID(id, m.ID) || m.Error != nil && string(m.ID) == "null")
+	return m.Kind == mcp.Response && (mcp.SameID(id, m.ID) || (m.Error != nil && string(m.ID) == "null"))
 }
 
 // Ask sends one of the gateway's own requests and returns the response message. It skips everything that precedes the response.

@@ -139,7 +139,7 @@ func (b *Budget) isWantedLocked(u *usage) bool {
 	}
 	hasOverdraft := b.overdrawn != nil && b.overdrawn.owner == u
 	for _, h := range b.queue {
-		if hasOverdraft || u.used > 0 && h.owner.used <= u.used {
+		if hasOverdraft || (u.used > 0 && h.owner.used <= u.used) {
 			return true
 		}
 	}

@@ -241,7 +241,7 @@ func TestAStreamIsChargedForThePresentEventOnly(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if used := b.Stats().Used; len(e.Data) < Small && used > 0 || len(e.Data) >= Small && used < 2*int64(len(e.Data)) {
+		if used := b.Stats().Used; (len(e.Data) < Small && used > 0) || (len(e.Data) >= Small && used < 2*int64(len(e.Data))) {
 			t.Errorf("event %d has %d bytes and holds %d", i, len(e.Data), used)
 		}
 	}

@@ -134,7 +134,7 @@ func (all *Entries) sweep(exists func(upstream string) bool, isUsed map[content.
 	defer all.mu.Unlock()
 	now := all.changes.Now()
 	all.byKey.DeleteFunc(func(key Key, e *entry) bool {
-		isOld := e.running == nil && now > e.keepUntil || !exists(key.Upstream)
+		isOld := (e.running == nil && now > e.keepUntil) || !exists(key.Upstream)
 		if !isOld {
 			isUsed[e.list] = true
 		}

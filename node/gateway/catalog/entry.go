@@ -149,7 +149,7 @@ func (e *entry) isNewEnough(q Query, now Moment) bool {
 	case q.Cause != ForClient, now < e.times.Expires:
 		return true
 	}
-	isRenewed := e.renewed >= q.RenewedAfter || q.Known != content.Digest{} && q.Known != e.list
+	isRenewed := e.renewed >= q.RenewedAfter || (q.Known != content.Digest{} && q.Known != e.list)
 	return isRenewed && e.times.AsOf > q.After && now.Sub(e.times.Arrived) < q.MaxAge
 }
 
@@ -198,7 +198,7 @@ func (e *entry) finish(f *Fetch, cause Cause) {
 
 func (e *entry) succeed(f *Fetch, cause Cause) {
 	p := &e.pauses[cause]
-	if f.AsOf.Sub(p.until) > calmTime || cause == AfterAnnouncement && f.List.Digest != e.list {
+	if f.AsOf.Sub(p.until) > calmTime || (cause == AfterAnnouncement && f.List.Digest != e.list) {
 		p.count = 0
 	}
 	p.lengthen(f.Arrived, minPause)

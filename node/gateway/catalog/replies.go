@@ -129,7 +129,7 @@ func (r *Replies) Get(view raftfsm.View, req *pipeline.Request, cursor string) (
 	}
 	page, ok := r.store.Page(list.page)
 	isShared := req.AcceptsListFrom(list.began) && (!list.isBackground || req.IsBackgroundList())
-	if !ok || ttl <= 0 && !isShared {
+	if !ok || (ttl <= 0 && !isShared) {
 		return nil, nil, false
 	}
 	return mcp.ObjectOrEmpty(list.rest).Set("ttlMs", strconv.AppendInt(nil, max(ttl.Milliseconds(), 0), 10)), page, true

@@ -62,7 +62,7 @@ type Basis struct {
 
 // orElse returns the cell for a client that may have either c's items or later's. It is Ambiguous if the two are known to differ.
 func (c Cell) orElse(later Cell) Cell {
-	if c.Certainty == Unknown || c.Certainty == Incomplete || c.Certainty != Ambiguous && c.Listing == later.Listing {
+	if c.Certainty == Unknown || c.Certainty == Incomplete || (c.Certainty != Ambiguous && c.Listing == later.Listing) {
 		return later
 	}
 	c.Certainty = Ambiguous

@@ -204,7 +204,7 @@ func (e *Engine) Run(ctx context.Context, selected Selection, call *Call) (outco
 		case s.AllowOnError && isOutage(v.failure):
 			name += " (onError: allow)"
 		case refusal != nil:
-			if outcome.Refusal == nil || outcome.Refusal.Failure != nil && refusal.Failure == nil { // a denial makes a retry pointless
+			if outcome.Refusal == nil || (outcome.Refusal.Failure != nil && refusal.Failure == nil) { // a denial makes a retry pointless
 				outcome.Refusal = refusal
 			}
 		case v.Decision == ask:

@@ -125,7 +125,7 @@ func TestOnlyAClearDecisionCounts(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t, raftfsm.Check{AllowOnError: allowOnError})
 				f.status, f.body = c.status, c.body
-				got, passes := f.run(t.Context(), `{}`), c.note == "allow" || allowOnError && c.isOutage
+				got, passes := f.run(t.Context(), `{}`), c.note == "allow" || (allowOnError && c.isOutage)
 				if (got.Refusal == nil) != passes || !strings.Contains(got.Notes[0], ": "+c.note) {
 					t.Errorf("%s, onError allow %v: got %+v, want passing = %v and the note %q", name, allowOnError, got, passes, c.note)
 				}

@@ -113,7 +113,7 @@ func parseVerdict(text []byte) (v verdict, _ error) {
 		return v, nil
 	}
 	isComplete := err == nil && len(bytes.TrimSpace(text[in.InputOffset():])) == 0
-	if !isComplete || decisions != 1 || v.Decision != allow && v.Decision != ask {
+	if !isComplete || decisions != 1 || (v.Decision != allow && v.Decision != ask) {
 		return verdict{}, errors.New(`the service's response is not a JSON object with "decision": "allow", "deny" or "ask"`)
 	}
 	return v, nil

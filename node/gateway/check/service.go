@@ -179,7 +179,7 @@ func (e *Engine) Conditions() (all []health.Condition) {
 }
 
 func (s *service) consequence(failure error) string {
-	if s.Shadow || s.AllowOnError && isOutage(failure) {
+	if s.Shadow || (s.AllowOnError && isOutage(failure)) {
 		return "calls pass unchecked"
 	}
 	return "calls are denied"

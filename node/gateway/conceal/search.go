@@ -102,7 +102,7 @@ func (s *search) learnBackslashes(secret []byte) {
 }
 
 func isAlphanumeric(c byte) bool {
-	return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
+	return ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z')
 }
 
 // span is the byte range of a secret in a text.
@@ -291,8 +291,8 @@ func (p *pass) secretAt(at int) (end int, open bool) {
 	begins := false
 	for _, head := range p.heads {
 		n, known := match(text, head)
-		begins = begins || n > 0 && known == len(head)
-		open = open || p.more && n > 0 && known < len(head)
+		begins = begins || (n > 0 && known == len(head))
+		open = open || (p.more && n > 0 && known < len(head))
 	}
 	if !begins {
 		return 0, open

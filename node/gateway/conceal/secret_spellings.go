@@ -84,7 +84,7 @@ func isFieldSeparator(c rune) bool {
 
 // isWordSeparator is false for the characters that most API keys and tokens consist of (token68 in RFC 9110, section 11.2).
 func isWordSeparator(c rune) bool {
-	return c > unicode.MaxASCII || !isAlphanumeric(byte(c)) && !strings.ContainsRune("-._~+/", c)
+	return c > unicode.MaxASCII || (!isAlphanumeric(byte(c)) && !strings.ContainsRune("-._~+/", c))
 }
 
 func isWord(text string) bool { return !strings.ContainsFunc(text, isWordSeparator) }

@@ -149,7 +149,7 @@ func CheckEra(h http.Header, m *mcp.Message) (modern bool, err error) {
 	// Join repeated headers, which yields an unknown version and so a refusal. Otherwise the upstream might use a different value than the
 	// gateway.
 	version := strings.TrimSpace(strings.Join(h[mcp.HeaderVersion], ", "))
-	if mcp.LooksModern(version) || m != nil && m.Meta.ProtocolVersion != "" {
+	if mcp.LooksModern(version) || (m != nil && m.Meta.ProtocolVersion != "") {
 		return true, checkModern(h, m, version)
 	}
 	switch {

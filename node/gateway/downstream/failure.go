@@ -72,7 +72,7 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 // message that could not be parsed gets a JSON-RPC error with a null id.
 func needsProblemDocument(req *pipeline.Request, e *pipeline.Error) bool {
 	isUnparsed := req.Message == nil && req.HTTPMethod == http.MethodPost && e.HTTPStatus == http.StatusBadRequest
-	return e.Problem != "" || !req.WantsResponse() && !isUnparsed && e.Data == nil
+	return e.Problem != "" || (!req.WantsResponse() && !isUnparsed && e.Data == nil)
 }
 
 // problemOf returns the HTTP status and problem type for a failure. It derives them from the JSON-RPC code if the client sent no request

@@ -47,7 +47,7 @@ func (m *Metadata) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	issuer, resource := m.issuer(), strings.TrimPrefix(r.URL.Path, PathMetadata)
 	path := strings.TrimSuffix(resource, "/")
-	if issuer == "" || path != "" && !authserver.IsEndpoint(m.State.Read(), path) {
+	if issuer == "" || (path != "" && !authserver.IsEndpoint(m.State.Read(), path)) {
 		http.Error(w, "there is no such resource, or no identity provider is configured for it", http.StatusNotFound)
 		return
 	}

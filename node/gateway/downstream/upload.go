@@ -64,7 +64,7 @@ func (s *uploadSource) setDeadline(deadline time.Time) {
 // drain discards the rest of a refused body. net/http would close an HTTP/1.1 connection instead, and a client that reads only after it has
 // written everything would see a reset in place of the response. A client that awaits 100 Continue has sent nothing.
 func (s *uploadSource) drain() {
-	if s.request.ProtoMajor != 1 || !s.wasRead && s.request.Header.Get("Expect") != "" {
+	if s.request.ProtoMajor != 1 || (!s.wasRead && s.request.Header.Get("Expect") != "") {
 		return
 	}
 	if _, err := io.CopyN(io.Discard, s.request.Body, maxBody+1); err == io.EOF {

@@ -320,7 +320,7 @@ func (w *Writer) writeEventLocked(event []byte, compress, flush bool) error {
 	w.keepAlive.Stop()
 	w.isLarge = len(event) >= budget.Small
 	for len(event) > pipeline.BodyChunk {
-		if err := w.writePartLocked(event[:pipeline.BodyChunk], compress, false); err != nil || w.guarded != nil && w.guarded.Err() != nil {
+		if err := w.writePartLocked(event[:pipeline.BodyChunk], compress, false); err != nil || (w.guarded != nil && w.guarded.Err() != nil) {
 			w.state = partial
 			return cmp.Or(err, pipeline.ErrClientGone)
 		}

@@ -44,7 +44,7 @@ func (f *Filter) trimResult(result jsontext.Value) (trimmed jsontext.Value) {
 	}
 	members := mcp.ObjectOrEmpty(result)
 	kind, _ := members.Text("resultType")
-	if members.Get(mcp.MemberState) == nil || mayAsk && f.FromModern && kind == "input_required" {
+	if members.Get(mcp.MemberState) == nil || (mayAsk && f.FromModern && kind == "input_required") {
 		return trimmed
 	}
 	return members.Set(mcp.MemberState, nil).JSON()

@@ -55,7 +55,7 @@ func (f *Filter) withViewDomain(text jsontext.Value) jsontext.Value {
 	// Some servers choose the domain by the User-Agent, and so give the gateway the one for another host. Merged lists are shared by
 	// clients, so they cannot depend on that header.
 	isForClaude := !f.req.Subrequest && strings.HasPrefix(f.req.Client.Header.Get("User-Agent"), claudeUserAgent)
-	if !hasDomain || !isForClaude && !strings.HasSuffix(domain, claudeDomain) {
+	if !hasDomain || (!isForClaude && !strings.HasSuffix(domain, claudeDomain)) {
 		return text
 	}
 	return item.Set("_meta", meta.Set("ui", view.Set("domain", f.claudeViewDomain()).JSON()).JSON()).JSON()

@@ -40,7 +40,7 @@ func (s approvalStep) await(ctx context.Context, id string) error {
 		if a, ok = view.Approval(id); ok { // otherwise this node has not applied the request yet
 			status, awaited = approval.StatusOf(view, a, time.Now()), approval.Awaited(a)
 		}
-		if status != approval.Pending || wait.Err() != nil || slices.Contains(awaited, policy.ApproverUser) && s.req.ConfirmAction != "accept" {
+		if status != approval.Pending || wait.Err() != nil || (slices.Contains(awaited, policy.ApproverUser) && s.req.ConfirmAction != "accept") {
 			break
 		}
 		if isFirst {

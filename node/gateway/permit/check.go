@@ -72,7 +72,7 @@ func clientPayload(req *pipeline.Request) (payload check.Payload, hasPayload boo
 		return payload, payload.Input != nil
 	}
 	// An extension method has no arguments member either.
-	if m.Item() == "" && !req.IsTaskRequest() && !req.Is("tools/call") || req.Is("completion/complete") {
+	if (m.Item() == "" && !req.IsTaskRequest() && !req.Is("tools/call")) || req.Is("completion/complete") {
 		payload.Arguments = m.Params()
 	} else {
 		payload.Arguments, payload.Other = m.Arguments, m.OtherParams()

@@ -229,7 +229,7 @@ const minAWSSessionAge = 10 * time.Second
 
 // AWSRefusal returns the type of the error with which AWS has refused a signed request, or "", and whether to try a new session.
 func (t *Attempt) AWSRefusal(resp *http.Response) (errorType string, shouldRenew bool) {
-	if t.credential.AWS == nil || resp.StatusCode != http.StatusForbidden && resp.StatusCode != http.StatusUnauthorized {
+	if t.credential.AWS == nil || (resp.StatusCode != http.StatusForbidden && resp.StatusCode != http.StatusUnauthorized) {
 		return "", false
 	}
 	errorType = cloud.AWSErrorType(resp.Header)

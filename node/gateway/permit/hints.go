@@ -29,7 +29,7 @@ func (p *Policies) mayUseTask(req *pipeline.Request, task pipeline.Task) bool {
 // NeedsHints reports whether the decision on a tool call, or on a request about its task, depends on the tool's annotations. isListed
 // says whether this node has them.
 func (p *Policies) NeedsHints(req *pipeline.Request) (isNeeded, isListed bool) {
-	if !req.Is("tools/call") && !req.IsTaskRequest() || req.IsConnectTool() ||
+	if (!req.Is("tools/call") && !req.IsTaskRequest()) || req.IsConnectTool() ||
 		!p.Decider.ReadsHints(req.Policies, req.Upstream.Name) {
 		return false, false
 	}

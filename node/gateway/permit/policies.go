@@ -149,7 +149,7 @@ func (p *Policies) recheck(req *pipeline.Request) error {
 	}
 	// End the stream if the user's sign-in has lapsed (Paused) since it began. If it had lapsed from the start, the stream does not reach the
 	// upstream and only waits for a new sign-in, so it may continue.
-	if current.Caller.Paused && !req.Caller.Paused || !hasItems && !p.permitsAnything(current, req.Upstream) {
+	if (current.Caller.Paused && !req.Caller.Paused) || (!hasItems && !p.permitsAnything(current, req.Upstream)) {
 		return access.ErrNotPermitted
 	}
 	return nil

@@ -15,7 +15,7 @@ const unknownFactsAdvice = "have the user sign in again, or ask an operator to c
 // UnknownFacts returns an explanation if the policies for an upstream depend on a fact about the user that is not known.
 // Otherwise it returns "". For a request to /mcp it checks all upstreams that the URL selects.
 func (p *Policies) UnknownFacts(req *pipeline.Request, u *raftfsm.Upstream) string {
-	if req.Caller.GroupsUnknown == "" && req.Caller.Unknown == nil || tokenRestriction(req, u) != "" {
+	if (req.Caller.GroupsUnknown == "" && req.Caller.Unknown == nil) || tokenRestriction(req, u) != "" {
 		return ""
 	}
 	if u.Name != "" {

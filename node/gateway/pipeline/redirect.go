@@ -37,7 +37,7 @@ var (
 )
 
 func isLoginPage(target *url.URL) bool {
-	return loginParameter.MatchString(target.RawQuery) || loginWord.MatchString(target.Host+target.Path) && !mcpPath.MatchString(target.Path)
+	return loginParameter.MatchString(target.RawQuery) || (loginWord.MatchString(target.Host+target.Path) && !mcpPath.MatchString(target.Path))
 }
 
 // forCaller returns the error that the request's caller may see. Only an administrator is told the host, which may be private.

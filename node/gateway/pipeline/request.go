@@ -255,7 +255,7 @@ func (r *Request) IsStream() bool {
 // IsTaskRequest reports whether the request reads, updates or cancels an existing task. tasks/list is deliberately not supported: it would
 // show the tasks of other callers who share the credential.
 func (r *Request) IsTaskRequest() bool {
-	return r.Is("tasks/get") || r.Is("tasks/cancel") || r.Modern && r.Is("tasks/update") || !r.Modern && r.Is("tasks/result")
+	return r.Is("tasks/get") || r.Is("tasks/cancel") || (r.Modern && r.Is("tasks/update")) || (!r.Modern && r.Is("tasks/result"))
 }
 
 // ConnectTool returns the name of the tool that tells a user where to connect an account at an upstream.
@@ -297,7 +297,7 @@ func (r *Request) RedactionQuery() redaction.Call {
 	q := redaction.Call{
 		Agent: r.Caller.Agent.Name, User: r.Caller.UserID(), Facts: r.Caller.Facts, Upstream: r.Upstream.Name,
 		// A session's GET stream can carry messages about any tool, so the redactions of all tools apply to it.
-		AnyTool: r.Message == nil || r.Message.Kind == mcp.Response || r.IsStream() && r.Client.Era == "legacy",
+		AnyTool: r.Message == nil || r.Message.Kind == mcp.Response || (r.IsStream() && r.Client.Era == "legacy"),
 	}
 	if r.WantsResponse() && !r.IsStream() { // a stream follows the current redactions, as it follows the current policies
 		q.Version = r.Redactions

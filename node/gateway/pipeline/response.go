@@ -366,7 +366,7 @@ func (w *BodyWriter) Write(p []byte) (n int, err error) {
 
 // Buffered implements budget.Consumer. The bytes that are held back before a reply is streamed do not count.
 func (w *BodyWriter) Buffered() int {
-	if w.inParts || !w.asked && w.out.RewriteReply == nil {
+	if w.inParts || (!w.asked && w.out.RewriteReply == nil) {
 		return 0
 	}
 	return len(w.held)

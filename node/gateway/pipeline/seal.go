@@ -297,7 +297,7 @@ func (s Sealer) OpenTask(req *Request, handle string) (Task, error) {
 
 // WithTasks decrypts the task ids in the request's message, and returns a copy of the request with Tasks filled in.
 func (s Sealer) WithTasks(req *Request) (*Request, error) {
-	if req.Message == nil || !req.IsTaskRequest() && len(req.Message.TaskIDs) == 0 {
+	if req.Message == nil || (!req.IsTaskRequest() && len(req.Message.TaskIDs) == 0) {
 		return req, nil
 	}
 	handles := req.Message.TaskIDs

@@ -28,7 +28,7 @@ func (w *Watch) IsOpen() bool { return w != nil && w.isOpen.Load() }
 
 // IsForAggregate reports whether the request is a subrequest, from this node or from another.
 func (r *Request) IsForAggregate() bool {
-	return r.Subrequest || r.Client.IsForwarded && r.Header.Get(HeaderEra) != ""
+	return r.Subrequest || (r.Client.IsForwarded && r.Header.Get(HeaderEra) != "")
 }
 
 // IsBackgroundList reports whether /mcp makes the request only to compare a list, without a client that waits for it.

@@ -44,7 +44,7 @@ func FuzzNamesAndURIs(f *testing.F) {
 		}
 		prefixed := Name("crm", name)
 		upstream, rest, _ := SplitName(prefixed)
-		if upstream != "crm" || len(prefixed) > 44 || rest != name && !toolname.MayBeShortened(prefixed) {
+		if upstream != "crm" || len(prefixed) > 44 || (rest != name && !toolname.MayBeShortened(prefixed)) {
 			t.Errorf("the name %q became %q, want a short name that leads back to it", name, prefixed)
 		}
 	})

@@ -47,7 +47,7 @@ func (p *Proxy) checkParamHeaders(req *pipeline.Request) error {
 // learnParamHeaders fetches the definition of an unknown tool if the call's Mcp-Param headers must be checked or rewritten, and then checks
 // them.
 func (p permitted) learnParamHeaders(ctx context.Context, req *pipeline.Request) error {
-	if !req.Modern || !req.Is("tools/call") || !req.ArgumentsChanged && !hasParamHeaders(req.Header) {
+	if !req.Modern || !req.Is("tools/call") || (!req.ArgumentsChanged && !hasParamHeaders(req.Header)) {
 		return nil
 	}
 	p.learnTool(ctx, req)

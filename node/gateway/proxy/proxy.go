@@ -114,7 +114,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 // markShared decides whether a request runs in a list session. A client's own session begins with its first call or subscription, and
 // answers its lists from then on.
 func (p *Proxy) markShared(req *pipeline.Request) *pipeline.Request {
-	isWatcher := req.Watch != nil && (catalog.IsCacheable(req) || req.Is("subscriptions/listen") && backend.CanShare(req.Message))
+	isWatcher := req.Watch != nil && (catalog.IsCacheable(req) || (req.Is("subscriptions/listen") && backend.CanShare(req.Message)))
 	if !isWatcher && (!req.IsForAggregate() || !catalog.IsCacheable(req) || p.backend.HasOwnSession(req)) {
 		return req
 	}
@@ -149,7 +149,7 @@ func (p *Proxy) foreseeRefusal(ctx context.Context, req *pipeline.Request, out *
 	_, isResumed := p.filters.Sealer.Continues(req)
 	var err error
 	switch {
-	case !req.Modern && (req.UsesGatewaySession() || areErasKnown && !eras.Legacy):
+	case !req.Modern && (req.UsesGatewaySession() || (areErasKnown && !eras.Legacy)):
 		err = downstream.RequireLocalSession(req)
 	case req.Modern && areErasKnown && !eras.Modern && !req.Message.HasState:
 		err = downstream.RequireCapabilities(req)
@@ -241,7 +241,7 @@ func (p permitted) listForAggregate(ctx context.Context, req *pipeline.Request, 
 	if err != nil && pipeline.IsOutageStatus(p.permit.LastStatus()) {
 		return pipeline.Outage{Err: err}
 	}
-	if out.Outcome.Status == pipeline.RPCError || err != nil && ctx.Err() == nil && !pipeline.IsOutage(err) {
+	if out.Outcome.Status == pipeline.RPCError || (err != nil && ctx.Err() == nil && !pipeline.IsOutage(err)) {
 		f := p.filters.For(req, nil, nil)
 		f.ForgetList()
 	}
@@ -298,7 +298,7 @@ func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) er
 		}
 		message, err := f.Parse(e.Data)
 		switch {
-		case err != nil && (e.HTTPStatus != 0 || in.awaited != nil && e.IsMessage() && mcp.LooksLikeResponse(e.Data)):
+		case err != nil && (e.HTTPStatus != 0 || (in.awaited != nil && e.IsMessage() && mcp.LooksLikeResponse(e.Data))):
 			return fmt.Errorf("%w: %w", mcp.ErrReply, err)
 		case err != nil || !e.IsMessage():
 			message, e.Type = filter.Message{}, ""

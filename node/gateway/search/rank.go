@@ -126,7 +126,7 @@ func (q *query) score(x *Index) []float32 {
 		}
 		server += best
 		for _, part := range x.name {
-			if word := terms[0].word; part == word || len(word) >= minPrefix && strings.HasPrefix(part, word) {
+			if word := terms[0].word; part == word || (len(word) >= minPrefix && strings.HasPrefix(part, word)) {
 				named += upstreamNameBonus / float32(len(x.name))
 			}
 		}

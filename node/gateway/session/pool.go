@@ -201,7 +201,7 @@ func (p *Pool[S]) reserve(key pipeline.Identity, isPassive bool) (_ *entry[S], m
 		p.leaveIdle(e)
 		return e, false
 	}
-	isFull := len(p.entries) >= maxSessions || key.Caller != "" && p.countOf(key.Caller) >= maxSessionsEach
+	isFull := len(p.entries) >= maxSessions || (key.Caller != "" && p.countOf(key.Caller) >= maxSessionsEach)
 	if isFull && !p.evictOne(key.Caller) {
 		p.limit.noteRefusal()
 		return nil, false
@@ -293,7 +293,7 @@ func (p *Pool[S]) Release(s S) {
 func (p *Pool[S]) release(e *entry[S]) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.entries[e.key] == e || e.isRetired && p.retired[e.session] == e {
+	if p.entries[e.key] == e || (e.isRetired && p.retired[e.session] == e) {
 		p.releaseLocked(e)
 	}
 }

@@ -202,7 +202,7 @@ func readUse(message []byte) (use usage, err error) {
 		}
 		n, size := binary.Uvarint(rest[8:])
 		switch {
-		case size <= 0 || n > 1<<31 || n > 0 && trailer != nil:
+		case size <= 0 || n > 1<<31 || (n > 0 && trailer != nil):
 			return use, errMalformedReport
 		case n > 0:
 			use.calls[binary.BigEndian.Uint64(rest)] = uint32(n)

@@ -154,7 +154,7 @@ func (t *Reporter) takeDue(last map[string]time.Time) (due []*report, left bool)
 	defer t.mu.Unlock()
 	maps.DeleteFunc(last, func(_ string, at time.Time) bool { return time.Since(at) > minInterval })
 	for name, r := range t.waiting {
-		if at, soon := last[name]; !soon || r.isAwaited && time.Since(at) >= awaitedInterval {
+		if at, soon := last[name]; !soon || (r.isAwaited && time.Since(at) >= awaitedInterval) {
 			due = append(due, r)
 			t.sending[name] = r
 			t.waiting[name] = r.next
@@ -243,8 +243,8 @@ func (t *Reporter) commit(ctx context.Context, from cluster.Peer, r report) (str
 	}
 	var changed []string
 	for _, tool := range r.Tools {
-		if known, ok := view.Tool(r.Upstream, tool.Name); ok && string(known.Digest) != string(tool.Digest) ||
-			!ok && view.IsPinClosed(r.Upstream) {
+		if known, ok := view.Tool(r.Upstream, tool.Name); (ok && string(known.Digest) != string(tool.Digest)) ||
+			(!ok && view.IsPinClosed(r.Upstream)) {
 			changed = append(changed, tool.Name)
 		}
 	}

@@ -46,7 +46,7 @@ func TestRoleOf(t *testing.T) {
 				&raftfsm.PutMembers{Group: "g1", Add: []string{"a1"}},
 			)
 			role, err := RoleOf(s.Read(), "corp#ada", now)
-			if c.want == "owner" && role != c.want || c.want != "owner" && (role != "" || !strings.Contains(fmt.Sprint(err), c.want)) {
+			if (c.want == "owner" && role != c.want) || (c.want != "owner" && (role != "" || !strings.Contains(fmt.Sprint(err), c.want))) {
 				t.Errorf("got %q, %v, want %q", role, err, c.want)
 			}
 			pushed := s.Read().With(&raftfsm.PendingSubjects{{Kind: raftfsm.RevokeUser, ID: "corp#ada"}: {}})

@@ -97,7 +97,7 @@ func activeUser(v raftfsm.View, id string) (*raftfsm.User, bool) {
 // isMember reports whether an entry of the form in raftfsm.Admins names the user or one of their groups.
 func isMember(entry string, u *raftfsm.User, groups []string) bool {
 	id, isGroup := strings.CutPrefix(entry, raftfsm.AdminGroup)
-	return entry == raftfsm.AdminUser+u.Subject || isGroup && slices.Contains(groups, id)
+	return entry == raftfsm.AdminUser+u.Subject || (isGroup && slices.Contains(groups, id))
 }
 
 // signInAge is the maximum age of a browser session that confirms an admin sign-in. It is short because the session cookie is valid for a

@@ -184,7 +184,7 @@ func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reas
 func (s *Server) activate(ctx context.Context, who match, active bool, at time.Time, asideUntil int64) error {
 	for who.scimUser != "" {
 		scimUser, ok := s.config.Store.Read().SCIMUser(who.scimUser)
-		if !ok || scimUser.Active == active || active && !at.After(time.UnixMilli(scimUser.ModifyTime)) {
+		if !ok || scimUser.Active == active || (active && !at.After(time.UnixMilli(scimUser.ModifyTime))) {
 			return nil
 		}
 		next := *scimUser

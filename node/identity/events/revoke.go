@@ -89,7 +89,7 @@ func (s *Server) revoke(w http.ResponseWriter, r *http.Request, p *raftfsm.Ident
 // seen reports whether a user has an account or a gateway token, or has ever signed in or made a call.
 func (s *Server) seen(ctx context.Context, who match) bool {
 	view := s.config.Store.Read()
-	if u, ok := view.User(who.user); who.scimUser != "" || ok && u.LoginTime != 0 {
+	if u, ok := view.User(who.user); who.scimUser != "" || (ok && u.LoginTime != 0) {
 		return true
 	}
 	return view.HasGatewayTokenFor(who.user) || s.config.Called(ctx, who.user)

@@ -114,7 +114,7 @@ func parseSubject(raw jsontext.Value) (id subject, err error) {
 func find(view raftfsm.View, p *raftfsm.IdentityProvider, id subject) ([]match, error) {
 	switch id.Format {
 	case "iss_sub", "id_token_claims":
-		if id.Subject == "" || id.Issuer != p.Issuer && (id.Issuer == "" || id.Issuer != p.EventIssuer) {
+		if id.Subject == "" || (id.Issuer != p.Issuer && (id.Issuer == "" || id.Issuer != p.EventIssuer)) {
 			return nil, errors.New("the subject belongs to another issuer")
 		}
 		return findBySub(view, p, id.Subject), nil

@@ -40,8 +40,8 @@ func TestIntrospectAuthenticatesAndReadsActive(t *testing.T) {
 	f := newFixture(t)
 	f.provider.Put("/introspect", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, password, basic := r.BasicAuth()
-		known := basic && id == oauthtest.ClientID && password == "a+secret+%2F+that+has+to+be+escaped" ||
-			!basic && r.PostFormValue("client_id") == oauthtest.ClientID && r.PostFormValue("client_secret") == secret
+		known := (basic && id == oauthtest.ClientID && password == "a+secret+%2F+that+has+to+be+escaped") ||
+			(!basic && r.PostFormValue("client_id") == oauthtest.ClientID && r.PostFormValue("client_secret") == secret)
 		switch {
 		case !known:
 			w.WriteHeader(http.StatusUnauthorized)

@@ -103,7 +103,7 @@ func (i *Issuers) VerifyEvent(ctx context.Context, p *raftfsm.IdentityProvider, 
 	if err != nil {
 		return nil, err
 	}
-	if token.Issuer == "" || token.Issuer != p.Issuer && token.Issuer != p.EventIssuer {
+	if token.Issuer == "" || (token.Issuer != p.Issuer && token.Issuer != p.EventIssuer) {
 		return nil, fmt.Errorf("%w: its iss claim is neither spec.issuer nor spec.events.issuer of identity provider %s", ErrToken, p.Name)
 	}
 	return i.check(ctx, p, token.Issuer, signed, token, 0)

@@ -54,7 +54,7 @@ func (p *issuerMetadata) keysFor(h jose.Header) (list []jose.JSONWebKey) {
 
 // supportsAlgorithm reports whether a key may verify signatures of an algorithm.
 func supportsAlgorithm(key jose.JSONWebKey, alg jose.SignatureAlgorithm) bool {
-	if key.Use != "" && key.Use != "sig" || key.Algorithm != "" && key.Algorithm != string(alg) {
+	if (key.Use != "" && key.Use != "sig") || (key.Algorithm != "" && key.Algorithm != string(alg)) {
 		return false
 	}
 	switch k := key.Key.(type) {

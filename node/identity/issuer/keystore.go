@@ -56,7 +56,7 @@ func (f keyFile) load(origin string, providerIndex uint64, now time.Time) (*issu
 	if err == nil {
 		s, err = parseStoredKeys(string(f), data)
 	}
-	hasOrigin := s.Origin == origin || s.Origin == "" && s.ProviderIndex == providerIndex
+	hasOrigin := s.Origin == origin || (s.Origin == "" && s.ProviderIndex == providerIndex)
 	if err != nil || !hasOrigin || s.Fetched.After(now) {
 		return nil, time.Time{}, err
 	}

@@ -93,12 +93,12 @@ func TestTakeSurvivesALeaderChange(t *testing.T) {
 		r := httptest.NewRequest(http.MethodGet, "/callback?code=c&state="+state, nil)
 		r.AddCookie(w.Result().Cookies()[0])
 		before := New(Config{Store: deposed{f.state, commits}, Control: f.state.Control, Node: "n1", Logger: slog.New(slog.DiscardHandler)})
-		if _, _, err := before.TakeConnectFlow(t.Context(), r); commits != (err == nil) || !commits && !errors.Is(err, cluster.ErrNotLeader) {
+		if _, _, err := before.TakeConnectFlow(t.Context(), r); commits != (err == nil) || (!commits && !errors.Is(err, cluster.ErrNotLeader)) {
 			t.Errorf("with committed = %v: TakeConnectFlow = %v, want success if committed, else ErrNotLeader", commits, err)
 		}
 		f.node = "n2"
 		_, _, err := f.TakeConnectFlow(t.Context(), r)
-		if known := (*Error)(nil); commits != (errors.As(err, &known) && known.Outcome() == OutcomeInterrupted) || !commits && err != nil {
+		if known := (*Error)(nil); commits != (errors.As(err, &known) && known.Outcome() == OutcomeInterrupted) || (!commits && err != nil) {
 			t.Errorf("with committed = %v: err at the next leader = %v, want OutcomeInterrupted if committed, else nil", commits, err)
 		}
 	}

@@ -89,7 +89,7 @@ func (l *Login) OffersSignIn(ctx context.Context, record *raftfsm.IdentityProvid
 	ctx, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
 	_, err := l.provider(ctx, record)
-	return err == nil || !errors.Is(err, errWorkloadsOnly) && !record.NamedClients
+	return err == nil || (!errors.Is(err, errWorkloadsOnly) && !record.NamedClients)
 }
 
 func discover(ctx context.Context, record *raftfsm.IdentityProvider) (*provider, error) {

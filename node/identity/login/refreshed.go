@@ -204,7 +204,7 @@ func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead
 	token := &issuer.Token{Subject: cmp.Or(s.user.Sub, s.user.Subject), Claims: map[string]jsontext.Value{}}
 	view := f.Login.store.Read()
 	complete, err := f.readClaims(ctx, s, token, requiredAtRefresh(view, s.provider, s.user))
-	if ctx.Err() != nil || err != nil && s.failures > 0 {
+	if ctx.Err() != nil || (err != nil && s.failures > 0) {
 		return false, nil
 	}
 	if err != nil {

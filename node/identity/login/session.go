@@ -55,7 +55,7 @@ func (l *Login) Session(ctx context.Context, r *http.Request) (*raftfsm.Session,
 		return nil, nil, fmt.Errorf("%w: its user has been deleted", ErrNoSession)
 	}
 	if view.Revoked(raftfsm.RevokeUser, s.User, raftfsm.Now) || view.StandingOf(user).IsBlocked ||
-		s.Provider != "" && view.Revoked(raftfsm.RevokeSession, s.Provider, raftfsm.Now) {
+		(s.Provider != "" && view.Revoked(raftfsm.RevokeSession, s.Provider, raftfsm.Now)) {
 		return nil, nil, fmt.Errorf("%w: the access of its user was revoked", ErrNoSession)
 	}
 	if err := l.extendSession(ctx, s, now); err != nil {

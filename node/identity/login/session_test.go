@@ -33,7 +33,7 @@ func TestSessionsExpireWhenIdleOrOld(t *testing.T) {
 				f.clock.Add(int64(step))
 				_, _, err = f.who(f.browser)
 			}
-			if alive := err == nil; alive != test.alive || !alive && !errors.Is(err, ErrNoSession) {
+			if alive := err == nil; alive != test.alive || (!alive && !errors.Is(err, ErrNoSession)) {
 				t.Errorf("session lookup = %v, want alive = %v and otherwise ErrNoSession", err, test.alive)
 			}
 		})

@@ -22,7 +22,7 @@ const (
 // read parses the request body as a JSON object.
 func (r *request) read() (object, error) {
 	if kind, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); r.Header.Get("Content-Type") != "" &&
-		(err != nil || kind != mediaType && kind != "application/json") {
+		(err != nil || (kind != mediaType && kind != "application/json")) {
 		return nil, &failure{status: http.StatusUnsupportedMediaType, detail: "Send the body as " + mediaType + "."}
 	}
 	data, err := io.ReadAll(io.LimitReader(r.Body, maxBodyBytes+1))

@@ -108,7 +108,7 @@ func (c *groupChange) apply(op operation) error {
 }
 
 func (m *membership) apply(op operation) error {
-	if op.path.sub != "" || op.path.values != nil && op.name != opRemove {
+	if op.path.sub != "" || (op.path.values != nil && op.name != opRemove) {
 		return badRequest(
 			invalidPath, "A path to members cannot have a sub-attribute, and can have a filter only in a remove operation.",
 		)
@@ -120,7 +120,7 @@ func (m *membership) apply(op operation) error {
 	if err != nil {
 		return err
 	}
-	if op.name == opReplace || op.name == opRemove && op.path.values == nil && op.value == nil {
+	if op.name == opReplace || (op.name == opRemove && op.path.values == nil && op.value == nil) {
 		m.replace, m.in = true, nil
 	}
 	if m.in == nil {

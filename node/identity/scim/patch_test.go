@@ -236,7 +236,7 @@ func FuzzPatch(f *testing.F) {
 
 func wantStorable(t *testing.T, a *raftfsm.SCIMUser) {
 	t.Helper()
-	if len(a.Attributes) > maxUserBytes || a.Attributes != nil && !jsontext.Value(a.Attributes).IsValid() {
+	if len(a.Attributes) > maxUserBytes || (a.Attributes != nil && !jsontext.Value(a.Attributes).IsValid()) {
 		t.Errorf("the attributes are too large or not JSON (%d bytes): %.200s", len(a.Attributes), a.Attributes)
 	}
 	if a.UserName == "" || !isValidName(a.UserName) || !isValidName(a.ExternalID) || (a.User == "") != (a.ExternalID == "") {

@@ -14,7 +14,7 @@ func (g groups) list(r *request) (*response, error) {
 	}
 	view := g.store.Read()
 	matching := slices.DeleteFunc(candidateGroups(view, r.idp.Name, filter), func(record *raftfsm.Group) bool {
-		return record.IdP != r.idp.Name || filter != nil && !filter.match(r.groupForFilter(view, record, filter))
+		return record.IdP != r.idp.Name || (filter != nil && !filter.match(r.groupForFilter(view, record, filter)))
 	})
 	return list(r, pagesOf(matching), func(record *raftfsm.Group) object { return r.group(view, record, r.wanted) })
 }

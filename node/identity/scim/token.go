@@ -67,7 +67,7 @@ func (s *Server) noteToken(r *http.Request, name string) {
 func Conditions(view raftfsm.View, now time.Time) (all []health.Condition) {
 	for p := range view.IdentityProviders() {
 		refused := time.UnixMilli(p.ProvisioningRefusedTime).UTC()
-		if p.ProvisioningRefusedTime == 0 || !p.Provisions() && now.Sub(refused) > removalNotice {
+		if p.ProvisioningRefusedTime == 0 || (!p.Provisions() && now.Sub(refused) > removalNotice) {
 			continue
 		}
 		fate, remedy := "replaced", "Enter the present spec.provisioning.token at the provider, and have it repeat the requests that failed."

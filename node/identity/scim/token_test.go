@@ -58,7 +58,7 @@ func TestOnlyAFormerTokenRaisesTheCondition(t *testing.T) {
 				}
 			}
 			got := Conditions(f.Read(), now)
-			if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, c.want)) {
+			if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, c.want))) {
 				t.Errorf("got the conditions %+v, want %q", got, c.want)
 			}
 			if writes != c.writes {

@@ -82,7 +82,7 @@ func emailsOf(attributes object) []string {
 // externalIDOf validates the value of externalId, and returns "" if it is absent.
 func externalIDOf(v any) (string, error) {
 	id, ok := v.(string)
-	if v != nil && !ok || !isValidName(id) {
+	if (v != nil && !ok) || !isValidName(id) {
 		return "", badRequest(invalidValue, "externalId must be a string of at most %d bytes without control characters.", maxNameBytes)
 	}
 	return id, nil

@@ -35,7 +35,7 @@ func parseAWS(name string, query url.Values) (driver, error) {
 	if parsed, err := arn.Parse(name); err == nil && k.region == "" {
 		k.region = parsed.Region
 	}
-	if u, err := url.Parse(k.endpoint); k.endpoint != "" && (err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http") {
+	if u, err := url.Parse(k.endpoint); k.endpoint != "" && (err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http")) {
 		return nil, errors.New("the endpoint is not a URL such as https://kms.eu-west-2.amazonaws.com")
 	}
 	k.context = map[string]string{}

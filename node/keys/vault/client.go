@@ -57,7 +57,7 @@ func checkAddress(address string) error {
 	switch {
 	case address == "":
 		return errors.New("VAULT_ADDR is not set: set it to the URL of Vault or OpenBao")
-	case err != nil || u.Host == "" || u.User != nil || u.Scheme != "https" && u.Scheme != "http":
+	case err != nil || u.Host == "" || u.User != nil || (u.Scheme != "https" && u.Scheme != "http"):
 		return errors.New("VAULT_ADDR is not a URL such as https://vault.example:8200")
 	case u.Scheme == "http" && !loopback.IsHost(u.Hostname()):
 		return errors.New("VAULT_ADDR would send secrets unencrypted: use https, or http to a loopback address")
@@ -141,7 +141,7 @@ func parseResponse(status int, body []byte) (r response, err error) {
 		}
 		return response{}, &Error{status: status, messages: append(r.Errors, r.Warnings...), native: native}
 	}
-	if err != nil || r.Data == nil && r.Auth.Token == "" { // err is left out because it may quote a secret
+	if err != nil || (r.Data == nil && r.Auth.Token == "") { // err is left out because it may quote a secret
 		return response{}, ErrNotVault
 	}
 	return r, nil

@@ -186,7 +186,7 @@ func FuzzParseResponse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		r, err := parseResponse(status, body)
 		values, _ := r.values()
-		if err == nil && status != http.StatusOK || err != nil && (len(values) > 0 || strings.Contains(err.Error(), "\n")) {
+		if (err == nil && status != http.StatusOK) || (err != nil && (len(values) > 0 || strings.Contains(err.Error(), "\n"))) {
 			t.Errorf("status %d gives %d values and %v, want success only for 200, and otherwise a one-line error without values",
 				status, len(values), err)
 		}

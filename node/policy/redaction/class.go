@@ -107,7 +107,8 @@ const (
 // isIBAN validates an IBAN by its country, its length and its check digits (ISO 13616).
 func isIBAN(s string) bool {
 	s = stripSeparators(s)
-	if len(s) < 15 || len(s) > maxIBAN || !strings.Contains(ibanCountries(len(s)), s[:2]) && !strings.Contains(unregisteredCountries, s[:2]) {
+	if len(s) < 15 || len(s) > maxIBAN ||
+		(!strings.Contains(ibanCountries(len(s)), s[:2]) && !strings.Contains(unregisteredCountries, s[:2])) {
 		return false
 	}
 	var number strings.Builder

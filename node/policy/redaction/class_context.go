@@ -89,7 +89,7 @@ func runAround(text string, m match, at int, accept func(byte) bool) (run, outsi
 	return text[from:to], text[from:max(from, m.from)] + text[min(to, m.to):to]
 }
 
-func isHexDigit(c byte) bool { return isDigit(c) || 'a' <= c|0x20 && c|0x20 <= 'f' }
+func isHexDigit(c byte) bool { return isDigit(c) || ('a' <= c|0x20 && c|0x20 <= 'f') }
 
 func hasDigit(s string) bool { return nextDigit(s, 0) < len(s) }
 

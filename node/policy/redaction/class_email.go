@@ -28,7 +28,7 @@ func findAddresses(found []match, text, sign, punctuation string) []match {
 		from := at
 		for range maxLocalPart {
 			c, size := utf8.DecodeLastRuneInString(text[end:from])
-			if size == 0 || !isAlphanumeric(c) && !strings.ContainsRune(punctuation, c) {
+			if size == 0 || (!isAlphanumeric(c) && !strings.ContainsRune(punctuation, c)) {
 				break
 			}
 			from -= size

@@ -117,7 +117,7 @@ func FuzzResult(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if !got.IsValid() || len(names) == 0 && string(got) != in {
+			if !got.IsValid() || (len(names) == 0 && string(got) != in) {
 				t.Fatalf("redacting %q = %q by the rules %v, want valid JSON, unchanged if no rule matched", in, got, names)
 			}
 		}

@@ -152,12 +152,12 @@ func (n *node) mayWrapText() bool {
 	if n.inner != nil {
 		return n.inner.mayWrapText()
 	}
-	return n.kind == '"' || len(n.names) < 2 && slices.ContainsFunc(n.items, (*node).mayWrapText)
+	return n.kind == '"' || (len(n.names) < 2 && slices.ContainsFunc(n.items, (*node).mayWrapText))
 }
 
 // has reports whether n or a value in it, also within strings of JSON, satisfies is.
 func (n *node) has(is func(*node) bool) bool {
-	return is(n) || n.inner != nil && n.inner.has(is) || slices.ContainsFunc(n.items, func(item *node) bool { return item.has(is) })
+	return is(n) || (n.inner != nil && n.inner.has(is)) || slices.ContainsFunc(n.items, func(item *node) bool { return item.has(is) })
 }
 
 // generator writes random messages from a small vocabulary, so that paths match and values repeat.

@@ -34,7 +34,7 @@ func TestKnownValueSearchMatchesTheReferenceImplementation(t *testing.T) {
 		for at := 0; at < len(text); {
 			longest := ""
 			for value := range k {
-				stands := len(value) >= minEmbeddedBytes || !insideRun(text, at) && !insideRun(text, at+len(value))
+				stands := len(value) >= minEmbeddedBytes || (!insideRun(text, at) && !insideRun(text, at+len(value)))
 				if stands && len(value) > len(longest) && strings.HasPrefix(text[at:], value) {
 					longest = value
 				}

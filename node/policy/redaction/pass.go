@@ -88,7 +88,7 @@ func (p *pass) redact(v jsontext.Value, as role) (jsontext.Value, []string, erro
 	}
 	first := p.rules.rules[0].Name
 	switch {
-	case !isValid || p.err == nil && !w.document(as):
+	case !isValid || (p.err == nil && !w.document(as)):
 		const reason = "read JSON: the message is malformed, repeats a member name or nests deeper than %d levels"
 		return nil, nil, &Error{first, fmt.Sprintf(reason, mcp.MaxDepth)}
 	case p.err != nil:

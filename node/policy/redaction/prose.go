@@ -136,7 +136,7 @@ func (p *pass) checkFreeText(text string, objects []extent) (notice string) {
 	}
 	by, reason := p.rules.firstFieldRule(), notJSONReason
 	members, isCopied := p.structured.find(text)
-	if isRestated := members > 1 || members == 1 && (!isCopied || objects != nil); isRestated {
+	if isRestated := members > 1 || (members == 1 && (!isCopied || objects != nil)); isRestated {
 		f := p.rules.fieldIn(prose, hasWords)
 		if f == nil {
 			return "" // the values that are hidden in structuredContent are also hidden here
@@ -221,7 +221,8 @@ func spaced(text string) string {
 		if !unicode.IsLetter(c) && !unicode.IsDigit(c) {
 			c = ' '
 		}
-		isBoundary := unicode.IsLower(previous) && unicode.IsUpper(c) || unicode.IsDigit(previous) != unicode.IsDigit(c) || c > unicode.MaxLatin1
+		isBoundary := (unicode.IsLower(previous) && unicode.IsUpper(c)) ||
+			unicode.IsDigit(previous) != unicode.IsDigit(c) || c > unicode.MaxLatin1
 		if previous != ' ' && (c == ' ' || isBoundary) {
 			out = append(out, ' ')
 		}

@@ -47,7 +47,7 @@ func TestFieldsAreFoundInTextThatIsNotCleanJSON(t *testing.T) {
 		"name without any space": {"$.給与", "Adaの給与は5です", restated, "", named},
 	} {
 		got, want := said(holding(t, fields(c.field)).Result(withText(c.text, c.structured))), string(withText(c.want, c.structured))
-		if c.withheld != "" && !strings.Contains(got, c.withheld) || c.withheld == "" && got != want {
+		if (c.withheld != "" && !strings.Contains(got, c.withheld)) || (c.withheld == "" && got != want) {
 			t.Errorf("%s: result = %s, want %s or a refusal with %q", name, got, want, c.withheld)
 		}
 	}

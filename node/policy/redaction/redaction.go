@@ -204,7 +204,7 @@ func (r *Rules) fields() iter.Seq[*field] {
 
 // mayDetect rules out most texts in which no class or pattern matches.
 func (r *Rules) mayDetect(text string) bool {
-	return r.hasPatterns || r.hasClasses && mayHaveClass(text)
+	return r.hasPatterns || (r.hasClasses && mayHaveClass(text))
 }
 
 // For returns the rules that apply to q, or nil if there are none.
@@ -214,7 +214,7 @@ func (e *Engine) For(q Call) *Rules {
 	}
 	var found *Rules
 	for _, r := range q.Version.compiled.rules {
-		if !r.appliesTo(q) || q.Omits != nil && q.Omits(r.Redaction) {
+		if !r.appliesTo(q) || (q.Omits != nil && q.Omits(r.Redaction)) {
 			continue
 		}
 		if found == nil {

@@ -83,7 +83,7 @@ func TestInvalidFieldsAndPatternsAreRefused(t *testing.T) {
 		"a.b": "not JSONPath", "$": "whole document", "$..a..b..c": "more than 2 times", "$.a[": "not JSONPath",
 		"$." + strings.Repeat("a", maxPathBytes): "more than 512 bytes",
 	} {
-		if err := CheckField(text); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		if err := CheckField(text); (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 			t.Errorf("field %.20s: %v, want %q", text, err, says)
 		}
 	}
@@ -91,7 +91,7 @@ func TestInvalidFieldsAndPatternsAreRefused(t *testing.T) {
 		`E-[0-9]+`: "", `[`: "not a regular expression", `a*`: "the empty string", `(?=a)`: "not a regular expression",
 		strings.Repeat("a", maxPatternBytes+1): "more than 512 bytes",
 	} {
-		if err := CheckPattern(text); (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+		if err := CheckPattern(text); (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 			t.Errorf("pattern %.20s: %v, want %q", text, err, says)
 		}
 	}

@@ -88,7 +88,7 @@ func read(dec *jsontext.Decoder, depth, within int) (*node, error) {
 // innerOf parses text if it is a JSON object or array, and otherwise returns nil. within is the current nesting depth.
 func innerOf(text string, within int) *node {
 	trimmed := strings.TrimLeft(text, " \t\r\n")
-	if within == maxInner || trimmed == "" || trimmed[0] != '{' && trimmed[0] != '[' {
+	if within == maxInner || trimmed == "" || (trimmed[0] != '{' && trimmed[0] != '[') {
 		return nil
 	}
 	dec := jsontext.NewDecoder(strings.NewReader(text))

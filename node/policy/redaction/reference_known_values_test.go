@@ -19,7 +19,7 @@ func (k known) add(n *node, by *rule) {
 	if n.inner != nil {
 		k.add(n.inner, by)
 	}
-	if n.kind != '"' && n.kind != '0' || n.text == "" {
+	if (n.kind != '"' && n.kind != '0') || n.text == "" {
 		return
 	}
 	if old, ok := k[n.text]; !ok || stricter(by, old) {

@@ -286,7 +286,7 @@ func (p *pass) number(dst []byte, text string) ([]byte, error) {
 func integral(text string) string {
 	const longest, maxExponent = 64, 40
 	at := strings.IndexAny(text, "eE")
-	if at < 0 && !strings.Contains(text, ".") || len(text) > longest {
+	if (at < 0 && !strings.Contains(text, ".")) || len(text) > longest {
 		return text
 	}
 	if at >= 0 {

@@ -175,7 +175,7 @@ func (w *rewriter) container(as role) {
 		if index == member {
 			w.separate(end, name.from, separator)
 			shown := name.text
-			if as == asData || as != asFixed && !w.isDefined(as, name.text) {
+			if as == asData || (as != asFixed && !w.isDefined(as, name.text)) {
 				shown = w.hide(name.text, inName)
 			}
 			if w.writeString(name, shown); shown != name.text {
@@ -226,7 +226,7 @@ func (w *rewriter) makeUnique(renamed []insertion, names []string) {
 // stringValue redacts a string. JSON inside it is redacted as a document, so that it remains valid JSON.
 func (w *rewriter) stringValue(s markedString, as role) {
 	t := s.token
-	if as == asFixed || as == asBinary || as == asKeyword && isKeyword(t.text) {
+	if as == asFixed || as == asBinary || (as == asKeyword && isKeyword(t.text)) {
 		w.writeString(t, t.text)
 		return
 	}
@@ -234,7 +234,7 @@ func (w *rewriter) stringValue(s markedString, as role) {
 	content, isJSON := w.nested(text)
 	if isJSON = isJSON && s.objects == nil; isJSON {
 		before, inner := w.outcome, rewriter{pass: w.pass, scanner: content, marks: s.marks, out: w.rewritten[w.nesting][:0]}
-		isJSON = s.marks != nil && !s.irregular && inner.replaceMarks() || inner.document(asData)
+		isJSON = (s.marks != nil && !s.irregular && inner.replaceMarks()) || inner.document(asData)
 		w.rewritten[w.nesting] = inner.out
 		if !isJSON {
 			w.outcome = before
@@ -267,7 +267,7 @@ func (w *rewriter) writeString(t token, text string) {
 func integral(text string) string {
 	const longest, maxExponent = 64, 40
 	at := max(strings.IndexByte(text, 'e'), strings.IndexByte(text, 'E'))
-	if at < 0 && !strings.HasSuffix(strings.TrimRight(text, "0"), ".") || len(text) > longest {
+	if (at < 0 && !strings.HasSuffix(strings.TrimRight(text, "0"), ".")) || len(text) > longest {
 		return text
 	}
 	if at >= 0 {

@@ -54,7 +54,7 @@ func (s *scanner) nested(text string) (scanner, bool) {
 
 // cannotBeJSON reports from the first byte that a string is no JSON object or array. It is much faster than nested.
 func cannotBeJSON(text string) bool {
-	return text == "" || text[0] > ' ' && text[0] != '{' && text[0] != '['
+	return text == "" || (text[0] > ' ' && text[0] != '{' && text[0] != '[')
 }
 
 func (s *scanner) fail() {
@@ -73,7 +73,7 @@ func (s *scanner) finish() bool {
 // peek skips white space and returns the next byte, or 0 at the end.
 func (s *scanner) peek() byte {
 	for ; s.at < len(s.text); s.at++ {
-		if c := s.text[s.at]; c > ' ' || c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+		if c := s.text[s.at]; c > ' ' || (c != ' ' && c != '\n' && c != '\t' && c != '\r') {
 			return c
 		}
 		s.irregular = true
@@ -113,7 +113,7 @@ func (s *scanner) items(read func(name token, index int)) (names []string) {
 					many[earlier] = true
 				}
 			}
-			if count < few && slices.Contains(s.names[base:], name.text) || count >= few && many[name.text] {
+			if (count < few && slices.Contains(s.names[base:], name.text)) || (count >= few && many[name.text]) {
 				s.fail()
 			}
 			s.names = append(s.names, name.text)

@@ -86,7 +86,7 @@ type cursor struct {
 // _meta, to the members that MCP does not define, and to every string that contains JSON.
 func (p *pass) selectFields(message scanner, as role) (_ []mark, isValid bool) {
 	s := selector{selection: &selection{pass: p, documents: metaDocument}, scanner: message}
-	if as == asData || as != asDocuments && s.peek() != '{' {
+	if as == asData || (as != asDocuments && s.peek() != '{') {
 		s.document(mainDocument, claim{}, notWrapped)
 	} else {
 		s.protocolValue(as)
@@ -136,7 +136,7 @@ func (s *selector) protocolItem(parent role, name string, index int) {
 	case isOfResult && name == "_meta":
 		s.document(metaDocument, claim{}, notWrapped)
 	default:
-		s.isError = s.isError || isOfResult && name == "isError" && s.text[from] == 't'
+		s.isError = s.isError || (isOfResult && name == "isError" && s.text[from] == 't')
 		s.protocolValue(s.itemRole(parent, name, index, s.text[from] == '"'))
 	}
 }
@@ -246,7 +246,7 @@ func (s *selector) item(parent *cursor, name string, index int) {
 // cannot be delimited, so the whole string is hidden.
 func (s *selector) stringValue(t token, hiddenBy claim, how wrapping) {
 	s.remember(t.text, hiddenBy)
-	if !cannotBeJSON(t.text) && s.jsonText(t, hiddenBy, how) || hiddenBy.field != nil {
+	if (!cannotBeJSON(t.text) && s.jsonText(t, hiddenBy, how)) || hiddenBy.field != nil {
 		return
 	}
 	mixed := s.mixedText(t, how)

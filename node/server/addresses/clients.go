@@ -20,7 +20,7 @@ func NodeURL(cfg config.Node, addr net.Addr, name string) string {
 	}
 	host, _, _ := net.SplitHostPort(cfg.Listen)
 	_, port, _ := net.SplitHostPort(addr.String())
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		host = name
 	}
 	return (&url.URL{Scheme: "https", Host: net.JoinHostPort(host, port)}).String()
@@ -117,7 +117,7 @@ func (h Hosts) AllowsOrigin(origin string) bool {
 func (h Hosts) isClusterHost(host string) bool {
 	view := h.Read()
 	u, err := url.Parse(ClusterURL(view))
-	return host != "" && (err == nil && host == strings.ToLower(u.Hostname()) || host == view.MCPHost())
+	return host != "" && ((err == nil && host == strings.ToLower(u.Hostname())) || host == view.MCPHost())
 }
 
 // RedirectFromMCPURL sends requests for the host of Cluster.spec.mcpURL to the public URL, and passes all others to next. That name leads

@@ -61,7 +61,7 @@ func (a Access) SignOutConsole(r *http.Request, session *raftfsm.Session) error 
 	}
 	for _, t := range tokens {
 		fromSession := t.EndsAtLogout() && t.SignIn == session.ID && t.Name == admins.ConsoleTokenName
-		if t.RevokedIndex != 0 || t.User == "" || !fromSession && t.Hash != inCookie {
+		if t.RevokedIndex != 0 || t.User == "" || (!fromSession && t.Hash != inCookie) {
 			continue
 		}
 		err := a.Revoker.RevokeAndWait(r.Context(), wire.RevokeRequest{

@@ -86,7 +86,7 @@ func (r *record) forgetCalls() {
 
 func (r *record) isFailing() bool {
 	streak := bits.TrailingZeros32(^r.failed)
-	return streak >= failingStreak || (r.clearedIdle || r.hasOutage) && streak > 0
+	return streak >= failingStreak || ((r.clearedIdle || r.hasOutage) && streak > 0)
 }
 
 // Succeeded records a call that the upstream answered. A response that may come from a cache counts only if no recent call has failed.
@@ -132,7 +132,7 @@ func (r *record) addFailure(err error, now time.Time) {
 	r.status = status
 	r.lastFailure = now
 	r.reason = err.Error()
-	r.probeFailed = r.probeFailed || isNetwork && op.Op == "dial"
+	r.probeFailed = r.probeFailed || (isNetwork && op.Op == "dial")
 }
 
 // state returns what the recent calls show, with a message unless that is OK. The caller holds r.mu.

@@ -69,7 +69,7 @@ func TestOnlyPublicOrAllowedAddressesAreDialled(t *testing.T) {
 				want bool
 			}{"over TLS": {checkTLSAddress(allow), want.tls}, "in clear": {checkPlainAddress(allow), want.clear}} {
 				err := check.control(t.Context(), "tcp", address, nil)
-				if (err == nil) != check.want || err != nil && !errors.Is(err, ErrAddress) {
+				if (err == nil) != check.want || (err != nil && !errors.Is(err, ErrAddress)) {
 					t.Errorf("%s: got %v, want it dialled: %t", kind, err, check.want)
 				}
 			}

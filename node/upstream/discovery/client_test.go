@@ -123,7 +123,7 @@ func TestMalformedResponsesAreRefused(t *testing.T) {
 				Issuer string `json:"issuer"`
 			}
 			err := s.client.reader.Get(t.Context(), s.URL, &m)
-			if test.want == "" && err != nil || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
+			if (test.want == "" && err != nil) || (test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want))) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
 		})

@@ -47,7 +47,7 @@ func TestClientMetadataDocument(t *testing.T) {
 				test.change(&m)
 			}
 			_, err := ClientMetadataDocument(test.id, m)
-			if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) {
+			if (err == nil) != (test.want == "") || (err != nil && !strings.Contains(err.Error(), test.want)) {
 				t.Errorf("got %v, want %q", err, test.want)
 			}
 		})

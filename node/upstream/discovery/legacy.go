@@ -13,7 +13,7 @@ import (
 // isNoDocument reports whether an error means that the server has no metadata at a URL: it returned a 4xx status or a web page.
 func isNoDocument(err error) bool {
 	status := oauthmeta.StatusOf(err)
-	return status/100 == 4 && status != http.StatusTooManyRequests || errors.Is(err, oauthmeta.ErrContentType)
+	return (status/100 == 4 && status != http.StatusTooManyRequests) || errors.Is(err, oauthmeta.ErrContentType)
 }
 
 // OwnServer discovers the endpoints of an upstream that is its own authorization server, as in MCP 2025-03-26, which had no protected

@@ -210,7 +210,7 @@ func FuzzRegistered(f *testing.F) {
 		if needsSecret := got.AuthMethod != AuthNone; needsSecret && got.ClientSecret.Empty() {
 			t.Errorf("accepted the method %s without a secret", got.AuthMethod)
 		}
-		if year := got.SecretExpires.Year(); !got.SecretExpires.IsZero() && !got.SecretExpires.After(now) || year > 10000 {
+		if year := got.SecretExpires.Year(); (!got.SecretExpires.IsZero() && !got.SecretExpires.After(now)) || year > 10000 {
 			t.Errorf("accepted the secret expiry %s, want a plausible future time", got.SecretExpires)
 		}
 	})

@@ -32,7 +32,7 @@ var (
 // CheckPKCE returns ErrPKCE unless the server announces S256 (MCP 2026-07-28, Authorization Code Protection). allowSilent accepts a server
 // that lists no methods at all: Entra and Cognito support S256 without announcing it. A list without S256 is always refused.
 func (m ServerMetadata) CheckPKCE(allowSilent bool) error {
-	if slices.Contains(m.CodeChallengeMethodsSupported, "S256") || m.CodeChallengeMethodsSupported == nil && allowSilent {
+	if slices.Contains(m.CodeChallengeMethodsSupported, "S256") || (m.CodeChallengeMethodsSupported == nil && allowSilent) {
 		return nil
 	}
 	return fmt.Errorf("%w: issuer %s", ErrPKCE, quote(m.Issuer))

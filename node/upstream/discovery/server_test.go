@@ -64,7 +64,7 @@ func TestServerMetadataURLsAreTriedInOrder(t *testing.T) {
 			if asked := s.requests(); !slices.Equal(asked, test.asked) {
 				t.Errorf("requests = %q, want %q", asked, test.asked)
 			}
-			if test.fails != (err != nil) || !test.fails && (got.Issuer != s.URL+test.path || got.TokenEndpoint != s.URL+"/token") {
+			if test.fails != (err != nil) || (!test.fails && (got.Issuer != s.URL+test.path || got.TokenEndpoint != s.URL+"/token")) {
 				t.Errorf("got %+v, %v; want failure: %t", got, err, test.fails)
 			}
 		})
@@ -235,7 +235,7 @@ func TestCheckPKCE(t *testing.T) {
 			if err := jsonv2.Unmarshal([]byte(`{"code_challenge_methods_supported":`+test.methods+`}`), &m); err != nil {
 				t.Fatal(err)
 			}
-			if err := m.CheckPKCE(test.allowSilent); (err == nil) != test.ok || err != nil && !errors.Is(err, ErrPKCE) {
+			if err := m.CheckPKCE(test.allowSilent); (err == nil) != test.ok || (err != nil && !errors.Is(err, ErrPKCE)) {
 				t.Errorf("got %v, want success: %t, and otherwise ErrPKCE", err, test.ok)
 			}
 		})
@@ -266,7 +266,7 @@ func TestCheckResponseIssuer(t *testing.T) {
 		{true, "https://as%2eexample", true, false},
 	} {
 		m := ServerMetadata{Issuer: issuer, AuthorizationResponseIssParamSupported: test.announced}
-		if err := m.CheckResponseIssuer(test.iss, test.present); (err == nil) != test.ok || err != nil && !errors.Is(err, ErrResponseIssuer) {
+		if err := m.CheckResponseIssuer(test.iss, test.present); (err == nil) != test.ok || (err != nil && !errors.Is(err, ErrResponseIssuer)) {
 			t.Errorf("case %+v: err = %v, want nil if ok, else ErrResponseIssuer", test, err)
 		}
 	}

@@ -59,7 +59,7 @@ func hostMatches(labels []string, pattern string) bool {
 	}
 	for _, label := range labels[extra:] {
 		want, rest, _ := strings.Cut(pattern, ".")
-		if label == "" || want != "*" && want != label {
+		if label == "" || (want != "*" && want != label) {
 			return false
 		}
 		pattern = rest

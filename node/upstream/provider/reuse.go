@@ -102,5 +102,5 @@ func (r Reuse) RetryWindow() time.Duration { return r.Window / 2 }
 
 // AllowsAgain reports whether a refresh token may be sent again, given how long ago it was sent with an unknown outcome.
 func (r Reuse) AllowsAgain(since time.Duration) bool {
-	return r.Repeatable() || r.Rule == Grace && since >= 0 && since < r.RetryWindow()
+	return r.Repeatable() || (r.Rule == Grace && since >= 0 && since < r.RetryWindow())
 }

@@ -78,7 +78,7 @@ func (s ErrorPattern) member() string {
 // giving up would have, and all other users keep their accounts.
 func (p Profile) Classify(r Reply) (verdict Verdict, code string) {
 	code = p.knownCode(r)
-	if r.Status == http.StatusTooManyRequests || r.Status == http.StatusServiceUnavailable && r.RetryAfter {
+	if r.Status == http.StatusTooManyRequests || (r.Status == http.StatusServiceUnavailable && r.RetryAfter) {
 		return RefusedEarly, code
 	}
 	for _, one := range []struct {

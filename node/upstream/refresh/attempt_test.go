@@ -109,7 +109,7 @@ func TestEachResponseLeavesTheRightState(t *testing.T) {
 				if left.RefreshTime > 0 {
 					wait = time.Until(time.UnixMilli(left.RefreshTime))
 				}
-				if wait < c.wait || c.wait == 0 && wait != 0 || wait > c.wait*3/2+time.Second {
+				if wait < c.wait || (c.wait == 0 && wait != 0) || wait > c.wait*3/2+time.Second {
 					t.Errorf("the next attempt is after %s, want %s or a little more", wait, c.wait)
 				}
 			})
@@ -161,7 +161,7 @@ func TestProfileDecidesWhetherTheOldTokenStays(t *testing.T) {
 			before := w.credential().RefreshHash
 			w.attempt(w.process("one", nil))
 			c := w.isLeft(raftfsm.CredentialActive, 2)
-			if keeps && string(c.RefreshHash) != string(before) || !keeps && (len(c.RefreshHash) != 0 || c.RefreshTime != 0) {
+			if (keeps && string(c.RefreshHash) != string(before)) || (!keeps && (len(c.RefreshHash) != 0 || c.RefreshTime != 0)) {
 				t.Errorf("want old token kept = %v, but the credential has refresh hash %x and refresh time %d", keeps, c.RefreshHash, c.RefreshTime)
 			}
 			if c.Scope != "read" {

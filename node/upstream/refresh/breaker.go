@@ -137,7 +137,7 @@ func (b *breaker) tryAdmit(w turn, accounts int) *ticket {
 	case w.kind == singleUse && b.inFlight >= max(minInFlight, accounts/accountsPerRequest):
 		return nil
 	case open || b.probe.result != probePassed:
-		if b.trialActive || !w.isForced && !b.mayTry(w) {
+		if b.trialActive || (!w.isForced && !b.mayTry(w)) {
 			return nil
 		}
 		t.trial, b.trialActive = true, true

@@ -155,7 +155,7 @@ func (r *Refresher) Settle(ctx context.Context) error {
 	// that the refresh has ended, and it would then look unsent.
 	unsent := r.unsent()
 	for _, e := range r.Outbox.Entries() {
-		if e.Incarnation == r.process || e.Kind != kindRefresh && !e.Damaged {
+		if e.Incarnation == r.process || (e.Kind != kindRefresh && !e.Damaged) {
 			continue
 		}
 		work.Go(func() error {

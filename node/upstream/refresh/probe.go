@@ -78,7 +78,7 @@ func (b *breaker) recordProbe(started time.Time, failure *Failure) {
 	default:
 		p.result = probeFailed
 	}
-	if failure == nil || !b.isOpen() && (p.result == p.usual || b.lastAnswer.After(started)) {
+	if failure == nil || (!b.isOpen() && (p.result == p.usual || b.lastAnswer.After(started))) {
 		p.result, p.failures = probePassed, 0
 		return
 	}

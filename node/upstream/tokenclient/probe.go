@@ -36,7 +36,7 @@ func (c *Client) Probe(ctx context.Context, p provider.Profile, tokenURL string)
 // IsInconclusive reports whether a probe that failed with e may have met a working server. Some servers and firewalls respond to a request
 // without a client with a redirect to their login page, 403 or 500.
 func (e *Error) IsInconclusive() bool {
-	return e.Status == http.StatusInternalServerError || e.Status/100 == 3 || e.Status/100 == 4 && !e.Temporary()
+	return e.Status == http.StatusInternalServerError || e.Status/100 == 3 || (e.Status/100 == 4 && !e.Temporary())
 }
 
 // IsOAuthAnswer reports whether the server sent an OAuth error that is not temporary. Proxies send JSON with a member "error" too, so an

@@ -176,7 +176,7 @@ func (m members) scopes(commas bool) ([]string, error) {
 		if size += len(text); size > maxScopeBytes {
 			return nil, fmt.Errorf("the response's scopes are longer than %d bytes", maxScopeBytes)
 		}
-		scopes = append(scopes, strings.FieldsFunc(text, func(c rune) bool { return c == ' ' || commas && c == ',' })...)
+		scopes = append(scopes, strings.FieldsFunc(text, func(c rune) bool { return c == ' ' || (commas && c == ',') })...)
 	}
 	for _, scope := range scopes {
 		for i := range len(scope) {

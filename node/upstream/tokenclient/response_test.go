@@ -457,5 +457,5 @@ func TestPrintingOrLoggingARequestOmitsItsSecrets(t *testing.T) {
 // MayRepeat reports whether the request may be repeated regardless of the provider's reuse rule, because it was not sent or was refused
 // before processing.
 func (e *Error) MayRepeat() bool {
-	return e.Outcome == NotSent || e.Outcome == Refused && e.Verdict.Unconsumed()
+	return e.Outcome == NotSent || (e.Outcome == Refused && e.Verdict.Unconsumed())
 }

@@ -84,7 +84,7 @@ func configurePage(q *request) error {
 		q.r.Form["classes"] = []string{"email", "phone"}
 	}
 	// Values that were entered for an earlier version are dropped, because submitting them again would undo somebody else's change.
-	showsEntered := isNew || isSubmitted && q.Value("etag") == f.draft.ETag
+	showsEntered := isNew || (isSubmitted && q.Value("etag") == f.draft.ETag)
 	for _, input := range f.inputs {
 		if showsEntered {
 			input.Values = input.entered(q.r.Form)

@@ -20,7 +20,7 @@ type sectionInput struct {
 
 // Has reports whether a choice is selected.
 func (in *sectionInput) Has(choice string) bool {
-	return slices.Contains(in.Values, choice) || len(in.Values) == 0 && choice == in.Default
+	return slices.Contains(in.Values, choice) || (len(in.Values) == 0 && choice == in.Default)
 }
 
 // LabelOf returns the words for a choice.

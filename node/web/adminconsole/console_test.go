@@ -64,7 +64,7 @@ func TestEveryRouteIsGuarded(t *testing.T) {
 		h := New(Config{
 			Sealer: plainSealer{}, ReadOnly: c.readOnly, Logger: slog.New(slog.DiscardHandler),
 			API: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if r.Method != http.MethodGet || r.URL.Path != "/v1/self" && r.URL.Path != "/v1/status" {
+				if r.Method != http.MethodGet || (r.URL.Path != "/v1/self" && r.URL.Path != "/v1/status") {
 					t.Errorf("%s: a refused request called the API operation %s %s", c.name, r.Method, r.URL)
 				}
 				fmt.Fprint(w, `{"role":"owner"}`)

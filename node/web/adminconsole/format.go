@@ -60,7 +60,7 @@ func breakable(text string) template.HTML {
 	for name := range strings.SplitAfterSeq(text, " ") {
 		var previous rune
 		for _, c := range name {
-			if len(name) > fitsOnALine && (strings.ContainsRune("/_.#@", previous) || unicode.IsLower(previous) && unicode.IsUpper(c)) {
+			if len(name) > fitsOnALine && (strings.ContainsRune("/_.#@", previous) || (unicode.IsLower(previous) && unicode.IsUpper(c))) {
 				out.WriteString("<wbr>")
 			}
 			out.WriteString(template.HTMLEscapeString(string(c)))

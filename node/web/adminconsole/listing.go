@@ -121,7 +121,7 @@ func listResources[D any, P headed[D]](q *request, k manifest.Kind, path string)
 			l.hasLabels = true
 		}
 		owners[d] = manifest.OwningTeam(l.teams, k, meta.Name)
-		return !selector.Matches(meta.Labels) || team != "" && owners[d] != team
+		return !selector.Matches(meta.Labels) || (team != "" && owners[d] != team)
 	})
 	l.Orders = append([]string{sortByName, sortByChanged}, slices.Sorted(maps.Keys(orders))...)
 	l.IsFiltered = len(selector) > 0 || team != "" || page.Search != ""

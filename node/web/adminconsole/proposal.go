@@ -57,11 +57,11 @@ func (q *request) propose(p proposal) error {
 	if err != nil {
 		return err
 	}
-	isAgreed := q.previewed != nil || p.IsDirect && q.Value("preview") == ""
+	isAgreed := q.previewed != nil || (p.IsDirect && q.Value("preview") == "")
 	if q.previewed == nil && q.testKey(p.Resource).HasFailed() {
 		return q.showPreview(p, planned, "Store anyway")
 	}
-	if lost := planned.Losses.Describe(); !isAgreed || lost != "" && lost != accepted {
+	if lost := planned.Losses.Describe(); !isAgreed || (lost != "" && lost != accepted) {
 		return q.showPreview(p, planned, "Apply")
 	}
 	applied, err := q.put(p, false)

@@ -11,7 +11,7 @@ import (
 func revoke(q *request) error {
 	kind, id := q.Value("kind"), q.Value("id")
 	withIssued, isValue := q.Value("withIssued") != "", kind == "token" && wire.ContainsToken(id)
-	own := kind == "token" && id == q.Self.Token || kind == "user" && id == q.Self.User
+	own := (kind == "token" && id == q.Self.Token) || (kind == "user" && id == q.Self.User)
 	suspend := q.Value("suspend")
 	waits := own || isValue || withIssued
 	if isValue {

@@ -109,7 +109,7 @@ func (b *formBuilder) addFields(a *argument, s mcp.Object, depth int) bool {
 	properties := mcp.ObjectOrEmpty(s.Get("properties"))
 	required := mcp.TextsOf(s.Get("required"))
 	extra := s.Get("additionalProperties")
-	isMap := len(properties) == 0 && (depth > 0 || extra != nil && extra.Kind() != 'f' || s.Get("patternProperties") != nil)
+	isMap := len(properties) == 0 && (depth > 0 || (extra != nil && extra.Kind() != 'f') || s.Get("patternProperties") != nil)
 	if isMap || depth >= maxFormDepth || len(properties) > b.remaining ||
 		slices.ContainsFunc([]string{"anyOf", "oneOf", "allOf"}, func(keyword string) bool { return s.Get(keyword) != nil }) ||
 		slices.ContainsFunc(required, func(name string) bool { return properties.Get(name) == nil }) ||

@@ -80,7 +80,7 @@ func FuzzArgumentForm(f *testing.F) {
 		}
 		var out strings.Builder
 		err := page.ExecuteTemplate(&out, "arguments", form)
-		if html := out.String(); err != nil || strings.Contains(html, "<script") || strings.ContainsRune(html, '\u202e') && value == "1" ||
+		if html := out.String(); err != nil || strings.Contains(html, "<script") || (strings.ContainsRune(html, '\u202e') && value == "1") ||
 			strings.Count(html, `class="field"`) > maxFormFields {
 			t.Errorf("got %v and this form, want at most %d fields and no text of the schema as markup:\n%s", err, maxFormFields, html)
 		}

@@ -137,7 +137,7 @@ func splitWords(line string) (words []string, err error) {
 }
 
 func needsShell(c, quote rune, inWord bool) bool {
-	return quote != '\'' && strings.ContainsRune("$`", c) || quote == 0 && strings.ContainsRune("|&;<>", c) || c == '~' && !inWord
+	return (quote != '\'' && strings.ContainsRune("$`", c)) || (quote == 0 && strings.ContainsRune("|&;<>", c)) || (c == '~' && !inWord)
 }
 
 // serverName derives a name from the package, image or script. A word with "mcp" or "server" in it is the likeliest to be that.

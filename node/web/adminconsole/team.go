@@ -71,7 +71,7 @@ func (q *request) loadTeam() error {
 // teamCan reports whether a route with these parameters is of use to the signed-in team. It is true for all other roles.
 func (q *request) teamCan(key string, parameters url.Values) bool {
 	rule := q.console.routes[key].teams
-	return q.team == nil || rule != nil && rule(q, parameters)
+	return q.team == nil || (rule != nil && rule(q, parameters))
 }
 
 // Offered returns a link to a page of the console, or "" if the reader may not open it, or is a team that has no use for it.

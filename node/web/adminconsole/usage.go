@@ -158,7 +158,7 @@ func usagePage(q *request) error {
 func (q *request) whyNotUsage(query client.UsageQuery) string {
 	why := q.WhyNotAllRecords()
 	mayReadCalls := q.Offered("audit", "agent", query.Agent, "upstream", query.Upstream) != ""
-	if query.By == "group" && why != "" || query.By == "user" && !mayReadCalls {
+	if (query.By == "group" && why != "") || (query.By == "user" && !mayReadCalls) {
 		return "seeing them " + why
 	}
 	return ""

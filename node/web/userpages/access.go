@@ -171,5 +171,5 @@ func (c *Handler) handleRevokeForm(w http.ResponseWriter, r *http.Request) {
 func ActsFor(view raftfsm.View, id, user string) bool {
 	t, isToken := view.GatewayToken(id)
 	a, isAuthorization := view.Authorization(id)
-	return isToken && t.User == user || isAuthorization && a.User == user
+	return (isToken && t.User == user) || (isAuthorization && a.User == user)
 }

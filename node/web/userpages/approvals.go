@@ -154,7 +154,7 @@ func (p approvalPages) decide(w http.ResponseWriter, r *http.Request) {
 	v, view := p.viewerOf(r), p.store.Read()
 	isFormValid := v != nil && p.checkForm(w, r, v)
 	do := r.PostForm.Get("do")
-	if v == nil || do != "withdraw" && !admins.IsRecentSession(view, v.session, p.now()) {
+	if v == nil || (do != "withdraw" && !admins.IsRecentSession(view, v.session, p.now())) {
 		p.show(w, r, http.StatusForbidden, "message", "Sign in again to decide", message{
 			Text: "A decision needs a sign-in within the last 10 minutes. Nothing was approved or denied.", Again: signInPath(r, v),
 		})

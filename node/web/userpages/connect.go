@@ -48,7 +48,7 @@ func readLink(upstream string, query url.Values) (link, error) {
 }
 
 func notInName(c rune) bool {
-	plain := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '_'
+	plain := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || c == '-' || c == '_'
 	return !plain
 }
 

@@ -93,7 +93,7 @@ func (c *Handler) unconnected(v *viewer, agent, name string) (missing []connecti
 	set, known := c.store.Read().Toolset(setName)
 	usable := c.access.Usable(v.user.ID, agent)
 	for u := range c.store.Read().Upstreams() {
-		if connectable(u) && (name == "" || u.Name == name || isSet && known && toolset.Covers(set, u)) && !c.stateOf(v, u).Held &&
+		if connectable(u) && (name == "" || u.Name == name || (isSet && known && toolset.Covers(set, u))) && !c.stateOf(v, u).Held &&
 			len(missing) < few && usable(u.Name) {
 			missing = append(missing, connection{Name: u.Name, Path: PathConnect + "/" + u.Name})
 		}

@@ -48,7 +48,7 @@ func (c *Handler) origin() string {
 		return ""
 	}
 	host := hostOf(c.publicURL())
-	if port := u.Port(); u.Scheme == "https" && port == "443" || u.Scheme == "http" && port == "80" {
+	if port := u.Port(); (u.Scheme == "https" && port == "443") || (u.Scheme == "http" && port == "80") {
 		host = host[:len(host)-len(port)-1]
 	}
 	return u.Scheme + "://" + host

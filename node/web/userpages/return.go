@@ -40,7 +40,7 @@ type wayBack struct{ Address, Host string }
 func (c *Handler) wayBackOf(v *viewer, l link) wayBack {
 	invitation := c.invitationOf(v, l)
 	agent := c.invitingAgent(invitation)
-	if agent == nil || agent.ReturnURL == "" || v != nil && !invitation.IsForUser {
+	if agent == nil || agent.ReturnURL == "" || (v != nil && !invitation.IsForUser) {
 		return wayBack{}
 	}
 	separator := "?"

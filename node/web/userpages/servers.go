@@ -151,7 +151,7 @@ func (c *Handler) servers(w http.ResponseWriter, r *http.Request) {
 	}
 	entries := c.entries(v)
 	isAsked := func(e entry) bool {
-		return e.IsToolset && e.Name == query.Get("set") || !e.IsToolset && e.Name == query.Get("name")
+		return (e.IsToolset && e.Name == query.Get("set")) || (!e.IsToolset && e.Name == query.Get("name"))
 	}
 	switch i := slices.IndexFunc(entries, isAsked); {
 	case i >= 0:

@@ -37,7 +37,7 @@ func (c *Handler) chooseTools(user string, entries []entry, server *entry, asked
 	searchesByDefault := isMerged && ok && apps.SearchTools
 
 	t.Count, t.IsPartial = c.countTools(user, entries, server)
-	t.IsSearch = asked == "search" || asked != "list" && (t.IsTooMany() || searchesByDefault)
+	t.IsSearch = asked == "search" || (asked != "list" && (t.IsTooMany() || searchesByDefault))
 	t.Other = page + "&tools=search"
 	if t.IsSearch {
 		t.Other = page + "&tools=list"
@@ -64,7 +64,7 @@ func (c *Handler) countTools(user string, entries []entry, server *entry) (count
 	}
 	for _, e := range entries {
 		u, ok := view.Upstream(e.Name)
-		if !ok || !e.IsUsable || e.IsToolset || set != nil && !toolset.Covers(set, u) {
+		if !ok || !e.IsUsable || e.IsToolset || (set != nil && !toolset.Covers(set, u)) {
 			continue
 		}
 		isKnown := false // the gateway learns a server's tools when they are first listed

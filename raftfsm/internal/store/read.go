@@ -95,7 +95,7 @@ func (db *DB) scanTable(s *Schema, from, prefix string) iter.Seq[any] {
 
 func (x *indexSchema) matches(e entry, key string) bool {
 	rest, ok := strings.CutPrefix(e.key, key)
-	return ok && (rest == "" || x.stopsAtNUL && rest[0] == 0)
+	return ok && (rest == "" || (x.stopsAtNUL && rest[0] == 0))
 }
 
 func (db *DB) first(x *indexSchema, key string) any {

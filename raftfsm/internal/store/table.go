@@ -64,7 +64,7 @@ func (t *tableData) reindex(id string, old, next any) {
 			switch {
 			case len(before) > 0 && len(after) > 0 && before[0] == after[0]:
 				before, after = before[1:], after[1:]
-			case len(after) == 0 || len(before) > 0 && before[0] < after[0]:
+			case len(after) == 0 || (len(before) > 0 && before[0] < after[0]):
 				t.indexes[i].writable().Delete(entry{before[0], id})
 				before = before[1:]
 			default:

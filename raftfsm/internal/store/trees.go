@@ -36,7 +36,7 @@ type entry struct{ key, id string }
 
 func (e entry) less(other entry) bool {
 	order := strings.Compare(e.key, other.key)
-	return order < 0 || order == 0 && e.id < other.id
+	return order < 0 || (order == 0 && e.id < other.id)
 }
 
 // entryTree holds the entries of an index.

@@ -181,7 +181,7 @@ mcpServers:
 				t.Errorf("the file was recognized as the format of %s, want %s", result.Form, client)
 			}
 			got, err := result.Replacement("https://node.example")
-			if err != nil || c.replacement != "" && strings.Join(strings.Fields(got), "") != c.replacement {
+			if err != nil || (c.replacement != "" && strings.Join(strings.Fields(got), "") != c.replacement) {
 				t.Errorf("replacement = %s (err %v), want %s", got, err, c.replacement)
 			}
 			again, err := Parse([]byte(got), c.path, Options{})

@@ -112,7 +112,7 @@ func checkAddress(address string) (*url.URL, error) {
 	}
 	switch {
 	// Do not include the error of url.Parse: it quotes the address, which may contain a password.
-	case err != nil || u.Hostname() == "" || len(address) > maxValue || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || u.Hostname() == "" || len(address) > maxValue || (u.Scheme != "http" && u.Scheme != "https"):
 		return nil, errors.New("its address is not an http or https URL")
 	case u.User != nil:
 		return nil, errors.New("its address contains a user or password; remove them and give them as a header")

@@ -130,7 +130,7 @@ func (c *conversion) readVariables() error {
 func (c *conversion) placeVariable(name, value string, isPath bool) {
 	header := http.CanonicalHeaderKey("X-Env-" + strings.ReplaceAll(name, "_", "-"))
 	switch _, isTaken := c.headers[header]; {
-	case value == "" || isPath || isSetting(name, value) || host.SelectsCode(name) && !holdsSecret(value, ""):
+	case value == "" || isPath || isSetting(name, value) || (host.SelectsCode(name) && !holdsSecret(value, "")):
 		c.server.Env[name] = value
 	case host.SelectsCode(name):
 		c.problems = append(c.problems,

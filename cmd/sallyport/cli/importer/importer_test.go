@@ -488,7 +488,7 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 		replacement, err := result.Replacement("https://127.0.0.1:8443")
-		if err != nil || result.syntax == jsonSyntax && !json.Valid([]byte(replacement)) {
+		if err != nil || (result.syntax == jsonSyntax && !json.Valid([]byte(replacement))) {
 			t.Errorf("replacement = %q (err %v), want valid text in the input's syntax", replacement, err)
 		}
 	})

@@ -14,7 +14,7 @@ func uniqueName(server string, taken map[string]bool) string {
 		if b.Len() > 2*maxName {
 			break
 		}
-		if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+		if ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') {
 			b.WriteRune(r)
 		} else {
 			b.WriteByte('-')

@@ -66,7 +66,7 @@ func namesFile(name, value string) bool {
 		return false
 	}
 	// A key in Base64 can begin with a slash.
-	return exists(value) || pathName.MatchString(name) || !secretName.MatchString(name) && !couldBeSecret(value)
+	return exists(value) || pathName.MatchString(name) || (!secretName.MatchString(name) && !couldBeSecret(value))
 }
 
 func exists(name string) bool {
@@ -109,7 +109,7 @@ func (c *conversion) sharedPath(what, name string) (string, error) {
 
 func (c *conversion) isSharedPathList(list string) bool {
 	return !slices.ContainsFunc(strings.Split(list, ":"), func(dir string) bool {
-		return !path.IsAbs(dir) || laptopPath.MatchString(dir) || c.options.Home != "/" && contains(c.options.Home, dir)
+		return !path.IsAbs(dir) || laptopPath.MatchString(dir) || (c.options.Home != "/" && contains(c.options.Home, dir))
 	})
 }
 

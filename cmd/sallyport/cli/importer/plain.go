@@ -14,7 +14,7 @@ var (
 func isPlainHeader(h header, value string) bool {
 	const maxPlainValue = 8 << 10
 	isSetting := switchValue.MatchString(value) || plainURL.MatchString(value) ||
-		settingHeader.MatchString(h.name) && settingWords.MatchString(value)
+		(settingHeader.MatchString(h.name) && settingWords.MatchString(value))
 	hasSecretValue := couldBeSecret(value) || refersToSecret(h.value, nil)
 	return isSetting && !isSecretName(h.name) && !hasSecretValue && len(value) <= maxPlainValue
 }

@@ -28,7 +28,8 @@ func (s *spec) localProgram() string {
 // words returns the command as separate words. Some clients accept a whole command line as the program or as one argument.
 func (s *spec) words() (all []string) {
 	for i, word := range s.command {
-		if program := split(word); len(program) > 1 && (i == 0 && slices.Contains(launcherWords, baseName(program[0])) || startsRemote(program)) {
+		if program := split(word); len(program) > 1 &&
+			((i == 0 && slices.Contains(launcherWords, baseName(program[0]))) || startsRemote(program)) {
 			all = append(all, program...)
 		} else {
 			all = append(all, word)

@@ -60,7 +60,7 @@ func isSetting(name, value string) bool {
 	case settingName.MatchString(name) && strings.HasSuffix(strings.ToLower(name), "id") && uuid.FindString(value) == value:
 		return true
 	}
-	isPlain := isPlainValue(value) || plainURL.MatchString(value) || settingName.MatchString(name) && plainWords.MatchString(value)
+	isPlain := isPlainValue(value) || plainURL.MatchString(value) || (settingName.MatchString(name) && plainWords.MatchString(value))
 	return isPlain && !couldBeSecret(value)
 }
 
@@ -89,7 +89,7 @@ func holdsSecret(word, previous string) bool {
 		word = decoded
 	}
 	isLogin := loginFlag.MatchString(word) || passwordFlag.MatchString(word)
-	if isLogin || secretValue.MatchString(word) || couldBeSecret(word) && !identifierFlag.MatchString(word) {
+	if isLogin || secretValue.MatchString(word) || (couldBeSecret(word) && !identifierFlag.MatchString(word)) {
 		return true
 	}
 	return slices.ContainsFunc(namedValue.FindAllStringSubmatch(word, -1), func(match []string) bool {

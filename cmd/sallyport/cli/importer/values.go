@@ -26,7 +26,7 @@ func (p *parser) expand(text string, env map[string]string, mayBeEmpty bool) (va
 			return got
 		}
 		got, ok := p.lookUp(name)
-		if !ok || got == "" && !mayBeEmpty {
+		if !ok || (got == "" && !mayBeEmpty) {
 			plain, _, _ := strings.Cut(name, ":-") // report the name without its default value, which may be a secret
 			shown := "${" + plain + "}"
 			if bare := parts[4]+parts[5] != ""; bare && !standsAlone(reference, text) {

@@ -13,7 +13,7 @@ import (
 // loopback, because every request carries a token.
 func Origin(address string) (string, error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.Hostname() == "" || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || u.Host == "" || u.Hostname() == "" || (u.Scheme != "https" && u.Scheme != "http") {
 		return "", fmt.Errorf("%q is not the address of a node; use a URL such as https://127.0.0.1:8443", redacted(u, address))
 	}
 	if u.User != nil {
@@ -23,7 +23,7 @@ func Origin(address string) (string, error) {
 	if u.Scheme == "http" && !loopback.IsHost(host) {
 		return "", fmt.Errorf("%s would send the token unencrypted; use https", address)
 	}
-	if u.Scheme == "https" && port == "443" || u.Scheme == "http" && port == "80" {
+	if (u.Scheme == "https" && port == "443") || (u.Scheme == "http" && port == "80") {
 		port = ""
 	}
 	switch {

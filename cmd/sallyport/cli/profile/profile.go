@@ -261,7 +261,7 @@ func fileStem(origin string) string {
 	var stem strings.Builder
 	stem.WriteString(scheme + "_")
 	for _, b := range []byte(rest) {
-		if 'a' <= b && b <= 'z' || '0' <= b && b <= '9' || b == '.' || b == '-' {
+		if ('a' <= b && b <= 'z') || ('0' <= b && b <= '9') || b == '.' || b == '-' {
 			stem.WriteByte(b)
 		} else {
 			fmt.Fprintf(&stem, "_%02x", b)

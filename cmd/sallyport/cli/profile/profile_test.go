@@ -311,7 +311,7 @@ func TestSavedCAIsTrusted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if (access.RootCAs == nil) != (c.want == nil) || c.want != nil && !access.RootCAs.Equal(c.want) {
+		if (access.RootCAs == nil) != (c.want == nil) || (c.want != nil && !access.RootCAs.Equal(c.want)) {
 			t.Errorf("%s: Resolve returned the wrong root CAs", name)
 		}
 	}

@@ -139,7 +139,7 @@ func (n *nodes) saveCaches(withNearest bool) {
 		list, old := d.list, d.cached
 		list.Format, list.Nearest = cacheFormat, nearest
 		changed := list.Authority != old.Authority || !slices.EqualFunc(list.Items, old.Items, nodeRecord.equal) ||
-			list.Fetched.Sub(old.Fetched) > maxCacheAge/30 || withNearest && nearest != old.Nearest
+			list.Fetched.Sub(old.Fetched) > maxCacheAge/30 || (withNearest && nearest != old.Nearest)
 		if d.Cache == nil || list.Fetched.IsZero() || !changed {
 			continue
 		}

@@ -218,7 +218,7 @@ func (n *nodes) merge(source *node, list nodeList) (discovered []*node) {
 			one.missed = 0
 		}
 		at, listed := origins[one.id]
-		return one.missed >= maxMissed || listed && at != origin(one.url)
+		return one.missed >= maxMissed || (listed && at != origin(one.url))
 	})
 	return discovered
 }

@@ -162,7 +162,7 @@ func TestParseNodeList(t *testing.T) {
 		"too many":     {string(tooMany), "more than 2048"},
 	} {
 		_, err := parseNodeList([]byte(c.body))
-		if c.part == "" && err != nil || c.part != "" && (err == nil || !strings.Contains(err.Error(), c.part)) {
+		if (c.part == "" && err != nil) || (c.part != "" && (err == nil || !strings.Contains(err.Error(), c.part))) {
 			t.Errorf("%s: %v, want %q", name, err, c.part)
 		}
 	}

@@ -97,7 +97,7 @@ func FuzzTools(f *testing.F) {
 		}
 		r := &relay{log: slog.New(slog.DiscardHandler), tools: newToolHeaders()}
 		filtered := r.recordToolHeaders(answer)
-		if !json.Valid(filtered.raw) || len(answer.ID) > 0 && !bytes.Contains(filtered.raw, answer.ID) {
+		if !json.Valid(filtered.raw) || (len(answer.ID) > 0 && !bytes.Contains(filtered.raw, answer.ID)) {
 			t.Errorf("filtering %q gave %q, want valid JSON with the same id", answer.raw, filtered.raw)
 		}
 		if again := r.recordToolHeaders(filtered); !bytes.Equal(again.raw, filtered.raw) {

@@ -206,7 +206,7 @@ func (n *nodes) nodesToMeasure(full bool) []*node {
 	var always, others []*node
 	for _, one := range n.list {
 		switch {
-		case near[one] || !one.discovered && one.condition != ready:
+		case near[one] || (!one.discovered && one.condition != ready):
 			always = append(always, one)
 		case full || one.condition != ready:
 			others = append(others, one)

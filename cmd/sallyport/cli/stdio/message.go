@@ -57,7 +57,7 @@ func idKey(id jsontext.Value) string {
 // isResponseTo reports whether m is the response to the request with this id. A peer that could not read the request's id sends an error
 // with a null id or none. That error matches too, because each stream carries only one request.
 func (m message) isResponseTo(id jsontext.Value) bool {
-	return m.Kind == mcp.Response && (idKey(m.ID) == idKey(id) || m.Error != nil && !m.HasID())
+	return m.Kind == mcp.Response && (idKey(m.ID) == idKey(id) || (m.Error != nil && !m.HasID()))
 }
 
 // failedWith reports whether m is an error response with this code.

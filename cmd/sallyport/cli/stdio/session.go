@@ -165,7 +165,7 @@ func (s *session) handshake(ctx context.Context, hello message) (sessionState, m
 		return sessionState{}, reply, err
 	}
 	state := sessionState{id: id, version: stringValue(member(reply.Result, "protocolVersion"))}
-	if !isValidHeaderValue(state.version) || id != "" && !isValidHeaderValue(id) {
+	if !isValidHeaderValue(state.version) || (id != "" && !isValidHeaderValue(id)) {
 		return sessionState{}, reply, newFailure(codeBroken, "%s answered initialize with an unusable protocol version or session id", url)
 	}
 	return state, reply, nil

@@ -16,7 +16,7 @@ var errSessionLost = errors.New("the session has expired")
 // isLostIn reports whether resp shows that the server no longer knows the session. mayHaveRun is true if the request with this id
 // may have run nevertheless.
 func (s sessionState) isLostIn(resp *http.Response, id jsontext.Value) (lost, mayHaveRun bool) {
-	if s.id == "" || resp.StatusCode != http.StatusBadRequest && resp.StatusCode != http.StatusNotFound {
+	if s.id == "" || (resp.StatusCode != http.StatusBadRequest && resp.StatusCode != http.StatusNotFound) {
 		return false, false
 	}
 	start := peek(resp)
@@ -28,7 +28,7 @@ func (s sessionState) isLostIn(resp *http.Response, id jsontext.Value) (lost, ma
 // response to use and the session which that response belongs to.
 func (r *relay) recoverSession(c *call, state sessionState, resp *http.Response) (sessionState, *http.Response, error) {
 	lost, mayHaveRun := state.isLostIn(resp, c.ID)
-	if !lost || mayHaveRun && r.sessionExists(c.ctx, state) {
+	if !lost || (mayHaveRun && r.sessionExists(c.ctx, state)) {
 		return state, resp, nil
 	}
 	next, err := r.session.reopen(c.ctx, state)

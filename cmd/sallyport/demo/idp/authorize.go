@@ -53,7 +53,7 @@ func (p *Provider) Authorize(_ context.Context, r *op.ClientRequest[oidc.AuthReq
 		return nil, oidc.ErrLoginRequired().WithDescription("this provider keeps no sessions")
 	case len(asked.Scopes) == 0:
 		return nil, oidc.ErrInvalidScope().WithDescription("no scope is allowed for this client")
-	case len(resources) > 1 || len(resources) == 1 && !p.isResource(resources[0]):
+	case len(resources) > 1 || (len(resources) == 1 && !p.isResource(resources[0])):
 		return nil, oidc.ErrInvalidTarget().WithDescription("name at most one registered resource")
 	}
 	wanted := grant{asked: asked, resource: p.issuer}

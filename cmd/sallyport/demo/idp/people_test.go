@@ -279,7 +279,8 @@ func TestInvalidAuthorizationRequestsAreRefused(t *testing.T) {
 			if at.Fragment != "" { // as the library answers what is not the code flow
 				answer, _ = url.ParseQuery(at.Fragment)
 			}
-			if answer.Get("error") != test.code || test.code == "" && resp.StatusCode < 400 || test.code != "" && answer.Get("iss") != p.Issuer() {
+			if answer.Get("error") != test.code || (test.code == "" && resp.StatusCode < 400) ||
+				(test.code != "" && answer.Get("iss") != p.Issuer()) {
 				t.Errorf("response = %d to %s, want %q", resp.StatusCode, at, test.code)
 			}
 		})

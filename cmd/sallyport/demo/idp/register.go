@@ -78,7 +78,7 @@ func (p *Provider) add(c *client) bool {
 // isNotLoopback reports whether a redirect URI is anything other than an HTTP URL on loopback.
 func isNotLoopback(uri string) bool {
 	u, err := url.Parse(uri)
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Fragment != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Fragment != "" {
 		return true
 	}
 	ip := net.ParseIP(u.Hostname())

@@ -115,7 +115,7 @@ func (a *API) addPendingRevocations(
 		other, waits := provider.BlockingCredential(v, d, a.Now())
 		id := d.Credential()
 		_, subject, _ := strings.Cut(id, ":")
-		if !waits && d.Failures == 0 || !chosen(d.Upstream, subject) {
+		if (!waits && d.Failures == 0) || !chosen(d.Upstream, subject) {
 			continue
 		}
 		c, ok := known[id]
@@ -156,7 +156,7 @@ func (a *API) serveListCredentials(ctx context.Context, in *listCredentialsInput
 	list := route.PageOf(in.Page, credentials, func(c *raftfsm.Credential) string { return c.ID },
 		func(c *raftfsm.Credential) *wire.Credential {
 			needs := lookup.RepairedBy(c, now)
-			wanted := in.Needs == "" || in.Needs == needs || in.Needs == "anybody" && needs != ""
+			wanted := in.Needs == "" || in.Needs == needs || (in.Needs == "anybody" && needs != "")
 			if !wanted || !chosen(c.Upstream, c.Subject) {
 				return nil
 			}

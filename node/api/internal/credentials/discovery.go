@@ -32,7 +32,7 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	c := upstream.PreviewCredential{
 		Header: in.Body.Header, ClientID: in.Body.ClientID, Secret: in.Body.Secret.Value(), Scopes: in.Body.Scopes,
 	}
-	if c.Header != "" && c.ClientID != "" || (c.Header+c.ClientID == "") != c.Secret.Empty() {
+	if (c.Header != "" && c.ClientID != "") || (c.Header+c.ClientID == "") != c.Secret.Empty() {
 		return nil, route.Invalid(manifest.Problems{{
 			Pointer: "/secret", Message: "must be given inline, together with either header or clientID",
 		}})

@@ -75,7 +75,7 @@ func (a *API) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, erro
 func canFetchAgain(v raftfsm.View, c *raftfsm.Credential) bool {
 	u, ok := v.Upstream(c.Upstream)
 	return ok && c.State != raftfsm.CredentialRevoked &&
-		(u.Grant.IsFetched() && c.Subject == raftfsm.SubjectGateway || u.Grant.OnBehalf() && !c.Shared())
+		((u.Grant.IsFetched() && c.Subject == raftfsm.SubjectGateway) || (u.Grant.OnBehalf() && !c.Shared()))
 }
 
 func (a *API) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.RefreshAnswer, error) {

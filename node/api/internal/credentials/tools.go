@@ -106,7 +106,7 @@ type approveInput struct{ Body wire.ApproveTools }
 func (a *API) serveApproveTools(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
 	out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
 	command, err := approvalCommand(in.Body, view, a.Now())
-	if err != nil || len(command.Names) == 0 && !view.CanClosePin(command.Upstream) {
+	if err != nil || (len(command.Names) == 0 && !view.CanClosePin(command.Upstream)) {
 		return out, err
 	}
 	_, err = a.Commit(ctx, route.Action{Method: "approve", Kind: "tools of", Name: in.Body.Upstream}, command)
@@ -142,7 +142,7 @@ func approvalCommand(in wire.ApproveTools, v raftfsm.View, now int64) (*raftfsm.
 	reviewed := slices.Compact(slices.Sorted(slices.Values(in.Digests)))
 	for t := range v.Tools(in.Upstream) {
 		_, isReviewed := slices.BinarySearch(reviewed, hex.EncodeToString(t.Digest))
-		if len(in.Names) == 0 && (isReviewed || len(reviewed) == 0 && t.Changed()) {
+		if len(in.Names) == 0 && (isReviewed || (len(reviewed) == 0 && t.Changed())) {
 			c.Names = append(c.Names, t.Name)
 		}
 	}

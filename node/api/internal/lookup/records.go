@@ -44,14 +44,14 @@ func RepairedBy(c *raftfsm.Credential, now int64) string {
 	lost := c.State == raftfsm.CredentialEnded || c.State == raftfsm.CredentialUncertain
 	expired := c.ExpireTime != 0 && c.ExpireTime <= now && len(c.RefreshHash) == 0
 	if c.IsSharedAccount() {
-		if lost || expired && c.State == raftfsm.CredentialActive {
+		if lost || (expired && c.State == raftfsm.CredentialActive) {
 			return wire.NeedsOperator
 		}
 		return ""
 	}
 	if strings.HasPrefix(c.Subject, raftfsm.UserSubject("")) {
 		if lost || c.IsRejected() ||
-			expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity() {
+			(expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity()) {
 			return wire.NeedsUser
 		}
 		return ""

@@ -49,7 +49,7 @@ func SplitUserID(v raftfsm.View, text string) (idp, name string, ok bool) {
 func (m userMatches) add(v raftfsm.View, idp, name string) {
 	// The index ignores case, but two subjects that differ only in case are two people.
 	isSubject := func(subject string) bool {
-		return subject == name || strings.Contains(name, "@") && strings.EqualFold(subject, name)
+		return subject == name || (strings.Contains(name, "@") && strings.EqualFold(subject, name))
 	}
 	isName := func(other string) bool { return strings.EqualFold(other, name) }
 	users, scimUsers := v.Named(idp, name)
@@ -157,7 +157,7 @@ func FindCredential(
 func RevokedUser(v raftfsm.View, id string) (ended, warning string) {
 	ended = "user " + DescribeUser(v, id) + " with all their tokens and connections"
 	u, isStored := v.User(id)
-	if isStored && u.LoginTime != 0 || !isStored && v.HasDormantUser(id) {
+	if (isStored && u.LoginTime != 0) || (!isStored && v.HasDormantUser(id)) {
 		return ended, ""
 	}
 	_, hasSCIMUser := v.SCIMUserOf(id)

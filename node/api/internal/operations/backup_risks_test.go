@@ -60,7 +60,7 @@ func TestDoctorSaysThatTrialsWaitForTheUpgrade(t *testing.T) {
 
 func wantRisk(t *testing.T, risks []wire.Risk, want string) {
 	t.Helper()
-	if want == "" && len(risks) > 0 || want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, want)) {
+	if (want == "" && len(risks) > 0) || (want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, want))) {
 		t.Errorf("risks = %+v, want %q", risks, want)
 	}
 }

@@ -65,7 +65,7 @@ func TestDoctorAnnouncesWhatExpires(t *testing.T) {
 			s := newState(t, raftfsm.Level)
 			c.prepare(s)
 			risks := expiryRisks(s.Read(), s.now.Add(c.after))
-			if c.want == "" && len(risks) > 0 || c.want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, c.want)) {
+			if (c.want == "" && len(risks) > 0) || (c.want != "" && (len(risks) != 1 || !strings.Contains(risks[0].Message, c.want))) {
 				t.Errorf("got the risks %+v, want %q", risks, c.want)
 			}
 		})

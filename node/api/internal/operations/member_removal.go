@@ -154,7 +154,8 @@ func (a *API) findExposedTokens(ctx context.Context, node string, r *wire.Remova
 	defer cancel()
 	err := a.Audit.Search(ctx, audit.Filter{Node: node, Kind: string(audit.KindUse)}, func(record audit.Record) bool {
 		t, issued := view.GatewayToken(record.Token)
-		if _, granted := view.Authorization(record.Token); granted || issued && lookup.GatewayTokenState(view, t, a.Clock()) == wire.TokenActive {
+		if _, granted := view.Authorization(record.Token); granted ||
+			(issued && lookup.GatewayTokenState(view, t, a.Clock()) == wire.TokenActive) {
 			seen[record.Token] = true
 		}
 		return true

@@ -63,7 +63,7 @@ func countPeople(before, archive, after raftfsm.View, now time.Time) ([]wire.Acc
 
 // disasterRisks returns what a restore, a rollback or a recovery has left to do.
 func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
-	if c, ok := v.Cluster(); !ok || c.Incarnation == 0 && c.RecoveredIndex == 0 {
+	if c, ok := v.Cluster(); !ok || (c.Incarnation == 0 && c.RecoveredIndex == 0) {
 		return nil
 	}
 	since := now.Add(-disasterHorizon).UnixMilli()

@@ -90,7 +90,7 @@ func (in *auditInput) selectSlowCalls(f *audit.Filter) (err error) {
 		return huma.Error422UnprocessableEntity("a search for slow calls needs a positive duration, such as 2s or 500ms")
 	}
 	f.Merge = false // it would leave out the outcomes
-	if in.Token+in.Trace+in.Approval+in.Decision != "" || in.Kind != "" && in.Kind != string(audit.KindOutcome) {
+	if in.Token+in.Trace+in.Approval+in.Decision != "" || (in.Kind != "" && in.Kind != string(audit.KindOutcome)) {
 		return huma.Error422UnprocessableEntity(
 			"slow calls cannot be selected by token, trace, approval, decision or kind: select them by agent, user, upstream or tool",
 		)
@@ -103,7 +103,7 @@ func (in *auditInput) selectSlowCalls(f *audit.Filter) (err error) {
 
 // isUnwanted reports whether a record has come only because an older node ignores a part of the filter.
 func isUnwanted(f audit.Filter, r audit.Record) bool {
-	return f.Only == audit.OnlyActivity && r.IsProtocolTraffic() || f.SlowerThan > 0 && !r.IsSlowerThan(f.SlowerThan)
+	return (f.Only == audit.OnlyActivity && r.IsProtocolTraffic()) || (f.SlowerThan > 0 && !r.IsSlowerThan(f.SlowerThan))
 }
 
 // resolveItem rewrites an item that includes its upstream, is shortened, or is a pattern.
@@ -269,7 +269,7 @@ func (a *API) follow(stream huma.Context, f audit.Filter) {
 		r, isVisible := who.VisibleRecord(r)
 		named := []audit.Record{r}
 		addNames(ctx, a.Store.Read(), named)
-		if guard.Wait() != nil || isVisible && !isUnwanted(f, r) && encoder.Encode(named[0]) != nil {
+		if guard.Wait() != nil || (isVisible && !isUnwanted(f, r) && encoder.Encode(named[0]) != nil) {
 			return false
 		}
 		flush()

@@ -40,7 +40,7 @@ func findUserRefusal(v raftfsm.View, u *raftfsm.User, call policy.Request) []wir
 	var p wire.UserProblems
 	// A user who only has to sign in again can still be represented by an agent with a token of its own.
 	status := statusOf(v, u, call.Time)
-	if call.Agent == raftfsm.AgentInteractive || status != wire.UserActive && status != wire.UserRevoked {
+	if call.Agent == raftfsm.AgentInteractive || (status != wire.UserActive && status != wire.UserRevoked) {
 		addAccess(&p, v, u, call.Time)
 	}
 	// Unknown groups are already part of the decision.
@@ -58,7 +58,7 @@ func addAccountAt(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, upstrea
 	addAccounts(&accounts, v, u, call.Time)
 	for _, f := range accounts.Findings {
 		isAboutSignIn := f.Upstream == ""
-		if f.Upstream == upstream.Name && upstream.PerUser() || isAboutSignIn && upstream.Grant.OnBehalf() {
+		if (f.Upstream == upstream.Name && upstream.PerUser()) || (isAboutSignIn && upstream.Grant.OnBehalf()) {
 			p.Findings = append(p.Findings, f)
 		}
 	}
@@ -74,7 +74,7 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 		return
 	}
 	addSpentCap(p, v, raftfsm.CapTool, raftfsm.ToolID(name, call.Item), "The tool's", "its perDay in the toolLimits of server "+name)
-	if tool, isKnown := v.Tool(name, call.Item); upstream.Pin && (isKnown && tool.Changed() || !isKnown && v.IsPinClosed(name)) {
+	if tool, isKnown := v.Tool(name, call.Item); upstream.Pin && ((isKnown && tool.Changed()) || (!isKnown && v.IsPinClosed(name))) {
 		add(p, "upstream", name, "Server "+name+" is pinned, and the tool's definition is not accepted.",
 			"Review it with `sallyport tool approve`.")
 	}
@@ -82,7 +82,7 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 
 // addSharedAccount reports a shared account that has no token for the call, and cannot get one.
 func addSharedAccount(p *wire.UserProblems, v raftfsm.View, u *raftfsm.Upstream, call policy.Request) {
-	if c, ok := v.SharedAccount(u.Name); !u.SharedAccount || ok && c.Aside == nil && c.IsUsable(call.Time.UnixMilli()) {
+	if c, ok := v.SharedAccount(u.Name); !u.SharedAccount || (ok && c.Aside == nil && c.IsUsable(call.Time.UnixMilli())) {
 		return
 	}
 	add(p, "account", u.Name, "The shared account of "+u.Name+" is not connected.",

@@ -65,7 +65,7 @@ func (a *API) serveListSignIns(ctx context.Context, in *signInsInput) (*wire.Lis
 // latestSignIns returns the users who signed in last, with the latest first. An empty provider means all.
 func latestSignIns(v raftfsm.View, provider string) (latest []*raftfsm.User) {
 	for u := range v.Users() {
-		if u.LoginTime == 0 || provider != "" && u.IdP != provider {
+		if u.LoginTime == 0 || (provider != "" && u.IdP != provider) {
 			continue
 		}
 		i, _ := slices.BinarySearchFunc(latest, u, func(a, b *raftfsm.User) int { return cmp.Compare(b.LoginTime, a.LoginTime) })

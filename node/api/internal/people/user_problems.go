@@ -118,7 +118,7 @@ func signInURL(v raftfsm.View, u *raftfsm.User) string {
 func addAccounts(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	for c := range v.CredentialsOf(raftfsm.UserSubject(u.ID)) {
 		isLostByEdit := c.State == raftfsm.CredentialEmpty || c.State == raftfsm.CredentialAside
-		if lookup.RepairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit || u.HasOwnBlock() {
+		if (lookup.RepairedBy(c, now.UnixMilli()) != wire.NeedsUser && !isLostByEdit) || u.HasOwnBlock() {
 			continue
 		}
 		cause := cmp.Or(credentials.NewCredential(c).Cause(), "it is "+string(c.State))

@@ -66,7 +66,7 @@ func (a *API) editsOf(v raftfsm.View, in *wire.ChangeRequest) (edits []*edit, er
 	}
 	scope.addRemainingTeams(v, named, in.Prune && kinds[manifest.KindTeam])
 	for _, k := range slices.Backward(manifest.Kinds()) {
-		if !in.Prune || !kinds[k] && scope.team == nil {
+		if !in.Prune || (!kinds[k] && scope.team == nil) {
 			continue
 		}
 		for _, name := range a.kinds[k].names(v) {

@@ -121,7 +121,7 @@ func markKept(ctx context.Context, edits []*edit, names []wire.ResourceName) err
 	var problems manifest.Problems
 	for i, name := range names {
 		position := slices.IndexFunc(edits, func(e *edit) bool { return e.ResourceName == name && e.document != nil })
-		if position < 0 || name.Kind != manifest.KindUpstream && name.Kind != manifest.KindIdentityProvider {
+		if position < 0 || (name.Kind != manifest.KindUpstream && name.Kind != manifest.KindIdentityProvider) {
 			problems = append(problems, manifest.Problem{
 				Pointer: fmt.Sprint("/keepAccounts/", i),
 				Message: name.String() + " is not an upstream or identity provider that this change writes: check the name",

@@ -43,7 +43,7 @@ func noteCapsUnderAllowance(v raftfsm.View, c raftfsm.Command) []string {
 		isCombined = c.Provider.UserLimits.PerDay > 0 && access.LongestAllowance(v) > 0
 	case *raftfsm.PutUpstream:
 		u := &c.Upstream
-		isCombined = hasDailyCap(u) && access.Allowance(v, u) > 0 || u.StaleMillis > raftfsm.StaleRefuse && hasCappedCallers(v)
+		isCombined = (hasDailyCap(u) && access.Allowance(v, u) > 0) || (u.StaleMillis > raftfsm.StaleRefuse && hasCappedCallers(v))
 	case *raftfsm.PutSettings:
 		isCombined = c.Settings.StaleMillis > 0 && (hasCappedCallers(v) || hasCappedUpstreams(v))
 	}

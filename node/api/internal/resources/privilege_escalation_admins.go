@@ -48,7 +48,7 @@ func mayRegainAdminRole(v raftfsm.View, id string) bool {
 		return false
 	}
 	isSuspended := v.BlockOf(&raftfsm.User{ID: id, IdP: idp, Subject: subject}).Suspended != ""
-	return slices.Contains(p.Admins.Entries(), raftfsm.AdminUser+subject) || p.Admins.HasGroups() && (!p.Provisions() || isSuspended)
+	return slices.Contains(p.Admins.Entries(), raftfsm.AdminUser+subject) || (p.Admins.HasGroups() && (!p.Provisions() || isSuspended))
 }
 
 // checkProvisionedAdmins guards the change that makes SCIM groups grant admin roles. Before that change, an admin with the lesser role
@@ -69,7 +69,7 @@ func checkProvisionedAdmins(v raftfsm.View, old, next *raftfsm.IdentityProvider)
 		return slices.Contains(after, raftfsm.AdminGroup+id) && (!old.Provisions() || !slices.Contains(before, raftfsm.AdminGroup+id))
 	}
 	for g := range v.Groups() {
-		if g.IdP != next.Name || !added(g.ID) && !added(g.ExternalID) {
+		if g.IdP != next.Name || (!added(g.ID) && !added(g.ExternalID)) {
 			continue
 		}
 		var members []string

@@ -77,7 +77,7 @@ func (a *API) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	if err := setProvisioningHash(d, &next, old); err != nil {
 		return plan[manifest.IdentityProvider]{}, err
 	}
-	p.secretChanged = p.secretChanged || exists && !bytes.Equal(old.ProvisioningHash, next.ProvisioningHash)
+	p.secretChanged = p.secretChanged || (exists && !bytes.Equal(old.ProvisioningHash, next.ProvisioningHash))
 	leavers := identity.LeaverWarnings(v, &next)
 	p.result, p.warnings = manifest.IdentityProviderOf(&next), slices.Concat(leavers, d.Warnings())
 	if next.Provisions() { // the document is right, and one user whom SCIM has not sent yet must not fail its pipeline
@@ -88,7 +88,7 @@ func (a *API) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 		before := *old
 		before.Meta = raftfsm.Meta{}
 		equal, err := equalDocuments(manifest.IdentityProviderOf(&before), p.result)
-		if err != nil || equal && !p.secretChanged {
+		if err != nil || (equal && !p.secretChanged) {
 			p.result = manifest.IdentityProviderOf(old)
 			return p, err
 		}

@@ -132,5 +132,5 @@ func reroutesRefs(old, next *raftfsm.Upstream, valuesChanged bool) bool {
 			inline--
 		}
 	}
-	return raftfsm.FirstChange(old, next, raftfsm.AffectsRouting) != "" || valuesChanged && inline > 0
+	return raftfsm.FirstChange(old, next, raftfsm.AffectsRouting) != "" || (valuesChanged && inline > 0)
 }

@@ -102,7 +102,7 @@ func (a *API) renewUpstream(ctx context.Context, old *raftfsm.Upstream) error {
 	withdrawn, unread := a.reread(ctx, v, d, next.SecretRefs)
 
 	changed, _, err := upstreamWrite{a, v, d, next, old, command}.sealSecrets()
-	if err != nil || !changed && slices.Equal(old.SecretRefs, next.SecretRefs) {
+	if err != nil || (!changed && slices.Equal(old.SecretRefs, next.SecretRefs)) {
 		return cmp.Or(err, unread)
 	}
 	c := route.Action{Method: "renew", Kind: "upstream", Name: old.Name, Reason: strings.Join(withdrawn, "; ")}

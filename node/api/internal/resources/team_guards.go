@@ -161,7 +161,7 @@ func (a *API) leftoverWarnings(before, after raftfsm.View, name string) (warning
 		}
 	}
 	for agent := range after.Agents() {
-		if !manifest.Owns(old, manifest.KindAgent, agent.Name) || next != nil && manifest.Owns(next, manifest.KindAgent, agent.Name) {
+		if !manifest.Owns(old, manifest.KindAgent, agent.Name) || (next != nil && manifest.Owns(next, manifest.KindAgent, agent.Name)) {
 			continue
 		}
 		if tokens := lookup.ActiveTokens(after, agent.Name, a.Clock()); tokens > 0 {

@@ -19,7 +19,7 @@ const (
 // checkTeamTotals refuses a team's change that takes its policies or redactions past their limit. A team that is already over a limit may
 // make any change that does not add to it. team is nil for other callers, who have no limit.
 func (p *changePlan) checkTeamTotals(team *raftfsm.Team) error {
-	if team == nil || !p.changes(manifest.KindPolicy) && !p.changes(manifest.KindRedaction) {
+	if team == nil || (!p.changes(manifest.KindPolicy) && !p.changes(manifest.KindRedaction)) {
 		return nil
 	}
 	before, after := p.before, p.draft.Read()

@@ -137,7 +137,7 @@ func (c teamChange) movedResources() (gained, lost, readOnly []string) {
 			} else if existed != 0 && was && !is {
 				lost = append(lost, name.String())
 			}
-			if !is || was && readOnlyReason(c.before, c.old, name) != "" {
+			if !is || (was && readOnlyReason(c.before, c.old, name) != "") {
 				continue
 			}
 			if why := readOnlyReason(c.after, c.next, name); why != "" {

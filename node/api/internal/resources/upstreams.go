@@ -127,7 +127,7 @@ func (a *API) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 
 	// Admins with the role "operator" may not change spec.passHeaders. Nor may they redirect a grant that exchanges users' sign-in tokens:
 	// they can issue gateway tokens for any user, so they could have those sign-in tokens sent to their own server.
-	passed := exists && slices.Equal(old.PassHeaders, next.PassHeaders) || len(next.PassHeaders) == 0
+	passed := (exists && slices.Equal(old.PassHeaders, next.PassHeaders)) || len(next.PassHeaders) == 0
 	if may := route.Security; !passed && !may.Permits(route.Caller(ctx).Role) {
 		return plan[manifest.Upstream]{}, huma.Error403Forbidden(
 			"changing spec.passHeaders needs a token of the role " + route.RoleList(may),
@@ -194,7 +194,7 @@ func redirectsSignIns(old, next *raftfsm.Upstream) bool {
 	before, _, _ := strings.Cut(old.URL, "?")
 	after, _, _ := strings.Cut(next.URL, "?")
 	urlIsResource := next.Resource == "" && !next.OmitResource && next.Grant != raftfsm.GrantJWTBearerOBO
-	return old.Grant != next.Grant || urlIsResource && before != after || destinationChange(old, next) != "" ||
+	return old.Grant != next.Grant || (urlIsResource && before != after) || destinationChange(old, next) != "" ||
 		raftfsm.FirstChange(old, next, raftfsm.AffectsTarget, raftfsm.AffectsRouting) != ""
 }
 

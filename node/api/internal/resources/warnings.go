@@ -20,7 +20,7 @@ type warningsInput struct {
 
 func (a *API) serveListWarnings(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
 	found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
-		return in.Kind != "" && w.Kind != in.Kind || in.Name != "" && w.Name != in.Name
+		return (in.Kind != "" && w.Kind != in.Kind) || (in.Name != "" && w.Name != in.Name)
 	})
 	return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
 }

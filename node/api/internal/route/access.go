@@ -26,7 +26,7 @@ type Access struct {
 
 // Permits reports whether a role may use the operation. Principal.May also considers the second role of a signed-in operator.
 func (c Access) Permits(r wire.Role) bool {
-	return r == wire.RoleOwner || r == wire.RoleTeam && c.teams || slices.Contains(c.Roles, r)
+	return r == wire.RoleOwner || (r == wire.RoleTeam && c.teams) || slices.Contains(c.Roles, r)
 }
 
 // The usual rules.

@@ -35,7 +35,7 @@ type Principal struct {
 
 // May reports whether the caller may use operations with this rule.
 func (p Principal) May(c Access) bool {
-	return c.Permits(p.Role) || p.Audits && c.Permits(wire.RoleAuditor)
+	return c.Permits(p.Role) || (p.Audits && c.Permits(wire.RoleAuditor))
 }
 
 func (p Principal) String() string {

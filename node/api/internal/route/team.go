@@ -49,13 +49,13 @@ func (p Principal) VisibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 
 // MaySeeRevocation keeps the revocations of people from teams, because they say who has left or was suspended, and why.
 func (p Principal) MaySeeRevocation(kind raftfsm.SubjectKind) bool {
-	return p.Role != wire.RoleTeam || kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession
+	return p.Role != wire.RoleTeam || (kind != raftfsm.RevokeUser && kind != raftfsm.RevokeSession)
 }
 
 // MaySeeCredential reports whether the caller may see a credential. Teams see no sign-ins, and no accounts that are set aside until their
 // user returns, because both would reveal whose access has ended.
 func (p Principal) MaySeeCredential(c *raftfsm.Credential) bool {
-	return p.Role != wire.RoleTeam || !c.IsIdentity() && !c.AwaitsUser()
+	return p.Role != wire.RoleTeam || (!c.IsIdentity() && !c.AwaitsUser())
 }
 
 // checkTeamToken returns why a token of the role team has no effect at the moment, or nil.

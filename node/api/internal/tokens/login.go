@@ -28,7 +28,7 @@ func (a *API) serveBeginLogin(_ context.Context, in *beginLoginInput) (*wire.Log
 	v := a.Store.Read()
 	s, ok := v.Settings()
 	if !ok || s.PublicURL == "" ||
-		!v.HasAdmins() && lookup.CountIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0 {
+		(!v.HasAdmins() && lookup.CountIf(v.Teams(), func(t *raftfsm.Team) bool { return len(t.Admins) > 0 }) == 0) {
 		return nil, huma.Error409Conflict("users cannot sign in as administrators here: use an admin token, " +
 			"or ask an owner to set spec.admins of an IdentityProvider or a Team, and spec.publicURL of the Cluster")
 	}

@@ -147,7 +147,7 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 		request.Record.Change = "suspend"
 		ended = suspendedUser(before, subject)
 	}
-	if _, ok := before.AdminToken(subject); in.WithIssued || ok && request.Kind == raftfsm.RevokeToken && !isSignOut {
+	if _, ok := before.AdminToken(subject); in.WithIssued || (ok && request.Kind == raftfsm.RevokeToken && !isSignOut) {
 		return a.revokeAdminToken(ctx, request, ended, in.WithIssued)
 	}
 	p, err := a.Cluster.Revoke(ctx, request)
@@ -156,7 +156,7 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 			a.Log.WarnContext(ctx, "cannot remember a revoked value, so only an operator can replace it", "credential", subject, "error", err)
 		}
 	}
-	if in.Now && (errors.Is(err, raftfsm.ErrNotFound) || err == nil && p.State == revocation.StateCommitted) {
+	if in.Now && (errors.Is(err, raftfsm.ErrNotFound) || (err == nil && p.State == revocation.StateCommitted)) {
 		index, left := a.revokeNow(ctx, subject, in.Reason)
 		switch {
 		case errors.Is(left, raftfsm.ErrNotFound): // no token is left to revoke at the authorization server
