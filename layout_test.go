@@ -134,21 +134,23 @@ var allowed = map[string][]string{
 		"transport", "crypto", "internal/mcp", "node/server", "node/api", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
 		"internal",
 	},
-	"internal/testing/acmetest":   nil,
-	"internal/testing/manual":     nil,
-	"internal/testing/oauthtest":  nil,
-	"internal/testing/seedtest":   nil,
-	"internal/testing/statetest":  {"internal/testing/oauthtest", "internal/testing/storetest", "cluster/keyrings", "crypto", "raftfsm"},
-	"internal/testing/storetest":  {"raftfsm"},
-	"internal/testing/testnode":   {"internal/freeport"},
-	"internal/testing/testreport": nil,
-	"internal/testing/turntest":   nil,
-	"internal/testing/vaulttest":  nil,
-	"internal/testing/wiretest":   nil,
-	"test/faults":                 nil,
-	"test/interop":                nil,
-	"test/kubernetes":             nil,
-	"test/people":                 nil,
+	"internal/testing/acmetest":    nil,
+	"internal/testing/browsertest": nil,
+	"internal/testing/manual":      nil,
+	"internal/testing/oauthtest":   nil,
+	"internal/testing/seedtest":    nil,
+	"internal/testing/statetest":   {"internal/testing/oauthtest", "internal/testing/storetest", "cluster/keyrings", "crypto", "raftfsm"},
+	"internal/testing/storetest":   {"raftfsm"},
+	"internal/testing/testnode":    {"internal/freeport"},
+	"internal/testing/testreport":  nil,
+	"internal/testing/turntest":    nil,
+	"internal/testing/vaulttest":   nil,
+	"internal/testing/wiretest":    nil,
+	"test/faults":                  nil,
+	"test/interop":                 nil,
+	"test/kubernetes":              nil,
+	"test/process":                 nil,
+	"test/people":                  nil,
 }
 
 // with returns the folders of a group and some more.
@@ -194,7 +196,7 @@ func violations(root fs.FS) ([]string, error) {
 			return err
 		}
 		found = slices.Concat(found, fileViolations(name, file), longLines(name, string(source)), hiddenAssignments(positions, file))
-		found = append(found, uncontainedPanics(positions, name, file)...)
+		found = slices.Concat(found, mixedOperators(positions, file), uncontainedPanics(positions, name, file))
 		if isTest := strings.HasSuffix(name, "_test.go"); !isTest || path.Dir(name) == "." {
 			found = append(found, handmadeRequests(positions, file)...)
 			dir := path.Dir(name)
@@ -216,6 +218,23 @@ func longLines(name, source string) (found []string) {
 	for i, line := range strings.Split(source, "\n") {
 		if utf8.RuneCountInString(line) > maxLength {
 			found = append(found, fmt.Sprintf("%s:%d: the line has more than %d characters", name, i+1, maxLength))
+		}
+	}
+	return found
+}
+
+// mixedOperators finds each && that is an operand of || without parentheses.
+func mixedOperators(positions *token.FileSet, file *ast.File) (found []string) {
+	for node := range ast.Preorder(file) {
+		or, ok := node.(*ast.BinaryExpr)
+		if !ok || or.Op != token.LOR {
+			continue
+		}
+		for _, operand := range []ast.Expr{or.X, or.Y} {
+			if and, ok := operand.(*ast.BinaryExpr); ok && and.Op == token.LAND {
+				found = append(found, fmt.Sprintf("%s: && and || are mixed: put parentheses around %s",
+					positions.Position(and.Pos()), types.ExprString(and)))
+			}
 		}
 	}
 	return found
@@ -388,6 +407,9 @@ func TestLayoutFindsViolations(t *testing.T) {
 		"element in a switch":               {"crypto/a.go", function("switch m[k]++; {}"), "assigns to m[k]"},
 		"pointer in a type switch":          {"crypto/a.go", function("switch *p += 1; v.(type) {}"), "assigns to *p"},
 		"variables in a header":             {"crypto/a.go", function("if _, err = f(a.b); err != nil { a.b = nil }"), ""},
+		"&& before ||":                      {"crypto/a.go", function("_ = a && b || c"), "put parentheses around a && b"},
+		"&& after ||, in a test":            {"crypto/a_test.go", function("_ = a || b || c && d"), "put parentheses around c && d"},
+		"operators in parentheses":          {"crypto/a.go", function("_ = (a && b) || (c && (d || e))"), ""},
 		"request without a time":            {"crypto/a.go", function("_ = policy.Request{Agent: a}"), "use policy.NewRequest"},
 		"ignored by go":                     {"interop/node_modules/x/a.go", imports("sallyport/cmd/sallyport/cli"), ""},
 	}
