@@ -8,20 +8,19 @@
 //
 // # Files
 //
-// A kind of record has a file of its own name, which holds its commands and its methods of [View]. Start with agent.go. Files that share a
-// prefix belong together, and the prefixes fall into these groups:
+// A kind of record has a file of its own, which holds its commands and its methods of [View]. Start with config_agent.go. The prefix of a
+// file names its group:
 //
-//	state, apply, txn, command, codec, dedup, draft   running a log entry, or trying it on a copy
-//	tables, index, view, watch, snapshot, purge       storing, reading and expiring records
-//	level                                             which commands and fields all nodes understand
-//	change, precondition, revision                    atomic changes of the configuration, and their revisions
-//	agent, role, policy, upstream, team, tool         the configuration, with redaction, check, settings and identityprovider
-//	user, scimuser, group, standing, suspension       people, and whether they have access
-//	credential, refresh, registration, flow           what the gateway holds for upstreams
-//	gatewaytoken, admintoken, session, authorization  what the gateway has issued
-//	revocation, revokedvalues, stop, erase            ending access
-//	cluster, node, jointoken, keyring, sealed         members, their keys, and the values that those keys seal
-//	backup, merge, history                            restoring a backup, and telling diverged logs apart
+//	fsm             running a log entry or trying it on a copy; storing, reading and expiring records
+//	level, feature  which commands, fields and features all nodes understand
+//	config          the resources that operators declare, their atomic changes, and their revisions
+//	people          users, groups and sign-ins, and whether a person has access
+//	credential      the accounts, keys and clients that the gateway holds for upstreams
+//	token           the tokens, sessions and client registrations that the gateway has issued
+//	call            the approvals and daily caps that calls spend
+//	revocation      withdrawing access
+//	cluster         members, their keys, and the values that those keys seal
+//	restore         restoring a backup, and telling diverged logs apart
 //
 // A [User] is a person whom tokens name. A [SCIMUser] is the record that an identity provider provisions for that person. An account is
 // a [Credential] that the person has connected.

@@ -82,7 +82,7 @@ const (
 	usKey
 )
 
-// sealedUnder has the form of a value that was sealed under a key (raftfsm/sealed.go).
+// sealedUnder has the form of a value that was sealed under a key (raftfsm/cluster_sealed.go).
 func sealedUnder(key uint32, value string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{1, 1}, key), value...)
 }

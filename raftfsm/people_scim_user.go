@@ -46,7 +46,7 @@ func scimUserName(idp, userName string) string { return idp + "\x00" + strings.T
 
 // PutSCIMUser creates or replaces a SCIM user and keeps its groups. It fails with ErrExists if another SCIM user has the same UserName or
 // User. The linked user has access while the SCIM user is active. Deactivating the SCIM user has the effects of RevokeUser.
-// scimuserholder.go has the exceptions for a SCIM user that passes to another person, and for a person who returns.
+// people_scim_user_holder.go has the exceptions for a SCIM user that passes to another person, and for a person who returns.
 type PutSCIMUser struct {
 	Time     int64    `cbor:"1,keyasint"`
 	SCIMUser SCIMUser `cbor:"2,keyasint"`

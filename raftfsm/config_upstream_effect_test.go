@@ -13,7 +13,7 @@ func TestEachUpstreamFieldSaysWhatItAffects(t *testing.T) {
 	}
 	for field := range reflect.TypeFor[Upstream]().Fields() {
 		if tag := field.Tag.Get("affects"); !slices.Contains(effects, Effect(tag)) {
-			t.Errorf("Upstream.%s has the tag affects:%q, want one of %q: see upstreameffect.go", field.Name, tag, effects)
+			t.Errorf("Upstream.%s has the tag affects:%q, want one of %q: see config_upstream_effect.go", field.Name, tag, effects)
 		}
 	}
 }

@@ -10,7 +10,8 @@ import (
 // One person can have several user ids, and a block or revocation of one must hold for the others:
 //
 //   - Aliases are a provider's users with the same sub claim. A change of IdentityProvider.UserClaim gives everybody one.
-//   - A user without a SCIM user inherits from the users who are linked to the SCIM users that match by name: see scimusermatch.go.
+//   - A user without a SCIM user inherits from the users who are linked to the SCIM users that match by name: see
+//     people_scim_user_match.go.
 
 // HasOwnBlock reports whether the user's own record denies all access. To decide about access, use View.StandingOf, which adds the blocks
 // that the user inherits.

@@ -26,7 +26,8 @@ type GatewayToken struct {
 	SeenBy string `cbor:"11,keyasint,omitempty"`
 	// ReplacedBy is the id of the token that this one was rotated to.
 	ReplacedBy string `cbor:"12,keyasint,omitempty"`
-	// SelfIssued is true if User has created the token: see selfservice.go. Session is then their sign-in, in the form of Session.Provider.
+	// SelfIssued is true if User has created the token: see token_self_service.go. Session is then their sign-in, in the form of
+	// Session.Provider.
 	SelfIssued bool   `cbor:"13,keyasint,omitempty" since:"13"`
 	Session    string `cbor:"14,keyasint,omitempty" since:"13"`
 }
