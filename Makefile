@@ -77,7 +77,7 @@ docs: ## Regenerate the reference pages in docs/ from the code
 IN_MEMORY = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk 'END { if ($$1 > 6e9 && !/noexec/) print "TMPDIR=/dev/shm" }')
 
 # Packages start in this order. Those that take longest or wait on timers come early, so that others compile meanwhile.
-PACKAGES ?= ./node/server ./cluster ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./cmd/sallyport/cli \
+PACKAGES ?= ./node/server ./cluster ./cmd/sallyport/demo ./bench ./transport ./cluster/gossip ./test/process ./cmd/sallyport/cli \
 	./node/... ./cmd/... ./raftfsm ./...
 
 # One package more than there are cores uses the time in which tests wait. With many more, the tests' clusters lose their leaders.
@@ -107,7 +107,7 @@ test-long: ## Run the long simulations, exhaustive tables and slow scenarios of 
 
 # test-short leaves out the packages that are tested mostly with running nodes or outside services.
 NOT_SHORT := cmd/sallyport/(cli|demo)|node/(server|acme|web/adminconsole|keys/(kms|nodekey|vault))|cluster/(gossip|backup)|bench
-NOT_SHORT := $(NOT_SHORT)|cluster$$|internal/testing|test/people
+NOT_SHORT := $(NOT_SHORT)|cluster$$|internal/testing|test/(people|process)
 
 test-short: ## Run make test for only the core packages, which start no node
 	@$(MAKE) --no-print-directory test AT_ONCE=8 PACKAGES='$(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')'
@@ -162,8 +162,8 @@ WITH_WINE  = env -i PATH=/usr/bin USER=root XDG_RUNTIME_DIR=/tmp WINE=$(WINE) WI
 test-windows: build-windows $(WINE_ROOT) ## Run the client commands for Windows under Wine (needs root)
 	cp bin/sallyport.exe $(WINE_ROOT)
 	GOOS=windows go test -c -o $(WINE_ROOT)/durable.exe ./internal/durable
-	go test -c -tags wine -o $(WINE_ROOT)/cli.test ./cmd/sallyport/cli
-	$(WITH_WINE) sh -c '$(WINE) /durable.exe -test.v -test.run Busy && /cli.test -test.v -test.run ^TestWindows'
+	go test -c -tags wine -o $(WINE_ROOT)/process.test ./test/process
+	$(WITH_WINE) sh -c '$(WINE) /durable.exe -test.v -test.run Busy && /process.test -test.v -test.run ^TestWindows'
 
 $(RELEASED)/go.mod $(SUPERSEDED:=/go.mod): bin/_%/go.mod:
 	@git cat-file -e '$*^{commit}' 2>/dev/null || { \

@@ -1,6 +1,6 @@
 //go:build wine
 
-package cli_test
+package process
 
 import (
 	"bytes"

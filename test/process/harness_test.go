@@ -1,4 +1,4 @@
-package cli_test
+package process
 
 import (
 	"context"
@@ -20,8 +20,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// The tests in the files process_*_test.go run nodes as processes, and kill them, corrupt their files and remove their disks.
 
 // patience bounds every wait for something that has to happen.
 const patience = testnode.Patience
