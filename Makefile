@@ -11,14 +11,26 @@ LDFLAGS  := -w -X main.version=$(VERSION) $(COMMIT)
 FUZZTIME ?= 60s
 DURATION ?= 5m
 ARGS     ?=
-RELEASE  := 6a459a44
-RELEASED := bin/_$(RELEASE)
-# EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
-EARLIER  := bin/_d9c4b41 bin/_396e3517 bin/_08ce1e20 bin/_2521c43a
 NODEJS   := 24
 
+# This table gives the commit of each release, because a clone may have no tags. Folders in bin and testdata are named by version.
+# 0.1.0-dev is a development build from before the first release, of which the tests only read recorded data.
+COMMIT_OF_0.1.0-dev := 9d8203c
+COMMIT_OF_0.1.0     := d9c4b41
+COMMIT_OF_0.2.0     := 396e3517
+COMMIT_OF_0.3.0     := 08ce1e20
+COMMIT_OF_0.4.0     := becfa175
+COMMIT_OF_0.5.0     := 2521c43a
+COMMIT_OF_0.6.0     := 6a459a44
+
+# RELEASE is the last release, from which a cluster is upgraded node by node.
+RELEASE  := 0.6.0
+RELEASED := bin/_$(RELEASE)
+# EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
+EARLIER  := bin/_0.1.0 bin/_0.2.0 bin/_0.3.0 bin/_0.5.0
+
 # OLDEST_HELD is the oldest release that the setting compatible-with accepts.
-OLDEST_HELD := bin/_becfa175
+OLDEST_HELD := bin/_0.4.0
 SUPERSEDED  := $(EARLIER) $(OLDEST_HELD)
 
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.
@@ -166,14 +178,14 @@ test-windows: build-windows $(WINE_ROOT) ## Run the client commands for Windows 
 	$(WITH_WINE) sh -c '$(WINE) /durable.exe -test.v -test.run Busy && /process.test -test.v -test.run ^TestWindows'
 
 $(RELEASED)/go.mod $(SUPERSEDED:=/go.mod): bin/_%/go.mod:
-	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
-		echo 'the history lacks $*, a release to upgrade from: run git fetch --unshallow' >&2; exit 1; }
+	@git cat-file -e '$(COMMIT_OF_$*)^{commit}' 2>/dev/null || { \
+		echo 'the history lacks the commit $(COMMIT_OF_$*) of $*, a release to upgrade from: run git fetch --unshallow' >&2; exit 1; }
 	rm -rf $(@D) && mkdir -p $(@D).part
-	git archive $* -- . ':!*_test.go' | tar -x -C $(@D).part
+	git archive $(COMMIT_OF_$*) -- . ':!*_test.go' | tar -x -C $(@D).part
 	mv $(@D).part $(@D)
 
 $(RELEASED)/sallyport $(SUPERSEDED:=/sallyport): bin/_%/sallyport: bin/_%/go.mod
-	cd $(@D) && $(LESS_GC) go build -ldflags '-w -X main.version=$*' -o sallyport ./cmd/sallyport
+	cd $(@D) && $(LESS_GC) go build -ldflags '-w -X main.version=$(COMMIT_OF_$*)' -o sallyport ./cmd/sallyport
 
 $(RELEASED)/replay: raftfsm/testdata/replay.go.txt $(RELEASED)/go.mod
 	mkdir -p $(RELEASED)/cmd/replay

@@ -17,7 +17,7 @@ func TestUnsetNewFieldsAreNotSentToReleasedNodes(t *testing.T) {
 			Schemas map[string]struct{ Properties map[string]json.RawMessage }
 		}
 	}
-	if err := json.Unmarshal([]byte(release{commit: "6a459a44"}.read(t, "openapi.json")), &released); err != nil {
+	if err := json.Unmarshal([]byte(release{version: "0.6.0"}.read(t, "openapi.json")), &released); err != nil {
 		t.Fatal(err)
 	}
 	isChecked := map[reflect.Type]bool{}

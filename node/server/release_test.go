@@ -38,7 +38,7 @@ import (
 // release is a folder in testdata with what a released version left behind: a node's data directory and key, a backup of its cluster,
 // and its API responses.
 type release struct {
-	commit      string
+	version     string // the Makefile has the commit of each version
 	recorded    time.Time
 	accessToken string // stored for the user idp#alice at the upstream "up"
 }
@@ -47,15 +47,15 @@ type release struct {
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Parallel()
 	for _, r := range []release{
-		{"9d8203c", time.Date(2026, 12, 22, 20, 30, 0, 0, time.UTC), "at-6Kds72-9CopJvc17yvSpFtRs"},
-		{"d9c4b41", time.Date(2026, 12, 26, 5, 30, 0, 0, time.UTC), "at-KNAneX1Rik4Ly7J0pZoXu4H-"},
-		{"396e3517", time.Date(2026, 12, 26, 17, 15, 0, 0, time.UTC), "at-OqO-5U4ynZqUZYTq9D3ZzhR7"},
-		{"08ce1e20", time.Date(2026, 12, 27, 9, 50, 0, 0, time.UTC), "at-d2pnlj3m5L3BvILHwbdNqEs5"},
-		{"becfa175", time.Date(2026, 12, 29, 3, 50, 0, 0, time.UTC), "at-bAweH5VHeqPg_x1mrEA9ZuyM"},
-		{"2521c43a", time.Date(2026, 12, 31, 11, 55, 0, 0, time.UTC), "at-4l38wIe531EyZOwaDd1MROpt"},
-		{"6a459a44", time.Date(2027, 1, 1, 17, 15, 0, 0, time.UTC), "at-HVb3gRzN3mFqdXr4cSWg8GFL"},
+		{"0.1.0-dev", time.Date(2026, 12, 22, 20, 30, 0, 0, time.UTC), "at-6Kds72-9CopJvc17yvSpFtRs"},
+		{"0.1.0", time.Date(2026, 12, 26, 5, 30, 0, 0, time.UTC), "at-KNAneX1Rik4Ly7J0pZoXu4H-"},
+		{"0.2.0", time.Date(2026, 12, 26, 17, 15, 0, 0, time.UTC), "at-OqO-5U4ynZqUZYTq9D3ZzhR7"},
+		{"0.3.0", time.Date(2026, 12, 27, 9, 50, 0, 0, time.UTC), "at-d2pnlj3m5L3BvILHwbdNqEs5"},
+		{"0.4.0", time.Date(2026, 12, 29, 3, 50, 0, 0, time.UTC), "at-bAweH5VHeqPg_x1mrEA9ZuyM"},
+		{"0.5.0", time.Date(2026, 12, 31, 11, 55, 0, 0, time.UTC), "at-4l38wIe531EyZOwaDd1MROpt"},
+		{"0.6.0", time.Date(2027, 1, 1, 17, 15, 0, 0, time.UTC), "at-HVb3gRzN3mFqdXr4cSWg8GFL"},
 	} {
-		t.Run(r.commit, func(t *testing.T) {
+		t.Run(r.version, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(time.Until(r.recorded))
 				test(t, r)
@@ -64,7 +64,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	}
 }
 
-func (r release) path(file string) string { return filepath.Join("testdata", r.commit, file) }
+func (r release) path(file string) string { return filepath.Join("testdata", r.version, file) }
 
 func (r release) read(t *testing.T, file string) string {
 	t.Helper()

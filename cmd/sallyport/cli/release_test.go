@@ -9,7 +9,7 @@ import (
 
 // Scripts depend on the commands and flags of every release.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	for _, release := range []string{"9d8203c", "d9c4b41", "396e3517", "08ce1e20", "becfa175", "2521c43a", "6a459a44"} {
+	for _, release := range []string{"0.1.0-dev", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"} {
 		t.Run(release, func(t *testing.T) { checkReleasedFlags(t, "testdata/"+release+"/flags.txt") })
 	}
 }
