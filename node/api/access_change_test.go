@@ -17,7 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newHelpDesk has the upstreams desk and wiki, the agents A and B, and four users. ann and bob are in sales, and bob and cy in leads.
+// newHelpDesk returns a bench with the upstreams desk and wiki, the agents A and B, and four users. The users ann and bob are in the group
+// sales, and bob and cy are in the group leads.
 func newHelpDesk(t *testing.T, level uint16) *bench {
 	b := newBenchAt(t, level)
 	b.put("/v1/identityproviders/corp", `{"clientID":"c","issuer":"https://login.example","claims":{"groups":"groups"}}`)
@@ -43,7 +44,7 @@ func (b *bench) recordSignIn(name string, at int64, groups ...string) {
 
 type possibleCall struct{ caller, upstream, item string }
 
-// decisions asks the engine that decides real calls about every caller and item of newHelpDesk.
+// decisions returns the policy engine's verdict for every combination of caller and item that newHelpDesk sets up.
 func (b *bench) decisions() map[possibleCall]string {
 	engine, v, all := policy.New(b.store), b.store.Read(), map[possibleCall]string{}
 	actions := map[string]string{
@@ -86,7 +87,7 @@ func predictedVerdict(p *permissions.AccessPreview, c possibleCall) string {
 	return ""
 }
 
-// accessStep is a random request, with the calls that it may change.
+// accessStep is a random request to give or remove access. It lists the callers and items whose verdicts the request may change.
 type accessStep struct {
 	path, fields, upstream string
 	callers, items         []string
@@ -122,7 +123,7 @@ func drawAccessStep(random *rand.Rand, level uint16) (s accessStep) {
 	return s
 }
 
-func TestRandomChangesOfAccessDoWhatTheirPreviewsSay(t *testing.T) {
+func TestRandomAccessChangesMatchTheirPreviews(t *testing.T) {
 	for seed, level := range []uint16{raftfsm.RecoveryLevel, raftfsm.Level, raftfsm.Level, raftfsm.Level} {
 		b, random := newHelpDesk(t, level), rand.New(rand.NewPCG(uint64(seed), 1))
 		b.put("/v1/policies/shared", `{"allow":[{"users":["corp#ann","corp#dee"],"groups":["corp#leads"],"agents":["A","B"],
@@ -190,7 +191,7 @@ func (b *bench) removeAccess(role wire.Role, fields string) answer {
 
 const wholeServer = `"tools":["*"],"promptsAndResources":true`
 
-func TestExceptionHoldsForAPersonOnHolidayAndIsLiftedOnlyExactly(t *testing.T) {
+func TestAccessExceptionAppliesDespiteStaleGroupsAndOnlyAnExactGrantLiftsIt(t *testing.T) {
 	for _, level := range []uint16{raftfsm.RecoveryLevel, raftfsm.Level} {
 		b, call := newHelpDesk(t, level), possibleCall{"corp#ann", "desk", "refund"}
 		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Dr. ann")
@@ -214,7 +215,7 @@ func TestExceptionHoldsForAPersonOnHolidayAndIsLiftedOnlyExactly(t *testing.T) {
 	}
 }
 
-func TestApprovingGroupGetsARoleOfItsOwn(t *testing.T) {
+func TestGivingAccessWithAnApproverGroupCreatesADedicatedRole(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	const refund = `"group":"sales","tools":["refund"]`
 	roles := func() []*raftfsm.Role { return slices.Collect(b.store.Read().Roles()) }
@@ -234,7 +235,7 @@ func TestApprovingGroupGetsARoleOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestTeamChangesOnlyItsOwnRulesAndLearnsNoNames(t *testing.T) {
+func TestTeamChangesOnlyItsOwnAccessRulesAndSeesNoUserNames(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.put("/v1/teams/help", `{"owns":["desk*"],"urls":["https://desk.example"],"callers":["group/corp#*","user/corp#ann"]}`)
 	b.tokens["help"] = b.issued(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"help"}`).Text
@@ -259,7 +260,7 @@ func TestTeamChangesOnlyItsOwnRulesAndLearnsNoNames(t *testing.T) {
 	}
 }
 
-func TestPreviewIsExactForPeopleWithoutGroups(t *testing.T) {
+func TestAccessPreviewIsExactForUsersWithoutGroups(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.recordSignIn("dee", 1)
 	b.give(wire.RoleOwner, `"group":"sales","tools":["refund"],"approverGroup":"leads"`)
@@ -267,7 +268,7 @@ func TestPreviewIsExactForPeopleWithoutGroups(t *testing.T) {
 	b.wants(b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer), http.StatusOK, want)
 }
 
-func TestExceptionForAnUnknownNameMustBeMeant(t *testing.T) {
+func TestRemovingAccessForAnUnknownUserOrToolRequiresAllowUnknown(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.wants(b.give(wire.RoleOwner, `"everyoneAt":"corp",`+wholeServer), http.StatusOK, "")
 	for fields, says := range map[string]string{

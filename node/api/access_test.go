@@ -171,7 +171,7 @@ func TestRevocationsNeedAKnownSubjectAndAreListed(t *testing.T) {
 	}
 }
 
-func TestPolicyCheck(t *testing.T) {
+func TestPolicyCheckReturnsTheDecisionAndItsPolicies(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{"roles":["finance"]}`)
 	b.put("/v1/policies/finance", `{"cedar":"permit (principal in Role::\"finance\", action == Action::\"tools/call\", `+
@@ -215,7 +215,7 @@ func TestPolicyCheck(t *testing.T) {
 	)
 }
 
-func TestAuditSearch(t *testing.T) {
+func TestAuditSearchFiltersRecordsAndRefusesInvalidQueries(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"A", "B", "C"} {
 		b.put("/v1/agents/"+name, `{}`)
@@ -237,7 +237,7 @@ func TestAuditSearch(t *testing.T) {
 	}
 }
 
-// An incomplete result says so, and says where the next page begins.
+// A truncated search result is marked as incomplete, and includes the position at which the next page begins.
 func TestAuditSearchIsPaginated(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"A", "B", "C", "D", "E"} {
@@ -335,7 +335,7 @@ func TestAuditFollowStopsWhenTheTokenIsRevoked(t *testing.T) {
 	})
 }
 
-func TestAuditFollowEndsBeforeTheRevocationIsApplied(t *testing.T) {
+func TestAuditFollowStopsOnAPendingRevocationOrAStaleNode(t *testing.T) {
 	for name, event := range map[string]func(*bench){
 		"stale": func(b *bench) { b.cluster.stale.Store(true) },
 		"pending": func(b *bench) {
@@ -353,7 +353,7 @@ func TestAuditFollowEndsBeforeTheRevocationIsApplied(t *testing.T) {
 	}
 }
 
-// followEnds follows the audit log, and checks that the stream ends after event, with no record of the agent Unheard.
+// followEnds streams the audit log and runs event. It checks that the stream then closes without delivering a record of the agent Unheard.
 func followEnds(t *testing.T, event func(*bench)) {
 	b := newBench(t)
 	server := httptest.NewServer(b.handler)
@@ -410,7 +410,7 @@ func followEnds(t *testing.T, event func(*bench)) {
 }
 
 // An operator can issue tokens for any user, and so must not choose who receives users' sign-in tokens.
-func TestOnlyOwnersRedirectSignInTokens(t *testing.T) {
+func TestOnlyOwnersChangeWhereSignInTokensAreSent(t *testing.T) {
 	b := newBench(t)
 	const path = "/v1/upstreams/hr"
 	spec := func(tokenURL, labels string) string {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// TestRevokedAgentStaysBlockedUntilAdmitted has a machine apply a revoked agent again, and then an operator let it in.
+// A pipeline may apply a revoked agent's document again. That must not unblock the agent: only an explicit admission does.
 func TestRevokedAgentStaysBlockedUntilAdmitted(t *testing.T) {
 	b := newBench(t)
 	const path, spec = "/v1/agents/Robot", `{"clients":["https://robot.example/agent.json"]}`
@@ -39,7 +39,7 @@ func TestRevokedAgentStaysBlockedUntilAdmitted(t *testing.T) {
 			Name: "Robot", Clients: []string{"https://robot.example/agent.json"}, Roles: []string{"r"}, Labels: map[string]string{"by": "another"},
 		}})
 	}
-	for range 2 { // the second time there is nothing to do
+	for range 2 { // Admitting the agent a second time changes nothing.
 		b.wants(b.do(wire.RoleOwner, http.MethodPost, path+"/admit", ""), http.StatusOK, `"by":"another"`)
 		if shutOut() {
 			t.Error("the agent is still blocked after it was admitted")

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestOnlyOwnersLengthenAnAllowance(t *testing.T) {
+func TestOnlyOwnersExtendHowLongStaleNodesServe(t *testing.T) {
 	const cluster, upstream, url = "/v1/clusters/default", "/v1/upstreams/u", `{"url":"https://u.example/mcp"`
 	b := newBench(t)
 	for _, step := range []struct {
@@ -34,7 +34,7 @@ func TestOnlyOwnersLengthenAnAllowance(t *testing.T) {
 	}
 }
 
-func TestCombiningADailyCapWithAnAllowanceGetsAWarning(t *testing.T) {
+func TestCombiningADailyCapWithServingWhileStaleGetsAWarning(t *testing.T) {
 	type write struct{ path, spec string }
 	const url, allowance = `{"url":"https://u.example/mcp",`, `"onStale":{"serve":"1m"}}`
 	cluster, upstream := write{"/v1/clusters/default", "{" + allowance}, write{"/v1/upstreams/u", url + allowance}

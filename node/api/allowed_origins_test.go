@@ -19,7 +19,7 @@ func TestOnlyOwnersChangeAllowedOrigins(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusForbidden, "spec.allowedOrigins")
 }
 
-func TestAllowedOriginsWaitForTheUpgrade(t *testing.T) {
+func TestAllowedOriginsAreRefusedUntilTheUpgradeFinishes(t *testing.T) {
 	const path = "/v1/clusters/default"
 	listed := document(path, `{"allowedOrigins":["https://chat.example"]}`)
 	b := newBenchAt(t, raftfsm.EditorLevel-1)

@@ -30,7 +30,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// bench is the API on a real state, real keyrings, policies and audit log. Only the log of commands and the other nodes are missing.
+// bench is the test fixture for the admin API. It has a real state, keyrings, policy engine and audit log, but no Raft log or other nodes.
 type bench struct {
 	usage   usage.Merged
 	t       *testing.T
@@ -46,10 +46,10 @@ type bench struct {
 
 type store struct {
 	*storetest.Store
-	// before runs ahead of the next command, as another writer would.
+	// before is called just before the next command is applied, to simulate a concurrent writer.
 	before func()
 	fail   error
-	ending atomic.Pointer[raftfsm.PendingSubjects] // revocations that are pending
+	ending atomic.Pointer[raftfsm.PendingSubjects] // the subjects of revocations that are not committed yet
 }
 
 func (s *store) Read() raftfsm.View { return s.Store.Read().With(s.ending.Load()) }
@@ -68,7 +68,7 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 type brittleAudit struct {
 	*audit.Log
 	broken bool
-	holds  bool // while it is broken, there is room to hold records back
+	holds  bool // whether records can be buffered while the log is broken
 }
 
 func (b *brittleAudit) Append(ctx context.Context, r audit.Record) error {
@@ -85,7 +85,7 @@ func (b *brittleAudit) AppendOrHold(ctx context.Context, r audit.Record) error {
 	return b.Append(ctx, r)
 }
 
-// fixedCluster is a cluster with the node n1 and fixed confirmations from the other nodes.
+// fixedCluster is a fake cluster whose local node is n1. The other nodes' confirmations are canned.
 type fixedCluster struct {
 	allowance time.Duration
 	store     *store
@@ -95,10 +95,10 @@ type fixedCluster struct {
 	fail error
 	// progress is the progress that a committed revocation reports.
 	progress revocation.Progress
-	waited   bool // for it
+	waited   bool // whether the last call of Revoke asked to wait for confirmations
 	ends     int
-	asked    []string // of the cluster, in order
-	lost     bool     // a join token is not recorded
+	asked    []string // the operations that were called on the cluster, in order
+	lost     bool     // if set, new join tokens are not stored
 	// catchUp brings the replica up to date. It is nil if the replica does not lag.
 	catchUp func()
 	// revoking serializes parallel calls of Revoke.
@@ -210,7 +210,7 @@ func newBench(t *testing.T) *bench {
 	return newBenchAt(t, raftfsm.Level)
 }
 
-// newBenchAt is newBench for a cluster that uses a given level.
+// newBenchAt is like newBench, but the cluster runs at the given feature level.
 func newBenchAt(t *testing.T, level uint16) *bench {
 	t.Helper()
 	b := &bench{
@@ -246,7 +246,7 @@ func newBenchAt(t *testing.T, level uint16) *bench {
 	return b
 }
 
-// form makes a cluster of the voter n1 in eu.
+// form initializes the state of a cluster with one voter, n1, in the region eu.
 func (b *bench) form() {
 	b.t.Helper()
 	key, err := crypto.NewWrapKey()
@@ -287,7 +287,7 @@ func (b *bench) apply(c raftfsm.Command) raftfsm.Result {
 	return result
 }
 
-// answer is a response that was read to its end.
+// answer is an HTTP response together with its complete body.
 type answer struct {
 	*http.Response
 	body string
@@ -315,7 +315,7 @@ func (b *bench) do(role wire.Role, method, path, body string, headers ...string)
 	return answer{w.Result(), string(text)}
 }
 
-// wants fails the test unless the answer has the status and holds the text.
+// wants fails the test unless the response has the given status and its body contains text.
 func (b *bench) wants(got answer, status int, text string) {
 	b.t.Helper()
 	if got.StatusCode != status || !strings.Contains(got.body, text) {
@@ -326,13 +326,13 @@ func (b *bench) wants(got answer, status int, text string) {
 	}
 }
 
-// put writes a document as the owner.
+// put writes the resource at path with the given spec, using the owner's token.
 func (b *bench) put(path, spec string, headers ...string) answer {
 	b.t.Helper()
 	return b.do(wire.RoleOwner, http.MethodPut, path, document(path, spec), headers...)
 }
 
-// document makes one for a path such as /v1/agents/A.
+// document wraps spec in a resource document, whose kind and name come from a path such as /v1/agents/A.
 func document(path, spec string) string {
 	path, _, _ = strings.Cut(path, "?")
 	parts := strings.Split(path, "/")

@@ -93,7 +93,7 @@ func TestApplyPreviewCoversAllDocumentsTogether(t *testing.T) {
 	}
 }
 
-func TestApplyNamesInvisibleCharacters(t *testing.T) {
+func TestApplyErrorsIdentifyInvisibleCharacters(t *testing.T) {
 	const head = `{"apiVersion":"sallyport/v1","metadata":{"name":"x"},`
 	got := newBench(t).applyAll(wire.RoleOwner, "",
 		head+`"kind":"Policy","spec":{"cedar":"forbid (principal, action, resource == Tool::\"gh/delete\u200b\");"}}`,

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestApprovalsAreListedNewestFirstAndCannotBeDecided(t *testing.T) {
+func TestAdminAPIListsApprovalsNewestFirstAndCannotDecideThem(t *testing.T) {
 	b := newBench(t)
 	for _, a := range []raftfsm.Approval{
 		{ID: "b", Agent: "A", State: raftfsm.ApprovalDenied, Decisions: []raftfsm.ApprovalDecision{{User: "corp#bob", Reason: "no"}}},
@@ -41,7 +41,7 @@ func TestApprovalsAreListedNewestFirstAndCannotBeDecided(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathApprovals, "{}"), http.StatusMethodNotAllowed, "")
 }
 
-func TestAnAdministratorWithdrawsOnlyOpenRequests(t *testing.T) {
+func TestAdministratorCanWithdrawOnlyOpenApprovalRequests(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	const path = "/v1/upstreams/crm"
@@ -62,7 +62,7 @@ func TestAnAdministratorWithdrawsOnlyOpenRequests(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, http.MethodPost, withdraw("b"), ""), http.StatusConflict, "is denied")
 	b.wants(b.do(wire.RoleOwner, http.MethodGet, "/v1/audit?approval=a", ""), http.StatusOK, `"change":"withdraw"`)
 
-	// A new description leaves a request as it is, and a new key voids it.
+	// Changing the upstream's description keeps a pending approval request, but changing its API key invalidates the request.
 	described := func(text, key string) string {
 		return `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"crm","description":"` + text + `"},"spec":` + spec(key) + `}`
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// This covers operations that are added later, because it reads them from the OpenAPI description.
-func TestAuditorMayDoWhatAViewerMayAndOtherwiseOnlyRead(t *testing.T) {
+// The test reads the operations from the OpenAPI document, so it also covers operations that are added later.
+func TestAuditorRoleAddsOnlyReadOperationsToViewerRole(t *testing.T) {
 	b := newBench(t)
 	var description struct {
 		Paths map[string]map[string]struct{ OperationID, Description string }

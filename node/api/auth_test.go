@@ -16,7 +16,7 @@ func TestEachRoleMayUseOnlyItsOperations(t *testing.T) {
 	upstream := `{"url":"https://u.example"}`
 	for _, test := range []struct {
 		method, path, body string
-		roles              string // that may, besides the owner
+		roles              string // the roles, besides owner, that may use the operation
 	}{
 		{"GET", "/v1/agents", "", "viewer operator security"},
 		{"GET", "/v1/agents/none", "", "viewer operator security"},
@@ -121,7 +121,7 @@ func TestPendingRevocationRefusesAdminToken(t *testing.T) {
 	b.store.ending.Store(&raftfsm.PendingSubjects{{Kind: raftfsm.RevokeToken, ID: "at-security"}: {}})
 	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusUnauthorized, "is revoked")
 	b.wants(b.do(wire.RoleOwner, "GET", "/v1/status", ""), http.StatusOK, "")
-	b.store.ending.Store(nil) // rejected
+	b.store.ending.Store(nil) // The pending revocation is rejected, so the token works again.
 	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusOK, "")
 }
 

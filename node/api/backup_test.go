@@ -25,7 +25,7 @@ import (
 // Backups implements Cluster.
 func (c *fixedCluster) Backups() wire.Backups { return fixedBackups{c} }
 
-// fixedBackups archives the state with keys made up, and restores nothing.
+// fixedBackups is a fake that archives the state with dummy keys. Its restores change nothing.
 type fixedBackups struct{ *fixedCluster }
 
 func (f fixedBackups) Backup(ctx context.Context) (*backup.Writer, error) {
@@ -64,7 +64,7 @@ func (f fixedBackups) RestoreTarget() (cluster.RestoreTarget, error) {
 
 func (f fixedBackups) RecordBackup(context.Context) error { return f.ask("record the backup") }
 
-// kekFile is where the test that has made the cluster keeps the key.
+// kekFile returns the path of the key-encryption key, which the test supplies as the first entry of f.asked.
 func (f fixedBackups) kekFile() string {
 	if len(f.asked) == 0 {
 		return ""
@@ -112,7 +112,7 @@ func TestABackupIsStreamed(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "GET", "/v1/backup", ""), http.StatusServiceUnavailable, "audit log cannot be written")
 }
 
-// form makes the body of a restore of names and contents.
+// form builds the multipart body of a restore request. parts alternates between field names and contents.
 func form(t *testing.T, parts ...string) (body, contentType string) {
 	t.Helper()
 	var out bytes.Buffer

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// The bodies also arrive through a node that does not forward their encoding.
+// A forwarding node drops the Content-Encoding header, so gzip bodies must also be recognized without it.
 func TestGzipBodiesAreAcceptedUnlessCorruptOrTooLarge(t *testing.T) {
 	b := newBench(t)
 	packed := func(text string) string {

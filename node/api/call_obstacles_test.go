@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPolicyCheckNamesOnlyTheObstaclesOfThatCall(t *testing.T) {
+func TestPolicyCheckReportsOnlyObstaclesThatAffectTheCheckedCall(t *testing.T) {
 	b := newOffice(t, ada())
 	b.put("/v1/upstreams/notes", `{"url":"https://notes.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`)
 	b.put("/v1/upstreams/wiki", `{"url":"https://wiki.example/mcp"}`)
@@ -32,7 +32,7 @@ func TestPolicyCheckNamesOnlyTheObstaclesOfThatCall(t *testing.T) {
 	wants("wiki", "access was revoked")
 }
 
-func TestPolicyCheckDoesNotMislead(t *testing.T) {
+func TestPolicyCheckGivesNoMisleadingExplanations(t *testing.T) {
 	b := newOffice(t, ada(), raftfsm.User{Subject: "barred"})
 	b.apply(&raftfsm.PutAccess{User: "corp#barred", Barred: true})
 	b.put("/v1/upstreams/notes", `{"url":"https://notes.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`)
@@ -62,13 +62,13 @@ func TestPolicyCheckDoesNotMislead(t *testing.T) {
 	}
 }
 
-func TestPolicyCheckSuggestsAPlainRuleWhereOneServes(t *testing.T) {
+func TestPolicyCheckSuggestsAnAllowRuleIfOneCanExpressTheCall(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	const agent, user = `"agent":"A",`, `"agent":"interactive","user":"corp#ann",`
 	for _, c := range []struct{ call, rule string }{
 		{agent + `"action":"prompts/get","item":"summary"`, `{"agents":["A"],"prompts":["desk/summary"]}`},
 		{user + `"action":"resources/read","item":"file:///a?b=c"`, `{"users":["corp#ann"],"resources":["desk/file:///a?b=c"]}`},
-		{agent + `"action":"prompts/get","item":"a*"`, ""}, // a rule would read this name as a pattern
+		{agent + `"action":"prompts/get","item":"a*"`, ""}, // No rule is suggested, because a rule would treat the * as a wildcard.
 	} {
 		check := func() answer {
 			return b.do(wire.RoleAuditor, "POST", wire.PathPolicyCheck, `{"upstream":"desk",`+c.call+`}`)

@@ -32,7 +32,7 @@ func (b *bench) wantsAccount(want raftfsm.CredentialState) {
 	}
 }
 
-func TestStrictChangeSetsAccountsAsideAndRollbackBringsThemBack(t *testing.T) {
+func TestStrictChangeSetsConnectedAccountsAsideAndRollbackRestoresThem(t *testing.T) {
 	for name, body := range map[string]string{
 		"an edit": changeBody(`"strict":true,`, movedUpstream()),
 		"a prune": changeBody(`"strict":true,"prune":true,`, document("/v1/upstreams/renamed", connectSpec)),
@@ -65,7 +65,7 @@ func TestStrictChangeSetsAccountsAsideAndRollbackBringsThemBack(t *testing.T) {
 	}
 }
 
-func TestPruneSaysThatAClientSecretStaysForRevocations(t *testing.T) {
+func TestPruneReportsThatTheClientSecretIsKeptToRevokeTokens(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
 		b := newBenchAt(t, raftfsm.OldestLevel)
 		b.put("/v1/identityproviders/corp", providerSpec)
@@ -85,7 +85,7 @@ func TestPruneSaysThatAClientSecretStaysForRevocations(t *testing.T) {
 	}
 }
 
-func TestRollbackNamesTheAccountsThatDoNotReturn(t *testing.T) {
+func TestRollbackReportsAccountsThatItCannotRestore(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider()))
@@ -104,7 +104,7 @@ func TestRollbackNamesTheAccountsThatDoNotReturn(t *testing.T) {
 	b.wantsAccount(raftfsm.CredentialRevoked)
 }
 
-func TestBlockOutlastsAnEditOrPruneOfTheProviderAndItsUndo(t *testing.T) {
+func TestUserStaysBlockedAfterAProviderEditOrPruneIsUndone(t *testing.T) {
 	other := document("/v1/identityproviders/other", strings.Replace(providerSpec, "login.example", "sso.example", 1))
 	for name, body := range map[string]string{
 		"an edit": changeBody("", movedProvider()),
@@ -143,7 +143,7 @@ func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
 	}
 }
 
-func TestChangesAnnounceTheBlocksThatTheyDestroy(t *testing.T) {
+func TestChangesReportTheUserBlocksThatTheyRemove(t *testing.T) {
 	const deletion, lost = `{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`, `"1 user block"`
 	blocked := func() *bench {
 		b := newBench(t)
@@ -159,7 +159,7 @@ func TestChangesAnnounceTheBlocksThatTheyDestroy(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, lost)
 }
 
-func TestDeleteDestroysTheAccountsOfAPrunedName(t *testing.T) {
+func TestDeletingAPrunedUpstreamDestroysItsConnectedAccounts(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/other", plainUpstream)))
@@ -170,7 +170,7 @@ func TestDeleteDestroysTheAccountsOfAPrunedName(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, `"outcome":"unchanged"`)
 }
 
-func TestOnlyOwnersKeepAccountsAndOnlyForAMove(t *testing.T) {
+func TestKeepAccountsIsOnlyForOwnersWhoChangeAURLOrIssuer(t *testing.T) {
 	otherServer := document("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, `"issuer":"https://as.example","grant"`, 1))
 	otherClaim := strings.Replace(movedProvider(), `"claims":{`, `"claims":{"user":"email",`, 1)
 	renamed := changeBody(`"keepAccounts":[{"kind":"Upstream","name":"new"}],`, document("/v1/upstreams/new", connectSpec))
@@ -206,7 +206,7 @@ func TestOnlyOwnersKeepAccountsAndOnlyForAMove(t *testing.T) {
 	}
 }
 
-func TestNewPublicURLCountsTheAccountsOfMetadataDocuments(t *testing.T) {
+func TestChangingThePublicURLReportsAccountsConnectedByClientMetadataDocument(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	body := changeBody(`"strict":true,`, document("/v1/clusters/default", `{"publicURL":"https://new.example"}`))
@@ -217,7 +217,7 @@ func TestNewPublicURLCountsTheAccountsOfMetadataDocuments(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK, "may end 1 connected account")
 }
 
-func TestOnlySecurityErasesAndOnlyDisabledUsers(t *testing.T) {
+func TestErasingAUserRequiresTheSecurityRoleAndADisabledUser(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice", Name: "Liddell", Email: "al@corp.example"}})
@@ -233,7 +233,7 @@ func TestOnlySecurityErasesAndOnlyDisabledUsers(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusNotFound, "there is no user")
 }
 
-func TestKeepingComesTooLateForAccountsThatAreAside(t *testing.T) {
+func TestKeepAccountsDoesNotRestoreAccountsThatAreAlreadySetAside(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedUpstream()))

@@ -24,7 +24,7 @@ func corpWithSCIM(more string) string {
 	return changeBody("", document("/v1/identityproviders/corp", strings.Replace(providerSpec, "{", settings, 1)))
 }
 
-func TestChangesCountDormantPeople(t *testing.T) {
+func TestProviderChangesCountTheUsersSetAsideDestroyedOrRestored(t *testing.T) {
 	b := withProvisionedAlice(t)
 	lost := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0].Losses.Texts()
 	deleted := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true",
@@ -41,7 +41,7 @@ func TestChangesCountDormantPeople(t *testing.T) {
 	}
 }
 
-func TestDormantUserIsErasedByAddress(t *testing.T) {
+func TestDormantUserCanBeErasedByEmailAddress(t *testing.T) {
 	b := withProvisionedAlice(t)
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "has not left")
@@ -49,7 +49,7 @@ func TestDormantUserIsErasedByAddress(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusNotFound, "")
 }
 
-func TestOnlyAnOwnersReturnToAFormerIssuerKeepsAccounts(t *testing.T) {
+func TestRevertingAnIssuerChangeKeepsAccountsOnlyIfAnOwnerDoesIt(t *testing.T) {
 	for role, want := range map[wire.Role]raftfsm.CredentialState{
 		wire.RoleOwner: raftfsm.CredentialActive, wire.RoleSecurity: raftfsm.CredentialAside,
 	} {
@@ -60,7 +60,7 @@ func TestOnlyAnOwnersReturnToAFormerIssuerKeepsAccounts(t *testing.T) {
 	}
 }
 
-func TestWakingAGroupAsAdminsNamesItsMembers(t *testing.T) {
+func TestRestoringAProviderReportsGroupMembersWhoBecomeAdministrators(t *testing.T) {
 	b := withProvisionedAlice(t)
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "platform"}})
 	b.apply(&raftfsm.PutMembers{Group: "g", Add: []string{"ac"}})

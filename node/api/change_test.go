@@ -19,7 +19,7 @@ const (
 	keyedUpstream = `{"url":"https://u.example","credential":{"grant":"static","header":{"name":"X","value":"canary"}}}`
 )
 
-// changeBody returns a ChangeRequest with the documents. members is empty, or further members with a trailing comma.
+// changeBody returns the JSON of a ChangeRequest for the documents. members has any extra JSON members, each followed by a comma.
 func changeBody(members string, documents ...string) string {
 	return `{` + members + `"documents":[` + strings.Join(documents, ",") + `]}`
 }
@@ -41,7 +41,7 @@ func manyPolicies() (documents []string) {
 	return documents
 }
 
-func TestLargeChangeTakesEffectAtOneIndex(t *testing.T) {
+func TestLargeChangeTakesEffectAtomically(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/policies/pruned", `{"cedar":"permit (principal, action, resource);"}`)
 	before := b.store.Read().Index()
@@ -97,7 +97,7 @@ func TestChangeIsPlannedAgainAfterAConflictingWrite(t *testing.T) {
 	}
 }
 
-func TestChangeMovesUniqueValues(t *testing.T) {
+func TestOneChangeCanMoveAClientIDOrIssuerBetweenResources(t *testing.T) {
 	b := newBench(t)
 	const provider = `{"issuer":"https://idp.example","clientID":"c"}`
 	b.put("/v1/identityproviders/old", provider)
@@ -121,7 +121,7 @@ func TestChangeIsRefusedWhileAnOldNodeIsAMember(t *testing.T) {
 	}
 }
 
-func TestViewersDryRunJudgesTheStateAfterTheChange(t *testing.T) {
+func TestViewerDryRunValidatesTheStateAfterTheChange(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/upstreams/u", keyedUpstream)
 	b.put("/v1/agents/A", `{}`)
@@ -224,7 +224,7 @@ func TestPolicyCanBeReadEditedAndWritten(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, `"max":100`, `"max":5`, 1)), 200, `"changed"`)
 }
 
-func TestOnlySecurityChangesChecks(t *testing.T) {
+func TestChangingACheckResourceRequiresTheSecurityRole(t *testing.T) {
 	const path = "/v1/checks/scan"
 	b, body := newBench(t), document(path, `{"url":"https://scanner.example"}`)
 	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, body), http.StatusForbidden, "security")
@@ -240,7 +240,7 @@ func TestLimitOfZeroFailsAStrictChange(t *testing.T) {
 	b.wants(b.put("/v1/agents/A", spec), http.StatusCreated, warning)
 }
 
-func TestConcurrentChangesDoNotMix(t *testing.T) {
+func TestConcurrentChangesAreNotInterleaved(t *testing.T) {
 	agent := func(name, role string) string { return document("/v1/agents/"+name, `{"roles":["`+role+`"]}`) }
 	addZ := changeBody("", agent("Z", "payer"))
 	for name, c := range map[string]struct {

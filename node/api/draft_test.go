@@ -39,7 +39,7 @@ func (b *bench) openDraft(k manifest.Kind, name string) *client.Draft {
 	return d
 }
 
-// write takes the steps of `sallyport set`.
+// write applies an assignment to the draft and stores the result, as `sallyport set` does.
 func (b *bench) write(d *client.Draft, a manifest.Assignment) error {
 	c, ctx := b.ownerClient(), b.t.Context()
 	if err := c.Assign(ctx, d, a); err != nil {
@@ -55,7 +55,7 @@ func (b *bench) write(d *client.Draft, a manifest.Assignment) error {
 	return err
 }
 
-// set fails the test unless the error of an assignment contains want, or is nil if want is empty.
+// set applies the assignment in text. It expects an error that contains want, or no error if want is empty.
 func (b *bench) set(d *client.Draft, text, want string) {
 	b.t.Helper()
 	a, err := manifest.ParseAssignment(d.Resource.Head().Kind, text)
@@ -67,7 +67,7 @@ func (b *bench) set(d *client.Draft, text, want string) {
 	}
 }
 
-// anySecret is valid as a key, as a SCIM token and as a webhook.
+// anySecret is a value that passes validation as an API key, a SCIM token and a webhook URL.
 const anySecret = "https://hooks.example/0123456789abcdef"
 
 // withSecrets replaces the placeholders in a document with anySecret.
@@ -124,7 +124,7 @@ func valuesBeside(r manifest.Resource, f manifest.Field) map[jsontext.Pointer]st
 	for in := jsontext.NewDecoder(bytes.NewReader(text)); ; {
 		token, err := in.ReadToken()
 		if err != nil {
-			// A required field is written even if it is empty. Its entry then has only its name.
+			// Required fields are marshaled even when empty. Such an entry contains only the field's name, so it is ignored.
 			maps.DeleteFunc(values, func(at jsontext.Pointer, text string) bool { return strings.EqualFold(text, at.LastToken()) })
 			return values
 		}
@@ -185,7 +185,7 @@ func (b *bench) setEveryField(k manifest.Kind, spec string, seed int) {
 	}
 }
 
-// assignmentsTo generates the assignments to try until one changes the field.
+// assignmentsTo generates candidate assignments for the field f. The test tries them in turn until one changes the field.
 func assignmentsTo(f manifest.Field) *rapid.Generator[[]manifest.Assignment] {
 	var all []manifest.Assignment
 	for _, value := range candidatesFor(f) {
@@ -207,7 +207,7 @@ func TestDraftKeepsAConcurrentEdit(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/agents/a", ""), http.StatusOK, `"spec":{"roles":["first","theirs"]}`)
 }
 
-func TestDraftRefusesTheFieldsOfANewerNode(t *testing.T) {
+func TestDraftRefusesUnknownFieldsFromANewerNode(t *testing.T) {
 	b := newBench(t)
 	b.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(document(r.URL.Path, `{"newer":true}`)))

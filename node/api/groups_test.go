@@ -34,7 +34,7 @@ func (b *bench) provision() {
 	b.apply(&raftfsm.PutMembers{Group: "g1", Add: []string{"1", "2", "3"}})
 }
 
-// wantsPages reads a list in pages of one item. path ends with ? or &.
+// wantsPages reads a list one item per page, and compares the items with want. path must end with ? or &.
 func wantsPages[T any](b *bench, path string, text func(*T) string, want ...string) {
 	b.t.Helper()
 	var got []string

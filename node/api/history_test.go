@@ -105,7 +105,7 @@ func TestRollbackRestoresNoSecret(t *testing.T) {
 	}
 }
 
-func TestRollbackLiftsNoRevocation(t *testing.T) {
+func TestRollbackDoesNotUndoARevocation(t *testing.T) {
 	t.Run("deleted agent", func(t *testing.T) {
 		b := newBench(t)
 		b.put("/v1/agents/A", `{}`)

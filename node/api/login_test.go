@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 )
 
-// A device would take 503 to mean that the sign-in is not confirmed yet.
+// The status must not be 503, because the polling device would take that to mean that the sign-in is not confirmed yet.
 func TestLoginFailureAfterConfirmationReturnsConflict(t *testing.T) {
 	b := newRefBench(t)
 	b.config.Confirmations = new(admins.Confirmations)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestResponsesHaveLossesAsTextsAndValues(t *testing.T) {
+func TestResponsesReportLossesAsBothTextAndStructuredValues(t *testing.T) {
 	const want = `"destroys":["1 connected account after 7 days"],"losses":[{"kind":"connected_account","count":1,"setAside":true}]`
 	for _, c := range []struct{ method, path, body string }{
 		{http.MethodPost, wire.PathChanges, changeBody("", movedUpstream())},
@@ -22,7 +22,7 @@ func TestResponsesHaveLossesAsTextsAndValues(t *testing.T) {
 	}
 }
 
-func TestLostSecretsAreNamed(t *testing.T) {
+func TestChangeReportsTheSecretsThatItDestroys(t *testing.T) {
 	const (
 		secret   = `"a-secret-of-more-than-32-characters"`
 		provider = `{"issuer":"https://login.example","clientID":"c",`

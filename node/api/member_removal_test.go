@@ -27,7 +27,7 @@ func (b *bench) admitEdge(id, pod string) {
 	b.apply(&raftfsm.AdmitNode{TokenID: "shared", Node: n})
 }
 
-func TestRemovalNamesOrRevokesTheJoinToken(t *testing.T) {
+func TestNodeRemovalReportsOrRevokesItsJoinToken(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("e1", "")
 	b.admitEdge("e2", "")
@@ -40,7 +40,7 @@ func TestRemovalNamesOrRevokesTheJoinToken(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e2", ""), http.StatusOK, `{"exposedCredentials":[]}`)
 }
 
-func TestRemovalBlocksThePodUntilAnOwnerAdmitsIt(t *testing.T) {
+func TestNodeRemovalBlocksThePodUntilAnOwnerAdmitsIt(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("edge-0--abcdef", "edge-0")
 	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/edge-0--abcdef", ""), http.StatusOK, `"pod":"edge-0"`)
@@ -51,7 +51,7 @@ func TestRemovalBlocksThePodUntilAnOwnerAdmitsIt(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/admissions", admission), http.StatusNotFound, "is not barred")
 }
 
-func TestRemovalNamesTheUpstreamsWhoseCallersWereForwardedToTheNode(t *testing.T) {
+func TestRemovingACompromisedNodeListsUpstreamsConfinedToItsRegion(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("e1", "")
 	edge, _ := b.store.Read().Node("e1")
@@ -89,7 +89,7 @@ func TestReusableJoinTokenWithoutARegionGetsAWarning(t *testing.T) {
 	}
 }
 
-func TestOnlyOwnersSetAnMCPURLWithAHostOfItsOwn(t *testing.T) {
+func TestMCPURLRequiresTheOwnerRoleAndASeparateHost(t *testing.T) {
 	b, path := newBench(t), "/v1/clusters/default"
 	spec := func(mcpURL string) string { return `{"publicURL":"https://gateway.example","mcpURL":"` + mcpURL + `"}` }
 	b.wants(b.do(wire.RoleSecurity, "PUT", path, document(path, spec("https://mcp.example"))), http.StatusForbidden, "spec.mcpURL")

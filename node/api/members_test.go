@@ -81,7 +81,7 @@ func TestMembershipErrorsMapToStatuses(t *testing.T) {
 			t.Error("the response reveals an internal error")
 		}
 	}
-	b.cluster.fail = cluster.ErrNotLeader // a leader that is to go itself
+	b.cluster.fail = cluster.ErrNotLeader // The cluster returns this error when the node to remove is the leader itself.
 	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/n2", ""), http.StatusMisdirectedRequest, "nothing was removed")
 	var list wire.AuditList
 	b.read("/v1/audit?limit=1", &list)
@@ -92,7 +92,7 @@ func TestMembershipErrorsMapToStatuses(t *testing.T) {
 
 func TestMembersAreListed(t *testing.T) {
 	b := newBench(t)
-	b.cluster.stale.Store(true) // the way to see why
+	b.cluster.stale.Store(true) // A stale node must still list the members, so that an operator can find out why it is stale.
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/members", ""), http.StatusOK, `"id":"n1"`)
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/keys", ""), http.StatusOK, `"name":"data/eu"`)
 	var rings wire.List[wire.Keyring]
@@ -122,7 +122,7 @@ func TestNodeRemovalListsExposedCredentials(t *testing.T) {
 	}
 }
 
-// join admits a node as the leader does.
+// join adds a node to the cluster state, as the leader does when a node joins.
 func (b *bench) join(id string, role raftfsm.NodeRole, region string) {
 	b.t.Helper()
 	key, err := crypto.NewWrapKey()
@@ -157,7 +157,7 @@ func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 	if strings.Contains(got.body+b.log.String(), secret) {
 		t.Error("a response or the log contains the join token's secret")
 	}
-	b.cluster.lost = true // the request was carried out before, so nothing was recorded now
+	b.cluster.lost = true // Simulate the retry of a request that already succeeded, which stores no new token.
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge"}`), http.StatusConflict, "cannot be shown again")
 	b.cluster.lost = false
 	for body, says := range map[string]string{
@@ -205,7 +205,8 @@ func TestRevocationReportsItsProgress(t *testing.T) {
 	if got := revoke(wait, http.StatusCreated); !b.cluster.waited || !got.Stopped || !slices.Equal(got.OnStale, []string{"patient"}) {
 		t.Errorf("waited = %v, revocation = %+v; want a wait, nodes stopped, and \"patient\" under OnStale", b.cluster.waited, got)
 	}
-	b.cluster.allowance = 10 * time.Minute // it runs from the last proof, which was one --max-staleness before StopServing
+	// The allowance counts from the node's last proof of freshness, which was one --max-staleness before StopServing.
+	b.cluster.allowance = 10 * time.Minute
 	if got := revoke(wait, http.StatusCreated); got.Stopped || !got.StopsServing.Equal(b.now.Add(9*time.Minute)) {
 		t.Errorf("revocation under an allowance = %+v, want nodes serving for another 9 minutes", got)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The document lists every operation with its roles and fields, so the golden file puts any change of them into a diff.
+// The OpenAPI document lists every operation with its roles and fields, so any change to them shows up in the golden file's diff.
 func TestOpenAPIDocumentMatchesTheGoldenFile(t *testing.T) {
 	const path = "testdata/openapi.json"
 	var got bytes.Buffer

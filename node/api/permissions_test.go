@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 )
 
-func TestAccessOfUsersNeedsTheRoleSecurity(t *testing.T) {
+func TestViewersCannotReadAccessReportsOfUsers(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/upstreams/u", plainUpstream)
 	b.put("/v1/agents/A", `{}`)
@@ -32,7 +32,7 @@ func TestAccessOfUsersNeedsTheRoleSecurity(t *testing.T) {
 	}
 }
 
-func TestMatrixMarksUnusedPermitsOnlyWithCompleteTotals(t *testing.T) {
+func TestAccessMatrixMarksUnusedPermitsOnlyIfUsageDataIsComplete(t *testing.T) {
 	b := newBench(t)
 	b.now = b.now.Add(-61 * time.Minute)
 	b.put("/v1/upstreams/u", plainUpstream)
@@ -60,7 +60,7 @@ func TestMatrixMarksUnusedPermitsOnlyWithCompleteTotals(t *testing.T) {
 	}
 }
 
-func TestWithdrawalAppliesOnlyWhatWasPreviewed(t *testing.T) {
+func TestAccessWithdrawalAppliesOnlyThePreviewedChange(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/upstreams/u", plainUpstream)
 	b.put("/v1/agents/A", `{}`)

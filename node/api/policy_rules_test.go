@@ -17,7 +17,7 @@ func (b *bench) writeStrictly(kind, name, spec string) answer {
 	return b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, fmt.Sprintf(request, kind, name, spec))
 }
 
-func TestEveryoneIsRefusedWhereAnybodyCanRegister(t *testing.T) {
+func TestEveryoneAtRuleIsRefusedForProvidersWithOpenRegistration(t *testing.T) {
 	const (
 		private = `{"clientID":"c","issuer":"https://login.example","claims":{"attributes":["hd"]}}`
 		google  = `{"clientID":"c","issuer":"https://accounts.google.com"`
@@ -49,7 +49,7 @@ func TestEveryoneIsRefusedWhereAnybodyCanRegister(t *testing.T) {
 	}
 }
 
-func TestRulesAreCheckedWhenTheyAreWritten(t *testing.T) {
+func TestPolicyRulesAreValidatedOnWrite(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/upstreams/u", plainUpstream)
 	b.put("/v1/agents/A", `{}`)
@@ -73,7 +73,7 @@ func TestRulesAreCheckedWhenTheyAreWritten(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathWarnings, ""), http.StatusOK, "everyoneAt: [corp]")
 }
 
-func TestDenyRulesOutlastAClientThatKnowsOnlyTheirTranslation(t *testing.T) {
+func TestDenyRulesSurviveAWriteByAClientThatKnowsOnlyTheirCedarText(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/policies/p", `{"deny":[{"agents":["A"],"tools":["u__drop"]}]}`)
 	var read manifest.Policy
@@ -85,7 +85,7 @@ func TestDenyRulesOutlastAClientThatKnowsOnlyTheirTranslation(t *testing.T) {
 }
 
 // A node of 0.5.0 denies every call while a stored policy has an entity type that it does not know.
-func TestNewRulesWaitForTheUpgrade(t *testing.T) {
+func TestNewRuleKindsAreRefusedUntilTheUpgradeFinishes(t *testing.T) {
 	b := newBenchAt(t, raftfsm.RecoveryLevel)
 	for _, spec := range []string{
 		`{"deny":[{"agents":["A"],"tools":["u/*"]}]}`,

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// guarded returns a gateway with a label and with the role vault, which has agents, users and a group. Both may be protected.
+// guarded returns a bench with a label and the role vault, which has agents, users and a group. If protected is true, the label and the
+// role are protected.
 func guarded(t *testing.T, protected bool) *bench {
 	t.Helper()
 	b := newBench(t)
@@ -43,7 +44,7 @@ func guarded(t *testing.T, protected bool) *bench {
 
 type request struct{ method, path, body string }
 
-// putting is the request to write a document with labels, JSON or empty.
+// putting returns a PUT request for the resource at path. labels is a JSON object, or empty for no labels.
 func putting(path, labels, spec string) request {
 	body := document(path, spec)
 	if labels != "" {
@@ -115,7 +116,7 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 	}
 }
 
-// restore puts an earlier state in place.
+// restore resets the state to an earlier snapshot.
 func (b *bench) restore(s *raftfsm.Snapshot) {
 	b.t.Helper()
 	var text bytes.Buffer
@@ -145,7 +146,7 @@ func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
 	}
 }
 
-func TestProtectionOfAllLabelsAndUsers(t *testing.T) {
+func TestProtectionCanCoverAllLabelsAndUsers(t *testing.T) {
 	b := guarded(t, false)
 	b.wants(b.put("/v1/clusters/default", `{"protectedLabels":["*"],"protectedUsers":true}`), http.StatusOK, `"protectedLabels":["*"]`)
 	b.wants(b.ask(wire.RoleOperator, putting("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
@@ -159,7 +160,7 @@ func TestProtectionOfAllLabelsAndUsers(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/tokens", forBob), http.StatusCreated, "")
 }
 
-// Operators may have kept ways to act as an agent that becomes protected.
+// An agent keeps its tokens and clients when it becomes protected, so an operator who has them could still act as the agent.
 func TestProtectingAnAgentWarnsOfExistingAccess(t *testing.T) {
 	const warning = "agent Free keeps 1 active token and 1 client from before it was protected: `sallyport revoke agent Free`"
 	for path, spec := range map[string]string{

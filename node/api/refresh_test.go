@@ -20,16 +20,16 @@ import (
 
 const connectSpec = `{"url":"https://u.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`
 
-// alices is the credential that connect makes.
+// alices is the id of alice's credential for the upstream u, which bench.connect creates.
 const alices = "u:user/corp#alice"
 
-// connect has alice of corp connect upstream u, with a refresh token unless it is empty.
+// connect stores a connected account of corp#alice at the upstream u. An empty refreshToken means that the account has none.
 func (b *bench) connect(refreshToken string) {
 	b.t.Helper()
 	b.connectAs("c", refreshToken)
 }
 
-// connectAs is connect with another client of the gateway.
+// connectAs is like connect, but records clientID as the gateway's OAuth client.
 func (b *bench) connectAs(clientID, refreshToken string) {
 	b.t.Helper()
 	if _, ok := b.store.Read().Upstream("u"); !ok {
@@ -74,7 +74,7 @@ func (b *bench) sealed(id string, generation uint64, text string) []byte {
 	return sealed
 }
 
-// access is an access token of a generation of alice's credential.
+// access returns a sealed access token for the given generation of alice's credential.
 func (b *bench) access(generation uint64) map[string][]byte {
 	b.t.Helper()
 	sealed, err := b.keys.SealFor(nil, crypto.SecretString("canary"), crypto.CredentialBinding(alices, generation))
@@ -84,7 +84,7 @@ func (b *bench) access(generation uint64) map[string][]byte {
 	return sealed
 }
 
-// begin has node n1 refresh the generation that alice's credential has.
+// begin records that node n1 has started to refresh alice's credential, and returns the id of the attempt.
 func (b *bench) begin() string {
 	b.t.Helper()
 	c, _ := b.store.Read().Credential(alices)
@@ -96,7 +96,7 @@ func (b *bench) begin() string {
 	return attempt
 }
 
-// complete ends a refresh with an outcome.
+// complete records the outcome of a refresh attempt.
 func (b *bench) complete(attempt string, outcome raftfsm.RefreshOutcome) {
 	b.t.Helper()
 	command := &raftfsm.CompleteRefresh{
@@ -118,7 +118,7 @@ func (b *bench) complete(attempt string, outcome raftfsm.RefreshOutcome) {
 	b.apply(command)
 }
 
-// leader acts as the leader: when asked, it refreshes the due credential with the given outcome.
+// leader simulates the leader in the background. Once a refresh is requested, it completes that refresh with the given outcome.
 func (b *bench) leader(outcome raftfsm.RefreshOutcome) (ended <-chan struct{}) {
 	done := make(chan struct{})
 	go func() {
@@ -138,7 +138,7 @@ func (b *bench) leader(outcome raftfsm.RefreshOutcome) (ended <-chan struct{}) {
 	return done
 }
 
-// idleRefresher leaves refreshes to the test, and cannot fetch a token.
+// idleRefresher is a stub that starts no refreshes, so that the test can drive them. Fetching a token always fails.
 type idleRefresher struct{}
 
 func (idleRefresher) ForceRefresh(*raftfsm.Credential) {}
@@ -181,7 +181,7 @@ func TestRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
 	}
 }
 
-// A second attempt would present the refresh token twice.
+// A refresh request must wait for the attempt in flight, because a second attempt would present the same refresh token twice.
 func TestRefreshJoinsAttemptInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
@@ -285,7 +285,7 @@ func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "POST", refreshPath(alices), ""), http.StatusForbidden, "operator")
 }
 
-// The node that is asked may not know the credential yet, and other callers may change it first.
+// The node that receives a refresh request may not have replicated the credential yet, and other callers may change it first.
 func TestRefreshHandlesConcurrentChanges(t *testing.T) {
 	b := newBench(t)
 	b.cluster.catchUp = func() { b.connect("rt") }
@@ -373,8 +373,8 @@ func TestAuthorizationCodeClientSecretIsSealedAndKept(t *testing.T) {
 	}
 }
 
-// A server that may revoke more than one token gets a revocation only when the user has no other credential there, or an operator releases
-// it.
+// Some servers revoke a user's other tokens along with the one that is named. The gateway therefore defers the revocation until the user
+// has no other credential at that server, or until an operator releases it.
 func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 	b := newBench(t)
 	b.connect("first")

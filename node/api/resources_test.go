@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPutGetListDelete(t *testing.T) {
+func TestResourcesCanBeWrittenReadListedAndDeleted(t *testing.T) {
 	b := newBench(t)
 	got := b.put("/v1/agents/FinanceAgent", `{"roles":["finance"]}`)
 	b.wants(got, http.StatusCreated, `"outcome":"created"`)
@@ -166,7 +166,7 @@ func TestClusterErrorsMapToStatuses(t *testing.T) {
 func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
-	b.put("/v1/agents/A", `{}`) // no change, no record
+	b.put("/v1/agents/A", `{}`) // This write changes nothing, so it is not audited.
 	b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A"}`)
 	b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`)
 	b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"agent","id":"A","reason":"left"}`)
@@ -195,7 +195,7 @@ func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"token","id":"at-viewer"}`), http.StatusCreated, `"recorded":false`)
 }
 
-func TestOnlyRepairsGoAheadOfTheirAuditRecords(t *testing.T) {
+func TestOnlyRepairsAreAllowedWhileTheAuditLogIsUnwritable(t *testing.T) {
 	b := newBench(t)
 	b.wants(b.put("/v1/agents/A", `{}`), http.StatusCreated, "")
 	b.wants(b.put("/v1/policies/deny", `{"cedar":"forbid (principal, action, resource);"}`), http.StatusCreated, "")
@@ -264,7 +264,7 @@ func TestStaticValueIsSealedAndKept(t *testing.T) {
 	)
 	b.wants(b.put("/v1/upstreams/new", staticUpstream(`{"set":true}`)), http.StatusUnprocessableEntity, "no value is stored")
 
-	// A revoked value is gone and must be given again.
+	// Revoking a credential deletes its stored value, so the next write must supply the value again.
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:gateway"}`), http.StatusCreated, "committed")
 	b.wants(b.put("/v1/upstreams/u", staticUpstream(`{"set":true}`)), http.StatusUnprocessableEntity, "no value is stored")
 	b.wants(b.put("/v1/upstreams/u", staticUpstream(`"canary2"`)), http.StatusOK, `"secretChanged":true`)

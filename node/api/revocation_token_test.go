@@ -20,7 +20,7 @@ func (b *bench) issueWith(issuer, id string) {
 	b.apply(&raftfsm.PutAdminToken{Token: raftfsm.AdminToken{ID: id, Hash: sha256.Sum256([]byte(id)), Role: "owner", IssuedBy: issuer}})
 }
 
-func TestRevokingAnAdminTokenNamesOrEndsThoseIssuedWithIt(t *testing.T) {
+func TestRevokingAnAdminTokenListsOrRevokesTheTokensThatItIssued(t *testing.T) {
 	for name, c := range map[string]struct {
 		by         wire.Role
 		withIssued bool
@@ -50,7 +50,7 @@ func TestRevokingAnAdminTokenNamesOrEndsThoseIssuedWithIt(t *testing.T) {
 	}
 }
 
-func TestWithIssuedNeedsTheRoleAndSparesTheCaller(t *testing.T) {
+func TestRevokingWithIssuedTokensChecksTheRoleAndKeepsTheCallersToken(t *testing.T) {
 	b := newBench(t)
 	revoke := func(by wire.Role, id string) answer {
 		return b.do(by, http.MethodPost, wire.PathRevocations, `{"kind":"token","withIssued":true,"id":"`+id+`"}`)
@@ -70,12 +70,12 @@ const (
 	editorRefreshToken = "spr_" + editorGrant + "_canary.random"
 )
 
-// jwtWith returns a JWT that is longer than any id.
+// jwtWith returns a fake JWT with the given claims. It is padded to be longer than any token id.
 func jwtWith(claims string) string {
 	return "eyJhbGciOiJFUzI1NiJ9." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + "." + strings.Repeat("canary", 100)
 }
 
-// parseTestAccessToken knows an editor's access token and an app's.
+// parseTestAccessToken is a stub parser that recognizes two access tokens: one of an editor and one of an app.
 func parseTestAccessToken(text string) (*authserver.AccessToken, error) {
 	switch text {
 	case jwtWith("editor"):
@@ -86,7 +86,7 @@ func parseTestAccessToken(text string) (*authserver.AccessToken, error) {
 	return nil, authserver.ErrToken
 }
 
-func TestEditorsTokensAreRevokedByValue(t *testing.T) {
+func TestOAuthClientTokensCanBeRevokedByValue(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind, value string
 		status      int

@@ -29,7 +29,7 @@ const (
 	crmPaths = `{"secretPaths":{"u":["kv/data/crm"],"other":["kv/data/hr"]}}`
 )
 
-// refBench is a bench with a Vault, where kv/data/crm is listed for the upstream u.
+// refBench is a bench with a fake Vault server. The upstream u is allowed to refer to the path kv/data/crm.
 type refBench struct {
 	*bench
 	vault  *vaulttest.Server
@@ -70,7 +70,7 @@ func (b refBench) putUpstream(role wire.Role, spec string) answer {
 	return b.putKind(role, "Upstream", "u", spec)
 }
 
-// sealedCopy opens the copy of the secret that u refers to.
+// sealedCopy decrypts the gateway's stored copy of the Vault secret that u refers to.
 func (b refBench) sealedCopy(u *raftfsm.Upstream) string {
 	b.t.Helper()
 	if u.Grant == raftfsm.GrantStatic {
@@ -87,7 +87,7 @@ func (b refBench) sealedCopy(u *raftfsm.Upstream) string {
 	return secret.ExposeString()
 }
 
-func TestSecretRefFollowsVault(t *testing.T) {
+func TestSecretRefTracksChangesInVault(t *testing.T) {
 	for _, spec := range []string{staticRef, clientRef} {
 		b := newRefBench(t)
 		b.wants(b.putUpstream(wire.RoleOwner, spec), 201, crmRef)
@@ -131,10 +131,10 @@ func TestSecretRefFollowsVault(t *testing.T) {
 	}
 }
 
-func TestSecretRefRenewalKeepsRevocation(t *testing.T) {
+func TestSecretRefRenewalDoesNotUndoARevocation(t *testing.T) {
 	b := newRefBench(t)
 	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 201, "")
-	b.store.before = func() { // between the read from Vault and the commit
+	b.store.before = func() { // Revoke the credential between the read from Vault and the commit.
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeCredential, Subject: "u:gateway"}})
 	}
 	for _, token := range []string{"canary-2", "canary-3"} {
@@ -175,7 +175,7 @@ func TestOnlyOwnersChangeASecretRefDestination(t *testing.T) {
 	}
 }
 
-func TestOnlyOwnersChangeFieldsBesideSecretRefs(t *testing.T) {
+func TestOnlyOwnersChangeOtherFieldsOfACredentialWithASecretRef(t *testing.T) {
 	b := newRefBench(t)
 	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 201, "")
 	for _, c := range []struct {
@@ -193,7 +193,7 @@ func TestOnlyOwnersChangeFieldsBesideSecretRefs(t *testing.T) {
 	}
 }
 
-func TestWithdrawnSecretNeedsAnOperator(t *testing.T) {
+func TestSecretDeletedInVaultIsReportedAsNeedingAnOperator(t *testing.T) {
 	for _, spec := range []string{staticRef, clientRef} {
 		b := newRefBench(t)
 		b.wants(b.putUpstream(wire.RoleOwner, spec), 201, "")

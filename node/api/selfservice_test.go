@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestSelfServiceIsSetOnlyBySecurity(t *testing.T) {
+func TestSettingSelfServiceRequiresTheSecurityRole(t *testing.T) {
 	b := newBench(t)
 	for _, c := range []struct {
 		role        wire.Role

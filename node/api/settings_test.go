@@ -21,7 +21,8 @@ func TestApprovalWebhookIsSealedAndNeverShown(t *testing.T) {
 	})
 }
 
-// testWebhook writes the resource at path. base and other are members of its spec.
+// testWebhook checks that the approval webhook of the resource at path is sealed and never shown. base and other are JSON members of the
+// resource's spec.
 func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 	const first, second = "https://hooks.example/canary-1", "https://hooks.example/canary-2"
 	spec := func(webhook string) string { return `{` + base + `,"approvalWebhook":` + webhook + `}` }
@@ -51,7 +52,8 @@ func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 
 	guess := document(path, spec(`"`+first+`",`+other))
 	b.wants(b.do(wire.RoleOperator, "PUT", path, guess), http.StatusForbidden, "security")
-	b.wants(b.do(wire.RoleOperator, "PUT", path+"?dryRun=true", guess), http.StatusOK, "unchanged") // a wrong guess looks like a right one
+	// A dry run must not reveal whether a guess of the webhook is right.
+	b.wants(b.do(wire.RoleOperator, "PUT", path+"?dryRun=true", guess), http.StatusOK, "unchanged")
 	for _, path := range []string{path, "/v1/audit", wire.PathRevisions} {
 		if got := b.do(wire.RoleOwner, "GET", path, ""); strings.Contains(got.body+b.log.String(), "canary") {
 			t.Errorf("%s or the log shows the webhook: %s", path, got.body)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSharedAccountWaitsForTheUpgrade(t *testing.T) {
+func TestSharedAccountIsRefusedUntilTheUpgradeFinishes(t *testing.T) {
 	const path = "/v1/upstreams/u"
 	shared := document(path, `{"url":"https://crm.example/mcp","credential":{"grant":"authorization_code","shared":true}}`)
 	b := newBenchAt(t, raftfsm.LeaverLevel-1)

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// bank is an upstream under a name of the team fin, at a URL that is not the team's.
+// bank is the spec of an upstream whose URL the team fin may not use. Tests store it under a name that the team owns.
 const bank = `{"url":"https://bank.central.example"}`
 
 func (b *bench) wantsWarning(says string, want bool) {
@@ -20,7 +20,7 @@ func (b *bench) wantsWarning(says string, want bool) {
 	}
 }
 
-func TestTeamLearnsNothingAtAnUpstreamThatItMayNotChange(t *testing.T) {
+func TestTeamCannotProbeDataOfAReadOnlyUpstreamWithRedactionsOrApprovals(t *testing.T) {
 	b := company(t, "fin")
 	guess := putting("/v1/redactions/fin-guess", "", `{"upstreams":["fin-bank"],"action":"refuse","fields":["$[?search(@, '^40')]"]}`)
 	asking := func(by, tool string) request {
@@ -32,7 +32,7 @@ func TestTeamLearnsNothingAtAnUpstreamThatItMayNotChange(t *testing.T) {
 	b.wants(got, http.StatusOK, "could guess its data")
 	b.wants(got, http.StatusOK, "would read the arguments")
 
-	// What is stored stays in force, and does not stop the team's pipeline.
+	// The team can still apply its stored redaction unchanged, so its pipeline keeps working.
 	b.wants(b.ask("fin", guess), http.StatusOK, "unchanged")
 	guess.body = strings.Replace(guess.body, "^40", "^41", 1)
 	b.wants(b.ask("fin", guess), http.StatusForbidden, "could guess its data")
@@ -45,7 +45,7 @@ func TestTeamLearnsNothingAtAnUpstreamThatItMayNotChange(t *testing.T) {
 	}
 }
 
-func TestSecondNameIsRefusedWhereItLosesAGuard(t *testing.T) {
+func TestSecondUpstreamForTheSameServerIsRefusedIfItBypassesAGuard(t *testing.T) {
 	forbid := func(scope string) request {
 		return putting("/v1/policies/central", "", fmt.Sprintf(`{"cedar":%q}`, "forbid (principal, action, "+scope+";"))
 	}
@@ -90,7 +90,7 @@ func TestSecondNameIsRefusedWhereItLosesAGuard(t *testing.T) {
 	}
 }
 
-func TestRenamingAnUpstreamLeavesNoGuardBehind(t *testing.T) {
+func TestTeamCannotEscapeAForbidPolicyByRenamingAnUpstream(t *testing.T) {
 	b := company(t, "fin")
 	b.put("/v1/policies/central", `{"cedar":"forbid (principal, action, resource == Tool::\"fin-a/purge\");"}`)
 	renamed := document("/v1/upstreams/fin-new", `{"url":"https://a.fin.example"}`)
@@ -106,7 +106,7 @@ func TestRenamingAnUpstreamLeavesNoGuardBehind(t *testing.T) {
 	b.change("fin", wire.PathChanges, changeBody("", teamFiles("fin")[0]))
 }
 
-func TestAGuardThatLeavesOutASecondNameSaysSo(t *testing.T) {
+func TestRedactionOrRevocationWarnsOfAnUncoveredUpstreamForTheSameServer(t *testing.T) {
 	b := company(t, "fin")
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-copy", "", `{"url":"https://a.fin.example"}`)), http.StatusCreated, "")
 	guard := document("/v1/redactions/central", `{"upstreams":["fin-a"],"classes":["card"]}`)
@@ -114,13 +114,13 @@ func TestAGuardThatLeavesOutASecondNameSaysSo(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"upstream","id":"fin-a"}`), 201,
 		"can still be called as fin-copy")
 
-	// Administrators may give one server two names with different rules.
+	// Unlike teams, administrators may define two upstreams for one server and give them different rules.
 	b.change(wire.RoleOwner, wire.PathChanges,
 		changeBody(`"strict":true,`, document("/v1/upstreams/wide", bank), document("/v1/upstreams/narrow", bank),
 			document("/v1/redactions/central", `{"upstreams":["narrow"],"classes":["card"]}`)))
 }
 
-func TestTeamCannotNameTheOAuthClientOfOthers(t *testing.T) {
+func TestTeamCannotUseAnOAuthClientThatItDoesNotOwn(t *testing.T) {
 	b := company(t, "fin")
 	const issuer = "https://login.fin.example"
 	b.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gw.example"}})
@@ -134,7 +134,7 @@ func TestTeamCannotNameTheOAuthClientOfOthers(t *testing.T) {
 	}
 }
 
-func TestRevokedValueStaysRevokedForATeam(t *testing.T) {
+func TestTeamCannotReapplyARevokedSecret(t *testing.T) {
 	for name, c := range map[string]struct{ subject, spec string }{
 		"header": {"gateway", `{"url":"https://x.fin.example","credential":{"grant":"static","header":{"name":"X","value":"KEY"}}}`},
 		"URL":    {"url", `{"url":"https://x.fin.example/mcp?key=KEY"}`},
@@ -181,7 +181,7 @@ func TestTeamDoesNotRenewARevokedTokenWithTheSameClientSecret(t *testing.T) {
 	b.wants(b.ask("fin", with(`"fresh"`)), http.StatusOK, "changed")
 }
 
-func TestOnlyAnOperatorReplacesARevokedValueThatIsNotRemembered(t *testing.T) {
+func TestReplacingARevokedSecretNeedsAnOperatorIfTheOldValueIsUnknown(t *testing.T) {
 	b := company(t, "fin")
 	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "earlier", Kind: raftfsm.RevokeCredential, Subject: "fin-a:gateway"}})
 	files := changeBody("", teamFiles("fin")[0])
@@ -203,7 +203,7 @@ func TestTeamGetsNoTokenForABlockedAgent(t *testing.T) {
 	b.wants(b.ask("fin", issue), http.StatusCreated, "")
 }
 
-func TestNarrowedTeamIsWarnedOfAndCanCorrectItself(t *testing.T) {
+func TestNarrowingATeamWarnsOfOutOfScopeResourcesAndTheTeamCanFixThem(t *testing.T) {
 	b := company(t, "fin")
 	wide := putting("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#EU: staff"],"tools":["fin-a/*"]}]}`)
 	b.wants(b.ask("fin", wide), http.StatusOK, "")
@@ -222,7 +222,7 @@ func TestNarrowedTeamIsWarnedOfAndCanCorrectItself(t *testing.T) {
 	b.wantsWarning("but still has effect", false)
 }
 
-func TestMovingAnAgentWarnsOfItsTokens(t *testing.T) {
+func TestMovingAnAgentBetweenTeamsWarnsOfItsTokens(t *testing.T) {
 	b := company(t, "fin", "hr")
 	b.put("/v1/teams/fin", teamSpec("fin", `,"agent/reporter"`))
 	b.wants(b.ask("fin", putting("/v1/agents/reporter", "", `{}`)), http.StatusCreated, "")

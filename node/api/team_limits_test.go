@@ -44,7 +44,7 @@ func TestNewPatternsAndRedactionsHaveALimitedSize(t *testing.T) {
 	b.wants(b.put("/v1/redactions/ids", costlyRedaction("fin-a", 1, 12)), http.StatusUnprocessableEntity, "lower the counts")
 }
 
-func TestATeamCannotGrowPastItsTotal(t *testing.T) {
+func TestTeamCannotExceedItsTotalSizeLimit(t *testing.T) {
 	for _, c := range []struct {
 		collection string
 		spec       func(team string) string

@@ -33,7 +33,7 @@ func TestExactNameWinsOverAnotherTeamsPrefix(t *testing.T) {
 	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", spec)), http.StatusOK, "changed")
 }
 
-func TestPruneAnnouncesWhatItsRepetitionDeletes(t *testing.T) {
+func TestPruneWarnsOfResourcesThatTheNextPruneWillDelete(t *testing.T) {
 	b := company(t, "fin")
 	body := changeBody(`"prune":true,"strict":true,`,
 		document("/v1/teams/fin", strings.Replace(teamSpec("fin", ""), `"fin-*"`, `"fin-a"`, 1)), document("/v1/upstreams/u", plainUpstream))
@@ -45,7 +45,7 @@ func TestPruneAnnouncesWhatItsRepetitionDeletes(t *testing.T) {
 		wire.MessageDestroys+" 1 stored secret of upstream/fin-b")
 }
 
-func TestPreviewForATeamEqualsItsDeployment(t *testing.T) {
+func TestPreviewForATeamMatchesTheAppliedChange(t *testing.T) {
 	b := company(t, "fin")
 	b.put("/v1/upstreams/fin-stdio", `{"url":"https://host.example","credential":{"grant":"assertion"}}`)
 	for name, file := range map[string]string{
@@ -86,7 +86,7 @@ func TestAnotherTeamsChangeDoesNotFailAnUnchangedPipeline(t *testing.T) {
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, finance), http.StatusOK, "hr-b matches no upstream")
 }
 
-func TestTeamFollowsTheRecipesUnderStrict(t *testing.T) {
+func TestTeamCanApplyDocumentedOAuthUpstreamsInStrictMode(t *testing.T) {
 	b := company(t, "fin")
 	upstream := func(spec, credential string) string {
 		return changeBody(`"strict":true,`, document("/v1/upstreams/fin-b", `{"url":"https://b.fin.example",`+spec+
@@ -105,7 +105,7 @@ func TestTeamFollowsTheRecipesUnderStrict(t *testing.T) {
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, approved), http.StatusOK, "an administrator can protect it")
 }
 
-func TestSkippedPreviewSaysSo(t *testing.T) {
+func TestSkippedPreviewIsReported(t *testing.T) {
 	b := company(t, "fin")
 	const path, want = "/v1/policies/fin-b", "recorded calls were not examined"
 	policy := document(path, `{"allow":[{"agents":["fin-a"],"tools":["fin-a/get"]}]}`)

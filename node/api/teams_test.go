@@ -21,7 +21,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// teamSpec gives a team the names, hosts and label that follow from its name. owns are further entries, each with a leading comma.
+// teamSpec returns the spec of a team whose resource names, hosts and label are derived from name. owns has extra entries for spec.owns,
+// each with a leading comma.
 func teamSpec(name, owns string) string {
 	return fmt.Sprintf(`{"owns":["%[1]s-*"%[2]s],"urls":["https://*.%[1]s.example"],"issuers":["https://login.%[1]s.example"],`+
 		`"callers":["agent/shared-*","group/corp#*"],"labels":["team=%[1]s"]}`, name, owns)
@@ -136,7 +137,7 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 	}
 }
 
-func TestTeamDoesItsDailyWorkAlone(t *testing.T) {
+func TestTeamDoesRoutineOperationsWithoutAnAdministrator(t *testing.T) {
 	b := company(t, "fin", "hr")
 	b.issued("hr", "/v1/tokens", `{"agent":"hr-a","name":"ci"}`)
 	for _, step := range []request{
@@ -163,7 +164,7 @@ func TestTeamDoesItsDailyWorkAlone(t *testing.T) {
 	b.wants(b.do("fin", http.MethodPost, wire.PathRevocations, `{"kind":"token","id":"`+b.tokens["fin"]+`"}`), http.StatusCreated, "")
 }
 
-func TestTeamCannotReachOutsideThroughItsOwnNames(t *testing.T) {
+func TestTeamCannotEscapeItsScopeThroughResourcesThatItOwns(t *testing.T) {
 	b := company(t, "fin", "hr")
 	b.put("/v1/roles/fin-vault", `{"protected":true,"agents":["fin-trusted"]}`)
 	b.put("/v1/agents/fin-trusted", `{}`)
@@ -298,7 +299,7 @@ func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
 		b.change(role, wire.PathChanges, changeBody(members+`"yes":true,`, agent))
 		all = slices.DeleteFunc(all, func(name string) bool { return strings.HasSuffix(name, "/"+team+"-a") && name != "agent/"+team+"-a" })
 	}
-	// A central prune also leaves the names of a team that the same change adds or removes.
+	// An owner's prune also spares the resources of a team that the same change adds or removes.
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,"yes":true,`,
 		document("/v1/teams/shared", `{"owns":["shared-*"]}`), document("/v1/agents/central", `{}`)))
 	if got := slices.DeleteFunc(b.storedNames(), func(name string) bool { return name == "agent/central" }); !slices.Equal(got, all) {
@@ -306,7 +307,7 @@ func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
 	}
 }
 
-func TestChangeOfATeamShowsThePowerThatItMoves(t *testing.T) {
+func TestChangingATeamReportsTheResourcesThatItTakesOver(t *testing.T) {
 	b := company(t, "fin", "hr")
 	b.put("/v1/upstreams/ledger", `{"url":"https://ledger.central.example"}`)
 	b.put("/v1/upstreams/books", `{"url":"https://books.new.example"}`)
@@ -332,7 +333,7 @@ func TestChangeOfATeamShowsThePowerThatItMoves(t *testing.T) {
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"delete":[{"kind":"Policy","name":"fin-b"}],`, move...))
 }
 
-func TestTeamTokenEndsWithItsTeam(t *testing.T) {
+func TestTeamTokenStopsWorkingWhenItsTeamIsDeleted(t *testing.T) {
 	b := company(t, "fin", "hr")
 	for body, status := range map[string]int{`"team"`: 422, `"viewer","team":"fin"`: 422, `"team","team":"none"`: 404} {
 		b.wants(b.do(wire.RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":`+body+`}`), status, "team")
@@ -344,9 +345,9 @@ func TestTeamTokenEndsWithItsTeam(t *testing.T) {
 	b.wants(b.do("hr", http.MethodGet, "/v1/agents/fin-a", ""), http.StatusOK, "")
 }
 
-func TestTeamReadsOnlyItsCallsWithoutArguments(t *testing.T) {
+func TestTeamReadsOnlyItsOwnAuditRecordsAndSeesNoArguments(t *testing.T) {
 	b := company(t, "fin", "hr")
-	b.issued("fin", "/v1/tokens", `{"agent":"fin-a"}`) // an admin record that names the agent
+	b.issued("fin", "/v1/tokens", `{"agent":"fin-a"}`) // This writes an admin audit record that mentions the team's agent.
 	for _, call := range [][2]string{{"fin-a", "hr-a"}, {"hr-a", "hr-a"}, {"shared-bot", "fin-a"}} {
 		err := b.audit.Append(t.Context(), audit.Record{
 			Time: time.Now(), ID: call[0], Kind: audit.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",

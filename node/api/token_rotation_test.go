@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// rotate puts a token in the place of another.
+// rotate rotates a gateway token through the API, and returns the response.
 func (b *bench) rotate(reference, body string) wire.RotatedToken {
 	b.t.Helper()
 	got := b.do(wire.RoleOperator, "POST", "/v1/tokens/"+reference+"/rotate", body)
@@ -56,7 +56,7 @@ func TestRotationReplacesATokenAfterTheOverlap(t *testing.T) {
 		t.Errorf("the old token expires at %s, want in 24 hours", last.Old.Expires)
 	}
 	b.now = b.now.Add(50 * time.Hour)
-	b.rotate(last.ID, `{"overlap":"720h"}`) // which gives it no more time than it had
+	b.rotate(last.ID, `{"overlap":"720h"}`) // A long overlap must not extend the old token's lifetime.
 	if r, _ := b.store.Read().GatewayToken(last.ID); r.ExpireTime != last.Expires.UnixMilli() {
 		t.Errorf("the stored token expires at %s, want %s", wire.Time(r.ExpireTime), last.Expires)
 	}
@@ -84,7 +84,7 @@ func TestInvalidTokenRotationsAreRefused(t *testing.T) {
 			t.Error("the response or the log contains the token's text")
 		}
 	}
-	b.store.before = func() { // somebody is faster
+	b.store.before = func() { // Another writer revokes the token just before the rotation commits.
 		b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeToken, Subject: live.ID}})
 	}
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens/"+live.ID+"/rotate", `{}`), http.StatusConflict, "replaced or revoked")

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
+func TestToolApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
 	b := guarded(t, false)
 	see := func(name string, digest byte) {
 		b.apply(&raftfsm.PutTools{Upstream: "erp", Tools: []raftfsm.Tool{{Name: name, Digest: []byte{digest}}}})
@@ -30,7 +30,7 @@ func TestApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
 	for _, fields := range []string{`,"digests":["02"]`, `,"names":["run"],"digests":[""]`, `,"names":["run","other"],"digests":["03"]`} {
 		b.wants(approve(fields), http.StatusConflict, "review it again")
 	}
-	b.store.before = func() { see("run", 0x04) } // between the API's check and the commit
+	b.store.before = func() { see("run", 0x04) } // The tool changes between the API's check and the commit.
 	b.wants(approve(`,"digests":["03"]`), http.StatusConflict, "review it again")
 	wantApproved("run", 0x01)
 

@@ -26,7 +26,8 @@ func TestOnlyOwnersRetargetSignInsAndCloudRoles(t *testing.T) {
 		{hr, strings.Replace(hr, `"api://hr"`, `"api://payroll"`, 1), 403},
 		{hr, strings.Replace(hr, "hr/.default", "payroll/.default", 1), 403},
 		{hr, strings.Replace(hr, "example/hr", "example/v2", 1), 200},
-		{exchange, strings.Replace(exchange, "example/hr", "example/payroll", 1), 403}, // the URL is the resource
+		// The URL is also the OAuth resource of the token exchange.
+		{exchange, strings.Replace(exchange, "example/hr", "example/payroll", 1), 403},
 		{exchange, exchange + `,"omitResource":true`, 403},
 		{exchange, exchange + `,"presentedToken":true`, 403},
 		{hr + header, hr + strings.Replace(header, "hr", "payroll", 1), 403},

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestOnlySecurityChoosesWhoReceivesAssertions(t *testing.T) {
+func TestChoosingWhoReceivesAssertionsRequiresTheSecurityRole(t *testing.T) {
 	const path = "/v1/upstreams/u"
 	b := newBench(t)
 	for _, c := range []struct {
@@ -39,7 +39,7 @@ func TestOnlySecurityChoosesWhoReceivesAssertions(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, path, ""), http.StatusOK, `"assertion":{}`)
 }
 
-func TestOnlyOwnersNameCloudIdentities(t *testing.T) {
+func TestOnlyOwnersConfigureCloudIdentities(t *testing.T) {
 	const path, key = "/v1/upstreams/u", `"clientID":"AKIAIOSFODNN7EXAMPLE","clientSecret":`
 	aws := func(url, role, more string) string {
 		return `{"url":"` + url + `","credential":{"grant":"aws_sigv4",` + more +

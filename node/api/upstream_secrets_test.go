@@ -38,7 +38,7 @@ func newKeyPair(t *testing.T) (cert, renewed, key string) {
 	return certify(2090), certify(2091), strconv.Quote(string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
 }
 
-// storedParts opens a credential. It returns no values unless the credential is active.
+// storedParts decrypts a stored credential. It returns no values unless the credential is active.
 func (b *bench) storedParts(id string) (values credentialparts.Values) {
 	b.t.Helper()
 	if c, ok := b.store.Read().Credential(id); ok && c.State == raftfsm.CredentialActive {
@@ -105,7 +105,7 @@ func TestFixedHeadersAreSealedAndBoundToTheOrigin(t *testing.T) {
 	b.shown("canary")
 }
 
-func TestFixedHeadersFollowVaultUntilRevoked(t *testing.T) {
+func TestFixedHeadersAreRenewedFromVaultUntilRevoked(t *testing.T) {
 	b := newRefBench(t)
 	spec := withFixedHeader("u.example", crmRef)
 	b.wants(b.putUpstream(wire.RoleOwner, spec), 201, crmRef)
@@ -119,14 +119,14 @@ func TestFixedHeadersFollowVaultUntilRevoked(t *testing.T) {
 		}
 	}
 	renew("canary-2", "canary-2")
-	b.store.before = func() { // between the read from Vault and the commit
+	b.store.before = func() { // Revoke the credential between the read from Vault and the commit.
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeCredential, Subject: "u:headers"}})
 	}
 	renew("canary-3", "")
 	renew("canary-4", "")
 }
 
-func TestSecretsDoNotFollowAChangeOfEndpointsOrMethod(t *testing.T) {
+func TestStoredSecretsAreNotKeptWhenEndpointsOrAuthMethodChange(t *testing.T) {
 	b := newBench(t)
 	_, _, key := newKeyPair(t)
 	const byHand = `{"url":"https://u.example","credential":{"grant":"authorization_code","clientID":"c",` +
@@ -143,7 +143,7 @@ func TestSecretsDoNotFollowAChangeOfEndpointsOrMethod(t *testing.T) {
 	b.shown("PRIVATE KEY")
 }
 
-func TestOnlyOwnersChangeTheParametersOfAnExchange(t *testing.T) {
+func TestOnlyOwnersChangeTokenExchangeParameters(t *testing.T) {
 	b := newBench(t)
 	put := func(role wire.Role, fields string) answer {
 		return b.do(role, "PUT", "/v1/upstreams/u", document("/v1/upstreams/u",
@@ -168,7 +168,7 @@ func TestOperatorStoresAUsersKeys(t *testing.T) {
 	b.wants(set(wire.RoleViewer, id, both), 403, "")
 	b.wants(set(wire.RoleOperator, "u:gateway", both), 404, "eachUser")
 	b.wants(set(wire.RoleOperator, "u:user/corp#bob", both), 404, "unknown")
-	for _, name := range []string{"dan", "daniel"} { // two ids of one person
+	for _, name := range []string{"dan", "daniel"} { // Both user ids belong to one person, because they share a sub.
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name, Sub: "00u4"}})
 	}
 	b.apply(&raftfsm.PutAccess{User: "corp#dan", Barred: true})

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// authority is the certificate of one, as JSON.
+// authority returns a new CA certificate as a JSON string.
 func authority(t *testing.T) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -46,7 +46,7 @@ func (b *bench) shown(secrets ...string) {
 	}
 }
 
-// storedQuery is the query of upstream u's URL as calls have it.
+// storedQuery returns the decrypted query string that calls to the upstream u use.
 func (b *bench) storedQuery() string {
 	b.t.Helper()
 	u, ok := b.store.Read().Upstream("u")
@@ -63,8 +63,8 @@ func TestQueryOfURLIsSealedAndKept(t *testing.T) {
 	for _, c := range []struct {
 		name, spec string
 		status     int
-		want       string // in the answer
-		query      string // that is stored then
+		want       string // text that the response must contain
+		query      string // the URL query that must be stored afterwards
 	}{
 		{
 			"hidden, and none stored", at("https://u.example/mcp?key=[hidden]"), http.StatusUnprocessableEntity,
@@ -101,7 +101,7 @@ func TestQueryOfURLIsSealedAndKept(t *testing.T) {
 	b.shown("canary")
 }
 
-func TestRevokedQueryMustBeGivenAgain(t *testing.T) {
+func TestRevokedURLQueryMustBeSuppliedAgain(t *testing.T) {
 	b := newBench(t)
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`), http.StatusCreated, "")
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:url"}`), http.StatusCreated, "committed")
@@ -138,7 +138,7 @@ func TestStaticValuesAreSealedAndKept(t *testing.T) {
 }
 
 // Another CA could vouch for another server, which must not get the users' credentials.
-func TestChangingCACertEndsUserCredentials(t *testing.T) {
+func TestChangingCACertInvalidatesUserCredentials(t *testing.T) {
 	b := newBench(t)
 	bound := func(spec string) uint64 {
 		t.Helper()

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUsageOfPeopleHasTheReadersOfTheAuditLog(t *testing.T) {
+func TestPerUserUsageRequiresPermissionToReadTheAuditLog(t *testing.T) {
 	b := company(t, "red", "blue")
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#7", IdP: "corp", Subject: "7", Name: "Ada", Email: "ada@corp.example"}})
 	b.usage.Period = usage.Periods()[0]
@@ -51,7 +51,7 @@ func TestGroupWithAnExternalIDIsNamedOnce(t *testing.T) {
 	}
 }
 
-func TestReviewDescribesPeople(t *testing.T) {
+func TestAccessReviewIncludesUserDetails(t *testing.T) {
 	b := newBench(t)
 	provider := raftfsm.IdentityProvider{
 		Name: "corp", Issuer: "https://corp.example", ClientID: "gw", GroupsClaim: "groups",

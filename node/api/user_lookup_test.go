@@ -57,7 +57,7 @@ func TestUserIsFoundByIDEmailAddressOrLogin(t *testing.T) {
 	}
 }
 
-func TestEveryFilterLooksTheUserUp(t *testing.T) {
+func TestEveryUserFilterResolvesNamesToUserIDs(t *testing.T) {
 	b := newOffice(t, ada())
 	b.issue(`{"agent":"A","user":"corp#00u7"}`)
 	b.apply(&raftfsm.PutApproval{Arguments: []byte("sealed"), Approval: raftfsm.Approval{
@@ -72,7 +72,7 @@ func TestEveryFilterLooksTheUserUp(t *testing.T) {
 	}
 }
 
-func TestTeamsLearnNoNames(t *testing.T) {
+func TestTeamsCannotLookUpUsersOrSeeTheirNames(t *testing.T) {
 	b := company(t, "fin")
 	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "office", Issuer: "https://office.example"}})
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "office#1", IdP: "office", Subject: "1", Name: "Ada", Email: "ada@corp.example"}})
@@ -85,7 +85,7 @@ func TestTeamsLearnNoNames(t *testing.T) {
 	}
 }
 
-func TestRevokingAUserSaysWhoseAccessHasEnded(t *testing.T) {
+func TestRevokingAUserReportsWhoLostAccess(t *testing.T) {
 	b := newOffice(t, ada(), raftfsm.User{Subject: "sam", Login: "new-hire"})
 	revoke := func(id, more string) answer {
 		return b.do(wire.RoleOperator, "POST", wire.PathRevocations, fmt.Sprintf(`{"kind":"user","id":%q%s}`, id, more))
@@ -123,7 +123,7 @@ func TestUnverifiedNameGainsNoAccess(t *testing.T) {
 	b.wants(issue("lee@corp.example"), http.StatusCreated, `"user":"corp#lee"`)
 }
 
-func TestVerifiedAddressNamesTheUserOfANewToken(t *testing.T) {
+func TestTokenCanBeIssuedForAUserByVerifiedEmailAddress(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "00u7", Email: "ada@corp.example", EmailVerified: true})
 	for _, name := range []string{"Ada@corp.example", "corp#ada@corp.example"} {
 		if issued := b.issue(fmt.Sprintf(`{"agent":"A","user":%q}`, name)); issued.User != "corp#00u7" {

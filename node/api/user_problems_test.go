@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUserProblemsKeepARareDenialBesideALoop(t *testing.T) {
+func TestUserProblemsShowARareDenialDespiteManyRepeatedOnes(t *testing.T) {
 	b := newOffice(t, ada())
 	b.put("/v1/policies/p", `{"allow":[{"groups":["corp#finance"],"tools":["ledger/*"]}]}`)
 	call := audit.Record{Time: b.now, Agent: raftfsm.AgentInteractive, User: "corp#00u7", Method: "tools/call"}
@@ -60,7 +60,7 @@ func TestUserProblemsKeepARareDenialBesideALoop(t *testing.T) {
 	b.wants(b.do(wire.RoleAuditor, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"names":["corp#staff"],"source":"claim"`)
 }
 
-func TestUserProblemsNameWhatStandsInTheWay(t *testing.T) {
+func TestUserProblemsExplainWhatBlocksTheUser(t *testing.T) {
 	b := newOffice(t, ada())
 	wants := func(text string) {
 		t.Helper()
@@ -92,7 +92,7 @@ func TestUserProblemsNameWhatStandsInTheWay(t *testing.T) {
 	wants("has suspended the user")
 }
 
-func TestAuditSearchTellsNamesakesApartAndCanOmitProtocolTraffic(t *testing.T) {
+func TestAuditSearchDistinguishesUsersWithTheSameNameAndCanOmitProtocolTraffic(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "1", Name: "Kim"}, raftfsm.User{Subject: "2", Name: "Kim"})
 	for i, r := range []audit.Record{
 		{User: "corp#1", Method: "tools/list", Decision: audit.Allowed},

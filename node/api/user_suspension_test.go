@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSuspensionLastsUntilAnAdmission(t *testing.T) {
+func TestUserStaysSuspendedUntilAdmitted(t *testing.T) {
 	const suspension, admission = `{"kind":"user","id":"ada.e","suspend":true}`, `{"kind":"user","id":"corp#00u7"}`
 	held := newBenchAt(t, raftfsm.OldestLevel)
 	held.wants(held.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
@@ -51,7 +51,7 @@ func TestTeamsDoNotSeeSuspensions(t *testing.T) {
 	}
 }
 
-func TestTeamsFollowNoRevocationOfAPerson(t *testing.T) {
+func TestTeamsCannotReadTheProgressOfAUserRevocation(t *testing.T) {
 	const progress = wire.PathRevocations + "/rv-1/progress"
 	b := company(t, "sales")
 	b.cluster.progress.Again = func(context.Context) revocation.Progress {
@@ -64,7 +64,7 @@ func TestTeamsFollowNoRevocationOfAPerson(t *testing.T) {
 	b.wants(b.do("sales", "GET", progress, ""), http.StatusOK, "sales-a")
 }
 
-func TestCredentialsDoNotTellTeamsWhoIsSuspended(t *testing.T) {
+func TestCredentialListHidesSuspensionsFromTeams(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.wants(b.put("/v1/teams/sales", teamSpec("sales", `,"u"`)), http.StatusCreated, "")
@@ -80,7 +80,7 @@ func TestCredentialsDoNotTellTeamsWhoIsSuspended(t *testing.T) {
 	}
 }
 
-func TestGraceIsStoredAndBounded(t *testing.T) {
+func TestDeactivationGracePeriodIsStoredAndBounded(t *testing.T) {
 	const path = "/v1/identityproviders/corp"
 	withGrace := func(grace string) string {
 		return `{"provisioning":{"token":"` + strings.Repeat("t", 32) + `","grace":"` + grace + `"},` + providerSpec[1:]
@@ -91,7 +91,7 @@ func TestGraceIsStoredAndBounded(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "GET", path, ""), http.StatusOK, `"grace":"1h30m`)
 }
 
-func TestNewUserClaimCountsBlocksWithoutASub(t *testing.T) {
+func TestChangingTheUserClaimWarnsOfSuspensionsThatMayNoLongerApply(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "known", Sub: "s"})
 	b.apply(&raftfsm.PutAccess{User: "corp#known", Barred: true})
 	b.apply(&raftfsm.PutAccess{User: "corp#unknown", Barred: true})

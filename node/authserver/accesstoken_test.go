@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// keyOf opens the signing key.
+// keyOf returns the current key for signing access tokens.
 func (f *fixture) keyOf() *jose.JSONWebKey {
 	f.t.Helper()
 	key, err := f.keys.Current(f.t.Context())
@@ -99,7 +99,7 @@ func TestVerifyRefusesInvalidAccessTokens(t *testing.T) {
 			t.Errorf("%s: Verify = %v, want ErrToken", name, err)
 		}
 	}
-	// A token issued for one public URL is not valid for the next.
+	// A token becomes invalid when the gateway's public URL changes.
 	token := f.sealJWT(jose.ES256, key, accessType, claims(nil))
 	f.state.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://new.test"}})
 	if _, err := f.Verify(token); !errors.Is(err, ErrToken) {

@@ -39,7 +39,7 @@ func TestAuthorizeRefusesInvalidRequests(t *testing.T) {
 	for name, test := range map[string]struct {
 		change map[string]string
 		code   string
-		back   bool // goes to the client
+		back   bool // whether the error is sent to the client's redirect URI
 	}{
 		"no client":                        {map[string]string{"client_id": ""}, invalidRequest, false},
 		"unknown client":                   {map[string]string{"client_id": "client_x"}, invalidClient, false},
@@ -96,7 +96,7 @@ func TestAuthorizeRefusesInvalidRequests(t *testing.T) {
 	}
 }
 
-// TestNodeURLIsAcceptedAsResource has a client know the gateway by the address of a node, which counts once the cluster has signed it.
+// A client may name a node's own URL as the resource. That URL is accepted once the cluster has signed it.
 func TestNodeURLIsAcceptedAsResource(t *testing.T) {
 	f := newFixture(t)
 	known, _ := f.state.Read().Node("n1")
@@ -184,7 +184,7 @@ func TestApproveDeniesInactiveAndUnknownUsers(t *testing.T) {
 	}
 }
 
-func TestWithQuery(t *testing.T) {
+func TestWithQueryAddsEscapedParametersToARedirectURI(t *testing.T) {
 	for _, uri := range []string{"https://app.test/cb", "https://app.test/cb?x=1", "app://cb"} {
 		if got := queryOf(t, withQuery(uri, url.Values{"code": {"a b&c"}})); got.Get("code") != "a b&c" {
 			t.Errorf("withQuery(%s) has the query %v, want the code intact", uri, got)

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The gateway's own command needs no registration, and its document is fetched from nowhere.
+// The sallyport CLI is a built-in client: it needs no registration, and its metadata document is never fetched.
 func TestCLIClientIsKnownWithoutRegistration(t *testing.T) {
 	f := newFixture(t)
 	f.settings(func(s *raftfsm.Settings) { s.NoClientDocuments = true })
@@ -16,7 +16,7 @@ func TestCLIClientIsKnownWithoutRegistration(t *testing.T) {
 		len(published.URIs) != 1 {
 		t.Fatalf("client document = %+v (err %v), want its own URL as the id and one redirect URI", published, err)
 	}
-	const back = "http://127.0.0.1:4711/callback" // on a port that was free
+	const back = "http://127.0.0.1:4711/callback" // The CLI listens on any free port.
 	as := map[string]string{"client_id": published.ID, "redirect_uri": back}
 	r, err := f.Authorize(t.Context(), question(as))
 	if err != nil || r.ClientHost() != "gateway.test" || r.Agent != raftfsm.AgentInteractive {

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// withBasic asks for client credentials with a secret in the header.
+// withBasic sends a token request that authenticates the client with HTTP Basic.
 func (f *fixture) withBasic(id, secret string, form url.Values) *reply {
 	f.t.Helper()
 	r := httptest.NewRequest(http.MethodPost, PathToken, strings.NewReader(form.Encode()))
@@ -25,7 +25,7 @@ func (f *fixture) withBasic(id, secret string, form url.Values) *reply {
 	return f.do(r)
 }
 
-func TestClientCredentials(t *testing.T) {
+func TestClientCredentialsGrantIssuesTokensToAgents(t *testing.T) {
 	f := newFixture(t)
 	form := url.Values{"grant_type": {grantCredentials}, "resource": {base + "/mcp/crm"}}
 	got := f.withBasic("FinanceAgent", f.agent, form)
@@ -42,7 +42,7 @@ func TestClientCredentials(t *testing.T) {
 	if token := f.accessToken(got); token.Agent != "RobotAgent" || token.Client != signerID || token.GatewayToken != "" {
 		t.Errorf("token = %+v, want RobotAgent with the signing client and no gateway token", token)
 	}
-	// The client's keys outlive the revocation, so the agent must be admitted again.
+	// The client still has its keys after the revocation, so it is refused until the agent is admitted again.
 	f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeAgent, Subject: "RobotAgent"}})
 	again := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)}
 	f.ask(again).wants(t, unauthorizedClient)
@@ -182,7 +182,7 @@ func TestClientKeysAreFetchedFromJWKSURI(t *testing.T) {
 	}
 }
 
-// A revocation ends an agent's tokens, but its clients still have their keys.
+// Revoking an agent invalidates its tokens, but its clients still have their keys and must not get new tokens with them.
 func TestClientsOfARevokedAgentStayBlocked(t *testing.T) {
 	f := newFixture(t)
 	code := f.approve(map[string]string{"client_id": signerID})
@@ -202,10 +202,10 @@ func TestClientsOfARevokedAgentStayBlocked(t *testing.T) {
 	}
 }
 
-// Any stranger can publish a client document with a key.
+// Anyone can publish a client document with a key, so authenticating with such a key must not cause a write.
 func TestAnonymousRequestsWriteNoState(t *testing.T) {
 	f := newFixture(t)
-	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent"}}) // nobody's client now
+	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent"}}) // The client no longer belongs to any agent.
 	before := f.state.Applied()
 	f.ask(map[string]string{
 		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil),

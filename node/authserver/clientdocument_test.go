@@ -46,7 +46,7 @@ func TestInvalidClientDocumentsAreRefused(t *testing.T) {
 	}
 }
 
-func TestDocumentDeterminesAuthMethods(t *testing.T) {
+func TestClientDocumentDeterminesAuthMethods(t *testing.T) {
 	const id, supported = "https://a.test/c", `, "token_endpoint_auth_methods_supported": `
 	for document, want := range map[string]string{
 		``:                                 "[none]",
@@ -91,7 +91,7 @@ func TestStaleDocumentIsUsedWhileItsServerIsDown(t *testing.T) {
 	}
 }
 
-// Strangers fill the cache of client documents, and block as many fetches as they can.
+// Anonymous callers fill the cache of client documents and stall as many fetches as they can. An authorized client must still be served.
 func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
@@ -126,7 +126,7 @@ func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
 	f.do(r).wants(t, "")
 }
 
-func TestDocumentsAreCached(t *testing.T) {
+func TestClientDocumentsAreCached(t *testing.T) {
 	f := newFixture(t)
 	ask := func(id string) { _, _ = f.Authorize(t.Context(), question(map[string]string{"client_id": id})) }
 	for _, test := range []struct {

@@ -75,14 +75,15 @@ func TestConcurrentFirstRegistrationsShareOneKey(t *testing.T) {
 	all.Wait()
 }
 
-func TestClientIDOutlastsItsStoredRegistration(t *testing.T) {
+func TestClientIDStaysValidAfterItsRegistrationIsPurged(t *testing.T) {
 	f := withRegistration(t)
 	client := f.registered(publicClient)
 	refresh := f.redeem(f.approve(client), client).wants(t, "").RefreshToken
 	f.wait(2 * authorizationIdleTimeout)
 	for _, purgeBefore := range []int64{0, f.millis()} {
 		f.state.Must(&raftfsm.Purge{ExpiredBefore: purgeBefore})
-		f.renew(refresh, client).wants(t, invalidGrant) // at invalid_client, few clients would offer a new sign-in
+		// The error is invalid_grant, because few clients offer a new sign-in after invalid_client.
+		f.renew(refresh, client).wants(t, invalidGrant)
 		f.approveFrom("", client)
 	}
 	f.redeem(f.approveFrom("", client), client).wants(t, "")
@@ -128,7 +129,7 @@ func TestRegistrationsThatMustBeStoredAreBounded(t *testing.T) {
 	if got.ResponseRecorder.Code != http.StatusTooManyRequests || got.Header().Get("Retry-After") == "" {
 		t.Errorf("status = %d, want 429 with Retry-After", got.ResponseRecorder.Code)
 	}
-	f.registered(publicClient) // the limit keeps no ordinary client out
+	f.registered(publicClient) // An ordinary client can still register when the limit is reached.
 	refresh := f.redeem(f.approve(used), used).wants(t, "").RefreshToken
 	f.wait(unusedRegistrationTTL + time.Second)
 	f.renew(refresh, used).wants(t, "")

@@ -25,7 +25,7 @@ func TestCodeIsRedeemedForTokens(t *testing.T) {
 	if _, err := f.Verify(got.AccessToken); err == nil {
 		t.Error("Verify accepted an expired token")
 	}
-	// OAuth 2.1 leaves redirect_uri out; a loopback client has a port of the moment.
+	// OAuth 2.1 clients omit redirect_uri from the token request, and a loopback client may use any port.
 	f.redeem(f.approve(map[string]string{"redirect_uri": "http://127.0.0.1:5000/cb"}), map[string]string{"redirect_uri": ""}).wants(t, "")
 }
 
@@ -45,7 +45,7 @@ func TestInvalidCodeRedemptionsAreRefused(t *testing.T) {
 			t.Errorf("%s: error code = %q, want invalid_grant", name, got.Code)
 		}
 	}
-	// A request for too much does not use the code up either.
+	// Asking for a broader resource than was authorized fails, but does not consume the code.
 	f.redeem(code, map[string]string{"resource": base}).wants(t, invalidTarget)
 	f.redeem(code, map[string]string{"client_secret": "x"}).wants(t, invalidClient)
 	f.redeem(code, nil).wants(t, "")
@@ -63,7 +63,7 @@ func TestCodeReplayRevokesTheAuthorization(t *testing.T) {
 	if _, ok := f.state.Read().Authorization(f.accessToken(first).Authorization); ok {
 		t.Error("the authorization still exists after its code was replayed")
 	}
-	f.redeem(code, nil).wants(t, invalidGrant) // there is nothing left to end
+	f.redeem(code, nil).wants(t, invalidGrant) // A further replay is refused too, although the authorization is already revoked.
 }
 
 func TestRevokingTheUserOrAgentRevokesAccess(t *testing.T) {
@@ -135,18 +135,18 @@ func TestRefreshReplayRevokesTheAuthorization(t *testing.T) {
 	f.renew(next, nil).wants(t, invalidGrant)
 }
 
-func TestStaleWorkerOfAnAuthenticatedClientLeavesTheOthersSignedIn(t *testing.T) {
+func TestReusedRefreshTokenOfAnAuthenticatedClientDoesNotSignOutItsOtherWorkers(t *testing.T) {
 	f := withRegistration(t)
 	client := f.registered(strings.Replace(publicClient, `"none"`, `"client_secret_post"`, 1))
 	stale := f.redeem(f.approve(map[string]string{"client_id": client["client_id"]}), client).wants(t, "").RefreshToken
 	newest := f.renew(stale, client).wants(t, "").RefreshToken
-	// While its successor is unused, the stale token looks like the retry after a lost response.
+	// Until the newest refresh token is used, presenting the previous one counts as a retry after a lost response.
 	for _, want := range []string{"", invalidGrant} {
 		f.wait(time.Minute)
 		f.renew(stale, client).wants(t, want)
 		newest = f.renew(newest, client).wants(t, "").RefreshToken
 	}
-	// The token alone neither refreshes nor counts as a reuse.
+	// Without client authentication, a refresh token is refused and does not trigger reuse detection.
 	for _, token := range []string{stale, newest} {
 		f.renew(token, map[string]string{"client_id": client["client_id"]}).wants(t, invalidClient)
 	}
@@ -155,7 +155,7 @@ func TestStaleWorkerOfAnAuthenticatedClientLeavesTheOthersSignedIn(t *testing.T)
 	}
 }
 
-func TestReuseEndsTheAuthorizationOfAnEditorWithASecret(t *testing.T) {
+func TestRefreshTokenReuseRevokesTheAuthorizationOfAnEditorWithAClientSecret(t *testing.T) {
 	for _, address := range []string{"http://127.0.0.1/callback", "https://localhost/callback", "com.example.editor:/callback"} {
 		t.Run(address, func(t *testing.T) {
 			f := withRegistration(t)
@@ -179,7 +179,7 @@ func TestRefreshIsRepeatedAfterALostResponse(t *testing.T) {
 	f.wait(48 * time.Hour)
 	next := f.renew(held, nil).wants(t, "").RefreshToken
 	next = f.renew(next, nil).wants(t, "").RefreshToken
-	// If the response was not lost after all, two parties have the sign-in.
+	// If the token from the "lost" response is used after all, two parties have tokens, so the authorization is revoked.
 	f.renew(lost, nil).wants(t, invalidGrant)
 	f.renew(next, nil).wants(t, invalidGrant)
 }
@@ -194,5 +194,5 @@ func TestInvalidRefreshRequestsAreRefused(t *testing.T) {
 	f.renew(refresh, map[string]string{"client_id": "https://example.com/other.json"}).wants(t, invalidGrant)
 	f.renew(refresh, map[string]string{"scope": "mcp:resources"}).wants(t, invalidScope)
 	f.wait(time.Minute)
-	f.renew(refresh, nil).wants(t, "") // none of it has used the token up
+	f.renew(refresh, nil).wants(t, "") // None of the refused requests has consumed the token.
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The manual names these amounts of metadata.
+// The metadata sizes in this test are the limits that the manual states.
 func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
 	for auth, metadataBytes := range map[string]int{"none": 150, "client_secret_post": 100} {
 		if got := sizeOfSignIn(t, metadataBytes, auth); got > 1280 {
@@ -20,7 +20,8 @@ func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
 	}
 }
 
-// sizeOfSignIn returns how many characters a client stores whose name, home page and redirect URIs have metadataBytes together.
+// sizeOfSignIn returns the number of characters that a client stores for one sign-in. metadataBytes is the total size of the client's name,
+// home page and redirect URIs.
 func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 	const (
 		address = "https://mcp-gateway.corp.example.com"
@@ -56,7 +57,7 @@ func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 	return len(stored)
 }
 
-func TestTokensAreCompactOnlyOnceEveryNodeReadsThem(t *testing.T) {
+func TestCompactTokensAreIssuedOnlyOnceEveryNodeSupportsThem(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
 		f := newFixtureAt(t, raftfsm.OldestLevel)
 		f.settings(func(s *raftfsm.Settings) { s.Registration = true })
@@ -72,7 +73,7 @@ func TestTokensAreCompactOnlyOnceEveryNodeReadsThem(t *testing.T) {
 			}
 		}
 		if !isUpgraded {
-			f.state.RaiseLevel() // the older form stays valid
+			f.state.RaiseLevel() // Tokens in the older format must stay valid after the upgrade.
 		}
 		authorization := f.accessToken(got).Authorization
 		for _, revoker := range []string{other["client_id"], client["client_id"]} {

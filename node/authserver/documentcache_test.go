@@ -29,7 +29,8 @@ func (f *fixture) publishHostedApp() {
 	f.document("/keys.json", jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: f.key.Public(), KeyID: "k1"}}})
 }
 
-// allowHostedApp signs in with an app that has a jwks_uri. The result refreshes, and expects an error code or "".
+// allowHostedApp signs in with an app that has a jwks_uri. The returned function refreshes the token, and expects the given error code, or
+// success if the code is empty.
 func (f *fixture) allowHostedApp() (refresh func(want string)) {
 	f.publishHostedApp()
 	proof := func() map[string]string {
@@ -45,7 +46,7 @@ func (f *fixture) allowHostedApp() (refresh func(want string)) {
 	}
 }
 
-// wantCondition expects a condition that contains text, or none if text is empty.
+// wantCondition expects a health condition whose message contains text, or no condition if text is empty.
 func (f *fixture) wantCondition(text string) {
 	f.t.Helper()
 	message := ""
@@ -57,7 +58,7 @@ func (f *fixture) wantCondition(text string) {
 	}
 }
 
-func TestBlockedDocumentSignsNobodyOut(t *testing.T) {
+func TestUnreachableClientDocumentDoesNotSignUsersOut(t *testing.T) {
 	for name, page := range map[string]http.HandlerFunc{
 		"403":            respondWith(http.StatusForbidden, "text/html", "<title>One moment</title>"),
 		"404":            http.NotFound,
@@ -78,7 +79,7 @@ func TestBlockedDocumentSignsNobodyOut(t *testing.T) {
 				f.wait(time.Second)
 				refresh(unavailable)
 
-				f.Server = New(f.conf) // a restart, or another leader
+				f.Server = New(f.conf) // A new server has an empty cache, as after a restart or a change of leader.
 				refresh(unavailable)
 				f.wantCondition("neither sign in nor refresh")
 
@@ -91,7 +92,7 @@ func TestBlockedDocumentSignsNobodyOut(t *testing.T) {
 	}
 }
 
-func TestWithdrawnKeysDoNotReturnAsTheLastGoodCopy(t *testing.T) {
+func TestWithdrawnClientKeysAreNotServedFromTheStaleCache(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.allowHostedApp()
 	for _, page := range []http.HandlerFunc{respondWith(http.StatusOK, "application/json", `{"keys": []}`), http.NotFound} {
@@ -101,7 +102,7 @@ func TestWithdrawnKeysDoNotReturnAsTheLastGoodCopy(t *testing.T) {
 	}
 }
 
-func TestDeletedDocumentStopsAnAgentWithinAnHour(t *testing.T) {
+func TestDeletingAClientDocumentBlocksItsAgentWithinAnHour(t *testing.T) {
 	f := newFixture(t)
 	for _, want := range []string{"", "", unavailable} {
 		form := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)}
@@ -109,10 +110,10 @@ func TestDeletedDocumentStopsAnAgentWithinAnHour(t *testing.T) {
 		f.serve("/robot.json", http.NotFound)
 		f.wait(staleTTL / 2)
 	}
-	f.wantCondition("") // the last failure is older than failureNotice
+	f.wantCondition("") // The condition clears once the last failure is older than failureNotice.
 }
 
-func TestStrangersRaiseNoCondition(t *testing.T) {
+func TestAnonymousRequestsRaiseNoHealthCondition(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.allowHostedApp()
 	refresh("")

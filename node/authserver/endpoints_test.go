@@ -83,7 +83,7 @@ func (f *fixture) register(body string) *reply {
 	return f.do(httptest.NewRequest(http.MethodPost, PathRegister, strings.NewReader(body)))
 }
 
-func TestRegister(t *testing.T) {
+func TestDynamicRegistrationValidatesMetadataAndCreatesAUsableClient(t *testing.T) {
 	f := newFixture(t)
 	if got := f.register(`{}`); got.ResponseRecorder.Code != http.StatusNotFound {
 		t.Fatalf("status with registration disabled = %d, want 404", got.ResponseRecorder.Code)
@@ -114,7 +114,7 @@ func TestRegister(t *testing.T) {
 		"client_id": n.ID, "client_secret": "x",
 	}).wants(t, invalidClient)
 	refresh := f.redeem(f.approve(map[string]string{"client_id": n.ID}), client).wants(t, "").RefreshToken
-	f.wait(2 * unusedRegistrationTTL) // somebody has let it in
+	f.wait(2 * unusedRegistrationTTL) // A user has authorized the client, so it does not expire as unused.
 	f.renew(refresh, client).wants(t, "")
 
 	got = f.register(`{"redirect_uris": ["cursor://x/cb"], "token_endpoint_auth_method": "none"}`)
@@ -124,7 +124,7 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-func TestRevoke(t *testing.T) {
+func TestRevocationEndpointRevokesOnlyTheClientsOwnTokens(t *testing.T) {
 	f := newFixture(t)
 	f.document("/other.json", map[string]any{"client_id": "https://example.com/other.json", "redirect_uris": []string{callback}})
 	revoke := func(client, token string) *reply {
@@ -148,7 +148,7 @@ func TestRevoke(t *testing.T) {
 	given = f.redeem(f.approve(nil), nil).wants(t, "")
 	revoke(appID, given.AccessToken).wants(t, "")
 	f.renew(given.RefreshToken, nil).wants(t, invalidGrant)
-	revoke(appID, given.AccessToken).wants(t, "") // again
+	revoke(appID, given.AccessToken).wants(t, "") // Revoking an already revoked authorization succeeds.
 
 	form := map[string]string{"client_id": "FinanceAgent", "client_secret": f.agent, "grant_type": grantCredentials}
 	form["token"] = f.ask(form).AccessToken

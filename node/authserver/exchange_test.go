@@ -20,7 +20,7 @@ func (f *fixture) exchangeFor(subject string, changes map[string]string) *reply 
 	return f.ask(fields)
 }
 
-func TestExchange(t *testing.T) {
+func TestTokenExchangeIssuesATokenForTheAgentAndTheUser(t *testing.T) {
 	f := newFixture(t)
 	f.put("alice", Subject{
 		User: "corp#alice", Session: "corp#s1", Expires: f.time().Add(5 * time.Minute), Act: []string{"First"}, Type: "at+jwt",
@@ -140,7 +140,7 @@ func TestIdentityAssertionGrantAcceptsOnlyValidAssertions(t *testing.T) {
 		got.Scope != "mcp:tools" || got.RefreshToken != "" {
 		t.Errorf("token = %+v, want RobotAgent for alice at /mcp/crm with mcp:tools, and no refresh token", token)
 	}
-	redeem(nil, nil).wants(t, "") // until it expires
+	redeem(nil, nil).wants(t, "") // This assertion can be redeemed again until it expires.
 	app := func(id string) *reply {
 		return redeem(func(s *Subject) { s.ID, s.Client = id, appID }, map[string]string{
 			"client_id": appID, "client_assertion": "", "client_assertion_type": "",
@@ -149,6 +149,6 @@ func TestIdentityAssertionGrantAcceptsOnlyValidAssertions(t *testing.T) {
 	if token := f.accessToken(app("j2")); token.User != "corp#alice" || token.Agent != raftfsm.AgentInteractive || token.Client != appID {
 		t.Errorf("token = %+v, want the interactive agent for alice with the app's client", token)
 	}
-	app("j2").wants(t, invalidGrant) // replayed
+	app("j2").wants(t, invalidGrant) // A replayed assertion is refused.
 	app("j3").wants(t, "")
 }

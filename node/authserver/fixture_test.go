@@ -32,24 +32,24 @@ import (
 const (
 	base     = "https://gateway.test"
 	appID    = "https://example.com/app.json"   // a public client
-	signerID = "https://example.com/robot.json" // a client with a key
+	signerID = "https://example.com/robot.json" // a client that authenticates with a private key
 	callback = "https://example.com/callback"
 	verifier = "a-verifier-of-forty-three-characters-or-more"
 )
 
-// fixture is a gateway with an upstream, a user, an agent with a token, and clients with documents on the web.
+// fixture is an authorization server with an upstream, a user, an agent with a token, and a web server for client metadata documents.
 type fixture struct {
 	*Server
 	t     testing.TB
 	state *statetest.State
 	log   *bytes.Buffer
 	web   *httptest.Server
-	key   *ecdsa.PrivateKey // of the client signerID
+	key   *ecdsa.PrivateKey // the private key of the client signerID
 	agent string            // gateway token of FinanceAgent
 
 	mu      sync.Mutex // protects the following
 	clock   time.Time
-	pages   map[string]http.HandlerFunc // of example.com
+	pages   map[string]http.HandlerFunc // the handlers of the fake example.com, by path
 	fetched int
 	// tokens holds the subject tokens and assertions that the identity provider has issued.
 	tokens map[string]Subject
@@ -60,7 +60,7 @@ func newFixture(t testing.TB) *fixture {
 	return newFixtureAt(t, raftfsm.Level)
 }
 
-// newFixtureAt is newFixture for a cluster that uses a given level.
+// newFixtureAt is like newFixture, but the cluster runs at the given feature level.
 func newFixtureAt(t testing.TB, level uint16) *fixture {
 	t.Helper()
 	f := &fixture{
@@ -105,7 +105,7 @@ func newFixtureAt(t testing.TB, level uint16) *fixture {
 	return f
 }
 
-// publicOnly refuses the machine itself, as the transport of the gateway does.
+// publicOnly refuses hosts outside example.com. It stands in for the gateway's transport, which refuses local addresses.
 type publicOnly struct{ next http.RoundTripper }
 
 func (p publicOnly) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -182,7 +182,8 @@ func (f *fixture) authenticateAgent(_ context.Context, text string) (agent, id, 
 	return t.Agent, t.ID, t.User, nil
 }
 
-// question is a good authorization request of the public client, with changes; an empty value leaves a parameter out.
+// question returns the parameters of a valid authorization request of the public client, with changes applied. An empty value in changes
+// omits that parameter.
 func question(changes map[string]string) url.Values {
 	sum := sha256.Sum256([]byte(verifier))
 	q := map[string]string{
@@ -203,13 +204,13 @@ func valuesOf(fields map[string]string) url.Values {
 	return values
 }
 
-// approve has alice approve a request, and returns the code.
+// approve makes an authorization request, approves it as alice, and returns the authorization code.
 func (f *fixture) approve(changes map[string]string) string {
 	f.t.Helper()
 	return f.approveFrom("corp#session", changes)
 }
 
-// approveFrom is approve from a session at the identity provider, which may not name any.
+// approveFrom is like approve, but takes the id of alice's session at the identity provider, which may be empty.
 func (f *fixture) approveFrom(session string, changes map[string]string) string {
 	f.t.Helper()
 	r, err := f.Authorize(f.t.Context(), question(changes))
@@ -236,7 +237,7 @@ func queryOf(t testing.TB, address string) url.Values {
 	return u.Query()
 }
 
-// reply is the response of an endpoint.
+// reply is a recorded HTTP response, with its decoded token or OAuth error fields.
 type reply struct {
 	*httptest.ResponseRecorder
 	tokenResponse
@@ -271,7 +272,7 @@ func (f *fixture) ask(fields map[string]string) *reply {
 	return f.post(PathToken, valuesOf(fields))
 }
 
-// redeem presents a code of the public client.
+// redeem exchanges an authorization code for tokens as the public client. changes overrides form fields.
 func (f *fixture) redeem(code string, changes map[string]string) *reply {
 	f.t.Helper()
 	fields := map[string]string{"grant_type": grantCode, "client_id": appID, "redirect_uri": callback, "code": code, "code_verifier": verifier}
@@ -286,7 +287,7 @@ func (f *fixture) renew(refresh string, changes map[string]string) *reply {
 	return f.ask(fields)
 }
 
-// signed is a client assertion of the client with a key, with changes to its claims.
+// signed returns a signed client assertion for the client signerID. changes overrides its claims.
 func (f *fixture) signed(changes map[string]any) string {
 	f.t.Helper()
 	claims := map[string]any{"iss": signerID, "sub": signerID, "aud": base, "exp": f.time().Add(5 * time.Minute).Unix(), "jti": rand.Text()}
@@ -316,7 +317,7 @@ func otherKey(t testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
-// wants holds an answer to an error, or to success if code is empty.
+// wants fails the test unless the response has the given OAuth error code. An empty code means success.
 func (r *reply) wants(t testing.TB, code string) *reply {
 	t.Helper()
 	if r.Code != code {

@@ -57,7 +57,7 @@ func FuzzVerify(f *testing.F) {
 	f.Add("eyJhbGciOiJub25lIiwidHlwIjoiYXQrand0In0.e30.", []byte(`{"aud": [], "exp": -1, "iat": "x"}`))
 	f.Fuzz(func(t *testing.T, text string, claims []byte) {
 		token, err := x.Verify(text)
-		// The last character of a signature has bits that do not count.
+		// The signature is not compared, because its last base64 character has unused bits that may vary.
 		if err == nil && (token.Agent != "FinanceAgent" || !strings.HasPrefix(text, good[:strings.LastIndex(good, ".")])) {
 			t.Fatalf("the altered token %q verified as %+v", text, token)
 		}

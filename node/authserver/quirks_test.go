@@ -15,8 +15,8 @@ import (
 func TestClientsWithQuirksSignInAndRefresh(t *testing.T) {
 	const public = `"token_endpoint_auth_method": "none", `
 	for name, c := range map[string]struct {
-		metadata             string // members beside redirect_uris
-		registered, redirect string // the default is callback
+		metadata             string // registration metadata other than redirect_uris, as JSON members
+		registered, redirect string // the registered and requested redirect URIs; both default to callback
 		authorize, refresh   map[string]string
 	}{
 		"an unknown member": {metadata: public + `"resource": "` + base + `", `},
@@ -46,7 +46,7 @@ func TestClientsWithQuirksSignInAndRefresh(t *testing.T) {
 				t.Fatalf("registration = %s, want a client id", got.Body)
 			}
 			ask := func(form url.Values) *reply {
-				form.Set("client_id", n.ID) // the Python SDK repeats it beside the header
+				form.Set("client_id", n.ID) // The Python SDK sends client_id in the form as well as in the Authorization header.
 				if n.Secret == "" {
 					return f.post(PathToken, form).wants(t, "")
 				}

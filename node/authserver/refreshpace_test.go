@@ -35,9 +35,9 @@ func (f *fixture) skipDelays() *time.Duration {
 	return total
 }
 
-func TestOnlyLoopsOfRefreshesAreDelayed(t *testing.T) {
+func TestOnlyRapidlyRepeatedRefreshesAreDelayed(t *testing.T) {
 	for name, c := range map[string]struct {
-		rounds, requests int // each round presents one token that many times
+		rounds, requests int // each round sends the same refresh token in this number of requests
 		pause            time.Duration
 		wantDelays       int
 	}{
@@ -67,7 +67,7 @@ func TestOnlyLoopsOfRefreshesAreDelayed(t *testing.T) {
 	}
 }
 
-func TestDelayedRefreshSpendsNothingAndDelaysNoOtherSignIn(t *testing.T) {
+func TestDelayedRefreshDoesNotConsumeItsTokenOrDelayOtherSignIns(t *testing.T) {
 	f := newFixture(t)
 	other := f.signIn()
 	token := f.refreshInARow(f.signIn(), freeRounds)
@@ -85,7 +85,7 @@ func TestDelayedRefreshSpendsNothingAndDelaysNoOtherSignIn(t *testing.T) {
 	f.refreshInARow(token, 1)
 }
 
-func TestOnlySoManyRefreshesWaitAtATime(t *testing.T) {
+func TestNumberOfWaitingRefreshesIsLimited(t *testing.T) {
 	for waiting, want := range map[int32]time.Duration{maxWaiting - 1: 2 * refreshInterval, maxWaiting: 0} {
 		f := newFixture(t)
 		total := f.skipDelays()
@@ -105,7 +105,7 @@ func TestRevocationAppliesToADelayedRefresh(t *testing.T) {
 	f.renew(token, nil).wants(t, invalidGrant)
 }
 
-func TestWrongTokensDoNotDelayTheClient(t *testing.T) {
+func TestInvalidRefreshTokensDoNotDelayTheClient(t *testing.T) {
 	f := newFixture(t)
 	total := f.skipDelays()
 	token := f.signIn()
@@ -119,7 +119,7 @@ func TestWrongTokensDoNotDelayTheClient(t *testing.T) {
 	}
 }
 
-func TestDelayDoesNotPushALateWorkerPastItsGrace(t *testing.T) {
+func TestRefreshDelayDoesNotCountAgainstTheReuseGracePeriod(t *testing.T) {
 	const grace = 30 * time.Second
 	f := newFixture(t)
 	f.skipDelays()
@@ -129,7 +129,7 @@ func TestDelayDoesNotPushALateWorkerPastItsGrace(t *testing.T) {
 	f.refreshInARow(newest, 1)
 }
 
-func TestDelayIsBoundedInAnyOrderOfRequests(t *testing.T) {
+func TestRefreshDelayIsBoundedForAnyOrderOfRequests(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pacer := newRefreshPacer()
 	now := time.Unix(1e9, 0)

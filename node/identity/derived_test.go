@@ -26,7 +26,7 @@ func (s *store) authorize(id string, expires time.Time) {
 	s.do(&raftfsm.TakeCode{ID: id, ExpireTime: expires.UnixMilli()})
 }
 
-func TestAccessTokenEndsWithWhatItDerivesFrom(t *testing.T) {
+func TestAccessTokenBecomesInvalidWithItsParentTokenOrGrant(t *testing.T) {
 	past, future := time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
 	for name, test := range map[string]struct {
 		claims Issued
@@ -63,7 +63,7 @@ func TestAccessTokenEndsWithWhatItDerivesFrom(t *testing.T) {
 	}
 }
 
-func TestExchangedTokenHasOnlyTheUpstreamsThatAllItsOriginsHave(t *testing.T) {
+func TestExchangedTokenIsLimitedToUpstreamsThatAllItsParentsAllow(t *testing.T) {
 	s, _, _ := company(t)
 	for id, upstreams := range map[string][]string{"all": nil, "x and y": {"x", "y"}, "y and z": {"y", "z"}, "only z": {"z"}} {
 		record := raftfsm.GatewayToken{ID: id, Agent: "A", Upstreams: upstreams}

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAppNameNeverPassesForVerified(t *testing.T) {
+func TestSelfDeclaredAppNameIsNeverDisplayedAsVerified(t *testing.T) {
 	for _, test := range []struct{ client, name, want string }{
 		{"cl-1", "Cursor", "Cursor (unverified)"},
 		{"cl-1", "", "an app (unverified)"},

@@ -55,7 +55,7 @@ func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
 	}
 }
 
-func TestGraceCoversAnExpiryButNoRevocation(t *testing.T) {
+func TestGracePeriodAcceptsExpiredTokensButNotRevokedOnes(t *testing.T) {
 	s, a, provider := company(t)
 	s.do(&raftfsm.PutIdentityProvider{
 		Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, ClientID: "sallyport", Introspect: true},
@@ -75,7 +75,7 @@ func TestGraceCoversAnExpiryButNoRevocation(t *testing.T) {
 		}
 	}
 	expect(time.Hour, nil)
-	expect(0, ErrExpired) // no cache may remember the grace
+	expect(0, ErrExpired) // An acceptance within the grace period must not be cached.
 	expect(time.Minute, ErrExpired)
 	s.do(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "of t", Kind: raftfsm.RevokeToken, Subject: "t"}})
 	signOut(s, "corp#one")

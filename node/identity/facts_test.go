@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// provisionedCompany has ann in the group inner, and reads the attribute kind.
+// provisionedCompany sets up a SCIM provider that supplies the attribute "kind", with the user ann in the group "inner".
 func provisionedCompany(t *testing.T, emails ...string) (*store, *Authenticator) {
 	s, a, _ := company(t)
 	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
@@ -48,14 +48,14 @@ func summarize(f person.Facts) string {
 	return text
 }
 
-func TestPresentedAndTradedTokensHaveTheSameFacts(t *testing.T) {
+func TestPresentedAndExchangedTokensYieldTheSameUserFacts(t *testing.T) {
 	type claims = map[string]string
 	signIn := raftfsm.User{LoginTime: 1, Email: "old", Claims: claims{"kind": "temp"}, Groups: []string{"inner", "outer"}, GroupsTime: 1}
 	for name, test := range map[string]struct {
 		stored raftfsm.User
 		scim   []string
 		token  claims
-		want   string // each part has the address, the attribute and the groups
+		want   string // the expected email address, attribute and groups, as summarize formats them
 	}{
 		"nothing is supplied":       {token: claims{}, want: "/ unknown true/kind"},
 		"an unverified address":     {token: claims{"email": "new", "email_verified": "false"}, want: "/ unknown true/kind"},
@@ -86,7 +86,7 @@ func TestPresentedAndTradedTokensHaveTheSameFacts(t *testing.T) {
 	}
 }
 
-func TestShortenedTradedTokenEscapesNoRule(t *testing.T) {
+func TestShorteningAnExchangedTokenBypassesNoPolicyRule(t *testing.T) {
 	s, a := provisionedCompany(t)
 	a.NamesGroup = func(group string) bool { return group == "corp#outer" }
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann", LoginTime: 1, Claims: map[string]string{"kind": "staff"}}})
@@ -111,7 +111,7 @@ func TestShortenedTradedTokenEscapesNoRule(t *testing.T) {
 	}
 }
 
-func TestUsersRevocationSparesLaterTradesOfAnOlderApp(t *testing.T) {
+func TestUserRevocationAffectsOnlyTokensExchangedBeforeIt(t *testing.T) {
 	s, _, _ := company(t)
 	s.do(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "app", Agent: "A", Hash: [32]byte{1}}})
 	issued := Issued{Agent: "A", User: ann, Origins: []string{"app"}, Expires: time.Now().Add(time.Hour)}
@@ -125,7 +125,7 @@ func TestUsersRevocationSparesLaterTradesOfAnOlderApp(t *testing.T) {
 	}
 }
 
-func TestAnotherAddressInATokenShedsNoInheritedRevocation(t *testing.T) {
+func TestDifferentEmailClaimDoesNotBypassAnInheritedRevocation(t *testing.T) {
 	s, a := provisionedCompany(t, "ann@corp")
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#app", IdP: "corp", Subject: "app", LoginTime: 1, Email: "ann@corp"}})
 	issued := trade(t, s, a, map[string]string{"sub": "app", "email": "other@corp"})
@@ -135,7 +135,7 @@ func TestAnotherAddressInATokenShedsNoInheritedRevocation(t *testing.T) {
 	}
 }
 
-func TestShortenedTradedTokenKeepsTheIDOfAGroupThatARuleNames(t *testing.T) {
+func TestShortenedExchangedTokenKeepsGroupIDsThatRulesUse(t *testing.T) {
 	s, a := provisionedCompany(t)
 	s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "o", IdP: "corp", Name: "outer", ExternalID: "7f3a"}})
 	a.NamesGroup = func(group string) bool { return group == "corp#outer" }

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAColleaguesWritesLeaveTheResolvedGroupsAlone(t *testing.T) {
+func TestWritesForAnotherUserDoNotInvalidateCachedGroups(t *testing.T) {
 	signIn := func(name string) raftfsm.Command {
 		return &raftfsm.PutUser{User: raftfsm.User{
 			ID: "corp#" + name, IdP: "corp", Subject: name, Groups: []string{"staff"}, GroupsTime: time.Now().UnixMilli(),
@@ -38,7 +38,7 @@ func TestAColleaguesWritesLeaveTheResolvedGroupsAlone(t *testing.T) {
 	}
 }
 
-func TestNestedMemberIsDoubtedUnderEveryNameOfTheGroup(t *testing.T) {
+func TestNestedGroupMembershipIsUncertainUnderEveryNameOfTheGroup(t *testing.T) {
 	s, a := provisionedCompany(t)
 	header := token(t, map[string]string{"sub": "ann", "groups": "7"})
 	for _, name := range []string{"temps", "agency"} {

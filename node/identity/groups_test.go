@@ -16,7 +16,7 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 		return &raftfsm.PutGroup{Group: raftfsm.Group{ID: key, IdP: "corp", Name: name, ExternalID: external}}
 	}
 	join := func(key string) raftfsm.Command { return &raftfsm.PutMembers{Group: key, Add: []string{"ac"}} }
-	var cache groupsCache // every step has to void it
+	var cache groupsCache // The steps share one cache, to check that each of them invalidates it.
 	type commands = []raftfsm.Command
 	for _, step := range []struct {
 		name     string

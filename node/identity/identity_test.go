@@ -21,7 +21,7 @@ type store struct {
 
 func (s *store) Read() raftfsm.View { return s.State.Read().With(s.ending) }
 
-// hears replaces the revocations that are pending.
+// hears replaces the set of pending revocations with the given subjects.
 func (s *store) hears(of ...raftfsm.Subject) {
 	ending := raftfsm.PendingSubjects{}
 	for _, subject := range of {
@@ -42,7 +42,7 @@ func (s *store) do(c raftfsm.Command) {
 	}
 }
 
-// issueFor gives a token by which the agent acts for a user.
+// issueFor issues a gateway token with which the agent acts for user, and returns it as a request header.
 func (s *store) issueFor(id, user string) http.Header {
 	s.t.Helper()
 	text, hash, err := crypto.NewToken(crypto.GatewayToken)
@@ -150,7 +150,7 @@ func TestOnlyValidGatewayTokensAuthenticate(t *testing.T) {
 	}
 }
 
-func TestCurrentFollowsTheEndOfAccess(t *testing.T) {
+func TestRecheckingACallerDetectsExpiryAndRevocation(t *testing.T) {
 	type change func(*store)
 	revoke := func(token string) change {
 		return func(s *store) {
@@ -184,7 +184,7 @@ func TestCurrentFollowsTheEndOfAccess(t *testing.T) {
 	}
 }
 
-func TestCurrentShortensTheExpiryOfAReplacedToken(t *testing.T) {
+func TestRecheckingACallerShortensTheExpiryOfAReplacedToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t)
 		a := New(Config{State: s})
@@ -215,7 +215,7 @@ func TestTokenUseIsReportedHourly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 150 { // minutes
+		for range 150 { // Each iteration stands for one minute.
 			use(one)
 			time.Sleep(time.Minute)
 		}
@@ -228,7 +228,7 @@ func TestTokenUseIsReportedHourly(t *testing.T) {
 	})
 }
 
-func TestCheckingACallerAgainIsNotAUse(t *testing.T) {
+func TestRecheckingACallerDoesNotCountAsTokenUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, uses := newStore(t), 0
 		a := New(Config{State: s, Used: func([]string, time.Time) { uses++ }})
@@ -262,7 +262,7 @@ func TestPendingRevocationsRefuseTokens(t *testing.T) {
 	if _, err := a.Authenticate(t.Context(), two, "/mcp/x"); !errors.Is(err, ErrRevoked) {
 		t.Errorf("a token of an agent with a pending revocation got %v, want ErrRevoked", err)
 	}
-	s.hears() // rejected
+	s.hears() // The pending revocation is rejected, so the token works again.
 	if _, err := a.Authenticate(t.Context(), one, "/mcp/x"); err != nil {
 		t.Errorf("after the revocation was rejected, got %v, want no error", err)
 	}

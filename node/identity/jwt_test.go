@@ -20,7 +20,7 @@ const (
 	login   = "https://login.example"
 )
 
-// signed accepts unsigned tokens and returns their claims.
+// signed is a stub verifier that returns a token's claims without checking its signature.
 type signed struct {
 	asked            int
 	introspectionErr error
@@ -49,7 +49,7 @@ func (s *signed) Active(context.Context, *raftfsm.IdentityProvider, string) (boo
 	return s.introspectionErr == nil, s.introspectionErr
 }
 
-// token returns the header with an identity provider's token.
+// token returns a request header with an identity provider's token that has the given claims.
 func token(t *testing.T, claims map[string]string) http.Header {
 	t.Helper()
 	claims["iss"] = login
@@ -95,7 +95,7 @@ func TestIntrospectedTokensStopWithinAMinuteOfAnOutage(t *testing.T) {
 	}
 }
 
-// A sign-out at the identity provider ends the provider's tokens of that session, and the tokens that agents got with them.
+// A sign-out at the identity provider revokes the provider's tokens of that session, and the tokens that agents obtained with them.
 func TestSignOutRevokesTheTokensOfTheSession(t *testing.T) {
 	s, a, _ := company(t)
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
@@ -132,7 +132,7 @@ func TestSignOutRevokesTheTokensOfTheSession(t *testing.T) {
 	}
 }
 
-// signOut ends a session of alice in which she signed in here.
+// signOut records that alice signed in at the gateway from the given provider session, and then revokes that session.
 func signOut(s *store, session string) {
 	now := time.Now().UnixMilli()
 	attempt := raftfsm.Attempt{ID: "code", Node: "node"}
@@ -232,7 +232,7 @@ func TestOnlyAccessTokensGiveAccess(t *testing.T) {
 	}
 }
 
-// The clients of a revoked agent could get new tokens from their identity provider at any time.
+// A revoked agent's clients must be refused, because they can get new tokens from their identity provider at any time.
 func TestClientsOfARevokedAgentAreRefused(t *testing.T) {
 	s, a, _ := company(t)
 	agent := raftfsm.Agent{Name: "A", Clients: []string{"finance"}}
@@ -255,7 +255,7 @@ func TestClientsOfARevokedAgentAreRefused(t *testing.T) {
 	calls(nil)
 }
 
-// Keycloak gives its service accounts such names, and may let users choose their own.
+// Keycloak names its service accounts "service-account-CLIENT", and may let a user choose such a name too.
 func TestUsersCannotPoseAsServiceAccounts(t *testing.T) {
 	s, a, _ := company(t)
 	s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "F", Clients: []string{"claude"}}})
@@ -269,7 +269,7 @@ func TestUsersCannotPoseAsServiceAccounts(t *testing.T) {
 	}
 }
 
-// A token delegated by an agent that authenticates with a key derives from no gateway token of that agent.
+// An agent that authenticates with a key has no gateway token to revoke, so its delegated tokens must be revoked through the agent itself.
 func TestRevokingADelegatingAgentRevokesDerivedTokens(t *testing.T) {
 	s, a, _ := company(t)
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})

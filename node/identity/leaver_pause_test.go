@@ -17,7 +17,7 @@ const (
 	annSignIn = "@corp:user/" + ann
 )
 
-// hour returns the time that many hours after the start of a test, in Unix milliseconds.
+// hour returns the time n hours after the start of a test, in Unix milliseconds.
 func hour(n int64) int64 { return 1_800_000_000_000 + n*time.Hour.Milliseconds() }
 
 // signIn records a sign-in of ann. Without a refresh token, no credential is stored.
@@ -60,7 +60,7 @@ func (s *store) refreshSignIn(now int64, outcome raftfsm.RefreshOutcome) {
 	s.do(done)
 }
 
-// rollBack treats the state as one that has come back from a disk snapshot.
+// rollBack simulates the recovery of a cluster that was started from an old disk snapshot.
 func (s *store) rollBack(now int64) {
 	merged, err := raftfsm.MergeRolledBack(s.State, true, now)
 	if err != nil {
@@ -99,8 +99,8 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	const rejected, unknown, failed, renewed = raftfsm.RefreshExpired, raftfsm.RefreshUncertain, raftfsm.RefreshKept, raftfsm.RefreshRenewed
 	for name, c := range map[string]struct {
 		provider raftfsm.IdentityProvider
-		steps    []step // after a sign-in with a refresh token at hour 0
-		pausedAt int64  // the first hour of the pause, 0 for never
+		steps    []step // the steps that follow a sign-in with a refresh token at hour 0
+		pausedAt int64  // the hour at which the user's agents are paused, or 0 for never
 	}{
 		"the sign-in expires":    {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, rejected)}, pausedAt: 25},
 		"HTTP 500":               {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, unknown)}, pausedAt: 25},
@@ -142,7 +142,7 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 			for _, step := range c.steps {
 				step(s)
 			}
-			s.do(&raftfsm.PutIdentityProvider{Provider: c.provider}) // applying the provider again must not restart the day
+			s.do(&raftfsm.PutIdentityProvider{Provider: c.provider}) // Applying the provider again must not restart the 24-hour period.
 			header, a := s.issueFor("t", ann), New(Config{State: s})
 			limit := cmp.Or(c.pausedAt, 1000)
 			for at, want := range map[int64]bool{limit - 1: false, limit: c.pausedAt != 0} {
@@ -155,7 +155,7 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	}
 }
 
-func TestOperatorsAreWarnedIfLeaversGoUnnoticed(t *testing.T) {
+func TestOperatorsAreWarnedIfDepartedUsersCannotBeDetected(t *testing.T) {
 	offline, google := []string{raftfsm.ScopeOffline}, map[string]string{"access_type": "offline"}
 	for name, c := range map[string]struct {
 		provider     raftfsm.IdentityProvider

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestGroupsClaimedBeforeARevocationOnlyTakeAccessAway(t *testing.T) {
+func TestGroupsClaimedBeforeARevocationCanDenyButNotGrantAccess(t *testing.T) {
 	s, now := statetest.New(t, gateway), time.Now()
 	corp := raftfsm.IdentityProvider{Name: "corp", Issuer: login, GroupsClaim: "groups"}
 	s.Must(

@@ -9,12 +9,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A program acts as the agent that lists it, without a user. It is refused until such an agent exists.
+// A machine token acts as the agent that lists its client id, without a user. The token is refused until such an agent exists.
 func TestMachineTokensNeverCountAsUsers(t *testing.T) {
 	for name, test := range map[string]struct {
 		provider raftfsm.IdentityProvider
 		claims   map[string]string
-		id       string // by which the agent is listed, empty: it is a person's token
+		id       string // the client id that the agent must list, or empty for a user's token
 	}{
 		"Entra":            {claims: map[string]string{"azp": "app", "azpacr": "1", "sub": "oid", "oid": "oid", "roles": "X"}, id: "app"},
 		"Entra, version 1": {claims: map[string]string{"appid": "app", "appidacr": "2", "sub": "oid"}, id: "app"},

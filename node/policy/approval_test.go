@@ -20,7 +20,7 @@ func payment(arguments string) Request {
 	return Request{Agent: "A", AgentIndex: 1, Action: "tools/call", Upstream: "bank", Item: "pay", Arguments: jsontext.Value(arguments)}
 }
 
-func TestForbidsWithApprovalAsk(t *testing.T) {
+func TestForbidWithAnApprovalAnnotationRequiresApproval(t *testing.T) {
 	large := payment(`{"amount":501}`)
 	with := func(change func(*Request)) Request { r := large; change(&r); return r }
 	forUser := with(func(r *Request) { r.User = "corp#ann" })
@@ -111,7 +111,7 @@ func TestShadowPoliciesReportApprovals(t *testing.T) {
 	}
 }
 
-func TestRulesWithApproval(t *testing.T) {
+func TestRulesRequireApprovalOnlyForMatchingCalls(t *testing.T) {
 	rule := func(approval *raftfsm.PolicyApproval, arguments ...raftfsm.PolicyArgument) raftfsm.PolicyRule {
 		return raftfsm.PolicyRule{Agents: []string{"A"}, Tools: []string{"bank/pay"}, Arguments: arguments, Approval: approval}
 	}
@@ -158,7 +158,7 @@ func TestRulesWithApproval(t *testing.T) {
 	}
 }
 
-func TestValidateRefusesApprovalsThatNeverAsk(t *testing.T) {
+func TestValidateRefusesApprovalAnnotationsThatCannotTakeEffect(t *testing.T) {
 	for text, want := range map[string]string{
 		`@approval("leads") ` + permitAll:                                                   "p:1:1: @approval has no effect on a permit",
 		`@approval("two words") forbid (principal, action, resource);`:                      "names no approver",

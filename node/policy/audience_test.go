@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// drawCallerPolicy draws a policy with a condition on the caller, which an audience either covers or must not share.
+// drawCallerPolicy draws a policy with a condition on the caller. Callers for whom the condition differs must not share cached results.
 func drawCallerPolicy(t *rapid.T) string {
 	pick := func(options ...string) string { return rapid.SampledFrom(options).Draw(t, "part") }
 	return fmt.Sprintf("%s (principal%s, action, resource%s) %s { %s };", pick("permit", "forbid"),
@@ -47,7 +47,7 @@ func drawCaller(t *rapid.T) Request {
 	return r
 }
 
-func TestSharedResultsEqualUncachedOnes(t *testing.T) {
+func TestResultsCachedAcrossCallersEqualUncachedResults(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		pick := func(options ...string) string { return rapid.SampledFrom(options).Draw(t, "part") }
 		s := newStore(t, nil)
@@ -115,7 +115,7 @@ func crowdMember(n int) Request {
 	return r
 }
 
-func TestPeopleWithTheSamePoliciesShareResults(t *testing.T) {
+func TestUsersWithTheSamePoliciesShareCachedResults(t *testing.T) {
 	const people = 50
 	for more, want := range map[string]int{
 		``: 1,
@@ -137,7 +137,7 @@ func TestPeopleWithTheSamePoliciesShareResults(t *testing.T) {
 	}
 }
 
-func TestCatalogueSamplesTheWeekOnceAnHour(t *testing.T) {
+func TestMayUseSoonCachesItsResultWithinTheHour(t *testing.T) {
 	e := newCrowdEngine(t, `forbid (principal is User, action, resource) when { context.time > datetime("2029-01-01") };`)
 	r := crowdMember(0)
 	r.Upstream, r.Time = "u0", time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -52,7 +52,7 @@ func TestForbidConditionsWithEntityLiteralsApply(t *testing.T) {
 	}
 }
 
-// Methods of extensions are actions where the cluster lists them.
+// The method of an MCP extension is a valid policy action if the cluster's settings list it.
 func TestListedExtensionMethodsArePolicyActions(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {

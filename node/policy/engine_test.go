@@ -62,7 +62,7 @@ const (
 	reading = `permit (principal == Agent::"A", action in [Action::"resources/read", Action::"prompts/get"], resource in Upstream::"docs");`
 )
 
-func TestCheck(t *testing.T) {
+func TestCheckAllowsOrDeniesCallsAndGivesTheReason(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		policies map[string]string
@@ -235,7 +235,7 @@ func finance(arguments string) Request {
 	}
 }
 
-func TestMayList(t *testing.T) {
+func TestMayListShowsOnlyItemsThatPoliciesMayPermit(t *testing.T) {
 	r := finance("")
 	for _, c := range []struct {
 		name     string
@@ -346,7 +346,7 @@ func TestConditionsReadTheRequestContext(t *testing.T) {
 			!strings.Contains(condition, "getTag") {
 			t.Errorf("Validate refused the condition %s: %v", condition, err)
 		}
-		for range 2 { // the second may be remembered
+		for range 2 { // The second round may be answered from the cache.
 			if d := e.Check(r); d.Allowed != holds {
 				t.Errorf("condition %s: got %+v, want Allowed = %t", condition, d, holds)
 			}

@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// drawCondition draws a condition from tests that the index understands, tests that it does not, and tests that fail.
+// drawCondition draws a Cedar condition. It mixes expressions that the index understands, ones that it does not, and ones that raise
+// errors.
 func drawCondition(t *rapid.T, depth int) string {
 	kind := rapid.IntRange(0, 7).Draw(t, "kind")
 	switch {
@@ -109,7 +110,7 @@ func decideWithoutIndex(all *cedar.PolicySet, r Request, n int) (isAllowed bool,
 	return true, sortedSet(reasons)
 }
 
-// The requests share one engine, so that a result which was cached wrongly shows too.
+// The requests share one engine, so that the test also detects wrongly cached results.
 func TestIndexedEngineDecidesAsCedarDoesWithAllPolicies(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, all := newStore(t, nil), cedar.NewPolicySet()
@@ -163,7 +164,7 @@ func TestIndexedEngineDecidesAsCedarDoesWithAllPolicies(t *testing.T) {
 }
 
 // Each policy is about the tools eng/a and eng/b, or about upstreams that match eng*, and reads the argument id.
-func TestPolicyAboutOtherItemsChangesNothing(t *testing.T) {
+func TestPolicyAboutOtherItemsDoesNotAffectADecision(t *testing.T) {
 	rule := func(tools ...string) string {
 		return RulesToCedar([]raftfsm.PolicyRule{{
 			Agents: []string{"A"}, Tools: tools, Arguments: []raftfsm.PolicyArgument{{Name: "id", Max: new(int64(5))}},
@@ -195,7 +196,7 @@ func TestPolicyAboutOtherItemsChangesNothing(t *testing.T) {
 	}
 }
 
-func TestForbidOfAGroupAtOneUpstreamSparesOthersWhileGroupsAreUnknown(t *testing.T) {
+func TestUnknownGroupsCauseDenialOnlyAtTheUpstreamThatForbidsAGroup(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal, action, resource);
 		forbid (principal, action, resource) when { principal in Group::"corp#guests" && resource in Upstream::"eng" };`}))
 	for upstream, want := range map[string]bool{"eng": false, "crm": true} {
@@ -209,14 +210,14 @@ func TestForbidOfAGroupAtOneUpstreamSparesOthersWhileGroupsAreUnknown(t *testing
 	}
 }
 
-func TestHintsAreNeededOnlyWhereAPolicyReadsThem(t *testing.T) {
+func TestToolHintsAreNeededOnlyIfAPolicyReadsThem(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal, action, resource in Upstream::"eng") when { context.readOnly };`}))
 	if eng, crm := e.ReadsHints(Version{}, "eng"), e.ReadsHints(Version{}, "crm"); !eng || crm {
 		t.Errorf("ReadsHints is %v at eng and %v at crm, want true and false", eng, crm)
 	}
 }
 
-// Allocations stand for cost here, because they do not depend on the load of the machine.
+// The test measures cost in allocations, because they do not depend on the load of the machine.
 func TestCostDoesNotDependOnRulesAboutOtherUpstreams(t *testing.T) {
 	r := Request{
 		Agent: raftfsm.AgentInteractive, User: "corp#ann", Action: "tools/call", Upstream: "u0", Item: "a", Arguments: jsontext.Value(`{"n":1}`),

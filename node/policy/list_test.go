@@ -13,10 +13,10 @@ import (
 // conditions draws Cedar conditions. Each reads its own argument, so that trying all arguments finds every outcome.
 type conditions struct {
 	*rapid.T
-	values [][]string // of each argument: some that meet its condition, and some that do not
+	values [][]string // the values to try for each argument, of which some meet its condition and some do not
 }
 
-// maxArguments bounds the combinations to try, which are three to its power.
+// maxArguments limits the size of the search, which tries 3^maxArguments combinations of arguments.
 const maxArguments = 5
 
 func (c *conditions) draw(depth int) string {

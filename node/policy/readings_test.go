@@ -29,7 +29,7 @@ func permitWhen(condition string) string {
 	return permitAgents + `permit (principal is User, action, resource) when { ` + condition + ` };`
 }
 
-func TestDoubtfulAndUnknownFactsOnlyTakeAccessAway(t *testing.T) {
+func TestUncertainOrUnknownUserFactsCanDenyButNotGrantAccess(t *testing.T) {
 	nested := person.Facts{Groups: []string{"corp#inner"}, Doubts: &person.Doubts{ClaimedGroups: []string{"corp#outer", "corp#other"}}}
 	renamed := person.Facts{Doubts: &person.Doubts{FormerGroups: []string{"corp#outer"}}}
 	wasContractor := person.Facts{Doubts: &person.Doubts{Claims: map[string]string{"type": "contractor"}}}
@@ -99,7 +99,7 @@ func TestDoubtfulAndUnknownFactsOnlyTakeAccessAway(t *testing.T) {
 	}
 }
 
-func TestApprovalsAndTrialsCoverBothReadings(t *testing.T) {
+func TestApprovalsAndShadowPoliciesApplyToBothValuesOfAnUncertainEmail(t *testing.T) {
 	s := newStore(t, map[string]string{"p": permitEverybody + `
 		@approval("leads") forbid (principal is User, action, resource) when { principal.email == "old@corp" };
 		@approval("legal") forbid (principal is User, action, resource) when { principal.email == "new@corp" };`})
@@ -110,12 +110,13 @@ func TestApprovalsAndTrialsCoverBothReadings(t *testing.T) {
 	}
 }
 
-func TestUnknownFactsAreExplainedOnlyWhereTheyMatter(t *testing.T) {
+func TestUnknownUserFactsAreExplainedOnlyIfTheyAffectTheDecision(t *testing.T) {
 	r := callWith(person.Facts{Unknown: &person.Unknown{Claims: []string{"type"}, Reason: "sign in"}})
 	for cedar, want := range map[string]bool{
 		forbidWhen(isContractor): true, permitWhen(isContractor): true, forbidWhen(`principal.hasTag("site")`): false,
-		forbidWhen(isContractor + ` && resource in Upstream::"other"`):                       false,
-		permitAgents + `forbid (principal, action, resource) when { ` + isContractor + ` };`: false, // no value would reveal the upstream
+		forbidWhen(isContractor + ` && resource in Upstream::"other"`): false,
+		// The upstream stays hidden whatever value the attribute has.
+		permitAgents + `forbid (principal, action, resource) when { ` + isContractor + ` };`: false,
 	} {
 		if got := New(newStore(t, map[string]string{"p": cedar})).UnknownFacts(r); (got != "") != want {
 			t.Errorf("%s: got the explanation %q, want one: %t", cedar, got, want)
@@ -123,7 +124,7 @@ func TestUnknownFactsAreExplainedOnlyWhereTheyMatter(t *testing.T) {
 	}
 }
 
-func TestDoubtfulForbidHoldsForAURIsNormalForm(t *testing.T) {
+func TestForbidOnAnUncertainUserFactAppliesToTheNormalizedURI(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": permitAgents + `
 		permit (principal is User, action, resource == Resource::"pay/FILE:///a");
 		forbid (principal in Group::"corp#outer", action, resource == Resource::"pay/file:///a");`}))
@@ -136,7 +137,7 @@ func TestDoubtfulForbidHoldsForAURIsNormalForm(t *testing.T) {
 	}
 }
 
-func TestSurveyNamesOnlyAnUnknownFactThatIsRead(t *testing.T) {
+func TestSurveyReportsAnUnknownAttributeOnlyIfAPolicyReadsIt(t *testing.T) {
 	r := callWith(person.Facts{Unknown: &person.Unknown{Claims: []string{"type"}, Reason: "sign in"}})
 	for cedar, want := range map[string]bool{permitWhen(isContractor): true, permitEverybody: false} {
 		version, _ := New(newStore(t, map[string]string{"p": cedar})).Current()

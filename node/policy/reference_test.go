@@ -12,13 +12,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// rule is a random policy whose meaning the reference knows without reading Cedar.
+// rule is a random policy in a structured form, which the reference implementation can evaluate without parsing Cedar.
 type rule struct {
 	forbid bool
-	who    string // anybody, an agent, a user, a role or a group
-	action string // empty: any
-	what   string // anything, an upstream, a label or an item
-	known  string // a condition on what is known before the arguments are
+	who    string // the principal: anybody, an agent, a user, a role or a group
+	action string // the action, or empty for any action
+	what   string // the resource: anything, an upstream, a label or an item
+	known  string // a condition that does not depend on the call's arguments
 	asks   string // a condition on the arguments
 }
 
@@ -106,7 +106,7 @@ func (r rule) judges(q Request, n int) verdict {
 	return no
 }
 
-// reference decides by evaluating one policy after the other.
+// reference is the reference implementation of a decision. It evaluates the policies one by one.
 func reference(rules []rule, q Request, outcome func(rule) (counts, stops bool)) bool {
 	who := []string{"Agent::" + q.Agent}
 	if q.User != "" {
@@ -183,7 +183,7 @@ func compare(t *rapid.T, e *Engine, rules []rule) {
 	if n >= 0 {
 		q.Arguments = jsontext.Value(fmt.Sprintf(`{"n":%d}`, n))
 	}
-	// Without the arguments a permit may still hold, and a forbid is certain only if it does not ask for them.
+	// A list request has no arguments. So a permit that reads arguments may still apply, and a forbid is certain only if it reads none.
 	listed := reference(rules, q, func(r rule) (counts, stops bool) {
 		v := r.knows(q)
 		return v == yes, v == failed || (v == yes && r.asks == "")

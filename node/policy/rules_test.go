@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRulesSayEveryoneAndExceptHer(t *testing.T) {
+func TestDenyRulesMakeExceptionsToEveryoneAtRules(t *testing.T) {
 	state := statetest.New(t, "https://gateway.example")
 	names := strings.Fields
 	wiki, all := names("wiki/*"), names("*/*")

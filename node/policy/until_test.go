@@ -14,8 +14,9 @@ func engineWithRules(t *testing.T, rules ...raftfsm.PolicyRule) *Engine {
 	return New(s)
 }
 
-// The model is an engine that has only the Cedar text, and so evaluates each end as a condition. Time jumps both ways, as a clock can.
-func TestRulesEndAsTheirCedarTextSays(t *testing.T) {
+// The engine is compared with one that has only the Cedar text, and so evaluates each expiry as a condition. The clock jumps both forwards
+// and backwards.
+func TestExpiringRulesBehaveLikeTheirCedarTranslation(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
 	for range 100 {
@@ -46,7 +47,7 @@ func TestRulesEndAsTheirCedarTextSays(t *testing.T) {
 	}
 }
 
-func TestListsAreSharedUntilARuleEnds(t *testing.T) {
+func TestCachedListsAreSharedUntilARuleExpires(t *testing.T) {
 	engine := engineWithRules(t, raftfsm.PolicyRule{Roles: []string{"finance"}, Tools: []string{"accounting/*"}, Until: "2030-01-01"})
 	classAt := func(hour int) string {
 		r := finance(`{}`)
@@ -62,7 +63,7 @@ func TestListsAreSharedUntilARuleEnds(t *testing.T) {
 	}
 }
 
-func TestReviewsShowARuleWithItsEndAndOmitItAfterwards(t *testing.T) {
+func TestAccessReviewsShowARulesExpiryAndOmitExpiredRules(t *testing.T) {
 	engine := engineWithRules(t, raftfsm.PolicyRule{Roles: []string{"finance"}, Tools: []string{"accounting/*"}, Until: "2030-01-01"})
 	version, _ := engine.Current()
 	r := finance(`{}`)

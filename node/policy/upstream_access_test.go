@@ -8,14 +8,14 @@ import (
 )
 
 // A caller who may use no item of an upstream does not reach it, whatever the form of the policies.
-func TestMayUse(t *testing.T) {
+func TestCallerMayUseAnUpstreamOnlyIfSomeItemIsPermitted(t *testing.T) {
 	rules := RulesToCedar([]raftfsm.PolicyRule{{
 		Agents: []string{"a"}, Tools: []string{"crm/get_customer", "crm/search_*"}, Resources: []string{"files/x"},
 	}})
 	const all, to = `permit (principal, action, resource); `, `permit (principal == Agent::"a", action, resource)`
 	for name, c := range map[string]struct {
 		cedar string
-		uses  []string // of crm, files and mail
+		uses  []string // which of the upstreams crm, files and mail the caller may use
 	}{
 		"rules for several tools": {rules, []string{"crm", "files"}},
 		"one tool":                {`permit (principal, action, resource == Tool::"crm/get");`, []string{"crm"}},
@@ -63,7 +63,7 @@ func TestMayUse(t *testing.T) {
 	}
 }
 
-func TestMayUseSoonAssumesAnyCircumstancesOfTheNextWeek(t *testing.T) {
+func TestMayUseSoonConsidersAnyRequestContextWithinTheNextWeek(t *testing.T) {
 	const permit, office = `permit (principal is User, action, resource)`, `{ context.network.isInRange(ip("10.0.0.0/8")) };`
 	const forbid = permit + `; forbid (principal, action, resource)`
 	for cedar, want := range map[string]bool{

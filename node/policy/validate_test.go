@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestValidate(t *testing.T) {
+func TestValidateAcceptsValidPoliciesAndExplainsInvalidOnes(t *testing.T) {
 	s := newStore(t, nil)
 	s.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "accounting", Grant: raftfsm.GrantNone}})
 	s.apply(&raftfsm.PutTools{Upstream: "accounting", Tools: []raftfsm.Tool{{Name: "pay", Digest: []byte("d"), InputSchema: []byte(

@@ -32,7 +32,7 @@ func FuzzScrub(f *testing.F) {
 		if strings.ContainsAny(password, ` ",`) || strings.Contains(strings.ToUpper(password+tail), secret) {
 			t.Skip("a URL ends at such a character")
 		}
-		text, _ := json.Marshal("https://user:" + password + secret + "@host/" + secret + tail) // a string is always valid
+		text, _ := json.Marshal("https://user:" + password + secret + "@host/" + secret + tail) // Marshaling a string cannot fail.
 		if got := scrub(string(text)); strings.Contains(got, secret) || !json.Valid([]byte(got)) {
 			t.Errorf("scrub(%s) = %s, want valid JSON without the secret", text, got)
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// serve answers every request in the same way and keeps the last one.
+// serve starts a server with a fixed response. It returns a client, and pointers to the last request and its body.
 func serve(t *testing.T, status int, contentType, body string) (*Client, *http.Request, *string) {
 	t.Helper()
 	last, sent := &http.Request{}, new(string)
@@ -109,14 +109,14 @@ func TestErrorResponsesBecomeReadableErrors(t *testing.T) {
 }
 
 func TestUnreachableNodeErrorNamesTheAddress(t *testing.T) {
-	const nowhere = "http://127.0.0.1:1" // a port that a server has given up may be another test's by now
+	const nowhere = "http://127.0.0.1:1" // The port of a closed test server is not used here, because another test could reuse it.
 	_, err := New(nowhere, crypto.Secret{}, http.DefaultTransport).Status(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "reach the node at "+nowhere) {
 		t.Errorf("err = %v, want it to name the node's address", err)
 	}
 }
 
-func TestFollowAudit(t *testing.T) {
+func TestFollowAuditDeliversRecordsAndReportsWhyTheStreamClosed(t *testing.T) {
 	c, last, _ := serve(t, 200, "application/x-ndjson", `{"id":"1"}`+"\n"+`{"id":"2"}`+"\n")
 	var ids []string
 	started := 0

@@ -21,7 +21,7 @@ type failingTransport struct {
 	connected bool // the failures come after a connection was established
 
 	attempts int
-	body     string // of the last request
+	body     string // the body of the last request
 }
 
 func (f *failingTransport) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestWhoAmI(t *testing.T) {
+func TestWhoAmIEscapesThePathAndDecodesTheCaller(t *testing.T) {
 	c, last, _ := serve(t, 200, "application/json", `{"agent":"A","user":"corp#alice","expires":"2026-12-24T05:16:51Z","upstreams":["crm"]}`)
 	caller, err := c.WhoAmI(t.Context(), "/mcp/crm")
 	if err != nil || caller.Agent != "A" || caller.User != "corp#alice" || caller.Expires.Year() != 2026 || len(caller.Upstreams) != 1 {

@@ -10,7 +10,7 @@ func policyWithBounds(bounds string) []byte {
 		"    arguments:\n      n:\n        " + strings.ReplaceAll(bounds, ", ", "\n        ") + "\n")
 }
 
-func TestBoundsKeepHowTheyWereWritten(t *testing.T) {
+func TestNumericBoundsKeepTheirDecimalPlaces(t *testing.T) {
 	for bounds, want := range map[string]string{
 		"max: 99.50":                     `{"max":99.50}`,
 		`max: "99.50"`:                   `{"max":99.50}`,
@@ -32,7 +32,7 @@ func TestBoundsKeepHowTheyWereWritten(t *testing.T) {
 		var got []byte
 		if err != nil {
 			got = []byte(err.Error())
-		} else { // follow the document to the node, into the state and back
+		} else { // Round-trip the document through the request body and the stored record.
 			sent, _ := Reveal(documents[0].Resource)
 			received, err := Decode(sent)
 			if err != nil {
@@ -101,7 +101,7 @@ func TestLimitsOfZeroGetWarnings(t *testing.T) {
 	}
 }
 
-func TestADailyCapIsPositiveAndNamesItsTool(t *testing.T) {
+func TestDailyCapMustBePositiveAndNameItsTool(t *testing.T) {
 	const upstream = `Upstream, spec: {url: "https://u.example", `
 	for spec, want := range map[string]string{
 		`Agent, spec: {limits: {perDay: 0}}`:          "spec.limits.perDay: is 0",

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOnlyAnUneditedTranslationIsDropped(t *testing.T) {
+func TestGeneratedCedarIsDroppedFromAPolicyOnlyIfUnedited(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to    string
 		wantDropped bool

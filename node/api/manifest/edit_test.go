@@ -68,7 +68,7 @@ func TestEditsChangeTheNamedFields(t *testing.T) {
 	}
 }
 
-func TestMistakenEditsAreExplained(t *testing.T) {
+func TestInvalidEditsGetExplanatoryErrors(t *testing.T) {
 	for arguments, want := range map[string]string{
 		"limit.perminute=1":  "you may mean limits.perMinute",
 		"perMinute=1":        "you may mean limits.perMinute or toolLimits.NAME.perMinute",

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestEndOfARuleIsADateOrATimeWithItsZone(t *testing.T) {
+func TestRuleExpiryMustBeADateOrATimeWithAZone(t *testing.T) {
 	describe := func(until string) string {
 		documents, err := ParseYAML("p.yaml", []byte("apiVersion: sallyport/v1\nkind: Policy\nmetadata: {name: p}\n"+
 			"spec:\n  allow:\n  - agents: [A]\n    tools: [u/*]\n    until: "+until+"\n"))

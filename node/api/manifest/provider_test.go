@@ -94,7 +94,7 @@ func TestInvalidIdentityProvidersAreRefused(t *testing.T) {
 	}
 }
 
-func TestIssuersOfWorkloadsNeedNoClient(t *testing.T) {
+func TestWorkloadIssuersNeedNoClientID(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(*IdentityProviderSpec)
 		want   int

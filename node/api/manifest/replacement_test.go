@@ -14,7 +14,7 @@ func resourceWithSpec(t *testing.T, k Kind, fields string) Resource {
 	return documents[0].Resource
 }
 
-func TestReplacementTellsRemovalsFromDefaultsAndNewValues(t *testing.T) {
+func TestReplacementDistinguishesRemovalsFromDefaultsAndNewValues(t *testing.T) {
 	const provider, stored = "issuer: 'https://a.example', clientID: a, ", "clientSecret: {set: true}"
 	for _, c := range []struct {
 		kind                                           Kind
@@ -39,7 +39,7 @@ func TestReplacementTellsRemovalsFromDefaultsAndNewValues(t *testing.T) {
 	}
 }
 
-func TestRemovedSettingsAreThoseThatADocumentOmits(t *testing.T) {
+func TestSettingsOmittedFromADocumentAreReportedAsRemoved(t *testing.T) {
 	const public = "publicURL: 'https://a.example', "
 	for _, c := range []struct{ before, after, want string }{
 		{"", "podVoters: 5", ""},
@@ -57,7 +57,7 @@ func TestRemovedSettingsAreThoseThatADocumentOmits(t *testing.T) {
 	}
 }
 
-func TestDroppedItemsAreNamedAndEditedOnesAreNot(t *testing.T) {
+func TestReplacementReportsDroppedListItemsButNotEditedOnes(t *testing.T) {
 	const (
 		first, second = "{roles: [a], tools: [u/a]}", "{roles: [a], tools: [u/b], prompts: [u/p]}"
 		limited       = "allow: [{roles: [a], tools: [u/a], arguments: {m: {max: 1}, n: {max: 1}}}]"

@@ -30,7 +30,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 	}
 }
 
-func TestRevealGivesTheSecretOnce(t *testing.T) {
+func TestRevealEncodesSecretsSoThatTheNodeCanDecodeThem(t *testing.T) {
 	u := upstream(func(u *Upstream) { static(u).Value = secret("can\"ary") })
 	body, err := Reveal(u)
 	if err != nil {
@@ -103,7 +103,7 @@ func TestResolveReadsEnvironmentAndFiles(t *testing.T) {
 	}
 }
 
-func TestParseKind(t *testing.T) {
+func TestParseKindIgnoresCaseAndAcceptsPlurals(t *testing.T) {
 	for text, want := range map[string]Kind{
 		"agent": KindAgent, "Agents": KindAgent, "POLICY": KindPolicy, "policies": KindPolicy, "upstreams": KindUpstream,
 		"cluster": KindCluster, "clusters": KindCluster, "identityProviders": KindIdentityProvider, "roles": KindRole, "redaction": KindRedaction,

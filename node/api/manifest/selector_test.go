@@ -2,7 +2,7 @@ package manifest
 
 import "testing"
 
-func TestSelector(t *testing.T) {
+func TestSelectorMatchesLabelsByValueAndPresence(t *testing.T) {
 	labels := map[string]string{"team": "finance", "env": "prod"}
 	for text, want := range map[string]bool{
 		"": true, "team=finance": true, "team==finance": true, "team = finance , env": true, "!old": true, "team!=hr": true, "old!=x": true,

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// listField is a list or map somewhere in a resource. The document that holds only this field is before + the collection + after.
+// listField describes a list or map field of a resource. before and after are the JSON text around the field's value in a minimal document.
 type listField struct {
 	path, before, after string
 	t                   reflect.Type
@@ -58,7 +58,7 @@ func allocationsToCheck(document []byte) float64 {
 	})
 }
 
-func TestEveryListHasALimitAndALinearCost(t *testing.T) {
+func TestEveryListFieldHasASizeLimitAndLinearValidationCost(t *testing.T) {
 	for _, k := range Kinds() {
 		r, _ := New(k)
 		for _, f := range listFields(reflect.TypeOf(r), "", "", "", "") {
@@ -73,7 +73,7 @@ func TestEveryListHasALimitAndALinearCost(t *testing.T) {
 				if _, err := Decode(f.document(k, f.limit+1)); err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("decoding one element too many: got %v, want %q", err, want)
 				}
-				// Ten times the elements may cost about ten times as much within the limit, and hardly more beyond it.
+				// Within the size limit, validation may allocate in proportion to the number of elements. Beyond it, the cost must stay nearly flat.
 				for n, factor := range map[int]float64{f.limit / 10: 12, f.limit + 1: 2} {
 					if one, ten := allocationsToCheck(f.document(k, n)), allocationsToCheck(f.document(k, 10*n)); ten > factor*one {
 						t.Errorf("%d elements take %v allocations and %d take %v, want at most %v times as many", n, one, 10*n, ten, factor)

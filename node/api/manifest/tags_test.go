@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLimitsInTagsAreEnforced(t *testing.T) {
+func TestLimitsInStructTagsAreEnforced(t *testing.T) {
 	for name, test := range map[string]struct {
 		resource Resource
 		want     string

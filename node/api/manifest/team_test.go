@@ -16,7 +16,7 @@ func financeTeam() *raftfsm.Team {
 	}
 }
 
-// fillForeign gives a field a value that no list of financeTeam has.
+// fillForeign sets a field to a value that none of financeTeam's allowlists permits.
 func fillForeign(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -43,7 +43,7 @@ func fillForeign(v reflect.Value) {
 	}
 }
 
-// checkOpenFields sets each field of part alone, and requires that record then fits only if the field is listed in open.
+// checkOpenFields sets the fields of part one at a time. It checks that a team may write record only if that field is listed in open.
 func checkOpenFields[R, P any](t *testing.T, record *R, part *P, open string) {
 	t.Helper()
 	if p := Fits(financeTeam(), record); p != nil {
@@ -59,7 +59,7 @@ func checkOpenFields[R, P any](t *testing.T, record *R, part *P, open string) {
 	}
 }
 
-// Opening a field to teams is a decision about security, so it has to be repeated here.
+// Letting teams set a field is a security decision, so each such field must also be listed in this test.
 func TestOnlyTheListedFieldsAreOpenToTeams(t *testing.T) {
 	const name, common = "finance-a", "Meta Description "
 	upstream := &raftfsm.Upstream{Name: name, Grant: raftfsm.GrantNone}

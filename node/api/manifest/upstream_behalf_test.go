@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// behalf is an upstream that is used on behalf of users.
+// behalf returns an upstream whose grant acts on behalf of users, after applying change to its credential.
 func behalf(grant raftfsm.Grant, change func(*CredentialSpec)) *Upstream {
 	return upstream(func(u *Upstream) {
 		u.Spec.UserData = true

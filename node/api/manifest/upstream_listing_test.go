@@ -5,11 +5,11 @@ import (
 	"testing"
 )
 
-func TestListingIsValidatedAndStored(t *testing.T) {
+func TestUpstreamListingIsValidatedAndStored(t *testing.T) {
 	link := func(request string) Listing { return Listing{Summary: "Invoices", Request: request} }
 	for _, test := range []struct {
 		listing Listing
-		refused string // the field; empty if the listing is valid
+		refused string // the field that validation refuses, or empty if the listing is valid
 	}{
 		{Listing{Summary: "Rechnungen für alle\n", Owner: "Finance"}, ""},
 		{link("https://access.example/ledger?for=me#form"), ""},

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// upstream is a valid one with the changes of the test.
+// upstream builds a valid Upstream, applies change to it and returns it.
 func upstream(change func(*Upstream)) *Upstream {
 	u := &Upstream{
 		Envelope: Envelope{APIVersion: APIVersion, Kind: KindUpstream, Metadata: Metadata{Name: "crm"}},
@@ -200,7 +200,7 @@ func TestInvalidUpstreamsAreRefused(t *testing.T) {
 	}
 }
 
-// The same file can be given for both fields, and each field keeps only its part.
+// One PEM file can be given as both the key and the certificate. Each field keeps only the blocks that belong to it.
 func TestCombinedKeyAndCertificateFileIsSplit(t *testing.T) {
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1)}, &x509.Certificate{}, &key.PublicKey, key)
@@ -296,7 +296,7 @@ func TestValidationReportsAllProblemsAtOnce(t *testing.T) {
 	}
 }
 
-// A document shows only that its secrets are set.
+// Secrets do not round-trip, because a document shows that a secret is set but never its value.
 func TestRecordsRoundTripExceptForSecrets(t *testing.T) {
 	key := keyPEM(t, elliptic.P256())
 	for name, change := range map[string]func(*Upstream){

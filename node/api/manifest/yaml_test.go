@@ -53,7 +53,7 @@ spec: {publicURL: https://gateway.example}     # issuer, callback base and audie
 # nothing
 `
 
-func TestParseYAML(t *testing.T) {
+func TestParseYAMLReadsValidDocuments(t *testing.T) {
 	documents, err := ParseYAML("f.yaml", []byte(designExample))
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestParseYAMLAcceptsJSON(t *testing.T) {
 	}
 }
 
-// A scalar has the type of its field, whether or not it is quoted.
+// A YAML scalar is parsed as the type of its destination field, whether or not it is quoted.
 func TestScalarsAreKeptAsWritten(t *testing.T) {
 	documents, err := ParseYAML("f", []byte(`apiVersion: sallyport/v1
 kind: Upstream

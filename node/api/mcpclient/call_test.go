@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// endpointOf serves MCP with answer, after checking the parts that every request must have.
+// endpointOf starts an MCP server and returns a client for it. The server checks the required parts of each request, then calls answer.
 func endpointOf(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m *mcp.Message)) Client {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -159,7 +159,7 @@ func TestCallToolRepeatsArgumentsInHeaders(t *testing.T) {
 	}
 }
 
-// The server's own message does not say why the call is refused.
+// The client must explain the invalid definition itself, because the server's error does not say why the call is refused.
 func TestCallToolExplainsAnInvalidToolDefinition(t *testing.T) {
 	caller := endpointOf(t, func(w http.ResponseWriter, r *http.Request, m *mcp.Message) {
 		if m.Method == "tools/list" {

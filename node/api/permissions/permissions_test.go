@@ -36,7 +36,8 @@ func agent(name string, roles ...string) raftfsm.Command {
 	return &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: roles}}
 }
 
-// inspect returns a state with the agents A and B in the role desk, the agent C, the user i#u, and the upstreams crm, hr and new.
+// inspect returns an Inspector for a state with the agents A and B (in the role desk), the agent C, the user i#u, and the upstreams crm, hr
+// and new.
 func inspect(t testing.TB, commands ...raftfsm.Command) Inspector {
 	s := statetest.New(t, "https://gateway.example")
 	s.Must(slices.Concat(upstream("crm", "get", "put"), upstream("hr", "pay"), upstream("new"))...)
@@ -61,7 +62,7 @@ func summary(r AccessReport) string {
 	return strings.Join(parts, "; ")
 }
 
-func TestReportOfAnAgent(t *testing.T) {
+func TestAgentAccessReportListsToolsWithVerdictsRedactionsAndChecks(t *testing.T) {
 	get := rules("p", raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"crm/get"}})
 	for name, c := range map[string]struct {
 		commands []raftfsm.Command
@@ -98,7 +99,7 @@ func TestReportOfAnAgent(t *testing.T) {
 	}
 }
 
-func TestReportOfAnUpstreamPagesAndAdmitsUnknownGroups(t *testing.T) {
+func TestUpstreamAccessReportIsPaginatedAndNotesUnverifiedGroups(t *testing.T) {
 	in := inspect(t, rules("p", raftfsm.PolicyRule{Roles: list{"desk"}, Users: list{"i#u"}, Groups: list{"i#g"}, Tools: list{"hr/*"}}))
 	hr, _ := in.View.Upstream("hr")
 	first, _ := in.At(t.Context(), hr, true, Page{Limit: 2})
@@ -111,7 +112,7 @@ func TestReportOfAnUpstreamPagesAndAdmitsUnknownGroups(t *testing.T) {
 	}
 }
 
-func TestMatrixFiltersPagesAndMarksUnusedPermits(t *testing.T) {
+func TestAccessMatrixIsFilteredAndPaginatedAndMarksUnusedPermits(t *testing.T) {
 	in := inspect(t, rules("p",
 		raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"crm/get"}}, raftfsm.PolicyRule{Agents: list{"B"}, Tools: list{"hr/*", "new/*"}}))
 	calls := map[Pair]uint64{{"A", "crm"}: 2, {"B", "crm"}: 1}
@@ -149,7 +150,7 @@ func TestMatrixFiltersPagesAndMarksUnusedPermits(t *testing.T) {
 	}
 }
 
-func TestWithdrawalChoosesTheNarrowChangeAndNamesWhoLoses(t *testing.T) {
+func TestAccessWithdrawalChoosesTheNarrowestChangeAndListsAffectedCallers(t *testing.T) {
 	shared := rules("p", raftfsm.PolicyRule{Agents: list{"A", "C"}, Tools: list{"crm/get", "crm/put", "hr/pay"}})
 	byRole := rules("q", raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"crm/get"}})
 	wildcard := rules("p", raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"*/*"}})
@@ -194,7 +195,7 @@ func TestWithdrawalChoosesTheNarrowChangeAndNamesWhoLoses(t *testing.T) {
 	}
 }
 
-func TestLossesSayWhenTheyAreIncomplete(t *testing.T) {
+func TestIncompleteListOfLostAccessIsMarkedAsIncomplete(t *testing.T) {
 	in := inspect(t, rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"crm/get"}}))
 	plan, _ := in.Plan(Withdrawal{Holder: Holder{Grantee: Grantee{Agent: "A"}}, Upstream: "crm"})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -244,7 +245,7 @@ func BenchmarkMatrix(b *testing.B) {
 	}
 }
 
-// BenchmarkPreview requires an approval from one of 2,000 people, who may all use an upstream of 200 tools.
+// BenchmarkPreview previews a change that makes one user's calls need approval. There are 2,000 users, who may all use 200 tools.
 func BenchmarkPreview(b *testing.B) {
 	var tools []string
 	for i := range 200 {

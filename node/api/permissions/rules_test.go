@@ -44,7 +44,7 @@ func TestRulesOfAnUpstreamIncludeCedarRolesAndForbids(t *testing.T) {
 	}
 }
 
-func TestTakingARuleAwaySparesOtherHoldersUpstreamsAndRules(t *testing.T) {
+func TestRemovingARuleDoesNotAffectOtherCallersUpstreamsOrRules(t *testing.T) {
 	shared := manifest.Rule{Groups: list{"i#a", "i#b"}, Tools: list{"crm/get", "hr/pay"}, Until: "2030-01-01"}
 	wide := manifest.Rule{Groups: list{"i#a"}, Tools: list{"*/put"}}
 	all := []manifest.Rule{wide, shared}

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAGuardForAnUnknownGroupIsReported(t *testing.T) {
+func TestRestrictionOnAnUnknownGroupIsReported(t *testing.T) {
 	provider := func(claim string, hash []byte) raftfsm.Command {
 		return &raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 			Name: "corp", Issuer: "https://corp.example", GroupsClaim: claim, ProvisioningHash: hash,

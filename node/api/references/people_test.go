@@ -17,7 +17,7 @@ func corpWithSCIM(owners ...string) *raftfsm.PutIdentityProvider {
 	}}
 }
 
-func TestRulesThatNameNobodyAreReported(t *testing.T) {
+func TestRulesThatMatchNoUserAreReported(t *testing.T) {
 	type commands = []raftfsm.Command
 	rule := func(effect, who string) raftfsm.Command {
 		return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "x", Cedar: effect + " (principal in " + who + ", action, resource);"}}
@@ -54,7 +54,7 @@ func TestRulesThatNameNobodyAreReported(t *testing.T) {
 	onlySCIM.Provider.GroupsClaim = ""
 	const warning, risk, note = "warning", "note and risk", "note"
 	for name, c := range map[string]struct {
-		commands       commands // the last one is the change
+		commands       commands // the last command is the change under test
 		written        manifest.Kind
 		severity, text string
 	}{

@@ -21,7 +21,7 @@ func apply(t *testing.T, state *raftfsm.State, commands ...raftfsm.Command) raft
 	return state.Read()
 }
 
-// newState returns a state in which crm has listed its tools and mail has not.
+// newState returns a state with the upstream crm, whose tools are known, and the upstream mail, whose tools are not.
 func newState(t *testing.T) *raftfsm.State {
 	state, err := raftfsm.New()
 	if err != nil {
@@ -109,7 +109,7 @@ func TestAChangeGetsTheWarningsThatItCauses(t *testing.T) {
 	}
 }
 
-func TestOtherResourcesAreCheckedOnlyIfANameIsLost(t *testing.T) {
+func TestOtherResourcesAreRecheckedOnlyIfAChangeRemovesAName(t *testing.T) {
 	const cedar = `permit (principal, action, resource in Label::"tier=1")
 		when { principal in [Agent::"a", Role::"support", Role::"empty", Group::"corp#x"] };`
 	for name, c := range map[string]struct {
@@ -178,7 +178,7 @@ func TestAChangeSaysWhichToolsItCouldNotCheck(t *testing.T) {
 	}
 }
 
-func TestTheCheckSaysWhereItStops(t *testing.T) {
+func TestReferenceCheckReportsWhenItStopsAtItsLimit(t *testing.T) {
 	view := newState(t).Read()
 	for _, c := range []struct {
 		pattern           string
@@ -192,7 +192,7 @@ func TestTheCheckSaysWhereItStops(t *testing.T) {
 	}
 }
 
-func TestAChangeSaysWhenAssertionsLimitAnAllowance(t *testing.T) {
+func TestChangeReportsThatIdentityAssertionsLimitServingWhileStale(t *testing.T) {
 	const hour = 3_600_000
 	upstream := func(u raftfsm.Upstream) raftfsm.Command {
 		u.Name, u.Grant = "crm", raftfsm.GrantNone

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRemovalSaysWhetherAKeyStillOpensBackups(t *testing.T) {
+func TestNodeRemovalReportsWhetherItsKeyStillDecryptsBackups(t *testing.T) {
 	for want, voters := range map[string][]BackupKey{
 		"for new backups, keep the key 2e of node b":       {{"a", "1f", ""}, {"b", "2e", ""}},
 		"a voter that stays: 2e of node b or 3d of node c": {{"a", "1f", ""}, {"b", "2e", ""}, {"c", "3d", ""}},

@@ -27,7 +27,7 @@ func TestUserLabelsSayWhoMustAct(t *testing.T) {
 	}
 }
 
-func TestCredentialLabelsKeepTheCause(t *testing.T) {
+func TestCredentialStatusLabelsIncludeTheCause(t *testing.T) {
 	ada := raftfsm.UserSubject("corp#ada")
 	deadline := time.Date(2030, 1, 2, 3, 4, 0, 0, time.UTC)
 	for _, test := range []struct {

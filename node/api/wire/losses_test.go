@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestLossesKeepTheTextsOfReleasedVersions(t *testing.T) {
+func TestLossMessagesMatchThoseOfReleasedVersions(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		loss Loss
@@ -36,7 +36,7 @@ func TestLossesKeepTheTextsOfReleasedVersions(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatCannotComeBackIsCalledPermanent(t *testing.T) {
+func TestOnlyIrreversibleLossesAreCalledPermanent(t *testing.T) {
 	got := Losses{
 		{Kind: LostConnectedAccount, Count: 2, SetAside: true},
 		{Kind: LostConnectedAccount, Count: 1},

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRoleOf(t *testing.T) {
+func TestAdminRoleComesFromTheSubjectARecentGroupClaimOrSCIM(t *testing.T) {
 	now := time.Now()
 	ago := func(d time.Duration) int64 { return now.Add(-d).UnixMilli() }
 	for _, c := range []struct {
@@ -64,7 +64,7 @@ func TestRoleOf(t *testing.T) {
 	}
 }
 
-func TestConfirmationIsRedeemedOnceAndOnlyWithItsVerifier(t *testing.T) {
+func TestLoginConfirmationIsRedeemedOnceAndOnlyWithItsVerifier(t *testing.T) {
 	now := time.Now()
 	verifier := crypto.SecretString("verifier")
 	other := crypto.SecretString("other")
@@ -89,7 +89,7 @@ func TestConfirmationIsRedeemedOnceAndOnlyWithItsVerifier(t *testing.T) {
 	}
 }
 
-func TestUserCodeNoticesTypingErrors(t *testing.T) {
+func TestMistypedUserCodeIsDetected(t *testing.T) {
 	code := UserCode("challenge")
 	if got, ok := ParseUserCode(strings.ToLower(strings.ReplaceAll(code, "-", " "))); !ok || got != code {
 		t.Fatalf("code %s in lower case with spaces parses as %q, %t, want the code", code, got, ok)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNoTokenAfterAccessHasEnded(t *testing.T) {
+func TestNoAdminTokenIsIssuedToAUserWhoHasLostAccess(t *testing.T) {
 	for _, c := range []struct {
 		kind    raftfsm.SubjectKind
 		subject string

@@ -23,8 +23,8 @@ import (
 
 const publicURL = "https://gateway.example"
 
-// fixture is a gateway with two providers. corp has signed in alice and provisions bob. At other, a different user has alice's email
-// address.
+// fixture is a gateway with two identity providers. At "corp", alice has signed in and bob is provisioned by SCIM. At "other", a different
+// user has alice's email address.
 type fixture struct {
 	*Server
 	t        *testing.T
@@ -34,8 +34,8 @@ type fixture struct {
 	clock    atomic.Int64 // Unix seconds
 	log      bytes.Buffer
 
-	ended []string // what End and EndSession were asked for, since it was looked at
-	fail  error    // what they answer instead of ending anything
+	ended []string // the subjects passed to End and EndSession since the last check
+	fail  error    // if set, End and EndSession return this error and do nothing
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -57,7 +57,7 @@ func newFixture(t *testing.T) *fixture {
 	return f
 }
 
-// newNode is another node of the same cluster.
+// newNode returns a new Server that shares the fixture's state, like another node of the same cluster.
 func (f *fixture) newNode() *Server {
 	log := slog.New(slog.NewTextHandler(&f.log, nil))
 	return New(Config{
@@ -95,14 +95,14 @@ func (f *fixture) must(cs ...raftfsm.Command) {
 	}
 }
 
-// configure changes the record of corp.
+// configure applies change to the identity provider corp, and stores it.
 func (f *fixture) configure(change func(*raftfsm.IdentityProvider)) {
 	f.t.Helper()
 	change(&f.record)
 	f.must(&raftfsm.PutIdentityProvider{Provider: f.record})
 }
 
-// claims are claims with changes; nil removes one.
+// claims returns a copy of base with changes applied. A nil value removes a claim.
 func claims(base, changes map[string]any) map[string]any {
 	out := maps.Clone(base)
 	maps.Copy(out, changes)
@@ -110,7 +110,7 @@ func claims(base, changes map[string]any) map[string]any {
 	return out
 }
 
-// post sends a request to an endpoint of corp.
+// post sends a POST request to one of the gateway's endpoints for the identity provider corp.
 func (f *fixture) post(endpoint http.HandlerFunc, contentType, authorization, body string) *httptest.ResponseRecorder {
 	f.t.Helper()
 	r := httptest.NewRequest(http.MethodPost, "/idp/corp/endpoint", strings.NewReader(body))
@@ -124,7 +124,7 @@ func (f *fixture) post(endpoint http.HandlerFunc, contentType, authorization, bo
 	return w
 }
 
-// want checks a response, and the subjects whose access it ended.
+// want checks the status of a response, and which subjects the request revoked.
 func (f *fixture) want(w *httptest.ResponseRecorder, status int, ended ...string) {
 	f.t.Helper()
 	if w.Code != status {

@@ -28,7 +28,7 @@ func (f *fixture) logout(node *Server, raw string) *httptest.ResponseRecorder {
 	return f.post(node.Logout, "application/x-www-form-urlencoded", "", url.Values{"logout_token": {raw}}.Encode())
 }
 
-// signIn has a client act for a user who came from a session at the provider.
+// signIn signs a user in from the given session at the identity provider, and authorizes a client for that user.
 func (f *fixture) signIn(user, session string) {
 	f.t.Helper()
 	now := f.now().UnixMilli()
@@ -46,7 +46,7 @@ func (f *fixture) browsers() (count int) {
 	return count
 }
 
-func TestLogoutEndsAdminSignIns(t *testing.T) {
+func TestLogoutRevokesAdminSignIns(t *testing.T) {
 	for name, c := range map[string]struct {
 		changes map[string]any
 		want    []string
@@ -70,15 +70,15 @@ func TestLogoutEndsAdminSignIns(t *testing.T) {
 	}
 }
 
-// With LogoutEndsUser, it revokes the user too.
-func TestLogoutEndsBrowserSessions(t *testing.T) {
+// If the provider has LogoutEndsUser set, a logout also revokes the user.
+func TestLogoutClosesBrowserSessions(t *testing.T) {
 	endsUser := func(p *raftfsm.IdentityProvider) { p.LogoutEndsUser = true }
 	for _, c := range []struct {
 		name    string
 		typ     string
 		changes map[string]any
 		record  func(*raftfsm.IdentityProvider)
-		left    int // browsers, of the sessions s1 and s2
+		left    int // how many of the browser sessions s1 and s2 must remain
 		want    []string
 	}{
 		{name: "session", typ: "logout+jwt", left: 1},

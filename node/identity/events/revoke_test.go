@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// revocation is a request as Okta makes it.
+// revocation returns the Authorization header that Okta sends with a global token revocation. changes overrides its claims.
 func (f *fixture) revocation(changes map[string]any) string {
 	now := f.clock.Load()
 	return "Bearer " + f.provider.Sign("global-token-revocation+jwt", claims(map[string]any{
@@ -16,7 +16,7 @@ func (f *fixture) revocation(changes map[string]any) string {
 	}, changes))
 }
 
-func TestRevoke(t *testing.T) {
+func TestGlobalTokenRevocationRevokesTheIdentifiedUser(t *testing.T) {
 	const alice = `{"sub_id":{"format":"email","email":"alice@corp.example"}}`
 	for _, c := range []struct {
 		name   string

@@ -28,7 +28,7 @@ func (f *fixture) push(node *Server, raw string) *httptest.ResponseRecorder {
 	return f.post(node.Events, "application/secevent+jwt", "", raw)
 }
 
-// event is a security event token as the final standards have it.
+// event returns a security event token in the format of the final Shared Signals standards.
 func (f *fixture) event(kind string, subject, payload any) string {
 	f.t.Helper()
 	if payload == nil {
@@ -94,7 +94,7 @@ func TestEventsAreAcceptedInEachTransmittersFormat(t *testing.T) {
 				"user": {"format": "iss_sub", "iss": "ISSUER", "sub": "alice"}},
 			"events": {"https://schemas.openid.net/secevent/caep/event-type/session-revoked": {
 				"initiating_entity": "policy", "reason_admin": {"en": "Landspeed Policy Violation: C076E82F"}, "event_timestamp": 1615304991
-			}}}`, "session corp#s1, user corp#alice"}, // nothing here came from that session
+			}}}`, "session corp#s1, user corp#alice"}, // No sign-in at the gateway came from that session, so the user is revoked too.
 	} {
 		t.Run(name, func(t *testing.T) {
 			raw := f.provider.Sign("secevent+jwt", strings.ReplaceAll(c.payload, "ISSUER", f.provider.Issuer()))
@@ -108,7 +108,7 @@ func TestEventsAreAcceptedInEachTransmittersFormat(t *testing.T) {
 	}
 }
 
-func TestEffectOfEachEventType(t *testing.T) {
+func TestEachSecurityEventTypeHasItsExpectedEffect(t *testing.T) {
 	f := newFixture(t)
 	alice := "user corp#alice"
 	for _, c := range []struct {
@@ -176,14 +176,14 @@ func TestSubjectFormatsResolveToUsers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			status := http.StatusAccepted
 			if c.want == nil {
-				status = http.StatusBadRequest // or the provider would take somebody for signed out
+				status = http.StatusBadRequest // After a success, the provider would wrongly assume that the user is signed out.
 			}
 			f.want(f.push(f.Server, f.event(caep+"session-revoked", c.subject, initiatedBy("admin"))), status, c.want...)
 		})
 	}
 }
 
-func TestEverydayEventsEndOnlySessionsByDefault(t *testing.T) {
+func TestRoutineEventsCloseOnlySessionsByDefault(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind    string
 		payload map[string]any
@@ -319,7 +319,7 @@ func TestFailedEventCanBeRetriedAndTakesEffectOnce(t *testing.T) {
 	f.fail = errors.New("a node does not answer")
 	f.want(f.push(f.Server, raw), http.StatusServiceUnavailable, "user corp#alice")
 	f.fail = nil
-	f.pass(30 * 24 * time.Hour) // none is too old: what it ends may still be open
+	f.pass(30 * 24 * time.Hour) // Even a very old event is accepted, because the access that it revokes may still be valid.
 	f.want(f.push(f.Server, raw), http.StatusAccepted, "user corp#alice")
 	f.want(f.push(f.Server, raw), http.StatusAccepted)
 
@@ -368,7 +368,7 @@ func FuzzEvent(f *testing.F) {
 	})
 }
 
-func TestOnlyRoutineEventsKeepAccounts(t *testing.T) {
+func TestOnlyRoutineSecurityEventsKeepConnectedAccounts(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range []struct {
 		kind           string
@@ -397,7 +397,7 @@ func TestOnlyRoutineEventsKeepAccounts(t *testing.T) {
 	}
 }
 
-func TestEventEndsAnUnknownUserIfTheUserClaimIsExplicitlySub(t *testing.T) {
+func TestEventRevokesAnUnknownUserIfTheUserClaimIsExplicitlySub(t *testing.T) {
 	f := newFixture(t)
 	f.configure(func(p *raftfsm.IdentityProvider) { p.UserClaim = "sub" })
 	event := f.event(risc+"sessions-revoked", map[string]string{"format": "opaque", "id": "newcomer"}, nil)

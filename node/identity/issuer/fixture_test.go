@@ -51,7 +51,7 @@ func (f *fixture) verify(raw string) error {
 	return err
 }
 
-// want checks the error for a good token of a key.
+// want verifies a token with valid claims that is signed with key, and expects the given error.
 func (f *fixture) want(key oauthtest.Key, want error) {
 	f.t.Helper()
 	if err := f.verify(key.Sign(nil, f.claims(nil))); !errors.Is(err, want) {
@@ -66,7 +66,7 @@ func (f *fixture) wantFetches(want int) {
 	}
 }
 
-// settle waits for the fetch that is under way.
+// settle waits until any running fetch of the provider's keys has finished.
 func (f *fixture) settle() {
 	f.t.Helper()
 	s, err := f.source(f.record, f.record.Issuer)

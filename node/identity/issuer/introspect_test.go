@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestIntrospectWithAPrivateKey(t *testing.T) {
+func TestIntrospectAuthenticatesWithAPrivateKey(t *testing.T) {
 	f, key := newFixture(t), oauthtest.NewKey()
 	der, _ := x509.MarshalPKCS8PrivateKey(key) // cannot fail for a P-256 key
 	private := crypto.NewSecret(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))

@@ -28,25 +28,25 @@ func TestUnknownKeyTriggersAFetch(t *testing.T) {
 	unknown, next := newECKey(t, "unknown", elliptic.P256(), jose.ES256), newECKey(t, "next", elliptic.P256(), jose.ES256)
 
 	f.provider.Publish(f.provider.Key, next)
-	f.want(next, nil) // however short ago the issuer was asked
+	f.want(next, nil) // An unknown key triggers a fetch, even right after the previous fetch.
 	f.wantFetches(2)
 	f.want(unknown, ErrToken)
 	f.want(unknown, ErrToken)
 	f.wantFetches(3)
 	f.provider.Publish(f.provider.Key, next, unknown)
 	f.pass(missingTTL)
-	f.want(unknown, ErrUnavailable) // it may have been published since
+	f.want(unknown, ErrUnavailable) // The key may have been published since the last fetch, so the token is not called invalid.
 	f.wantFetches(3)
 	f.pass(fetchInterval)
 	f.want(unknown, nil)
 	f.wantFetches(4)
-	// Another algorithm under the id of a good key must not get that key refused.
+	// A token that pairs a valid key's id with another algorithm must not cause that key to be refused afterwards.
 	f.pass(fetchInterval)
 	f.want(newRSAKey(t, f.provider.Key.ID, 2048), ErrToken)
 	f.want(f.provider.Key, nil)
 }
 
-// An attacker can invent key ids.
+// An attacker can invent key ids, so not every unknown id may cause a fetch.
 func TestKeyFetchesAreRateLimited(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
@@ -129,14 +129,14 @@ func TestWithdrawnKeysStopWorking(t *testing.T) {
 		_, _ = w.Write([]byte(`{"keys":[]}`))
 	}))
 	f.pass(refreshAge)
-	f.want(f.provider.Key, nil) // without waiting for the answer
+	f.want(f.provider.Key, nil) // The cached key is used without waiting for the fetch to finish.
 	close(release)
 	f.settle()
 	f.wantFetches(2)
 	f.pass(fetchInterval)
-	f.want(f.provider.Key, ErrToken) // the provider has withdrawn it
+	f.want(f.provider.Key, ErrToken) // The provider has withdrawn the key.
 
-	// After a pause, a key that was withdrawn meanwhile is not accepted again.
+	// A key that was withdrawn while the gateway was idle is not accepted from the cache.
 	f.provider.Publish(f.provider.Key)
 	f.pass(missingTTL)
 	f.want(f.provider.Key, nil)
@@ -145,7 +145,7 @@ func TestWithdrawnKeysStopWorking(t *testing.T) {
 	f.want(f.provider.Key, ErrToken)
 }
 
-func TestKeysSurviveAChangeDuringAnOutage(t *testing.T) {
+func TestCachedKeysSurviveAProviderChangeDuringAnOutage(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	f.provider.Put(oauthtest.Keys, http.HandlerFunc(down))
@@ -153,7 +153,7 @@ func TestKeysSurviveAChangeDuringAnOutage(t *testing.T) {
 	f.record.ModifyIndex++
 	f.want(f.provider.Key, nil)
 	f.pass(time.Minute)
-	f.want(f.provider.Key, ErrUnavailable) // the change did not make the keys younger
+	f.want(f.provider.Key, ErrUnavailable) // Changing the provider did not reset the age of the cached keys.
 }
 
 func TestChangingTheCADuringAnOutageDiscardsTheKeys(t *testing.T) {
@@ -165,7 +165,7 @@ func TestChangingTheCADuringAnOutageDiscardsTheKeys(t *testing.T) {
 	f.want(f.provider.Key, ErrUnavailable)
 }
 
-func TestKeysAreFetchedAheadOfTokens(t *testing.T) {
+func TestKeysArePrefetchedBeforeTheFirstToken(t *testing.T) {
 	f := newFixture(t)
 	prefetchAfter := func(d time.Duration, fetches int) {
 		t.Helper()
@@ -198,7 +198,7 @@ func TestChangingTheProviderFetchesItsKeysAgain(t *testing.T) {
 	f.want(f.provider.Key, ErrToken)
 	f.record.ModifyIndex++
 	f.record.CACert = nil
-	f.want(f.provider.Key, ErrUnavailable) // nobody vouches for its certificate
+	f.want(f.provider.Key, ErrUnavailable) // Without the CA, the provider's TLS certificate is not trusted.
 	f.record.ModifyIndex++
 	f.record.CACert = []byte("none")
 	f.want(f.provider.Key, ErrUnavailable)
@@ -266,7 +266,7 @@ func TestEventIssuerMayHaveItsOwnKeys(t *testing.T) {
 	f.record.EventIssuer = issuer
 	verify := func(key oauthtest.Key, want error) {
 		t.Helper()
-		f.Issuers = New(Config{Logger: f.log, Now: f.time}) // without the keys of the previous step
+		f.Issuers = New(Config{Logger: f.log, Now: f.time}) // Discard the keys that the previous step cached.
 		raw := key.Sign(map[string]any{"typ": "secevent+jwt"}, f.claims(map[string]any{"iss": issuer, "exp": nil}))
 		token, err := f.VerifyEvent(t.Context(), f.record, raw)
 		if !errors.Is(err, want) {
@@ -276,14 +276,14 @@ func TestEventIssuerMayHaveItsOwnKeys(t *testing.T) {
 			t.Errorf("critical members %q, want [tenant]", token.CriticalMembers)
 		}
 	}
-	verify(f.provider.Key, nil) // neither document: the keys are those of the provider
+	verify(f.provider.Key, nil) // If the event issuer has no metadata document, the provider's keys are used.
 	f.provider.Put(signals+"/tenant", http.HandlerFunc(down))
-	verify(f.provider.Key, ErrUnavailable) // it may have others
+	verify(f.provider.Key, ErrUnavailable) // The metadata is unavailable and could name other keys, so there is no fallback.
 	f.provider.Put("/event-keys", jose.JSONWebKeySet{Keys: []jose.JSONWebKey{other.Public()}})
 	f.provider.Put(signals+"/tenant", map[string]any{
 		"issuer": issuer, "jwks_uri": f.provider.Issuer() + "/event-keys", "critical_subject_members": []string{"tenant"},
 	})
 	verify(other, nil)
 	verify(f.provider.Key, ErrToken)
-	f.want(other, ErrToken) // which is no key for access tokens
+	f.want(other, ErrToken) // The event issuer's key is not valid for access tokens.
 }

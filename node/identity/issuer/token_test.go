@@ -83,7 +83,7 @@ func TestVerifyAcceptsPublicKeyAlgorithms(t *testing.T) {
 		f.want(key, nil)
 	}
 	f.wantFetches(1)
-	// Some providers with one key do not name it.
+	// Some providers that have only one key omit the key id from their tokens.
 	nameless := rs
 	nameless.ID = ""
 	f.want(nameless, nil)
@@ -149,7 +149,7 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 		"security event with exp and sub": f.provider.Sign("secevent+jwt", f.claims(map[string]any{"events": map[string]any{}})),
 	} {
 		t.Run(name, func(t *testing.T) {
-			// What asks for a key again does so.
+			// Advance past the rate limit, so that each case can trigger a fetch of the keys.
 			f.pass(fetchInterval)
 			if _, err := f.Verify(t.Context(), f.record, raw); !errors.Is(err, ErrToken) {
 				t.Errorf("error %v, want %v", err, ErrToken)
@@ -176,7 +176,7 @@ func TestVerifyEventNeedsNoExpiry(t *testing.T) {
 	}
 }
 
-func TestGraceAppliesOnlyToTheExpiry(t *testing.T) {
+func TestGracePeriodRelaxesOnlyTheExpiryCheck(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for expiredFor, want := range map[time.Duration]error{time.Hour: nil, 2 * time.Hour: ErrToken} {
 		token := Token{NotBefore: now, Expires: now.Add(-expiredFor)}

@@ -23,7 +23,7 @@ func (f *fixture) disabled(user string) bool {
 	return u.Disabled
 }
 
-// This holds for each way in which a provider can deactivate a user, and again when it repeats the request.
+// The test covers each way in which a provider can deactivate a user, and also a repetition of each request.
 func TestDeactivationRevokesBeforeResponding(t *testing.T) {
 	for _, request := range []struct {
 		method, body string
@@ -68,8 +68,8 @@ func TestDeactivationRevokesBeforeResponding(t *testing.T) {
 	}
 }
 
-// The provider is also asked to retry.
-func TestAccessEndsWithoutQuorum(t *testing.T) {
+// Without a quorum, the user's access is still revoked, and the response asks the provider to retry.
+func TestDeactivationRevokesAccessEvenWithoutQuorum(t *testing.T) {
 	f := newFixture(t)
 	id := f.user("bob")
 	f.intercept = func(raftfsm.Command) error { return errors.New("no leader") }
@@ -85,7 +85,7 @@ func TestAccessEndsWithoutQuorum(t *testing.T) {
 	}
 }
 
-func TestAccessEndsIfTheClientDisconnects(t *testing.T) {
+func TestDeactivationRevokesAccessEvenIfTheClientDisconnects(t *testing.T) {
 	f := newFixture(t)
 	id := f.user("bob")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -120,7 +120,7 @@ func TestInvalidRequestStillDeactivates(t *testing.T) {
 			if a := f.scimUser(id); a.Active || a.UserName != "bob" || a.User != "corp#x-bob" {
 				t.Errorf("account = %+v, want it inactive and otherwise unchanged", a)
 			}
-			// A user who is meant to stay active gets an error instead.
+			// The same invalid request is refused if it leaves the user active.
 			active := strings.NewReplacer(`"active": false`, `"active": true`, `"active": "False"`, `"active": true`).Replace(request[1])
 			if w := f.do(request[0], "/Users/"+id, active); w.Code/100 != 4 {
 				t.Errorf("status %d for %.100s, want 4xx", w.Code, active)
@@ -151,7 +151,7 @@ func TestRemappingAnAccountRevokesItsPreviousUser(t *testing.T) {
 	}
 }
 
-// This holds for a new account and for the old one.
+// Revoked access stays revoked, whether the provider reactivates the old account or creates a new one.
 func TestReactivationRestoresNoRevokedAccess(t *testing.T) {
 	f := newFixture(t)
 	id := f.user("bob")
@@ -172,7 +172,7 @@ func TestReactivationRestoresNoRevokedAccess(t *testing.T) {
 	}
 }
 
-func TestBothStepsOfADeactivationCarryTheGrace(t *testing.T) {
+func TestBothStepsOfADeactivationUseTheGracePeriod(t *testing.T) {
 	f := newFixture(t)
 	id := f.user("bob")
 	stored, _ := f.Read().IdentityProvider("corp")

@@ -14,7 +14,7 @@ const person = `{
 	"urn:ietf:params:scim:schemas:extension:enterprise:2.0:User": {"department": "Tours", "manager": {"value": "ac-2"}}
 }`
 
-func TestFilter(t *testing.T) {
+func TestFilterExpressionsMatchTheExpectedResources(t *testing.T) {
 	user, err := parseBody([]byte(person))
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestInvalidFiltersAreRefused(t *testing.T) {
 	}
 }
 
-func TestParsePath(t *testing.T) {
+func TestParsePathSplitsSchemaAttributeAndSubAttribute(t *testing.T) {
 	for text, want := range map[string]path{
 		`userName`:        {name: "userName"},
 		`name.familyName`: {name: "name", sub: "familyName"},
@@ -114,7 +114,7 @@ func TestParsePath(t *testing.T) {
 	}
 }
 
-// Any text is a filter that can be matched, or is refused.
+// FuzzFilter checks that any input is either refused, or parsed into a filter that can be evaluated.
 func FuzzFilter(f *testing.F) {
 	for _, seed := range []string{
 		`userName eq "bjensen"`, `emails[type eq "work" and value co "@example.com"].value sw "b" or not (age ge 4.2e1)`, `title ne null`,

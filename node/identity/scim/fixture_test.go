@@ -17,7 +17,7 @@ import (
 
 const token = "provisioning-token"
 
-// store lets a test interfere with commands.
+// store wraps the test store so that a test can intercept commands before they are applied.
 type store struct {
 	*storetest.Store
 	// intercept may change the state before a command, or make it fail.
@@ -36,12 +36,12 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 	return s.Store.Apply(ctx, c)
 }
 
-// fixture is a service provider for the identity providers corp and other, which have the same token.
+// fixture is a SCIM server for the identity providers "corp" and "other", which use the same bearer token.
 type fixture struct {
 	*store
 	t      testing.TB
 	server *Server
-	// ended lists the users whose access was ended since the last check. endErr is the result of ending access.
+	// ended lists the users who were revoked since the last check. endErr is the error that revoking a user returns.
 	ended  []string
 	endErr error
 	log    bytes.Buffer
@@ -52,7 +52,7 @@ func newFixture(t testing.TB) *fixture {
 	return newFixtureAt(t, raftfsm.Level)
 }
 
-// newFixtureAt is newFixture for a cluster that uses a given level.
+// newFixtureAt is like newFixture, but the cluster runs at the given feature level.
 func newFixtureAt(t testing.TB, level uint16) *fixture {
 	t.Helper()
 	f := &fixture{store: &store{Store: storetest.New(t)}, t: t}
@@ -78,7 +78,7 @@ func newFixtureAt(t testing.TB, level uint16) *fixture {
 	return f
 }
 
-// must applies commands past the interception.
+// must applies commands without calling intercept, and fails the test on an error.
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {
@@ -88,7 +88,7 @@ func (f *fixture) must(cs ...raftfsm.Command) {
 	}
 }
 
-// do sends a request to the service provider of corp, unless the path is a full one. header are names and values in turn.
+// do sends a SCIM request. path is relative to corp's SCIM base URL unless it begins with /idp/. header has name, value pairs.
 func (f *fixture) do(method, path, body string, header ...string) *httptest.ResponseRecorder {
 	f.t.Helper()
 	if !strings.HasPrefix(path, "/idp/") {
@@ -107,7 +107,7 @@ func (f *fixture) do(method, path, body string, header ...string) *httptest.Resp
 	return w
 }
 
-// want sends a request and returns the body of the answer, which must have that status.
+// want sends a request, checks the status of the response, and returns the decoded body.
 func (f *fixture) want(status int, method, path, body string, header ...string) object {
 	f.t.Helper()
 	w := f.do(method, path, body, header...)
@@ -127,7 +127,7 @@ func (f *fixture) want(status int, method, path, body string, header ...string) 
 	return o
 }
 
-// user provisions one and returns the id of the account.
+// user provisions a user with the given name, and returns the id of the SCIM account.
 func (f *fixture) user(name string) string {
 	f.t.Helper()
 	id, _ := f.want(http.StatusCreated, "POST", "/Users", `{"userName": "`+name+`", "externalId": "x-`+name+`"}`)["id"].(string)
@@ -143,7 +143,7 @@ func (f *fixture) scimUser(id string) *raftfsm.SCIMUser {
 	return a
 }
 
-// wantEnded checks whose access was ended since the last call.
+// wantEnded checks which users were revoked since the last call.
 func (f *fixture) wantEnded(users ...string) {
 	f.t.Helper()
 	if got, want := strings.Join(f.ended, " "), strings.Join(users, " "); got != want {

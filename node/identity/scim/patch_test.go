@@ -30,7 +30,7 @@ func patched(t testing.TB, user, operations string) (object, error) {
 	return rest, err
 }
 
-func TestPatch(t *testing.T) {
+func TestPatchOperationsProduceTheExpectedResource(t *testing.T) {
 	for _, c := range []struct{ name, user, operations, want string }{
 		{"add", `{}`, `[{"op": "ADD", "path": "title", "value": "x"}]`, `{"title": "x"}`},
 		{"names in any case", `{"userName": "a"}`, `[{"OP": "replace", "PATH": "USERNAME", "Value": "b"}]`, `{"userName": "b"}`},
@@ -159,7 +159,7 @@ func TestInvalidPatchesAreRefused(t *testing.T) {
 		if !errors.As(err, &f) || f.scimType != want {
 			t.Errorf("%.80s: %v, want %s", operation, err, want)
 		}
-		// It does not keep another operation from ending access, before it or after it.
+		// An invalid operation must not prevent a deactivation in the same patch, whichever comes first.
 		const end = `{"op": "replace", "path": "active", "value": "False"}`
 		for _, operations := range []string{operation + "," + end, end + "," + operation} {
 			got, err := patched(t, `{"userName": "a"}`, `[`+operations+`]`)
@@ -187,7 +187,7 @@ func TestPatchAmplificationIsRefusedEarly(t *testing.T) {
 	}
 }
 
-// Whatever the operations are, the stored record is valid and within its limits.
+// FuzzPatch checks that the stored record stays valid and within its size limits after any patch.
 func FuzzPatch(f *testing.F) {
 	for _, seed := range []string{
 		`{"Operations": [{"op": "replace", "value": {"active": false, "name.familyName": "x"}}]}`,

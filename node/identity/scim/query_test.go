@@ -17,7 +17,7 @@ func (f *fixture) listed(path, attribute string) (values []string) {
 	return values
 }
 
-func TestFiltersOnMembersFindTheSameWithAndWithoutIDs(t *testing.T) {
+func TestMemberFiltersReturnTheSameGroupsWithAndWithoutIDs(t *testing.T) {
 	f := newFixture(t)
 	ann, bob := f.user("ann"), f.user("bob")
 	ids := strings.NewReplacer("ANN", ann, "BOB", bob, "UPPER", strings.ToUpper(bob))
@@ -62,7 +62,7 @@ func TestAUserIsFoundByEachOfManyAddresses(t *testing.T) {
 	}
 }
 
-func TestPagesFollowNewAndDeletedAccounts(t *testing.T) {
+func TestPaginationReflectsNewAndDeletedAccounts(t *testing.T) {
 	f := newFixture(t)
 	wantPages := func(want ...string) {
 		t.Helper()

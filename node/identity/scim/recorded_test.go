@@ -12,13 +12,13 @@ import (
 type exchange struct {
 	method, path, body string
 	status             int
-	name               string // what the id in the answer is called from then on
+	name               string // the placeholder by which later exchanges refer to the id in this response
 	answer             string
 	ended              []string
 }
 
-// recorded reads a file of exchanges. Lines with "> " begin a request, lines with "< " its answer, "ended " names a user whose access it
-// ends, "#" is a comment.
+// recorded reads a file of exchanges. A line's prefix gives its meaning: "> " begins a request, "< " begins the response, "ended " names a
+// user whom the request must revoke, and "#" begins a comment.
 func recorded(t *testing.T, file string) []exchange {
 	t.Helper()
 	data, err := os.ReadFile(file)
@@ -63,7 +63,7 @@ func TestRecordedProviderRequestsGetTheExpectedResponses(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			f := newFixture(t)
-			var ids []string // names and ids in turn
+			var ids []string // pairs of a placeholder and the id that replaces it
 			for _, e := range recorded(t, file) {
 				known := strings.NewReplacer(ids...)
 				got := f.want(e.status, e.method, known.Replace(e.path), known.Replace(e.body))
@@ -72,7 +72,7 @@ func TestRecordedProviderRequestsGetTheExpectedResponses(t *testing.T) {
 					ids = append(ids, e.name, id)
 					known = strings.NewReplacer(ids...)
 				}
-				delete(got, "meta") // has times
+				delete(got, "meta") // The meta attribute contains timestamps, so it is not compared.
 				if resources, ok := got["Resources"].([]any); ok {
 					for _, v := range resources {
 						o, _ := v.(object)
@@ -86,7 +86,7 @@ func TestRecordedProviderRequestsGetTheExpectedResponses(t *testing.T) {
 	}
 }
 
-// wantJSON compares an answer with JSON text, empty if there is to be none.
+// wantJSON compares a response body with the JSON in want. An empty want means that no body is expected.
 func wantJSON(t testing.TB, what string, got object, want string) {
 	t.Helper()
 	var expected object

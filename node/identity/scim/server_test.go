@@ -167,7 +167,7 @@ func TestInvalidRequestsAreRefused(t *testing.T) {
 	}
 }
 
-func TestPagination(t *testing.T) {
+func TestListsArePaginated(t *testing.T) {
 	f := newFixture(t)
 	for i := range maxPage + 5 {
 		f.user(fmt.Sprint("user", i))
@@ -196,7 +196,7 @@ func TestPagination(t *testing.T) {
 	}
 }
 
-func TestAttributeSelection(t *testing.T) {
+func TestResponsesContainOnlyTheSelectedAttributes(t *testing.T) {
 	f := newFixture(t)
 	o := f.want(http.StatusCreated, "POST", "/Users?attributes=name.familyName,emails.value,"+enterpriseSchema+":department", person)
 	id, _ := o["id"].(string)
@@ -212,7 +212,7 @@ func TestAttributeSelection(t *testing.T) {
 		"userName": "Bjensen", "externalId": "Ext", "active": true, "emails": [{"value": "bjensen@example.com"}, {"value": "babs@jensen.org"}]}`)
 }
 
-func TestETagPreconditions(t *testing.T) {
+func TestETagPreconditionsAreEnforced(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range [][2]string{{"/Users", `{"userName": "bob"}`}, {"/Groups", `{"displayName": "g"}`}} {
 		w := f.do("POST", c[0], c[1])
@@ -235,7 +235,7 @@ func TestETagPreconditions(t *testing.T) {
 		}
 		f.want(http.StatusPreconditionFailed, "PUT", path, c[1], "If-Match", tag)
 		f.want(http.StatusPreconditionFailed, "DELETE", path, "", "If-Match", tag)
-		// Another change between the look at the version and the write.
+		// Simulate a concurrent change between the version check and the write.
 		once := true
 		f.intercept = func(raftfsm.Command) error {
 			if once {

@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestOnlyAFormerTokenRaisesTheCondition(t *testing.T) {
+func TestOnlyAReplacedOrRemovedSCIMTokenRaisesAHealthCondition(t *testing.T) {
 	for name, c := range map[string]struct {
-		steps  string // the provider starts with the token a
+		steps  string // the actions to run in order; the provider's initial SCIM token is "a"
 		want   string
 		writes int
 	}{

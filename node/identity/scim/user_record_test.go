@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPrimaryAddressComesFirst(t *testing.T) {
+func TestPrimaryEmailAddressIsStoredFirst(t *testing.T) {
 	var attributes object
 	if err := json.Unmarshal([]byte(`{"emails":[{"value":"home"},{"value":"work","primary":true},"plain"]}`), &attributes); err != nil {
 		t.Fatal(err)

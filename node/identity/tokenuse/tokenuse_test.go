@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUseIsReportedOncePerInterval(t *testing.T) {
+func TestTokenUseIsReportedOncePerInterval(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)

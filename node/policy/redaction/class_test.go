@@ -15,7 +15,7 @@ func masker(t *testing.T) func(string) string {
 	return func(text string) string { return (&pass{rules: rules, budget: MaxBytes}).hide(text, inText) }
 }
 
-func TestClassesFindDataInUnusualPlaces(t *testing.T) {
+func TestDataClassesMatchInUnusualContexts(t *testing.T) {
 	mask := masker(t)
 	for text, want := range map[string]string{
 		"IBANDE89370400440532013000":                                        "IBAN[iban]",
@@ -60,7 +60,7 @@ func TestClassesFindDataInUnusualPlaces(t *testing.T) {
 	}
 }
 
-func TestClassesLeaveLookalikesAlone(t *testing.T) {
+func TestDataClassesDoNotMaskLookalikes(t *testing.T) {
 	mask := masker(t)
 	for _, text := range []string{
 		"react@18.2.0", "react@19.0.0-rc.next", "actions/checkout@v4.1.1", "lodash@4.x", "react%4018.2.0", "root@10.0.0.1", "icon@2x.png",
@@ -89,7 +89,7 @@ func withCheckDigit(digits string) string {
 	return digits + strconv.Itoa((10-sum%10)%10)
 }
 
-func TestCardsOfEveryNetworkAreFound(t *testing.T) {
+func TestPaymentCardsOfEveryNetworkAreDetected(t *testing.T) {
 	mask := masker(t)
 	for prefix, lengths := range map[string][]int{
 		"4": {13, 16, 19}, "51": {16}, "55": {16}, "2221": {16}, "2720": {16}, "34": {15}, "37": {15}, "300": {14, 16}, "36": {14, 19},
@@ -121,7 +121,7 @@ func lookalikes(random *rand.Rand) map[string]func() string {
 	}
 }
 
-func TestClassesLeaveIdentifiersAndNumbersAlone(t *testing.T) {
+func TestDataClassesDoNotMaskOrdinaryIdentifiersOrNumbers(t *testing.T) {
 	mask := masker(t)
 	for kind := range lookalikes(nil) {
 		generate := lookalikes(rand.New(rand.NewPCG(1, 2)))[kind]

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// samples are data of each class, as people write it.
+// samples returns examples of each data class, in the formats in which people write them.
 func samples() map[string][]string {
 	return map[string][]string{
 		"email": {"ada@corp.example", "a.b+c_d@x-y.co.uk", "jürgen@müller.example"},
@@ -47,8 +47,7 @@ func TestEachDataClassIsMaskedWithoutFalsePositives(t *testing.T) {
 	}
 }
 
-// TestSensitiveDataIsRedactedAnywhereInRandomResults plants data anywhere in random results: in members' names, in numbers, in texts, in
-// JSON within JSON.
+// The test plants sensitive data at random places in a result: in member names, numbers, strings, and JSON nested inside strings.
 func TestSensitiveDataIsRedactedAnywhereInRandomResults(t *testing.T) {
 	rules := holding(t, class(Classes()...))
 	rapid.Check(t, func(t *rapid.T) {
@@ -76,7 +75,7 @@ func TestSensitiveDataIsRedactedAnywhereInRandomResults(t *testing.T) {
 	})
 }
 
-// plant makes a random document that holds a text.
+// plant returns a random JSON document that contains text somewhere.
 func plant(t *rapid.T, text string, levels int) string {
 	around := rapid.SampledFrom([]string{"%", "see %.", "\"%\"", "a\\%\\b", "{%}", "\t%\u2028", "[%, 2]"}).Draw(t, "around")
 	within := string(appendQuoted(nil, strings.ReplaceAll(around, "%", text)))
@@ -99,7 +98,7 @@ func plant(t *rapid.T, text string, levels int) string {
 			return `[true,` + plant(t, text, levels-1) + `]`
 		}
 	case "json":
-		if levels > 1 { // the result itself holds the document as text once more
+		if levels > 1 { // One level is reserved, because the result embeds the whole document as a string again.
 			return string(appendQuoted(nil, plant(t, text, levels-2)))
 		}
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// pair is one set of redactions in both implementations.
+// pair has the same redactions compiled by both the product and the reference implementation.
 type pair struct {
 	product   *redaction.Rules
 	reference *Rules
@@ -63,8 +63,8 @@ func newPairs(t testing.TB) (pairs []pair) {
 	return pairs
 }
 
-// difference redacts in as every kind of message, and describes the first difference between the implementations. A message with several
-// faults may be withheld for any of them.
+// difference redacts the input as every kind of message, and describes the first difference between the two implementations. If a message
+// has several faults, they may give different reasons for withholding it.
 func (p pair) difference(in string) string {
 	type redact = func(jsontext.Value) (jsontext.Value, []string, error)
 	type params = func(string, jsontext.Value) (jsontext.Value, []string, error)
@@ -94,8 +94,8 @@ func (p pair) difference(in string) string {
 	return ""
 }
 
-// isWithinReference reports whether the reference can judge a message. It knows neither members that MCP does not define nor JSON amid
-// other text. The tests in prose_test.go and unknown_test.go state what happens to those.
+// isWithinReference reports whether the reference implementation supports a message. It handles neither members that MCP does not define
+// nor JSON embedded in other text. prose_test.go and unknown_test.go cover those cases.
 func (p pair) isWithinReference(kind string, n *node) bool {
 	if p.reference.hasPaths && n.has(func(s *node) bool { return s.inner == nil && hasColon(s.text) }) {
 		return false
@@ -135,7 +135,7 @@ func (p pair) isWithinReference(kind string, n *node) bool {
 
 var escapedASCII, fieldLike = regexp.MustCompile(`\\+u00[0-7][[:xdigit:]]`), regexp.MustCompile(`(?i)[ab\\]`)
 
-// hasColon reports whether a text has a colon under any number of escapes, whose own characters may be escaped again.
+// hasColon reports whether text contains a colon, either literally or behind any number of levels of JSON escaping.
 func hasColon(text string) bool {
 	if strings.Contains(text, ":") || strings.Contains(strings.ToLower(text), "003a") {
 		return true
@@ -147,7 +147,8 @@ func hasColon(text string) bool {
 	return decoded != text && hasColon(decoded)
 }
 
-// mayWrapText reports whether n leads to a text through nothing but arrays, lone members and strings of JSON. See wrapped_text_test.go.
+// mayWrapText reports whether n contains a string that is wrapped only in arrays, single-member objects or JSON-encoded strings. See
+// wrapped_text_test.go.
 func (n *node) mayWrapText() bool {
 	if n.inner != nil {
 		return n.inner.mayWrapText()
@@ -155,7 +156,7 @@ func (n *node) mayWrapText() bool {
 	return n.kind == '"' || (len(n.names) < 2 && slices.ContainsFunc(n.items, (*node).mayWrapText))
 }
 
-// has reports whether n or a value in it, also within strings of JSON, satisfies is.
+// has reports whether the predicate is true for n or any value nested in it, including JSON inside strings.
 func (n *node) has(is func(*node) bool) bool {
 	return is(n) || (n.inner != nil && n.inner.has(is)) || slices.ContainsFunc(n.items, func(item *node) bool { return item.has(is) })
 }
@@ -298,7 +299,7 @@ func TestRandomMessagesAreRedactedLikeTheReference(t *testing.T) {
 	})
 }
 
-func TestClassesMatchLikeTheReference(t *testing.T) {
+func TestDataClassesMatchAsInTheReferenceImplementation(t *testing.T) {
 	p := newPairs(t)[0]
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGenerator(rapid.Uint64().Draw(t, "seed"))
@@ -310,7 +311,7 @@ func TestClassesMatchLikeTheReference(t *testing.T) {
 	})
 }
 
-// Compact JSON in a text takes a shortcut, unless something between its fields could change.
+// Compact JSON inside a text is redacted by a fast path, unless something besides the selected fields could change.
 func TestCompactJSONIsRedactedLikeTheReference(t *testing.T) {
 	pairs := newPairs(t)
 	for _, value := range []string{`"secret"`, `"ab"`, `"two\nlines"`, `1500`, `{"b":"secret"}`, `null`} {
@@ -383,7 +384,7 @@ func BenchmarkResult(b *testing.B) {
 		product, reference := redaction.RulesOf(b, r), newReference(b, []raftfsm.Redaction{r}, redaction.ClassSearches())
 		for _, shape := range corpus.Shapes() {
 			if r.Fields != nil && shape == corpus.Prose {
-				continue // it would be withheld
+				continue // A field rule would withhold prose instead of redacting it.
 			}
 			body := corpus.Result(shape, 200_000)
 			run := func(name string, redact func(jsontext.Value) (jsontext.Value, []string, error)) {

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// These give the comparison with the reference, which is in another package, access to the fixtures.
+// These declarations export the fixtures to the external test package, which compares the product with the reference implementation.
 
 type TestOpener = opener
 

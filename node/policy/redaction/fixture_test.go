@@ -49,7 +49,7 @@ func newStore(t testing.TB, rules ...raftfsm.Redaction) *store {
 	return s
 }
 
-// opener treats the sealed value as the key itself.
+// opener is a fake keyring that returns the sealed bytes unchanged as the secret.
 type opener struct{}
 
 func (opener) Open(sealed []byte, b crypto.Binding) (crypto.Secret, error) {
@@ -59,7 +59,7 @@ func (opener) Open(sealed []byte, b crypto.Binding) (crypto.Secret, error) {
 	return crypto.NewSecret(sealed), nil
 }
 
-// holding returns rules that apply to every caller.
+// holding compiles redactions into Rules that apply to every caller.
 func holding(t testing.TB, rules ...raftfsm.Redaction) *Rules {
 	t.Helper()
 	for i := range rules {
@@ -83,7 +83,7 @@ func doing(action raftfsm.RedactionAction, r raftfsm.Redaction) raftfsm.Redactio
 	return r
 }
 
-// said returns a method's result or error as text.
+// said formats the result or error of a redaction method as a string, for comparison.
 func said(v jsontext.Value, _ []string, err error) string {
 	var withheld *Error
 	if errors.As(err, &withheld) {

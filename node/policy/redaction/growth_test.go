@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// An upstream chooses the content of its responses. One of 16 times the size must take about 16 times the time and memory, not 256 times.
+// An upstream controls its responses, so redaction must not be quadratic: 16 times the input may take about 16 times the time and memory.
 func TestRedactionCostGrowsLinearly_Long(t *testing.T) {
 	list := func(n int, item func(i int) string) string {
 		items := make([]string, n)
@@ -53,7 +53,7 @@ func TestRedactionCostGrowsLinearly_Long(t *testing.T) {
 	} {
 		rules := holding(t, c.rule)
 		cost := func(v jsontext.Value) (busy time.Duration, memory uint64) {
-			runtime.GC() // which would else come in between
+			runtime.GC() // Collect garbage now, so that a collection does not distort the measurement.
 			began, before := used(t)
 			if _, _, err := rules.Result(v); err != nil {
 				t.Fatal(name, err)

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The reference tries each value at each position.
+// The reference implementation is a naive search, which tries each value at each position.
 func TestKnownValueSearchMatchesTheReferenceImplementation(t *testing.T) {
 	some := func(least, most int) *rapid.Generator[string] {
 		return rapid.StringOfN(rapid.SampledFrom([]rune("aab1 ä")), least, most, -1)

@@ -53,8 +53,8 @@ func TestFieldsAreFoundInTextThatIsNotCleanJSON(t *testing.T) {
 	}
 }
 
-// The values are too short to be hidden as repetitions of those in a text item.
-func TestFieldsAreFoundInObjectsThatTheStructureMerelyWraps(t *testing.T) {
+// The values are too short to be masked merely for repeating a value of the text item, so the field rule itself must find them.
+func TestFieldsAreRedactedInsideWrapperObjectsOfStructuredContent(t *testing.T) {
 	const filter = "$.cards[?@.own].pin"
 	for _, c := range []struct{ field, structured, want string }{
 		{"$.pin", `{"result":{"pin":123,"a":{"pin":4}}}`, `{"result":{"pin":"[hidden]","a":{"pin":4}}}`},
@@ -71,7 +71,7 @@ func TestFieldsAreFoundInObjectsThatTheStructureMerelyWraps(t *testing.T) {
 	}
 }
 
-func TestFieldsAreFoundInStringsOfData(t *testing.T) {
+func TestFieldsAreRedactedInsideStringValues(t *testing.T) {
 	for in, want := range map[string]string{
 		`{"log":"saved {\"salary\": 5} today"}`:  `{"log":"saved {\"salary\":\"[hidden]\"} today"}`,
 		`{"log":"{'salary': 5}","b":"kept"}`:     `{"log":"[hidden]","b":"kept"}`,
@@ -91,8 +91,8 @@ func TestAFailedToolsWrappedTextIsWithheld(t *testing.T) {
 	}
 }
 
-// However the text around a field is damaged, the field's value does not pass.
-func TestAFieldNeverPassesInDamagedJSON(t *testing.T) {
+// A redacted field's value must not appear in the output, however the JSON around it is damaged.
+func TestRedactedFieldNeverLeaksFromMalformedJSON(t *testing.T) {
 	var all []*Rules
 	for _, action := range Actions() {
 		all = append(all, holding(t, raftfsm.Redaction{Fields: []string{"$..salary"}, Action: action}))

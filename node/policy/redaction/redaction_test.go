@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestForSelectsApplicableRules(t *testing.T) {
+func TestOnlyApplicableRedactionRulesAreSelected(t *testing.T) {
 	about := raftfsm.Redaction{
 		Classes: []string{"email"}, Agents: []string{"Support"}, Groups: []string{"corp#guests"}, Upstreams: []string{"crm"},
 		Tools: []string{"get"},

@@ -26,7 +26,7 @@ func FuzzPatternSizeCoversTheCompiledProgram(f *testing.F) {
 	})
 }
 
-func TestOnlyHugePatternsAreTooLarge(t *testing.T) {
+func TestPatternSizeLimitRefusesOnlyHugePatterns(t *testing.T) {
 	for expression, isTooLarge := range map[string]bool{
 		`E-[0-9]{6}`: false,
 		`eyJ[\w-]{10,1000}\.[\w-]{10,1000}\.[\w-]{10,1000}`: false,
@@ -40,8 +40,8 @@ func TestOnlyHugePatternsAreTooLarge(t *testing.T) {
 	}
 }
 
-// Allocations stand for cost here, because they do not depend on the load of the machine.
-func TestRulesAreCompiledOnceAndOnlyForTheirOwnCalls(t *testing.T) {
+// The test measures cost in allocations, because they do not depend on the load of the machine.
+func TestRulesAreCompiledOnceAndOnlyWhenACallNeedsThem(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)

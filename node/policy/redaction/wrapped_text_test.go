@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// placements returns the results in which a server may send one JSON value.
+// placements returns a tool result for each place in which a server may send the given JSON value.
 func placements(value string) map[string]jsontext.Value {
 	return map[string]jsontext.Value{
 		"alone":                withText("", value),
@@ -20,7 +20,7 @@ func placements(value string) map[string]jsontext.Value {
 	}
 }
 
-func TestAFieldDoesNotPassInWrappedText(t *testing.T) {
+func TestRedactedFieldDoesNotLeakFromTextWrappedInJSON(t *testing.T) {
 	rules := holding(t, fields("$..salary"))
 	for _, text := range []string{"name: Ada\nsalary: 987654", "name,salary\nAda,987654", "| Name | Salary |\n|---|---|\n| Ada | 987654 |"} {
 		lines := string(mcp.Texts(strings.Split(text, "\n")))
@@ -39,7 +39,7 @@ func TestAFieldDoesNotPassInWrappedText(t *testing.T) {
 	}
 }
 
-func TestWrappedTextIsWithheldEvenIfItNamesNoField(t *testing.T) {
+func TestTextWrappedInJSONIsWithheldEvenIfItMentionsNoRedactedField(t *testing.T) {
 	for _, value := range []string{`{"result":"Ada,987654"}`, `{"result":["Ada","987654"]}`, `["Ada,987654"]`} {
 		for name, in := range placements(value) {
 			if got := said(holding(t, fields("$..salary")).Result(in)); !strings.Contains(got, notJSONReason) {
@@ -49,7 +49,7 @@ func TestWrappedTextIsWithheldEvenIfItNamesNoField(t *testing.T) {
 	}
 }
 
-func TestOrdinaryStringsAreNotTakenForWrappedText(t *testing.T) {
+func TestOrdinaryStringsAreNotMistakenForWrappedText(t *testing.T) {
 	rules := holding(t, fields("$..salary"))
 	for _, value := range []string{
 		`{"status":"ok"}`, `{"result":""}`, `{"result":[]}`, `{"result":"passed","id":7}`, `{"tags":["a","b"]}`, `[{"result":"passed"}]`,

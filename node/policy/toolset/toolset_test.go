@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestFind(t *testing.T) {
+func TestFindMatchesToolsetItemsByUpstreamLabelAndName(t *testing.T) {
 	set := &raftfsm.Toolset{
 		Include: []raftfsm.ToolsetChoice{
 			{Upstream: "crm*", Tools: []string{"get_*"}}, {Labels: map[string]string{"team": "a"}}, {Tools: []string{"hr__find"}},

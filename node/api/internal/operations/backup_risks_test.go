@@ -11,7 +11,7 @@ import (
 
 func TestDoctorReportsMissingBackups(t *testing.T) {
 	const never = -1000 * day
-	// The times count from the connection of the account.
+	// The durations in the table are measured from the moment when the account is connected.
 	for name, c := range map[string]struct {
 		noAccount         bool
 		level, saved, now time.Duration
@@ -46,7 +46,7 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 	}
 }
 
-func TestDoctorSaysThatTrialsWaitForTheUpgrade(t *testing.T) {
+func TestDoctorAdvisesFinishingTheUpgradeBeforeTryingRecoveredCredentials(t *testing.T) {
 	s := newState(t, raftfsm.OldestLevel)
 	s.connect()
 	s.Must(&raftfsm.Barrier{Recovered: s.Read().Index()})
@@ -65,7 +65,7 @@ func wantRisk(t *testing.T, risks []wire.Risk, want string) {
 	}
 }
 
-func TestDoctorNamesARemovedVotersKeyForAWeek(t *testing.T) {
+func TestDoctorReportsARemovedVotersBackupKeyForAWeek(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutBackupKey{Key: raftfsm.BackupKey{Node: "n1", KEK: "1f", PublicKey: []byte("public"), Proof: []byte("proof")}})
 	s.Must(&raftfsm.RemoveNode{Time: s.now.UnixMilli(), ID: "n1"})

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestDoctorAnnouncesWhatExpires(t *testing.T) {
+func TestDoctorWarnsOfUpcomingExpiries(t *testing.T) {
 	gatewayToken := func(life, usedAfter time.Duration) func(testState) {
 		return func(s testState) {
 			token := raftfsm.GatewayToken{ID: "gt-1", Hash: [32]byte{1}, Agent: "A", ExpireTime: s.now.Add(life).UnixMilli()}
@@ -72,7 +72,7 @@ func TestDoctorAnnouncesWhatExpires(t *testing.T) {
 	}
 }
 
-func TestDoctorAnnouncesTheEndOfTheCA(t *testing.T) {
+func TestDoctorWarnsBeforeTheCAExpires(t *testing.T) {
 	created := time.Now()
 	ca, err := crypto.NewAuthority("c1", created)
 	if err != nil {

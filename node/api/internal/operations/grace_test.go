@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestDoctorCountsTheAccountsInTheGrace(t *testing.T) {
+func TestDoctorCountsAccountsInTheDeactivationGracePeriod(t *testing.T) {
 	type commands = []raftfsm.Command
 	const now, grace = 1000, 500
 	left := &raftfsm.PutAccess{Time: now, User: "corp#alice", Barred: true, AsideUntil: now + grace}

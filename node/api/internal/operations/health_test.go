@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSilentNodesAreNotTakenForHealthy(t *testing.T) {
+func TestUnresponsiveNodesAreNotReportedAsHealthy(t *testing.T) {
 	failing := func(message string, since int64) *activity.Report {
 		return &activity.Report{Conditions: []health.Condition{
 			{Kind: health.Upstream, Subject: "crm", State: health.Failing, Message: message, Since: time.Unix(since, 0)},
@@ -30,7 +30,7 @@ func TestSilentNodesAreNotTakenForHealthy(t *testing.T) {
 	}
 }
 
-func TestRisksAreFound(t *testing.T) {
+func TestFindRisksReportsDiskPolicyAndProviderRisks(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	members := []wire.Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "e"}}
 	if got := findRisks(t.Context(), s.Read(), members[1:], nil); len(got) > 0 {

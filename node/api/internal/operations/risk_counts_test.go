@@ -27,7 +27,7 @@ type listedMembers struct {
 
 func (l listedMembers) Members(context.Context) []wire.Member { return l.members }
 
-func TestFailedCountIsNotZeroRisks(t *testing.T) {
+func TestFailedRiskCountIsNotReportedAsZero(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	a := &API{
@@ -58,7 +58,7 @@ func TestUndeclaredKindOfRiskIsCounted(t *testing.T) {
 	}
 }
 
-func TestOnlyConfigurationChangesCauseACount(t *testing.T) {
+func TestOnlyConfigurationChangesTriggerARiskRecount(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.putUpstream("https://u.example")
 	before := s.Read()

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// testState is a cluster's state, for the tests of functions that only read one.
+// testState is a cluster state with a clock, for testing functions that only read the state.
 type testState struct {
 	*statetest.State
 	now time.Time
@@ -19,7 +19,7 @@ func newState(t *testing.T, level uint16) testState {
 	s := statetest.NewAt(t, level, "https://gateway.example")
 	stored, _ := s.Read().Node("n1")
 	upgraded := *stored
-	upgraded.Level = raftfsm.Level // so that a test can raise the cluster's level
+	upgraded.Level = raftfsm.Level // The node supports the newest feature level, so that a test can raise the cluster to it.
 	s.Must(&raftfsm.PutNode{Node: upgraded})
 	return testState{s, time.Unix(1_800_000_000, 0).UTC()}
 }

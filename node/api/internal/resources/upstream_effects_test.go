@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// upstreamVerdicts names the rules that react to a change from old to next. The view has old.
+// upstreamVerdicts reports which rules are triggered when an upstream changes from old to next. The view v must contain old.
 func upstreamVerdicts(v raftfsm.View, old, next *raftfsm.Upstream) map[string]bool {
 	put, draft := &raftfsm.PutUpstream{Upstream: *next}, v.Draft()
 	err := draft.Apply(put)
@@ -34,7 +34,7 @@ func upstreamVerdicts(v raftfsm.View, old, next *raftfsm.Upstream) map[string]bo
 	}
 }
 
-// changeValue gives v another value.
+// changeValue sets v to a different value of the same type.
 func changeValue(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -56,9 +56,10 @@ func changeValue(v reflect.Value) {
 	}
 }
 
-// TestRulesThatReactToEachUpstreamField changes each field under every grant that has it. A difference from the recorded verdicts changes
-// who may do what, and belongs in the changelog. The verdict "binding" is the state machine's, and must never change for a released field.
-func TestRulesThatReactToEachUpstreamField(t *testing.T) {
+// The test changes each upstream field under every grant that uses it, and compares the triggered rules with the recorded ones. A
+// difference means that permissions have changed, which belongs in the changelog. The verdict "binding" comes from the state machine, and
+// must never change for a released field.
+func TestChangingEachUpstreamFieldTriggersTheExpectedRules(t *testing.T) {
 	s, reacts := statetest.New(t, ""), map[string]map[string]bool{}
 	s.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
 	for _, grant := range []raftfsm.Grant{
@@ -76,7 +77,7 @@ func TestRulesThatReactToEachUpstreamField(t *testing.T) {
 			d := manifest.UpstreamOf(&next, true)
 			if field.Name == "Name" || strings.Contains(d.Validate().Error(), "belongs to grant") ||
 				reflect.DeepEqual(manifest.UpstreamOf(old, true).Record(), d.Record()) {
-				continue // no document makes this change
+				continue // A resource document cannot express this change.
 			}
 			for rule, verdict := range upstreamVerdicts(s.Read(), old, &next) {
 				if reacts[field.Name] == nil {
