@@ -238,7 +238,7 @@ func TestGivingAccessWithAnApproverGroupCreatesADedicatedRole(t *testing.T) {
 func TestTeamChangesOnlyItsOwnAccessRulesAndSeesNoUserNames(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.put("/v1/teams/help", `{"owns":["desk*"],"urls":["https://desk.example"],"callers":["group/corp#*","user/corp#ann"]}`)
-	b.tokens["help"] = b.issued(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"help"}`).Text
+	b.tokens["help"] = b.mustIssue(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"help"}`).Text
 	b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"],"approverGroup":"leads"`), http.StatusOK, "Policy approval-desk-")
 	deny := document("/v1/policies/desk-no", `{"deny":[{"users":["corp#ann"],"tools":["desk/*"]}]}`)
 	for _, c := range []struct {

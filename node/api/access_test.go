@@ -330,7 +330,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 }
 
 func TestAuditFollowStopsWhenTheTokenIsRevoked(t *testing.T) {
-	followEnds(t, func(b *bench) {
+	checkFollowStops(t, func(b *bench) {
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeToken, Subject: "at-security"}})
 	})
 }
@@ -343,7 +343,7 @@ func TestAuditFollowStopsOnAPendingRevocationOrAStaleNode(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			followEnds(t, func(b *bench) {
+			checkFollowStops(t, func(b *bench) {
 				event(b)
 				if err := b.audit.Append(t.Context(), audit.Record{Kind: audit.KindUse, Agent: "Unheard"}); err != nil {
 					t.Fatal(err)
@@ -353,8 +353,9 @@ func TestAuditFollowStopsOnAPendingRevocationOrAStaleNode(t *testing.T) {
 	}
 }
 
-// followEnds streams the audit log and runs event. It checks that the stream then closes without delivering a record of the agent Unheard.
-func followEnds(t *testing.T, event func(*bench)) {
+// checkFollowStops streams the audit log and runs event. It checks that the stream then closes without delivering a record of the agent
+// Unheard.
+func checkFollowStops(t *testing.T, event func(*bench)) {
 	b := newBench(t)
 	server := httptest.NewServer(b.handler)
 	defer server.Close()

@@ -113,7 +113,7 @@ func TestGroupListsTheRulesThatUseAnyOfItsNames(t *testing.T) {
 }
 
 func TestTeamsSeeOnlyTheGroupsOfTheirCallersAndOnlyAuditorsSeeMembers(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	b.provision()
 	b.wants(b.do("fin", "GET", "/v1/groups", ""), http.StatusOK, `"items":[]`)
 	b.wants(b.put("/v1/teams/fin", strings.Replace(teamSpec("fin", ""), "corp#*", "dir#R*", 1)), http.StatusOK, "")

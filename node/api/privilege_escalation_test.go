@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// guarded returns a bench with a label and the role vault, which has agents, users and a group. If protected is true, the label and the
-// role are protected.
-func guarded(t *testing.T, protected bool) *bench {
+// newProtectedBench returns a bench with a label and the role vault, which has agents, users and a group. If protected is true, the label
+// and the role are protected.
+func newProtectedBench(t *testing.T, protected bool) *bench {
 	t.Helper()
 	b := newBench(t)
 	role := raftfsm.Role{Name: "vault", Agents: []string{"Named", "Absent"}, Users: []string{"corp#ann"}, Groups: []string{"staff#vault"}}
@@ -44,8 +44,8 @@ func guarded(t *testing.T, protected bool) *bench {
 
 type request struct{ method, path, body string }
 
-// putting returns a PUT request for the resource at path. labels is a JSON object, or empty for no labels.
-func putting(path, labels, spec string) request {
+// newPut returns a PUT request for the resource at path. labels is a JSON object, or empty for no labels.
+func newPut(path, labels, spec string) request {
 	body := document(path, spec)
 	if labels != "" {
 		body = strings.Replace(body, `"},"spec"`, `","labels":`+labels+`},"spec"`, 1)
@@ -53,7 +53,7 @@ func putting(path, labels, spec string) request {
 	return request{http.MethodPut, path, body}
 }
 
-func (b *bench) ask(role wire.Role, r request) answer {
+func (b *bench) send(role wire.Role, r request) answer {
 	b.t.Helper()
 	return b.do(role, r.method, r.path, r.body)
 }
@@ -61,39 +61,39 @@ func (b *bench) ask(role wire.Role, r request) answer {
 // Each admin role tries every way to gain the access that policies give to others.
 func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 	ways := map[string]request{
-		"new agent with the role":          putting("/v1/agents/Mine", "", `{"roles":["vault"]}`),
-		"role for an agent":                putting("/v1/agents/Free", "", `{"roles":["vault"]}`),
-		"agent that the role waits for":    putting("/v1/agents/Absent", "", `{}`),
-		"client of a member":               putting("/v1/agents/Member", "", `{"roles":["vault"],"clients":["mine"]}`),
-		"client of one that the role has":  putting("/v1/agents/Named", "", `{"clients":["mine"]}`),
-		"way out of a role that forbids":   putting("/v1/agents/Member", "", `{}`),
-		"dry run":                          putting("/v1/agents/Mine?dryRun=true", "", `{"roles":["vault"]}`),
+		"new agent with the role":          newPut("/v1/agents/Mine", "", `{"roles":["vault"]}`),
+		"role for an agent":                newPut("/v1/agents/Free", "", `{"roles":["vault"]}`),
+		"agent that the role waits for":    newPut("/v1/agents/Absent", "", `{}`),
+		"client of a member":               newPut("/v1/agents/Member", "", `{"roles":["vault"],"clients":["mine"]}`),
+		"client of one that the role has":  newPut("/v1/agents/Named", "", `{"clients":["mine"]}`),
+		"way out of a role that forbids":   newPut("/v1/agents/Member", "", `{}`),
+		"dry run":                          newPut("/v1/agents/Mine?dryRun=true", "", `{"roles":["vault"]}`),
 		"deletion of a member":             {"DELETE", "/v1/agents/Member", ""},
 		"deletion of one the role has":     {"DELETE", "/v1/agents/Named", ""},
 		"admission of a member":            {"POST", "/v1/agents/Member/admit", ""},
 		"token of a member":                {"POST", "/v1/tokens", `{"agent":"Member"}`},
-		"owner of a member":                putting("/v1/agents/Member", "", `{"roles":["vault"],"owner":"corp#bob"}`),
+		"owner of a member":                newPut("/v1/agents/Member", "", `{"roles":["vault"],"owner":"corp#bob"}`),
 		"rotation of a member's token":     {"POST", "/v1/tokens/gt-member/rotate", `{}`},
 		"rotation of a user's token":       {"POST", "/v1/tokens/gt-ann/rotate", `{"overlap":"0s"}`},
 		"token of one that the role has":   {"POST", "/v1/tokens", `{"agent":"Named"}`},
 		"token for a user with the role":   {"POST", "/v1/tokens", `{"agent":"Free","user":"corp#ann"}`},
 		"token for who can join the group": {"POST", "/v1/tokens", `{"agent":"Free","user":"staff#eve"}`},
 
-		"new agent with the label":        putting("/v1/agents/Mine", `{"team":"finance"}`, `{}`),
-		"label for an agent":              putting("/v1/agents/Free", `{"team":""}`, `{}`),
-		"agent without its label":         putting("/v1/agents/Labelled", "", `{}`),
-		"client of an agent with it":      putting("/v1/agents/Labelled", `{"team":"finance"}`, `{"clients":["mine"]}`),
+		"new agent with the label":        newPut("/v1/agents/Mine", `{"team":"finance"}`, `{}`),
+		"label for an agent":              newPut("/v1/agents/Free", `{"team":""}`, `{}`),
+		"agent without its label":         newPut("/v1/agents/Labelled", "", `{}`),
+		"client of an agent with it":      newPut("/v1/agents/Labelled", `{"team":"finance"}`, `{"clients":["mine"]}`),
 		"deletion of an agent with it":    {"DELETE", "/v1/agents/Labelled", ""},
 		"token of an agent with it":       {"POST", "/v1/tokens", `{"agent":"Labelled"}`},
-		"new upstream with the label":     putting("/v1/upstreams/mine", `{"team":"finance"}`, `{"url":"https://mine.example"}`),
-		"label for an upstream":           putting("/v1/upstreams/plain", `{"team":"hr"}`, `{"url":"https://plain.example"}`),
-		"another label for an upstream":   putting("/v1/upstreams/erp", `{"team":"hr"}`, `{"url":"https://erp.example"}`),
-		"upstream without its label":      putting("/v1/upstreams/erp", "", `{"url":"https://erp.example"}`),
-		"another server behind the label": putting("/v1/upstreams/erp", `{"team":"finance"}`, `{"url":"https://mine.example"}`),
+		"new upstream with the label":     newPut("/v1/upstreams/mine", `{"team":"finance"}`, `{"url":"https://mine.example"}`),
+		"label for an upstream":           newPut("/v1/upstreams/plain", `{"team":"hr"}`, `{"url":"https://plain.example"}`),
+		"another label for an upstream":   newPut("/v1/upstreams/erp", `{"team":"hr"}`, `{"url":"https://erp.example"}`),
+		"upstream without its label":      newPut("/v1/upstreams/erp", "", `{"url":"https://erp.example"}`),
+		"another server behind the label": newPut("/v1/upstreams/erp", `{"team":"finance"}`, `{"url":"https://mine.example"}`),
 		"deletion of an upstream with it": {"DELETE", "/v1/upstreams/erp", ""},
 	}
 	for _, protected := range []bool{false, true} {
-		b := guarded(t, protected)
+		b := newProtectedBench(t, protected)
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann"}})
 		b.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "gt-member", Agent: "Member", Hash: [32]byte{1}}})
 		b.apply(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "gt-ann", Agent: "Free", User: "corp#ann", Hash: [32]byte{2}}})
@@ -104,7 +104,7 @@ func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 			} {
 				b.restore(before)
 				may = may || (way == "dry run" && role == wire.RoleViewer)
-				got := b.ask(role, request)
+				got := b.send(role, request)
 				switch {
 				case may && got.StatusCode >= 300, !may && got.StatusCode != http.StatusForbidden:
 					t.Errorf("%s as %s, protected %v: response = %d %s, want allowed = %v", way, role, protected, got.StatusCode, got.body, may)
@@ -126,30 +126,30 @@ func (b *bench) restore(s *raftfsm.Snapshot) {
 }
 
 func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
-	b := guarded(t, true)
+	b := newProtectedBench(t, true)
 	before := b.store.State.Snapshot()
 	for what, request := range map[string]request{
-		"member as it is":           putting("/v1/agents/Member", "", `{"roles":["vault"]}`),
-		"agent with another role":   putting("/v1/agents/Mine", "", `{"roles":["support"]}`),
-		"agent with another label":  putting("/v1/agents/Free", `{"env":"test"}`, `{}`),
+		"member as it is":           newPut("/v1/agents/Member", "", `{"roles":["vault"]}`),
+		"agent with another role":   newPut("/v1/agents/Mine", "", `{"roles":["support"]}`),
+		"agent with another label":  newPut("/v1/agents/Free", `{"env":"test"}`, `{}`),
 		"token":                     {"POST", "/v1/tokens", `{"agent":"Free"}`},
 		"token for another user":    {"POST", "/v1/tokens", `{"agent":"Free","user":"corp#bob"}`},
-		"upstream, but for a label": putting("/v1/upstreams/erp", `{"team":"finance"}`, `{"url":"https://erp.example","timeout":"5s"}`),
-		"another server":            putting("/v1/upstreams/plain", "", `{"url":"https://new.example"}`),
+		"upstream, but for a label": newPut("/v1/upstreams/erp", `{"team":"finance"}`, `{"url":"https://erp.example","timeout":"5s"}`),
+		"another server":            newPut("/v1/upstreams/plain", "", `{"url":"https://new.example"}`),
 		"end of a member's access":  {"POST", "/v1/revocations", `{"kind":"agent","id":"Member"}`},
 		"end of a user's access":    {"POST", "/v1/revocations", `{"kind":"user","id":"corp#ann"}`},
 	} {
 		b.restore(before)
-		if got := b.ask(wire.RoleOperator, request); got.StatusCode >= 300 {
+		if got := b.send(wire.RoleOperator, request); got.StatusCode >= 300 {
 			t.Errorf("%s: got %d %s, want success for an operator", what, got.StatusCode, got.body)
 		}
 	}
 }
 
 func TestProtectionCanCoverAllLabelsAndUsers(t *testing.T) {
-	b := guarded(t, false)
+	b := newProtectedBench(t, false)
 	b.wants(b.put("/v1/clusters/default", `{"protectedLabels":["*"],"protectedUsers":true}`), http.StatusOK, `"protectedLabels":["*"]`)
-	b.wants(b.ask(wire.RoleOperator, putting("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
+	b.wants(b.send(wire.RoleOperator, newPut("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
 		"the label env of agent Free is protected: use a token of the role owner or security")
 	const forBob = `{"agent":"Free","user":"corp#bob"}`
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens", forBob), http.StatusForbidden, "acting for users is protected")
@@ -167,7 +167,7 @@ func TestProtectingAnAgentWarnsOfExistingAccess(t *testing.T) {
 		"/v1/roles/vault": `{"agents":["Free","Named"],"protected":true}`,
 		"/v1/agents/Free": `{"roles":["vault"]}`,
 	} {
-		b := guarded(t, true)
+		b := newProtectedBench(t, true)
 		b.put("/v1/agents/Free", `{"clients":["mine"]}`)
 		b.issue(`{"agent":"Free"}`)
 		b.wants(b.put(path, spec), http.StatusOK, warning)
@@ -182,9 +182,9 @@ func TestProtectedUpstreamKeepsItsQueryAndPin(t *testing.T) {
 	parameter := func(name string) string {
 		return `,"pin":true,"credential":{"grant":"static","query":[{"name":"` + name + `","value":"production"}]}`
 	}
-	b := guarded(t, true)
+	b := newProtectedBench(t, true)
 	put := func(role wire.Role, spec string) answer {
-		return b.ask(role, putting("/v1/upstreams/erp", `{"team":"finance"}`, "{"+spec+"}"))
+		return b.send(role, newPut("/v1/upstreams/erp", `{"team":"finance"}`, "{"+spec+"}"))
 	}
 	b.wants(put(wire.RoleOwner, sandbox+`,"pin":true`), http.StatusOK, "")
 	before := b.store.State.Snapshot()
@@ -207,7 +207,7 @@ func TestProtectedUpstreamKeepsItsQueryAndPin(t *testing.T) {
 }
 
 func TestRequestsRefusedForTheirRoleAreAudited(t *testing.T) {
-	b := guarded(t, true)
+	b := newProtectedBench(t, true)
 	b.do(wire.RoleViewer, "DELETE", "/v1/agents/Free", "")
 	b.do(wire.RoleOperator, "DELETE", "/v1/upstreams/erp", "")
 	b.do(wire.RoleOperator, "POST", wire.PathApply, `{"documents":[`+document("/v1/roles/mine", "{}")+`]}`)

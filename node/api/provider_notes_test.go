@@ -10,7 +10,7 @@ import (
 )
 
 func TestUserWithoutASCIMAccountDoesNotFailAStrictChange(t *testing.T) {
-	b := company(t)
+	b := newCompany(t)
 	spec := `{"issuer":"https://idp.example","clientID":"c","provisioning":{"token":"` + strings.Repeat("k7", 32) + `"}}`
 	body := changeBody(`"strict":true,`, document("/v1/identityproviders/scim", spec))
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK, "")
@@ -19,7 +19,7 @@ func TestUserWithoutASCIMAccountDoesNotFailAStrictChange(t *testing.T) {
 }
 
 func TestNoteAboutAnotherResourceDoesNotFailAStrictChange(t *testing.T) {
-	b := company(t)
+	b := newCompany(t)
 	change := func(more string) string {
 		spec := `{"issuer":"https://idp.example","clientID":"c","scopes":["openid","offline_access"],"claims":{"groups":"groups"}` + more + `}`
 		return changeBody(`"strict":true,`, document("/v1/identityproviders/scim", spec))

@@ -118,8 +118,8 @@ func (b *bench) complete(attempt string, outcome raftfsm.RefreshOutcome) {
 	b.apply(command)
 }
 
-// leader simulates the leader in the background. Once a refresh is requested, it completes that refresh with the given outcome.
-func (b *bench) leader(outcome raftfsm.RefreshOutcome) (ended <-chan struct{}) {
+// actAsLeader simulates the leader in the background. Once a refresh is requested, it completes that refresh with the given outcome.
+func (b *bench) actAsLeader(outcome raftfsm.RefreshOutcome) (ended <-chan struct{}) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -162,7 +162,7 @@ func TestRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
 		t.Run(string(outcome), func(t *testing.T) {
 			b := newBench(t)
 			b.connect("rt-canary")
-			ended := b.leader(outcome)
+			ended := b.actAsLeader(outcome)
 			got := b.do(wire.RoleOperator, "POST", refreshPath(alices), "")
 			<-ended
 			for _, text := range want {
@@ -289,12 +289,12 @@ func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 func TestRefreshHandlesConcurrentChanges(t *testing.T) {
 	b := newBench(t)
 	b.cluster.catchUp = func() { b.connect("rt") }
-	ended := b.leader(raftfsm.RefreshRenewed)
+	ended := b.actAsLeader(raftfsm.RefreshRenewed)
 	b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusOK, `"generation":2`)
 	<-ended
 
 	b.store.before = func() { b.complete(b.begin(), raftfsm.RefreshRenewed) }
-	ended = b.leader(raftfsm.RefreshRenewed)
+	ended = b.actAsLeader(raftfsm.RefreshRenewed)
 	b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusOK, `"generation":4`)
 	<-ended
 

@@ -314,7 +314,7 @@ func TestClientSecretIsSealedAndKept(t *testing.T) {
 	for name, change := range map[string][]string{
 		"server":     {"u.example", "evil.example"},
 		"port":       {"u.example", "u.example:8443"},
-		"authority":  {`"url"`, `"caCert":` + authority(t) + `,"url"`},
+		"authority":  {`"url"`, `"caCert":` + newCACert(t) + `,"url"`},
 		"issuer":     {"login.example", "evil.example"},
 		"token URL":  {`"issuer":"https://login.example"`, `"tokenURL":"https://evil.example"`},
 		"discovered": {`"issuer":"https://login.example",`, ""},

@@ -127,7 +127,7 @@ func TestSecretRefTracksChangesInVault(t *testing.T) {
 			last = got
 		}
 		b.wants(b.do(wire.RoleOwner, "GET", "/v1/audit", ""), 200, `"withdraw"`)
-		b.shown("canary")
+		b.wantsHidden("canary")
 	}
 }
 
@@ -164,7 +164,7 @@ func TestOnlyOwnersChangeASecretRefDestination(t *testing.T) {
 		{"/mcp", "/mcp?to=other", 403},
 		{"login.example", "other.example", 403},
 		{`{"url"`, `{"insecure":true,"url"`, 403},
-		{`{"url"`, `{"caCert":` + authority(t) + `,"url"`, 403},
+		{`{"url"`, `{"caCert":` + newCACert(t) + `,"url"`, 403},
 		{clientRef, staticRef, 403},
 		{crmRef, `{"set":true}`, 422},
 		{`{"url"`, `{"timeout":"5s","url"`, 200},

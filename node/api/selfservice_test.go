@@ -25,7 +25,7 @@ func TestSettingSelfServiceRequiresTheSecurityRole(t *testing.T) {
 		{wire.RoleSecurity, "Scripts", `{"selfService":"1ns"}`, http.StatusUnprocessableEntity, "selfService"},
 		{wire.RoleOwner, "interactive", `{"selfService":"30d"}`, http.StatusUnprocessableEntity, "needs no permit"},
 	} {
-		got := b.ask(c.role, putting("/v1/agents/"+c.agent, "", c.spec))
+		got := b.send(c.role, newPut("/v1/agents/"+c.agent, "", c.spec))
 		if got.StatusCode != c.status || !strings.Contains(got.body, c.says) {
 			t.Errorf("%s writes %s to %s: got %d %s, want %d and %q", c.role, c.spec, c.agent, got.StatusCode, got.body, c.status, c.says)
 		}

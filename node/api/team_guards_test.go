@@ -21,42 +21,42 @@ func (b *bench) wantsWarning(says string, want bool) {
 }
 
 func TestTeamCannotProbeDataOfAReadOnlyUpstreamWithRedactionsOrApprovals(t *testing.T) {
-	b := company(t, "fin")
-	guess := putting("/v1/redactions/fin-guess", "", `{"upstreams":["fin-bank"],"action":"refuse","fields":["$[?search(@, '^40')]"]}`)
+	b := newCompany(t, "fin")
+	guess := newPut("/v1/redactions/fin-guess", "", `{"upstreams":["fin-bank"],"action":"refuse","fields":["$[?search(@, '^40')]"]}`)
 	asking := func(by, tool string) request {
-		return putting("/v1/policies/fin-ask", "", fmt.Sprintf(`{"allow":[{"groups":["corp#all"],"tools":[%q],"approval":{"by":%q}}]}`, tool, by))
+		return newPut("/v1/policies/fin-ask", "", fmt.Sprintf(`{"allow":[{"groups":["corp#all"],"tools":[%q],"approval":{"by":%q}}]}`, tool, by))
 	}
-	b.wants(b.ask("fin", guess), http.StatusCreated, "")
-	b.wants(b.ask("fin", asking("fin-a", "fin-bank/*")), http.StatusCreated, "")
+	b.wants(b.send("fin", guess), http.StatusCreated, "")
+	b.wants(b.send("fin", asking("fin-a", "fin-bank/*")), http.StatusCreated, "")
 	got := b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", document("/v1/upstreams/fin-bank", bank)))
 	b.wants(got, http.StatusOK, "could guess its data")
 	b.wants(got, http.StatusOK, "would read the arguments")
 
 	// The team can still apply its stored redaction unchanged, so its pipeline keeps working.
-	b.wants(b.ask("fin", guess), http.StatusOK, "unchanged")
+	b.wants(b.send("fin", guess), http.StatusOK, "unchanged")
 	guess.body = strings.Replace(guess.body, "^40", "^41", 1)
-	b.wants(b.ask("fin", guess), http.StatusForbidden, "could guess its data")
-	b.wants(b.ask("fin", asking("fin-b", "fin-bank/pay")), http.StatusForbidden, "would read the arguments")
-	b.wants(b.ask("fin", asking("fin-a", "fin-*/pay")), http.StatusForbidden, "would read the arguments")
+	b.wants(b.send("fin", guess), http.StatusForbidden, "could guess its data")
+	b.wants(b.send("fin", asking("fin-b", "fin-bank/pay")), http.StatusForbidden, "would read the arguments")
+	b.wants(b.send("fin", asking("fin-a", "fin-*/pay")), http.StatusForbidden, "would read the arguments")
 
 	b.put("/v1/roles/fin-leads", `{"protected":true,"groups":["corp#leads"]}`)
 	for _, r := range []request{asking("fin-a", "fin-a/*"), asking("user", "fin-bank/*"), asking("fin-leads", "fin-bank/*")} {
-		b.wants(b.ask("fin", r), http.StatusOK, "")
+		b.wants(b.send("fin", r), http.StatusOK, "")
 	}
 }
 
 func TestSecondUpstreamForTheSameServerIsRefusedIfItBypassesAGuard(t *testing.T) {
 	forbid := func(scope string) request {
-		return putting("/v1/policies/central", "", fmt.Sprintf(`{"cedar":%q}`, "forbid (principal, action, "+scope+";"))
+		return newPut("/v1/policies/central", "", fmt.Sprintf(`{"cedar":%q}`, "forbid (principal, action, "+scope+";"))
 	}
 	redaction := func(selection string) request {
-		return putting("/v1/redactions/central", "", `{`+selection+`"classes":["card"]}`)
+		return newPut("/v1/redactions/central", "", `{`+selection+`"classes":["card"]}`)
 	}
 	for name, c := range map[string]struct {
 		guard request
 		lost  string
 	}{
-		"no guard":               {guard: putting("/v1/agents/other", "", `{}`)},
+		"no guard":               {guard: newPut("/v1/agents/other", "", `{}`)},
 		"forbid of a tool":       {forbid(`resource == Tool::"fin-a/purge")`), "policy/central"},
 		"forbid in a condition":  {forbid(`resource) when { context.destructive || resource.upstream == "fin-a" }`), "policy/central"},
 		"forbid everywhere":      {guard: forbid(`resource) when { context.destructive }`)},
@@ -68,30 +68,30 @@ func TestSecondUpstreamForTheSameServerIsRefusedIfItBypassesAGuard(t *testing.T)
 		"redaction of a tool":    {redaction(`"tools":["fin-a/get"],`), "redaction/central"},
 		"redaction of any tool":  {guard: redaction(`"tools":["get"],`)},
 		"redaction of a pattern": {guard: redaction(`"tools":["fin-*/get"],`)},
-		"check":                  {putting("/v1/checks/central", "", `{"url":"https://scan.example","upstreams":["fin-a"]}`), "check/central"},
-		"central pin":            {putting("/v1/upstreams/main", "", `{"url":"https://a.fin.example","pin":true}`), "its pin"},
+		"check":                  {newPut("/v1/checks/central", "", `{"url":"https://scan.example","upstreams":["fin-a"]}`), "check/central"},
+		"central pin":            {newPut("/v1/upstreams/main", "", `{"url":"https://a.fin.example","pin":true}`), "its pin"},
 		"stop":                   {request{"POST", wire.PathRevocations, `{"kind":"upstream","id":"fin-a"}`}, "its emergency stop"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := company(t, "fin")
-			if got := b.ask(wire.RoleOwner, c.guard); got.StatusCode >= 300 {
+			b := newCompany(t, "fin")
+			if got := b.send(wire.RoleOwner, c.guard); got.StatusCode >= 300 {
 				t.Fatalf("the guard got %d %s, want success", got.StatusCode, got.body)
 			}
-			second := putting("/v1/upstreams/fin-copy", "", `{"url":"https://A.fin.example:443/?x=1"}`)
+			second := newPut("/v1/upstreams/fin-copy", "", `{"url":"https://A.fin.example:443/?x=1"}`)
 			if c.lost == "" {
-				b.wants(b.ask("fin", second), http.StatusCreated, "")
+				b.wants(b.send("fin", second), http.StatusCreated, "")
 				b.wantsWarning("the server of", false)
 				return
 			}
-			b.wants(b.ask("fin", second), http.StatusForbidden, c.lost)
-			b.wants(b.ask(wire.RoleOwner, second), http.StatusCreated, c.lost)
+			b.wants(b.send("fin", second), http.StatusForbidden, c.lost)
+			b.wants(b.send(wire.RoleOwner, second), http.StatusCreated, c.lost)
 			b.wantsWarning(c.lost, true)
 		})
 	}
 }
 
 func TestTeamCannotEscapeAForbidPolicyByRenamingAnUpstream(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	b.put("/v1/policies/central", `{"cedar":"forbid (principal, action, resource == Tool::\"fin-a/purge\");"}`)
 	renamed := document("/v1/upstreams/fin-new", `{"url":"https://a.fin.example"}`)
 	wantRefusal := func(members string) {
@@ -99,7 +99,7 @@ func TestTeamCannotEscapeAForbidPolicyByRenamingAnUpstream(t *testing.T) {
 		b.wants(b.do("fin", http.MethodPost, wire.PathChanges, changeBody(members, renamed)), http.StatusForbidden, "policy/central")
 	}
 	wantRefusal(`"delete":[{"kind":"Upstream","name":"fin-a"}],`)
-	b.wants(b.ask("fin", putting("/v1/upstreams/fin-a", "", `{"url":"https://away.fin.example"}`)), http.StatusOK, "")
+	b.wants(b.send("fin", newPut("/v1/upstreams/fin-a", "", `{"url":"https://away.fin.example"}`)), http.StatusOK, "")
 	wantRefusal("")
 	b.wants(b.do("fin", http.MethodDelete, "/v1/upstreams/fin-a", ""), http.StatusNoContent, "")
 	wantRefusal("")
@@ -107,8 +107,8 @@ func TestTeamCannotEscapeAForbidPolicyByRenamingAnUpstream(t *testing.T) {
 }
 
 func TestRedactionOrRevocationWarnsOfAnUncoveredUpstreamForTheSameServer(t *testing.T) {
-	b := company(t, "fin")
-	b.wants(b.ask("fin", putting("/v1/upstreams/fin-copy", "", `{"url":"https://a.fin.example"}`)), http.StatusCreated, "")
+	b := newCompany(t, "fin")
+	b.wants(b.send("fin", newPut("/v1/upstreams/fin-copy", "", `{"url":"https://a.fin.example"}`)), http.StatusCreated, "")
 	guard := document("/v1/redactions/central", `{"upstreams":["fin-a"],"classes":["card"]}`)
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, guard)), 422, "upstream/fin-copy")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"upstream","id":"fin-a"}`), 201,
@@ -121,7 +121,7 @@ func TestRedactionOrRevocationWarnsOfAnUncoveredUpstreamForTheSameServer(t *test
 }
 
 func TestTeamCannotUseAnOAuthClientThatItDoesNotOwn(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	const issuer = "https://login.fin.example"
 	b.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gw.example"}})
 	b.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{Issuer: issuer, ClientID: "registered"}})
@@ -130,7 +130,7 @@ func TestTeamCannotUseAnOAuthClientThatItDoesNotOwn(t *testing.T) {
 	}
 	b.wants(b.put("/v1/upstreams/mail", spec("https://mail.example", "public")), http.StatusCreated, "")
 	for client, status := range map[string]int{"public": 403, "registered": 403, "https://gw.example/oauth/client/00": 403, "own": 201} {
-		b.wants(b.ask("fin", putting("/v1/upstreams/fin-x", "", spec("https://x.fin.example", client))), status, "")
+		b.wants(b.send("fin", newPut("/v1/upstreams/fin-x", "", spec("https://x.fin.example", client))), status, "")
 	}
 }
 
@@ -142,47 +142,47 @@ func TestTeamCannotReapplyARevokedSecret(t *testing.T) {
 			`{"name":"X","value":"KEY"}]}}`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := company(t, "fin")
+			b := newCompany(t, "fin")
 			with := func(name, key string) request {
-				return putting("/v1/upstreams/"+name, "", strings.Replace(c.spec, "KEY", key, 1))
+				return newPut("/v1/upstreams/"+name, "", strings.Replace(c.spec, "KEY", key, 1))
 			}
 			revoke := request{"POST", wire.PathRevocations, `{"kind":"credential","id":"fin-x:` + c.subject + `"}`}
 			const refusal = "the secret that was revoked"
-			b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusCreated, "")
+			b.wants(b.send("fin", with("fin-x", "leaked")), http.StatusCreated, "")
 			for range 2 {
-				b.wants(b.ask(wire.RoleOwner, revoke), http.StatusCreated, "")
-				b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
+				b.wants(b.send(wire.RoleOwner, revoke), http.StatusCreated, "")
+				b.wants(b.send("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
 			}
-			b.wants(b.ask("fin", with("fin-y", "leaked")), http.StatusForbidden, refusal)
-			b.wants(b.ask("fin", with("fin-x", "fresh")), http.StatusOK, "changed")
-			b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
+			b.wants(b.send("fin", with("fin-y", "leaked")), http.StatusForbidden, refusal)
+			b.wants(b.send("fin", with("fin-x", "fresh")), http.StatusOK, "changed")
+			b.wants(b.send("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
 			b.wants(b.do("fin", http.MethodDelete, "/v1/upstreams/fin-x", ""), http.StatusNoContent, "")
-			b.wants(b.ask("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
+			b.wants(b.send("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
 
-			b.wants(b.ask(wire.RoleOwner, with("fin-x", "leaked")), http.StatusCreated, "")
+			b.wants(b.send(wire.RoleOwner, with("fin-x", "leaked")), http.StatusCreated, "")
 			edit := with("fin-x", "leaked")
 			edit.body = strings.Replace(edit.body, `{"url"`, `{"pin":true,"url"`, 1)
-			b.wants(b.ask("fin", edit), http.StatusOK, "changed")
+			b.wants(b.send("fin", edit), http.StatusOK, "changed")
 		})
 	}
 }
 
 func TestTeamDoesNotRenewARevokedTokenWithTheSameClientSecret(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	with := func(secret string) request {
-		return putting("/v1/upstreams/fin-a", "", `{"url":"https://a.fin.example","credential":{"grant":"client_credentials",`+
+		return newPut("/v1/upstreams/fin-a", "", `{"url":"https://a.fin.example","credential":{"grant":"client_credentials",`+
 			`"issuer":"https://login.fin.example","clientID":"c","clientSecret":`+secret+`}}`)
 	}
-	b.wants(b.ask("fin", with(`"leaked"`)), http.StatusOK, "")
+	b.wants(b.send("fin", with(`"leaked"`)), http.StatusOK, "")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"credential","id":"fin-a:gateway"}`), http.StatusCreated, "")
 	for _, secret := range []string{`"leaked"`, `{"set":true}`} {
-		b.wants(b.ask("fin", with(secret)), http.StatusForbidden, "the secret that was revoked")
+		b.wants(b.send("fin", with(secret)), http.StatusForbidden, "the secret that was revoked")
 	}
-	b.wants(b.ask("fin", with(`"fresh"`)), http.StatusOK, "changed")
+	b.wants(b.send("fin", with(`"fresh"`)), http.StatusOK, "changed")
 }
 
 func TestReplacingARevokedSecretNeedsAnOperatorIfTheOldValueIsUnknown(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "earlier", Kind: raftfsm.RevokeCredential, Subject: "fin-a:gateway"}})
 	files := changeBody("", teamFiles("fin")[0])
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, files), http.StatusForbidden, "have an operator apply")
@@ -192,21 +192,21 @@ func TestReplacingARevokedSecretNeedsAnOperatorIfTheOldValueIsUnknown(t *testing
 }
 
 func TestTeamGetsNoTokenForABlockedAgent(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	issue := request{"POST", "/v1/tokens", `{"agent":"fin-a"}`}
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"agent","id":"fin-a"}`), http.StatusCreated, "")
 	b.change("fin", wire.PathChanges, changeBody("", teamFiles("fin")...))
-	b.wants(b.ask("fin", issue), http.StatusForbidden, "sallyport admit agent fin-a")
+	b.wants(b.send("fin", issue), http.StatusForbidden, "sallyport admit agent fin-a")
 	b.wants(b.do("fin", http.MethodDelete, "/v1/agents/fin-a", ""), http.StatusForbidden, "stays suspended")
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, `{"prune":true,"yes":true}`), http.StatusOK, "is not pruned")
 	b.wants(b.do(wire.RoleOperator, http.MethodPost, "/v1/admissions", `{"kind":"agent","id":"fin-a"}`), http.StatusOK, "")
-	b.wants(b.ask("fin", issue), http.StatusCreated, "")
+	b.wants(b.send("fin", issue), http.StatusCreated, "")
 }
 
 func TestNarrowingATeamWarnsOfOutOfScopeResourcesAndTheTeamCanFixThem(t *testing.T) {
-	b := company(t, "fin")
-	wide := putting("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#EU: staff"],"tools":["fin-a/*"]}]}`)
-	b.wants(b.ask("fin", wide), http.StatusOK, "")
+	b := newCompany(t, "fin")
+	wide := newPut("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#EU: staff"],"tools":["fin-a/*"]}]}`)
+	b.wants(b.send("fin", wide), http.StatusOK, "")
 	narrow := strings.Replace(teamSpec("fin", ""), `"agent/shared-*","group/corp#*"`, `"group/corp#finance"`, 1)
 	const says = "corrects or deletes them: role/fin-a, policy/fin-a"
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, document("/v1/teams/fin", narrow))), 422,
@@ -216,17 +216,17 @@ func TestNarrowingATeamWarnsOfOutOfScopeResourcesAndTheTeamCanFixThem(t *testing
 	b.wantsWarning("corp#EU: staff", true)
 
 	wide.body = strings.Replace(wide.body, "fin-a/*", "fin-*/*", 1)
-	b.wants(b.ask("fin", wide), http.StatusForbidden, "spec.callers")
-	b.wants(b.ask("fin", putting("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#finance"],"tools":["fin-a/*"]}]}`)), 200, "")
+	b.wants(b.send("fin", wide), http.StatusForbidden, "spec.callers")
+	b.wants(b.send("fin", newPut("/v1/policies/fin-a", "", `{"allow":[{"groups":["corp#finance"],"tools":["fin-a/*"]}]}`)), 200, "")
 	b.wants(b.do("fin", http.MethodDelete, "/v1/roles/fin-a", ""), http.StatusNoContent, "")
 	b.wantsWarning("but still has effect", false)
 }
 
 func TestMovingAnAgentBetweenTeamsWarnsOfItsTokens(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	b.put("/v1/teams/fin", teamSpec("fin", `,"agent/reporter"`))
-	b.wants(b.ask("fin", putting("/v1/agents/reporter", "", `{}`)), http.StatusCreated, "")
-	token := b.issued("fin", "/v1/tokens", `{"agent":"reporter"}`)
+	b.wants(b.send("fin", newPut("/v1/agents/reporter", "", `{}`)), http.StatusCreated, "")
+	token := b.mustIssue("fin", "/v1/tokens", `{"agent":"reporter"}`)
 	move := changeBody(`"strict":true,`,
 		document("/v1/teams/fin", teamSpec("fin", "")), document("/v1/teams/hr", teamSpec("hr", `,"agent/reporter"`)))
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, move), 422, "agent/reporter (1 active token)")

@@ -30,7 +30,7 @@ func largePolicy(team string) string {
 }
 
 func TestNewPatternsAndRedactionsHaveALimitedSize(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	b.wants(b.put("/v1/redactions/ids", costlyRedaction("fin-a", 1, 11)), http.StatusUnprocessableEntity, "lower the counts")
 	b.wants(b.put("/v1/redactions/ids", costlyRedaction("fin-a", 26, 10)), http.StatusUnprocessableEntity, "split it")
 
@@ -54,7 +54,7 @@ func TestTeamCannotExceedItsTotalSizeLimit(t *testing.T) {
 		{"policies", largePolicy, 40},
 	} {
 		t.Run(c.collection, func(t *testing.T) {
-			b := company(t, "fin", "hr")
+			b := newCompany(t, "fin", "hr")
 			path := func(team string, i int) string { return fmt.Sprintf("/v1/%s/%s-n%d", c.collection, team, i) }
 			var documents []string
 			for i := range c.tooMany {

@@ -10,11 +10,11 @@ import (
 )
 
 func TestExactNameWinsOverAnotherTeamsPrefix(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	const spec = `{"url":"https://b.fin.example"}`
-	wide := putting("/v1/policies/fin-all", "", `{"allow":[{"agents":["fin-a"],"tools":["fin-*/get"]}]}`)
-	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", spec)), http.StatusCreated, "")
-	b.wants(b.ask("fin", wide), http.StatusCreated, "")
+	wide := newPut("/v1/policies/fin-all", "", `{"allow":[{"agents":["fin-a"],"tools":["fin-*/get"]}]}`)
+	b.wants(b.send("fin", newPut("/v1/upstreams/fin-b", "", spec)), http.StatusCreated, "")
+	b.wants(b.send("fin", wide), http.StatusCreated, "")
 	heir := strings.Replace(teamSpec("hr", `,"upstream/fin-b"`), `"urls":[`, `"urls":["https://b.fin.example",`, 1)
 	b.wants(b.put("/v1/teams/hr", heir), http.StatusUnprocessableEntity, "team fin still name: change or delete policy/fin-all")
 	b.do("fin", http.MethodDelete, wide.path, "")
@@ -22,22 +22,22 @@ func TestExactNameWinsOverAnotherTeamsPrefix(t *testing.T) {
 	b.wants(b.put("/v1/teams/fin", teamSpec("fin", `,"books"`)), http.StatusOK, "changed")
 
 	b.change("fin", wire.PathChanges, changeBody(`"prune":true,"yes":true,`, teamFiles("fin")...))
-	b.wants(b.ask("hr", putting("/v1/upstreams/fin-b", "", `{"url":"https://b.fin.example","pin":true}`)), http.StatusOK, "changed")
-	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", spec)), http.StatusForbidden, "does not own")
-	b.wants(b.ask("fin", wide), http.StatusForbidden, "spec.owns")
-	b.wants(b.ask("fin", putting("/v1/agents/fin-b", "", `{}`)), http.StatusCreated, "")
+	b.wants(b.send("hr", newPut("/v1/upstreams/fin-b", "", `{"url":"https://b.fin.example","pin":true}`)), http.StatusOK, "changed")
+	b.wants(b.send("fin", newPut("/v1/upstreams/fin-b", "", spec)), http.StatusForbidden, "does not own")
+	b.wants(b.send("fin", wide), http.StatusForbidden, "spec.owns")
+	b.wants(b.send("fin", newPut("/v1/agents/fin-b", "", `{}`)), http.StatusCreated, "")
 	b.wants(b.put("/v1/teams/third", `{"owns":["fin-b"]}`), http.StatusUnprocessableEntity, "overlaps the names of team hr")
 
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, `{"delete":[{"kind":"Team","name":"hr"}]}`), http.StatusOK,
 		"team fin takes over")
-	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", spec)), http.StatusOK, "changed")
+	b.wants(b.send("fin", newPut("/v1/upstreams/fin-b", "", spec)), http.StatusOK, "changed")
 }
 
 func TestPruneWarnsOfResourcesThatTheNextPruneWillDelete(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	body := changeBody(`"prune":true,"strict":true,`,
 		document("/v1/teams/fin", strings.Replace(teamSpec("fin", ""), `"fin-*"`, `"fin-a"`, 1)), document("/v1/upstreams/u", plainUpstream))
-	b.wants(b.ask("fin", putting("/v1/upstreams/fin-b", "", strings.Replace(keyedUpstream, "u.", "b.fin.", 1))), http.StatusCreated, "")
+	b.wants(b.send("fin", newPut("/v1/upstreams/fin-b", "", strings.Replace(keyedUpstream, "u.", "b.fin.", 1))), http.StatusCreated, "")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK,
 		"the next prune deletes it and destroys 1 stored secret")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges+"?dryRun=true", body), http.StatusOK, "pruning it needs --yes")
@@ -46,7 +46,7 @@ func TestPruneWarnsOfResourcesThatTheNextPruneWillDelete(t *testing.T) {
 }
 
 func TestPreviewForATeamMatchesTheAppliedChange(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	b.put("/v1/upstreams/fin-stdio", `{"url":"https://host.example","credential":{"grant":"assertion"}}`)
 	for name, file := range map[string]string{
 		"an agent":      document("/v1/agents/fin-b", `{}`),
@@ -65,7 +65,7 @@ func TestPreviewForATeamMatchesTheAppliedChange(t *testing.T) {
 }
 
 func TestAnotherTeamsChangeDoesNotFailAnUnchangedPipeline(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	listTool := func(schema string) {
 		b.apply(&raftfsm.PutTools{Upstream: "hr-a", Tools: []raftfsm.Tool{{Name: "get", Digest: []byte(schema), InputSchema: []byte(schema)}}})
 	}
@@ -75,7 +75,7 @@ func TestAnotherTeamsChangeDoesNotFailAnUnchangedPipeline(t *testing.T) {
 	finance := changeBody(`"strict":true,"prune":true,`,
 		append(teamFiles("fin"), document("/v1/toolsets/fin-b", `{"include":[{"upstream":"hr-b"}]}`))...)
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, finance), http.StatusUnprocessableEntity, "hr-b matches no upstream")
-	b.ask("hr", putting("/v1/upstreams/hr-b", "", `{"url":"https://b.hr.example"}`))
+	b.send("hr", newPut("/v1/upstreams/hr-b", "", `{"url":"https://b.hr.example"}`))
 	b.change("fin", wire.PathChanges, finance)
 	b.change(wire.RoleOwner, wire.PathChanges, central)
 
@@ -87,7 +87,7 @@ func TestAnotherTeamsChangeDoesNotFailAnUnchangedPipeline(t *testing.T) {
 }
 
 func TestTeamCanApplyDocumentedOAuthUpstreamsInStrictMode(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	upstream := func(spec, credential string) string {
 		return changeBody(`"strict":true,`, document("/v1/upstreams/fin-b", `{"url":"https://b.fin.example",`+spec+
 			`"credential":{"grant":"authorization_code","clientID":"c","clientSecret":"s",`+credential+`}}`))
@@ -106,7 +106,7 @@ func TestTeamCanApplyDocumentedOAuthUpstreamsInStrictMode(t *testing.T) {
 }
 
 func TestSkippedPreviewIsReported(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	const path, want = "/v1/policies/fin-b", "recorded calls were not examined"
 	policy := document(path, `{"allow":[{"agents":["fin-a"],"tools":["fin-a/get"]}]}`)
 	for _, role := range []wire.Role{"fin", wire.RoleViewer} {

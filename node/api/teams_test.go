@@ -44,8 +44,8 @@ func teamFiles(team string) []string {
 	return files
 }
 
-// company returns a gateway in which each team has applied its teamFiles. b.tokens holds each team's token under the team's name.
-func company(t *testing.T, teams ...string) *bench {
+// newCompany returns a gateway in which each team has applied its teamFiles. b.tokens holds each team's token under the team's name.
+func newCompany(t *testing.T, teams ...string) *bench {
 	t.Helper()
 	b := newBench(t)
 	b.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
@@ -53,13 +53,13 @@ func company(t *testing.T, teams ...string) *bench {
 	b.put("/v1/agents/shared-bot", `{}`)
 	for _, team := range teams {
 		b.wants(b.put("/v1/teams/"+team, teamSpec(team, "")), http.StatusCreated, "")
-		b.tokens[wire.Role(team)] = b.issued(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"`+team+`"}`).Text
+		b.tokens[wire.Role(team)] = b.mustIssue(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"`+team+`"}`).Text
 		b.change(wire.Role(team), wire.PathChanges, changeBody("", teamFiles(team)...))
 	}
 	return b
 }
 
-func (b *bench) issued(role wire.Role, path, body string) (token wire.IssuedToken) {
+func (b *bench) mustIssue(role wire.Role, path, body string) (token wire.IssuedToken) {
 	b.t.Helper()
 	got := b.do(role, http.MethodPost, path, body)
 	if err := json.Unmarshal([]byte(got.body), &token); err != nil || got.StatusCode != http.StatusCreated {
@@ -78,8 +78,8 @@ func (b *bench) storedNames() (names []string) {
 }
 
 func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
-	b := company(t, "fin", "hr")
-	token := b.issued("hr", "/v1/tokens", `{"agent":"hr-a"}`).ID
+	b := newCompany(t, "fin", "hr")
+	token := b.mustIssue("hr", "/v1/tokens", `{"agent":"hr-a"}`).ID
 	revision := b.change("hr", wire.PathChanges, changeBody("", document("/v1/agents/hr-b", `{}`))).Revision
 	reads := strings.Fields(`access access/matrix agents approvals checks clusters credentials health identityproviders overview policies
 		policy/schema redactions revisions revocations roles self teams tokens tools toolsets upstreams usage warnings login groups
@@ -138,15 +138,15 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 }
 
 func TestTeamDoesRoutineOperationsWithoutAnAdministrator(t *testing.T) {
-	b := company(t, "fin", "hr")
-	b.issued("hr", "/v1/tokens", `{"agent":"hr-a","name":"ci"}`)
+	b := newCompany(t, "fin", "hr")
+	b.mustIssue("hr", "/v1/tokens", `{"agent":"hr-a","name":"ci"}`)
 	for _, step := range []request{
-		putting("/v1/upstreams/fin-a", `{"team":"fin"}`,
+		newPut("/v1/upstreams/fin-a", `{"team":"fin"}`,
 			`{"url":"https://a.fin.example","plainHeaders":{"X-Mode":"read"},"credential":{"grant":"static","header":{"name":"X","value":"new"}}}`),
-		putting("/v1/upstreams/fin-b", "", `{"url":"https://b.fin.example","credential":{"grant":"client_credentials",`+
+		newPut("/v1/upstreams/fin-b", "", `{"url":"https://b.fin.example","credential":{"grant":"client_credentials",`+
 			`"issuer":"https://login.fin.example","clientID":"c","clientSecret":"s"}}`),
-		putting("/v1/policies/fin-b", "", `{"allow":[{"groups":["corp#all"],"tools":["fin-*/get"],"approval":{"by":"fin-a"}}]}`),
-		putting("/v1/agents/fin-b", `{"team":"fin"}`, `{"limits":{"perMinute":5}}`),
+		newPut("/v1/policies/fin-b", "", `{"allow":[{"groups":["corp#all"],"tools":["fin-*/get"],"approval":{"by":"fin-a"}}]}`),
+		newPut("/v1/agents/fin-b", `{"team":"fin"}`, `{"limits":{"perMinute":5}}`),
 		{"POST", "/v1/tokens", `{"agent":"fin-b","name":"ci"}`},
 		{"POST", "/v1/tokens/ci/rotate", `{}`},
 		{"POST", wire.PathRevocations, `{"kind":"agent","id":"fin-b"}`},
@@ -154,7 +154,7 @@ func TestTeamDoesRoutineOperationsWithoutAnAdministrator(t *testing.T) {
 		{"POST", wire.PathRevocations, `{"kind":"upstream","id":"fin-b"}`},
 		{"DELETE", "/v1/toolsets/fin-a", ""},
 	} {
-		if got := b.ask("fin", step); got.StatusCode >= 300 {
+		if got := b.send("fin", step); got.StatusCode >= 300 {
 			t.Errorf("%s %s: got %d %s, want success", step.method, step.path, got.StatusCode, got.body)
 		}
 	}
@@ -165,17 +165,17 @@ func TestTeamDoesRoutineOperationsWithoutAnAdministrator(t *testing.T) {
 }
 
 func TestTeamCannotEscapeItsScopeThroughResourcesThatItOwns(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	b.put("/v1/roles/fin-vault", `{"protected":true,"agents":["fin-trusted"]}`)
 	b.put("/v1/agents/fin-trusted", `{}`)
 	b.put("/v1/agents/fin-client", `{"clients":["c"]}`)
-	forUser := b.issued(wire.RoleOwner, "/v1/tokens", `{"agent":"fin-a","user":"corp#ann"}`).ID
+	forUser := b.mustIssue(wire.RoleOwner, "/v1/tokens", `{"agent":"fin-a","user":"corp#ann"}`).ID
 	upstream := func(rest string) request {
-		return putting("/v1/upstreams/fin-x", "", `{"url":"https://x.fin.example",`+rest+`}`)
+		return newPut("/v1/upstreams/fin-x", "", `{"url":"https://x.fin.example",`+rest+`}`)
 	}
-	rule := func(rule string) request { return putting("/v1/policies/fin-x", "", `{"allow":[{`+rule+`}]}`) }
+	rule := func(rule string) request { return newPut("/v1/policies/fin-x", "", `{"allow":[{`+rule+`}]}`) }
 	for want, r := range map[string]request{
-		"spec.url":                     putting("/v1/upstreams/fin-x", "", `{"url":"https://a.hr.example"}`),
+		"spec.url":                     newPut("/v1/upstreams/fin-x", "", `{"url":"https://a.hr.example"}`),
 		"spec.credential.issuer":       upstream(`"credential":{"grant":"authorization_code","issuer":"https://x.fin.example"}`),
 		"spec.credential.resource":     upstream(`"credential":{"grant":"authorization_code","resource":"https://a.hr.example"}`),
 		"issuer is missing":            upstream(`"credential":{"grant":"authorization_code"}`),
@@ -184,20 +184,20 @@ func TestTeamCannotEscapeItsScopeThroughResourcesThatItOwns(t *testing.T) {
 		"spec.credential has":          upstream(`"credential":{"grant":"static","header":{"name":"X","value":` + vaultValue + `}}`),
 		"spec.passHeaders":             upstream(`"passHeaders":["X-Tenant"]`),
 		"spec.onStale":                 upstream(`"onStale":{"serve":"10m"}`),
-		"metadata.labels":              putting("/v1/agents/fin-x", `{"team":"hr"}`, `{}`),
-		"spec.roles.0":                 putting("/v1/agents/fin-x", "", `{"roles":["hr-a"]}`),
-		"spec.selfService":             putting("/v1/agents/fin-x", "", `{"selfService":"1d"}`),
-		"spec.clients":                 putting("/v1/agents/fin-x", "", `{"clients":["x"]}`),
-		"is protected from":            putting("/v1/agents/fin-x", "", `{"roles":["fin-vault"]}`),
-		"spec.agents.0":                putting("/v1/roles/fin-x", "", `{"agents":["hr-a"]}`),
-		"spec.approvalWebhook":         putting("/v1/roles/fin-x", "", `{"approvalWebhook":"https://x.fin.example/hook"}`),
-		"stored spec.protected":        putting("/v1/roles/fin-vault", "", `{}`),
+		"metadata.labels":              newPut("/v1/agents/fin-x", `{"team":"hr"}`, `{}`),
+		"spec.roles.0":                 newPut("/v1/agents/fin-x", "", `{"roles":["hr-a"]}`),
+		"spec.selfService":             newPut("/v1/agents/fin-x", "", `{"selfService":"1d"}`),
+		"spec.clients":                 newPut("/v1/agents/fin-x", "", `{"clients":["x"]}`),
+		"is protected from":            newPut("/v1/agents/fin-x", "", `{"roles":["fin-vault"]}`),
+		"spec.agents.0":                newPut("/v1/roles/fin-x", "", `{"agents":["hr-a"]}`),
+		"spec.approvalWebhook":         newPut("/v1/roles/fin-x", "", `{"approvalWebhook":"https://x.fin.example/hook"}`),
+		"stored spec.protected":        newPut("/v1/roles/fin-vault", "", `{}`),
 		"spec.allow.0.tools.1":         rule(`"agents":["fin-a"],"tools":["fin-a/x","hr-a/x"]`),
 		"spec.allow.0.prompts.0":       rule(`"agents":["fin-a"],"prompts":["fin*/x"]`),
 		"spec.allow.0.agents.0":        rule(`"agents":["hr-a"],"tools":["fin-a/x"]`),
 		"spec.allow.0.approval.by":     rule(`"agents":["fin-a"],"tools":["fin-a/x"],"approval":{"by":"hr-a"}`),
-		"spec.cedar":                   putting("/v1/policies/fin-x", "", `{"cedar":"forbid (principal, action, resource);"}`),
-		"spec.upstreams is empty":      putting("/v1/redactions/fin-x", "", `{"classes":["email"]}`),
+		"spec.cedar":                   newPut("/v1/policies/fin-x", "", `{"cedar":"forbid (principal, action, resource);"}`),
+		"spec.upstreams is empty":      newPut("/v1/redactions/fin-x", "", `{"classes":["email"]}`),
 		"acts for a user: let":         {"POST", "/v1/tokens", `{"agent":"fin-a","user":"corp#ann"}`},
 		"acts for a user":              {"POST", "/v1/tokens/" + forUser + "/rotate", `{}`},
 		"has the protected role":       {"POST", "/v1/tokens", `{"agent":"fin-trusted"}`},
@@ -206,14 +206,14 @@ func TestTeamCannotEscapeItsScopeThroughResourcesThatItOwns(t *testing.T) {
 		"does not own upstream/hr-a":   {"POST", wire.PathChanges + "?dryRun=true", changeBody("", teamFiles("hr")[0])},
 		"this token belongs to team f": {"POST", wire.PathChanges, `{"team":"hr","prune":true,"yes":true}`},
 	} {
-		b.wants(b.ask("fin", r), http.StatusForbidden, want)
+		b.wants(b.send("fin", r), http.StatusForbidden, want)
 	}
 }
 
 const vaultValue = `{"valueFrom":{"vault":{"path":"secret/a","key":"k"}}}`
 
 func TestReadOnlyResourceDoesNotStopATeamsPipeline(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	spec := `{"url":"https://x.fin.example","passHeaders":["X-Tenant"],"credential":{"grant":"static","header":{"name":"X","value":%s}}}`
 	file := func(value string) string { return document("/v1/upstreams/fin-x", fmt.Sprintf(spec, value)) }
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", file(`"right"`)))
@@ -228,7 +228,7 @@ func TestReadOnlyResourceDoesNotStopATeamsPipeline(t *testing.T) {
 }
 
 func TestRandomChangesOfATeamLeaveOtherUpstreamsAlone(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	policies, redactions := policy.New(b.store), redaction.New(b.store, nil)
 	observe := func() (seen []string) {
 		for _, agent := range []string{"fin-a", "fin-b", "hr-a", "shared-bot"} {
@@ -256,17 +256,17 @@ func TestRandomChangesOfATeamLeaveOtherUpstreamsAlone(t *testing.T) {
 	want, accepted := observe(), 0
 	for range 400 {
 		requests := []request{
-			putting("/v1/agents/"+name(), pick("", `{"team":"fin"}`, `{"team":"hr"}`), fmt.Sprintf(`{"roles":[%q]}`, name())),
-			putting("/v1/roles/"+name(), "", fmt.Sprintf(`{"agents":[%q]}`, name())),
-			putting("/v1/upstreams/"+name(), "", `{"url":"https://a.`+pick("fin", "hr")+`.example"}`),
-			putting("/v1/redactions/"+name(), "", fmt.Sprintf(`{"upstreams":[%s],"tools":[%q],"fields":["$.id"],"of":%q,"action":"refuse"}`,
+			newPut("/v1/agents/"+name(), pick("", `{"team":"fin"}`, `{"team":"hr"}`), fmt.Sprintf(`{"roles":[%q]}`, name())),
+			newPut("/v1/roles/"+name(), "", fmt.Sprintf(`{"agents":[%q]}`, name())),
+			newPut("/v1/upstreams/"+name(), "", `{"url":"https://a.`+pick("fin", "hr")+`.example"}`),
+			newPut("/v1/redactions/"+name(), "", fmt.Sprintf(`{"upstreams":[%s],"tools":[%q],"fields":["$.id"],"of":%q,"action":"refuse"}`,
 				pick("", `"`+name()+`"`), pick(item(), "hr-a/get", "get"), pick("results", "arguments"))),
-			putting("/v1/policies/"+name(), "", fmt.Sprintf(`{"allow":[{%q:[%q],"tools":[%q,"fin-a/other"],"arguments":{"id":{"max":5}}%s}]}`,
+			newPut("/v1/policies/"+name(), "", fmt.Sprintf(`{"allow":[{%q:[%q],"tools":[%q,"fin-a/other"],"arguments":{"id":{"max":5}}%s}]}`,
 				pick("agents", "roles"), name(), item(), pick("", `,"approval":{"by":"user"}`))),
 			{"DELETE", "/v1/" + pick("agents", "roles", "policies", "redactions", "upstreams") + "/" + name(), ""},
 		}
 		r := requests[random.IntN(len(requests))]
-		if b.ask("fin", r).StatusCode < 300 {
+		if b.send("fin", r).StatusCode < 300 {
 			accepted++
 		}
 		if got := observe(); !slices.Equal(got, want) {
@@ -280,7 +280,7 @@ func TestRandomChangesOfATeamLeaveOtherUpstreamsAlone(t *testing.T) {
 
 func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
 	teams := []string{"fin", "hr", "ops", "web", "law", "lab"}
-	b := company(t, teams...)
+	b := newCompany(t, teams...)
 	all := b.storedNames()
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/agents/shared-bot", `{}`)))
 	for i, team := range teams {
@@ -308,7 +308,7 @@ func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
 }
 
 func TestChangingATeamReportsTheResourcesThatItTakesOver(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	b.put("/v1/upstreams/ledger", `{"url":"https://ledger.central.example"}`)
 	b.put("/v1/upstreams/books", `{"url":"https://books.new.example"}`)
 	b.put("/v1/policies/readers", `{"allow":[{"agents":["shared-bot"],"tools":["ledger/get"]}]}`)
@@ -326,7 +326,7 @@ func TestChangingATeamReportsTheResourcesThatItTakesOver(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, http.MethodPost, wire.PathChanges, changeBody("", team("a", ""))), http.StatusForbidden, "owner")
 
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"strict":true,`, team("fin", `,"upstream/ledger"`)))
-	b.wants(b.ask("fin", putting("/v1/policies/fin-b", "", `{"allow":[{"agents":["fin-a"],"tools":["ledger/*"]}]}`)), 201, "")
+	b.wants(b.send("fin", newPut("/v1/policies/fin-b", "", `{"allow":[{"agents":["fin-a"],"tools":["ledger/*"]}]}`)), 201, "")
 	move := []string{team("hr", `,"upstream/ledger"`), team("fin", "")}
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", move...)), 422, "change or delete policy/fin-b")
 	b.wants(b.put("/v1/teams/fin", teamSpec("fin", "")), 422, "change or delete policy/fin-b")
@@ -334,7 +334,7 @@ func TestChangingATeamReportsTheResourcesThatItTakesOver(t *testing.T) {
 }
 
 func TestTeamTokenStopsWorkingWhenItsTeamIsDeleted(t *testing.T) {
-	b := company(t, "fin", "hr")
+	b := newCompany(t, "fin", "hr")
 	for body, status := range map[string]int{`"team"`: 422, `"viewer","team":"fin"`: 422, `"team","team":"none"`: 404} {
 		b.wants(b.do(wire.RoleOwner, http.MethodPost, "/v1/admin-tokens", `{"role":`+body+`}`), status, "team")
 	}
@@ -346,8 +346,8 @@ func TestTeamTokenStopsWorkingWhenItsTeamIsDeleted(t *testing.T) {
 }
 
 func TestTeamReadsOnlyItsOwnAuditRecordsAndSeesNoArguments(t *testing.T) {
-	b := company(t, "fin", "hr")
-	b.issued("fin", "/v1/tokens", `{"agent":"fin-a"}`) // This writes an admin audit record that mentions the team's agent.
+	b := newCompany(t, "fin", "hr")
+	b.mustIssue("fin", "/v1/tokens", `{"agent":"fin-a"}`) // This writes an admin audit record that mentions the team's agent.
 	for _, call := range [][2]string{{"fin-a", "hr-a"}, {"hr-a", "hr-a"}, {"shared-bot", "fin-a"}} {
 		err := b.audit.Append(t.Context(), audit.Record{
 			Time: time.Now(), ID: call[0], Kind: audit.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",
@@ -376,7 +376,7 @@ func TestTeamReadsOnlyItsOwnAuditRecordsAndSeesNoArguments(t *testing.T) {
 	} {
 		b.wants(b.do("fin", http.MethodGet, wire.PathAudit+"?"+query, ""), http.StatusForbidden, "")
 	}
-	dryRun := b.ask("fin", putting("/v1/policies/fin-a?dryRun=true", "", `{"allow":[{"agents":["fin-a"],"tools":["fin-a/*"]}]}`))
+	dryRun := b.send("fin", newPut("/v1/policies/fin-a?dryRun=true", "", `{"allow":[{"agents":["fin-a"],"tools":["fin-a/*"]}]}`))
 	if dryRun.StatusCode != http.StatusOK || strings.Contains(dryRun.body, `"calls"`) {
 		t.Errorf("a team's dry run: got %d %s, want 200 without replayed calls", dryRun.StatusCode, dryRun.body)
 	}

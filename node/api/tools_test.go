@@ -9,7 +9,7 @@ import (
 )
 
 func TestToolApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
-	b := guarded(t, false)
+	b := newProtectedBench(t, false)
 	see := func(name string, digest byte) {
 		b.apply(&raftfsm.PutTools{Upstream: "erp", Tools: []raftfsm.Tool{{Name: name, Digest: []byte{digest}}}})
 	}

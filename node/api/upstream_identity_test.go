@@ -24,7 +24,7 @@ func TestChoosingWhoReceivesAssertionsRequiresTheSecurityRole(t *testing.T) {
 		{wire.RoleOperator, `{"url":"https://a.example/mcp?t=2","credential":{"grant":"assertion"}}`, http.StatusForbidden},
 		{wire.RoleOperator, `{"url":"https://a.example/mcp","credential":{"grant":"assertion"}}`, http.StatusForbidden},
 		{wire.RoleOperator, `{"url":"https://a.example/other?t=1","credential":{"grant":"assertion"}}`, http.StatusForbidden},
-		{wire.RoleOperator, `{"url":"https://a.example/mcp?t=1","caCert":` + authority(t) + `,"credential":{"grant":"assertion"}}`, 403},
+		{wire.RoleOperator, `{"url":"https://a.example/mcp?t=1","caCert":` + newCACert(t) + `,"credential":{"grant":"assertion"}}`, 403},
 		{wire.RoleOperator, `{"url":"https://a.example/mcp?t=1","credential":{"grant":"assertion","assertion":{"claims":["email"]}}}`, 403},
 		{wire.RoleSecurity, `{"url":"https://a.example/mcp","credential":{"assertion":{"groups":["corp#a"]}}}`, http.StatusUnprocessableEntity},
 		{wire.RoleSecurity, `{"url":"https://a.example/mcp","credential":{"assertion":{"claims":["groups"],"groups":["a"]}}}`, 422},
@@ -76,5 +76,5 @@ func TestOnlyOwnersConfigureCloudIdentities(t *testing.T) {
 	} {
 		b.wants(b.do(c.role, http.MethodPut, path, document(path, c.spec)), c.status, c.says)
 	}
-	b.shown("canary")
+	b.wantsHidden("canary")
 }

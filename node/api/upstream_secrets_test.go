@@ -79,7 +79,7 @@ func TestClientKeyIsSealedAndBoundToTheOrigin(t *testing.T) {
 		t.Errorf("the stored key is %s, want %s", got, key)
 	}
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/upstreams/u", ""), http.StatusOK, `"clientCertExpires":"2091-01-01T00:00:00Z"`)
-	b.shown("PRIVATE KEY")
+	b.wantsHidden("PRIVATE KEY")
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example"}`), http.StatusOK, "changed")
 	if b.storedParts("u:tls").Main != "" {
 		t.Error("the key is still stored, although the upstream has no clientCert")
@@ -102,7 +102,7 @@ func TestFixedHeadersAreSealedAndBoundToTheOrigin(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:headers"}`), 201, "committed")
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", keepStored)), 422, "no value is stored")
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", `"canary2"`)), 200, `"secretChanged":true`)
-	b.shown("canary")
+	b.wantsHidden("canary")
 }
 
 func TestFixedHeadersAreRenewedFromVaultUntilRevoked(t *testing.T) {
@@ -140,7 +140,7 @@ func TestStoredSecretsAreNotKeptWhenEndpointsOrAuthMethodChange(t *testing.T) {
 	b.wants(b.put("/v1/identityproviders/i", fmt.Sprintf(provider, "i", "privateKey", keepStored)), 200, "unchanged")
 	b.wants(b.put("/v1/identityproviders/i", fmt.Sprintf(provider, "other", "privateKey", keepStored)), 422, "another identity provider")
 	b.wants(b.put("/v1/identityproviders/i", fmt.Sprintf(provider, "i", "clientSecret", keepStored)), 422, "none is stored")
-	b.shown("PRIVATE KEY")
+	b.wantsHidden("PRIVATE KEY")
 }
 
 func TestOnlyOwnersChangeTokenExchangeParameters(t *testing.T) {
@@ -180,7 +180,7 @@ func TestOperatorStoresAUsersKeys(t *testing.T) {
 		t.Errorf("stored %s, want %s", got, want)
 	}
 	b.wants(b.do(wire.RoleOwner, "GET", "/v1/audit", ""), 200, "credential/"+id)
-	b.shown("canary")
+	b.wantsHidden("canary")
 	b.wants(b.put("/v1/clusters/default", `{"protectedUsers":true}`), 201, "")
 	b.wants(set(wire.RoleOperator, id, both), 403, "protected")
 }

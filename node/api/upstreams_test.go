@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// authority returns a new CA certificate as a JSON string.
-func authority(t *testing.T) string {
+// newCACert returns a new CA certificate as a JSON string.
+func newCACert(t *testing.T) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -32,8 +32,8 @@ func authority(t *testing.T) string {
 	return strconv.Quote(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})))
 }
 
-// shown checks that neither the API nor the log reveals the secrets.
-func (b *bench) shown(secrets ...string) {
+// wantsHidden checks that neither the API nor the log reveals the secrets.
+func (b *bench) wantsHidden(secrets ...string) {
 	b.t.Helper()
 	all := b.log.String()
 	for _, path := range []string{"/v1/upstreams", "/v1/upstreams/u", "/v1/credentials", "/v1/audit"} {
@@ -81,7 +81,7 @@ func TestQueryOfURLIsSealedAndKept(t *testing.T) {
 		{"an unknown name", at("https://u.example/mcp2?token=[hidden]"), http.StatusUnprocessableEntity, "none is stored", "key=canary1"},
 		{"another host", at("https://evil.example/mcp2?key=[hidden]"), http.StatusUnprocessableEntity, "is for the old URL", "key=canary1"},
 		{
-			"others vouch", `{"caCert":` + authority(t) + `,"url":"https://u.example/mcp2?key=[hidden]"}`, http.StatusUnprocessableEntity,
+			"others vouch", `{"caCert":` + newCACert(t) + `,"url":"https://u.example/mcp2?key=[hidden]"}`, http.StatusUnprocessableEntity,
 			"caCert has changed", "key=canary1",
 		},
 		{"another host, with a key", at("https://other.example/mcp?key=canary4"), http.StatusOK, `"secretChanged":true`, "key=canary4"},
@@ -98,7 +98,7 @@ func TestQueryOfURLIsSealedAndKept(t *testing.T) {
 			t.Errorf("%s: the URL's query is stored in clear", c.name)
 		}
 	}
-	b.shown("canary")
+	b.wantsHidden("canary")
 }
 
 func TestRevokedURLQueryMustBeSuppliedAgain(t *testing.T) {
@@ -134,7 +134,7 @@ func TestStaticValuesAreSealedAndKept(t *testing.T) {
 	if value, _ := b.storedStatic(); value != "canary1" {
 		t.Errorf("the remaining value is stored as %s, want canary1", value)
 	}
-	b.shown("canary")
+	b.wantsHidden("canary")
 }
 
 // Another CA could vouch for another server, which must not get the users' credentials.
@@ -153,7 +153,7 @@ func TestChangingCACertInvalidatesUserCredentials(t *testing.T) {
 	if got := bound(`"userData":true,`); got != first {
 		t.Errorf("BindingIndex = %d, want it unchanged at %d", got, first)
 	}
-	if got := bound(`"caCert":` + authority(t) + `,`); got == first {
+	if got := bound(`"caCert":` + newCACert(t) + `,`); got == first {
 		t.Error("changing caCert did not end the users' credentials")
 	}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 func TestPerUserUsageRequiresPermissionToReadTheAuditLog(t *testing.T) {
-	b := company(t, "red", "blue")
+	b := newCompany(t, "red", "blue")
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#7", IdP: "corp", Subject: "7", Name: "Ada", Email: "ada@corp.example"}})
 	b.usage.Period = usage.Periods()[0]
 	b.usage.Groups = []usage.Group{{Names: usage.Names{User: "corp#7"}}}

@@ -73,7 +73,7 @@ func TestEveryUserFilterResolvesNamesToUserIDs(t *testing.T) {
 }
 
 func TestTeamsCannotLookUpUsersOrSeeTheirNames(t *testing.T) {
-	b := company(t, "fin")
+	b := newCompany(t, "fin")
 	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "office", Issuer: "https://office.example"}})
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "office#1", IdP: "office", Subject: "1", Name: "Ada", Email: "ada@corp.example"}})
 	b.put("/v1/agents/fin-a", `{}`)

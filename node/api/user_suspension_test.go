@@ -40,7 +40,7 @@ func TestUserStaysSuspendedUntilAdmitted(t *testing.T) {
 }
 
 func TestTeamsDoNotSeeSuspensions(t *testing.T) {
-	b := company(t, "sales")
+	b := newCompany(t, "sales")
 	for _, body := range []string{`{"kind":"user","id":"corp#ada","suspend":true,"reason":"fraud"}`, `{"kind":"agent","id":"sales-a"}`} {
 		b.wants(b.do(wire.RoleOwner, "POST", wire.PathRevocations, body), http.StatusCreated, "")
 	}
@@ -53,7 +53,7 @@ func TestTeamsDoNotSeeSuspensions(t *testing.T) {
 
 func TestTeamsCannotReadTheProgressOfAUserRevocation(t *testing.T) {
 	const progress = wire.PathRevocations + "/rv-1/progress"
-	b := company(t, "sales")
+	b := newCompany(t, "sales")
 	b.cluster.progress.Again = func(context.Context) revocation.Progress {
 		return revocation.Progress{State: revocation.StateCommitted}
 	}
@@ -68,7 +68,7 @@ func TestCredentialListHidesSuspensionsFromTeams(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.wants(b.put("/v1/teams/sales", teamSpec("sales", `,"u"`)), http.StatusCreated, "")
-	b.tokens["sales"] = b.issued(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"sales"}`).Text
+	b.tokens["sales"] = b.mustIssue(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"sales"}`).Text
 	b.wants(b.do("sales", "GET", "/v1/credentials", ""), http.StatusOK, alices)
 
 	b.wants(b.do(wire.RoleOwner, "POST", wire.PathRevocations, `{"kind":"user","id":"corp#alice","suspend":true}`), http.StatusCreated, "")

@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// keyOf returns the current key for signing access tokens.
-func (f *fixture) keyOf() *jose.JSONWebKey {
+// currentKey returns the current key for signing access tokens.
+func (f *fixture) currentKey() *jose.JSONWebKey {
 	f.t.Helper()
 	key, err := f.keys.Current(f.t.Context())
 	if err != nil {
@@ -43,7 +43,9 @@ func TestAccessTokenLifetimeFollowsTheSettings(t *testing.T) {
 		f.settings(func(s *raftfsm.Settings) { s.AccessTokenMillis = test.life.Milliseconds() })
 		f.state.Must(&raftfsm.PutIdentityProvider{Provider: test.provider})
 		app := f.redeem(f.approve(nil), nil).wants(t, "")
-		agent := f.ask(map[string]string{"grant_type": grantCredentials, "client_id": "FinanceAgent", "client_secret": f.agent}).wants(t, "")
+		agent := f.postToken(map[string]string{
+			"grant_type": grantCredentials, "client_id": "FinanceAgent", "client_secret": f.agent,
+		}).wants(t, "")
 		subject := f.exchangeFor("brief", nil).wants(t, "")
 		got := []int64{app.ExpiresIn, agent.ExpiresIn, subject.ExpiresIn}
 		if want := []int64{int64(test.app.Seconds()), int64(test.agent.Seconds()), int64(test.subject.Seconds())}; !slices.Equal(got, want) {
@@ -59,7 +61,7 @@ func TestAccessTokenLifetimeFollowsTheSettings(t *testing.T) {
 
 func TestVerifyRefusesInvalidAccessTokens(t *testing.T) {
 	f := newFixture(t)
-	key := f.keyOf()
+	key := f.currentKey()
 	claims := func(changes map[string]any) map[string]any {
 		c := map[string]any{
 			"iss": base, "aud": base, "sub": "x", "exp": f.time().Add(time.Minute).Unix(), "iat": f.time().Unix(),
@@ -109,7 +111,7 @@ func TestVerifyRefusesInvalidAccessTokens(t *testing.T) {
 
 func TestReplacedKeyVerifiesOnlyTokensThatItCanHaveSigned(t *testing.T) {
 	f := newFixture(t)
-	old := f.keyOf()
+	old := f.currentKey()
 	view, now := f.state.Read(), f.time()
 	sign := func(lifetime time.Duration) string {
 		raw, err := f.sign(t.Context(), view, &AccessToken{Agent: "FinanceAgent", Audience: "a", Expires: now.Add(lifetime)})

@@ -12,7 +12,9 @@ import (
 
 func TestAuthorizeAcceptsValidRequests(t *testing.T) {
 	f := newFixture(t)
-	r, err := f.Authorize(t.Context(), question(map[string]string{"resource": base + "/mcp/crm", "scope": "openid mcp:tools offline_access"}))
+	r, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{
+		"resource": base + "/mcp/crm", "scope": "openid mcp:tools offline_access",
+	}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +26,7 @@ func TestAuthorizeAcceptsValidRequests(t *testing.T) {
 		got.Has("code") {
 		t.Errorf("query of the denial = %v, want access_denied with state and iss, and no code", got)
 	}
-	r, err = f.Authorize(t.Context(), question(map[string]string{"scope": "profile", "resource": base + "/"}))
+	r, err = f.Authorize(t.Context(), authorizeQuery(map[string]string{"scope": "profile", "resource": base + "/"}))
 	if err != nil || r.Resource != base || len(r.Scopes) != 3 {
 		t.Errorf("Authorize = %+v, %v, want the base URL as the resource and all 3 scopes", r, err)
 	}
@@ -69,7 +71,7 @@ func TestAuthorizeRefusesInvalidRequests(t *testing.T) {
 		"unknown upstream":                {map[string]string{"resource": base + "/mcp/other"}, invalidTarget, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := f.Authorize(t.Context(), question(test.change))
+			_, err := f.Authorize(t.Context(), authorizeQuery(test.change))
 			var e *Error
 			if !errors.As(err, &e) || e.Code != test.code || (e.Redirect != "") != test.back {
 				t.Fatalf("err = %#v, want the code %s", err, test.code)
@@ -84,7 +86,7 @@ func TestAuthorizeRefusesInvalidRequests(t *testing.T) {
 		})
 	}
 	for _, name := range []string{"client_id", "redirect_uri", "state", "scope", "resource", "code_challenge"} {
-		q := question(map[string]string{"scope": "mcp:tools", "resource": base})
+		q := authorizeQuery(map[string]string{"scope": "mcp:tools", "resource": base})
 		q[name] = append(q[name], q.Get(name))
 		var e *Error
 		if _, err := f.Authorize(t.Context(), q); !errors.As(err, &e) || e.Code != invalidRequest {
@@ -117,7 +119,7 @@ func TestNodeURLIsAcceptedAsResource(t *testing.T) {
 	} {
 		n.Signature = test.signature
 		f.state.Must(&raftfsm.PutNode{Node: n})
-		r, err := f.Authorize(t.Context(), question(map[string]string{"resource": test.resource}))
+		r, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{"resource": test.resource}))
 		if (err == nil) != (test.want != "") || (err == nil && r.Resource != test.want) {
 			t.Errorf("%s: Authorize = %+v, %v, want the resource %q", name, r, err, test.want)
 		}
@@ -171,7 +173,7 @@ func TestRedirectURIsAreValidatedAndMatched(t *testing.T) {
 func TestApproveDeniesInactiveAndUnknownUsers(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "alice", User: "corp#alice", Active: false}})
-	r, err := f.Authorize(t.Context(), question(nil))
+	r, err := f.Authorize(t.Context(), authorizeQuery(nil))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ func TestCLIClientIsKnownWithoutRegistration(t *testing.T) {
 	}
 	const back = "http://127.0.0.1:4711/callback" // The CLI listens on any free port.
 	as := map[string]string{"client_id": published.ID, "redirect_uri": back}
-	r, err := f.Authorize(t.Context(), question(as))
+	r, err := f.Authorize(t.Context(), authorizeQuery(as))
 	if err != nil || r.ClientHost() != "gateway.test" || r.Agent != raftfsm.AgentInteractive {
 		t.Fatalf("Authorize = %+v, %v, want the gateway's host and the interactive agent", r, err)
 	}
@@ -31,7 +31,7 @@ func TestCLIClientIsKnownWithoutRegistration(t *testing.T) {
 		t.Errorf("%d documents were fetched, want 0", f.fetched)
 	}
 	as["redirect_uri"] = "https://evil.test/callback"
-	if _, err := f.Authorize(t.Context(), question(as)); err == nil {
+	if _, err := f.Authorize(t.Context(), authorizeQuery(as)); err == nil {
 		t.Error("Authorize accepted a foreign redirect URI for the CLI's client")
 	}
 }

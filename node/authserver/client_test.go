@@ -34,24 +34,28 @@ func TestClientCredentialsGrantIssuesTokensToAgents(t *testing.T) {
 		got.RefreshToken != "" || token.Audience != base+"/mcp/crm" {
 		t.Errorf("token = %+v, want FinanceAgent without a user, from gt-1, for /mcp/crm, and no refresh token", token)
 	}
-	got = f.ask(map[string]string{"grant_type": grantCredentials, "client_id": "FinanceAgent", "client_secret": f.agent})
+	got = f.postToken(map[string]string{"grant_type": grantCredentials, "client_id": "FinanceAgent", "client_secret": f.agent})
 	if token := f.accessToken(got); token.Audience != base || len(token.Scopes) != 3 {
 		t.Errorf("token = %+v, want the base URL as the audience and all 3 scopes", token)
 	}
-	got = f.ask(map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)})
+	got = f.postToken(map[string]string{
+		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
+	})
 	if token := f.accessToken(got); token.Agent != "RobotAgent" || token.Client != signerID || token.GatewayToken != "" {
 		t.Errorf("token = %+v, want RobotAgent with the signing client and no gateway token", token)
 	}
 	// The client still has its keys after the revocation, so it is refused until the agent is admitted again.
 	f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeAgent, Subject: "RobotAgent"}})
-	again := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)}
-	f.ask(again).wants(t, unauthorizedClient)
+	again := map[string]string{
+		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
+	}
+	f.postToken(again).wants(t, unauthorizedClient)
 	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent", Clients: []string{signerID}}})
-	again["client_assertion"] = f.signed(nil)
-	f.ask(again).wants(t, unauthorizedClient)
+	again["client_assertion"] = f.signAssertion(nil)
+	f.postToken(again).wants(t, unauthorizedClient)
 	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent", Clients: []string{signerID}}, Admit: true})
-	again["client_assertion"] = f.signed(nil)
-	f.ask(again).wants(t, "")
+	again["client_assertion"] = f.signAssertion(nil)
+	f.postToken(again).wants(t, "")
 }
 
 func TestAccessTokenInheritsUserAndExpiryOfGatewayToken(t *testing.T) {
@@ -95,7 +99,7 @@ func TestInvalidClientRequestsAreRefused(t *testing.T) {
 		"secret and assertion": {
 			grant(map[string]string{"client_id": signerID, "client_secret": "x", "client_assertion": "y"}), invalidRequest,
 		},
-		"assertion of no type": {grant(map[string]string{"client_assertion": f.signed(nil)}), invalidRequest},
+		"assertion of no type": {grant(map[string]string{"client_assertion": f.signAssertion(nil)}), invalidRequest},
 		"unknown grant":        {url.Values{"grant_type": {"password"}, "client_id": {appID}}, unsupportedGrant},
 		"parameter twice":      {url.Values{"grant_type": {grantCredentials}, "client_id": {appID, appID}}, invalidRequest},
 	} {
@@ -121,15 +125,15 @@ func TestInvalidClientAssertionsAreRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	claims := map[string]any{"iss": signerID, "sub": signerID, "aud": base, "exp": f.time().Add(time.Minute).Unix(), "jti": "1"}
-	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(f.signed(nil), ".")[1] + "."
+	unsigned := "eyJhbGciOiJub25lIn0." + strings.Split(f.signAssertion(nil), ".")[1] + "."
 	for name, assertion := range map[string]string{
-		"wrong audience":    f.signed(map[string]any{"aud": "https://other.test"}),
-		"wrong issuer":      f.signed(map[string]any{"iss": appID}),
-		"another client":    f.signed(map[string]any{"iss": appID, "sub": appID}),
-		"expired":           f.signed(map[string]any{"exp": f.time().Add(-2 * time.Minute).Unix()}),
-		"good for too long": f.signed(map[string]any{"exp": f.time().Add(time.Hour).Unix()}),
-		"without end":       f.signed(map[string]any{"exp": nil}),
-		"without jti":       f.signed(map[string]any{"jti": ""}),
+		"wrong audience":    f.signAssertion(map[string]any{"aud": "https://other.test"}),
+		"wrong issuer":      f.signAssertion(map[string]any{"iss": appID}),
+		"another client":    f.signAssertion(map[string]any{"iss": appID, "sub": appID}),
+		"expired":           f.signAssertion(map[string]any{"exp": f.time().Add(-2 * time.Minute).Unix()}),
+		"good for too long": f.signAssertion(map[string]any{"exp": f.time().Add(time.Hour).Unix()}),
+		"without end":       f.signAssertion(map[string]any{"exp": nil}),
+		"without jti":       f.signAssertion(map[string]any{"jti": ""}),
 		"alg none":          unsigned,
 		"signed by another": f.sealJWT(jose.ES256, jose.JSONWebKey{Key: otherKey(t), KeyID: "k1"}, "JWT", claims),
 		"public key as a secret": f.sealJWT(
@@ -137,17 +141,19 @@ func TestInvalidClientAssertionsAreRefused(t *testing.T) {
 		),
 		"no JWT": "x",
 	} {
-		got := f.ask(map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": assertion})
+		got := f.postToken(map[string]string{
+			"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": assertion,
+		})
 		if got.Code != invalidClient {
 			t.Errorf("%s: error code = %q, want invalid_client", name, got.Code)
 		}
 	}
 	once := map[string]string{
 		"grant_type": grantCredentials, "client_assertion_type": assertionType,
-		"client_assertion": f.signed(map[string]any{"aud": base + PathToken}),
+		"client_assertion": f.signAssertion(map[string]any{"aud": base + PathToken}),
 	}
-	f.ask(once).wants(t, "")
-	f.ask(once).wants(t, invalidClient)
+	f.postToken(once).wants(t, "")
+	f.postToken(once).wants(t, invalidClient)
 }
 
 func TestClientMayListSeveralAuthMethods(t *testing.T) {
@@ -156,11 +162,11 @@ func TestClientMayListSeveralAuthMethods(t *testing.T) {
 		"client_id": signerID, "token_endpoint_auth_methods_supported": []string{"private_key_jwt", "none"},
 		"jwks": jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: f.key.Public(), KeyID: "k1"}}},
 	})
-	f.ask(map[string]string{
-		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil),
+	f.postToken(map[string]string{
+		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
 	}).wants(t, "")
 	// The client is known, but has not authenticated.
-	f.ask(map[string]string{"grant_type": grantCredentials, "client_id": signerID}).wants(t, unauthorizedClient)
+	f.postToken(map[string]string{"grant_type": grantCredentials, "client_id": signerID}).wants(t, unauthorizedClient)
 }
 
 func TestClientKeysAreFetchedFromJWKSURI(t *testing.T) {
@@ -170,15 +176,15 @@ func TestClientKeysAreFetchedFromJWKSURI(t *testing.T) {
 	f.document("/keys", jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: otherKey(t).Public(), KeyID: "k0"}, {
 		Key: f.key.Public(), KeyID: "k1",
 	}}})
-	form := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)}
-	f.ask(form).wants(t, "")
+	form := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil)}
+	f.postToken(form).wants(t, "")
 	for address, code := range map[string]string{
 		"http://example.com/keys": invalidClient, "https://example.com/none": unavailable, "https://127.0.0.1/keys": unavailable,
 	} {
 		document["jwks_uri"] = address
 		f.wait(documentTTL)
-		form["client_assertion"] = f.signed(nil)
-		f.ask(form).wants(t, code)
+		form["client_assertion"] = f.signAssertion(nil)
+		f.postToken(form).wants(t, code)
 	}
 }
 
@@ -193,10 +199,10 @@ func TestClientsOfARevokedAgentStayBlocked(t *testing.T) {
 	for _, form := range []map[string]string{
 		{"grant_type": grantCredentials}, {"grant_type": grantAssertion, "assertion": "assertion"}, {"grant_type": grantCode, "code": code},
 	} {
-		form["client_assertion_type"], form["client_assertion"] = assertionType, f.signed(nil)
-		f.ask(form).wants(t, unauthorizedClient)
+		form["client_assertion_type"], form["client_assertion"] = assertionType, f.signAssertion(nil)
+		f.postToken(form).wants(t, unauthorizedClient)
 	}
-	if _, err := f.Authorize(t.Context(), question(map[string]string{"client_id": signerID})); err == nil ||
+	if _, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{"client_id": signerID})); err == nil ||
 		!strings.Contains(err.Error(), "admit agent") {
 		t.Errorf("Authorize for a revoked agent's client = %v, want advice to admit the agent", err)
 	}
@@ -207,8 +213,8 @@ func TestAnonymousRequestsWriteNoState(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent"}}) // The client no longer belongs to any agent.
 	before := f.state.Applied()
-	f.ask(map[string]string{
-		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil),
+	f.postToken(map[string]string{
+		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
 	}).wants(t, unauthorizedClient)
 	if wrote := f.state.Applied() - before; wrote != 0 {
 		t.Errorf("a request that was refused made %d writes, want 0", wrote)

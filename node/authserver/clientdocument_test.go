@@ -40,7 +40,7 @@ func TestInvalidClientDocumentsAreRefused(t *testing.T) {
 	} {
 		f.serve("/bad.json", page)
 		f.wait(time.Hour)
-		if _, err := f.Authorize(t.Context(), question(map[string]string{"client_id": id})); err == nil {
+		if _, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{"client_id": id})); err == nil {
 			t.Errorf("%s: the invalid client document was accepted", name)
 		}
 	}
@@ -97,7 +97,7 @@ func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
 	refresh := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
 	refresh = f.renew(refresh, nil).wants(t, "").RefreshToken
 	ask := func(path string) {
-		_, _ = f.Authorize(context.Background(), question(map[string]string{"client_id": "https://example.com" + path}))
+		_, _ = f.Authorize(context.Background(), authorizeQuery(map[string]string{"client_id": "https://example.com" + path}))
 	}
 	for n := range maxDocuments {
 		path := fmt.Sprint("/stranger", n)
@@ -128,7 +128,7 @@ func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
 
 func TestClientDocumentsAreCached(t *testing.T) {
 	f := newFixture(t)
-	ask := func(id string) { _, _ = f.Authorize(t.Context(), question(map[string]string{"client_id": id})) }
+	ask := func(id string) { _, _ = f.Authorize(t.Context(), authorizeQuery(map[string]string{"client_id": id})) }
 	for _, test := range []struct {
 		id    string
 		after time.Duration

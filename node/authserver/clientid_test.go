@@ -36,7 +36,7 @@ func (f *fixture) registered(metadata string) map[string]string {
 }
 
 func (f *fixture) isKnown(client map[string]string) bool {
-	_, err := f.Authorize(f.t.Context(), question(client))
+	_, err := f.Authorize(f.t.Context(), authorizeQuery(client))
 	return err == nil
 }
 

@@ -37,7 +37,7 @@ func sizeOfSignIn(t *testing.T, metadataBytes int, auth string) int {
 	padding := strings.Repeat("x", metadataBytes-len(name+home+second+callback))
 	client := f.registered(fmt.Sprintf(`{"client_name": %q, "client_uri": %q, "redirect_uris": [%q, %q], "token_endpoint_auth_method": %q}`,
 		name, home, callback, second+padding, auth))
-	asked, err := f.Authorize(t.Context(), question(map[string]string{"client_id": client["client_id"]}))
+	asked, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{"client_id": client["client_id"]}))
 	if err != nil {
 		t.Fatal(err)
 	}

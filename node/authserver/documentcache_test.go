@@ -34,7 +34,7 @@ func (f *fixture) publishHostedApp() {
 func (f *fixture) allowHostedApp() (refresh func(want string)) {
 	f.publishHostedApp()
 	proof := func() map[string]string {
-		assertion := f.signed(map[string]any{"iss": hostedID, "sub": hostedID})
+		assertion := f.signAssertion(map[string]any{"iss": hostedID, "sub": hostedID})
 		return map[string]string{"client_id": hostedID, "client_assertion_type": assertionType, "client_assertion": assertion}
 	}
 	token := f.redeem(f.approve(map[string]string{"client_id": hostedID}), proof()).wants(f.t, "").RefreshToken
@@ -105,8 +105,10 @@ func TestWithdrawnClientKeysAreNotServedFromTheStaleCache(t *testing.T) {
 func TestDeletingAClientDocumentBlocksItsAgentWithinAnHour(t *testing.T) {
 	f := newFixture(t)
 	for _, want := range []string{"", "", unavailable} {
-		form := map[string]string{"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signed(nil)}
-		f.ask(form).wants(t, want)
+		form := map[string]string{
+			"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
+		}
+		f.postToken(form).wants(t, want)
 		f.serve("/robot.json", http.NotFound)
 		f.wait(staleTTL / 2)
 	}
@@ -123,7 +125,7 @@ func TestAnonymousRequestsRaiseNoHealthCondition(t *testing.T) {
 	}
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, _ = f.Authorize(canceled, question(map[string]string{"client_id": hostedID}))
+	_, _ = f.Authorize(canceled, authorizeQuery(map[string]string{"client_id": hostedID}))
 	f.wantCondition("")
 	refresh("")
 }

@@ -54,10 +54,10 @@ func TestAuthorizationServerIsDisabledWithoutAPublicURL(t *testing.T) {
 			t.Errorf("GET %s = %d, want 404", path, got.ResponseRecorder.Code)
 		}
 	}
-	if got := f.ask(nil); got.ResponseRecorder.Code != http.StatusNotFound {
+	if got := f.postToken(nil); got.ResponseRecorder.Code != http.StatusNotFound {
 		t.Errorf("token endpoint status = %d, want 404", got.ResponseRecorder.Code)
 	}
-	if _, err := f.Authorize(t.Context(), question(nil)); err == nil {
+	if _, err := f.Authorize(t.Context(), authorizeQuery(nil)); err == nil {
 		t.Error("Authorize succeeded without a public URL")
 	}
 }
@@ -151,7 +151,7 @@ func TestRevocationEndpointRevokesOnlyTheClientsOwnTokens(t *testing.T) {
 	revoke(appID, given.AccessToken).wants(t, "") // Revoking an already revoked authorization succeeds.
 
 	form := map[string]string{"client_id": "FinanceAgent", "client_secret": f.agent, "grant_type": grantCredentials}
-	form["token"] = f.ask(form).AccessToken
+	form["token"] = f.postToken(form).AccessToken
 	f.post(PathRevoke, valuesOf(form)).wants(t, unsupportedTokenType)
 	revoke(signerID, "x").wants(t, invalidClient)
 }

@@ -17,7 +17,7 @@ func (f *fixture) exchangeFor(subject string, changes map[string]string) *reply 
 		"subject_token_type": tokenTypeAccess,
 	}
 	maps.Copy(fields, changes)
-	return f.ask(fields)
+	return f.postToken(fields)
 }
 
 func TestTokenExchangeIssuesATokenForTheAgentAndTheUser(t *testing.T) {
@@ -108,10 +108,10 @@ func TestIdentityAssertionGrantAcceptsOnlyValidAssertions(t *testing.T) {
 		}
 		f.put("assertion", s)
 		form := map[string]string{
-			"grant_type": grantAssertion, "assertion": "assertion", "client_assertion_type": assertionType, "client_assertion": f.signed(nil),
+			"grant_type": grantAssertion, "assertion": "assertion", "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
 		}
 		maps.Copy(form, fields)
-		return f.ask(form)
+		return f.postToken(form)
 	}
 	for name, test := range map[string]struct {
 		change func(*Subject)

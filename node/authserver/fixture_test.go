@@ -182,9 +182,9 @@ func (f *fixture) authenticateAgent(_ context.Context, text string) (agent, id, 
 	return t.Agent, t.ID, t.User, nil
 }
 
-// question returns the parameters of a valid authorization request of the public client, with changes applied. An empty value in changes
-// omits that parameter.
-func question(changes map[string]string) url.Values {
+// authorizeQuery returns the parameters of a valid authorization request of the public client, with changes applied. An empty value in
+// changes omits that parameter.
+func authorizeQuery(changes map[string]string) url.Values {
 	sum := sha256.Sum256([]byte(verifier))
 	q := map[string]string{
 		"client_id": appID, "redirect_uri": callback, "response_type": "code", "state": "a state", "code_challenge_method": "S256",
@@ -213,7 +213,7 @@ func (f *fixture) approve(changes map[string]string) string {
 // approveFrom is like approve, but takes the id of alice's session at the identity provider, which may be empty.
 func (f *fixture) approveFrom(session string, changes map[string]string) string {
 	f.t.Helper()
-	r, err := f.Authorize(f.t.Context(), question(changes))
+	r, err := f.Authorize(f.t.Context(), authorizeQuery(changes))
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func (f *fixture) post(path string, form url.Values) *reply {
 	return f.do(r)
 }
 
-func (f *fixture) ask(fields map[string]string) *reply {
+func (f *fixture) postToken(fields map[string]string) *reply {
 	f.t.Helper()
 	return f.post(PathToken, valuesOf(fields))
 }
@@ -277,18 +277,18 @@ func (f *fixture) redeem(code string, changes map[string]string) *reply {
 	f.t.Helper()
 	fields := map[string]string{"grant_type": grantCode, "client_id": appID, "redirect_uri": callback, "code": code, "code_verifier": verifier}
 	maps.Copy(fields, changes)
-	return f.ask(fields)
+	return f.postToken(fields)
 }
 
 func (f *fixture) renew(refresh string, changes map[string]string) *reply {
 	f.t.Helper()
 	fields := map[string]string{"grant_type": grantRefresh, "client_id": appID, "refresh_token": refresh}
 	maps.Copy(fields, changes)
-	return f.ask(fields)
+	return f.postToken(fields)
 }
 
-// signed returns a signed client assertion for the client signerID. changes overrides its claims.
-func (f *fixture) signed(changes map[string]any) string {
+// signAssertion returns a signed client assertion for the client signerID. changes overrides its claims.
+func (f *fixture) signAssertion(changes map[string]any) string {
 	f.t.Helper()
 	claims := map[string]any{"iss": signerID, "sub": signerID, "aud": base, "exp": f.time().Add(5 * time.Minute).Unix(), "jti": rand.Text()}
 	maps.Copy(claims, changes)

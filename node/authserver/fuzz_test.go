@@ -47,8 +47,8 @@ func FuzzClientDocument(f *testing.F) {
 // FuzzVerify checks that only signed access tokens are accepted.
 func FuzzVerify(f *testing.F) {
 	x := newFixture(f)
-	good := x.ask(map[string]string{"grant_type": grantCredentials, "client_id": "FinanceAgent", "client_secret": x.agent}).AccessToken
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: x.keyOf()}, new(jose.SignerOptions).WithType(accessType))
+	good := x.postToken(map[string]string{"grant_type": grantCredentials, "client_id": "FinanceAgent", "client_secret": x.agent}).AccessToken
+	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: x.currentKey()}, new(jose.SignerOptions).WithType(accessType))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -25,8 +25,8 @@ func TestAgentCannotActAsAnotherAgent(t *testing.T) {
 		f.exchangeFor("alice", map[string]string{"actor_token": actor, "actor_token_type": tokenTypeAccess}).wants(t, want)
 	}
 	for id, want := range map[string]string{signerID: "", appID: invalidClient} {
-		f.ask(map[string]string{
-			"grant_type": "client_credentials", "client_id": id, "client_assertion_type": assertionType, "client_assertion": f.signed(nil),
+		f.postToken(map[string]string{
+			"grant_type": "client_credentials", "client_id": id, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
 		}).wants(t, want)
 	}
 }
@@ -54,7 +54,7 @@ func TestAssertionIsRefusedForAUserForWhomTheAgentMayNotAct(t *testing.T) {
 			User: test.user, Expires: f.time().Add(time.Minute), Client: "FinanceAgent", ID: name, Type: "oauth-id-jag+jwt",
 			Act: make([]string, test.actors),
 		})
-		got := f.ask(map[string]string{
+		got := f.postToken(map[string]string{
 			"grant_type": grantAssertion, "assertion": "assertion", "client_id": "FinanceAgent", "client_secret": test.secret,
 		})
 		if got.Code != test.want {

@@ -14,7 +14,7 @@ func TestTokenRequestsAreCounted(t *testing.T) {
 	f.skipDelays()
 	f.refreshInARow(f.signIn(), freeRounds+2)
 	f.renew("wrong", nil)
-	f.ask(map[string]string{"grant_type": "invented\xff"})
+	f.postToken(map[string]string{"grant_type": "invented\xff"})
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ func TestClientWithALostRegistrationIsToldToRegisterAgain(t *testing.T) {
 	if got := f.renew("x", lost).wants(t, invalidClient); got.ResponseRecorder.Code != http.StatusUnauthorized {
 		t.Errorf("status at the token endpoint = %d, want 401", got.ResponseRecorder.Code)
 	}
-	if _, err := f.Authorize(t.Context(), question(lost)); err == nil || !strings.Contains(err.Error(), "add it again") {
+	if _, err := f.Authorize(t.Context(), authorizeQuery(lost)); err == nil || !strings.Contains(err.Error(), "add it again") {
 		t.Errorf("Authorize = %v, want advice for the user", err)
 	}
 }

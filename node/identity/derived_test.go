@@ -34,11 +34,11 @@ func TestAccessTokenBecomesInvalidWithItsParentTokenOrGrant(t *testing.T) {
 		want   error
 	}{
 		"its agent, which has authenticated with a key": {
-			Issued{Expires: future}, func(s *store, _ *Issued) { s.hears(raftfsm.Subject{Kind: raftfsm.RevokeAgent, ID: "A"}) }, ErrRevoked,
+			Issued{Expires: future}, func(s *store, _ *Issued) { s.setPending(raftfsm.Subject{Kind: raftfsm.RevokeAgent, ID: "A"}) }, ErrRevoked,
 		},
 		"the agent of the exchanged authorization": {
 			Issued{Expires: future, Origins: []string{"live"}},
-			func(s *store, _ *Issued) { s.hears(raftfsm.Subject{Kind: raftfsm.RevokeAgent, ID: "B"}) }, ErrRevoked,
+			func(s *store, _ *Issued) { s.setPending(raftfsm.Subject{Kind: raftfsm.RevokeAgent, ID: "B"}) }, ErrRevoked,
 		},
 		"an expired authorization, even under an allowance": {
 			Issued{Expires: past, Origins: []string{"live"}}, func(_ *store, c *Issued) { c.Origins = []string{"expired"} }, ErrExpired,
@@ -46,7 +46,7 @@ func TestAccessTokenBecomesInvalidWithItsParentTokenOrGrant(t *testing.T) {
 		"a state that this node does not have yet": {Issued{Expires: future}, func(_ *store, c *Issued) { c.Index++ }, ErrUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, _, _ := company(t)
+			s, _, _ := newCompany(t)
 			s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}})
 			s.do(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann"}})
 			s.authorize("live", future)
@@ -64,7 +64,7 @@ func TestAccessTokenBecomesInvalidWithItsParentTokenOrGrant(t *testing.T) {
 }
 
 func TestExchangedTokenIsLimitedToUpstreamsThatAllItsParentsAllow(t *testing.T) {
-	s, _, _ := company(t)
+	s, _, _ := newCompany(t)
 	for id, upstreams := range map[string][]string{"all": nil, "x and y": {"x", "y"}, "y and z": {"y", "z"}, "only z": {"z"}} {
 		record := raftfsm.GatewayToken{ID: id, Agent: "A", Upstreams: upstreams}
 		copy(record.Hash[:], id)
@@ -80,7 +80,7 @@ func TestExchangedTokenIsLimitedToUpstreamsThatAllItsParentsAllow(t *testing.T) 
 }
 
 func TestDeactivatedAccountBlocksAUserWhoHasNeverSignedIn(t *testing.T) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutSCIMUser{MatchByName: true, SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "bob@corp.example"}})
 	for email, want := range map[string]error{"bob@corp.example": ErrRevoked, "eve@corp.example": nil} {
 		if _, err := a.Authenticate(t.Context(), token(t, map[string]string{"sub": "7", "email": email}), "/mcp/x"); !errors.Is(err, want) {

@@ -25,7 +25,7 @@ func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
 		"its subject token expired": {true, future, past, ErrExpired},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, a, _ := company(t)
+			s, a, _ := newCompany(t)
 			origin := s.issue("origin", test.origin)
 			a.IsExtended = func(time.Time) bool { return test.extended }
 			a.Own = func(string) (*Issued, error) {
@@ -56,7 +56,7 @@ func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
 }
 
 func TestGracePeriodAcceptsExpiredTokensButNotRevokedOnes(t *testing.T) {
-	s, a, provider := company(t)
+	s, a, provider := newCompany(t)
 	s.do(&raftfsm.PutIdentityProvider{
 		Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, ClientID: "sallyport", Introspect: true},
 	})

@@ -18,7 +18,7 @@ import (
 
 // provisionedCompany sets up a SCIM provider that supplies the attribute "kind", with the user ann in the group "inner".
 func provisionedCompany(t *testing.T, emails ...string) (*store, *Authenticator) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "corp", Issuer: login, GroupsClaim: "groups", Attributes: []string{"kind"}, ProvisioningHash: make([]byte, 32),
 	}})
@@ -112,7 +112,7 @@ func TestShorteningAnExchangedTokenBypassesNoPolicyRule(t *testing.T) {
 }
 
 func TestUserRevocationAffectsOnlyTokensExchangedBeforeIt(t *testing.T) {
-	s, _, _ := company(t)
+	s, _, _ := newCompany(t)
 	s.do(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "app", Agent: "A", Hash: [32]byte{1}}})
 	issued := Issued{Agent: "A", User: ann, Origins: []string{"app"}, Expires: time.Now().Add(time.Hour)}
 	before := s.Read().Index()

@@ -21,8 +21,8 @@ type store struct {
 
 func (s *store) Read() raftfsm.View { return s.State.Read().With(s.ending) }
 
-// hears replaces the set of pending revocations with the given subjects.
-func (s *store) hears(of ...raftfsm.Subject) {
+// setPending replaces the set of pending revocations with the given subjects.
+func (s *store) setPending(of ...raftfsm.Subject) {
 	ending := raftfsm.PendingSubjects{}
 	for _, subject := range of {
 		ending[subject] = struct{}{}
@@ -157,7 +157,7 @@ func TestRecheckingACallerDetectsExpiryAndRevocation(t *testing.T) {
 			s.do(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeToken, Subject: token}})
 		}
 	}
-	pending := func(subject raftfsm.Subject) change { return func(s *store) { s.hears(subject) } }
+	pending := func(subject raftfsm.Subject) change { return func(s *store) { s.setPending(subject) } }
 	for name, test := range map[string]struct {
 		change change
 		want   error
@@ -251,18 +251,18 @@ func TestPendingRevocationsRefuseTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.hears(raftfsm.Subject{Kind: raftfsm.RevokeToken, ID: "t1"})
+	s.setPending(raftfsm.Subject{Kind: raftfsm.RevokeToken, ID: "t1"})
 	if _, err := a.Authenticate(t.Context(), one, "/mcp/x"); !errors.Is(err, ErrRevoked) || !errors.Is(a.currentErr(c), ErrRevoked) {
 		t.Errorf("a token with a pending revocation got %v, want ErrRevoked", err)
 	}
 	if _, err := a.Authenticate(t.Context(), two, "/mcp/x"); err != nil {
 		t.Errorf("another token of the agent got %v, want no error", err)
 	}
-	s.hears(raftfsm.Subject{Kind: raftfsm.RevokeAgent, ID: "A"})
+	s.setPending(raftfsm.Subject{Kind: raftfsm.RevokeAgent, ID: "A"})
 	if _, err := a.Authenticate(t.Context(), two, "/mcp/x"); !errors.Is(err, ErrRevoked) {
 		t.Errorf("a token of an agent with a pending revocation got %v, want ErrRevoked", err)
 	}
-	s.hears() // The pending revocation is rejected, so the token works again.
+	s.setPending() // The pending revocation is rejected, so the token works again.
 	if _, err := a.Authenticate(t.Context(), one, "/mcp/x"); err != nil {
 		t.Errorf("after the revocation was rejected, got %v, want no error", err)
 	}

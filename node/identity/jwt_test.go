@@ -60,8 +60,8 @@ func token(t *testing.T, claims map[string]string) http.Header {
 	return http.Header{"Authorization": {"Bearer a." + base64.RawURLEncoding.EncodeToString(payload) + ".c"}}
 }
 
-// company returns a gateway with the identity provider corp.
-func company(t *testing.T) (*store, *Authenticator, *signed) {
+// newCompany returns a gateway with the identity provider corp.
+func newCompany(t *testing.T) (*store, *Authenticator, *signed) {
 	t.Helper()
 	s, provider := newStore(t), new(signed)
 	s.do(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: gateway}})
@@ -75,7 +75,7 @@ func company(t *testing.T) (*store, *Authenticator, *signed) {
 
 func TestIntrospectedTokensStopWithinAMinuteOfAnOutage(t *testing.T) {
 	for introspect, want := range map[bool]error{false: nil, true: ErrUnavailable} {
-		s, a, provider := company(t)
+		s, a, provider := newCompany(t)
 		s.do(&raftfsm.PutIdentityProvider{
 			Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, ClientID: "sallyport", Introspect: introspect},
 		})
@@ -97,7 +97,7 @@ func TestIntrospectedTokensStopWithinAMinuteOfAnOutage(t *testing.T) {
 
 // A sign-out at the identity provider revokes the provider's tokens of that session, and the tokens that agents obtained with them.
 func TestSignOutRevokesTheTokensOfTheSession(t *testing.T) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
 	ended, other := token(t, map[string]string{"sub": "alice", "sid": "one"}), token(t, map[string]string{"sub": "alice", "sid": "two"})
 	c, err := a.Authenticate(t.Context(), ended, "/mcp/x")
@@ -150,7 +150,7 @@ func signOut(s *store, session string) {
 
 // Agents may act for users who have never signed in at the gateway, as long as no other person can have received the same id.
 func TestDelegatedTokensOfUnknownUsersCanBeRevoked(t *testing.T) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	delegated := &verifiedToken{id: "t", agent: "A", user: "corp#carol", index: s.Read().Index()}
 	c, err := a.resolveCaller(delegated, 0)
 	if err != nil || c.UserID() != "corp#carol" {
@@ -169,7 +169,7 @@ func TestDelegatedTokensOfUnknownUsersCanBeRevoked(t *testing.T) {
 
 // A token is verified again only when its provider's configuration changes.
 func TestVerifiedJWTsAreCached(t *testing.T) {
-	s, a, provider := company(t)
+	s, a, provider := newCompany(t)
 	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, GroupsClaim: "team"}})
 	h := token(t, map[string]string{"sub": "alice", "team": "staff", "unit": "sales"})
 	groups := func(want ...string) {
@@ -198,7 +198,7 @@ func TestVerifiedJWTsAreCached(t *testing.T) {
 }
 
 func TestOnlyAccessTokensGiveAccess(t *testing.T) {
-	_, a, _ := company(t)
+	_, a, _ := newCompany(t)
 	for _, claims := range []map[string]string{
 		{"nonce": "n"},
 		{"at_hash": "h"},
@@ -234,7 +234,7 @@ func TestOnlyAccessTokensGiveAccess(t *testing.T) {
 
 // A revoked agent's clients must be refused, because they can get new tokens from their identity provider at any time.
 func TestClientsOfARevokedAgentAreRefused(t *testing.T) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	agent := raftfsm.Agent{Name: "A", Clients: []string{"finance"}}
 	s.do(&raftfsm.PutAgent{Agent: agent})
 	calls := func(want error) {
@@ -257,7 +257,7 @@ func TestClientsOfARevokedAgentAreRefused(t *testing.T) {
 
 // Keycloak names its service accounts "service-account-CLIENT", and may let a user choose such a name too.
 func TestUsersCannotPoseAsServiceAccounts(t *testing.T) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "F", Clients: []string{"claude"}}})
 	for sid, user := range map[string]string{"": "", "s1": "corp#mallory"} {
 		claims := map[string]string{"sub": "mallory", "azp": "claude", "typ": "Bearer", "preferred_username": "service-account-claude"}
@@ -271,7 +271,7 @@ func TestUsersCannotPoseAsServiceAccounts(t *testing.T) {
 
 // An agent that authenticates with a key has no gateway token to revoke, so its delegated tokens must be revoked through the agent itself.
 func TestRevokingADelegatingAgentRevokesDerivedTokens(t *testing.T) {
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})
 	s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "First", Clients: []string{"first"}}})
 	for name, end := range map[string]raftfsm.Command{
@@ -296,7 +296,7 @@ func TestRevokingADelegatingAgentRevokesDerivedTokens(t *testing.T) {
 }
 
 func TestLargeTokenIsRefusedForItsSize(t *testing.T) {
-	_, a, _ := company(t)
+	_, a, _ := newCompany(t)
 	header := token(t, map[string]string{"sub": "ann", "groups": strings.Repeat("g", 20_000)})
 	if _, err := a.Authenticate(t.Context(), header, "/mcp"); !errors.Is(err, ErrToken) || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("Authenticate = %v, want ErrToken for the token's size", err)

@@ -57,7 +57,7 @@ func TestMachineTokensNeverCountAsUsers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, a, _ := company(t)
+			s, a, _ := newCompany(t)
 			test.provider.Name, test.provider.Issuer = "corp", login
 			s.do(&raftfsm.PutIdentityProvider{Provider: test.provider})
 			c, err := a.Authenticate(t.Context(), token(t, maps.Clone(test.claims)), "/mcp/x")
@@ -91,7 +91,7 @@ func TestQualifiedClientsMatchOnlyTheirProvider(t *testing.T) {
 		"by another provider":                  {"other#app", "app", false, false},
 		"client that pretends to be another's": {"other#app", "other#app", false, false},
 	} {
-		s, a, _ := company(t)
+		s, a, _ := newCompany(t)
 		s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 			Name: "corp", Issuer: login, AgentClaim: "bot", NamedClients: test.named,
 		}})
@@ -101,7 +101,7 @@ func TestQualifiedClientsMatchOnlyTheirProvider(t *testing.T) {
 			t.Errorf("%s: err = %v, want accepted = %v", name, err, test.want)
 		}
 	}
-	s, a, _ := company(t)
+	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: login, AgentClaim: "repository"}})
 	if _, err := a.Authenticate(t.Context(), token(t, map[string]string{"sub": "spiffe://corp/bot"}), "/mcp/x"); err == nil ||
 		!strings.Contains(err.Error(), "spec.claims.agent") {

@@ -11,7 +11,7 @@ import (
 
 // masker returns a function that masks all classes in a text.
 func masker(t *testing.T) func(string) string {
-	rules := holding(t, class(Classes()...))
+	rules := newRules(t, class(Classes()...))
 	return func(text string) string { return (&pass{rules: rules, budget: MaxBytes}).hide(text, inText) }
 }
 

@@ -24,7 +24,7 @@ func samples() map[string][]string {
 
 func TestEachDataClassIsMaskedWithoutFalsePositives(t *testing.T) {
 	for name, texts := range samples() {
-		rules := holding(t, class(name))
+		rules := newRules(t, class(name))
 		for _, text := range texts {
 			for _, around := range []string{"%", "(%)", "see %, please", "x %.", "№ %\n", "1, %, 2", "Zürich:%"} {
 				p := &pass{rules: rules, budget: MaxBytes}
@@ -35,7 +35,7 @@ func TestEachDataClassIsMaskedWithoutFalsePositives(t *testing.T) {
 			}
 		}
 	}
-	all := holding(t, class(Classes()...))
+	all := newRules(t, class(Classes()...))
 	for _, text := range []string{
 		"1734432222123", "4111111111111112", "41111111111111111111111", "2026-12-17T10:00:00Z", "a@b", "@example", "GB82WEST12345698765433",
 		"000-45-6789", "12345678A",
@@ -49,7 +49,7 @@ func TestEachDataClassIsMaskedWithoutFalsePositives(t *testing.T) {
 
 // The test plants sensitive data at random places in a result: in member names, numbers, strings, and JSON nested inside strings.
 func TestSensitiveDataIsRedactedAnywhereInRandomResults(t *testing.T) {
-	rules := holding(t, class(Classes()...))
+	rules := newRules(t, class(Classes()...))
 	rapid.Check(t, func(t *rapid.T) {
 		var all []string
 		for _, name := range Classes() {
@@ -109,7 +109,7 @@ func FuzzResult(f *testing.F) {
 	f.Add(`{"content":[{"type":"text","text":"{\"a\":\"a@b.example\"}"}],"structuredContent":{"a":[1,"2"],"b":null}}`)
 	f.Add(`{"contents":[{"text":"\\u0061@b.example +14155552671"}]}`)
 	f.Add(`{"messages":[{"role":"user","content":{"type":"text","text":"4111 1111 1111 1111"}}]}`)
-	rules := holding(f, class(Classes()...), fields("$..a", "$.b[0]"))
+	rules := newRules(f, class(Classes()...), fields("$..a", "$.b[0]"))
 	f.Fuzz(func(t *testing.T, in string) {
 		for _, read := range []func(jsontext.Value) (jsontext.Value, []string, error){rules.Result, rules.Failure, rules.Arguments} {
 			got, names, err := read(jsontext.Value(in))

@@ -10,7 +10,7 @@ import (
 
 type TestOpener = opener
 
-func RulesOf(t testing.TB, rules ...raftfsm.Redaction) *Rules { return holding(t, rules...) }
+func RulesOf(t testing.TB, rules ...raftfsm.Redaction) *Rules { return newRules(t, rules...) }
 
 func Samples() map[string][]string { return samples() }
 

@@ -59,8 +59,8 @@ func (opener) Open(sealed []byte, b crypto.Binding) (crypto.Secret, error) {
 	return crypto.NewSecret(sealed), nil
 }
 
-// holding compiles redactions into Rules that apply to every caller.
-func holding(t testing.TB, rules ...raftfsm.Redaction) *Rules {
+// newRules compiles redactions into Rules that apply to every caller.
+func newRules(t testing.TB, rules ...raftfsm.Redaction) *Rules {
 	t.Helper()
 	for i := range rules {
 		if rules[i].Name == "" {
@@ -78,13 +78,13 @@ func fields(paths ...string) raftfsm.Redaction { return raftfsm.Redaction{Fields
 
 func class(names ...string) raftfsm.Redaction { return raftfsm.Redaction{Classes: names} }
 
-func doing(action raftfsm.RedactionAction, r raftfsm.Redaction) raftfsm.Redaction {
+func withAction(action raftfsm.RedactionAction, r raftfsm.Redaction) raftfsm.Redaction {
 	r.Action = action
 	return r
 }
 
-// said formats the result or error of a redaction method as a string, for comparison.
-func said(v jsontext.Value, _ []string, err error) string {
+// textOf formats the result or error of a redaction method as a string, for comparison.
+func textOf(v jsontext.Value, _ []string, err error) string {
 	var withheld *Error
 	if errors.As(err, &withheld) {
 		return "withheld: " + withheld.Reason

@@ -51,7 +51,7 @@ func TestRedactionCostGrowsLinearly_Long(t *testing.T) {
 		}},
 		"numbers in a text": {class(Classes()...), func(n int) jsontext.Value { return result(strings.Repeat("12 a1 @ ", 3*n), "") }},
 	} {
-		rules := holding(t, c.rule)
+		rules := newRules(t, c.rule)
 		cost := func(v jsontext.Value) (busy time.Duration, memory uint64) {
 			runtime.GC() // Collect garbage now, so that a collection does not distort the measurement.
 			began, before := used(t)

@@ -28,18 +28,18 @@ func TestResultsAreRedacted(t *testing.T) {
 				`"structuredContent":{"customer":{"name":"Ada","ssn":"[hidden]"}}}`,
 		},
 		"field removed": {
-			[]raftfsm.Redaction{doing(remove, fields("$.customer.ssn"))},
+			[]raftfsm.Redaction{withAction(remove, fields("$.customer.ssn"))},
 			customer,
 			`{"content":[{"type":"text","text":"{\"customer\":{\"name\":\"Ada\"}}"}],"structuredContent":{"customer":{"name":"Ada"}}}`,
 		},
 		"field refused": {
-			[]raftfsm.Redaction{doing(refuse, fields("$..ssn"))},
+			[]raftfsm.Redaction{withAction(refuse, fields("$..ssn"))},
 			customer,
 			"withheld: the message has the field $..[\"ssn\"]",
 		},
 		"field that is not there": {[]raftfsm.Redaction{fields("$.customer.phone")}, customer, customer},
 		"the harsher rule wins": {
-			[]raftfsm.Redaction{doing(remove, fields("$.ssn")), fields("$.ssn")},
+			[]raftfsm.Redaction{withAction(remove, fields("$.ssn")), fields("$.ssn")},
 			prose,
 			`{"content":[{"type":"text","text":"Ada () wrote."}],"structuredContent":{"text":"text"}}`,
 		},
@@ -64,7 +64,7 @@ func TestResultsAreRedacted(t *testing.T) {
 			`{"content":[{"type":"text","text":"[{\"id\":\"[hidden]\"}]"}],"structuredContent":{"result":[{"id":"[hidden]"}]}}`,
 		},
 		"items removed": {
-			[]raftfsm.Redaction{doing(remove, fields("$.a[?@.x > 1]"))},
+			[]raftfsm.Redaction{withAction(remove, fields("$.a[?@.x > 1]"))},
 			`{"content":[],"structuredContent":{"a":[{"x":1},{"x":2},{"x":3}]}}`,
 			`{"content":[],"structuredContent":{"a":[{"x":1}]}}`,
 		},
@@ -138,8 +138,10 @@ func TestResultsAreRedacted(t *testing.T) {
 			[]raftfsm.Redaction{{Patterns: []raftfsm.RedactionPattern{{Name: "employee", Expression: `E-[0-9]+`}}}},
 			`{"content":[{"type":"text","text":"E-17, F-17"}]}`, `{"content":[{"type":"text","text":"[employee], F-17"}]}`,
 		},
-		"unknown class":    {[]raftfsm.Redaction{class("smell")}, `{}`, "withheld: this version does not know the class smell"},
-		"unknown action":   {[]raftfsm.Redaction{doing("burn", class("email"))}, `{}`, "withheld: this version does not know the action burn"},
+		"unknown class": {[]raftfsm.Redaction{class("smell")}, `{}`, "withheld: this version does not know the class smell"},
+		"unknown action": {
+			[]raftfsm.Redaction{withAction("burn", class("email"))}, `{}`, "withheld: this version does not know the action burn",
+		},
 		"unreadable field": {[]raftfsm.Redaction{fields("a")}, `{}`, "withheld: field a: the path is not JSONPath"},
 		"as it was": {
 			[]raftfsm.Redaction{fields("$.x"), class("email", "phone", "card", "iban", "national-id")},
@@ -147,7 +149,7 @@ func TestResultsAreRedacted(t *testing.T) {
 			`{ "content" : [ ], "structuredContent":{"n":1.50,"\u0061":"\u0062"} }`,
 		},
 	} {
-		got := said(holding(t, c.rules...).Result(jsontext.Value(c.in)))
+		got := textOf(newRules(t, c.rules...).Result(jsontext.Value(c.in)))
 		if got != c.want && !(strings.HasPrefix(c.want, "withheld") && strings.HasPrefix(got, c.want)) {
 			t.Errorf("%s:\n%s, want\n%s", name, got, c.want)
 		}
@@ -169,7 +171,7 @@ func TestLargeMessagesAreRedactedWithinLimits_Long(t *testing.T) {
 		"empty match":  {emptyMatches, large + "x 123456", "withheld: more than 4194304 bytes"},
 		"too large":    {class("email"), strings.Repeat("x", MaxBytes), "withheld: the message has more than 16777216 bytes"},
 	} {
-		got := said(holding(t, c.rule).Result(jsontext.Value(`{"structuredContent":{"id":7700,"text":"` + c.text + `"}}`)))
+		got := textOf(newRules(t, c.rule).Result(jsontext.Value(`{"structuredContent":{"id":7700,"text":"` + c.text + `"}}`)))
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: result = %.80s, want it to contain %s", name, got, c.want)
 		}
@@ -179,7 +181,7 @@ func TestLargeMessagesAreRedactedWithinLimits_Long(t *testing.T) {
 func TestFieldRulesWithholdErrorMessagesOfAnyJSONType(t *testing.T) {
 	const want = `{"code":1,"message":"redaction a withholds the text of this error"}`
 	for _, message := range []string{`{"ssn":"078-05-1120"}`, `["078-05-1120"]`, `78051120`, `null`} {
-		if got := said(holding(t, fields("$..ssn")).Failure(jsontext.Value(`{"code":1,"message":` + message + `}`))); got != want {
+		if got := textOf(newRules(t, fields("$..ssn")).Failure(jsontext.Value(`{"code":1,"message":` + message + `}`))); got != want {
 			t.Errorf("error with the message %s = %s, want %s", message, got, want)
 		}
 	}
@@ -191,9 +193,9 @@ func TestErrorResponsesAreRedacted(t *testing.T) {
 		`{"code":-32602,"message":"no [email]","data":{"ssn":"[email]"}}`:                                           class("email"),
 		`{"code":-32602,"message":"redaction a withholds the text of this error","data":"withheld by redaction a"}`: fields("$.ssn"),
 
-		`withheld: the message contains email data`: doing(raftfsm.RedactionRefuse, class("email")),
+		`withheld: the message contains email data`: withAction(raftfsm.RedactionRefuse, class("email")),
 	} {
-		if got := said(holding(t, r).Failure(jsontext.Value(in))); got != want {
+		if got := textOf(newRules(t, r).Failure(jsontext.Value(in))); got != want {
 			t.Errorf("redacted error = %s, want %s", got, want)
 		}
 	}
@@ -218,14 +220,14 @@ func TestNotificationAndRequestParamsAreRedacted(t *testing.T) {
 		{class("email"), "notifications/resources/updated", `{"uri":"a@b.example"}`, `{"uri":"a@b.example"}`},
 		{fields("$.a"), "ping", "", ""},
 	} {
-		if got := said(holding(t, c.rule).Params(c.method, jsontext.Value(c.in))); got != c.want {
+		if got := textOf(newRules(t, c.rule).Params(c.method, jsontext.Value(c.in))); got != c.want {
 			t.Errorf("%s: %s, want %s", c.method, got, c.want)
 		}
 	}
 }
 
 func TestRedactedArgumentIsAlsoMaskedInOtherArguments(t *testing.T) {
-	v, names, err := holding(t, fields("$.note")).Arguments(jsontext.Value(`{"note":"secret","copy":"{\"note\":1}","to":"no secret"}`))
+	v, names, err := newRules(t, fields("$.note")).Arguments(jsontext.Value(`{"note":"secret","copy":"{\"note\":1}","to":"no secret"}`))
 	if want := `{"note":"[hidden]","copy":"{\"note\":\"[hidden]\"}","to":"no [hidden]"}`; string(v) != want || err != nil ||
 		!slices.Equal(names, []string{"a"}) {
 		t.Errorf("redacted value = %s by the rules %v (err %v), want %s", v, names, err, want)
@@ -235,25 +237,25 @@ func TestRedactedArgumentIsAlsoMaskedInOtherArguments(t *testing.T) {
 func TestHashIsStableAndDependsOnTheKey(t *testing.T) {
 	hashing := func(key string, r raftfsm.Redaction) *Rules {
 		r.Action, r.HashKey = raftfsm.RedactionHash, []byte(key)
-		return holding(t, r)
+		return newRules(t, r)
 	}
 	const in = `{"content":[{"type":"text","text":"7700 is 7700, not 7701"}],"structuredContent":{"id":7700,"other":7701}}`
-	one := said(hashing("k", fields("$.id")).Result(jsontext.Value(in)))
+	one := textOf(hashing("k", fields("$.id")).Result(jsontext.Value(in)))
 	parts := strings.Split(one, "[hidden ")
 	if len(parts) != 4 || parts[1][:16] != parts[2][:16] || parts[2][:16] != parts[3][:16] || !strings.Contains(one, "not 7701") {
 		t.Errorf("result = %s, want the same hash for each occurrence of the value", one)
 	}
-	if another := said(hashing("other", fields("$.id")).Result(jsontext.Value(in))); another == one {
+	if another := textOf(hashing("other", fields("$.id")).Result(jsontext.Value(in))); another == one {
 		t.Error("the hash does not depend on the key")
 	}
-	if got := said(hashing("", fields("$.id")).Result(jsontext.Value(in))); !strings.Contains(got, `"id":"[hidden]"`) {
+	if got := textOf(hashing("", fields("$.id")).Result(jsontext.Value(in))); !strings.Contains(got, `"id":"[hidden]"`) {
 		t.Errorf("result without a hash key = %s, want [hidden]", got)
 	}
-	got := said(hashing("gone", fields("$.id")).Result(jsontext.Value(in)))
+	got := textOf(hashing("gone", fields("$.id")).Result(jsontext.Value(in)))
 	if got != "withheld: this node cannot decrypt the redaction's hash key" {
 		t.Errorf("result with an undecryptable hash key = %s, want it withheld", got)
 	}
-	if got := said(
+	if got := textOf(
 		hashing("k", class("email")).Result(jsontext.Value(`{"content":[{"type":"text","text":"a@b.example"}]}`)),
 	); !strings.Contains(got, `"text":"[email `) {
 		t.Errorf("result for a detected email address = %s, want it hashed", got)

@@ -46,7 +46,7 @@ func TestFieldsAreFoundInTextThatIsNotCleanJSON(t *testing.T) {
 		"name with escapes":      {"$.salary", `{"\u0073alary": 5`, restated, "", named},
 		"name without any space": {"$.給与", "Adaの給与は5です", restated, "", named},
 	} {
-		got, want := said(holding(t, fields(c.field)).Result(withText(c.text, c.structured))), string(withText(c.want, c.structured))
+		got, want := textOf(newRules(t, fields(c.field)).Result(withText(c.text, c.structured))), string(withText(c.want, c.structured))
 		if (c.withheld != "" && !strings.Contains(got, c.withheld)) || (c.withheld == "" && got != want) {
 			t.Errorf("%s: result = %s, want %s or a refusal with %q", name, got, want, c.withheld)
 		}
@@ -65,7 +65,7 @@ func TestFieldsAreRedactedInsideWrapperObjectsOfStructuredContent(t *testing.T) 
 		{"$..[?@.a].pin", `{"result":[{"b":{"a":1,"pin":2}}]}`, `{"result":[{"b":{"a":1,"pin":"[hidden]"}}]}`},
 		{"$.pin", `{"result":{"pin":4},"pin":123}`, `{"result":{"pin":4},"pin":"[hidden]"}`},
 	} {
-		if got := said(holding(t, fields(c.field)).Result(withText("", c.structured))); got != string(withText("", c.want)) {
+		if got := textOf(newRules(t, fields(c.field)).Result(withText("", c.structured))); got != string(withText("", c.want)) {
 			t.Errorf("with %s, the result is %s, want %s", c.field, got, c.want)
 		}
 	}
@@ -78,7 +78,7 @@ func TestFieldsAreRedactedInsideStringValues(t *testing.T) {
 		`{"log":"[\"{\\\"salary\\\":5}\", ..."}`: `{"log":"[hidden]"}`,
 		`{"log":"salary: to be discussed"}`:      `{"log":"salary: to be discussed"}`,
 	} {
-		if got := said(holding(t, fields("$..salary")).Arguments(jsontext.Value(in))); got != want {
+		if got := textOf(newRules(t, fields("$..salary")).Arguments(jsontext.Value(in))); got != want {
 			t.Errorf("%s became %s, want %s", in, got, want)
 		}
 	}
@@ -86,7 +86,7 @@ func TestFieldsAreRedactedInsideStringValues(t *testing.T) {
 
 func TestAFailedToolsWrappedTextIsWithheld(t *testing.T) {
 	const in = `{"content":[{"type":"text","text":"earns 987654"}],"structuredContent":{"result":"earns 987654"},"isError":true}`
-	if got := said(holding(t, fields("$.salary")).Result(jsontext.Value(in))); strings.Contains(got, "987654") {
+	if got := textOf(newRules(t, fields("$.salary")).Result(jsontext.Value(in))); strings.Contains(got, "987654") {
 		t.Errorf("result = %s, want it withheld", got)
 	}
 }
@@ -95,7 +95,7 @@ func TestAFailedToolsWrappedTextIsWithheld(t *testing.T) {
 func TestRedactedFieldNeverLeaksFromMalformedJSON(t *testing.T) {
 	var all []*Rules
 	for _, action := range Actions() {
-		all = append(all, holding(t, raftfsm.Redaction{Fields: []string{"$..salary"}, Action: action}))
+		all = append(all, newRules(t, raftfsm.Redaction{Fields: []string{"$..salary"}, Action: action}))
 	}
 	noise := rapid.SliceOfN(rapid.SampledFrom([]string{
 		"{", "}", "[", "]", ",", ":", `"`, `\`, " ", "\n", `"a":`, `{"a":`, "1", "NaN", `"\ud83d"`, "Found", `{"b":1}`, "```",

@@ -110,7 +110,7 @@ func TestSchemaIsRelaxedToAcceptRedactedResults(t *testing.T) {
 			`"$defs":{"a":{"type":"object","properties":{"ssn":{}}}},"anyOf":[{"type":"object"},{}]}`: fields("$..ssn"),
 		"": fields("$.*"),
 	} {
-		if got := string(holding(t, r).Schema(jsontext.Value(in))); got != want {
+		if got := string(newRules(t, r).Schema(jsontext.Value(in))); got != want {
 			t.Errorf("redacted schema = %s, want %s", got, want)
 		}
 	}

@@ -32,13 +32,13 @@ func TestMembersThatMCPDoesNotDefineAreRedacted(t *testing.T) {
 			`"ada@corp.example"`: class("email"), `{"ada@corp.example":1}`: class("email"), `{"type":"ada@corp.example"}`: class("email"),
 			`{"salary":"ada"}`: fields("$..salary"), `{"staff":[{"pay":"ada","vip":true}]}`: fields("$..staff[?@.vip].pay"),
 		} {
-			rules, in := holding(t, rule), jsontext.Value(strings.Replace(c.format, "%s", value, 1))
-			got := said(rules.Params(c.method, in))
+			rules, in := newRules(t, rule), jsontext.Value(strings.Replace(c.format, "%s", value, 1))
+			got := textOf(rules.Params(c.method, in))
 			switch c.method {
 			case "":
-				got = said(rules.Result(in))
+				got = textOf(rules.Result(in))
 			case "error":
-				got = said(rules.Failure(in))
+				got = textOf(rules.Failure(in))
 			}
 			if strings.Contains(got, "ada\"") || strings.Contains(got, "ada@") || !jsontext.Value(got).IsValid() {
 				t.Errorf("%s %s became %s, want the value hidden", c.method, in, got)
@@ -48,20 +48,20 @@ func TestMembersThatMCPDoesNotDefineAreRedacted(t *testing.T) {
 }
 
 func TestProtocolMembersSurviveARuleThatMatchesEverything(t *testing.T) {
-	rules := holding(t, raftfsm.Redaction{Patterns: []raftfsm.RedactionPattern{{Name: "x", Expression: `[a-z0-9]+`}}})
+	rules := newRules(t, raftfsm.Redaction{Patterns: []raftfsm.RedactionPattern{{Name: "x", Expression: `[a-z0-9]+`}}})
 	const result = `{"content":[{"type":"text","mimeType":"text/html;profile=mcp-app"}],"resultType":"complete","ttlMs":5}`
-	if got := said(rules.Result(jsontext.Value(result))); got != result {
+	if got := textOf(rules.Result(jsontext.Value(result))); got != result {
 		t.Errorf("result = %s, want it unchanged", got)
 	}
 	const params = `{"progressToken":"a","progress":1,"total":2,"_meta":{"` + mcp.MetaSubscription + `":"s1"}}`
-	if got := said(rules.Params("notifications/progress", jsontext.Value(params))); got != params {
+	if got := textOf(rules.Params("notifications/progress", jsontext.Value(params))); got != params {
 		t.Errorf("params = %s, want them unchanged", got)
 	}
 }
 
 func TestAValueHiddenInOneDocumentIsHiddenInTheOthers(t *testing.T) {
 	in := []jsontext.Value{jsontext.Value(`{"note":"secret"}`), jsontext.Value(`{"copy":"no secret","note":1234}`)}
-	got, _, err := holding(t, fields("$.note")).Documents(in)
+	got, _, err := newRules(t, fields("$.note")).Documents(in)
 	if want := `[{"note":"[hidden]"},{"copy":"no [hidden]","note":"[hidden]"}]`; string(mcp.Array(got)) != want || err != nil {
 		t.Errorf("documents = %s (err %v), want %s", mcp.Array(got), err, want)
 	}

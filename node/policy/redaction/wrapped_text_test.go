@@ -21,7 +21,7 @@ func placements(value string) map[string]jsontext.Value {
 }
 
 func TestRedactedFieldDoesNotLeakFromTextWrappedInJSON(t *testing.T) {
-	rules := holding(t, fields("$..salary"))
+	rules := newRules(t, fields("$..salary"))
 	for _, text := range []string{"name: Ada\nsalary: 987654", "name,salary\nAda,987654", "| Name | Salary |\n|---|---|\n| Ada | 987654 |"} {
 		lines := string(mcp.Texts(strings.Split(text, "\n")))
 		for _, content := range []string{string(mcp.Quote(text)), lines, "[" + lines + "]"} {
@@ -30,7 +30,7 @@ func TestRedactedFieldDoesNotLeakFromTextWrappedInJSON(t *testing.T) {
 				results := placements(value)
 				results["beside a summary"] = withText(`Found 1: {"name":"Ada"}`, value)
 				for name, in := range results {
-					if got := said(rules.Result(in)); !strings.HasPrefix(got, "withheld: ") {
+					if got := textOf(rules.Result(in)); !strings.HasPrefix(got, "withheld: ") {
 						t.Errorf("%s %s: result = %s, want it withheld", value, name, got)
 					}
 				}
@@ -42,7 +42,7 @@ func TestRedactedFieldDoesNotLeakFromTextWrappedInJSON(t *testing.T) {
 func TestTextWrappedInJSONIsWithheldEvenIfItMentionsNoRedactedField(t *testing.T) {
 	for _, value := range []string{`{"result":"Ada,987654"}`, `{"result":["Ada","987654"]}`, `["Ada,987654"]`} {
 		for name, in := range placements(value) {
-			if got := said(holding(t, fields("$..salary")).Result(in)); !strings.Contains(got, notJSONReason) {
+			if got := textOf(newRules(t, fields("$..salary")).Result(in)); !strings.Contains(got, notJSONReason) {
 				t.Errorf("%s %s: result = %s, want it withheld", value, name, got)
 			}
 		}
@@ -50,22 +50,22 @@ func TestTextWrappedInJSONIsWithheldEvenIfItMentionsNoRedactedField(t *testing.T
 }
 
 func TestOrdinaryStringsAreNotMistakenForWrappedText(t *testing.T) {
-	rules := holding(t, fields("$..salary"))
+	rules := newRules(t, fields("$..salary"))
 	for _, value := range []string{
 		`{"status":"ok"}`, `{"result":""}`, `{"result":[]}`, `{"result":"passed","id":7}`, `{"tags":["a","b"]}`, `[{"result":"passed"}]`,
 		`{"id":7,"note":"salary review"}`, `{"result":{"note":"salary review"}}`, `{"result":"{\"name\":\"Ada\"}"}`,
 	} {
 		for name, in := range placements(value) {
-			if got := said(rules.Result(in)); got != string(in) {
+			if got := textOf(rules.Result(in)); got != string(in) {
 				t.Errorf("%s %s: result = %s, want it unchanged", value, name, got)
 			}
 		}
 	}
-	if got := said(holding(t, fields("$.result")).Result(withText("", `{"result":"a: 1"}`))); !strings.Contains(got, `"[hidden]"`) {
+	if got := textOf(newRules(t, fields("$.result")).Result(withText("", `{"result":"a: 1"}`))); !strings.Contains(got, `"[hidden]"`) {
 		t.Errorf("result = %s, want the selected text hidden", got)
 	}
 	const arguments = `{"result":"salary: 5"}`
-	if got := said(rules.Arguments(jsontext.Value(arguments))); got != arguments {
+	if got := textOf(rules.Arguments(jsontext.Value(arguments))); got != arguments {
 		t.Errorf("arguments = %s, want them unchanged", got)
 	}
 }
